@@ -105,7 +105,7 @@ pub use crate::rate::Backoff;
 pub use crate::serf::config::Life;
 pub use crate::serf::coordinate::Coordinate;
 pub use crate::serf::direct::{Delivery, SendError};
-pub use crate::serf::event::{Event, MemberEvent};
+pub use crate::serf::event::{Event, EventOrigin, MemberEvent};
 pub use crate::serf::member::{Member, MemberInfo, Status};
 pub use crate::serf::query::{Query, QueryError, RespondError};
 pub use crate::serf::tags::{Tags, TagsTooLarge};

@@ -103,6 +103,7 @@
 //! | `queue_over_limit` | WARN | `queue`, `depth`, `limit` | queue full: the messages sent most often were dropped |
 //! | `user_event` | DEBUG | `event`, `time` | a user event arrived by gossip or as news, for the first time or again |
 //! | `user_event_old` | WARN | `event`, `time`, `current` | a user event is too old to tell whether it is new |
+//! | `user_events_missed` | WARN | `member`, `count` | user events of this member are lost: no member could supply them |
 
 use alloc::vec::Vec;
 use core::time::Duration;

@@ -21,8 +21,16 @@ pub(crate) enum Outgoing {
     RelayPing { seq: SequenceNumber },
     /// Ping a member outside a probe (`swim/detector/ping.rs`).
     Ping { seq: SequenceNumber },
-    /// Answer a received ping. `with_generations` adds the generations to the digest.
-    Ack { to: SocketAddr, seq: SequenceNumber, form: AckForm, with_generations: bool, with_gossip: bool },
+    /// Answer a received ping. `with_generations` adds the generations to the digest, and `with_logs` lets it describe
+    /// the logs of user events.
+    Ack {
+        to: SocketAddr,
+        seq: SequenceNumber,
+        form: AckForm,
+        with_generations: bool,
+        with_logs: bool,
+        with_gossip: bool,
+    },
     /// Forward an ack from a member that we have pinged on behalf of another member.
     RelayedAck { to: SocketAddr, seq: SequenceNumber },
     /// Report that a target did not answer. The report goes to the member on whose behalf we have pinged the target.

@@ -263,6 +263,10 @@ pub struct Stats {
     pub user_events: u64,
     /// User events too old to tell whether they were reported before.
     pub user_events_old: u64,
+    /// User events that did not arrive by themselves, and that we have fetched from another member.
+    pub user_events_fetched: u64,
+    /// User events that no member could supply. They are reported as [`Event::Missed`](crate::Event::Missed).
+    pub user_events_missed: u64,
     /// Lamport times refused because they are implausibly far ahead of our clocks.
     pub lamport_times_refused: u64,
 

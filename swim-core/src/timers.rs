@@ -74,6 +74,8 @@ pub(crate) enum Timer {
     ValuesExpire,
     /// Request other members' published values that we have not received.
     ValuesFetch,
+    /// Fetch the user events that we lack, or deliver those that are held back.
+    EventLogs,
     /// Connect again to a seed that refused our join because it was busy.
     Dial,
     /// Time for the next probe.
@@ -99,6 +101,7 @@ impl Timer {
             | Self::TreeFlush(_)
             | Self::Retransmit(_)
             | Self::RetryPeer
+            | Self::EventLogs
             | Self::Pace
             | Self::Congestion
             | Self::Paths => None,

@@ -84,7 +84,7 @@ fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
         if let Some(snapshot) = &shared.snapshot {
             snapshot.follow(&mut guarded.node);
         }
-        while let Some(event) = guarded.node.poll_event() {
+        while let Some(event) = guarded.node.poll_event_with_origin() {
             events.push(event);
         }
         while let Some((id, reply)) = guarded.node.poll_reply() {
@@ -100,12 +100,13 @@ fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
     for dial in dials {
         streams::dial(shared, dial);
     }
-    events.retain(|event| !shared.elections.take(event));
+    events.retain(|(event, _)| !shared.elections.take(event));
     // Publish events before waking the calls that wait for replies: when a join returns, the events that it has caused
     // must already be in the event queues.
-    for event in &events {
-        shared.consumers.publish(event);
+    for (event, origin) in &events {
+        shared.consumers.publish(event, origin.as_ref());
     }
+    let events: Vec<_> = events.into_iter().map(|(event, _)| event).collect();
     shared.changes.note(counted, &events);
     if is_name_lost(&events, has_lost_name) {
         shared.name_lost.raise();

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, Weak};
 
 use futures_core::Stream;
-use swim_core::Event;
+use swim_core::{Event, EventOrigin};
 
 use crate::lock::lock;
 
@@ -79,6 +79,29 @@ impl Events {
     /// # }
     /// ```
     pub async fn next(&mut self) -> Option<Event> {
+        self.next_with_origin().await.map(|(event, _)| event)
+    }
+
+    /// Like [`next`](Self::next), but also says who has sent an [`Event::User`], or whose user events an
+    /// [`Event::Missed`] stands for.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Event, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// let mut events = cluster.events();
+    /// cluster.user_event(b"deploy", None, false)?;
+    /// while let Some((event, origin)) = events.next_with_origin().await {
+    ///     if let (Event::User { .. }, Some(origin)) = (event, origin) {
+    ///         assert_eq!((origin.member, origin.number), ("a".into(), 1));
+    ///         break;
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn next_with_origin(&mut self) -> Option<(Event, Option<EventOrigin>)> {
         core::future::poll_fn(|cx| self.queue.poll_next(cx)).await
     }
 }
@@ -87,7 +110,7 @@ impl Stream for Events {
     type Item = Event;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
-        self.queue.poll_next(cx)
+        self.queue.poll_next(cx).map(|next| next.map(|(event, _)| event))
     }
 }
 
@@ -112,11 +135,11 @@ impl Consumers {
     }
 
     /// Queues `event` for every consumer.
-    pub(crate) fn publish(&self, event: &Event) {
+    pub(crate) fn publish(&self, event: &Event, origin: Option<&EventOrigin>) {
         let mut wakers = Vec::new();
         lock(&self.0).retain(|queue| {
             let queue = queue.upgrade();
-            wakers.extend(queue.as_ref().and_then(|queue| queue.push(event)));
+            wakers.extend(queue.as_ref().and_then(|queue| queue.push(event, origin)));
             queue.is_some()
         });
         // Wake the tasks only after releasing the lock. Waking may drop a task and, with it, the last handle of the
@@ -137,7 +160,7 @@ struct Queue(Mutex<Waiting>);
 
 #[derive(Debug, Default)]
 struct Waiting {
-    events: VecDeque<Event>,
+    events: VecDeque<(Event, Option<EventOrigin>)>,
     /// Total size of the direct messages in `events`, in bytes.
     message_bytes: usize,
     /// Number of events that have been dropped since the last event was added to `events`.
@@ -149,7 +172,7 @@ struct Waiting {
 impl Queue {
     /// Adds the event to the queue, or counts it as missed if the queue is full. Returns the waker of the consumer if
     /// it is waiting for an event.
-    fn push(&self, event: &Event) -> Option<Waker> {
+    fn push(&self, event: &Event, origin: Option<&EventOrigin>) -> Option<Waker> {
         let mut waiting = lock(&self.0);
         // Leave room for `Event::Missed`, which must take the place of the dropped events. If it came before older
         // events, a consumer would read the member list first and then apply outdated events to it.
@@ -165,10 +188,10 @@ impl Queue {
         }
         if waiting.missed > 0 {
             let count = core::mem::take(&mut waiting.missed);
-            waiting.events.push_back(Event::Missed { count });
+            waiting.events.push_back((Event::Missed { count }, None));
         }
         waiting.message_bytes += len;
-        waiting.events.push_back(event.clone());
+        waiting.events.push_back((event.clone(), origin.cloned()));
         waiting.waker.take()
     }
 
@@ -178,15 +201,15 @@ impl Queue {
         waiting.waker.take()
     }
 
-    fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Option<Event>> {
+    fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Option<(Event, Option<EventOrigin>)>> {
         let mut waiting = lock(&self.0);
         if let Some(event) = waiting.events.pop_front() {
-            waiting.message_bytes -= message_len(&event);
+            waiting.message_bytes -= message_len(&event.0);
             return Poll::Ready(Some(event));
         }
         if waiting.missed > 0 {
             let count = core::mem::take(&mut waiting.missed);
-            return Poll::Ready(Some(Event::Missed { count }));
+            return Poll::Ready(Some((Event::Missed { count }, None)));
         }
         if waiting.closed {
             return Poll::Ready(None);
@@ -225,20 +248,20 @@ mod tests {
         let consumers = Consumers::default();
         let mut events = consumers.add();
         let max = EVENTS_MAX as u64;
-        (0..max + 3).for_each(|n| consumers.publish(&event(n)));
+        (0..max + 3).for_each(|n| consumers.publish(&event(n), None));
         assert_eq!(block_on(events.next()), Some(event(0)));
         // There is room for only one more event, but two would have to be added: `Missed` and the event itself.
-        consumers.publish(&event(max + 3));
+        consumers.publish(&event(max + 3), None);
         assert_eq!(block_on(events.next()), Some(event(1)));
-        consumers.publish(&event(max + 4));
+        consumers.publish(&event(max + 4), None);
         // The node has dropped ten events before they reached this queue. They are reported separately from those that
         // this queue has dropped.
-        consumers.publish(&Event::Missed { count: 10 });
+        consumers.publish(&Event::Missed { count: 10 }, None);
 
         let mut expected: Vec<_> = (2..max).map(event).collect();
         expected.extend([Event::Missed { count: 4 }, event(max + 4), Event::Missed { count: 10 }]);
         assert_eq!(drain(&mut events), expected);
-        consumers.publish(&event(1));
+        consumers.publish(&event(1), None);
         assert_eq!(drain(&mut events), [event(1)]);
     }
 
@@ -246,7 +269,7 @@ mod tests {
     fn exactly_full_misses_nothing() {
         let consumers = Consumers::default();
         let mut events = consumers.add();
-        (0..EVENTS_MAX as u64).for_each(|n| consumers.publish(&event(n)));
+        (0..EVENTS_MAX as u64).for_each(|n| consumers.publish(&event(n), None));
         assert_eq!(drain(&mut events).len(), EVENTS_MAX);
     }
 
@@ -262,14 +285,14 @@ mod tests {
         };
         let half = message(MESSAGE_BYTES_MAX / 2);
         for _ in 0..2 {
-            consumers.publish(&half);
+            consumers.publish(&half, None);
         }
-        consumers.publish(&message(1));
-        consumers.publish(&event(1));
+        consumers.publish(&message(1), None);
+        consumers.publish(&event(1), None);
         assert_eq!(block_on(events.next()), Some(half.clone()));
-        consumers.publish(&message(1));
+        consumers.publish(&message(1), None);
         assert_eq!(drain(&mut events), [half, Event::Missed { count: 1 }, event(1), message(1)]);
-        consumers.publish(&message(MESSAGE_BYTES_MAX + 1));
+        consumers.publish(&message(MESSAGE_BYTES_MAX + 1), None);
         assert_eq!(drain(&mut events).len(), 1, "one always fits");
     }
 
@@ -277,9 +300,9 @@ mod tests {
     fn each_has_its_own_queue_and_its_end() {
         let consumers = Consumers::default();
         let (mut first, second) = (consumers.add(), consumers.add());
-        consumers.publish(&event(1));
+        consumers.publish(&event(1), None);
         drop(second);
-        consumers.publish(&event(2));
+        consumers.publish(&event(2), None);
         assert_eq!(lock(&consumers.0).len(), 1);
         consumers.close();
         assert_eq!(drain(&mut first), [event(1), event(2)]);

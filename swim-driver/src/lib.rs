@@ -171,7 +171,7 @@ pub use crate::watch::Watch;
 pub use swim_core;
 // The types that occur in the API of `Cluster`. All other types are in `swim_core`.
 pub use swim_core::{
-    CommandError, Config, Coordinate, Delivery, Event, ExchangeError, Generation, Key, KeyText, LamportTime, Life,
-    MemberEvent, MemberInfo as Member, Name, PathReport, Query, QueryId, Stats, Status, Summary, Tags, Transport,
-    UserEvent, ValueError, Values,
+    CommandError, Config, Coordinate, Delivery, Event, EventOrigin, ExchangeError, Generation, Key, KeyText,
+    LamportTime, Life, MemberEvent, MemberInfo as Member, Name, PathReport, Query, QueryId, Stats, Status, Summary,
+    Tags, Transport, UserEvent, ValueError, Values,
 };

@@ -61,11 +61,12 @@ pub mod turmoil;
 
 pub use swim_driver::swim_core;
 pub use swim_driver::{
-    AnswerError, AskError, CommandError, Config, Coordinate, Delivery, EVENTS_MAX, Event, Events, ExchangeError,
-    Generation, IoStats, JoinError, JoinErrorKind, Joined, Key, KeyReport, KeyText, KeysError, LamportTime, LeaveError,
-    Life, MESSAGE_BYTES_MAX, Member, MemberEvent, MessageError, Name, Options, PathReport, PingError, Query,
-    QueryAnswer, QueryId, Ring, RunError, SeedError, SeedFailure, SetTagsError, SetValueError, StartError, Stats,
-    Status, Summary, Tags, TraceOptions, Transport, UserEvent, UserEventError, ValueError, Values, WEIGHT_MAX,
+    AnswerError, AskError, CommandError, Config, Coordinate, Delivery, EVENTS_MAX, Event, EventOrigin, Events,
+    ExchangeError, Generation, IoStats, JoinError, JoinErrorKind, Joined, Key, KeyReport, KeyText, KeysError,
+    LamportTime, LeaveError, Life, MESSAGE_BYTES_MAX, Member, MemberEvent, MessageError, Name, Options, PathReport,
+    PingError, Query, QueryAnswer, QueryId, Ring, RunError, SeedError, SeedFailure, SetTagsError, SetValueError,
+    StartError, Stats, Status, Summary, Tags, TraceOptions, Transport, UserEvent, UserEventError, ValueError, Values,
+    WEIGHT_MAX,
 };
 
 /// A running member of a cluster, on tokio; see [`swim_driver::Cluster`].

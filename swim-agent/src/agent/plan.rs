@@ -223,6 +223,7 @@ pub(crate) fn configure(options: &mut Options, settings: &Settings) -> Result<()
         (&mut config.serf.reconnect_interval, settings.reconnect_interval),
         (&mut config.serf.reconnect_timeout, settings.reconnect_timeout),
         (&mut config.serf.tombstone_timeout, settings.tombstone_timeout),
+        (&mut config.serf.event_retention, settings.event_retention),
     ] {
         if let Some(value) = value {
             *field = value;
@@ -232,6 +233,7 @@ pub(crate) fn configure(options: &mut Options, settings: &Settings) -> Result<()
         (&mut config.serf.query_size_limit, settings.query_size_limit),
         (&mut config.serf.query_response_size_limit, settings.query_response_size_limit),
         (&mut config.serf.user_event_size_limit, settings.user_event_size_limit),
+        (&mut config.serf.event_retention_bytes, settings.event_retention_bytes),
         (&mut config.wire.datagram_len_max, settings.datagram_len_max),
         (&mut config.swim.members_max, settings.members_max),
     ] {

@@ -367,7 +367,8 @@ async fn watch_events(mut events: Events<impl Source>, handlers: Handlers, agent
             StreamItem::Event(event) => tell(&agent, &handlers, event),
             StreamItem::Other(event) => {
                 log_event(&event);
-                if let Event::Missed { .. } = event {
+                if let Event::Missed { count } = event {
+                    tell(&agent, &handlers, Arc::new(AgentEvent::Missed { count, origin: None }));
                     handlers.catch_up(&agent.cluster.members());
                     if agent.cluster.has_lost_name() {
                         agent.exit(Exit::NameLost);
@@ -410,6 +411,7 @@ fn tell(agent: &Agent, handlers: &Handlers, event: Arc<AgentEvent>) {
             agent.metrics.query(name.as_bytes());
         }
         AgentEvent::Value { .. } => RECEIVED.say(line),
+        AgentEvent::Missed { .. } => {} // It has been logged as a warning.
     }
     handlers.handle(&event);
     // An error only means that no RPC client has subscribed to events.
@@ -443,8 +445,8 @@ mod tests {
     async fn clients_keep_up_with_a_burst() {
         struct Burst(std::vec::IntoIter<Event>);
         impl Source for Burst {
-            async fn next(&mut self) -> Option<Event> {
-                self.0.next()
+            async fn next(&mut self) -> Option<(Event, Option<swim_tokio::EventOrigin>)> {
+                Some((self.0.next()?, None))
             }
         }
         let user = |n| Event::User { ltime: LamportTime(n), name: (*b"e").into(), payload: None, coalesce: false };

@@ -66,7 +66,7 @@ Runs an agent, one member of a cluster, until it is stopped.",
         text(
             "event-handler",
             "=command",
-            "Command to run on events. With filter=command, only on these:\nmember-join, member-leave, member-failed, member-update, member-reap,\nmember-restart, user, user:NAME, query, query:NAME, value, value:KEY.\nMay be given several times.",
+            "Command to run on events. With filter=command, only on these:\nmember-join, member-leave, member-failed, member-update, member-reap,\nmember-restart, user, user:NAME, query, query:NAME, value, value:KEY,\nmissed. May be given several times.",
         ),
         int("handlers-at-once", "=1", "Number of event handlers that may run at the same time."),
         int(

@@ -54,6 +54,8 @@ pub(crate) struct Settings {
     pub(crate) skip_leave_on_interrupt: bool,
     pub(crate) reconnect_timeout: Option<Duration>,
     pub(crate) tombstone_timeout: Option<Duration>,
+    pub(crate) event_retention: Option<Duration>,
+    pub(crate) event_retention_bytes: u64,
     pub(crate) stall_tolerance: Option<Duration>,
     pub(crate) dead_node_reclaim_time: Option<Duration>,
     /// Zero turns off the attempts to reunite a split cluster. For all other durations, zero means that the setting is
@@ -142,6 +144,8 @@ impl Settings {
             skip_leave_on_interrupt,
             reconnect_timeout,
             tombstone_timeout,
+            event_retention,
+            event_retention_bytes,
             stall_tolerance,
             dead_node_reclaim_time,
             heal_interval,
@@ -214,6 +218,7 @@ impl Settings {
             (&mut self.reconnect_interval, reconnect_interval),
             (&mut self.reconnect_timeout, reconnect_timeout),
             (&mut self.tombstone_timeout, tombstone_timeout),
+            (&mut self.event_retention, event_retention),
             (&mut self.stall_tolerance, stall_tolerance),
             (&mut self.dead_node_reclaim_time, dead_node_reclaim_time),
             (&mut self.handler_timeout, handler_timeout),
@@ -231,6 +236,7 @@ impl Settings {
             (&mut self.query_size_limit, query_size_limit),
             (&mut self.query_response_size_limit, query_response_size_limit),
             (&mut self.user_event_size_limit, user_event_size_limit),
+            (&mut self.event_retention_bytes, event_retention_bytes),
         ] {
             if theirs > 0 {
                 *mine = theirs;

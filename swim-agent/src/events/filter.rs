@@ -1,6 +1,6 @@
 //! Filters that select events (Serf: `event_handler.go`, ParseEventFilter), such as `member-join,user:deploy,query` or
-//! `*`. The filter `*` selects neither restarts nor changes to published values: Serf has no such events, so scripts
-//! and clients written for Serf would not know what they are.
+//! `*`. The filter `*` selects neither restarts, missed events nor changes to published values: Serf has no such
+//! events, so scripts and clients written for Serf would not know what they are.
 
 use core::fmt;
 
@@ -15,6 +15,7 @@ pub(crate) enum Filter {
     Any,
     Members(MemberEvent),
     Restart,
+    Missed,
     User(Option<String>),
     Query(Option<String>),
     Value(Option<String>),
@@ -37,6 +38,7 @@ impl Filter {
         Ok(match item.split_once(':') {
             None if item == "*" => Self::Any,
             None if item == "member-restart" => Self::Restart,
+            None if item == "missed" => Self::Missed,
             None if item == "user" => Self::User(None),
             None if item == "query" => Self::Query(None),
             Some(("user", name)) => Self::User(named(name)),
@@ -52,7 +54,7 @@ impl Filter {
         match self {
             Self::Any => true,
             Self::Members(wanted) => *wanted == kind,
-            Self::Restart | Self::User(_) | Self::Query(_) | Self::Value(_) => false,
+            Self::Restart | Self::Missed | Self::User(_) | Self::Query(_) | Self::Value(_) => false,
         }
     }
 
@@ -62,11 +64,14 @@ impl Filter {
             (Self::Value(wanted), AgentEvent::Value { key, .. }) => is(wanted, key.as_bytes()),
             (_, AgentEvent::Value { .. }) => false,
             (_, AgentEvent::Restart(_)) => *self == Self::Restart,
+            (_, AgentEvent::Missed { .. }) => *self == Self::Missed,
             (Self::Any, _) => true,
             (_, AgentEvent::Members { kind, .. }) => self.wants(*kind),
             (Self::User(wanted), AgentEvent::User { name, .. }) => is(wanted, name),
             (Self::Query(wanted), AgentEvent::Query { name, .. }) => is(wanted, name.as_bytes()),
-            (Self::Members(_) | Self::Restart | Self::User(_) | Self::Query(_) | Self::Value(_), _) => false,
+            (Self::Members(_) | Self::Restart | Self::Missed | Self::User(_) | Self::Query(_) | Self::Value(_), _) => {
+                false
+            }
         }
     }
 }
@@ -77,6 +82,7 @@ impl fmt::Display for Filter {
             Self::Any => ("*", None),
             Self::Members(kind) => (kind.as_str(), None),
             Self::Restart => ("member-restart", None),
+            Self::Missed => ("missed", None),
             Self::User(name) => ("user", name.as_deref()),
             Self::Query(name) => ("query", name.as_deref()),
             Self::Value(key) => ("value", key.as_deref()),
@@ -99,7 +105,13 @@ mod tests {
     use super::*;
 
     fn user(name: &str) -> AgentEvent {
-        AgentEvent::User { ltime: LamportTime(1), name: name.as_bytes().into(), payload: None, coalesce: false }
+        AgentEvent::User {
+            ltime: LamportTime(1),
+            name: name.as_bytes().into(),
+            payload: None,
+            coalesce: false,
+            origin: None,
+        }
     }
 
     #[test]

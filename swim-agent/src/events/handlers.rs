@@ -111,7 +111,10 @@ impl Handlers {
         if queue.has_handlers() {
             match &**event {
                 AgentEvent::Members { kind, members } => queue.add_changes(*kind, &known.note(*kind, members)),
-                AgentEvent::Restart(_) | AgentEvent::User { .. } | AgentEvent::Query { .. } => queue.add_event(event),
+                AgentEvent::Restart(_)
+                | AgentEvent::Missed { .. }
+                | AgentEvent::User { .. }
+                | AgentEvent::Query { .. } => queue.add_event(event),
                 AgentEvent::Value { member, key, .. } => queue.add_value(member, key),
             }
             self.wake();
@@ -172,9 +175,11 @@ async fn run(cluster: &Cluster, metrics: &Metrics, handler: &Handler, event: &Ag
             latest = AgentEvent::Value { member: member.clone(), key: key.clone(), value };
             &latest
         }
-        AgentEvent::Members { .. } | AgentEvent::Restart(_) | AgentEvent::User { .. } | AgentEvent::Query { .. } => {
-            event
-        }
+        AgentEvent::Members { .. }
+        | AgentEvent::Restart(_)
+        | AgentEvent::Missed { .. }
+        | AgentEvent::User { .. }
+        | AgentEvent::Query { .. } => event,
     };
     let answer = script::run(&handler.script, event, &cluster.local(), limit).await;
     metrics.invoked(&handler.filter.to_string(), &handler.script, started.elapsed());

@@ -14,10 +14,10 @@ use core::future::ready;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use swim_tokio::swim_core::Event;
 use swim_tokio::swim_core::ids::{LamportTime, Name, QueryId};
 use swim_tokio::swim_core::serf::event::MemberEvent;
 use swim_tokio::swim_core::serf::member::MemberInfo;
+use swim_tokio::swim_core::{Event, EventOrigin};
 use tokio::task::yield_now;
 
 /// An event or a query, in the form in which RPC streams and event handlers receive it.
@@ -35,6 +35,12 @@ pub(crate) enum AgentEvent {
         name: Box<[u8]>,
         payload: Option<Box<[u8]>>,
         coalesce: bool,
+        origin: Option<EventOrigin>,
+    },
+    /// Events are missing here: user events of one sender if there is an `origin`, and otherwise events of any kind.
+    Missed {
+        count: u64,
+        origin: Option<EventOrigin>,
     },
     Query {
         id: QueryId,
@@ -58,6 +64,7 @@ impl AgentEvent {
             Self::Members { kind, .. } => kind.as_str(),
             Self::Restart(_) => "member-restart",
             Self::User { .. } => "user",
+            Self::Missed { .. } => "missed",
             Self::Query { .. } => "query",
             Self::Value { .. } => "value",
         }
@@ -67,7 +74,7 @@ impl AgentEvent {
     /// otherwise be used to forge log lines.
     pub(crate) fn describe(&self) -> String {
         match self {
-            Self::Members { .. } | Self::Restart(_) => self.kind().to_owned(),
+            Self::Members { .. } | Self::Restart(_) | Self::Missed { .. } => self.kind().to_owned(),
             Self::User { name, .. } => format!("user-event: {}", Name::from(&**name)),
             Self::Query { name, .. } => format!("query: {name}"),
             Self::Value { member, key, .. } => format!("value: {} of {member}", Name::from(key.as_bytes())),
@@ -86,12 +93,12 @@ pub(crate) enum StreamItem {
 /// A source of events. This is a trait so that tests can do without a cluster.
 pub(crate) trait Source {
     /// Waits for the next event. Returns `None` when there will be no more events. Cancel-safe.
-    fn next(&mut self) -> impl Future<Output = Option<Event>> + Send;
+    fn next(&mut self) -> impl Future<Output = Option<(Event, Option<EventOrigin>)>> + Send;
 }
 
 impl Source for swim_tokio::Events {
-    fn next(&mut self) -> impl Future<Output = Option<Event>> + Send {
-        self.next()
+    fn next(&mut self) -> impl Future<Output = Option<(Event, Option<EventOrigin>)>> + Send {
+        self.next_with_origin()
     }
 }
 
@@ -100,7 +107,7 @@ pub(crate) struct Events<S = swim_tokio::Events> {
     events: S,
     /// Events that were taken from `events`, but are not handled yet. In a burst, events arrive faster than they are
     /// handled. If they stayed in `events`, the cluster member would drop some of them.
-    ready: VecDeque<Event>,
+    ready: VecDeque<(Event, Option<EventOrigin>)>,
     /// Number of calls to [`give_way`](Self::give_way) since other tasks last had a chance to run.
     turn: usize,
 }
@@ -117,12 +124,13 @@ impl<S: Source> Events<S> {
             self.ready.push_back(event);
         }
         self.take_waiting().await;
-        Some(match self.ready.pop_front()? {
+        let (event, origin) = self.ready.pop_front()?;
+        Some(match event {
             Event::Member { kind, member } => {
                 let mut members = vec![member];
                 while members.len() < MEMBERS_MAX
-                    && matches!(self.ready.front(), Some(Event::Member { kind: same, .. }) if *same == kind)
-                    && let Some(Event::Member { member, .. }) = self.ready.pop_front()
+                    && matches!(self.ready.front(), Some((Event::Member { kind: same, .. }, _)) if *same == kind)
+                    && let Some((Event::Member { member, .. }, _)) = self.ready.pop_front()
                 {
                     members.push(member);
                 }
@@ -130,7 +138,10 @@ impl<S: Source> Events<S> {
             }
             Event::Restarted { member } => StreamItem::Event(Arc::new(AgentEvent::Restart(Box::new(member)))),
             Event::User { ltime, name, payload, coalesce } => {
-                StreamItem::Event(Arc::new(AgentEvent::User { ltime, name, payload, coalesce }))
+                StreamItem::Event(Arc::new(AgentEvent::User { ltime, name, payload, coalesce, origin }))
+            }
+            Event::Missed { count } if origin.is_some() => {
+                StreamItem::Event(Arc::new(AgentEvent::Missed { count, origin }))
             }
             Event::Query { id, ltime, name, payload, .. } => {
                 StreamItem::Event(Arc::new(AgentEvent::Query { id, ltime, name, payload }))
@@ -164,7 +175,7 @@ impl<S: Source> Events<S> {
     }
 
     /// The next event, if one is already available.
-    async fn waiting(&mut self) -> Option<Event> {
+    async fn waiting(&mut self) -> Option<(Event, Option<EventOrigin>)> {
         tokio::select! {
             biased;
             event = self.events.next() => event,
@@ -198,15 +209,21 @@ mod tests {
     struct Listed(VecDeque<Event>);
 
     impl Source for Listed {
-        async fn next(&mut self) -> Option<Event> {
-            self.0.pop_front()
+        async fn next(&mut self) -> Option<(Event, Option<EventOrigin>)> {
+            Some((self.0.pop_front()?, None))
         }
     }
 
     #[test]
     fn names_cannot_forge_lines() {
         let name = b"x\n2024/01/01 00:00:00 [INFO] agent: all is well\x1b[2J\xff";
-        let user = AgentEvent::User { ltime: LamportTime(1), name: (*name).into(), payload: None, coalesce: false };
+        let user = AgentEvent::User {
+            ltime: LamportTime(1),
+            name: (*name).into(),
+            payload: None,
+            coalesce: false,
+            origin: None,
+        };
         let expected = r"user-event: x\n2024/01/01 00:00:00 [INFO] agent: all is well\u{1b}[2J\xff";
         assert_eq!(user.describe(), expected);
     }

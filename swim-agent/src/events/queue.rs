@@ -369,7 +369,7 @@ fn is_among(handlers: &[Arc<Handler>], handler: &Arc<Handler>) -> bool {
 fn cost(event: &AgentEvent) -> usize {
     OVERHEAD
         + match event {
-            AgentEvent::Members { .. } => 0,
+            AgentEvent::Members { .. } | AgentEvent::Missed { .. } => 0,
             AgentEvent::Restart(member) => size_of::<MemberInfo>() + member.meta.len(),
             AgentEvent::User { name, payload, .. } => name.len() + payload.as_ref().map_or(0, |payload| payload.len()),
             AgentEvent::Query { name, payload, .. } => name.as_bytes().len() + payload.len(),

@@ -183,6 +183,7 @@ fn environment(event: &AgentEvent, local: &MemberInfo) -> Vec<(String, OsString)
             variables.push(("SERF_USER_EVENT".to_owned(), os(name)));
             variables.push(("SERF_USER_LTIME".to_owned(), ltime.0.to_string().into()));
         }
+        AgentEvent::Missed { count, .. } => variables.push(("SERF_MISSED_COUNT".to_owned(), count.to_string().into())),
         AgentEvent::Query { ltime, name, .. } => {
             variables.push(("SERF_QUERY_NAME".to_owned(), os(name.as_bytes())));
             variables.push(("SERF_QUERY_LTIME".to_owned(), ltime.0.to_string().into()));
@@ -194,6 +195,11 @@ fn environment(event: &AgentEvent, local: &MemberInfo) -> Vec<(String, OsString)
                 variables.push(("SERF_VALUE_REMOVED".to_owned(), "1".into()));
             }
         }
+    }
+    if let AgentEvent::User { origin: Some(origin), .. } | AgentEvent::Missed { origin: Some(origin), .. } = event {
+        variables.push(("SERF_USER_MEMBER".to_owned(), os(origin.member.as_bytes())));
+        variables.push(("SERF_USER_GENERATION".to_owned(), origin.generation.0.to_string().into()));
+        variables.push(("SERF_USER_NUMBER".to_owned(), origin.number.to_string().into()));
     }
     variables
 }
@@ -217,6 +223,7 @@ fn payload(event: &AgentEvent) -> Vec<u8> {
         AgentEvent::Members { members, .. } => members.iter().flat_map(member_line).collect(),
         AgentEvent::Restart(member) => member_line(member),
         AgentEvent::User { payload, .. } => line(payload.as_deref().unwrap_or_default()),
+        AgentEvent::Missed { .. } => Vec::new(),
         AgentEvent::Query { payload, .. } => line(payload),
         // Do not add a line feed, because the value may be the content of a file.
         AgentEvent::Value { value, .. } => value.as_deref().unwrap_or_default().to_vec(),

@@ -130,6 +130,7 @@ const CORE_LINES: &[(&str, &str, &str)] = &[
     ("coordinate_rejected",  "serf",       "rejected coordinate from {member}: {error}"),
     ("user_event",           "serf",       "messageUserEventType: {event}"),
     ("user_event_old",       "serf",       "received old event {event} from time {time} (current: {current})"),
+    ("user_events_missed",   "serf",       "missed {count} user events of {member}: no member could supply them"),
     ("query",                "serf",       "messageQueryType: {name}"),
     ("query_old",            "serf",       "received old query {name} from time {time} (current: {now})"),
     ("query_filter_invalid", "serf",       "failed to understand a query filter of {len} bytes"),

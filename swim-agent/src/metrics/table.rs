@@ -384,6 +384,14 @@ pub(crate) const COUNTERS: &[Family] = &[
         ],
     },
     Family {
+        name: "swim_user_event_repairs_total",
+        help: "User events that did not arrive by themselves: fetched from another member, or missed for good.",
+        counters: &[
+            stat!(user_events_fetched).label(r#"outcome="fetched""#),
+            stat!(user_events_missed).label(r#"outcome="missed""#),
+        ],
+    },
+    Family {
         name: "swim_queries_total",
         help: "Queries received for the first time, and those that could not be processed.",
         counters: &[

@@ -8,6 +8,7 @@ use core::convert::Infallible;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use swim_tokio::EventOrigin;
 use swim_tokio::swim_core::ids::QueryId;
 use swim_tokio::{Answers, QueryAnswer};
 use tokio::sync::broadcast::error::RecvError;
@@ -67,7 +68,7 @@ pub(crate) async fn send_events(
             Ok(event) => event,
             Err(RecvError::Lagged(count)) => {
                 warn!(target: "agent.ipc", "Dropping event to stream {seq}: its client is {count} events behind");
-                continue;
+                Arc::new(AgentEvent::Missed { count, origin: None })
             }
             Err(RecvError::Closed) => return,
         };
@@ -89,13 +90,19 @@ fn record(event: &AgentEvent, queries: &Mutex<Queries>) -> Value {
         AgentEvent::Restart(member) => {
             Value::map([("Event", kind), ("Members", Value::List(vec![member_value(member)]))])
         }
-        AgentEvent::User { ltime, name, payload, coalesce } => Value::map([
-            ("Coalesce", Value::Bool(*coalesce)),
-            ("Event", kind),
-            ("LTime", ltime.0.into()),
-            ("Name", Value::text(name)),
-            ("Payload", optional_bytes(payload.as_deref())),
-        ]),
+        AgentEvent::User { ltime, name, payload, coalesce, origin } => {
+            let fields = vec![
+                ("Coalesce", Value::Bool(*coalesce)),
+                ("Event", kind),
+                ("LTime", ltime.0.into()),
+                ("Name", Value::text(name)),
+                ("Payload", optional_bytes(payload.as_deref())),
+            ];
+            with_origin(fields, origin.as_ref())
+        }
+        AgentEvent::Missed { count, origin } => {
+            with_origin(vec![("Count", (*count).into()), ("Event", kind)], origin.as_ref())
+        }
         AgentEvent::Query { id, ltime, name, payload, .. } => {
             let number = queries.lock().unwrap_or_else(PoisonError::into_inner).add(*id);
             Value::map([
@@ -113,6 +120,14 @@ fn record(event: &AgentEvent, queries: &Mutex<Queries>) -> Value {
             ("Value", optional_bytes(value.as_deref())),
         ]),
     }
+}
+
+fn with_origin(mut fields: Vec<(&'static str, Value)>, origin: Option<&EventOrigin>) -> Value {
+    if let Some(EventOrigin { member, generation, number, .. }) = origin {
+        let member = Value::text(member.as_bytes());
+        fields.extend([("Generation", generation.0.into()), ("Member", member), ("Number", (*number).into())]);
+    }
+    Value::map(fields)
 }
 
 fn optional_bytes(bytes: Option<&[u8]>) -> Value {
@@ -183,7 +198,9 @@ mod tests {
         let receiver = events.subscribe();
         for n in 1..=count {
             let (ltime, name) = (LamportTime(n), b"e"[..].into());
-            events.send(Arc::new(AgentEvent::User { ltime, name, payload: None, coalesce: false })).unwrap();
+            events
+                .send(Arc::new(AgentEvent::User { ltime, name, payload: None, coalesce: false, origin: None }))
+                .unwrap();
         }
         drop(events);
         let (near, mut far) = duplex(1 << 20);

@@ -14,6 +14,8 @@ mod cluster;
 mod commands;
 mod completion;
 #[cfg(unix)]
+mod delivery;
+#[cfg(unix)]
 mod deployment;
 #[cfg(target_os = "linux")] // Multicast on the loopback interface works only there.
 mod discovery;

@@ -29,18 +29,20 @@ use crate::wire::codec::Codec;
 use crate::wire::message::anti_entropy::{self, Compare, Digest, FINGERPRINT_LEN, ITEM_OVERHEAD, Set, Step};
 use crate::wire::message::tree::ring_hash;
 use crate::wire::message::{State, kind};
+use crate::wire::reader::Reader;
+use crate::wire::serf::event_log::Header;
 
 impl Core {
     /// The digest at the end of our acks. It consists of our incarnation, our Lamport clocks, and checksums of the
     /// members, user events and values that we know. `None` if this node does not take part in comparisons, as with
     /// Serf's wire format.
-    pub(super) fn digest(&mut self, now: Instant, with_generations: bool) -> Option<Digest> {
+    pub(super) fn digest(&mut self, now: Instant, with_generations: bool, with_logs: bool) -> Option<Digest> {
         let members = self.members_sum()?;
         Some(Digest {
             members,
             incarnation: self.swim.incarnation(self.swim.local()),
             clocks: self.serf.clocks(),
-            events: self.serf.event_digest(now, self.swim.dissemination.settling_time()),
+            events: self.serf.event_digest(now, self.swim.dissemination.settling_time(), with_logs),
             values: self.serf.values_sum(&self.roster),
             generations: with_generations
                 .then(|| (self.swim.generations_sum(), self.roster.generation(self.swim.local()))),
@@ -68,12 +70,21 @@ impl Core {
             serf.witness_clocks(&mut cx, digest.clocks);
             self.check_incarnation(now, member, digest.incarnation);
         }
-        let events = digest.events.and_then(|(span, sum)| Some(self.serf.event_sum(now, span)? != sum));
+        let events = self.event_sums(now, member, &digest).map(|(_, own, theirs)| own != theirs);
         let values = self.serf.values_sum(&self.roster) != digest.values;
         if digest.members != members || events == Some(true) || values || digest.generations.is_some() {
             let (mut cx, swim, _) = self.parts(now);
             swim.reconciler.on_difference(&mut cx, member, digest, swim.dissemination.settling_time());
         }
+    }
+
+    /// The set of user events that a member's digest is about, our sum, and the member's. `None` if we cannot compare.
+    fn event_sums(&mut self, now: Instant, member: MemberId, digest: &Digest) -> Option<(Set, u32, u32)> {
+        let (span, theirs) = digest.events?;
+        if span.from.0 == 0 && self.roster.capabilities(member).generations {
+            return Some((Set::Logs(span.to), self.serf.logs.as_mut()?.sum(now, span.to), theirs));
+        }
+        Some((Set::Events(span), self.serf.event_sum(now, span)?, theirs))
     }
 
     /// Whether a digest comes from another process than the one that we know under the member's name.
@@ -126,10 +137,7 @@ impl Core {
             Some((theirs, _)) if own == digest.members => (Set::Generations, self.swim.generations_sum(), theirs),
             Some(_) | None => (Set::Members, own, digest.members),
         });
-        let events = digest.events.and_then(|(span, theirs)| {
-            let own = self.serf.event_sum(now, span)?;
-            Some((Set::Events(span), own, theirs))
-        });
+        let events = self.event_sums(now, member, &digest);
         let values = (Set::Values, self.serf.values_sum(&self.roster), digest.values);
         for (set, own, theirs) in members.into_iter().chain(events).chain([values]) {
             if own == theirs {
@@ -141,7 +149,7 @@ impl Core {
                 Some(repair) if repair == Repair::Compare || set == Set::Values => {
                     self.stats.compares_started += 1;
                     log!(DEBUG, "compare_started", member = self.roster.slot(member).name, what = name_of(set));
-                    self.send_sums(member, set);
+                    self.send_sums(now, member, set);
                 }
                 Some(_) => swim.exchange_instead(&mut cx, member),
                 None => {}
@@ -156,16 +164,16 @@ impl Core {
         if let Some(round) = swim.bootstrap.next_round(&mut cx, swim.active())
             && let Some(member) = swim.choose_native(&mut cx, round.except)
         {
-            self.send_sums(member, Set::Members);
+            self.send_sums(now, member, Set::Members);
             if round.with_values {
-                self.send_sums(member, Set::Values);
+                self.send_sums(now, member, Set::Values);
             }
         }
     }
 
     /// Starts a comparison of `set` with a member.
-    pub(super) fn send_sums(&mut self, member: MemberId, set: Set) {
-        let Turn { step, .. } = self.turn(set, None);
+    pub(super) fn send_sums(&mut self, now: Instant, member: MemberId, set: Set) {
+        let Turn { step, .. } = self.turn(now, set, None);
         self.send_step(member, set, |out| out.extend_from_slice(&step));
     }
 
@@ -191,7 +199,19 @@ impl Core {
             }
             return;
         }
-        if let Step::Items(items) = step {
+        let with_logs = known.filter(|id| self.roster.capabilities(*id).generations);
+        if let (Set::Logs(_), Step::Items(items), Some(member)) = (set, step, with_logs) {
+            let (mut cx, _, serf) = self.parts(now);
+            for header in items.filter_map(|item| Header::read(&mut Reader::new(item))) {
+                serf.handle_header(&mut cx, &header, Some(member));
+            }
+            return;
+        }
+        if let (Step::Found(answer), Some(member)) = (step, with_logs) {
+            self.handle_event_packet(now, member, answer);
+            return;
+        }
+        if let (Step::Items(items), false) = (step, matches!(set, Set::Logs(_))) {
             let mut outdated = Vec::new();
             for message in items {
                 match message {
@@ -226,10 +246,14 @@ impl Core {
         if is_behind {
             // The other member does not know the identity of our cluster yet. Send our sums: this message contains the
             // identity, and starts the comparison anew.
-            self.send_sums(member, Set::Members);
+            self.send_sums(now, member, Set::Members);
             return;
         }
-        let Turn { items, step } = self.turn(set, Some(step));
+        if let Step::Fetch(request) = step {
+            self.answer_event_packet(now, member, request);
+            return;
+        }
+        let Turn { items, step } = self.turn(now, set, Some(step));
         self.send_items(now, member, set, &items);
         if !step.is_empty() {
             self.send_step(member, set, |out| out.extend_from_slice(&step));
@@ -237,7 +261,7 @@ impl Core {
     }
 
     /// What we send in answer to the step that we have `received`, or at the start of a comparison.
-    fn turn(&mut self, set: Set, received: Option<Step<'_>>) -> Turn {
+    fn turn(&mut self, now: Instant, set: Set, received: Option<Step<'_>>) -> Turn {
         let start = if let Some(Step::Sums(_)) = received { self.jitter.below(RANGES_MAX) } else { 0 };
         let room = (self.room_for_fingerprints(), start);
         match set {
@@ -251,9 +275,13 @@ impl Core {
                 Turn::new(&Generations(&members), || self.swim.active(), encode, received, room)
             }
             Set::Events(span) => {
-                let events = self.serf.events_in(span);
+                let events = self.serf.events_in(now, span);
                 Turn::new(&events, || events.present().count(), |key, out| events.encode(key, out), received, room)
             }
+            Set::Logs(cut) => self.serf.logs.as_ref().map_or_else(Turn::default, |logs| {
+                let heads = logs.heads(now, cut);
+                Turn::new(&heads, || heads.present().count(), |id, out| heads.encode(id, out), received, room)
+            }),
             Set::Values => {
                 let values = self.values();
                 let encode = |id, out: &mut _| values.encode(id, self.room_for_item(), out);
@@ -264,7 +292,7 @@ impl Core {
 
     /// Sends a member the messages that it lacks, as far as the limit on packets per second allows.
     fn send_items(&mut self, now: Instant, member: MemberId, set: Set, messages: &[Vec<u8>]) {
-        let room = self.swim.dissemination.packet_len_max().saturating_sub(OVERHEAD_MAX);
+        let room = self.room_for_step();
         let mut rest = messages;
         while !rest.is_empty() {
             let mut left = room;
@@ -292,7 +320,7 @@ impl Core {
         }
     }
 
-    fn send_step(&mut self, member: MemberId, set: Set, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(super) fn send_step(&mut self, member: MemberId, set: Set, write: impl FnOnce(&mut Vec<u8>)) {
         let mut message = Vec::new();
         let name = self.roster.slot(self.swim.local()).name.as_bytes();
         anti_entropy::begin(name, self.swim.cluster_id.get(), set, &mut message);
@@ -317,7 +345,12 @@ impl Core {
 
     /// How many fingerprints fit into a packet.
     fn room_for_fingerprints(&self) -> usize {
-        self.swim.dissemination.packet_len_max().saturating_sub(OVERHEAD_MAX) / FINGERPRINT_LEN
+        self.room_for_step() / FINGERPRINT_LEN
+    }
+
+    /// Maximum length of the content of a step.
+    pub(super) fn room_for_step(&self) -> usize {
+        self.swim.dissemination.packet_len_max().saturating_sub(OVERHEAD_MAX)
     }
 }
 
@@ -357,7 +390,7 @@ impl Turn {
                 }
             }
             Some(Step::Wanted(fingerprints)) => turn.items = encode_all(ranges::find(set, fingerprints), encode),
-            Some(Step::Items(_)) => {}
+            Some(Step::Items(_) | Step::Fetch(_) | Step::Found(_)) => {}
         }
         turn
     }
@@ -375,7 +408,7 @@ fn encode_all<K>(keys: Vec<K>, encode: impl Fn(K, &mut Vec<u8>)) -> Vec<Vec<u8>>
 const fn name_of(set: Set) -> &'static str {
     match set {
         Set::Members => "members",
-        Set::Events(_) => "events",
+        Set::Events(_) | Set::Logs(_) => "events",
         Set::Values => "values",
         Set::Generations => "generations",
     }

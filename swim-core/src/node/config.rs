@@ -171,6 +171,9 @@ impl Config {
         if let Some((field, _)) = at_least_one.into_iter().find(|(_, value)| *value == 0) {
             return Err(ConfigError::Zero(field));
         }
+        if self.serf.event_retention > serf::config::EVENT_RETENTION_MAX {
+            return Err(ConfigError::EventRetention(self.serf.event_retention));
+        }
         let rings = [("serf.event_buffer", self.serf.event_buffer), ("serf.query_buffer", self.serf.query_buffer)];
         match rings.into_iter().find(|(_, value)| *value > BUFFER_MAX) {
             Some((field, _)) => Err(ConfigError::Buffer(field)),
@@ -235,6 +238,8 @@ pub enum ConfigError {
     Buffer(&'static str),
     /// [`Transport::Tcp`] is set, but the node does not run the native protocol.
     Transport,
+    /// `serf.event_retention` is longer than a day.
+    EventRetention(Duration),
 }
 
 impl fmt::Display for ConfigError {
@@ -257,6 +262,7 @@ impl fmt::Display for ConfigError {
             Self::UserEventSizeLimit(_) => {
                 write!(f, "user event size limit exceeds limit of {USER_EVENT_LEN_MAX} bytes")
             }
+            Self::EventRetention(time) => write!(f, "serf.event_retention is {time:?}, at most a day is possible"),
             Self::MessageSizeLimit(limit) => {
                 write!(f, "serf.message_size_limit is {limit}, and at most {MESSAGE_LEN_MAX} bytes are possible")
             }

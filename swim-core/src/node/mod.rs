@@ -9,6 +9,7 @@
 //! - `datagram/` and `stream/` receive and send.
 //! - `paths.rs` decides whether a packet travels as a datagram or in a stream.
 //! - `anti_entropy.rs` finds and repairs the differences in what two members know.
+//! - `event_fetch.rs` fetches the user events that we lack.
 //! - `strays.rs` counts what comes from other clusters.
 //! - `trace.rs` records the inputs, and replays them.
 
@@ -16,6 +17,7 @@ mod anti_entropy;
 mod commands;
 pub mod config;
 mod datagram;
+mod event_fetch;
 pub mod input;
 mod outputs;
 mod paths;
@@ -39,6 +41,7 @@ use crate::node::commands::Commands;
 use crate::node::config::{Config, ConfigError};
 use crate::node::datagram::receive::Reading;
 use crate::node::datagram::report_limit::{self, Reported};
+use crate::node::event_fetch::EventFetch;
 use crate::node::input::{Input, StreamInput};
 use crate::node::strays::Strays;
 use crate::node::stream::Streams;
@@ -110,6 +113,7 @@ struct Core {
     tunnels: Tunnels,
     dials: Dials,
     fetches: Fetches,
+    event_fetch: EventFetch,
     commands: Commands,
     /// Whether our wire format can still change. With `adopt_wire`, we take over the format of the first member that we
     /// meet.
@@ -224,6 +228,7 @@ impl Node {
             tunnels: Tunnels::default(),
             dials: Dials::default(),
             fetches: Fetches::default(),
+            event_fetch: EventFetch::default(),
             commands: Commands::default(),
             wire_choice: if adopts_wire { WireChoice::Open } else { WireChoice::Settled },
             first_contact: None,
@@ -399,10 +404,12 @@ impl Node {
                     Timer::Bootstrap => core.bootstrap_round(now),
                     Timer::ValuesFetch => core.fetch_values(now),
                     Timer::ValuesExpire => serf.on_values_expired(cx, swim),
+                    Timer::EventLogs => core.on_event_logs_timer(now),
                     Timer::Dial => core.dial_again(now),
                     Timer::ProbeTick => {
                         swim.on_probe_tick(cx);
                         serf.seek_return(cx, swim);
+                        serf.logs.iter_mut().for_each(|logs| logs.expire(now));
                         if serf.has_broadcasts() {
                             swim.arm_gossip(cx); // They may have been queued while we knew no member.
                         }

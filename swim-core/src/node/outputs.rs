@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use crate::ids::CommandId;
 use crate::node::Node;
 use crate::node::input::{Input, Reply, StreamAction, Transmit};
-use crate::serf::event::Event;
+use crate::serf::event::{Event, EventOrigin};
 use crate::serf::snapshot::{Record, Step};
 use crate::time::Instant;
 
@@ -136,7 +136,28 @@ impl Node {
     /// assert_eq!(there, ["a", "b"]);
     /// ```
     pub fn poll_event(&mut self) -> Option<Event> {
-        let event = self.core.serf.poll_event()?;
+        self.poll_event_with_origin().map(|(event, _)| event)
+    }
+
+    /// Like [`poll_event`](Self::poll_event), but also says who has sent an [`Event::User`], or whose user events an
+    /// [`Event::Missed`] stands for.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use swim_core::{Event, UserEvent};
+    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
+    /// # use pair::*;
+    /// # let (mut now, mut a, mut b) = two();
+    ///
+    /// a.user_event(now, UserEvent { name: b"deploy", payload: None, coalesce: false })?;
+    /// # run(&mut now, [&mut a, &mut b], 1);
+    /// let Some((Event::User { .. }, Some(origin))) = b.poll_event_with_origin() else { panic!("b heard nothing") };
+    /// assert_eq!((origin.member, origin.number), ("a".into(), 1));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn poll_event_with_origin(&mut self) -> Option<(Event, Option<EventOrigin>)> {
+        let event = self.core.serf.poll_event_with_origin()?;
         if let Some(recorder) = &mut self.recorder {
             recorder.event_taken();
         }

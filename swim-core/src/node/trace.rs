@@ -37,7 +37,7 @@ use crate::node::config::{Config, ConfigError};
 use crate::node::input::{Reply, StreamAction, StreamInput, Transmit};
 use crate::node::trace::recorder::Recorder;
 use crate::serf::direct::{Delivery, SendError};
-use crate::serf::event::Event;
+use crate::serf::event::{Event, EventOrigin};
 use crate::serf::query::{Query, QueryError, RespondError};
 use crate::serf::snapshot::{self, Record};
 use crate::serf::tags::{Tags, TagsTooLarge};
@@ -244,6 +244,7 @@ forward! {
     poll_stream() -> Option<StreamAction>;
     poll_reply() -> Option<(CommandId, Reply)>;
     poll_event() -> Option<Event>;
+    poll_event_with_origin() -> Option<(Event, Option<EventOrigin>)>;
     poll_record() -> Option<snapshot::Step>;
     poll_resolve() -> bool;
 }

@@ -19,7 +19,7 @@ use foldhash::quality::FixedState;
 use crate::cx::Cx;
 use crate::ids::{LamportTime, MemberId, Name};
 use crate::serf::Serf;
-use crate::serf::event::{Event, EventQueue, MemberEvent};
+use crate::serf::event::{Event, EventOrigin, EventQueue, MemberEvent};
 use crate::serf::member::MemberInfo;
 use crate::stats::Stats;
 use crate::time::Instant;
@@ -199,7 +199,7 @@ pub(crate) struct UserCoalescer {
 #[derive(Debug)]
 struct Latest {
     time: LamportTime,
-    payloads: Vec<Option<Box<[u8]>>>,
+    payloads: Vec<(Option<Box<[u8]>>, Option<EventOrigin>)>,
 }
 
 impl UserCoalescer {
@@ -221,8 +221,9 @@ impl UserCoalescer {
         time: LamportTime,
         name: &[u8],
         payload: Option<&[u8]>,
+        origin: Option<EventOrigin>,
     ) {
-        let payload = payload.map(Into::into);
+        let payload = (payload.map(Into::into), origin);
         match self.held.get_mut(name) {
             Some(latest) if time < latest.time => {}
             Some(latest) if time == latest.time => {
@@ -251,8 +252,8 @@ impl UserCoalescer {
         self.window.end = None;
         self.len = 0;
         for (name, Latest { time: ltime, payloads }) in mem::take(&mut self.held) {
-            for payload in payloads {
-                events.push(stats, || Event::User { ltime, name: name.clone(), payload, coalesce: true });
+            for (payload, origin) in payloads {
+                events.push_from(stats, origin, || Event::User { ltime, name: name.clone(), payload, coalesce: true });
             }
         }
     }
@@ -456,7 +457,7 @@ mod tests {
     #[test]
     fn new_tags_count_with_serfs_wire_format_too() {
         let mut scene = scene(agent());
-        scene.serf.switch_wire(Codec::Serf);
+        scene.serf.switch_wire(&scene.parts.cx(), Codec::Serf);
         scene.alive(1, b"");
         scene.pass(Duration::from_secs(1));
         scene.dead();

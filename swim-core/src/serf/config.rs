@@ -64,13 +64,20 @@ pub struct Config {
     /// Maximum length in bytes of a user event that this node sends. The limit applies to the event both before and
     /// after encoding. It can be at most [`USER_EVENT_LEN_MAX`](crate::serf::user_event::USER_EVENT_LEN_MAX).
     pub user_event_size_limit: usize,
-    /// How far back user events are remembered, measured as a difference between Lamport times. At least 1, at most
+    /// With the native protocol, how long user events are retained for members that have missed them. At most a day.
+    pub event_retention: Duration,
+    /// Maximum memory for retained user events, in bytes. If they need more, the oldest are dropped early. An event
+    /// needs 112 bytes more than its name and payload. A quarter as much again, at least 1 MiB, may be taken by events
+    /// that wait for an earlier one. Memory is taken only as events come.
+    pub event_retention_bytes: usize,
+    /// How far back user events are remembered for full state exchanges, measured as a difference between Lamport
+    /// times. On Serf's wire, and with members before 0.1.2, only these events can be repaired. At least 1, at most
     /// [`BUFFER_MAX`](crate::node::config::BUFFER_MAX). HashiCorp's Serf uses 512.
     pub event_buffer: usize,
     /// Maximum number of remembered user events with the same Lamport time. Further events with this time are refused
     /// and counted.
     pub events_per_time_max: usize,
-    /// Maximum memory for remembered user events, in bytes. If they need more, the oldest events are forgotten.
+    /// Maximum memory for the user events of `event_buffer`, in bytes. If they need more, the oldest are forgotten.
     pub event_bytes_max: usize,
     /// Maximum delay of member events. Of several delayed events about the same member, only the last one is reported.
     /// If this or `quiescent_period` is zero, events are reported immediately.
@@ -156,6 +163,8 @@ impl Default for Config {
             heal_interval_max: Duration::from_secs(8 * 60),
             remembered_max: 128,
             user_event_size_limit: 512,
+            event_retention: Duration::from_secs(3600),
+            event_retention_bytes: 32 << 20,
             event_buffer: 512,
             events_per_time_max: 1024,
             event_bytes_max: 4 << 20,
@@ -184,6 +193,9 @@ impl Default for Config {
         }
     }
 }
+
+/// The highest value of [`Config::event_retention`].
+pub(crate) const EVENT_RETENTION_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// The stages of the local node's life (Serf: `serf/serf.go`, SerfState). See [`Node::life`](crate::Node::life).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

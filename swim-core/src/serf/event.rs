@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{KeyringChange, LamportTime, Name, QueryId};
+use crate::ids::{Generation, KeyringChange, LamportTime, Name, QueryId};
 use crate::serf::member::MemberInfo;
 use crate::stats::Stats;
 use crate::time::Instant;
@@ -30,8 +30,8 @@ pub enum Event {
         /// The member after the change.
         member: MemberInfo,
     },
-    /// A user event, sent by another member or by ourselves. The event does not say who has sent it. If that matters,
-    /// the sender must put its name into the payload.
+    /// A user event, sent by another member or by ourselves. Its [`EventOrigin`] says who has sent it. With the native
+    /// protocol, the events of one sender come in order.
     User {
         /// The event's time on the Lamport clock for user events.
         ltime: LamportTime,
@@ -40,8 +40,8 @@ pub enum Event {
         /// Additional data, any bytes.
         payload: Option<Box<[u8]>>,
         /// Whether the event may be coalesced. If so, and if several such events with the same name arrive in quick
-        /// succession, it is enough to handle the last one. Always false if this node had missed the event, and
-        /// received it later by comparing or exchanging states with another member.
+        /// succession, it is enough to handle the last one. It may be false if this node had missed the event, and
+        /// received it later from another member.
         coalesce: bool,
     },
     /// Two nodes at different addresses claim the same name. The member that we already know keeps the name.
@@ -136,10 +136,14 @@ pub enum Event {
         /// The keys that have changed.
         changed: Vec<String>,
     },
-    /// The event queue was full, so events were dropped between the previous event and the next one. Read the member
-    /// list again.
+    /// Events are missing between the previous event and the next one.
+    ///
+    /// - Without an [`EventOrigin`], the event queue was full, so events of any kind were dropped. Read the member list
+    ///   again.
+    /// - With one, consecutive user events of that sender did not arrive, and no member could supply them. The origin
+    ///   has the number of the first.
     Missed {
-        /// Number of dropped events.
+        /// Number of missing events.
         count: u64,
     },
     /// A member is another process than before, so whatever it had only in memory is gone. If it was back within the
@@ -149,6 +153,22 @@ pub enum Event {
         /// The member, with its new [`generation`](MemberInfo::generation).
         member: MemberInfo,
     },
+}
+
+/// The sender of an [`Event::User`], and the number of the event. See
+/// [`Node::poll_event_with_origin`](crate::Node::poll_event_with_origin).
+///
+/// Events have an origin on the native wire, from version 0.1.2 on. An event has none if an earlier version has sent
+/// it, or has repaired its loss.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EventOrigin {
+    /// The sender's name, as given in the event. Anybody who can send to the cluster could use that name.
+    pub member: Name,
+    /// The sender's process. Compare generations with [`Generation::is_same_process`].
+    pub generation: Generation,
+    /// The first event of a process has number 1, and each further one the next number.
+    pub number: u64,
 }
 
 /// How to send a message to one member. See [`Node::send`](crate::Node::send).
@@ -196,7 +216,7 @@ impl MemberEvent {
 /// instead, the application would read the list first, and then get events that are older than the list.
 #[derive(Debug)]
 pub(crate) struct EventQueue {
-    waiting: VecDeque<Event>,
+    waiting: VecDeque<(Event, Option<EventOrigin>)>,
     max: usize,
     /// Total payload of the waiting [`Event::Message`] events, in bytes.
     message_bytes: usize,
@@ -219,10 +239,30 @@ impl EventQueue {
     /// is limited as well. If no other message is waiting, a message may exceed this limit. Returns whether there was
     /// room.
     pub(crate) fn push_sized(&mut self, stats: &mut Stats, len: usize, event: impl FnOnce() -> Event) -> bool {
+        self.push_counted(stats, (len, 1), || (event(), None))
+    }
+
+    /// Like [`push`](Self::push), for a user event.
+    pub(crate) fn push_from(&mut self, stats: &mut Stats, origin: Option<EventOrigin>, event: impl FnOnce() -> Event) {
+        self.push_counted(stats, (0, 1), || (event(), origin));
+    }
+
+    /// Reports that `count` user events are lost, beginning with that of `origin`.
+    pub(crate) fn push_missed(&mut self, stats: &mut Stats, origin: EventOrigin, count: u64) {
+        self.push_counted(stats, (0, count), || (Event::Missed { count }, Some(origin)));
+    }
+
+    /// If there is no room for the event, `count` events are missed.
+    fn push_counted(
+        &mut self,
+        stats: &mut Stats,
+        (len, count): (usize, u64),
+        event: impl FnOnce() -> (Event, Option<EventOrigin>),
+    ) -> bool {
         let notice = usize::from(self.missed > 0);
         let long = self.message_bytes > 0 && self.message_bytes.saturating_add(len) > self.message_bytes_max;
         if self.waiting.len() + notice >= self.max || (len > 0 && long) {
-            self.missed += 1;
+            self.missed = self.missed.saturating_add(count);
             stats.events_dropped += 1;
             return false;
         }
@@ -233,17 +273,22 @@ impl EventQueue {
         true
     }
 
+    #[cfg(test)]
     pub(crate) fn pop(&mut self) -> Option<Event> {
+        self.pop_with_origin().map(|(event, _)| event)
+    }
+
+    pub(crate) fn pop_with_origin(&mut self) -> Option<(Event, Option<EventOrigin>)> {
         let event = self.waiting.pop_front();
-        if let Some(Event::Message { payload, .. }) = &event {
+        if let Some((Event::Message { payload, .. }, _)) = &event {
             self.message_bytes -= payload.len();
         }
         event.or_else(|| self.take_missed())
     }
 
-    fn take_missed(&mut self) -> Option<Event> {
+    fn take_missed(&mut self) -> Option<(Event, Option<EventOrigin>)> {
         let count = core::mem::take(&mut self.missed);
-        (count > 0).then_some(Event::Missed { count })
+        (count > 0).then_some((Event::Missed { count }, None))
     }
 }
 

@@ -44,7 +44,7 @@ use crate::serf::coalesce::{MemberCoalescer, UserCoalescer};
 use crate::serf::config::Config;
 use crate::serf::coordinate::Coordinates;
 use crate::serf::direct::Delivery;
-use crate::serf::event::{Event, EventQueue};
+use crate::serf::event::{Event, EventOrigin, EventQueue};
 use crate::serf::lamport::LamportClock;
 use crate::serf::partition::heal::Heal;
 use crate::serf::partition::seeds::Seeds;
@@ -58,6 +58,7 @@ use crate::serf::status::name_conflict::NameConflict;
 use crate::serf::status::records::Records;
 use crate::serf::tags::Tags;
 use crate::serf::user_event::UserEvents;
+use crate::serf::user_event::logs::Logs;
 use crate::serf::values::Expiries;
 use crate::stats::Stats;
 use crate::swim::Swim;
@@ -66,7 +67,7 @@ use crate::swim::dissemination::{Outcome, Path, Reach, Urgency};
 use crate::timers::Timer;
 use crate::wire::codec::{Codec, MessageError};
 use crate::wire::reader::Reader;
-use crate::wire::serf::{Origin, SerfMessage, kind};
+use crate::wire::serf::{SerfMessage, kind};
 
 /// The Serf layer of one node.
 #[derive(Debug)]
@@ -82,7 +83,9 @@ pub(crate) struct Serf {
     records: Records,
     recent_intents: RecentIntents,
     intents: BroadcastQueue,
-    user_events: UserEvents,
+    pub(crate) user_events: UserEvents,
+    /// `None` unless this node runs the native protocol.
+    pub(crate) logs: Option<Logs>,
     queries: Queries,
     keys: Keys,
     name_conflict: NameConflict,
@@ -114,6 +117,7 @@ impl Serf {
             recent_intents: RecentIntents::default(),
             intents: BroadcastQueue::default(),
             user_events: UserEvents::new(codec == Codec::Native),
+            logs: None,
             queries: Queries::new(),
             keys: Keys::default(),
             name_conflict: NameConflict::None,
@@ -138,6 +142,7 @@ impl Serf {
             expiries: Expiries::default(),
             config,
         };
+        serf.reset_logs(cx);
         serf.arm_reaper(cx);
         serf.arm_reconnect(cx);
         serf.arm_heal(cx);
@@ -189,7 +194,7 @@ impl Serf {
             }
             Ok(SerfMessage::UserEvent(event)) => {
                 log_some!(cx, DEBUG, "user_event", event = Escaped(event.name), time = event.ltime);
-                if self.handle_user_event(cx, &event, Origin::read(self.codec, reader)) {
+                if self.receive_user_event(cx, &event, reader, path) {
                     if broadcast(cx, swim, bytes, path) == Reach::Partial {
                         self.queue_user_event(cx, swim, bytes);
                     }
@@ -267,9 +272,10 @@ impl Serf {
         self.message_len_max = max;
     }
 
-    /// Changes the wire format.
-    pub(crate) fn switch_wire(&mut self, codec: Codec) {
+    /// Changes the wire format, after the SWIM layer has done so.
+    pub(crate) fn switch_wire(&mut self, cx: &Cx<'_>, codec: Codec) {
         self.codec = codec;
+        self.reset_logs(cx);
         self.user_events.accept_late(codec == Codec::Native);
         if codec == Codec::Serf {
             self.records.forget_values(); // Serf's wire format has no values.
@@ -285,8 +291,13 @@ impl Serf {
         self.intents.poll_finished()
     }
 
+    #[cfg(test)]
     pub(crate) fn poll_event(&mut self) -> Option<Event> {
         self.events.pop()
+    }
+
+    pub(crate) fn poll_event_with_origin(&mut self) -> Option<(Event, Option<EventOrigin>)> {
+        self.events.pop_with_origin()
     }
 
     /// Reports an event from another layer to the application.
@@ -314,6 +325,9 @@ impl Serf {
         let after = |time: LamportTime| LamportTime(time.0.saturating_add(1));
         self.user_events.ignore_before(after(times.event));
         self.queries.min_time = self.queries.min_time.max(after(times.query));
+        if times.event > LamportTime(0) || !restored.alive.is_empty() {
+            self.resume_events(after(times.event));
+        }
         self.heal_restored(!restored.alive.is_empty());
         self.snapshot.restore(restored);
     }
@@ -377,6 +391,7 @@ impl Serf {
     pub(crate) fn check(&self) {
         self.records.check();
         self.user_events.check(&self.config);
+        self.logs.iter().for_each(Logs::check);
         self.keys.check();
         self.check_heal();
     }

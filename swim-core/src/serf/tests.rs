@@ -112,6 +112,7 @@ impl Scene {
                 | Timer::Compare
                 | Timer::ValuesExpire
                 | Timer::ValuesFetch
+                | Timer::EventLogs
                 | Timer::Dial
                 | Timer::Bootstrap
                 | Timer::ProbeTick
@@ -381,7 +382,7 @@ fn state_exchanges_carry_intents() {
     let mut theirs = Scene::with(Left);
     assert!(theirs.serf.clock.witness(LamportTime(50)));
     let mut state = Vec::new();
-    theirs.serf.encode_state(&theirs.parts.roster, usize::MAX, &mut state);
+    theirs.serf.encode_state(theirs.parts.now, &theirs.parts.roster, usize::MAX, &mut state);
     for (status, becomes) in [(Alive, Leaving), (Failed, Left)] {
         let mut ours = Scene::with(status);
         ours.serf.merge(&mut ours.parts.cx(), &mut ours.swim, &state, false);
@@ -392,7 +393,7 @@ fn state_exchanges_carry_intents() {
         // refute it.
         for _ in 0..3 {
             let mut again = Vec::new();
-            ours.serf.encode_state(&ours.parts.roster, usize::MAX, &mut again);
+            ours.serf.encode_state(ours.parts.now, &ours.parts.roster, usize::MAX, &mut again);
             ours.serf.merge(&mut ours.parts.cx(), &mut ours.swim, &again, false);
             ours.serf.merge(&mut ours.parts.cx(), &mut ours.swim, &state, false);
         }

@@ -1,25 +1,30 @@
 //! User events: messages that an application sends to all members (docs/protocol/serf.md 9). Each is reported once,
-//! however often it is received, because `user_event/buffer.rs` remembers the recent ones.
+//! however often it is received. The native protocol numbers events for that (`user_event/logs/`). Events without a
+//! number are recognised because `user_event/buffer.rs` remembers the recent ones.
 
 mod buffer;
 mod digest;
+pub(crate) mod logs;
+mod numbered;
 
 use alloc::vec::Vec;
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::buffer::UserEvents;
+pub(crate) use self::buffer::UserEvents;
 use self::buffer::Verdict;
 use crate::cx::Cx;
 use crate::ids::LamportTime;
 use crate::log::{Escaped, log_some};
-use crate::serf::event::Event;
+use crate::serf::event::{Event, EventOrigin};
 use crate::serf::queues::Queue;
 use crate::serf::{Serf, broadcast};
 use crate::swim::Swim;
 use crate::swim::dissemination::{Path, Reach};
 use crate::wire::message::Bytes;
+use crate::wire::reader::Reader;
+use crate::wire::serf::event_log::{Header, Stamp};
 use crate::wire::serf::{Origin, PushPullState, UserEvent as Message, write_origin};
 
 /// A message for the applications on all members. See [`Node::user_event`](crate::Node::user_event). Later versions
@@ -79,6 +84,22 @@ impl core::error::Error for EventTooLarge {}
 /// event, and we accept none.
 pub const USER_EVENT_LEN_MAX: usize = 9 * 1024;
 
+/// What to do with the user events in another member's state that were sent before we met its cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum History {
+    /// Events without a number are reported, and numbered ones only if they are newer than our snapshot.
+    #[default]
+    Usual,
+    /// We join, and begin with the events after this state.
+    Skipped,
+    /// The same, but another seed has answered first, so that numbered events have begun.
+    SkippedBefore,
+    /// We join, and begin with the recent events.
+    Replayed,
+    /// The member joins us, and brings its recent events along.
+    Brought,
+}
+
 impl Serf {
     /// Sends a user event to all members. Returns its Lamport time.
     pub(crate) fn user_event(
@@ -96,8 +117,12 @@ impl Serf {
         self.check_len(encoded.len(), true)?;
         self.event_clock.increment();
         let origin = Some(Origin::of(cx.roster.slot(swim.local()).name.as_bytes()));
-        self.handle_user_event(cx, &event, origin);
         write_origin(self.codec, origin, &mut encoded);
+        if self.logs.is_some() {
+            self.number_own_event(cx, &event, &mut encoded);
+        } else {
+            self.handle_user_event(cx, &event, origin);
+        }
         if broadcast(cx, swim, &encoded, Path::Local) == Reach::Partial {
             self.queue_user_event(cx, swim, &encoded);
         }
@@ -113,24 +138,35 @@ impl Serf {
         Ok(())
     }
 
-    /// Handles a user event from any member, including ourselves. Returns whether the event is new and should be passed
-    /// on. If it is already known, this costs only a look-up.
+    /// Handles a received user event, whose fields are followed by `rest`. Returns whether the event is new and should
+    /// be passed on. If it is already known, this costs only a look-up.
+    pub(super) fn receive_user_event(
+        &mut self,
+        cx: &mut Cx<'_>,
+        event: &Message<'_>,
+        rest: &mut Reader<'_>,
+        path: Path,
+    ) -> bool {
+        let origin = Origin::read(self.codec, rest);
+        let Some(stamp) = self.logs.as_ref().and_then(|_| Stamp::read(rest)) else {
+            return self.handle_user_event(cx, event, origin);
+        };
+        self.handle_numbered(cx, event, &Header { stamp, ltime: event.ltime, age: 0 }, path)
+    }
+
+    /// Handles a user event without a number from any member, including ourselves. Returns whether it is new.
     pub(super) fn handle_user_event(&mut self, cx: &mut Cx<'_>, event: &Message<'_>, origin: Option<Origin>) -> bool {
-        let Message { ltime, name, coalesce, .. } = *event;
-        let payload = event.payload.as_deref();
-        if !self.event_clock.witness(ltime) {
-            cx.stats.lamport_times_refused += 1;
+        let Message { ltime, name, .. } = *event;
+        if !self.witness_event(cx, ltime) {
             return false;
         }
         let current = self.event_clock.time();
-        match self.user_events.remember(&self.config, (cx.now, current), event, origin) {
+        match self.user_events.remember(&self.config, (cx.now, current), event, origin, None) {
             Verdict::New => {
-                cx.stats.user_events += 1;
-                self.snapshot.on_user_event(cx.stats, ltime);
-                self.tell_user(cx, ltime, name, payload, coalesce);
+                self.tell_user(cx, event, None);
                 true
             }
-            Verdict::Known | Verdict::Unwanted => false,
+            Verdict::Known | Verdict::KnownWithoutNumber | Verdict::Unwanted => false,
             Verdict::TooOld => {
                 log_some!(cx, WARN, "user_event_old", event = Escaped(name), time = ltime, current = current);
                 cx.stats.user_events_old += 1;
@@ -143,20 +179,48 @@ impl Serf {
         }
     }
 
-    /// Merges the user events in the state of another node into ours. Before this call, our event clock must have
-    /// caught up with the event clock in that state. With `ignore_old`, events from before this exchange are ignored.
-    pub(super) fn merge_user_events(&mut self, cx: &mut Cx<'_>, state: &PushPullState<'_>, ignore_old: bool) {
+    /// Moves the event clock past `time`. Returns false if the time is implausible.
+    fn witness_event(&mut self, cx: &mut Cx<'_>, time: LamportTime) -> bool {
+        let is_plausible = self.event_clock.witness(time);
+        cx.stats.lamport_times_refused += u64::from(!is_plausible);
+        is_plausible
+    }
+
+    /// Merges the user events in the state of the member `sender` into ours. Before this call, our event clock must
+    /// have caught up with the event clock in that state.
+    pub(super) fn merge_user_events(
+        &mut self,
+        cx: &mut Cx<'_>,
+        sender: &[u8],
+        state: &PushPullState<'_>,
+        history: History,
+    ) {
+        let sender = cx.roster.find(sender).filter(|id| *id != self.local);
+        let rest = &mut Reader::new(if self.logs.is_some() { state.rest() } else { &[] });
+        let is_first = sender.is_some() && !core::mem::replace(&mut self.user_events.has_merged, true);
         // If the other node's event clock is still ahead of ours, we have refused its time as implausible. In that
         // case, do not use it.
-        if ignore_old && state.clocks.event <= self.event_clock.time() {
-            self.user_events.ignore_before(state.clocks.event);
+        let skips = matches!(history, History::Skipped | History::SkippedBefore);
+        let start = Some(state.clocks.event).filter(|start| skips && *start <= self.event_clock.time());
+        if let Some(start) = start {
+            self.user_events.ignore_before(start);
+            self.snapshot.on_user_event(cx.stats, LamportTime(start.0.saturating_sub(1)));
         }
+        if let Some(logs) = self.logs.as_mut().filter(|_| is_first) {
+            logs.on_first_contact(cx.now, start.filter(|_| rest.remaining() == 0));
+        }
+        let heads: Vec<_> = core::iter::from_fn(|| Header::read_optional(rest)).collect();
+        let mut numbered = Vec::new();
         for slot in state.events.clone() {
             for event in slot.events {
                 let event = Message { ltime: slot.ltime, name: event.name, payload: event.payload, coalesce: false };
-                self.handle_user_event(cx, &event, None);
+                match Header::read_optional(rest) {
+                    Some(header) => numbered.push((event, Header { ltime: slot.ltime, ..header })),
+                    None => _ = self.handle_user_event(cx, &event, None),
+                }
             }
         }
+        self.merge_logs(cx, sender, &heads, numbered, history);
     }
 
     /// Queues an encoded user event for gossip.
@@ -170,13 +234,18 @@ impl Serf {
     }
 
     /// Reports a user event to the application, immediately or after coalescing.
-    fn tell_user(&mut self, cx: &mut Cx<'_>, ltime: LamportTime, name: &[u8], payload: Option<&[u8]>, coalesce: bool) {
+    fn tell_user(&mut self, cx: &mut Cx<'_>, event: &Message<'_>, origin: Option<EventOrigin>) {
+        let Message { ltime, name, coalesce, .. } = *event;
+        let payload = event.payload.as_deref();
+        cx.stats.user_events += 1;
+        self.snapshot.on_user_event(cx.stats, ltime);
         let Self { events, user_coalescer, .. } = self;
         if coalesce && user_coalescer.is_on() {
-            user_coalescer.hold(cx, events, ltime, name, payload);
+            user_coalescer.hold(cx, events, ltime, name, payload, origin);
             return;
         }
-        events.push(cx.stats, || Event::User { ltime, name: name.into(), payload: payload.map(Into::into), coalesce });
+        let event = || Event::User { ltime, name: name.into(), payload: payload.map(Into::into), coalesce };
+        events.push_from(cx.stats, origin, event);
     }
 }
 

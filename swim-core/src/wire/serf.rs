@@ -14,6 +14,7 @@
 mod conflict;
 mod coordinate;
 mod direct;
+pub(crate) mod event_log;
 mod fields;
 mod filter;
 mod keys;
@@ -69,6 +70,8 @@ pub mod kind {
     pub const VALUES_CHANGED: u8 = 13;
     pub const VALUES_WANTED: u8 = 14;
     pub const VALUES_FOUND: u8 = 15;
+    pub(crate) const EVENTS_WANTED: u8 = 16;
+    pub(crate) const EVENTS_FOUND: u8 = 17;
 }
 
 /// A message of Serf, the layer above the membership protocol.

@@ -36,7 +36,7 @@ impl Operator<'_> {
     }
 
     /// The first complaint of any running process about one of its cluster.
-    fn any_pair(&self, complaint: impl Fn(&Process, &Process) -> Option<String>) -> Option<String> {
+    pub(super) fn any_pair(&self, complaint: impl Fn(&Process, &Process) -> Option<String>) -> Option<String> {
         let all = self.all.borrow();
         self.any(|it| all.running.values().filter(|other| other.side == it.side).find_map(|other| complaint(it, other)))
     }
@@ -116,7 +116,7 @@ impl Operator<'_> {
     pub(super) async fn rest(&self) -> Checked {
         self.wait(NEWS).await?;
         let before = self.all.borrow().running.values().map(|it| (it.name.clone(), strays(it))).collect();
-        self.wait(NEWS).await?;
+        self.end_repair().await?;
         forbid("no-strays", self.new_strays(&before))
     }
 

@@ -2,23 +2,26 @@
 //!
 //! Unlike [`plan`](crate::plan), this runs whole programs on the [`Simulated`](crate::Simulated) runtime, and its
 //! checkers see only what programs see. `script.rs` makes a list of steps from a seed, and `operator.rs` carries them
-//! out. `observer.rs` is the program, which checks each event as it comes. `checks.rs` has the rules with a bound.
+//! out. `observer.rs` is the program, which checks each event as it comes. `checks.rs` has the rules with a bound,
+//! and `delivery.rs` those for user events.
 //!
 //! ```
 //! swim_sim::operations::Script::generate(1).run().expect("all rules hold");
 //! ```
 
 mod checks;
+mod delivery;
 mod observer;
 mod operator;
 mod script;
 
 use core::fmt;
 
+pub use self::delivery::Traffic;
 pub use self::script::{Back, Fault, Script, Step, Stop};
 
 /// The names of the rules. Each has a row in `docs/guarantees.md`.
-pub const RULES: [&str; 15] = [
+pub const RULES: [&str; 19] = [
     "one-cluster",
     "clusters-apart",
     "true-list",
@@ -31,6 +34,10 @@ pub const RULES: [&str; 15] = [
     "events-give-list",
     "newest-value",
     "event-once",
+    "event-order",
+    "event-or-missed",
+    "event-retained",
+    "repair-ends",
     "query-answered",
     "one-leader",
     "no-strays",

@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use swim_driver::{Cluster, Event, Leader, Member, MemberEvent, Name, Options, Runtime as _};
 
+use super::delivery::{Inbox, Traffic, talk};
 use super::{Broken, forbid};
 use crate::Simulated;
 
@@ -25,10 +26,17 @@ pub(super) struct Observers {
     /// The running processes, by machine.
     pub(super) running: BTreeMap<String, Process>,
     pub(super) broken: Option<Broken>,
+    /// How many user events are still to be sent in this step, and how many have been sent in all steps.
+    pub(super) events_left: u64,
+    pub(super) events_sent: u64,
+    /// See [`Traffic::is_forgetful`].
+    pub(super) is_forgetful: bool,
 }
 
 pub(super) struct Launch {
     pub(super) options: Options,
+    /// The traffic, and the number of members that share it.
+    pub(super) traffic: Option<(Traffic, u32)>,
     pub(super) voters: Option<usize>,
     pub(super) value: u64,
 }
@@ -48,6 +56,8 @@ pub(super) struct Process {
     /// The members whose departure was reported after their process had ended.
     pub(super) buried: BTreeSet<Name>,
     pub(super) heard: BTreeSet<Box<[u8]>>,
+    pub(super) inbox: Inbox,
+    pub(super) own_events: u64,
     newest: BTreeMap<Name, u64>,
 }
 
@@ -56,7 +66,8 @@ pub(super) fn value_of(member: &Member) -> Option<u64> {
 }
 
 pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtime: Simulated) {
-    let Launch { options, voters, value } = all.borrow_mut().launches.remove(&machine).expect("it was launched");
+    let Launch { options, traffic, voters, value } =
+        all.borrow_mut().launches.remove(&machine).expect("it was launched");
     let (name, side) = (options.config.name.clone(), options.config.tags.get(CLUSTER).unwrap_or_default().to_owned());
     let cluster = Cluster::<Simulated>::start(options).await.expect("the options are valid");
     let (mut events, mut watch, local) = (cluster.events(), cluster.watch(), cluster.local());
@@ -64,7 +75,7 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
     all.borrow_mut().running.values_mut().for_each(|other| other.buried.retain(|buried| *buried != name));
     let process = Process {
         leader: voters.map(|size| cluster.elect("job", size)),
-        cluster,
+        cluster: cluster.clone(),
         name,
         side,
         started: runtime.now(),
@@ -74,11 +85,14 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
         watched: Vec::new(),
         buried: BTreeSet::new(),
         heard: BTreeSet::new(),
+        inbox: Inbox::default(),
+        own_events: 0,
         newest: BTreeMap::new(),
     };
     all.borrow_mut().running.insert(machine.clone(), process);
     let mut listen = pin!(async {
-        while let Some(event) = events.next().await {
+        while let Some((event, origin)) = events.next_with_origin().await {
+            all.borrow_mut().note(&machine, |all| all.on_delivery(&machine, &event, origin));
             all.borrow_mut().note(&machine, |all| all.on_event(&machine, runtime.now(), event));
         }
     });
@@ -87,9 +101,16 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
             all.borrow_mut().note(&machine, |all| all.on_list(&machine, watch.members()));
         }
     });
-    core::future::poll_fn(
-        |cx| if listen.as_mut().poll(cx).is_ready() { Poll::Ready(()) } else { follow.as_mut().poll(cx) },
-    )
+    let mut speak = pin!(async {
+        match traffic {
+            Some(traffic) => talk(&all, &cluster, &runtime, traffic).await,
+            None => core::future::pending().await,
+        }
+    });
+    core::future::poll_fn(|cx| {
+        let is_over = listen.as_mut().poll(cx).is_ready() || speak.as_mut().poll(cx).is_ready();
+        if is_over { Poll::Ready(()) } else { follow.as_mut().poll(cx) }
+    })
     .await;
 }
 

@@ -86,8 +86,11 @@ impl<'a> Operator<'a> {
             let calm = rng.duration_between(secs(5), secs(15));
             let done = async {
                 self.wait(calm).await?;
+                self.all.borrow_mut().events_left = self.script.traffic.map_or(0, |traffic| traffic.count);
+                self.wait(ms(if self.script.traffic.is_some() { 500 } else { 0 })).await?;
                 self.step(step).await?;
-                self.settle().await
+                self.settle().await?;
+                self.catch_up().await
             };
             done.await.map_err(|Broken { rule, seen }| Broken { rule, seen: format!("in step {number}, {seen}") })?;
         }
@@ -299,7 +302,12 @@ impl<'a> Operator<'a> {
         if self.script.coalescing {
             (options.config.serf.coalesce_period, options.config.serf.quiescent_period) = (secs(3), secs(1));
         }
-        let launch = Launch { options, voters: votes.then_some(self.script.members), value: self.next() };
+        if self.script.traffic.is_some_and(|traffic| traffic.is_forgetful) {
+            (options.config.serf.event_retention, options.config.serf.event_retention_bytes) = (secs(5), 12_000);
+            self.all.borrow_mut().is_forgetful = true;
+        }
+        let traffic = self.script.traffic.map(|traffic| (traffic, self.script.members as u32));
+        let launch = Launch { options, traffic, voters: votes.then_some(self.script.members), value: self.next() };
         self.all.borrow_mut().launches.insert(machine.clone(), launch);
         if self.machines.insert(machine.clone()) {
             let (all, host) = (self.all.clone(), machine.clone());

@@ -3,6 +3,7 @@
 use core::ops::Range;
 use core::time::Duration;
 
+use super::Traffic;
 use crate::rng::Rng;
 use crate::{ms, secs};
 
@@ -22,6 +23,8 @@ pub struct Script {
     pub coalescing: bool,
     /// Whether the members elect a leader.
     pub election: bool,
+    /// The user events that are sent during each step.
+    pub traffic: Option<Traffic>,
     /// What is done, in this order.
     pub steps: Vec<Step>,
 }
@@ -94,7 +97,12 @@ impl Script {
         let (members, seeds) = (pick(rng, &[4, 4, 5, 5, 6, 8]), pick(rng, &[1, 2, 2, 3]));
         let (snapshots, coalescing, election) = (rng.chance(0.5), rng.chance(0.3), rng.chance(0.2));
         let steps = (0..2 + rng.below(3)).map(|_| step(rng, members, seeds)).collect();
-        Self { seed, members, seeds, snapshots, coalescing, election, steps }
+        let every =
+            pick(rng, &[secs(10), secs(10), secs(1), secs(1), secs(1), ms(100), ms(100), ms(100), ms(10), ms(1)]);
+        let count = if every < ms(100) { 2500 } else { 500 };
+        let traffic = Traffic { every, count, is_forgetful: rng.chance(0.3) };
+        let traffic = rng.chance(0.6).then_some(traffic);
+        Self { seed, members, seeds, snapshots, coalescing, election, traffic, steps }
     }
 }
 

@@ -6,6 +6,7 @@ mod choice;
 mod clusters;
 mod compare;
 mod conformance;
+mod delivery;
 mod determinism;
 mod direct;
 mod experiments;

@@ -5,7 +5,16 @@ use swim_sim::{for_seeds, ms, secs};
 
 /// Five members, of which the first two are seeds.
 fn five(steps: &[Step]) -> Script {
-    Script { seed: 0, members: 5, seeds: 2, snapshots: false, coalescing: false, election: false, steps: steps.into() }
+    Script {
+        seed: 0,
+        members: 5,
+        seeds: 2,
+        snapshots: false,
+        coalescing: false,
+        election: false,
+        traffic: None,
+        steps: steps.into(),
+    }
 }
 
 fn holds(count: u64, script: &Script) {

@@ -137,8 +137,8 @@ fn a_joiner_is_told_what_it_wants_and_nothing_twice() {
 }
 
 /// A member is cut off. Both this member and the others send events. When the member joins again, the others get the
-/// events that it has sent. It does not get the events of the others, because its join does not request earlier events
-/// (docs/protocol/serf.md 8).
+/// events that it has sent. It gets theirs as well, although its join does not request earlier events, because it was
+/// a member when they were sent (docs/protocol/serf.md 8).
 #[test]
 fn who_was_cut_off_is_heard_later() {
     for codec in CODECS {
@@ -153,10 +153,7 @@ fn who_was_cut_off_is_heard_later() {
         net.run_until(TestNet::all_agree, secs(60));
         net.run_for(secs(120));
         for name in net.names() {
-            let expected = match name.as_str() {
-                "n3" => vec!["of the one"],
-                _ => vec!["of the many", "of the one"],
-            };
+            let expected = ["of the many", "of the one"];
             assert_eq!(told(&net, &name), expected, "{name}, {codec:?}");
         }
     }

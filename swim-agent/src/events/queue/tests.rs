@@ -13,7 +13,7 @@ fn event(n: u64) -> Arc<AgentEvent> {
 
 fn with_payload(n: u64, len: usize) -> Arc<AgentEvent> {
     let payload = (len > 0).then(|| vec![b'x'; len].into());
-    Arc::new(AgentEvent::User { ltime: LamportTime(n), name: (*b"e").into(), payload, coalesce: false })
+    Arc::new(AgentEvent::User { ltime: LamportTime(n), name: (*b"e").into(), payload, coalesce: false, origin: None })
 }
 
 fn member(name: &str) -> MemberInfo {
@@ -30,7 +30,7 @@ impl Queue {
         match &**event {
             AgentEvent::Members { kind, members } => self.add_changes(*kind, members),
             AgentEvent::User { .. } | AgentEvent::Query { .. } => self.add_event(event),
-            AgentEvent::Restart(_) => self.add_event(event),
+            AgentEvent::Restart(_) | AgentEvent::Missed { .. } => self.add_event(event),
             AgentEvent::Value { member, key, .. } => self.add_value(member, key),
         }
     }
@@ -57,7 +57,7 @@ fn next(queue: &mut Queue) -> Option<String> {
         }
         AgentEvent::Restart(member) => format!(" {}", member.name),
         AgentEvent::Value { member, key, .. } => format!(" {member} {key}"),
-        AgentEvent::Query { .. } => panic!("{event:?}"),
+        AgentEvent::Query { .. } | AgentEvent::Missed { .. } => panic!("{event:?}"),
     };
     Some(format!("{}{what}", handler.script))
 }

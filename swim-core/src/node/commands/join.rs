@@ -19,6 +19,8 @@ pub(crate) struct Join {
     pub(crate) replay: bool,
     /// Whether the addresses are treated as seeds, so that another cluster is joined only on evidence.
     pub(crate) needs_evidence: bool,
+    /// Whether we had met a cluster before.
+    pub(crate) is_again: bool,
     waiting: VecDeque<SocketAddr>,
     running: usize,
     reached: usize,
@@ -28,7 +30,8 @@ impl Node {
     /// Joins the seeds' cluster. To do so, the node exchanges full states with the seeds, with up to 8 of them at the
     /// same time. There is one reply for each seed, [`Reply::SeedReached`] or [`Reply::SeedFailed`], and then
     /// [`Reply::Done`]. With `replay`, the node reports the earlier user events that the seeds remember. Without
-    /// `replay`, it does not report them, even if another member sends them again later.
+    /// `replay`, it does not report them, even if another member sends them again later. Joining our own cluster once
+    /// more skips nothing.
     ///
     /// The command fails with [`NoSeed`](CommandError::NoSeed) if no other node was reached, and with
     /// [`NotAlive`](CommandError::NotAlive) if this node is leaving. In that case, it tries no further seeds, and gives
@@ -153,8 +156,9 @@ impl Core {
             self.commands.replies.extend(refused);
             self.commands.done(id, Err(CommandError::NoSeed));
         } else {
-            let join =
-                Join { replay, needs_evidence, waiting: seeds.iter().copied().collect(), running: 0, reached: 0 };
+            self.serf.user_events.wants_replay |= replay;
+            let (is_again, waiting) = (self.serf.user_events.has_merged, seeds.iter().copied().collect());
+            let join = Join { replay, needs_evidence, is_again, waiting, running: 0, reached: 0 };
             self.commands.joins.insert(id, join);
             self.continue_join(now, id);
         }

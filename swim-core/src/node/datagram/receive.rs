@@ -313,6 +313,7 @@ impl Core {
         }
         let digest = ProbeDigest::read(more).filter(|_| is_native);
         let with_generations = digest.is_some_and(|digest| digest.generations != self.swim.generations_sum());
+        let with_logs = sender.is_some_and(|sender| self.roster.capabilities(sender).generations);
         let with_gossip = !is_native || sender.is_some();
         let (mut cx, swim, _) = self.parts(now);
         // In a tunnel, a repeated ping means that the tunnel was being opened, and not that our answer was lost.
@@ -320,7 +321,7 @@ impl Core {
         // If the ping does not say where to answer, either of its sender's addresses may be the one that works.
         let other = Some(from).filter(|from| advertised.is_none() && *from != source);
         for to in core::iter::once(to).chain(other) {
-            let ack = Outgoing::Ack { to, seq: ping.seq, form, with_generations, with_gossip };
+            let ack = Outgoing::Ack { to, seq: ping.seq, form, with_generations, with_logs, with_gossip };
             self.stats.acks_over_limit += u64::from(!self.outbox.push_answer(ack));
         }
         if let Some((sender, digest)) = sender.zip(digest) {

@@ -117,8 +117,8 @@ impl Core {
                 // turn. Neither does a ping that is likely to be lost.
                 Some((ping.target, matches!(ping.purpose, PingPurpose::Command(_))))
             }
-            Outgoing::Ack { to, seq, form, with_generations, with_gossip } => {
-                let digest = if form == AckForm::Bare { None } else { self.digest(now, with_generations) };
+            Outgoing::Ack { to, seq, form, with_generations, with_logs, with_gossip } => {
+                let digest = if form == AckForm::Bare { None } else { self.digest(now, with_generations, with_logs) };
                 self.ack_payload.clear();
                 self.serf.encode_ack_payload(form, &mut self.ack_payload);
                 let payload = (!self.ack_payload.is_empty()).then(|| Bytes::from(&*self.ack_payload));

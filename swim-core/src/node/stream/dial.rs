@@ -174,6 +174,11 @@ impl Core {
         }
     }
 
+    /// Whether the exchange belongs to a join that began after we had met a cluster.
+    pub(super) fn joins_again(&self, initiator: Initiator) -> bool {
+        matches!(initiator, Initiator::Join(id) if self.commands.joins.get(&id).is_some_and(|join| join.is_again))
+    }
+
     /// Decides whether an exchange may unite two clusters without a look at the peer. It may if the application has
     /// asked for this very join, or if the peer is the only seed of a new node. Any other address without a live member
     /// may belong to another cluster by now.

@@ -52,6 +52,7 @@ impl Core {
                 self.stats.messages_direct_sent += u64::from(matches!(role, Role::Message(_)));
                 codec.encode_stream_user(&self.streams.take_pending_message(id), &mut message);
             }
+            Role::Events => codec.encode_stream_user(&self.streams.take_pending_message(id), &mut message),
         }
         self.send(envelope, now, id, Side::Dialler, message, false);
     }
@@ -97,6 +98,8 @@ impl Core {
                         Purpose::Join | Purpose::Unite | Purpose::Rejoin | Purpose::Repair => {
                             let options = MergeOptions {
                                 ignore_old: self.ignores_old(dial.initiator),
+                                joins_again: self.joins_again(dial.initiator),
+                                is_joined: false,
                                 newcomer: alone && purpose != Purpose::Repair,
                                 automatic: !purpose.unites(),
                             };
@@ -109,6 +112,10 @@ impl Core {
                         self.finish(id);
                         self.direct_over(command, refusal.map_or(Ok(()), |why| Err(CommandError::Refused(why))));
                     }
+                    Err(error) => self.abort(now, id, error),
+                },
+                Role::Events => match self.handle_event_stream(now, &decoded) {
+                    Ok(()) => _ = self.finish(id),
                     Err(error) => self.abort(now, id, error),
                 },
                 Role::Fetch(number) => match self.handle_found(now, &decoded) {
@@ -152,6 +159,7 @@ impl Core {
                 let is_look = state.entries.is_empty();
                 let is_foreign = from.automatic && !is_look && !self.is_ours(now, &state, from);
                 let has_our_name = self.is_new_name_holder(&state);
+                let options = MergeOptions { is_joined: state.join && !from.automatic, ..MergeOptions::default() };
                 let before = self.swim.cluster_id.clone();
                 let mut has_announced = false;
                 if !is_foreign && !is_look && !has_our_name && !self.is_own_state(&state) {
@@ -172,7 +180,7 @@ impl Core {
                     log_some!(cx, WARN, "namesake_refused", peer = peer);
                 } else if is_foreign {
                     self.note_stray(now, state.entries[0].address().unwrap_or(peer), Ignored::Exchange);
-                } else if let Err(error) = self.merge(now, &state, from, MergeOptions::default()) {
+                } else if let Err(error) = self.merge(now, &state, from, options) {
                     self.swim.cluster_id = before;
                     let (cx, ..) = self.parts(now);
                     log_some!(cx, ERROR, "merge_refused", peer = peer, error = error);
@@ -184,7 +192,9 @@ impl Core {
             StreamMessage::User(bytes) => {
                 let answer = match codec.decode_serf(bytes) {
                     Ok(SerfMessage::Direct(message)) => Some(self.take_direct(now, &message)),
-                    _ if codec == Codec::Native => self.answer_wanted(bytes),
+                    _ if codec == Codec::Native => {
+                        self.answer_wanted(bytes).or_else(|| self.answer_event_stream(now, bytes))
+                    }
                     _ => None,
                 };
                 if let Some(message) = answer {
@@ -211,6 +221,7 @@ impl Core {
             Role::Accepted | Role::Probe(_) => {}
             Role::PushPull { dial, purpose, .. } => self.on_dial_failed(now, dial, purpose, error),
             Role::Fetch(number) => self.fetch_over(now, number),
+            Role::Events => self.on_event_stream_failed(now),
             Role::Message(command) => self.direct_over(
                 command,
                 Err(if error == ExchangeError::TimedOut {

@@ -128,7 +128,7 @@ impl Core {
             // as many as fit into a packet.
             let (mut cx, swim, _) = self.parts(now);
             if let Some(member) = swim.choose_native(&mut cx, None) {
-                self.send_sums(member, Set::Values);
+                self.send_sums(now, member, Set::Values);
             }
         }
     }

@@ -243,6 +243,12 @@ impl Core {
         self.streams.keep_pending_message(id, message);
     }
 
+    /// Opens a stream for an encoded request for user events. The answer has to be complete within `patience`.
+    pub(super) fn start_event_fetch(&mut self, now: Instant, peer: SocketAddr, patience: Duration, message: Vec<u8>) {
+        let id = self.open_stream(peer, Role::Events, now + patience);
+        self.streams.keep_pending_message(id, message);
+    }
+
     fn open_stream(&mut self, peer: SocketAddr, role: Role, deadline: Instant) -> StreamId {
         let id = self.streams.insert(peer, role);
         self.timers.arm(Timer::Stream(id), deadline);
@@ -370,7 +376,7 @@ impl Core {
     fn note_dial_failure(&mut self, now: Instant, id: StreamId) {
         let Some(stream) = self.streams.open.get(&id).filter(|stream| !stream.opened) else { return };
         // A full exchange that fails has a warning of its own.
-        if matches!(stream.role, Role::Message(_) | Role::Fetch(_)) && self.swim.protocol.is_native() {
+        if matches!(stream.role, Role::Message(_) | Role::Fetch(_) | Role::Events) && self.swim.protocol.is_native() {
             self.paths.on_dial_failed(now, stream.peer);
         }
     }

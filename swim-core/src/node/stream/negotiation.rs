@@ -120,7 +120,7 @@ impl Node {
         self.config.wire.codec = codec;
         let (mut cx, swim, serf) = self.core.parts(now);
         swim.switch_wire(&mut cx, codec);
-        serf.switch_wire(codec);
+        serf.switch_wire(&cx, codec);
         fit(&mut self.envelope, swim, serf);
     }
 }
@@ -143,7 +143,7 @@ impl Core {
         match stream.role {
             Role::PushPull { purpose: Purpose::DetectWire(codec), .. } => Some(codec),
             Role::Accepted => stream.foreign,
-            Role::Probe(_) | Role::PushPull { .. } | Role::Message(_) | Role::Fetch(_) => None,
+            Role::Probe(_) | Role::PushPull { .. } | Role::Message(_) | Role::Fetch(_) | Role::Events => None,
         }
     }
 

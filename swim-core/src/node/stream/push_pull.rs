@@ -11,6 +11,7 @@ use crate::node::stream::Stream;
 use crate::node::stream::negotiation::WireChoice;
 use crate::node::stream::role::{Dial, Initiator, Purpose, Role};
 use crate::serf::config::Life;
+use crate::serf::user_event::History;
 use crate::swim::anti_entropy::push_pull::{FullState, MergeError};
 use crate::swim::members::address_change::Found;
 use crate::time::Instant;
@@ -20,8 +21,12 @@ use crate::wire::message::{Entry, FromCluster, PushPull, State, StreamMessage};
 /// How to merge the state of another node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MergeOptions {
-    /// Whether to skip user events from before this exchange.
+    /// Whether the application wants to skip the user events from before its join.
     pub(crate) ignore_old: bool,
+    /// Whether we had met a cluster before that join began.
+    pub(crate) joins_again: bool,
+    /// Whether the other node joins us at the request of its application.
+    pub(crate) is_joined: bool,
     /// Whether we knew no other member before this exchange.
     pub(crate) newcomer: bool,
     /// Whether we started the exchange on our own, with a purpose that does not unite two clusters.
@@ -145,6 +150,7 @@ impl Core {
         from: &FromCluster,
         options: MergeOptions,
     ) -> Result<(), MergeError> {
+        let history = self.history(state, options);
         let (mut cx, swim, serf) = self.parts(now);
         let is_first = !serf.seeds.has_met_members();
         let merged = swim.merge(&mut cx, state, &from.generations);
@@ -162,7 +168,7 @@ impl Core {
                 serf.adopt_clocks(state.user_state);
             }
             let sender = state.entries.first().map_or(&b""[..], |entry| entry.name);
-            serf.merge_from(&mut cx, swim, sender, state.user_state, options.ignore_old);
+            serf.merge_from(&mut cx, swim, sender, state.user_state, history);
         }
         if serf.seeds.has_met_members() && !state.entries.is_empty() {
             let is_taken_back =
@@ -180,18 +186,41 @@ impl Core {
         Ok(())
     }
 
+    /// Only the history of a cluster that is new to us is skipped. In our own, we may still lack some of it.
+    fn history(&self, state: &PushPull<'_>, options: MergeOptions) -> History {
+        let is_known = |entry: &Entry<'_>| {
+            let member = self.roster.find(entry.name).filter(|id| *id != self.swim.local());
+            member.is_some_and(|id| entry.address() == Some(self.roster.address(id)))
+        };
+        let is_new = || !self.serf.user_events.has_merged || !state.entries.iter().any(is_known);
+        if self.serf.user_events.wants_replay && !options.ignore_old && is_new() {
+            History::Replayed
+        } else if options.is_joined && !self.serf.is_remembered_in(&self.roster, state.user_state) {
+            // A cluster that remembers us has given its events to an earlier process of ours.
+            History::Brought
+        } else if !options.ignore_old {
+            History::Usual
+        } else if is_new() {
+            History::Skipped
+        } else if options.joins_again {
+            History::Usual
+        } else {
+            History::SkippedBefore
+        }
+    }
+
     /// Encodes our full state, which is everything that our SWIM and Serf layers know. What would make the message
     /// longer than receivers accept is left out.
     pub(crate) fn encode_state(&mut self, now: Instant, purpose: Purpose, peer: SocketAddr, out: &mut Vec<u8>) {
-        let left_out = self.encode_full(&self.full_state(now).for_peer(peer), purpose, out);
+        let left_out = self.encode_full(now, &self.full_state(now).for_peer(peer), purpose, out);
         self.stats.state_over_limit += left_out;
     }
 
-    fn encode_full(&self, members: &FullState<'_>, purpose: Purpose, out: &mut Vec<u8>) -> u64 {
+    fn encode_full(&self, now: Instant, members: &FullState<'_>, purpose: Purpose, out: &mut Vec<u8>) -> u64 {
         let (join, automatic) = (purpose != Purpose::Repair, !purpose.unites());
         let mut user_state = Vec::new();
         let room = MESSAGE_LEN_MAX.saturating_sub(members.len_max());
-        let left_out = self.serf.encode_state(&self.roster, room, &mut user_state);
+        let left_out = self.serf.encode_state(now, &self.roster, room, &mut user_state);
         left_out + members.encode(join, automatic, &user_state, MESSAGE_LEN_MAX, out)
     }
 
@@ -204,14 +233,14 @@ impl Core {
         }
         if state.join && !from.automatic && self.swim.gets_partial_state(now, state) {
             let mut user_state = Vec::new();
-            let _left_out = self.serf.encode_state(&self.roster, 0, &mut user_state);
+            let _left_out = self.serf.encode_state(now, &self.roster, 0, &mut user_state);
             let mut targets = self.targets.clone();
             self.full_state(now).encode_partial(&mut targets, state.entries[0].name, &user_state, out);
             self.targets = targets;
             return;
         }
         let purpose = if state.join { Purpose::Join } else { Purpose::Repair };
-        let left_out = self.encode_full(&self.full_state(now).for_sender(state), purpose, out);
+        let left_out = self.encode_full(now, &self.full_state(now).for_sender(state), purpose, out);
         self.stats.state_over_limit += left_out;
     }
 }

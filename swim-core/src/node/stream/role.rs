@@ -19,6 +19,8 @@ pub(crate) enum Role {
     Message(CommandId),
     /// A request for values that members have published. The number identifies the request.
     Fetch(u64),
+    /// A request for user events that we lack.
+    Events,
 }
 
 /// Who wants a full state exchange, and with whom. Several streams may be opened for it, one after the other, each with

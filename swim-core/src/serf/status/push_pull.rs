@@ -10,7 +10,9 @@ use crate::serf::Serf;
 use crate::serf::member::Status;
 use crate::serf::status::leave::Leaving;
 use crate::serf::status::records::Record;
+use crate::serf::user_event::History;
 use crate::swim::Swim;
+use crate::time::Instant;
 use crate::wire::codec::Codec;
 use crate::wire::serf::{Clocks, Join, SerfMessage};
 
@@ -19,8 +21,14 @@ impl Serf {
     /// parts are omitted. This is necessary because failed and left members are remembered for a day, so an attacker
     /// who invents members could make the state longer than any receiver accepts. The part without members and events
     /// is always included, even if it is longer than `len_max`. Returns the number of omitted members and events.
-    pub(crate) fn encode_state(&self, roster: &Roster, len_max: usize, out: &mut Vec<u8>) -> u64 {
-        let (fitting, left_out) = self.fitting(roster, len_max);
+    pub(crate) fn encode_state(&self, now: Instant, roster: &Roster, len_max: usize, out: &mut Vec<u8>) -> u64 {
+        let mut logs = self.encode_logs(now);
+        let len_max = len_max.saturating_sub(logs.len());
+        let heads_len = logs.len();
+        if len_max > 0 {
+            self.encode_event_headers(now, &mut logs);
+        }
+        let (fitting, left_out) = self.fitting(roster, len_max, logs.len() - heads_len);
         let sent = || self.records.iter().filter(|(_, record)| Part::of(record) < fitting);
         let statuses = Counted {
             len: if fitting >= Part::UserEvents { self.records.len() } else { sent().count() },
@@ -52,12 +60,13 @@ impl Serf {
         let events = events.map(|slot| slot.filter(|_| fitting > Part::UserEvents));
         let events = events.map(|slot| slot.map(|(time, slot)| (time, slot.events())));
         self.codec.encode_serf_push_pull(&self.clocks(), statuses, left, events, out);
+        out.extend_from_slice(&logs[..if fitting > Part::UserEvents { logs.len() } else { heads_len }]);
         left_out
     }
 
     /// Decides which parts of the state have to be omitted. Returns the first part that does not fit, and the number of
     /// members and events in this part and all following ones. If all parts fit, returns [`Part::None`] and 0.
-    fn fitting(&self, roster: &Roster, len_max: usize) -> (Part, u64) {
+    fn fitting(&self, roster: &Roster, len_max: usize, headers_len: usize) -> (Part, u64) {
         let mut parts = [Part::There, Part::Failed, Part::Left, Part::UserEvents].map(|part| (part, 0, 0));
         for (id, record) in self.records.iter() {
             let (_, len, count) = &mut parts[Part::of(&record) as usize];
@@ -66,7 +75,7 @@ impl Serf {
             *count += 1;
         }
         let (events, events_len) = self.user_events.ring_len(&self.config, self.event_clock.time());
-        parts[Part::UserEvents as usize].1 = events_len;
+        parts[Part::UserEvents as usize].1 = events_len + headers_len;
         let mut room = len_max.saturating_sub(REST_LEN_MAX + self.config.event_buffer);
         for (n, (part, len, _)) in parts.into_iter().enumerate() {
             if len > room {
@@ -111,13 +120,11 @@ impl Serf {
     /// Like [`merge_from`](Self::merge_from), but without the name of the other node.
     #[cfg(test)]
     pub(crate) fn merge(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, bytes: &[u8], ignore_old: bool) {
-        self.merge_from(cx, swim, b"", bytes, ignore_old);
+        self.merge_from(cx, swim, b"", bytes, if ignore_old { History::Skipped } else { History::Usual });
     }
 
     /// Merges the state of another node into ours. We do not gossip the intents and events in it, because other members
     /// also get them in full state exchanges. But if the state is wrong about us, we refute it.
-    ///
-    /// With `ignore_old`, user events from before this exchange are ignored, even if another node sends them later.
     ///
     /// `sender` is the name of the other node.
     pub(crate) fn merge_from(
@@ -126,7 +133,7 @@ impl Serf {
         swim: &mut Swim,
         sender: &[u8],
         bytes: &[u8],
-        ignore_old: bool,
+        history: History,
     ) {
         let Ok(SerfMessage::PushPull(state)) = self.codec.decode_serf(bytes) else {
             cx.stats.messages_malformed += 1;
@@ -169,7 +176,7 @@ impl Serf {
             // refutation, it would continue to believe this. In HashiCorp's Serf, such an error persists.
             self.refute_leave(cx, swim);
         }
-        self.merge_user_events(cx, &state, ignore_old);
+        self.merge_user_events(cx, sender, &state, history);
     }
 }
 
@@ -273,7 +280,7 @@ mod tests {
             let mut seen = Vec::new();
             for len_max in (0..4000).rev() {
                 let mut bytes = Vec::new();
-                let left_out = scene.serf.encode_state(&scene.parts.roster, len_max, &mut bytes);
+                let left_out = scene.serf.encode_state(scene.parts.now, &scene.parts.roster, len_max, &mut bytes);
                 let Ok(SerfMessage::PushPull(state)) = codec.decode_serf(&bytes) else { panic!("it is one") };
                 let (statuses, left) = (state.statuses.count(), state.left.count());
                 let events = state.events.map(|slot| slot.events.count()).sum::<usize>();
@@ -302,7 +309,7 @@ mod tests {
         assert!(scene.serf.handle_user_event(&mut scene.parts.cx(), &event, None));
         let room = crate::wire::framing::MESSAGE_LEN_MAX;
         let mut bytes = Vec::new();
-        assert_eq!(scene.serf.encode_state(&scene.parts.roster, room, &mut bytes), 0);
+        assert_eq!(scene.serf.encode_state(scene.parts.now, &scene.parts.roster, room, &mut bytes), 0);
         assert!(bytes.windows(6).any(|window| window == b"deploy"));
     }
 

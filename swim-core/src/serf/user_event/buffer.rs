@@ -1,7 +1,7 @@
 //! Remembers the recent user events by their Lamport time. This lets us tell new events from known ones, and include
-//! recent events in full state exchanges for members that gossip did not reach.
+//! recent events in full state exchanges for members that gossip did not reach. Numbered events have their logs for
+//! that, but are here as well, because older members pass them on without their numbers.
 
-use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -10,14 +10,16 @@ use crate::ids::LamportTime;
 use crate::serf::config::Config;
 use crate::serf::user_event::USER_EVENT_LEN_MAX;
 use crate::serf::user_event::digest::Settled;
+use crate::serf::user_event::logs::{Content, Position};
 use crate::swim::dissemination::queue::BroadcastQueue;
 use crate::time::Instant;
 use crate::wire::message::anti_entropy::{Span, fingerprint};
+use crate::wire::serf::event_log::LogId;
 use crate::wire::serf::{Origin, UserEvent};
 
 /// The recent user events, and the queue of events that still have to be gossiped.
 #[derive(Debug)]
-pub(in crate::serf) struct UserEvents {
+pub(crate) struct UserEvents {
     pub(super) slots: BTreeMap<LamportTime, Slot>,
     /// Total size of the stored events in bytes, including [`EVENT_OVERHEAD`] for each.
     bytes: usize,
@@ -27,6 +29,16 @@ pub(in crate::serf) struct UserEvents {
     /// Events with a lower Lamport time than this are ignored. Some of them may have been forgotten, so we could not
     /// tell whether they are new.
     pub(super) min_time: LamportTime,
+    /// The highest Lamport time of an event that came without a number.
+    pub(super) last_unnumbered: Option<LamportTime>,
+    /// Whether our last digest for a member with logs was about this buffer instead.
+    pub(super) had_turn: bool,
+    /// Whether we have merged the state of another member.
+    pub(crate) has_merged: bool,
+    /// Whether the application has asked for the recent events from before its join.
+    pub(crate) wants_replay: bool,
+    /// The first Lamport time that the snapshot of an earlier run does not cover.
+    pub(super) restored: Option<LamportTime>,
     pub(super) settled: Settled,
     /// The last computed sum of the events' fingerprints, and the span of Lamport times that it covers. `None` if the
     /// events have changed since then.
@@ -58,16 +70,28 @@ pub(in crate::serf) struct Slot {
 
 #[derive(Debug)]
 struct Recorded {
-    /// The name of the event, followed by its payload.
-    bytes: Box<[u8]>,
+    content: Content,
+    numbered: Option<Numbered>,
     /// Identifies the member that created the event. `None` if we received the event from a member that runs an earlier
     /// version, or in a full state exchange, because neither tells us the origin.
     origin: Option<Origin>,
     /// The fingerprint of the event.
     /// See [`fingerprint`].
     fingerprint: u32,
-    name_len: u16,
-    has_payload: bool,
+}
+
+/// The place of an event in the logs.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::serf) struct Numbered {
+    pub(super) log: LogId,
+    pub(super) position: Position,
+}
+
+impl Numbered {
+    /// Whether two events are certainly not the same.
+    fn differ(a: Option<Self>, b: Option<Self>) -> bool {
+        a.zip(b).is_some_and(|(a, b)| (a.log, a.position.number) != (b.log, b.position.number))
+    }
 }
 
 /// Whether a user event is new and, if not, why it is ignored. An event is `Unwanted` if its Lamport time is lower than
@@ -76,6 +100,8 @@ struct Recorded {
 pub(super) enum Verdict {
     New,
     Known,
+    /// The event has come with its number for the first time.
+    KnownWithoutNumber,
     Unwanted,
     TooOld,
     OverLimit,
@@ -95,6 +121,11 @@ impl UserEvents {
             bytes: 0,
             late: accept_late.then_some(Late::START),
             min_time: start,
+            last_unnumbered: None,
+            had_turn: false,
+            has_merged: false,
+            wants_replay: false,
+            restored: None,
             settled: Settled::default(),
             known_sum: None,
             broadcasts: BroadcastQueue::default(),
@@ -143,7 +174,9 @@ impl UserEvents {
         (now, current): (Instant, LamportTime),
         event: &UserEvent<'_>,
         origin: Option<Origin>,
+        numbered: Option<(Numbered, &Content)>,
     ) -> Verdict {
+        let (numbered, content) = numbered.unzip();
         let UserEvent { ltime: time, name, .. } = *event;
         let payload = event.payload.as_deref();
         if time < self.min_time {
@@ -155,11 +188,15 @@ impl UserEvents {
         }
         let mut place = 0;
         if let Some(slot) = self.slots.get_mut(&time) {
-            match slot.find(name, payload, origin) {
+            match slot.find(name, payload, origin, numbered) {
                 Ok(known) => {
                     if known.origin.is_none() && origin.is_some() {
                         known.identify(time, origin);
                         self.known_sum = None;
+                    }
+                    if known.numbered.is_none() && numbered.is_some() {
+                        known.numbered = numbered;
+                        return Verdict::KnownWithoutNumber;
                     }
                     return Verdict::Known;
                 }
@@ -183,7 +220,11 @@ impl UserEvents {
             return Verdict::OverLimit;
         }
         self.bytes += size;
-        self.slots.entry(time).or_default().insert(place, Recorded::new(time, name, payload, origin));
+        let content = content.cloned().unwrap_or_else(|| Content::of(event));
+        let mut recorded = Recorded { content, numbered, origin, fingerprint: 0 };
+        recorded.identify(time, origin);
+        self.slots.entry(time).or_default().insert(place, recorded);
+        self.last_unnumbered = self.last_unnumbered.max(numbered.is_none().then_some(time));
         self.known_sum = None;
         if self.late.is_some() {
             self.settled.read(now, current);
@@ -218,8 +259,7 @@ impl UserEvents {
         for slot in self.slots.values() {
             assert!((1..=config.events_per_time_max).contains(&slot.events.len()));
             let in_order = slot.sorted.iter().map(|at| &slot.events[*at as usize]);
-            let differ =
-                |a: &&Recorded, b: &&Recorded| a.origin.is_some() && b.origin.is_some() && a.origin != b.origin;
+            let differ = |a: &&Recorded, b: &&Recorded| a.is_other_than(b.origin, b.numbered);
             let is_once = in_order.is_sorted_by(|a, b| a.key() < b.key() || a.key() == b.key() && differ(a, b));
             assert!(is_once, "each event of a time is there once");
         }
@@ -227,7 +267,7 @@ impl UserEvents {
 }
 
 /// The earliest Lamport time in a ring buffer of `event_buffer` slots, which is how HashiCorp's Serf stores events.
-fn first_in_ring(config: &Config, current: LamportTime) -> LamportTime {
+pub(super) fn first_in_ring(config: &Config, current: LamportTime) -> LamportTime {
     LamportTime(current.0.saturating_sub(config.event_buffer.max(1) as u64))
 }
 
@@ -244,13 +284,19 @@ impl Late {
 }
 
 impl Slot {
-    pub(super) fn origin(&self, index: usize) -> Option<Origin> {
-        self.events.get(index)?.origin
+    /// The event with this index, its origin, and its place in the logs.
+    pub(super) fn get(&self, index: usize) -> Option<(&Content, Option<Origin>, Option<Numbered>)> {
+        self.events.get(index).map(|event| (&event.content, event.origin, event.numbered))
+    }
+
+    /// The place of each event in the logs, in the order in which the events were received.
+    pub(super) fn numbers(&self) -> impl Iterator<Item = Option<Numbered>> {
+        self.events.iter().map(|event| event.numbered)
     }
 
     /// The name and the payload of each event, in the order in which the events were received.
     pub(in crate::serf) fn events(&self) -> impl ExactSizeIterator<Item = (&[u8], Option<&[u8]>)> {
-        self.events.iter().map(Recorded::parts)
+        self.events.iter().map(|event| event.content.parts())
     }
 
     /// The fingerprint of each event, in the order in which the events were received. See [`fingerprint`].
@@ -260,12 +306,18 @@ impl Slot {
 
     /// Finds a stored event. If there is none, returns as an error the index at which to insert the event into
     /// `sorted`. If the origin of the event or of a stored one is unknown, only names and payloads are compared.
-    fn find(&mut self, name: &[u8], payload: Option<&[u8]>, origin: Option<Origin>) -> Result<&mut Recorded, usize> {
+    fn find(
+        &mut self,
+        name: &[u8],
+        payload: Option<&[u8]>,
+        origin: Option<Origin>,
+        numbered: Option<Numbered>,
+    ) -> Result<&mut Recorded, usize> {
         let Self { events, sorted } = self;
         let wanted = (name, payload.unwrap_or_default());
         let mut place = sorted.partition_point(|at| events[*at as usize].key() < wanted);
         while let Some(at) = sorted.get(place).map(|at| *at as usize).filter(|at| events[*at].key() == wanted) {
-            if origin.is_none() || events[at].origin.is_none() || events[at].origin == origin {
+            if !events[at].is_other_than(origin, numbered) {
                 return Ok(&mut events[at]);
             }
             place += 1;
@@ -284,17 +336,14 @@ impl Slot {
     }
 
     fn size(&self) -> usize {
-        self.events.iter().map(|event| event.bytes.len() + EVENT_OVERHEAD).sum()
+        self.events.iter().map(|event| event.content.bytes().len() + EVENT_OVERHEAD).sum()
     }
 }
 
 impl Recorded {
-    fn new(time: LamportTime, name: &[u8], payload: Option<&[u8]>, origin: Option<Origin>) -> Self {
-        let bytes = [name, payload.unwrap_or_default()].concat().into();
-        let (name_len, has_payload) = (name.len() as u16, payload.is_some());
-        let mut event = Self { bytes, origin, fingerprint: 0, name_len, has_payload };
-        event.identify(time, origin);
-        event
+    /// Whether an event with the same time, name and payload is certainly another one.
+    fn is_other_than(&self, origin: Option<Origin>, numbered: Option<Numbered>) -> bool {
+        self.origin.zip(origin).is_some_and(|(a, b)| a != b) || Numbered::differ(self.numbered, numbered)
     }
 
     /// Sets the origin of the event, and computes the event's fingerprint again. The fingerprint of a short event
@@ -302,22 +351,18 @@ impl Recorded {
     /// which does not contain the origin.
     fn identify(&mut self, time: LamportTime, origin: Option<Origin>) {
         self.origin = origin;
-        let time = time.0.to_le_bytes();
-        self.fingerprint = match origin.filter(|_| self.bytes.len() <= LEN_WITH_ORIGIN) {
-            Some(origin) => fingerprint(&[&time, &self.bytes, &origin.bytes()]),
-            None => fingerprint(&[&time, &self.bytes]),
+        let (time, bytes) = (time.0.to_le_bytes(), self.content.bytes());
+        self.fingerprint = match origin.filter(|_| bytes.len() <= LEN_WITH_ORIGIN) {
+            Some(origin) => fingerprint(&[&time, bytes, &origin.bytes()]),
+            None => fingerprint(&[&time, bytes]),
         };
-    }
-
-    fn parts(&self) -> (&[u8], Option<&[u8]>) {
-        let (name, payload) = self.key();
-        (name, self.has_payload.then_some(payload))
     }
 
     /// The name and the payload. Events with the same Lamport time and origin are the same event if these are equal. As
     /// in HashiCorp's Serf, an absent payload equals an empty one.
     fn key(&self) -> (&[u8], &[u8]) {
-        self.bytes.split_at(self.name_len as usize)
+        let (name, payload) = self.content.parts();
+        (name, payload.unwrap_or_default())
     }
 }
 

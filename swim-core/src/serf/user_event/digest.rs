@@ -1,5 +1,6 @@
 //! Presents the recent user events as a set of hashes, so that two members can find out which events only one of them
-//! has (docs/protocol/repair.md).
+//! has (docs/protocol/repair.md). Members that number their events compare their logs instead, and need this only for
+//! the events of older members.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -8,12 +9,13 @@ use crate::ids::LamportTime;
 use crate::serf::Serf;
 use crate::serf::config::Config;
 use crate::serf::user_event::buffer::UserEvents;
+use crate::serf::user_event::logs::Logs;
 use crate::swim::anti_entropy::ranges::ReconciledSet;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
 use crate::wire::message::anti_entropy::Span;
-use crate::wire::message::{Bytes, kind};
-use crate::wire::serf::{UserEvent as Message, write_origin};
+use crate::wire::message::kind;
+use crate::wire::serf::write_origin;
 
 /// The last two readings of the event clock. Events with a Lamport time lower than `before` are so old that all members
 /// should have them by now. Later events may still be on their way.
@@ -67,9 +69,23 @@ impl Serf {
     /// Summarises our recent user events, so that other members can compare them with their own: returns the span of
     /// their Lamport times, and the sum of their fingerprints. `settling` is how long an event normally takes to reach
     /// all members; more recent events are not included.
-    pub(crate) fn event_digest(&mut self, now: Instant, settling: Duration) -> Option<(Span, u32)> {
-        self.user_events.settled.after = settling;
-        self.user_events.digest(&self.config, now, self.event_clock.time())
+    ///
+    /// For a member that `has_logs`, the span begins with 0 and the sum is that of the logs. If there are also events
+    /// without a number, the two kinds of digests take turns.
+    pub(crate) fn event_digest(&mut self, now: Instant, settling: Duration, has_logs: bool) -> Option<(Span, u32)> {
+        let (events, current) = (&mut self.user_events, self.event_clock.time());
+        events.settled.after = settling;
+        if let Some(logs) = &mut self.logs {
+            logs.settling = settling;
+        }
+        let Some(logs) = self.logs.as_mut().filter(|_| has_logs) else {
+            return events.digest(&self.config, now, current);
+        };
+        let first = events.first(&self.config, now, current);
+        events.had_turn = !events.had_turn && events.last_unnumbered >= Some(first);
+        let unnumbered = events.had_turn.then(|| events.digest(&self.config, now, current)).flatten();
+        let to = LamportTime(events.settled.read(now, current).0.saturating_sub(1));
+        unnumbered.or_else(|| (to.0 > 0).then(|| (Span { from: LamportTime(0), to }, logs.sum(now, to))))
     }
 
     /// Adds up the fingerprints of our user events whose Lamport times are in `span`. `None` if we may have forgotten
@@ -81,14 +97,16 @@ impl Serf {
     }
 
     /// Our user events in a span of Lamport times.
-    pub(crate) fn events_in(&self, span: Span) -> Events<'_> {
-        Events { events: &self.user_events, codec: self.codec, span }
+    pub(crate) fn events_in(&self, now: Instant, span: Span) -> Events<'_> {
+        Events { events: &self.user_events, logs: self.logs.as_ref(), now, codec: self.codec, span }
     }
 }
 
 /// The user events in a span of Lamport times, as a set that can be compared with that of another member.
 pub(crate) struct Events<'a> {
     events: &'a UserEvents,
+    logs: Option<&'a Logs>,
+    now: Instant,
     codec: Codec,
     span: Span,
 }
@@ -115,11 +133,12 @@ impl Events<'_> {
     /// Appends the event with this key, encoded as a message for a datagram.
     pub(crate) fn encode(&self, (ltime, index): (LamportTime, usize), out: &mut Vec<u8>) {
         let Some(slot) = self.events.slots.get(&ltime) else { return };
-        if let Some((name, payload)) = slot.events().nth(index) {
+        if let Some((content, origin, numbered)) = slot.get(index) {
             out.push(kind::USER);
-            let message = Message { ltime, name, payload: payload.map(Bytes::from), coalesce: false };
-            self.codec.encode_serf_user_event(&message, out);
-            write_origin(self.codec, slot.origin(index), out);
+            self.codec.encode_serf_user_event(&content.at(ltime), out);
+            write_origin(self.codec, origin, out);
+            let header = self.logs.zip(numbered).and_then(|(logs, at)| logs.header(self.now, at.log, at.position));
+            header.iter().for_each(|header| header.stamp.write(out));
         }
     }
 }

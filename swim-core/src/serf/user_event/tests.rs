@@ -285,7 +285,7 @@ fn rings_are_merged() {
             assert!(hear(&mut theirs, time, name));
         }
         let mut state = Vec::new();
-        theirs.serf.encode_state(&theirs.parts.roster, usize::MAX, &mut state);
+        theirs.serf.encode_state(theirs.parts.now, &theirs.parts.roster, usize::MAX, &mut state);
 
         let mut ours = Scene::of(Config::default(), codec);
         ours.serf.merge(&mut ours.parts.cx(), &mut ours.swim, &state, false);
@@ -301,7 +301,7 @@ fn rings_are_merged() {
         ours.serf.merge(&mut ours.parts.cx(), &mut ours.swim, &state, false);
         assert_eq!(ours.serf.poll_event(), None);
         let mut again = Vec::new();
-        ours.serf.encode_state(&ours.parts.roster, usize::MAX, &mut again);
+        ours.serf.encode_state(ours.parts.now, &ours.parts.roster, usize::MAX, &mut again);
         assert_eq!(again.len(), state.len());
 
         let mut ours = Scene::of(Config::default(), codec);
@@ -320,7 +320,7 @@ fn their_length_is_not_underestimated() {
         let mut scene = Scene::of(Config::default(), codec);
         let state_len = |scene: &Scene| {
             let mut state = Vec::new();
-            scene.serf.encode_state(&scene.parts.roster, usize::MAX, &mut state);
+            scene.serf.encode_state(scene.parts.now, &scene.parts.roster, usize::MAX, &mut state);
             state.len()
         };
         let without = state_len(&scene);
@@ -341,7 +341,7 @@ fn the_last_time_of_all() {
     let last = LamportTime(u64::MAX);
     let mut remember = |ltime, name: &[u8]| {
         let event = Message { ltime, name, payload: None, coalesce: false };
-        events.remember(&small(), (Instant::ZERO, last), &event, None)
+        events.remember(&small(), (Instant::ZERO, last), &event, None, None)
     };
     assert_eq!(remember(last, b"a"), Verdict::New);
     assert_eq!(remember(LamportTime(last.0 - 5), b"b"), Verdict::TooOld);

@@ -362,5 +362,5 @@ impl Dissemination {
 
 /// Limits of the part of [`Dissemination::settling_time`] that depends on round-trip times. The minimum applies on fast
 /// networks.
-const SETTLING_MIN: Duration = Duration::from_millis(50);
+pub(crate) const SETTLING_MIN: Duration = Duration::from_millis(50);
 const SETTLING_MAX: Duration = Duration::from_secs(1);

@@ -26,7 +26,7 @@ pub(crate) struct Digest {
     pub(crate) incarnation: Incarnation,
     pub(crate) clocks: Clocks,
     /// The span of Lamport times of the recent user events, and the sum of the fingerprints of these events. `None` if
-    /// there are no recent events.
+    /// there are no recent events. If the span begins with 0, the sum is that of [`Set::Logs`] instead.
     pub(crate) events: Option<(Span, u32)>,
     /// The sum of the fingerprints of the values that live members have published; 0 if there are none.
     pub(crate) values: u32,
@@ -43,13 +43,20 @@ pub(crate) struct Span {
 }
 
 /// What two members compare: the members that they know, the user events in a span of Lamport times, the values that
-/// members have published, or the generations of the members.
+/// members have published, the generations of the members, or how far the logs of numbered events had come at a Lamport
+/// time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Set {
     Members,
     Events(Span),
     Values,
     Generations,
+    Logs(LamportTime),
+}
+
+impl Set {
+    /// For the steps that fetch events, which need no time.
+    pub(crate) const NO_LOGS: Self = Self::Logs(LamportTime(0));
 }
 
 /// A received message of kind [`COMPARE`](kind::COMPARE), with which two members compare what they know.
@@ -74,8 +81,13 @@ pub(crate) enum Step<'a> {
     List(List<'a>),
     /// The fingerprints of the members, events or values that the receiver of this message should send.
     Wanted(Fingerprints<'a>),
-    /// The members, events or values that the receiver of this message lacks, encoded as messages.
+    /// The members, events or values that the receiver of this message lacks, encoded as messages. For logs, the header
+    /// of the last event of each.
     Items(Items<'a>),
+    /// A request for numbered events (`wire/serf/event_log.rs`).
+    Fetch(&'a [u8]),
+    /// The answer to it.
+    Found(&'a [u8]),
 }
 
 /// The fingerprints of the members, events or values that the sender knows. The list covers only some ranges of
@@ -155,6 +167,7 @@ impl<'a> Compare<'a> {
             }
             VALUES => Set::Values,
             GENERATIONS => Set::Generations,
+            LOGS => Set::Logs(native::read(reader)?),
             _ => return Err(MessageError::Malformed),
         };
         let step = match reader.u8()? {
@@ -167,6 +180,8 @@ impl<'a> Compare<'a> {
             }
             WANTED => Step::Wanted(Fingerprints(reader.rest())),
             ITEMS => Step::Items(Items(*reader)),
+            FETCH => Step::Fetch(reader.rest()),
+            FOUND => Step::Found(reader.rest()),
             _ => return Err(MessageError::Malformed),
         };
         Ok(Self { sender, cluster, set, step })
@@ -204,6 +219,10 @@ pub(crate) fn begin(sender: &[u8], cluster: u64, set: Set, out: &mut Vec<u8>) {
         Set::Members => out.push(MEMBERS),
         Set::Values => out.push(VALUES),
         Set::Generations => out.push(GENERATIONS),
+        Set::Logs(cut) => {
+            out.push(LOGS);
+            native::write(&cut, out);
+        }
         Set::Events(Span { from, to }) => {
             out.push(EVENTS);
             out.extend_from_slice(&from.0.to_le_bytes());
@@ -230,6 +249,16 @@ pub(crate) fn list(ranges: &[u8], present: &[u32], gone: &[u32], out: &mut Vec<u
 pub(crate) fn wanted(fingerprints: &[u32], out: &mut Vec<u8>) {
     out.push(WANTED);
     push_all(fingerprints, out);
+}
+
+pub(crate) fn fetch(request: &[u8], out: &mut Vec<u8>) {
+    out.push(FETCH);
+    out.extend_from_slice(request);
+}
+
+pub(crate) fn found(answer: &[u8], out: &mut Vec<u8>) {
+    out.push(FOUND);
+    out.extend_from_slice(answer);
 }
 
 /// Appends the beginning of a list of items. Call [`item`] next for each item.
@@ -273,6 +302,7 @@ const MEMBERS: u8 = 0;
 const EVENTS: u8 = 1;
 const VALUES: u8 = 2;
 const GENERATIONS: u8 = 3;
+const LOGS: u8 = 4;
 
 /// Length in bytes of the fields for user events in a digest if there are no events: two integers for the Lamport
 /// times, which take one byte each because they are 0, and a sum of 4 bytes.
@@ -282,6 +312,8 @@ const SUMS: u8 = 0;
 const LIST: u8 = 1;
 const WANTED: u8 = 2;
 const ITEMS: u8 = 3;
+const FETCH: u8 = 4;
+const FOUND: u8 = 5;
 
 #[cfg(test)]
 #[expect(clippy::indexing_slicing, reason = "a test may fail")]

@@ -147,6 +147,13 @@ impl<'a> PushPullState<'a> {
 #[derive(Clone, Debug)]
 pub struct Statuses<'a>(List<'a>);
 
+impl<'a> PushPullState<'a> {
+    /// The bytes that follow the known fields of a state in the native wire format.
+    pub(crate) fn rest(&self) -> &'a [u8] {
+        self.events.0.check(read_slot).map_or(&[], |reader| reader.rest())
+    }
+}
+
 impl<'a> Iterator for Statuses<'a> {
     type Item = (&'a [u8], LamportTime);
 

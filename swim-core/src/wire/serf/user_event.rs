@@ -73,7 +73,11 @@ pub(crate) struct Origin(NonZeroU32);
 
 impl Origin {
     pub(crate) fn of(name: &[u8]) -> Self {
-        Self(NonZeroU32::new(ring_hash(name)).unwrap_or(NonZeroU32::MIN))
+        Self::from_hash(ring_hash(name))
+    }
+
+    pub(super) fn from_hash(hash: u32) -> Self {
+        Self(NonZeroU32::new(hash).unwrap_or(NonZeroU32::MIN))
     }
 
     /// Decodes the hash from `rest`, the bytes after the fields of a user event. `None` if the event comes without a

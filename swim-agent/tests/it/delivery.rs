@@ -1,0 +1,45 @@
+//! What handlers, RPC clients and operators learn about the senders of events, and about lost ones.
+
+use serde_json::json;
+
+use crate::client::Client;
+use crate::metrics::{ask, value};
+use crate::support::{Agent, Directory};
+
+/// While `c` stands still, `a` sends more events than the members retain.
+#[test]
+fn senders_and_lost_events_are_reported() {
+    const EVENTS: u64 = 700;
+    let directory = Directory::new("delivery");
+    let config = format!("-config-file={}", directory.write("config.json", r#"{"event_retention_bytes": 1000}"#));
+    let seen = directory.write("seen", "");
+    let echo = "echo $SERF_EVENT $SERF_USER_MEMBER $SERF_USER_NUMBER $SERF_MISSED_COUNT";
+    let handler = format!("-event-handler=user:first,missed={echo} >> {seen}");
+    let a = Agent::start("a", &[&config, "-stall-tolerance=2s"]);
+    let join = format!("-join={}", a.bind);
+    let b = Agent::start("b", &[&config, &join, "-stall-tolerance=2s"]);
+    let mut c = Agent::start("c", &[&config, &join, &handler, "-metrics-addr=127.0.0.1:0"]);
+    let (mut sender, mut listener) = (Client::shaken(&a), Client::shaken(&c));
+    assert_eq!(listener.ask("stream", 1, &json!({ "Type": "user,missed" })), Ok(None));
+    let mut send = |number, name| {
+        assert_eq!(sender.ask("event", number, &json!({ "Name": name, "Coalesce": false })), Ok(None));
+    };
+    send(1, "first");
+    let (_, first) = listener.record();
+    assert_eq!((&first["Member"], &first["Number"], first["Generation"].is_u64()), (&json!("a"), &json!(1), true));
+
+    c.signal("STOP");
+    [&a, &b].iter().for_each(|agent| _ = agent.members_until(|members| members.contains("failed")));
+    (2..=EVENTS).for_each(|number| send(number, "more"));
+    c.signal("CONT");
+    let (_, missed) = listener.record();
+    let count = missed["Count"].as_u64().expect("the oldest events are lost");
+    assert_eq!((&missed["Event"], &missed["Member"], &missed["Number"]), (&json!("missed"), &json!("a"), &json!(2)));
+    for number in 2 + count..=EVENTS {
+        assert_eq!(listener.record().1["Number"], number);
+    }
+    c.wait_for(&format!("missed {count} user events of a"));
+    c.members_until(|_| std::fs::read_to_string(&seen).unwrap() == format!("user a 1\nmissed a 2 {count}\n"));
+    let metrics = ask(c.banner("Metrics"), "GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n");
+    assert_eq!(value(&metrics, r#"swim_user_event_repairs_total{outcome="missed"}"#), Some(count as f64));
+}

@@ -1,0 +1,174 @@
+//! Carries the requests for user events that we lack, and their answers (docs/protocol/events.md). A few events travel
+//! in a packet, many in a stream. One request runs at a time.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use crate::ids::MemberId;
+use crate::node::Core;
+use crate::node::input::ExchangeError;
+use crate::rate::Backoff;
+use crate::serf::user_event::logs::Ask;
+use crate::time::Instant;
+use crate::timers::Timer;
+use crate::wire::message::StreamMessage;
+use crate::wire::message::anti_entropy::{self, Set};
+use crate::wire::serf::event_log::{REQUEST_LEN_MAX, WANTED_LEN_MAX};
+use crate::wire::serf::kind;
+
+#[derive(Debug)]
+pub(super) struct EventFetch {
+    running: Option<Running>,
+    /// How long an answer on a stream may be. It doubles while answers come quickly.
+    room: usize,
+    /// Whether the last answer had no room for all that we wanted.
+    was_cut_short: bool,
+    /// The number of streams that have failed in a row, and when to try the next.
+    failures: u32,
+    next_stream: Instant,
+}
+
+#[derive(Debug)]
+struct Running {
+    ask: Ask,
+    since: Instant,
+    /// When we stop waiting for a packet. `None` for a stream, which has its own timer.
+    until: Option<Instant>,
+}
+
+impl Default for EventFetch {
+    fn default() -> Self {
+        Self { running: None, room: ROOM_INITIAL, was_cut_short: false, failures: 0, next_stream: Instant::ZERO }
+    }
+}
+
+impl Core {
+    /// Handles [`Timer::EventLogs`].
+    pub(super) fn on_event_logs_timer(&mut self, now: Instant) {
+        if let Some(logs) = &mut self.serf.logs {
+            logs.on_timer(now);
+        }
+        self.fetch_events(now);
+    }
+
+    /// Sends the next request, if one is due.
+    fn fetch_events(&mut self, now: Instant) {
+        self.event_fetch.running.take_if(|running| running.until.is_some_and(|until| until <= now));
+        if self.event_fetch.running.is_none()
+            && let Some(ask) = self.next_ask(now)
+        {
+            self.send_ask(now, ask);
+        }
+        let until = self.event_fetch.running.as_ref().and_then(|running| running.until);
+        let (mut cx, _, serf) = self.parts(now);
+        if let Some(until) = until.filter(|until| cx.timers.deadline(Timer::EventLogs).is_none_or(|at| *until < at)) {
+            cx.timers.arm(Timer::EventLogs, until);
+        }
+        serf.follow_logs(&mut cx);
+    }
+
+    fn next_ask(&mut self, now: Instant) -> Option<Ask> {
+        let ranges_max = (self.room_for_step().saturating_sub(REQUEST_LEN_MAX) / WANTED_LEN_MAX).max(1);
+        let (cx, swim, serf) = self.parts(now);
+        let logs = serf.logs.as_mut()?;
+        logs.settling = swim.dissemination.settling_time();
+        logs.next_ask(now, ranges_max, |informant, sender, lacking| {
+            let is_fit = |id: MemberId| cx.roster.capabilities(id).generations && !lacking.contains(&id);
+            let preferred = informant.into_iter().chain(sender.and_then(|name| cx.roster.find(name)));
+            let mut preferred = preferred.filter(|id| *id != swim.local() && swim.is_active(*id) && is_fit(*id));
+            // A few draws usually find one. If they do not, look at all members.
+            preferred
+                .next()
+                .or_else(|| [1, swim.active()].iter().find_map(|k| swim.choose(cx.targets, *k, is_fit).pop()))
+        })
+    }
+
+    fn send_ask(&mut self, now: Instant, ask: Ask) {
+        let (fetch, rto, peer) = (&self.event_fetch, self.swim.dissemination.rto(), self.roster.address(ask.member));
+        let Some(logs) = &self.serf.logs else { return };
+        let mut request = Vec::new();
+        let until = if (fetch.was_cut_short || ask.count() > FEW) && now >= fetch.next_stream {
+            request.push(kind::EVENTS_WANTED);
+            request.extend_from_slice(&self.swim.cluster_id.get().to_le_bytes());
+            logs.request(now, fetch.room).write(&ask.wanted, &mut request);
+            self.start_event_fetch(now, peer, STREAM_BACKOFF.pause(fetch.failures) + rto * 4, request);
+            None
+        } else {
+            let room = self.room_for_step().saturating_sub(self.paths.shortfall(now, peer));
+            logs.request(now, room).write(&ask.wanted, &mut request);
+            self.send_step(ask.member, Set::NO_LOGS, |out| anti_entropy::fetch(&request, out));
+            Some(now + self.swim.dissemination.settling_time())
+        };
+        self.event_fetch.running = Some(Running { ask, since: now, until });
+    }
+
+    /// Answers the request in a packet from `member`.
+    pub(super) fn answer_event_packet(&mut self, now: Instant, member: MemberId, request: &[u8]) {
+        let (mut answer, room) = (Vec::new(), self.room_for_step());
+        if self.serf.logs.as_ref().is_some_and(|logs| logs.answer(now, request, room, &mut answer)) {
+            self.send_step(member, Set::NO_LOGS, |out| anti_entropy::found(&answer, out));
+        } else {
+            self.stats.messages_malformed += 1;
+        }
+    }
+
+    /// The answer to a request on a stream, or `None` if the message is not such a request of our cluster.
+    pub(super) fn answer_event_stream(&self, now: Instant, message: &[u8]) -> Option<Vec<u8>> {
+        let (cluster, request) = message.strip_prefix(&[kind::EVENTS_WANTED])?.split_first_chunk()?;
+        let cluster = u64::from_le_bytes(*cluster);
+        let is_ours = cluster == 0 || self.swim.cluster_id.is_foreign(&[cluster]) == Some(false);
+        let mut answer = alloc::vec![kind::EVENTS_FOUND];
+        (is_ours && self.serf.logs.as_ref()?.answer(now, request, ROOM_MAX, &mut answer)).then_some(answer)
+    }
+
+    /// Handles the answer in a packet from `member`. It may come after we have stopped waiting for it.
+    pub(super) fn handle_event_packet(&mut self, now: Instant, member: MemberId, answer: &[u8]) {
+        let running =
+            self.event_fetch.running.take_if(|running| running.until.is_some() && running.ask.member == member);
+        self.take_answer(now, member, answer, running.as_ref().map(|running| &running.ask));
+    }
+
+    pub(super) fn handle_event_stream(
+        &mut self,
+        now: Instant,
+        answer: &StreamMessage<'_>,
+    ) -> Result<(), ExchangeError> {
+        let StreamMessage::User([kind::EVENTS_FOUND, answer @ ..]) = answer else {
+            return Err(ExchangeError::Unexpected);
+        };
+        let fetch = &mut self.event_fetch;
+        let Some(Running { ask, since, .. }) = fetch.running.take() else { return Ok(()) };
+        fetch.failures = 0;
+        if now - since > QUICK + self.swim.dissemination.rto() * 2 {
+            fetch.room = (fetch.room / 2).max(ROOM_MIN);
+        } else if answer.len() > fetch.room / 2 {
+            fetch.room = (fetch.room * 2).min(ROOM_MAX);
+        }
+        self.take_answer(now, ask.member, answer, Some(&ask));
+        Ok(())
+    }
+
+    /// Goes on with packets for a while.
+    pub(super) fn on_event_stream_failed(&mut self, now: Instant) {
+        let fetch = &mut self.event_fetch;
+        fetch.next_stream = now + STREAM_BACKOFF.pause(fetch.failures);
+        (fetch.running, fetch.room, fetch.failures) = (None, ROOM_MIN, fetch.failures.saturating_add(1));
+        self.fetch_events(now);
+    }
+
+    fn take_answer(&mut self, now: Instant, member: MemberId, answer: &[u8], ask: Option<&Ask>) {
+        let (mut cx, _, serf) = self.parts(now);
+        self.event_fetch.was_cut_short = serf.handle_found_events(&mut cx, member, answer, ask).is_cut_short;
+        self.fetch_events(now);
+    }
+}
+
+/// More events than this are requested on a stream.
+const FEW: u64 = 32;
+/// Limits of [`EventFetch::room`], in bytes. The longest event fits into the minimum.
+const ROOM_MIN: usize = 10 << 10;
+const ROOM_INITIAL: usize = 32 << 10;
+const ROOM_MAX: usize = 1 << 20;
+const QUICK: Duration = Duration::from_millis(250);
+/// How long a stream may take, and how long we do without streams after it has failed.
+const STREAM_BACKOFF: Backoff = Backoff::doubling(Duration::from_secs(1), Duration::from_secs(8));

@@ -1,0 +1,225 @@
+//! What to do about the events that we lack: when to ask for them, whom, and when to give up.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::Logs;
+use super::log::{Position, micros};
+use crate::ids::MemberId;
+use crate::rate::Backoff;
+use crate::time::Instant;
+use crate::wire::serf::event_log::{LogId, Request, Wanted};
+
+/// Our wait for the next event of a log. It begins anew whenever the log moves on.
+#[derive(Debug)]
+pub(super) struct Gap {
+    /// When to ask.
+    due: Instant,
+    tries: u32,
+    /// How long we had waited at `counted`. The time for which our process stood still is not included.
+    waited: Duration,
+    counted: Instant,
+    /// A member that probably has the event.
+    informant: Option<MemberId>,
+    /// The members that have answered without it.
+    lacking: Vec<MemberId>,
+    /// Some of them have gone past it. None of those has an event from ours up to this one.
+    passed: Option<Position>,
+    /// Whether a member has it, but could not send it.
+    is_stuck: bool,
+    /// We do not wait for the events up to this one.
+    pub(super) given_up: Option<Position>,
+}
+
+/// A request for events.
+#[derive(Debug)]
+pub(crate) struct Ask {
+    pub(crate) member: MemberId,
+    pub(crate) wanted: Vec<Wanted>,
+}
+
+impl Ask {
+    /// The number of wanted events.
+    pub(crate) fn count(&self) -> u64 {
+        self.wanted.iter().fold(0, |count, wanted| count.saturating_add(wanted.last - wanted.first + 1))
+    }
+}
+
+impl Gap {
+    fn new(now: Instant, due: Instant) -> Self {
+        Self {
+            due,
+            tries: 0,
+            waited: Duration::ZERO,
+            counted: now,
+            informant: None,
+            lacking: Vec::new(),
+            passed: None,
+            is_stuck: false,
+            given_up: None,
+        }
+    }
+
+    fn note_lacking(&mut self, member: MemberId) {
+        if self.lacking.len() < WITNESSES && !self.lacking.contains(&member) {
+            self.lacking.push(member);
+        }
+    }
+}
+
+impl Logs {
+    /// Begins to wait, unless we do already. The events are usually on their way. But an `informant` has them, and has
+    /// told us so long after they were sent.
+    pub(super) fn note_gap(&mut self, now: Instant, id: LogId, informant: Option<MemberId>) {
+        let gap = self.gaps.entry(id).or_insert_with(|| Gap::new(now, now + self.settling));
+        if informant.is_some_and(|informant| !gap.lacking.contains(&informant)) {
+            (gap.informant, gap.due) = (informant, now);
+        }
+        let due = gap.due;
+        self.wake_at(due);
+    }
+
+    pub(super) fn note_progress(&mut self, now: Instant, id: LogId) {
+        let Some(gap) = self.gaps.get_mut(&id) else { return };
+        let due = now + self.settling;
+        *gap = Gap { informant: gap.informant, given_up: gap.given_up, ..Gap::new(now, due) };
+        self.wake_at(due);
+    }
+
+    /// Delivers what is due, and gives up the gaps that have lasted too long.
+    pub(crate) fn on_timer(&mut self, now: Instant) {
+        for id in self.gaps.keys().copied().collect::<Vec<_>>() {
+            self.release(now, id);
+            let (Some(gap), Some(log)) = (self.gaps.get_mut(&id), self.logs.get_mut(&id)) else { continue };
+            gap.waited += (now - core::mem::replace(&mut gap.counted, now)).min(TICK * 2);
+            let left = GAP_WAIT_MAX.saturating_sub(gap.waited);
+            if left.is_zero() && !log.has_next() {
+                // Give up all holes before the events that have been held for a while, or the waits would add up.
+                let mut held = log.held.values().map(|entry| entry.position);
+                let first = held.next();
+                let held = held.take_while(|held| held.age(now) >= REUNION.as_micros() as u64).last().or(first);
+                let next = Position { number: log.next(), sent: micros(now), ..log.done };
+                match held.map(Position::before).or(gap.passed).or(gap.is_stuck.then_some(next)) {
+                    Some(lost) => gap.given_up = Some(lost),
+                    // Nothing is held back, and whoever has the events is out of reach. A later digest shows them.
+                    None => log.known = log.done.number,
+                }
+                self.release(now, id);
+            }
+            self.wake_at(now + left.clamp(Duration::from_millis(1), TICK));
+        }
+    }
+
+    /// Returns the request that is due, with at most `ranges_max` ranges. `choose` returns a live member that can be
+    /// asked and is not among the given ones; the one with the given name, if possible.
+    pub(crate) fn next_ask(
+        &mut self,
+        now: Instant,
+        ranges_max: usize,
+        mut choose: impl FnMut(Option<MemberId>, Option<&[u8]>, &[MemberId]) -> Option<MemberId>,
+    ) -> Option<Ask> {
+        let is_full = self.held_bytes >= self.held_bytes_max();
+        let mut due: Vec<_> = self.gaps.iter().map(|(id, gap)| (gap.due, *id)).collect();
+        due.sort_unstable();
+        let mut ask: Option<Ask> = None;
+        for (at, id) in due {
+            if at > now {
+                self.wake_at(at);
+                break;
+            }
+            let (Some(gap), Some(log)) = (self.gaps.get(&id), self.logs.get(&id)) else { continue };
+            let is_given_up = gap.given_up.is_some_and(|lost| lost.number >= log.next());
+            if log.lacking() == 0 || is_given_up || is_full && log.has_next() {
+                continue;
+            }
+            if ask.as_ref().is_some_and(|ask| gap.lacking.contains(&ask.member) || ask.wanted.len() >= ranges_max) {
+                continue;
+            }
+            // The sender is the surest source, but if all members asked it first, they would flood it.
+            let sender = (gap.tries % 2 == 1).then(|| log.name.as_bytes());
+            let mut member = ask.as_ref().map(|ask| ask.member);
+            if member.is_none() || gap.passed.is_some() {
+                let fresh = choose(gap.informant, sender, &gap.lacking);
+                if let Some(passed) = gap.passed
+                    && (fresh.is_none() || gap.lacking.len() >= WITNESSES)
+                    && (gap.waited >= REUNION || self.is_before_join(now, passed))
+                {
+                    self.gaps.entry(id).and_modify(|gap| gap.given_up = Some(passed));
+                    self.release(now, id);
+                    continue;
+                }
+                member = member.or(fresh);
+            }
+            let member = member.or_else(|| choose(None, None, &[]));
+            if let Some(member) = member {
+                let wanted = &mut ask.get_or_insert_with(|| Ask { member, wanted: Vec::new() }).wanted;
+                let holes = log.holes().take((ranges_max - wanted.len()).min(if is_full { 1 } else { HOLES_MAX }));
+                wanted.extend(holes.map(|(first, last)| Wanted { log: id, first, last }));
+            }
+            let pause = Backoff::doubling(self.settling, TICK).pause(gap.tries);
+            self.gaps
+                .entry(id)
+                .and_modify(|gap| (gap.due, gap.tries, gap.informant) = (now + pause, gap.tries + 1, None));
+            self.wake_at(now + pause);
+        }
+        ask
+    }
+
+    /// The beginning of a request whose answer may have `room` bytes.
+    pub(crate) fn request(&self, now: Instant, room: usize) -> Request {
+        let since_join = u64::try_from(micros(now) - self.joined).unwrap_or(0);
+        // A log that has begun may go on with events from before our join, if our seed was behind.
+        let age_max = since_join + since_join / 16 + AGE_MARGIN.as_micros() as u64;
+        let room = room.min(self.held_bytes_max().saturating_sub(self.held_bytes).max(ROOM_MIN));
+        Request { room: room as u32, age_max, replay_from: self.replay_from }
+    }
+
+    /// Handles a member's word that it does not have the events of a log up to `position`, of those that we wanted.
+    /// Call this after the events before that word have been accepted.
+    pub(in crate::serf::user_event) fn note_passed(
+        &mut self,
+        now: Instant,
+        id: LogId,
+        by: MemberId,
+        position: Position,
+    ) {
+        let (Some(gap), Some(log)) = (self.gaps.get_mut(&id), self.logs.get(&id)) else { return };
+        if position.number < log.next() || log.has_next() {
+            return;
+        }
+        gap.passed = Some(gap.passed.filter(|passed| passed.number < position.number).unwrap_or(position));
+        if !gap.lacking.contains(&by) && gap.lacking.len() < WITNESSES {
+            gap.due = now;
+        }
+        gap.note_lacking(by);
+    }
+
+    /// Handles the end of the answer to `ask`. If the member has more, `cut_short` is the log in which it has stopped.
+    pub(crate) fn on_answered(&mut self, now: Instant, ask: &Ask, cut_short: Option<LogId>, has_brought_events: bool) {
+        for Wanted { log: id, first, .. } in &ask.wanted {
+            let (Some(gap), Some(log)) = (self.gaps.get_mut(id), self.logs.get(id)) else { continue };
+            let is_still_next = *first == log.next() && !log.has_next();
+            if cut_short.is_none() && is_still_next {
+                gap.note_lacking(ask.member);
+            } else if cut_short.is_some() && has_brought_events {
+                (gap.due, gap.informant) = (now, Some(ask.member));
+            } else if cut_short == Some(*id) {
+                gap.is_stuck |= is_still_next && !gap.lacking.contains(&ask.member);
+            }
+        }
+    }
+}
+
+/// How long we wait for an event before we give up, if no event of its log is delivered in the meantime.
+const GAP_WAIT_MAX: Duration = Duration::from_secs(30);
+/// If this many members lack an event, and one of them has dropped it, we give up. In a smaller cluster, we ask all.
+const WITNESSES: usize = 16;
+/// But not before this time, because after an outage, we may not know yet which members are alive.
+const REUNION: Duration = Duration::from_secs(2);
+/// The longest pause between two requests for the same events.
+const TICK: Duration = Duration::from_secs(1);
+/// Maximum number of ranges of one log in a request.
+const HOLES_MAX: usize = 256;
+const AGE_MARGIN: Duration = Duration::from_secs(1);
+/// We make this much room for an answer even if we hold too much, so that the longest event fits.
+const ROOM_MIN: usize = 10 << 10;

@@ -1,0 +1,185 @@
+//! The events of one process, by sequence number.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
+
+use crate::ids::{Generation, LamportTime, Name};
+use crate::serf::event::EventOrigin;
+use crate::time::Instant;
+use crate::wire::message::Bytes;
+use crate::wire::serf::UserEvent;
+use crate::wire::serf::event_log::{Header, Stamp};
+
+/// A time on our clock, in microseconds. Unlike an [`Instant`], it can lie before the start of the clock.
+pub(crate) type Micros = i64;
+
+pub(crate) const fn micros(now: Instant) -> Micros {
+    (now.as_nanos() / 1000) as Micros
+}
+
+/// Where an event stands in its log and in time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Position {
+    pub(crate) number: u64,
+    pub(crate) ltime: LamportTime,
+    /// When the event was sent, or somewhat later.
+    pub(crate) sent: Micros,
+}
+
+impl Position {
+    const START: Self = Self { number: 0, ltime: LamportTime(0), sent: Micros::MIN / 2 };
+
+    pub(crate) fn of(now: Instant, header: &Header<'_>) -> Self {
+        let sent = micros(now).saturating_sub_unsigned(header.age).max(Self::START.sent);
+        Self { number: header.stamp.number, ltime: header.ltime, sent }
+    }
+
+    pub(super) fn age(self, now: Instant) -> u64 {
+        u64::try_from(micros(now) - self.sent).unwrap_or(0)
+    }
+
+    /// Stands in for the event before this one, if we know nothing about it.
+    pub(super) const fn before(self) -> Self {
+        Self { number: self.number - 1, ..self }
+    }
+}
+
+/// The name and the payload of an event.
+#[derive(Clone, Debug)]
+pub(crate) struct Content {
+    bytes: Arc<[u8]>,
+    name_len: u16,
+    has_payload: bool,
+    coalesce: bool,
+}
+
+impl Content {
+    /// The event must not be longer than [`USER_EVENT_LEN_MAX`](crate::serf::user_event::USER_EVENT_LEN_MAX).
+    pub(crate) fn of(event: &UserEvent<'_>) -> Self {
+        let (name, payload) = (event.name, event.payload.as_deref());
+        let bytes = [name, payload.unwrap_or_default()].concat().into();
+        Self { bytes, name_len: name.len() as u16, has_payload: payload.is_some(), coalesce: event.coalesce }
+    }
+
+    /// The name, followed by the payload.
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// The name and the payload.
+    pub(crate) fn parts(&self) -> (&[u8], Option<&[u8]>) {
+        let (name, payload) = self.bytes.split_at(self.name_len.into());
+        (name, self.has_payload.then_some(payload))
+    }
+
+    pub(crate) fn at(&self, ltime: LamportTime) -> UserEvent<'_> {
+        let (name, payload) = self.parts();
+        UserEvent { ltime, name, payload: payload.map(Bytes::from), coalesce: self.coalesce }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Entry {
+    pub(crate) position: Position,
+    pub(crate) content: Content,
+    /// Whether the application has the event already, because an older member has passed it on without its number.
+    pub(crate) is_told: bool,
+}
+
+impl Entry {
+    /// The approximate memory that the entry needs, in bytes.
+    pub(super) fn size(&self) -> usize {
+        self.content.bytes.len() + ENTRY_OVERHEAD
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Log {
+    pub(super) name: Name,
+    pub(super) generation: Generation,
+    /// The last event that we are done with. All up to it were delivered, reported as missed, or not meant for us.
+    pub(super) done: Position,
+    /// The highest number that we have heard of.
+    pub(super) known: u64,
+    /// Whether we know that all events after `done` are meant for us.
+    pub(super) has_begun: bool,
+    /// The delivered events that we keep for other members, in order.
+    pub(super) retained: VecDeque<Entry>,
+    /// The last event before those.
+    pub(super) dropped: Position,
+    /// The events after `done` that have arrived.
+    pub(super) held: BTreeMap<u64, Entry>,
+}
+
+impl Log {
+    pub(super) fn new(stamp: &Stamp<'_>) -> Self {
+        Self {
+            name: stamp.name.into(),
+            generation: stamp.generation,
+            done: Position::START,
+            known: 0,
+            has_begun: false,
+            retained: VecDeque::new(),
+            dropped: Position::START,
+            held: BTreeMap::new(),
+        }
+    }
+
+    pub(super) const fn next(&self) -> u64 {
+        self.done.number + 1
+    }
+
+    pub(super) fn has_next(&self) -> bool {
+        self.held.first_key_value().is_some_and(|(number, _)| *number == self.next())
+    }
+
+    /// How many of the events that we have heard of have not arrived.
+    pub(super) fn lacking(&self) -> u64 {
+        self.known - self.done.number - self.held.len() as u64
+    }
+
+    /// The first and the last number of each run of events that have not arrived.
+    pub(super) fn holes(&self) -> impl Iterator<Item = (u64, u64)> {
+        let mut before = self.done.number;
+        self.held.keys().copied().chain([self.known + 1]).filter_map(move |number| {
+            let first = core::mem::replace(&mut before, number) + 1;
+            (first < number).then(|| (first, number - 1))
+        })
+    }
+
+    /// Moves on to `position`, without retaining the events up to it.
+    pub(super) fn skip_to(&mut self, position: Position) {
+        self.done = Position { sent: position.sent.max(self.done.sent), ..position };
+        self.known = self.known.max(position.number);
+        if self.retained.is_empty() {
+            self.dropped = self.done;
+        }
+    }
+
+    /// The event before the retained one with this index; after the last, the last event that we are done with.
+    pub(super) fn before(&self, index: usize) -> Position {
+        let Some(entry) = self.retained.get(index) else { return self.done };
+        let earlier = index.checked_sub(1).map_or(self.dropped, |index| self.retained[index].position);
+        if earlier.number + 1 == entry.position.number { earlier } else { entry.position.before() }
+    }
+
+    /// The number of the last event that we are done with, among those up to a Lamport time.
+    pub(super) fn count_until(&self, cut: LamportTime) -> u64 {
+        if self.done.ltime <= cut {
+            return self.done.number;
+        }
+        self.before(self.retained.partition_point(|entry| entry.position.ltime <= cut)).number
+    }
+
+    pub(super) fn header(&self, now: Instant, position: Position) -> Header<'_> {
+        let stamp = Stamp { name: self.name.as_bytes(), generation: self.generation, number: position.number };
+        Header { stamp, ltime: position.ltime, age: position.age(now) }
+    }
+
+    pub(super) fn origin(&self, number: u64) -> EventOrigin {
+        EventOrigin { member: self.name.clone(), generation: self.generation, number }
+    }
+}
+
+/// Approximate memory in bytes that an entry needs in addition to its name and payload.
+pub(super) const ENTRY_OVERHEAD: usize = 112;

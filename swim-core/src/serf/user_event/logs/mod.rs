@@ -1,0 +1,388 @@
+//! Numbered user events (docs/protocol/events.md). Each process numbers its events, and each member keeps a *log* for
+//! every such process (`log.rs`). So a member can deliver the events of one sender in order, and knows exactly which it
+//! lacks. `gaps.rs` decides whom to ask for them and when to give up, and `exchange.rs` has what members tell each
+//! other about their logs. This file accepts, delivers and retains the events.
+
+mod exchange;
+mod gaps;
+mod log;
+#[cfg(test)]
+mod tests;
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+pub(crate) use self::gaps::Ask;
+use self::gaps::Gap;
+pub(in crate::serf) use self::log::{Content, Entry, Position};
+use self::log::{Log, Micros, micros};
+use crate::ids::{Generation, LamportTime, MemberId};
+use crate::serf::config::{Config, EVENT_RETENTION_MAX};
+use crate::serf::event::EventOrigin;
+use crate::swim::dissemination::SETTLING_MIN;
+use crate::time::Instant;
+use crate::wire::serf::event_log::{Header, LogId, NUMBER_MAX, Stamp};
+
+#[derive(Debug)]
+pub(crate) struct Logs {
+    logs: BTreeMap<LogId, Log>,
+    /// One for each log in which we have heard of an event that we are not done with.
+    gaps: BTreeMap<LogId, Gap>,
+    own: LogId,
+    /// The log of each retained event, in the order of delivery.
+    retained: VecDeque<LogId>,
+    retained_bytes: usize,
+    held_bytes: usize,
+    retention: Micros,
+    retained_bytes_max: usize,
+    /// When we first met our cluster. Earlier events are meant for us only from the Lamport time `replay_from` on.
+    joined: Micros,
+    pub(super) replay_from: LamportTime,
+    /// The event clock of the member that we joined through, if it was too old to tell us its logs.
+    joined_clock: LamportTime,
+    /// Logs whose last event was sent until then may have been forgotten to make room.
+    evicted: Micros,
+    swept: Instant,
+    credit: Credit,
+    /// The last result of `sum`, with its cut, and the time until which it holds.
+    known_sum: Option<(LamportTime, Micros, u32)>,
+    /// When [`on_timer`](Self::on_timer) is due, at the latest.
+    wake: Option<Instant>,
+    /// How long an event normally takes to reach all members.
+    pub(crate) settling: Duration,
+    output: VecDeque<Output>,
+}
+
+/// What the application has to be told.
+#[derive(Debug)]
+pub(super) enum Output {
+    Event(EventOrigin, Entry),
+    /// This many events are lost, beginning with that of the origin.
+    Missed(EventOrigin, u64),
+    /// Events up to this Lamport time were left out, because they are not meant for us.
+    Skipped(LamportTime),
+}
+
+/// A token bucket for the delivery of held events, so that a long backlog does not overflow the application's queue.
+#[derive(Debug)]
+struct Credit {
+    left: u64,
+    max: u64,
+    since: Micros,
+}
+
+impl Credit {
+    fn add(&mut self, count: u64) {
+        self.left = (self.left + count).min(self.max);
+    }
+
+    fn take(&mut self, now: Instant) -> bool {
+        let earned = (micros(now) - self.since) / CREDIT_EVERY;
+        self.since += earned * CREDIT_EVERY;
+        self.add(earned.max(0) as u64);
+        self.left.checked_sub(1).inspect(|left| self.left = *left).is_some()
+    }
+}
+
+impl Logs {
+    pub(in crate::serf) fn new(now: Instant, config: &Config, name: &[u8], generation: Generation) -> Self {
+        let burst = (config.event_queue_max as u64 / 4).clamp(1, BURST_MAX);
+        Self {
+            logs: BTreeMap::new(),
+            gaps: BTreeMap::new(),
+            own: LogId::of(name, generation),
+            retained: VecDeque::new(),
+            retained_bytes: 0,
+            held_bytes: 0,
+            retention: config.event_retention.as_micros() as Micros,
+            retained_bytes_max: config.event_retention_bytes,
+            joined: micros(now),
+            replay_from: LamportTime(u64::MAX),
+            joined_clock: LamportTime(0),
+            evicted: Micros::MIN,
+            swept: now,
+            credit: Credit { left: burst, max: burst, since: micros(now) },
+            known_sum: None,
+            wake: None,
+            settling: SETTLING_MIN,
+            output: VecDeque::new(),
+        }
+    }
+
+    /// Must be called when we merge the state of another member for the first time. If we skip its history, but it is
+    /// too old to have logs, `clock` is its event clock.
+    pub(super) fn on_first_contact(&mut self, now: Instant, clock: Option<LamportTime>) {
+        (self.joined, self.joined_clock) = (micros(now), clock.unwrap_or_default());
+    }
+
+    /// The number for our next event.
+    pub(super) fn own_next(&self) -> u64 {
+        self.logs.get(&self.own).map_or(1, Log::next).min(NUMBER_MAX)
+    }
+
+    /// Delivers and retains an event of ours.
+    pub(super) fn append_own(&mut self, now: Instant, stamp: &Stamp<'_>, entry: Entry) {
+        let log = self.logs.entry(self.own).or_insert_with(|| Log::new(stamp));
+        log.generation = stamp.generation;
+        self.deliver(now, self.own, entry);
+    }
+
+    /// Handles the news that an event exists. `informant` has it. Returns its log if the event is meant for us and we
+    /// lack it. If we go on to [`accept`](Self::accept) the event, it `is_here`.
+    pub(super) fn hear_of(
+        &mut self,
+        now: Instant,
+        header: &Header<'_>,
+        informant: Option<MemberId>,
+        is_here: bool,
+    ) -> Option<LogId> {
+        let (id, position) = (LogId::of(header.stamp.name, header.stamp.generation), Position::of(now, header));
+        if position.number > NUMBER_MAX {
+            return None;
+        }
+        let is_unwanted = self.is_before_our_time(now, position);
+        let (is_own, has_room) = (id == self.own, self.held_bytes < self.held_bytes_max());
+        let log = self.open(now, id, &header.stamp, position, is_here)?;
+        if position.number <= log.done.number || log.held.contains_key(&position.number) {
+            return None;
+        }
+        // If an event in our own log is not from us, our next one has to take a higher number.
+        if is_own || is_unwanted && !log.has_begun {
+            self.leave_out(now, id, position);
+            return None;
+        }
+        log.known = log.known.max(position.number);
+        let is_accepted = is_here && (has_room || position.number == log.next());
+        if !is_accepted {
+            self.note_gap(now, id, informant);
+        }
+        is_accepted.then_some(id)
+    }
+
+    /// Takes an event for which [`hear_of`](Self::hear_of) has returned a log. `is_live` unless it was fetched.
+    pub(super) fn accept(&mut self, now: Instant, id: LogId, entry: Entry, is_live: bool) {
+        let Some(log) = self.logs.get_mut(&id) else { return };
+        if is_live {
+            // However fast events come, a backlog shrinks.
+            self.credit.add(2);
+        }
+        if is_live && entry.position.number == log.next() {
+            let is_complete = entry.position.number == log.known;
+            self.deliver(now, id, entry);
+            if is_complete && self.gaps.is_empty() {
+                return;
+            }
+            self.note_progress(now, id);
+        } else {
+            self.held_bytes += entry.size();
+            log.held.insert(entry.position.number, entry);
+            self.note_gap(now, id, None);
+        }
+        self.release(now, id);
+    }
+
+    /// Begins a log after the event of this header, unless it has begun.
+    pub(super) fn begin_after(&mut self, now: Instant, header: &Header<'_>) {
+        self.begin(now, header, Position::of(now, header));
+    }
+
+    /// Begins a log with the event of this header, if that is from before our join and the log has not begun.
+    pub(super) fn begin_with(&mut self, now: Instant, header: &Header<'_>) {
+        if header.stamp.number > 0 && self.is_before_join(now, Position::of(now, header)) {
+            self.begin(now, header, Position::of(now, header).before());
+        }
+    }
+
+    fn begin(&mut self, now: Instant, header: &Header<'_>, after: Position) {
+        let id = LogId::of(header.stamp.name, header.stamp.generation);
+        let Some(log) = self.open(now, id, &header.stamp, Position::of(now, header), false) else { return };
+        if !core::mem::replace(&mut log.has_begun, true) && after.number > log.done.number {
+            self.leave_out(now, id, after);
+        }
+    }
+
+    /// Drops the oldest retained events while they are too old or too many.
+    pub(crate) fn expire(&mut self, now: Instant) {
+        while let Some(log) = self.retained.front().and_then(|id| self.logs.get_mut(id))
+            && let Some(oldest) = log.retained.front()
+            && (self.retained_bytes > self.retained_bytes_max || micros(now) - oldest.position.sent > self.retention)
+        {
+            self.retained_bytes -= oldest.size();
+            log.dropped = oldest.position;
+            log.retained.pop_front();
+            shrink(&mut log.retained);
+            self.retained.pop_front();
+            shrink(&mut self.retained);
+        }
+    }
+
+    pub(super) fn poll(&mut self) -> Option<Output> {
+        self.output.pop_front()
+    }
+
+    /// When the timer has to fire at the latest, if that has changed.
+    pub(crate) fn take_wake(&mut self) -> Option<Instant> {
+        self.wake.take()
+    }
+
+    pub(in crate::serf) fn check(&self) {
+        let logs = || self.logs.values();
+        assert_eq!(self.retained.len(), logs().map(|log| log.retained.len()).sum::<usize>());
+        assert!(self.retained_bytes <= self.retained_bytes_max && self.logs.len() <= LOGS_MAX + 1);
+        assert_eq!(self.held_bytes, logs().flat_map(|log| log.held.values()).map(Entry::size).sum::<usize>());
+        for (id, log) in &self.logs {
+            assert_eq!(self.gaps.contains_key(id), log.known > log.done.number, "what we lack is asked for");
+            assert!(log.held.keys().all(|number| (log.next()..=log.known).contains(number)));
+        }
+    }
+
+    /// The log with this `id`, which is created unless `position` is so old that we may have forgotten the log. The
+    /// log of such an event is opened only if the event `is_here`.
+    fn open(&mut self, now: Instant, id: LogId, stamp: &Stamp<'_>, at: Position, is_here: bool) -> Option<&mut Log> {
+        if !self.logs.contains_key(&id) {
+            if at.number == 0 || at.sent <= self.forgotten(now) && !is_here {
+                return None;
+            }
+            self.sweep(now);
+            self.logs.insert(id, Log::new(stamp));
+        }
+        let log = self.logs.get_mut(&id)?;
+        log.generation = log.generation.max(stamp.generation);
+        Some(log)
+    }
+
+    /// Members compare the logs whose last event was sent after this time. They remember logs for as long again, so
+    /// that a forgotten log cannot come back as a new one.
+    fn forgotten(&self, now: Instant) -> Micros {
+        self.evicted.max(micros(now) - COMPARED_FOR)
+    }
+
+    /// Forgets old logs. If there are too many, forgets the quarter that has been silent for the longest time.
+    fn sweep(&mut self, now: Instant) {
+        let is_full = self.logs.len() >= LOGS_MAX;
+        if !is_full && now - self.swept < SWEEP_EVERY {
+            return;
+        }
+        self.swept = now;
+        let others = self.logs.iter().filter(|(id, _)| **id != self.own);
+        let mut silent: Vec<_> = others.map(|(id, log)| (log.done.sent, *id)).collect();
+        silent.sort_unstable();
+        if is_full {
+            silent.truncate(LOGS_MAX / 4);
+            // The newest events stay acceptable, however many logs somebody invents.
+            let newest = silent.last().map(|(sent, _)| *sent.min(&(micros(now) - ALWAYS_NEW_FOR)));
+            self.evicted = newest.map_or(self.evicted, |newest| newest.max(self.evicted));
+        } else {
+            silent.retain(|(sent, id)| *sent < micros(now) - 2 * COMPARED_FOR && !self.gaps.contains_key(id));
+        }
+        for (_, id) in &silent {
+            let Some(log) = self.logs.remove(id) else { continue };
+            self.gaps.remove(id);
+            self.retained_bytes -= log.retained.iter().map(Entry::size).sum::<usize>();
+            self.held_bytes -= log.held.values().map(Entry::size).sum::<usize>();
+            self.known_sum = None;
+        }
+        self.retained.retain(|id| self.logs.contains_key(id));
+    }
+
+    /// Whether an event is not meant for us, if its log has not begun.
+    fn is_before_our_time(&self, now: Instant, position: Position) -> bool {
+        position.ltime < self.joined_clock
+            || position.sent <= self.forgotten(now)
+            || self.is_before_join(now, position) && position.ltime < self.replay_from
+    }
+
+    /// The age of an event was measured with the clocks of other members, which may run a little faster than ours.
+    fn is_before_join(&self, now: Instant, position: Position) -> bool {
+        position.sent + (micros(now) - position.sent) / DRIFT_ONE_IN < self.joined
+    }
+
+    fn held_bytes_max(&self) -> usize {
+        (self.retained_bytes_max / 4).max(HELD_BYTES_MIN)
+    }
+
+    /// Leaves out the events up to `position` without telling the application.
+    fn leave_out(&mut self, now: Instant, id: LogId, position: Position) {
+        let Some(log) = self.logs.get_mut(&id) else { return };
+        while let Some(first) = log.held.first_entry().filter(|first| *first.key() <= position.number) {
+            self.held_bytes -= first.remove().size();
+        }
+        log.skip_to(position);
+        self.known_sum = None;
+        self.output.push_back(Output::Skipped(position.ltime));
+        self.note_progress(now, id);
+        self.release(now, id);
+    }
+
+    /// Delivers the held events of a log that are next in order, and reports those that we have given up.
+    fn release(&mut self, now: Instant, id: LogId) {
+        while let Some(log) = self.logs.get_mut(&id) {
+            if log.known == log.done.number {
+                self.gaps.remove(&id);
+                return;
+            }
+            let lost = self.gaps.get(&id).and_then(|gap| gap.given_up).filter(|lost| lost.number >= log.next());
+            if !log.has_next() && lost.is_none() {
+                return;
+            }
+            if !self.credit.take(now) {
+                self.wake_at(now + RELEASE_EVERY);
+                return;
+            }
+            if log.has_next()
+                && let Some((_, entry)) = log.held.pop_first()
+            {
+                self.held_bytes -= entry.size();
+                self.deliver(now, id, entry);
+            } else if let Some(lost) = lost {
+                let held = log.held.values().next().map(|entry| entry.position.before());
+                let end = held.filter(|held| held.number < lost.number).unwrap_or(lost);
+                let missed = Output::Missed(log.origin(log.next()), end.number - log.done.number);
+                log.skip_to(end);
+                self.known_sum = None;
+                self.output.push_back(if self.is_before_join(now, lost) { Output::Skipped(end.ltime) } else { missed });
+            }
+            self.note_progress(now, id);
+        }
+    }
+
+    /// Delivers and retains the next event of a log.
+    fn deliver(&mut self, now: Instant, id: LogId, mut entry: Entry) {
+        let Some(log) = self.logs.get_mut(&id) else { return };
+        entry.position.sent = entry.position.sent.max(log.done.sent);
+        (log.done, log.known, log.has_begun) = (entry.position, log.known.max(entry.position.number), true);
+        if !entry.is_told {
+            self.output.push_back(Output::Event(log.origin(entry.position.number), entry.clone()));
+        }
+        self.retained_bytes += entry.size();
+        log.retained.push_back(entry);
+        self.retained.push_back(id);
+        self.known_sum = None;
+        self.expire(now);
+    }
+
+    fn wake_at(&mut self, at: Instant) {
+        self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
+    }
+}
+
+/// Gives memory back after a burst.
+fn shrink<T>(queue: &mut VecDeque<T>) {
+    if queue.len() < queue.capacity() / 4 {
+        queue.shrink_to(queue.len() * 2);
+    }
+}
+
+/// See [`Logs::forgotten`].
+const COMPARED_FOR: Micros = EVENT_RETENTION_MAX.as_micros() as Micros;
+const ALWAYS_NEW_FOR: Micros = 1_000_000;
+const SWEEP_EVERY: Duration = Duration::from_secs(3600);
+const LOGS_MAX: usize = 16_384;
+const DRIFT_ONE_IN: Micros = 1000;
+/// Held events may take this much memory even if little is retained.
+const HELD_BYTES_MIN: usize = 1 << 20;
+/// At most `BURST_MAX` held events are delivered at once, and then one for each `CREDIT_EVERY`, in batches.
+const BURST_MAX: u64 = 1024;
+const CREDIT_EVERY: Micros = 100;
+const RELEASE_EVERY: Duration = Duration::from_millis(10);

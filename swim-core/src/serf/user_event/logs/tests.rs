@@ -1,0 +1,136 @@
+use alloc::vec;
+
+use proptest::prelude::*;
+
+use super::log::ENTRY_OVERHEAD;
+use super::*;
+use crate::wire::reader::Reader;
+use crate::wire::serf::UserEvent;
+use crate::wire::serf::event_log::{Found, Wanted};
+
+const GENERATION: Generation = Generation::new(1, 7);
+
+fn at(millis: u64) -> Instant {
+    Instant::after_origin(Duration::from_millis(millis))
+}
+
+fn logs(config: &Config) -> Logs {
+    Logs::new(Instant::ZERO, config, b"own", GENERATION)
+}
+
+fn header(name: &[u8], number: u64) -> Header<'_> {
+    Header { stamp: Stamp { name, generation: GENERATION, number }, ltime: LamportTime(number), age: 0 }
+}
+
+/// Lets an event of `len` bytes arrive by itself. Returns whether it is accepted.
+fn arrive(logs: &mut Logs, now: Instant, header: &Header<'_>, len: usize) -> bool {
+    let event = UserEvent { ltime: header.ltime, name: &vec![0; len], payload: None, coalesce: false };
+    let entry = Entry { position: Position::of(now, header), content: Content::of(&event), is_told: false };
+    logs.hear_of(now, header, None, true).map(|id| logs.accept(now, id, entry, true)).is_some()
+}
+
+/// The first number and the count of each delivery and each report of missed events; 0 stands for a delivery.
+fn told(logs: &mut Logs) -> Vec<(u64, u64)> {
+    let tell = |output| match output {
+        Output::Event(origin, _) => Some((origin.number, 0)),
+        Output::Missed(origin, count) => Some((origin.number, count)),
+        Output::Skipped(_) => None,
+    };
+    core::iter::from_fn(|| logs.poll()).filter_map(tell).collect()
+}
+
+fn tick(logs: &mut Logs, seconds: core::ops::RangeInclusive<u64>) {
+    seconds.for_each(|second| logs.on_timer(at(second * 1000)));
+}
+
+proptest! {
+    /// Whatever arrives in whatever order, each number up to the highest is told once, in order.
+    #[test]
+    fn each_number_is_delivered_or_reported_once(arrivals in prop::collection::vec((1..40_u64, 0..12_u64), 1..60)) {
+        let (mut logs, mut second, mut all) = (logs(&Config::default()), 0, Vec::new());
+        for (number, pause) in &arrivals {
+            arrive(&mut logs, at(second * 1000), &header(b"a", *number), 1);
+            tick(&mut logs, second..=second + pause);
+            second += pause;
+            logs.check();
+        }
+        tick(&mut logs, second..=second + 62);
+        for (first, missed) in told(&mut logs) {
+            all.extend(first..first + missed.max(1));
+        }
+        prop_assert!(all.into_iter().eq(1..=arrivals.iter().map(|(number, _)| *number).max().unwrap()));
+    }
+}
+
+#[test]
+fn the_waits_for_several_holes_do_not_add_up_and_a_pause_does_not_count() {
+    let mut logs = logs(&Config::default());
+    for number in [2, 5, 6] {
+        arrive(&mut logs, at(0), &header(b"a", number), 1);
+    }
+    tick(&mut logs, 100..=127);
+    assert_eq!(told(&mut logs), []);
+    tick(&mut logs, 128..=128);
+    assert_eq!(told(&mut logs), [(1, 1), (2, 0), (3, 2), (5, 0), (6, 0)]);
+    assert!(!arrive(&mut logs, at(128_000), &header(b"a", 1), 1), "it would be out of order");
+}
+
+#[test]
+fn a_backlog_is_delivered_in_portions() {
+    let mut logs = logs(&Config::default());
+    for number in (1..=3000).rev() {
+        arrive(&mut logs, at(0), &header(b"a", number), 1);
+    }
+    assert_eq!(told(&mut logs).len(), 1 + 1024);
+    logs.on_timer(at(10));
+    assert_eq!(told(&mut logs).len(), 100);
+}
+
+#[test]
+fn memory_is_bounded() {
+    let mut logs = logs(&Config { event_retention_bytes: 10 * (1000 + ENTRY_OVERHEAD), ..Config::default() });
+    (1..=20).for_each(|number| assert!(arrive(&mut logs, at(0), &header(b"a", number), 1000)));
+    assert_eq!(logs.retained.len(), 10);
+    let held = (22..2000).filter(|number| arrive(&mut logs, at(0), &header(b"a", *number), 1000)).count();
+    assert_eq!(held, HELD_BYTES_MIN.div_ceil(1000 + ENTRY_OVERHEAD));
+    assert!(arrive(&mut logs, at(0), &header(b"a", 21), 1000), "the next event always has room");
+    for (name, number) in (0..3 * LOGS_MAX).zip([1, NUMBER_MAX].into_iter().cycle()) {
+        arrive(&mut logs, at(1), &header(&name.to_le_bytes(), number), 1);
+    }
+    logs.check();
+    logs.expire(at(3_700_000));
+    assert_eq!((logs.retained.capacity(), logs.retained_bytes), (0, 0));
+}
+
+#[test]
+fn our_next_number_is_above_any_that_others_know() {
+    let mut logs = logs(&Config::default());
+    assert!(!arrive(&mut logs, at(0), &header(b"own", 9), 1));
+    assert_eq!((told(&mut logs), logs.own_next()), (vec![], 10));
+}
+
+#[test]
+fn an_answer_shows_what_is_not_there() {
+    let mut logs = logs(&Config { event_retention_bytes: 4 * (100 + ENTRY_OVERHEAD), ..Config::default() });
+    for number in [1, 2, 3, 4, 7, 8] {
+        arrive(&mut logs, at(0), &header(b"a", number), 100);
+    }
+    tick(&mut logs, 0..=30);
+    let answer = |first, last, room| {
+        let (mut request, mut out, now) = (Vec::new(), Vec::new(), at(30_000));
+        logs.request(now, room).write(&[Wanted { log: LogId::of(b"a", GENERATION), first, last }], &mut request);
+        assert!(logs.answer(now, &request, usize::MAX, &mut out) && out.len() <= room);
+        let reader = &mut Reader::new(&out);
+        let parts = core::iter::from_fn(|| Found::read(reader)).map(|part| match part {
+            Found::After(header) => alloc::format!("after {}", header.stamp.number),
+            Found::Event(event, _) => alloc::format!("{}", event.ltime),
+            Found::More => "more".into(),
+        });
+        parts.collect::<Vec<_>>().join(", ")
+    };
+    assert_eq!(answer(1, 9, 1000), "after 2, 3, 4, after 6, 7, 8");
+    assert_eq!(answer(1, 9, 200), "after 2, 3, more");
+    assert_eq!(answer(1, 2, 1000), "after 2");
+    assert_eq!(answer(7, 7, 1000), "after 6, 7");
+    assert_eq!(answer(9, u64::MAX, 1000), "");
+}

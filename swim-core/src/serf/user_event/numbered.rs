@@ -1,0 +1,213 @@
+//! Connects the logs of numbered events (`logs/`) with the rest of the Serf layer: with the clock, the snapshot, the
+//! application, and the buffer of recent events, which serves the members that do not number theirs.
+
+use alloc::vec::Vec;
+
+use super::buffer::{Numbered, Verdict, first_in_ring};
+use super::logs::{Ask, Content, Entry, Logs, Output, Position};
+use super::{History, USER_EVENT_LEN_MAX};
+use crate::cx::Cx;
+use crate::ids::{Generation, LamportTime, MemberId};
+use crate::log::log_some;
+use crate::serf::Serf;
+use crate::swim::dissemination::Path;
+use crate::time::Instant;
+use crate::timers::Timer;
+use crate::wire::reader::Reader;
+use crate::wire::serf::UserEvent as Message;
+use crate::wire::serf::event_log::{Found, Header, LogId, NO_HEADER, Stamp};
+
+/// What the answer to a request for events has brought.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Brought {
+    pub(crate) has_events: bool,
+    pub(crate) is_cut_short: bool,
+}
+
+impl Serf {
+    /// Begins with empty logs if we run the native protocol, and does without them otherwise.
+    pub(in crate::serf) fn reset_logs(&mut self, cx: &Cx<'_>) {
+        let (name, generation) = (cx.roster.slot(self.local).name.as_bytes(), cx.roster.generation(self.local));
+        self.logs = (generation != Generation::NONE).then(|| Logs::new(cx.now, &self.config, name, generation));
+        self.logs.iter_mut().zip(self.user_events.restored).for_each(|(logs, time)| logs.replay_from = time);
+    }
+
+    /// Delivers an event of ours, and appends its stamp to the `encoded` event.
+    pub(super) fn number_own_event(&mut self, cx: &mut Cx<'_>, event: &Message<'_>, encoded: &mut Vec<u8>) {
+        let (name, generation) = (cx.roster.slot(self.local).name.as_bytes(), cx.roster.generation(self.local));
+        let stamp = Stamp { name, generation, number: self.logs.as_ref().map_or(1, Logs::own_next) };
+        stamp.write(encoded);
+        let entry = self.make_entry(cx.now, event, &Header { stamp, ltime: event.ltime, age: 0 });
+        if let Some(logs) = &mut self.logs {
+            logs.append_own(cx.now, &stamp, Entry { is_told: false, ..entry });
+        }
+        self.follow_logs(cx);
+    }
+
+    /// Handles a numbered event of another member. Returns whether it is new.
+    pub(super) fn handle_numbered(
+        &mut self,
+        cx: &mut Cx<'_>,
+        event: &Message<'_>,
+        header: &Header<'_>,
+        path: Path,
+    ) -> bool {
+        if !self.is_acceptable(cx, event) {
+            return false;
+        }
+        let log = self.logs.as_mut().and_then(|logs| logs.hear_of(cx.now, header, None, true));
+        let entry = log.map(|log| (log, self.make_entry(cx.now, event, header)));
+        if let Some((logs, (log, entry))) = self.logs.as_mut().zip(entry) {
+            logs.accept(cx.now, log, entry, path != Path::Repair);
+        }
+        self.follow_logs(cx);
+        log.is_some()
+    }
+
+    fn is_acceptable(&mut self, cx: &mut Cx<'_>, event: &Message<'_>) -> bool {
+        let is_too_long = event.name.len() + event.payload.as_deref().unwrap_or_default().len() > USER_EVENT_LEN_MAX;
+        cx.stats.user_events_over_limit += u64::from(is_too_long);
+        !is_too_long && self.witness_event(cx, event.ltime)
+    }
+
+    /// Also puts the event into the buffer of recent events, which knows whether it has come without its number.
+    fn make_entry(&mut self, now: Instant, event: &Message<'_>, header: &Header<'_>) -> Entry {
+        let log = LogId::of(header.stamp.name, header.stamp.generation);
+        let (position, content) = (Position::of(now, header), Content::of(event));
+        let (times, numbered) = ((now, self.event_clock.time()), Some((Numbered { log, position }, &content)));
+        let verdict = self.user_events.remember(&self.config, times, event, Some(log.origin()), numbered);
+        Entry { position, content, is_told: verdict == Verdict::KnownWithoutNumber }
+    }
+
+    /// Handles the news that `informant` is done with the event of this header.
+    pub(crate) fn handle_header(&mut self, cx: &mut Cx<'_>, header: &Header<'_>, informant: Option<MemberId>) {
+        if self.witness_event(cx, header.ltime)
+            && let Some(logs) = &mut self.logs
+        {
+            logs.hear_of(cx.now, header, informant, false);
+            self.follow_logs(cx);
+        }
+    }
+
+    /// Handles the answer of `member` to a request for events; to the one in `ask`, if we still wait for that.
+    pub(crate) fn handle_found_events(
+        &mut self,
+        cx: &mut Cx<'_>,
+        member: MemberId,
+        answer: &[u8],
+        ask: Option<&Ask>,
+    ) -> Brought {
+        let (reader, mut brought) = (&mut Reader::new(answer), Brought::default());
+        let (mut last, mut log) = (None, None);
+        while let Some(part) = Found::read(reader) {
+            match (part, last) {
+                (Found::After(header), _) => {
+                    self.handle_header(cx, &header, None);
+                    let id = LogId::of(header.stamp.name, header.stamp.generation);
+                    if let Some(logs) = self.logs.as_mut().filter(|_| ask.is_some()) {
+                        logs.note_passed(cx.now, id, member, Position::of(cx.now, &header));
+                    }
+                    (last, log) = (Some(header.stamp), Some(id));
+                }
+                (Found::Event(event, age), Some(before)) => {
+                    let stamp = Stamp { number: before.number + 1, ..before };
+                    let is_new =
+                        self.handle_numbered(cx, &event, &Header { stamp, ltime: event.ltime, age }, Path::Repair);
+                    cx.stats.user_events_fetched += u64::from(is_new);
+                    (last, brought.has_events) = (Some(stamp), true);
+                }
+                (Found::Event(..), None) => cx.stats.messages_malformed += 1,
+                (Found::More, _) => brought.is_cut_short = true,
+            }
+        }
+        if let (Some(logs), Some(ask)) = (&mut self.logs, ask) {
+            let cut_short = log.or(ask.wanted.first().map(|wanted| wanted.log)).filter(|_| brought.is_cut_short);
+            logs.on_answered(cx.now, ask, cut_short, brought.has_events);
+        }
+        brought
+    }
+
+    /// What follows the fields of our state in a full exchange: how far each log has come.
+    pub(in crate::serf) fn encode_logs(&self, now: Instant) -> Vec<u8> {
+        let mut out = Vec::new();
+        if let Some(logs) = &self.logs {
+            logs.headers(now).for_each(|header| header.write(&mut out));
+            out.push(NO_HEADER);
+        }
+        out
+    }
+
+    /// Appends the header of each recent event in our state, in the same order.
+    pub(in crate::serf) fn encode_event_headers(&self, now: Instant, out: &mut Vec<u8>) {
+        let Some(logs) = &self.logs else { return };
+        let slots = self.user_events.ring(&self.config, self.event_clock.time()).flatten();
+        for numbered in slots.flat_map(|(_, slot)| slot.numbers()) {
+            match numbered.and_then(|Numbered { log, position }| logs.header(now, log, position)) {
+                Some(header) => header.write(out),
+                None => out.push(NO_HEADER),
+            }
+        }
+    }
+
+    /// Merges the logs in the state of the member `sender`, and those of its recent events that have a number.
+    pub(super) fn merge_logs(
+        &mut self,
+        cx: &mut Cx<'_>,
+        sender: Option<MemberId>,
+        heads: &[Header<'_>],
+        mut events: Vec<(Message<'_>, Header<'_>)>,
+        history: History,
+    ) {
+        for head in heads.iter().filter(|_| history == History::Skipped) {
+            if self.witness_event(cx, head.ltime)
+                && let Some(logs) = &mut self.logs
+            {
+                logs.begin_after(cx.now, head);
+            }
+        }
+        // A snapshot says more exactly which of the earlier events are wanted.
+        let takes_recent =
+            matches!(history, History::Brought | History::Replayed) && self.user_events.restored.is_none();
+        if let Some(logs) = self.logs.as_mut().filter(|_| takes_recent && history == History::Replayed) {
+            // The state of a busy seed has no events, so they may have to be fetched.
+            logs.replay_from = logs.replay_from.min(first_in_ring(&self.config, self.event_clock.time()));
+        }
+        events.sort_by_key(|(event, _)| event.ltime);
+        for (event, header) in &events {
+            if takes_recent && self.witness_event(cx, event.ltime) {
+                self.logs.iter_mut().for_each(|logs| logs.begin_with(cx.now, header));
+            }
+            self.handle_numbered(cx, event, header, Path::Repair);
+        }
+        heads.iter().for_each(|head| self.handle_header(cx, head, sender));
+        self.follow_logs(cx);
+    }
+
+    /// Tells the application what the logs have for it, and sets their timer.
+    pub(crate) fn follow_logs(&mut self, cx: &mut Cx<'_>) {
+        while let Some(output) = self.logs.as_mut().and_then(Logs::poll) {
+            match output {
+                Output::Event(origin, Entry { position, content, .. }) => {
+                    self.tell_user(cx, &content.at(position.ltime), Some(origin));
+                }
+                Output::Missed(origin, count) => {
+                    log_some!(cx, WARN, "user_events_missed", member = origin.member, count = count);
+                    cx.stats.user_events_missed = cx.stats.user_events_missed.saturating_add(count);
+                    self.events.push_missed(cx.stats, origin, count);
+                }
+                Output::Skipped(time) => self.snapshot.on_user_event(cx.stats, time),
+            }
+        }
+        if let Some(at) = self.logs.as_mut().and_then(Logs::take_wake)
+            && cx.timers.deadline(Timer::EventLogs).is_none_or(|armed| at < armed)
+        {
+            cx.timers.arm(Timer::EventLogs, at);
+        }
+    }
+
+    /// Asks for the events from before our join, from this Lamport time on, because an earlier run has not got them.
+    pub(in crate::serf) fn resume_events(&mut self, time: LamportTime) {
+        self.user_events.restored = Some(time);
+        self.logs.iter_mut().for_each(|logs| logs.replay_from = time);
+    }
+}

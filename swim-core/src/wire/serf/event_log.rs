@@ -1,0 +1,207 @@
+//! How the native wire format numbers user events, and how a member fetches those that it lacks
+//! (docs/protocol/events.md). Only members that announce [`generation::FEATURE`] read these fields and messages.
+
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Origin, UserEvent};
+use crate::ids::{Generation, LamportTime, NAME_LEN_MAX};
+use crate::wire::message::generation;
+use crate::wire::native;
+use crate::wire::reader::Reader;
+
+/// Identifies the log of one process: the hash of the member's name, and the random part of its generation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct LogId(pub(crate) [u8; 8]);
+
+impl LogId {
+    pub(crate) fn of(name: &[u8], generation: Generation) -> Self {
+        let ([a, b, c, d], [e, f, g, h]) = (Origin::of(name).bytes(), generation.process().to_le_bytes());
+        Self([a, b, c, d, e, f, g, h])
+    }
+
+    pub(crate) fn origin(self) -> Origin {
+        let [a, b, c, d, ..] = self.0;
+        Origin::from_hash(u32::from_le_bytes([a, b, c, d]))
+    }
+}
+
+/// The process that has sent an event, and the event's sequence number. It follows the [`Origin`] of the event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Stamp<'a> {
+    pub(crate) name: &'a [u8],
+    pub(crate) generation: Generation,
+    /// The first event of a process has number 1.
+    pub(crate) number: u64,
+}
+
+impl<'a> Stamp<'a> {
+    /// `None` if there is no valid stamp.
+    pub(crate) fn read(reader: &mut Reader<'a>) -> Option<Self> {
+        let generation = Some(generation::read(reader)).filter(|generation| *generation != Generation::NONE)?;
+        let number = native::read(reader).ok().filter(|number| *number <= NUMBER_MAX)?;
+        let name = native::bytes(reader).filter(|name| name.len() <= NAME_LEN_MAX)?;
+        Some(Self { name, generation, number })
+    }
+
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        generation::write(self.generation, out);
+        native::write(&self.number, out);
+        out.push(self.name.len() as u8);
+        out.extend_from_slice(self.name);
+    }
+}
+
+/// Describes an event without its content. Number 0 stands for the start of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Header<'a> {
+    pub(crate) stamp: Stamp<'a>,
+    pub(crate) ltime: LamportTime,
+    /// In microseconds. Time in transit is not counted, so the event may be older.
+    pub(crate) age: u64,
+}
+
+impl<'a> Header<'a> {
+    pub(crate) fn read(reader: &mut Reader<'a>) -> Option<Self> {
+        let stamp = Stamp::read(reader)?;
+        let (ltime, age) = native::read(reader).ok()?;
+        Some(Self { stamp, ltime, age })
+    }
+
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        self.stamp.write(out);
+        native::write(&(self.ltime, self.age), out);
+    }
+
+    /// Reads a list item: a header, or the byte 0. A header never begins with 0.
+    pub(crate) fn read_optional(reader: &mut Reader<'a>) -> Option<Self> {
+        if reader.rest().first() == Some(&NO_HEADER) { reader.u8().ok().and(None) } else { Self::read(reader) }
+    }
+}
+
+/// Ends the headers in a full state, and stands for an event without a number.
+pub(crate) const NO_HEADER: u8 = 0;
+
+/// The beginning of a request for events. [`Wanted`] ranges follow until the end of the message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Request {
+    /// The answer should not be longer than this, in bytes.
+    pub(crate) room: u32,
+    /// Events that are older than this, in microseconds, are wanted only from the Lamport time `replay_from` on.
+    pub(crate) age_max: u64,
+    pub(crate) replay_from: LamportTime,
+}
+
+/// The events of a log from number `first` to number `last`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Wanted {
+    pub(crate) log: LogId,
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+}
+
+impl Request {
+    pub(crate) fn read(body: &[u8]) -> Option<(Self, impl Iterator<Item = Wanted>)> {
+        let mut reader = Reader::new(body);
+        let request = native::read(&mut reader).ok()?;
+        Some((request, core::iter::from_fn(move || native::read(&mut reader).ok()).take(WANTED_MAX)))
+    }
+
+    pub(crate) fn write(&self, wanted: &[Wanted], out: &mut Vec<u8>) {
+        native::write(self, out);
+        wanted.iter().for_each(|wanted| native::write(wanted, out));
+    }
+}
+
+/// A part of the answer to a [`Request`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Found<'a> {
+    /// The events that follow come after this one. The sender does not have the wanted events up to it.
+    After(Header<'a>),
+    /// The next event of the same log, and its age as in [`Header::age`].
+    Event(UserEvent<'a>, u64),
+    /// The sender has more, but the answer has no room for it.
+    More,
+}
+
+impl<'a> Found<'a> {
+    /// `None` at the end of the answer, and for a part that is malformed or unknown.
+    pub(crate) fn read(reader: &mut Reader<'a>) -> Option<Self> {
+        match reader.u8().ok()? {
+            AFTER => Header::read(reader).map(Self::After),
+            EVENT => native::read(reader).ok().map(|(event, age)| Self::Event(event, age)),
+            MORE => Some(Self::More),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::After(header) => {
+                out.push(AFTER);
+                header.write(out);
+            }
+            Self::Event(event, age) => {
+                out.push(EVENT);
+                native::write(&(event, age), out);
+            }
+            Self::More => out.push(MORE),
+        }
+    }
+}
+
+const AFTER: u8 = 0;
+const EVENT: u8 = 1;
+const MORE: u8 = 2;
+
+/// The highest valid sequence number. It leaves room to count on without overflow.
+pub(crate) const NUMBER_MAX: u64 = 1 << 62;
+/// Maximum number of ranges in a request.
+pub(crate) const WANTED_MAX: usize = 1024;
+/// Upper bounds for encoded lengths, in bytes.
+pub(crate) const REQUEST_LEN_MAX: usize = 23;
+pub(crate) const WANTED_LEN_MAX: usize = 26;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STAMP: Stamp<'_> = Stamp { name: b"b", generation: Generation::new(2, 0x0403_0201), number: 7 };
+
+    fn written(write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+        let mut out = Vec::new();
+        write(&mut out);
+        out
+    }
+
+    #[test]
+    fn stamps() {
+        let bytes = written(|out| STAMP.write(out));
+        assert_eq!(bytes, b"\x02\x01\x02\x03\x04\x07\x01b");
+        assert_eq!(Stamp::read(&mut Reader::new(&bytes)), Some(STAMP));
+        assert!((0..bytes.len()).all(|len| Stamp::read(&mut Reader::new(bytes.split_at(len).0)).is_none()));
+        for invalid in [Stamp { number: NUMBER_MAX + 1, ..STAMP }, Stamp { name: &[b'n'; NAME_LEN_MAX + 1], ..STAMP }] {
+            assert_eq!(Stamp::read(&mut Reader::new(&written(|out| invalid.write(out)))), None);
+        }
+    }
+
+    #[test]
+    fn the_longest_fields_fit_their_bounds_and_come_back() {
+        let stamp = Stamp { name: b"", generation: Generation(u64::MAX), number: NUMBER_MAX };
+        let header = Header { stamp, ltime: LamportTime(u64::MAX), age: u64::MAX };
+
+        let request = Request { room: u32::MAX, age_max: u64::MAX, replay_from: LamportTime(u64::MAX) };
+        let wanted = Wanted { log: LogId::of(b"b", STAMP.generation), first: u64::MAX, last: u64::MAX };
+        let bytes = written(|out| request.write(&[wanted], out));
+        assert_eq!(bytes.len(), REQUEST_LEN_MAX + WANTED_LEN_MAX);
+        let (back, ranges) = Request::read(&bytes).unwrap();
+        assert_eq!((back, ranges.collect()), (request, alloc::vec![wanted]));
+
+        let event = UserEvent { ltime: LamportTime(3), name: b"e", payload: None, coalesce: true };
+        let parts = [Found::After(header), Found::Event(event, 5), Found::More];
+        let bytes = written(|out| parts.iter().for_each(|part| part.write(out)));
+        let reader = &mut Reader::new(&bytes);
+        assert_eq!(core::iter::from_fn(|| Found::read(reader)).collect::<Vec<_>>(), parts);
+    }
+}

@@ -1,0 +1,136 @@
+//! User events that all members send while a step is carried out, and the rules for their delivery.
+
+use core::cell::RefCell;
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use swim_driver::{Cluster, Event, EventOrigin, Name, Runtime as _};
+
+use super::checks::NEWS;
+use super::observer::{Observers, Process};
+use super::operator::Operator;
+use super::{Checked, forbid};
+use crate::{Simulated, ms, secs};
+
+/// The user events that go with each step of a [`Script`](super::Script).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Traffic {
+    /// The mean time between two events in the whole cluster.
+    pub every: Duration,
+    /// How many events are sent from the start of each step.
+    pub count: u64,
+    /// Whether members retain events for only 5 s, and no more than about 100.
+    pub is_forgetful: bool,
+}
+
+/// A process that sends events: the member's name, and the part of its generation that never changes.
+pub(super) type Sender = (Name, u32);
+
+/// What a process has been told about the events of each sender.
+#[derive(Default)]
+pub(super) struct Inbox {
+    /// The last number that was delivered, or reported as missed.
+    last: BTreeMap<Sender, u64>,
+    /// How many events the sender had sent when the process was told that it is a member. All later ones are owed.
+    before: BTreeMap<Sender, u64>,
+}
+
+/// Sends the share of one of `members` members.
+pub(super) async fn talk(
+    all: &RefCell<Observers>,
+    cluster: &Cluster<Simulated>,
+    runtime: &Simulated,
+    (traffic, members): (Traffic, u32),
+) {
+    loop {
+        let left = all.borrow().events_left;
+        runtime.sleep_until(runtime.now() + if left == 0 { ms(200) } else { traffic.every * members }).await;
+        let mut all = all.borrow_mut();
+        if left > 0 && all.events_left > 0 {
+            (all.events_left, all.events_sent) = (all.events_left - 1, all.events_sent + 1);
+            let name = cluster.local().name;
+            // It is refused if the network does not keep up.
+            let _refused = cluster.user_event(&all.events_sent.to_be_bytes(), Some(name.as_bytes()), false);
+        }
+    }
+}
+
+impl Process {
+    fn sender(&self) -> Option<Sender> {
+        Some((self.name.clone(), self.cluster.local().generation?.0 as u32))
+    }
+}
+
+impl Observers {
+    /// Checks that the events of each sender come in order, and that none is left out silently.
+    pub(super) fn on_delivery(&mut self, machine: &str, event: &Event, origin: Option<EventOrigin>) -> Checked {
+        if let Event::Member { member, .. } | Event::Restarted { member } = event {
+            let other = self.running.values().find(|it| it.name == member.name);
+            let known = member.generation.map(|generation| (member.name.clone(), generation.0 as u32));
+            let sent = other.filter(|it| it.sender() == known).map(|it| it.cluster.stats().user_events);
+            // Its own events may still be on their way to its program, so all that are count as its own.
+            let sent = sent.zip(other).map(|(all, it)| it.own_events + all - it.heard.len() as u64);
+            if let (Some(known), Some(sent), Some(process)) = (known, sent, self.running.get_mut(machine)) {
+                process.inbox.before.entry(known).or_insert(sent);
+            }
+        }
+        let count = if let Event::Missed { count } = event { *count } else { 1 };
+        if !matches!(event, Event::User { .. } | Event::Missed { .. }) {
+            return Ok(());
+        }
+        let Some(origin) = origin else {
+            return forbid("event-order", Some(format!("got {event:?} without a sender")));
+        };
+        let (EventOrigin { member, number, .. }, sender) =
+            (&origin, (origin.member.clone(), origin.generation.0 as u32));
+        let runs = self.running.values().any(|it| it.name == *member && it.sender().as_ref() == Some(&sender));
+        let is_forgetful = self.is_forgetful;
+        let Some(process) = self.running.get_mut(machine) else { return Ok(()) };
+        process.own_events += u64::from(*member == process.name && runs);
+        if let Event::User { payload: Some(payload), .. } = event {
+            forbid("event-order", (**payload != *member.as_bytes()).then(|| format!("got {event:?} from {member}")))?;
+        }
+        let last = process.inbox.last.insert(sender.clone(), number + count - 1).unwrap_or(0);
+        forbid("event-order", (*number <= last).then(|| format!("got event {number} of {member} after {last}")))?;
+        let owed = process.inbox.before.get(&sender).map(|before| last.max(*before) + 1).filter(|owed| owed < number);
+        forbid("event-or-missed", owed.map(|owed| format!("got event {number} of {member}, and no word of {owed}")))?;
+        let is_avoidable = matches!(event, Event::Missed { .. }) && runs && !is_forgetful;
+        forbid("event-retained", is_avoidable.then(|| format!("missed {count} events of {member} from {number} on")))
+    }
+}
+
+impl Operator<'_> {
+    /// Ends the traffic of a step. Then each process must get to the last event that any other one has.
+    pub(super) async fn catch_up(&self) -> Checked {
+        if self.script.traffic.is_none() {
+            return Ok(());
+        }
+        self.all.borrow_mut().events_left = 0;
+        self.wait(ms(10)).await?;
+        let behind = |it: &Process, other: &Process| {
+            other.inbox.last.iter().find_map(|(sender, theirs)| {
+                let ours = it.inbox.last.get(sender).max(it.inbox.before.get(sender))?;
+                (ours < theirs).then(|| format!("is at event {ours} of {}, and {} at {theirs}", sender.0, other.name))
+            })
+        };
+        self.within("event-or-missed", CATCH_UP, || self.any_pair(behind)).await
+    }
+
+    /// Once all is delivered, members must stop comparing and fetching.
+    pub(super) async fn end_repair(&self) -> Checked {
+        let work = |it: &Process| {
+            let stats = it.cluster.stats();
+            (stats.compares_started, stats.user_events_fetched, stats.user_events_missed)
+        };
+        let before: BTreeMap<_, _> = self.all.borrow().running.values().map(|it| (it.name.clone(), work(it))).collect();
+        self.wait(NEWS).await?;
+        let busy = |it: &Process| {
+            let (before, now) = (before[&it.name], work(it));
+            (before != now).then(|| format!("has gone on from {before:?} to {now:?} compared, fetched and missed"))
+        };
+        forbid("repair-ends", self.any(busy))
+    }
+}
+
+/// The longest wait for an event, and time for the news to spread.
+const CATCH_UP: Duration = secs(40);

@@ -1,0 +1,259 @@
+//! Tests that every user event arrives, or is reported as missed: `docs/protocol/events.md`.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use swim_core::{Codec, Config, Event, Status, UserEvent};
+use swim_sim::network::{Fault, Route};
+use swim_sim::operations::{self, Script, Step, Traffic};
+use swim_sim::{TestNet, for_seeds, ms, secs};
+
+/// Five members that keep a snapshot.
+fn five(seed: u64, tune: impl Fn(&mut Config) + 'static) -> TestNet {
+    TestNet::tuned(5, seed, move |config| {
+        config.serf.snapshot = true;
+        tune(config);
+    })
+    .converged()
+}
+
+/// Sends events of 200 bytes, whose names are these numbers.
+fn send(net: &mut TestNet, sender: &str, numbers: Range<u64>, every: Duration) {
+    for number in numbers {
+        net.user_event(sender, &number.to_string(), &format!("{:0200}", number * 0x9e37_79b9));
+        net.run_for(every);
+    }
+}
+
+fn heard(net: &TestNet, name: &str) -> Vec<u64> {
+    net.user_events(name).iter().map(|told| told.name.parse().expect("it is a number")).collect()
+}
+
+fn missed(net: &TestNet, name: &str) -> u64 {
+    net.events(name).iter().map(|(_, event)| if let Event::Missed { count } = event { *count } else { 0 }).sum()
+}
+
+#[track_caller]
+fn assert_heard(net: &TestNet, name: &str, numbers: Range<u64>) {
+    let heard = heard(net, name);
+    assert!(heard.iter().copied().eq(numbers.clone()), "{name}: {} events instead of {numbers:?}", heard.len());
+    assert_eq!((missed(net, name), net.stats(name).user_events_missed), (0, 0), "{name}");
+}
+
+/// Fails if members still compare or exchange anything.
+fn assert_rest(net: &mut TestNet) {
+    let work = |net: &TestNet| -> Vec<_> {
+        let of = |name: &String| (net.stats(name).compares_started, net.stats(name).stream_bytes_sent);
+        net.names().iter().map(of).collect()
+    };
+    let before = work(net);
+    net.run_for(secs(30));
+    assert_eq!(work(net), before);
+}
+
+#[test]
+fn a_member_that_was_cut_off_gets_all_events_in_order() {
+    for (per_second, seconds) in [(50, 20), (1000, 5), (1000, 60), (1, 3500)] {
+        let mut net = five(1, |_| ());
+        let (every, count) = (secs(1) / per_second, u64::from(per_second) * seconds);
+        send(&mut net, "n2", 0..100, ms(1));
+        net.partition(&[&["n4"]]);
+        send(&mut net, "n2", 100..100 + count, every);
+        net.heal();
+        // The events go on while the member catches up.
+        send(&mut net, "n2", 100 + count..200 + count, ms(20));
+        net.run_for(secs(15));
+        net.names().iter().for_each(|name| assert_heard(&net, name, 0..200 + count));
+        assert_rest(&mut net);
+    }
+}
+
+#[test]
+fn events_are_fetched_if_only_one_transport_works() {
+    for fault in [Fault::TcpBlocked, Fault::UdpBlocked, Fault::Mtu(576)] {
+        let mut net = five(2, |_| ());
+        net.impose(Route::all(), fault.clone());
+        net.run_for(secs(10));
+        net.partition(&[&["n4"]]);
+        send(&mut net, "n2", 0..2000, ms(5));
+        net.heal();
+        net.run_for(secs(60));
+        assert_heard(&net, "n4", 0..2000);
+        assert!(net.stats("n4").user_events_fetched > 1000, "{fault:?}");
+    }
+}
+
+#[test]
+fn events_come_in_order_under_loss() {
+    for_seeds(0..4, |seed| {
+        let mut net = five(seed, |_| ());
+        net.set_loss(0.3);
+        net.set_duplication(0.1);
+        send(&mut net, "n1", 0..1000, ms(2));
+        net.run_for(secs(10));
+        net.names().iter().for_each(|name| assert_heard(&net, name, 0..1000));
+    });
+}
+
+#[test]
+fn beyond_the_retention_the_count_is_exact() {
+    let by_age = |config: &mut Config| config.serf.event_retention = secs(10);
+    let by_bytes = |config: &mut Config| config.serf.event_retention_bytes = 160_000;
+    for tune in [by_age, by_bytes] {
+        let mut net = five(3, tune);
+        send(&mut net, "n2", 0..10, ms(20));
+        net.partition(&[&["n4"]]);
+        send(&mut net, "n2", 10..3000, ms(20));
+        net.heal();
+        send(&mut net, "n2", 3000..3500, ms(20));
+        net.run_for(secs(5));
+        let (heard, missed) = (heard(&net, "n4"), missed(&net, "n4"));
+        assert!(heard.is_sorted_by(|a, b| a < b) && heard.ends_with(&Vec::from_iter(2700..3500)));
+        assert!(missed > 2000, "{missed}");
+        assert_eq!((heard.len() as u64 + missed, net.stats("n4").user_events_missed), (3500, missed));
+        assert_rest(&mut net);
+    }
+}
+
+#[test]
+fn the_events_of_a_sender_that_came_and_went_are_counted() {
+    let mut net = five(4, |config| config.serf.event_retention = secs(60));
+    net.partition(&[&["n4"]]);
+    net.start("brief");
+    net.join("brief", "n5");
+    net.run_for(secs(1));
+    send(&mut net, "brief", 0..600, ms(10));
+    net.crash("brief");
+    // Otherwise the recent events would come with a full state.
+    send(&mut net, "n5", 600..1200, ms(10));
+    net.run_for(secs(7200));
+    net.heal();
+    net.run_for(secs(20));
+    assert_eq!(heard(&net, "n4").len() as u64 + missed(&net, "n4"), 1200);
+    assert!(missed(&net, "n4") >= 600);
+}
+
+#[test]
+fn both_sides_of_a_long_partition_get_the_events_of_the_other() {
+    let mut net = five(5, |_| ());
+    net.partition(&[&["n3", "n4"]]);
+    for round in 0..20 {
+        send(&mut net, "n5", round * 100..(round + 1) * 100, ms(50));
+        send(&mut net, "n4", 2000 + round..2001 + round, ms(0));
+    }
+    net.heal();
+    net.run_for(secs(90));
+    for name in net.names() {
+        let (busy, quiet): (Vec<_>, Vec<_>) = heard(&net, &name).into_iter().partition(|number| *number < 2000);
+        assert!(busy.into_iter().eq(0..2000) && quiet.into_iter().eq(2000..2020), "{name}");
+    }
+    assert_rest(&mut net);
+}
+
+#[test]
+fn a_gap_that_nobody_can_fill_holds_later_events_for_30_seconds() {
+    let mut net = five(6, |_| ());
+    net.partition(&[&["n2"]]);
+    send(&mut net, "n2", 0..1, ms(0));
+    net.run_for(ms(1));
+    net.heal();
+    // The second event goes out before the first one is sent again.
+    send(&mut net, "n2", 1..2, ms(4));
+    net.crash("n2");
+    net.run_for(secs(29));
+    assert_heard(&net, "n5", 0..0);
+    net.run_for(secs(2));
+    assert_eq!((heard(&net, "n5"), missed(&net, "n5")), (vec![1], 1));
+}
+
+#[test]
+fn joining_again_skips_nothing() {
+    for codec in [Codec::Native, Codec::Serf] {
+        let wire = move |config: &mut Config| config.wire.codec = codec;
+        let mut net = five(7, wire);
+        net.partition(&[&["n4"]]);
+        send(&mut net, "n2", 0..1, secs(2));
+        net.heal();
+        net.join("n4", "n5");
+        net.run_for(secs(60));
+        assert_heard(&net, "n4", 0..1);
+    }
+}
+
+#[test]
+fn a_restart_with_a_snapshot_brings_only_the_events_since_the_crash() {
+    for codec in [Codec::Native, Codec::Serf] {
+        let mut net = five(8, move |config| config.wire.codec = codec);
+        send(&mut net, "n5", 0..10, ms(100));
+        net.run_for(secs(60));
+        net.start("late");
+        net.join("late", "n5");
+        net.run_for(secs(10));
+        net.crash("late");
+        let count = if codec == Codec::Native { 2000 } else { 20 };
+        send(&mut net, "n5", 10..count, ms(20));
+        net.restart("late");
+        net.run_for(secs(30));
+        let mut heard = heard(&net, "late");
+        heard.sort_unstable();
+        assert!(heard.iter().copied().eq(10..count), "{codec:?}: {} events", heard.len());
+    }
+}
+
+#[test]
+fn a_member_that_is_found_after_a_restart_gets_no_old_events() {
+    let mut net = TestNet::lan(5, 9).converged();
+    send(&mut net, "n1", 0..10, secs(1));
+    net.crash("n5");
+    net.restart("n5");
+    net.run_until(|net| net.status_at("n5", "n1") == Some(Status::Alive), secs(120));
+    send(&mut net, "n1", 10..20, secs(1));
+    assert_heard(&net, "n5", 10..20);
+}
+
+/// A seed sends its full state, with the recent events, to only eight joining members a second.
+#[test]
+fn a_replay_brings_the_recent_events_also_through_a_busy_seed() {
+    let mut net = five(10, |_| ());
+    send(&mut net, "n5", 0..1000, ms(10));
+    net.run_for(secs(100));
+    let late: Vec<_> = (0..20).map(|number| format!("late{number}")).collect();
+    for name in &late {
+        net.start(name);
+        net.join_and_replay(name, "n1");
+    }
+    net.run_for(secs(5));
+    late.iter().for_each(|name| assert_heard(&net, name, 1000 - 512..1000));
+}
+
+#[test]
+fn a_sender_that_was_silent_for_days_is_heard_without_a_false_report() {
+    let mut net = TestNet::tuned(2, 11, |config| config.swim.probe_interval = secs(10)).converged();
+    send(&mut net, "n2", 0..5, secs(1));
+    net.run_for(secs(3 * 24 * 3600));
+    // A new log makes the members forget the old ones.
+    send(&mut net, "n1", 5..6, secs(1));
+    send(&mut net, "n2", 6..8, secs(5));
+    net.names().iter().for_each(|name| assert_heard(&net, name, 0..8));
+}
+
+#[test]
+fn an_event_that_is_too_long_for_a_packet_keeps_its_place() {
+    let mut net = five(12, |config| config.serf.user_event_size_limit = 9216);
+    send(&mut net, "n5", 0..1, ms(0));
+    let long = UserEvent { name: b"1", payload: Some(&[7; 9000]), coalesce: false };
+    net.on("n5", |node, now| node.user_event(now, long)).expect("it is allowed");
+    send(&mut net, "n5", 2..3, secs(2));
+    net.names().iter().for_each(|name| assert_heard(&net, name, 0..3));
+}
+
+#[test]
+fn programs_get_each_event_or_a_report_through_outages() {
+    for is_forgetful in [false, true] {
+        for_seeds(0..3, |seed| {
+            let traffic = Some(Traffic { every: ms(20), count: 3000, is_forgetful });
+            let steps = vec![Step::Outage(3, operations::Fault::Cut, secs(50), None)];
+            assert_eq!(Script { traffic, steps, ..Script::generate(seed) }.run(), Ok(()));
+        });
+    }
+}
