@@ -364,6 +364,10 @@ pub struct Stats {
     pub query_responses_unmatched: u64,
     /// Acks and answers forwarded for other members.
     pub query_responses_relayed: u64,
+    /// Copies of our acks and answers that were sent because the asker had not confirmed an earlier one.
+    pub query_responses_repeated: u64,
+    /// Our acks and answers that were given up without a confirmation. They may have arrived nevertheless.
+    pub query_responses_unconfirmed: u64,
 
     // Network coordinates.
     /// Network coordinates that were received in acks and could not be used.

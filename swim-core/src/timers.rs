@@ -32,6 +32,8 @@ pub(crate) enum Timer {
     Query(LamportTime, u32),
     /// The time to answer a query from another member is over.
     PendingQuery(QueryId),
+    /// Send our ack (`false`) or our answer (`true`) to the query with this Lamport time and identifier, or repeat it.
+    Response(LamportTime, u32, bool),
     /// The time for the current step of our leave is over: start the next step, even if the leave message has not
     /// reached all members yet.
     Leave,
@@ -97,6 +99,7 @@ impl Timer {
             | Self::Stream(_)
             | Self::Query(..)
             | Self::PendingQuery(_)
+            | Self::Response(..)
             | Self::Prune(_)
             | Self::TreeFlush(_)
             | Self::Retransmit(_)

@@ -104,7 +104,8 @@ impl<R: Runtime> Cluster<R> {
     }
 }
 
-/// The answers to one query: a stream that ends at the query's deadline or when this member stops.
+/// The answers to one query: a stream that ends at the query's deadline or when this member stops. With
+/// [`until_all_answered`](Self::until_all_answered), it also ends when no answer is missing.
 ///
 /// Dropping it discards later answers; the query itself goes on.
 ///
@@ -168,11 +169,55 @@ pub enum QueryAnswer {
         /// The answer.
         payload: Box<[u8]>,
     },
+    /// All addressed live members have answered. It comes only with [`Answers::until_all_answered`], as the last item.
+    AllAnswered,
 }
 
 impl<R: Runtime> Answers<R> {
     pub(crate) fn new(shared: Arc<Shared<R>>, id: CommandId) -> Self {
         Self { shared, id }
+    }
+
+    /// Ends the stream with [`QueryAnswer::AllAnswered`] as soon as each addressed live member has answered and, if the
+    /// query requests acks, acked. If the stream ends without that item, the deadline has passed or this member has
+    /// stopped.
+    ///
+    /// The addressed live members are those in this member's list that match the query's filters, which may include
+    /// this member. Members that fail or leave meanwhile are not waited for.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Event, Options};
+    /// use core::time::Duration;
+    /// use swim_tokio::{Query, QueryAnswer};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// # let mut events = cluster.events();
+    /// let query = Query { name: b"load", timeout: Some(Duration::from_secs(60)), ..Query::default() };
+    /// let mut answers = cluster.query(query)?.until_all_answered();
+    /// # while let Some(event) = events.next().await {
+    /// #     if let Event::Query { id, .. } = event {
+    /// #         cluster.respond(id, b"0.7")?;
+    /// #         break;
+    /// #     }
+    /// # }
+    /// let mut is_complete = false;
+    /// while let Some(answer) = answers.next().await {
+    ///     match answer {
+    ///         QueryAnswer::Response { from, payload } => println!("{from}: {}", payload.escape_ascii()),
+    ///         QueryAnswer::AllAnswered => is_complete = true,
+    ///         _ => {}
+    ///     }
+    /// }
+    /// assert!(is_complete);
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn until_all_answered(self) -> Self {
+        self.shared.call(|node, now| node.track_answers(now, self.id));
+        self
     }
 
     /// The next answer; `None` after the query's deadline.
@@ -203,6 +248,10 @@ impl<R: Runtime> Answers<R> {
                 Some(Reply::Ack { from }) => return Poll::Ready(Some(QueryAnswer::Ack { from })),
                 Some(Reply::Response { from, payload }) => {
                     return Poll::Ready(Some(QueryAnswer::Response { from, payload }));
+                }
+                Some(Reply::AllAnswered) => {
+                    self.shared.forget(self.id);
+                    return Poll::Ready(Some(QueryAnswer::AllAnswered));
                 }
                 // Skip other replies, such as the number of members that were asked.
                 Some(_) => {}

@@ -14,7 +14,7 @@ use crate::cli::output::say_bytes;
 use crate::cli::{Command, Failure, say};
 use crate::config::parse_tag;
 use crate::printable::{shown, shown_lines};
-use crate::rpc::client::Question;
+use crate::rpc::client::{Progress, Question};
 
 pub(crate) const COMMAND: Command = Command {
     name: "query",
@@ -52,6 +52,12 @@ Example:  query -tag role=web -timeout=5s load",
             hint: "=15s",
             help: "How long to wait for answers. The default grows with the cluster.",
         },
+        Flag {
+            name: "until-answered",
+            kind: Kind::Bool,
+            hint: "",
+            help: "End when all asked members have answered; fail at the timeout.",
+        },
         RPC_ADDR,
         RPC_AUTH,
     ]),
@@ -80,7 +86,8 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let nodes: Vec<_> = parsed.all("node").map(str::to_owned).collect();
     let request_ack = !parsed.is_on("no-ack");
     let timeout = parsed.duration("timeout").unwrap_or_default();
-    let question = Question { name, payload, nodes: &nodes, tags, request_ack, relay_factor, timeout };
+    let until_answered = parsed.is_on("until-answered");
+    let question = Question { name, payload, nodes: &nodes, tags, request_ack, relay_factor, timeout, until_answered };
 
     let mut client = connect(parsed)?;
     exit_on_interrupt(1, None);
@@ -91,7 +98,12 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     }
     let mut answers = Answers { acks: None, responses: BTreeMap::new() };
     let mut responses = 0_usize;
-    while let Some(answer) = client.answer().map_err(failed)? {
+    let all_answered = loop {
+        let answer = match client.progress().map_err(failed)? {
+            Progress::Answer(answer) => answer,
+            Progress::AllAnswered => break true,
+            Progress::Done => break false,
+        };
         let from = answer.from;
         match answer.payload {
             None => {
@@ -109,7 +121,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
                 }
             }
         }
-    }
+    };
     if as_text {
         if request_ack {
             say(&format!("Total Acks: {}", answers.acks.iter().flatten().count()));
@@ -118,7 +130,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     } else {
         say(&render(Some("json"), &answers, String::new)?);
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(if until_answered && !all_answered { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
 /// Prints a response. Most responses are the output of a script and end in a line feed, which is left out. On a

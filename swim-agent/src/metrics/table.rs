@@ -420,6 +420,14 @@ pub(crate) const COUNTERS: &[Family] = &[
         ],
     },
     Family {
+        name: "swim_query_responses_overdue_total",
+        help: "This member's acks and answers that the asker did not confirm in time.",
+        counters: &[
+            stat!(query_responses_repeated).label(r#"outcome="repeated""#),
+            stat!(query_responses_unconfirmed).label(r#"outcome="given_up""#),
+        ],
+    },
+    Family {
         name: "swim_news_packets_total",
         help: "Packets with news for all members, by kind.",
         counters: &[

@@ -254,14 +254,23 @@ impl<S: Read + Write> Client<S> {
             ("Name", Value::text(question.name)),
             ("Payload", optional_bytes(question.payload)),
         ];
-        self.start("query", Value::map(body)).map(drop)
+        let until_answered = question.until_answered.then_some(("UntilAnswered", Value::Bool(true)));
+        self.start("query", Value::map(body.into_iter().chain(until_answered))).map(drop)
     }
 
     /// Waits for the next answer to the query. Returns `None` when the query has ended.
+    pub(crate) fn answer(&mut self) -> Result<Option<Answer>, ClientError> {
+        Ok(match self.progress()? {
+            Progress::Answer(answer) => Some(answer),
+            Progress::AllAnswered | Progress::Done => None,
+        })
+    }
+
+    /// Waits for the next record of the query.
     ///
     /// At the end of a query, HashiCorp's agent may read from closed channels and then send answers that name no
     /// member. Such answers are skipped.
-    pub(crate) fn answer(&mut self) -> Result<Option<Answer>, ClientError> {
+    pub(crate) fn progress(&mut self) -> Result<Progress, ClientError> {
         loop {
             let (_, body) = self.record()?;
             let mut fields = Fields::new(body, &["Type", "From", "Payload"])?;
@@ -269,10 +278,11 @@ impl<S: Read + Write> Client<S> {
             let payload = match kind.as_str() {
                 "ack" => None,
                 "response" => Some(fields.bytes("Payload")?),
-                _ => return Ok(None),
+                "all-answered" => return Ok(Progress::AllAnswered),
+                _ => return Ok(Progress::Done),
             };
             if !from.is_empty() {
-                return Ok(Some(Answer { from, payload }));
+                return Ok(Progress::Answer(Answer { from, payload }));
             }
         }
     }
@@ -401,6 +411,17 @@ pub(crate) struct Question<'a> {
     pub(crate) relay_factor: u8,
     /// How long the query runs. Zero selects the agent's default.
     pub(crate) timeout: Duration,
+    /// Whether the query ends as soon as all addressed live members have answered.
+    pub(crate) until_answered: bool,
+}
+
+/// A record of a query.
+#[derive(Debug)]
+pub(crate) enum Progress {
+    Answer(Answer),
+    /// All addressed live members have answered. Only `Done` follows.
+    AllAnswered,
+    Done,
 }
 
 /// A member's answer to a query: an ack, which has no payload, or a response.

@@ -218,7 +218,16 @@ impl Session {
 
     async fn query(&mut self, seq: u64) -> Result<(), SessionError> {
         let mut body = self
-            .fields(&["FilterNodes", "FilterTags", "RequestAck", "RelayFactor", "Timeout", "Name", "Payload"])
+            .fields(&[
+                "FilterNodes",
+                "FilterTags",
+                "RequestAck",
+                "RelayFactor",
+                "Timeout",
+                "Name",
+                "Payload",
+                "UntilAnswered",
+            ])
             .await?;
         let query = Asked::decode(&mut body)?;
         if self.is_full() {
@@ -229,6 +238,7 @@ impl Session {
         }
         match self.agent.query(&query.borrow(&query.node_slices(), &query.tag_slices())) {
             Ok(answers) => {
+                let answers = if query.until_answered { answers.until_all_answered() } else { answers };
                 self.reply(seq, "", None).await?;
                 self.asked.spawn(send_answers(Arc::clone(&self.outgoing), seq, answers));
                 Ok(())
@@ -329,6 +339,7 @@ struct Asked {
     request_ack: bool,
     relay_factor: u8,
     timeout: Option<Duration>,
+    until_answered: bool,
 }
 
 impl Asked {
@@ -344,6 +355,7 @@ impl Asked {
             timeout: (timeout != 0).then(|| Duration::from_nanos(u64::try_from(timeout).unwrap_or(1))),
             name: body.bytes("Name")?,
             payload: body.optional_bytes("Payload")?,
+            until_answered: body.flag("UntilAnswered")?,
         })
     }
 

@@ -165,6 +165,7 @@ pub(crate) async fn send_answers(outgoing: Arc<Outgoing>, seq: u64, mut answers:
             Some(QueryAnswer::Response { from, payload }) => {
                 (record("response", from.as_bytes(), Value::Bytes(payload.into_vec())), false)
             }
+            Some(QueryAnswer::AllAnswered) => (record("all-answered", b"", Value::Nil), false),
             // Skip all other kinds of answers, because clients written for HashiCorp's Serf do not know them.
             Some(_) => continue,
             None => (record("done", b"", Value::Nil), true),

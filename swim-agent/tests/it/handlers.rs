@@ -48,6 +48,16 @@ fn query(agent: &Agent, name: &str, timeout: &str) -> Vec<String> {
     text.lines().filter(|line| line.starts_with("Response")).map(str::to_owned).collect()
 }
 
+/// With `-until-answered`, a query ends with the last answer, and fails if an answer is missing at the timeout.
+#[test]
+fn a_query_may_end_with_the_last_answer() {
+    let scene = Scene::new("until-answered", &["query:up=echo yes"], &[]);
+    let answered = scene.agent.swim("query", &["-until-answered", "-timeout=1h", "up"]);
+    let text = "Query 'up' dispatched\nAck from 'a'\nResponse from 'a': yes\nTotal Acks: 1\nTotal Responses: 1\n";
+    assert_eq!((answered.code, &*answered.stdout), (Some(0), text));
+    assert_eq!(scene.agent.swim("query", &["-until-answered", "-timeout=100ms", "other"]).code, Some(1));
+}
+
 /// An agent with event handlers, and the directory that contains the file `log`, to which the handlers write.
 pub(crate) struct Scene {
     pub(crate) agent: Agent,

@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{KeyringChange, QueryId, StreamId};
+use crate::ids::{CommandId, KeyringChange, QueryId, StreamId};
 use crate::serf::direct::Delivery;
 use crate::serf::query::Query;
 pub use crate::serf::reply::{CommandError, ExchangeError, Reply, StreamFailure};
@@ -202,6 +202,11 @@ pub enum Input<'a> {
     SetAdvertise {
         /// The new address.
         address: SocketAddr,
+    },
+    /// A call to [`Node::track_answers`](crate::Node::track_answers).
+    TrackAnswers {
+        /// The command that has sent the query.
+        query: CommandId,
     },
 }
 

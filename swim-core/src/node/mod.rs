@@ -382,6 +382,7 @@ impl Node {
                     Timer::Stream(id) => core.stream_timed_out(now, id),
                     Timer::Query(ltime, id) => serf.on_query_timeout(cx, swim, ltime, id),
                     Timer::PendingQuery(id) => serf.on_pending_query_timeout(id),
+                    Timer::Response(ltime, id, is_answer) => serf.on_response_due(cx, swim, (ltime, id, is_answer)),
                     Timer::Leave => core.continue_leave(now),
                     Timer::Update => core.commands.updates_timed_out(),
                     Timer::Prune(member) => serf.on_prune(cx, swim, member),

@@ -231,6 +231,7 @@ forward! {
     ping(now: Instant, name: &[u8]) -> CommandId;
     check_path(now: Instant, name: &[u8]) -> CommandId;
     query(now: Instant, query: Query<'_>) -> Result<CommandId, QueryError>;
+    track_answers(now: Instant, query: CommandId);
     respond(now: Instant, to: QueryId, payload: &[u8]) -> Result<(), RespondError>;
     send(now: Instant, to: &[u8], payload: &[u8], by: Delivery) -> Result<CommandId, SendError>;
     install_key(now: Instant, key: &[u8]) -> Result<CommandId, QueryError>;

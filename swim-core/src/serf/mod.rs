@@ -167,6 +167,9 @@ impl Serf {
         if let (Codec::Native, Some(&(kind::VALUES | kind::VALUES_CHANGED))) = (self.codec, bytes.first()) {
             return self.handle_values(cx, swim, bytes);
         }
+        if let (Codec::Native, [kind::QUERY_CONFIRMATION, body @ ..]) = (self.codec, bytes) {
+            return self.handle_confirmation(cx, body);
+        }
         let reader = &mut Reader::new(bytes);
         match self.codec.decode_serf_from(reader) {
             Ok(SerfMessage::Leave(_) | SerfMessage::Join(_)) if bytes.len() > INTENT_LEN_MAX => {

@@ -2,10 +2,13 @@
 //!
 //! A query is spread to all members. Acks and answers come back directly by datagram and, if requested, also through
 //! other members. `query/respond.rs` handles received queries and answers them, and `query/filter.rs` decides whether a
-//! query is addressed to us.
+//! query is addressed to us. `query/repeat.rs` paces and repeats our responses, and `query/completion.rs` finds out
+//! when all members have answered.
 
+mod completion;
 mod filter;
 pub(crate) mod keys;
+mod repeat;
 mod respond;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -14,10 +17,11 @@ use core::fmt;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use self::repeat::{Pace, Unconfirmed};
 use self::respond::PENDING_MAX;
 pub use self::respond::RespondError;
 use crate::cx::Cx;
-use crate::ids::{CommandId, LamportTime, Name, QueryId};
+use crate::ids::{CommandId, LamportTime, MemberId, Name, QueryId};
 use crate::log::{Escaped, log_some};
 use crate::serf::queues::Queue;
 use crate::serf::reply::Reply;
@@ -28,7 +32,7 @@ use crate::swim::dissemination::{Path, Reach};
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::message::Bytes;
-use crate::wire::serf::{self, QueryResponse, SerfMessage, flag};
+use crate::wire::serf::{self, Confirmation, QueryResponse, SerfMessage, flag};
 
 /// A question to all members, or to some of them. Later versions may add fields, so end the struct expression with
 /// `..Query::default()`.
@@ -85,6 +89,7 @@ pub(crate) struct Queries {
     /// Received queries that the application can still answer.
     pending: BTreeMap<QueryId, Pending>,
     last_id: u64,
+    unconfirmed: Unconfirmed,
     /// Received queries by Lamport time, to recognise duplicates. The memory is allocated when the first query is
     /// received.
     ring: Vec<Seen>,
@@ -107,6 +112,10 @@ struct Running {
     capacity: usize,
     acked: BTreeSet<Name>,
     answered: BTreeSet<Name>,
+    /// The encoded filters.
+    filters: Vec<Vec<u8>>,
+    /// The addressed live members that have yet to answer. `None` unless the application tracks the answers.
+    awaited: Option<BTreeSet<MemberId>>,
 }
 
 /// Who started one of our queries, and so gets the answers.
@@ -133,6 +142,8 @@ pub(super) struct Return {
     pub(super) name: Name,
     pub(super) relay_factor: u8,
     pub(super) deadline: Instant,
+    /// `None` if the asker does not confirm responses. Each is then sent once, and without delay.
+    pub(super) pace: Option<Pace>,
 }
 
 #[derive(Debug)]
@@ -154,6 +165,7 @@ impl Queries {
             running: BTreeMap::new(),
             pending: BTreeMap::new(),
             last_id: 0,
+            unconfirmed: Unconfirmed::default(),
             ring: Vec::new(),
             min_time: LamportTime(0),
             compiling_until: Instant::ZERO,
@@ -174,6 +186,7 @@ impl Queries {
         for id in self.pending.keys() {
             assert!(timers.deadline(Timer::PendingQuery(*id)).is_some(), "every query of others ends");
         }
+        self.unconfirmed.check(timers);
         assert!(self.pending.len() <= PENDING_MAX && self.answers.is_empty());
     }
 
@@ -208,7 +221,8 @@ impl Serf {
         while self.queries.running.contains_key(&(ltime, id)) {
             id = new_id(cx);
         }
-        let message = self.encode_query(cx, query, ltime, id, timeout);
+        let filters = self.encode_filters(query);
+        let message = self.encode_query(cx, query, &filters, (ltime, id), timeout);
         let max = self.config.query_size_limit;
         if message.len() > max {
             return Err(QueryError::TooLarge { len: message.len(), max });
@@ -227,6 +241,8 @@ impl Serf {
             capacity: answers_max(members),
             acked: BTreeSet::new(),
             answered: BTreeSet::new(),
+            filters,
+            awaited: None,
         };
         self.queries.running.insert((ltime, id), running);
         cx.timers.arm(Timer::Query(ltime, id), deadline);
@@ -257,7 +273,7 @@ impl Serf {
         true
     }
 
-    fn encode_query(&self, cx: &Cx<'_>, query: &Query<'_>, ltime: LamportTime, id: u32, timeout: Duration) -> Vec<u8> {
+    fn encode_filters(&self, query: &Query<'_>) -> Vec<Vec<u8>> {
         let mut filters = Vec::new();
         if !query.filter_nodes.is_empty() {
             let mut filter = Vec::new();
@@ -269,6 +285,17 @@ impl Serf {
             self.codec.encode_tag_filter(tag.as_bytes(), expr.as_bytes(), &mut filter);
             filters.push(filter);
         }
+        filters
+    }
+
+    fn encode_query(
+        &self,
+        cx: &Cx<'_>,
+        query: &Query<'_>,
+        filters: &[Vec<u8>],
+        (ltime, id): (LamportTime, u32),
+        timeout: Duration,
+    ) -> Vec<u8> {
         let address = cx.roster.address(self.local);
         let query = serf::Query {
             ltime,
@@ -276,7 +303,7 @@ impl Serf {
             ip: Some(address.ip()),
             port: address.port(),
             source_node: cx.roster.slot(self.local).name.as_bytes(),
-            filters: &filters,
+            filters,
             flags: if query.request_ack { flag::ACK } else { 0 },
             relay_factor: query.relay_factor,
             timeout: i64::try_from(timeout.as_nanos()).unwrap_or(i64::MAX),
@@ -291,11 +318,15 @@ impl Serf {
     /// Handles an ack or an answer to one of our queries.
     pub(super) fn handle_query_response(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, response: &QueryResponse<'_>) {
         log_some!(cx, DEBUG, "query_response", member = Escaped(response.from), time = response.ltime);
+        self.confirm(cx, swim, response);
         let key = (response.ltime, response.id);
         let ack = response.is_ack();
         let running = self.queries.running.get_mut(&key);
         let wanted = running.filter(|running| cx.now < running.deadline && (running.request_ack || !ack));
         let Some(running) = wanted else {
+            if swim.protocol.is_native() && response.flags & Confirmation::OVERDUE != 0 {
+                return; // An earlier copy may have come in time.
+            }
             log_some!(cx, WARN, "query_response_unmatched", member = Escaped(response.from), time = response.ltime);
             cx.stats.query_responses_unmatched += 1;
             return;
@@ -316,7 +347,7 @@ impl Serf {
         cx.stats.query_acks += u64::from(ack);
         cx.stats.query_responses += u64::from(!ack);
         let (from, payload) = (Name::from(response.from), response.payload.as_deref().unwrap_or_default());
-        let asker = running.asker;
+        let (asker, completion) = (running.asker, running.note_heard(cx, &from));
         match asker {
             Asker::Application(command) if ack => self.queries.tell(command, Reply::Ack { from }),
             Asker::Application(command) => {
@@ -332,6 +363,7 @@ impl Serf {
             }
             Asker::NameConflict => self.count_claim(cx, payload),
         }
+        self.queries.answers.extend(completion);
     }
 
     /// Ends one of our queries at its deadline.

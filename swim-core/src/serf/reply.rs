@@ -60,6 +60,9 @@ pub enum Reply {
     /// members have answered. For a join, `Ok` means that at least one seed was reached. For a message, see
     /// [`Node::send`](crate::Node::send).
     Done(Result<(), CommandError>),
+    /// For a query, and only after [`Node::track_answers`](crate::Node::track_answers): all live members to which it is
+    /// addressed have answered.
+    AllAnswered,
 }
 
 /// The reason why a full state exchange, or a message sent by stream, failed. See

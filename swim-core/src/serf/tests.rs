@@ -120,6 +120,7 @@ impl Scene {
                 | Timer::Query(..)
                 | Timer::Snapshot
                 | Timer::PendingQuery(_)
+                | Timer::Response(..)
                 | Timer::GossipTick => {}
             }
         }

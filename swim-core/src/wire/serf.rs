@@ -4,13 +4,14 @@
 //! of messages, the decoder for all kinds, and the two shortest messages: the intents to join and to leave.
 //! `user_event.rs`, `query.rs` and `relay.rs` define further messages, and `push_pull.rs` defines what Serf adds to a
 //! full state exchange. `direct.rs` defines messages from one member to another, and `values.rs` those by which members
-//! publish values; HashiCorp's Serf has neither.
+//! publish values; HashiCorp's Serf has neither, nor the confirmations of responses in `confirmation.rs`.
 //!
 //! The other files encode and decode parts of messages. `filter.rs` is for the filters with which a query selects its
 //! members, `coordinate.rs` for the payload of SWIM's acks, and `tags.rs` for the metadata of members. Serf has
 //! built-in queries, too: `conflict.rs` is for the answers to a name conflict query, which is sent if two members use
 //! the same name, and `keys.rs` for the queries that change or list the encryption keys, and for their answers.
 
+mod confirmation;
 mod conflict;
 mod coordinate;
 mod direct;
@@ -26,6 +27,7 @@ mod tags;
 mod user_event;
 mod values;
 
+pub(crate) use self::confirmation::Confirmation;
 pub use self::conflict::{MemberTags, MemberView};
 pub use self::coordinate::{CoordinateError, DIMENSIONS, WireCoordinate};
 pub use self::direct::{DirectAnswer, DirectMessage, Refusal};
@@ -72,6 +74,7 @@ pub mod kind {
     pub const VALUES_FOUND: u8 = 15;
     pub(crate) const EVENTS_WANTED: u8 = 16;
     pub(crate) const EVENTS_FOUND: u8 = 17;
+    pub(crate) const QUERY_CONFIRMATION: u8 = 18;
 }
 
 /// A message of Serf, the layer above the membership protocol.

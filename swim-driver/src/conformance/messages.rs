@@ -57,6 +57,7 @@ pub(super) async fn queries_are_answered<H: Harness>() {
             match answer {
                 QueryAnswer::Ack { from } => acks.push(from.to_string()),
                 QueryAnswer::Response { from, payload } => responses.push((from.to_string(), payload)),
+                QueryAnswer::AllAnswered => panic!("the answers are not tracked"),
             }
         }
     })
@@ -65,6 +66,19 @@ pub(super) async fn queries_are_answered<H: Harness>() {
     assert_eq!(acks, ["a", "b"]);
     assert_eq!(responses, [("b".to_owned(), Box::from(&b"0.7"[..]))]);
     assert_eq!(within("no further event", answers.next()).await, None);
+    // A caller can end the stream with the last answer, long before the deadline.
+    let only_b = Query { filter_nodes: &[b"b"], timeout: Some(Duration::from_secs(3600)), ..Query::default() };
+    let mut answers = a.query(only_b).expect("short enough").until_all_answered();
+    within("the last answer", async {
+        loop {
+            if let Some(Event::Query { id, .. }) = asked.next().await {
+                break b.respond(id, b"0.9").expect("the query is open");
+            }
+        }
+        assert!(matches!(answers.next().await, Some(QueryAnswer::Response { .. })));
+        assert_eq!((answers.next().await, answers.next().await), (Some(QueryAnswer::AllAnswered), None));
+    })
+    .await;
     // A caller that does not need the answers can drop the stream of answers.
     drop(a.query(query).expect("short enough"));
 }

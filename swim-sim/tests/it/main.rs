@@ -2,6 +2,7 @@
 //! much longer.
 
 mod adopting;
+mod answers;
 mod choice;
 mod clusters;
 mod compare;

@@ -14,7 +14,7 @@ const SEED: u64 = 100;
 const CODECS: [Codec; 2] = [Codec::Native, Codec::Serf];
 
 /// A cluster in which every application answers queries with the name of its node.
-fn cluster(n: usize, seed: u64, codec: Codec) -> TestNet {
+pub(crate) fn cluster(n: usize, seed: u64, codec: Codec) -> TestNet {
     let tuned = TestNet::tuned(n, seed, move |config| {
         if codec == Codec::Serf {
             config.wire = wire::Config::serf();
@@ -29,7 +29,7 @@ fn cluster(n: usize, seed: u64, codec: Codec) -> TestNet {
 
 /// Returns the members that have acked a query, the members that have answered it, and whether the query is over.
 /// Checks that no member has acked or answered twice, and that the answers are correct.
-fn outcome(net: &TestNet, asker: &str, command: CommandId) -> (BTreeSet<String>, BTreeSet<String>, bool) {
+pub(crate) fn outcome(net: &TestNet, asker: &str, command: CommandId) -> (BTreeSet<String>, BTreeSet<String>, bool) {
     let (mut acked, mut answered, mut over) = (BTreeSet::new(), BTreeSet::new(), false);
     for (_, reply) in net.replies(asker, command) {
         assert!(!over, "nothing comes afterwards: {reply:?}");
@@ -137,12 +137,13 @@ fn share_answered(codec: Codec, relay_factor: u8) -> f64 {
 /// copies arrives with probability 1 - 0.3 · (1 - 0.7²)³ = 0.96. The test measures the fraction of 760 answers that
 /// arrive, without relays and with three. The standard deviation of this fraction is 1.7 % without relays and 0.7 %
 /// with three. Each bound in the test is at least five standard deviations away from the expected fraction
-/// (docs/protocol/serf.md 10.4).
+/// (docs/protocol/serf.md 10.4). With the native wire format, answers are repeated, so they arrive either way.
 #[test]
 fn relays_help_answers_through_loss() {
     for codec in CODECS {
         let (straight, relayed) = (share_answered(codec, 0), share_answered(codec, 3));
-        assert!((0.61..0.79).contains(&straight), "{straight} straight, {codec:?}");
+        let expected = if codec == Codec::Serf { 0.61..=0.79 } else { 0.99..=1.0 };
+        assert!(expected.contains(&straight), "{straight} straight, {codec:?}");
         assert!(relayed > 0.92, "{relayed} with relays, {codec:?}");
     }
 }

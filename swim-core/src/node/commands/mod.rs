@@ -398,8 +398,46 @@ impl Node {
         })
     }
 
+    /// Asks for the reply [`Reply::AllAnswered`] to a running [`query`](Self::query). It comes once, as soon as each
+    /// addressed live member has answered and, if the query requests acks, acked. The query still ends at its deadline.
+    ///
+    /// The addressed live members are those in our list that are alive or leaving, and that match the filters at the
+    /// time of this call. That may include ourselves. Members that fail or leave later are not waited for. If there is
+    /// no such member, the reply comes immediately. If the query has ended, the call has no effect.
+    ///
+    /// The call scans all members, so its cost grows with the size of the cluster.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use swim_core::{Event, Query, Reply};
+    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
+    /// # use pair::*;
+    /// # let (mut now, mut a, mut b) = two();
+    ///
+    /// let id = a.query(now, Query { name: b"uptime", filter_nodes: &[b"b"], ..Query::default() })?;
+    /// a.track_answers(now, id);
+    /// # run(&mut now, [&mut a, &mut b], 1);
+    /// let Some(Event::Query { id: asked, .. }) = b.poll_event() else { panic!("b was not asked") };
+    /// b.respond(now, asked, b"3 days")?;
+    /// # run(&mut now, [&mut a, &mut b], 1);
+    /// assert!(matches!(a.poll_reply(), Some((_, Reply::Response { .. }))));
+    /// assert_eq!(a.poll_reply(), Some((id, Reply::AllAnswered)));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn track_answers(&mut self, now: Instant, query: CommandId) {
+        let input = || Input::TrackAnswers { query };
+        self.enter(now, input, |core| {
+            let (cx, _, serf) = core.parts(now);
+            serf.track_answers(&cx, query);
+        });
+    }
+
     /// Answers a query that the node has reported as [`Event::Query`](crate::Event::Query). A query can be answered
     /// only once, and only before its deadline. To send a query, use [`query`](Self::query).
+    ///
+    /// With the native wire format, the answer is repeated until the asker confirms it or the deadline passes. If many
+    /// members are asked, it first waits for a short random time, so that their answers do not arrive all at once.
     ///
     /// # Errors
     ///

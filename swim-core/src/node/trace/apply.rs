@@ -111,6 +111,7 @@ impl Node {
                 let query = Query { name, payload, filter_nodes, filter_tags, request_ack, relay_factor, timeout };
                 let _not_asked = self.query(now, query);
             }
+            Input::TrackAnswers { query } => self.track_answers(now, query),
             Input::Respond { to, payload } => {
                 let _not_sent = self.respond(now, to, payload);
             }

@@ -1,14 +1,19 @@
 //! Decides whether a query is addressed to us. A query can have filters that list member names, or that contain an
 //! expression which a tag must match (docs/protocol/serf.md 3, query filters).
 
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use regex::{Regex, RegexBuilder};
 
 use crate::cx::Cx;
+use crate::ids::MemberId;
 use crate::log::log_some;
+use crate::roster::Roster;
 use crate::serf::Serf;
 use crate::serf::expression::Expression;
+use crate::serf::tags;
 use crate::time::Instant;
 use crate::wire::serf::{Filter, Filters};
 
@@ -45,6 +50,25 @@ impl Serf {
             }
         }
         true
+    }
+
+    /// Keeps those of `members` that match all filters of one of our own queries, according to the tags that we know.
+    /// The time budget does not apply, because the expressions come from our application.
+    pub(super) fn retain_addressed(&self, roster: &Roster, filters: &[Vec<u8>], members: &mut BTreeSet<MemberId>) {
+        for encoded in filters {
+            match self.codec.decode_filter(encoded) {
+                Ok(Filter::Nodes(names)) => {
+                    *members = names.filter_map(|name| roster.find(name)).filter(|id| members.contains(id)).collect();
+                }
+                Ok(Filter::Tag { tag, expr }) => {
+                    let expression = core::str::from_utf8(expr).ok().and_then(Expression::read);
+                    let regex = expression.filter(|expression| cost(expression).is_some()).as_ref().and_then(compile);
+                    let (Some(regex), Ok(key)) = (regex, core::str::from_utf8(tag)) else { return members.clear() };
+                    members.retain(|id| regex.is_match(&tags::tag(&roster.slot(*id).meta, key).unwrap_or_default()));
+                }
+                Err(_) => members.clear(),
+            }
+        }
     }
 
     /// Whether our tag called `tag` matches the expression `expr`. `left` is the total length in bytes that `expr` and

@@ -43,7 +43,7 @@ impl Serf {
             return again;
         }
         let timeout = Duration::from_nanos(u64::try_from(query.timeout).unwrap_or_default());
-        let to = Return {
+        let mut to = Return {
             ltime: query.ltime,
             id: query.id,
             address: query.address().unwrap_or(NOWHERE),
@@ -52,13 +52,12 @@ impl Serf {
             // received packet is answered through relays.
             relay_factor: if cx.packet.relayed { 0 } else { query.relay_factor.min(RELAYS_MAX) },
             deadline: cx.now + timeout,
+            pace: None,
         };
+        to.pace = self.pace(cx, swim, query, &to);
         cx.packet.relayed |= to.relay_factor > 0;
-        if query.wants_ack() {
-            let ack = self.encode_response(cx, &to, flag::ACK, None);
-            if self.send_response(cx, swim, &to, ack).is_err() {
-                log_some!(cx, WARN, "query_ack_not_relayed", member = Escaped(to.name.as_bytes()), time = to.ltime);
-            }
+        if query.wants_ack() && self.send_response(cx, swim, &to, None).is_err() {
+            log_some!(cx, WARN, "query_ack_not_relayed", member = Escaped(to.name.as_bytes()), time = to.ltime);
         }
         let payload = query.payload.as_deref().unwrap_or_default();
         if query.name.starts_with(INTERNAL_PREFIX) {
@@ -186,7 +185,7 @@ impl Serf {
         if cx.now >= to.deadline {
             return Err(RespondError::PastDeadline);
         }
-        self.send_response(cx, swim, &to, message)?;
+        self.send_response(cx, swim, &to, Some(payload))?;
         if let Some(pending) = self.queries.pending.get_mut(&id) {
             pending.answered = true;
         }
@@ -206,11 +205,12 @@ impl Serf {
             log_some!(cx, WARN, "query_not_answered", member = Escaped(to.name.as_bytes()), time = to.ltime);
             return;
         }
-        if self.send_response(cx, swim, to, message).is_err() {
+        if self.send_response(cx, swim, to, Some(payload)).is_err() {
             log_some!(cx, WARN, "query_answer_not_relayed", member = Escaped(to.name.as_bytes()), time = to.ltime);
         }
     }
 
+    /// Encodes an answer, or an ack if there is no `payload`.
     pub(in crate::serf) fn encode_response(
         &self,
         cx: &Cx<'_>,
@@ -222,7 +222,7 @@ impl Serf {
             ltime: to.ltime,
             id: to.id,
             from: cx.roster.slot(self.local).name.as_bytes(),
-            flags,
+            flags: if payload.is_none() { flags | flag::ACK } else { flags },
             payload: payload.map(Bytes::from),
         };
         let mut message = Vec::new();
@@ -245,9 +245,14 @@ impl Serf {
         cx: &mut Cx<'_>,
         swim: &mut Swim,
         to: &Return,
-        message: Vec<u8>,
+        payload: Option<&[u8]>,
     ) -> Result<(), RespondError> {
+        let message = self.encode_response(cx, to, 0, payload);
         let wrapped = self.wrap(to, &message);
+        if let Some(pace) = to.pace {
+            self.send_paced(cx, swim, to, pace, payload);
+            return wrapped.map(drop);
+        }
         if to.address != cx.roster.address(self.local) {
             send(cx, swim, to.address, message);
         } else if let Ok(SerfMessage::QueryResponse(response)) = self.codec.decode_serf(&message) {
@@ -261,7 +266,7 @@ impl Serf {
 
     /// Wraps an ack or an answer in a message that asks a relay to forward it. `None` if the query requests no relays,
     /// or if there are not enough members.
-    fn wrap(&self, to: &Return, message: &[u8]) -> Result<Option<Vec<u8>>, RespondError> {
+    pub(super) fn wrap(&self, to: &Return, message: &[u8]) -> Result<Option<Vec<u8>>, RespondError> {
         let wanted = usize::from(to.relay_factor);
         if wanted == 0 || self.records.len() < wanted + 1 {
             return Ok(None);
@@ -279,7 +284,7 @@ impl Serf {
     }
 
     /// Sends a wrapped message to up to `wanted` random members that can relay it.
-    fn relay(&self, cx: &mut Cx<'_>, swim: &Swim, wanted: usize, wrapped: &[u8]) {
+    pub(super) fn relay(&self, cx: &mut Cx<'_>, swim: &Swim, wanted: usize, wrapped: &[u8]) {
         let chosen = swim.choose(cx.targets, wanted, |id| {
             self.records.get(id).status == Some(Status::Alive)
                 && cx.roster.versions(id).protocol.max >= FIRST_PROTOCOL_WITH_RELAYS
@@ -308,7 +313,7 @@ impl Serf {
 
 /// Sends a Serf message directly to one address. The sender of a query chooses the address for the answers, so refuse
 /// invalid addresses and those outside the `allowed_networks`.
-fn send(cx: &mut Cx<'_>, swim: &Swim, to: SocketAddr, message: Vec<u8>) {
+pub(super) fn send(cx: &mut Cx<'_>, swim: &Swim, to: SocketAddr, message: Vec<u8>) {
     if to.ip().is_unspecified() || to.port() == 0 || !swim.config().allows(to.ip()) {
         cx.stats.refused_addresses += 1;
     } else if !cx.outbox.push_user(to, message) {

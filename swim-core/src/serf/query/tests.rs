@@ -463,7 +463,9 @@ fn the_queries_of_one_packet_are_bounded() {
     for (factors, sent) in [(&[0, 3, 3][..], 3 + 3), (&[20, 1], 2 + 16)] {
         scene.parts.packet = Packet::default();
         for (id, relay_factor) in (100 * factors.len() as u32..).zip(factors) {
-            let query = serf::Query { flags: flag::ACK, relay_factor: *relay_factor, ..asked(5, id) };
+            // Responses to a stranger are not paced.
+            let query =
+                serf::Query { flags: flag::ACK, relay_factor: *relay_factor, source_node: b"stranger", ..asked(5, id) };
             scene.serf.handle_message(&mut scene.parts.cx(), &mut scene.swim, &encoded(&query), Path::Gossip);
         }
         assert_eq!(scene.sent().len(), sent, "{factors:?}");
@@ -617,7 +619,7 @@ fn answers_are_relayed_through_others() {
         let mut scene = Scene::new();
         scene.meet(others);
         scene.receive(&encoded(&serf::Query { flags: flag::ACK, relay_factor, ..asked(4, 7) }));
-        let ack = response((LamportTime(4), 7), "me", flag::ACK, b"");
+        let ack = response((LamportTime(4), 7), "me", flag::ACK | Confirmation::WANTED, b"");
         let mut sent = scene.sent();
         assert_eq!(sent.remove(0), (address(2), ack.clone()), "straight as well");
         assert_eq!(sent.len(), relays, "{relay_factor} of {others}");
@@ -693,4 +695,50 @@ fn nobody_but_the_nodes_hears_of_them() {
     assert_eq!(scene.told(keyring, b"_serf_other", b""), None);
     assert_eq!(scene.parts.stats.queries_unhandled, 1);
     assert_eq!(scene.events(), []);
+}
+
+/// When too many responses wait for a confirmation, the oldest is given up.
+#[test]
+fn unconfirmed_responses_are_bounded() {
+    let mut scene = Scene::new();
+    scene.meet(1);
+    for time in 1..=repeat::UNCONFIRMED_MAX as u64 + 1 {
+        assert_eq!(scene.parts.stats.query_responses_unconfirmed, 0);
+        scene.receive(&encoded(&serf::Query { flags: flag::ACK, ..asked(time, 1) }));
+        assert_eq!(scene.sent().len(), 1);
+    }
+    assert_eq!(scene.parts.stats.query_responses_unconfirmed, 1);
+    scene.serf.queries.check(&scene.parts.timers);
+}
+
+/// A confirmation ends the repeats only of the response that it names.
+#[test]
+fn a_confirmation_names_one_response() {
+    let mut scene = Scene::new();
+    scene.meet(1);
+    scene.receive(&encoded(&serf::Query { flags: flag::ACK, ..asked(7, 1) }));
+    let right = Confirmation { ltime: LamportTime(7), id: 1, to: b"me", is_ack: true };
+    let wrong =
+        [Confirmation { id: 2, ..right }, Confirmation { to: b"c", ..right }, Confirmation { is_ack: false, ..right }];
+    for confirmation in wrong {
+        scene.receive(&confirmation.encode());
+        assert!(scene.serf.has_unconfirmed_responses(), "{confirmation:?}");
+    }
+    scene.receive(&right.encode());
+    assert!(!scene.serf.has_unconfirmed_responses());
+}
+
+/// A response is confirmed if it asks for that, even without a running query, but only one in each packet.
+#[test]
+fn one_response_of_a_packet_is_confirmed() {
+    let mut scene = Scene::new();
+    scene.meet(1);
+    for (flags, confirmed) in [(0, 0), (Confirmation::WANTED, 1)] {
+        let response = QueryResponse { ltime: LamportTime(7), id: 1, from: b"b", flags, payload: None };
+        for _ in 0..2 {
+            scene.serf.handle_query_response(&mut scene.parts.cx(), &mut scene.swim, &response);
+        }
+        let confirmation = Confirmation { ltime: LamportTime(7), id: 1, to: b"b", is_ack: false };
+        assert_eq!(scene.sent(), vec![(address(2), confirmation.encode()); confirmed]);
+    }
 }

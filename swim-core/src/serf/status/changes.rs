@@ -134,6 +134,7 @@ impl Serf {
         self.records.set_status(id, status);
         self.records.set_leave_time(id, cx.now);
         self.heal_departed(cx, id);
+        self.stop_awaiting(id);
         self.tell(cx, swim, event, id);
     }
 

@@ -74,6 +74,7 @@ impl Serf {
 
     fn erase(&mut self, cx: &mut Cx<'_>, id: MemberId) {
         self.records.remove(id);
+        self.stop_awaiting(id);
         if let Some(coordinates) = &mut self.coordinates {
             coordinates.forget(id);
         }

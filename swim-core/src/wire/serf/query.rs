@@ -16,7 +16,7 @@ use crate::wire::msgpack::{self, Field, Kind, Octets, Value, field};
 use crate::wire::native;
 use crate::wire::reader::Reader;
 
-/// The bits of [`Query::flags`] and [`QueryResponse::flags`]; all other bits have no meaning yet.
+/// The bits of [`Query::flags`] and [`QueryResponse::flags`]; all other bits are reserved.
 pub mod flag {
     /// In a query, this flag requests an ack from each member. In a response, it means that the response is an ack and
     /// not an answer.
