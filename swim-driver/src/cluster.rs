@@ -27,10 +27,11 @@ use crate::trace::TraceSink;
 
 /// A running member of a cluster.
 ///
-/// All clones of a `Cluster` refer to the same member. When the last clone is dropped, the member stops immediately.
-/// Its tasks end and its sockets close soon afterwards. To the other members, this looks like a crash. Call
-/// [`leave`](Self::leave) first to leave the cluster properly, and [`shutdown`](Self::shutdown) to wait until the port
-/// is free again. A subscription to [`Events`] does not keep the member running.
+/// All clones of a `Cluster` refer to the same member. When the last clone is dropped, the member stops immediately,
+/// unless a [`shutdown`](Self::shutdown) has begun. What it has not sent yet is lost. Its tasks end and its sockets
+/// close soon afterwards. To the other members, this looks like a crash. Call [`leave`](Self::leave) first to leave the
+/// cluster properly, and `shutdown` to send what is left and to wait until the port is free again. A subscription to
+/// [`Events`] does not keep the member running.
 ///
 /// All methods are cancel-safe. Their documentation describes what happens if the returned future is dropped before it
 /// resolves. Getters such as `members` and `stats` also work after the member has stopped, and then return its last
@@ -546,13 +547,21 @@ impl<R: Runtime> Cluster<R> {
         outcome.done.map_err(LeaveError::Command)
     }
 
-    /// Stops the member without leaving the cluster. The future resolves when the member's tasks have ended, its
-    /// sockets are closed, and its trace and snapshot are written. Pending commands end with an error, and [`Events`]
-    /// end after the queued events have been read.
+    /// Sends what the member has accepted, for at most a second, and then stops it without leaving the cluster.
     ///
-    /// This method is cancel-safe. The member stops once the future has been polled.
+    /// The member waits for its user events, values, tags, messages, queries and answers, for a leave that has begun,
+    /// and for what it has to forward for others. That takes no time if nothing is waiting, usually a few round trips,
+    /// and the whole second if a receiver does not answer. Datagram messages are sent once, as always. New calls, such
+    /// as [`user_event`](Self::user_event), fail with `Stopped` from the start, and the member ceases to lead.
+    ///
+    /// The future resolves when the member's tasks have ended, its sockets are closed, and its trace and snapshot are
+    /// written. Commands that are still pending end with an error, and [`Events`] end after the queued events have been
+    /// read.
+    ///
+    /// This method is cancel-safe. The member stops once the future has been polled, in the same way even if the future
+    /// and all handles are dropped.
     pub async fn shutdown(&self) {
-        self.shared().stop();
+        self.shared().close();
         self.stopped().await;
     }
 
@@ -588,14 +597,16 @@ impl<R: Runtime> fmt::Debug for Cluster<R> {
     }
 }
 
-/// Stops the member when it is dropped. All clones of a [`Cluster`] share one `Handle`. The member's tasks hold
-/// [`Shared`] but no `Handle`, so the `Handle` is dropped together with the last clone.
+/// Stops the member when it is dropped, unless a shutdown has begun. All clones of a [`Cluster`] share one `Handle`.
+/// The member's tasks hold [`Shared`] but no `Handle`, so the `Handle` is dropped together with the last clone.
 struct Handle<R: Runtime> {
     shared: Arc<Shared<R>>,
 }
 
 impl<R: Runtime> Drop for Handle<R> {
     fn drop(&mut self) {
-        self.shared.stop();
+        if !self.shared.closed.is_raised() {
+            self.shared.stop();
+        }
     }
 }

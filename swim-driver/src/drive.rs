@@ -10,7 +10,7 @@ use std::time::Instant as StdInstant;
 use event_listener::listener;
 use futures_lite::future::{or, pending, yield_now};
 use swim_core::Event;
-use tracing::{debug, error, warn};
+use tracing::{debug, error, info, warn};
 
 use crate::backoff::Backoff;
 use crate::bind::{for_socket, from_socket};
@@ -42,8 +42,13 @@ pub(crate) async fn drive<R: Runtime>(shared: Arc<Shared<R>>, socket: Option<R::
         }
         drain_others(&shared);
 
-        let due = shared.with(|node, _| node.poll_timeout()).and_then(|at| shared.clock.when(at));
-        let deadline = [due, sender.patience(), receiver.pause].into_iter().flatten().min();
+        let (due, stops_at) = shared.with_all(|guarded, _| (guarded.node.poll_timeout(), guarded.stops_at));
+        if stops_at.is_some_and(|at| may_stop(&shared, &sender, at)) {
+            return;
+        }
+        let due = due.and_then(|at| shared.clock.when(at));
+        let check = stops_at.map(|at| at.min(shared.after(DRAIN_CHECK)));
+        let deadline = [due, check, sender.patience(), receiver.pause].into_iter().flatten().min();
         or(
             or(called, async {
                 match deadline {
@@ -71,6 +76,16 @@ pub(crate) async fn drive<R: Runtime>(shared: Arc<Shared<R>>, socket: Option<R::
             yield_now().await;
         }
     }
+}
+
+/// Whether a shutdown has sent everything, or has reached its `deadline`.
+fn may_stop<R: Runtime>(shared: &Shared<R>, sender: &Sender, deadline: StdInstant) -> bool {
+    let is_drained = sender.blocked.is_none() && shared.with(|node, now| node.node().is_drained(now));
+    let is_late = !is_drained && shared.runtime.now() >= deadline;
+    if is_late {
+        info!("shutting down although some messages are unsent or unacknowledged");
+    }
+    is_drained || is_late
 }
 
 /// Takes all output except datagrams from the node. Passes on the instructions for streams, the events, and the replies
@@ -273,6 +288,8 @@ impl Receiver {
 const DATAGRAM_MAX: usize = 65_535;
 /// Maximum number of datagrams to read before handling timers that are due.
 const DATAGRAMS_PER_WAKE: usize = 64;
+/// How often a shutdown checks whether the node is drained, which may happen without any input.
+const DRAIN_CHECK: Duration = Duration::from_millis(10);
 /// Minimum time between two log lines about send errors.
 const QUIET: Duration = Duration::from_secs(60);
 /// How long to keep a datagram for which the socket has no room. The value is close to the timeout of a probe, after

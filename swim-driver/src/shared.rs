@@ -43,6 +43,8 @@ pub(crate) struct Shared<R> {
     pub(crate) elections: Elections,
     /// Raised when another member has taken over this member's name.
     pub(crate) name_lost: Latch,
+    /// Raised when the member takes no more commands: when a shutdown begins, or when the member stops.
+    pub(crate) closed: Latch,
     pub(crate) stopping: Latch,
     /// Raised when all tasks have ended and all sockets are closed.
     pub(crate) ended: Latch,
@@ -62,12 +64,23 @@ pub(crate) struct Shared<R> {
 /// Longer than any process runs, but short enough to be added to a clock's time without overflow.
 const FOREVER: Duration = Duration::from_secs(u32::MAX as u64);
 
+/// How long a shutdown may go on sending.
+const DRAIN_MAX: Duration = Duration::from_secs(1);
+
 /// The state that the lock protects. The lock is never held across an await.
 pub(crate) struct Guarded {
     pub(crate) node: Traced<Option<TraceSink>>,
     pub(crate) waiters: Waiters,
     pub(crate) mailboxes: Mailboxes,
     pub(crate) stopped: bool,
+    /// Set when a shutdown begins: when to stop even if the node still has something to send.
+    pub(crate) stops_at: Option<StdInstant>,
+}
+
+impl Guarded {
+    const fn is_closed(&self) -> bool {
+        self.stopped || self.stops_at.is_some()
+    }
 }
 
 impl<R: Runtime> Shared<R> {
@@ -91,6 +104,7 @@ impl<R: Runtime> Shared<R> {
             changes: Changes::default(),
             elections: Elections::default(),
             name_lost: Latch::default(),
+            closed: Latch::default(),
             stopping: Latch::default(),
             ended: Latch::default(),
             tasks: AtomicUsize::new(0),
@@ -101,7 +115,13 @@ impl<R: Runtime> Shared<R> {
             bound,
             advertised: Mutex::new(config.advertise),
             finish_timeout: config.swim.stream_timeout.min(FOREVER),
-            guarded: Mutex::new(Guarded { node, waiters: Waiters::default(), mailboxes, stopped: false }),
+            guarded: Mutex::new(Guarded {
+                node,
+                waiters: Waiters::default(),
+                mailboxes,
+                stopped: false,
+                stops_at: None,
+            }),
         }
     }
 
@@ -115,9 +135,9 @@ impl<R: Runtime> Shared<R> {
     }
 
     /// Calls the closure with the node, and wakes the driver's main loop, which takes the node's output. `None` if this
-    /// member has stopped.
+    /// member has stopped or is shutting down.
     pub(crate) fn call<T>(&self, call: impl FnOnce(&mut Traced<Option<TraceSink>>, Instant) -> T) -> Option<T> {
-        let result = self.with_all(|guarded, now| (!guarded.stopped).then(|| call(&mut guarded.node, now)));
+        let result = self.with_all(|guarded, now| (!guarded.is_closed()).then(|| call(&mut guarded.node, now)));
         self.called.notify(1);
         result
     }
@@ -178,7 +198,7 @@ impl<R: Runtime> Shared<R> {
         call: impl FnOnce(&mut Traced<Option<TraceSink>>, Instant) -> Result<CommandId, E>,
     ) -> Result<CommandId, CommandFailure<E>> {
         let id = self.with_all(|guarded, now| {
-            if guarded.stopped {
+            if guarded.is_closed() {
                 return Err(CommandFailure::Stopped);
             }
             let id = call(&mut guarded.node, now).map_err(CommandFailure::Refused)?;
@@ -200,6 +220,21 @@ impl<R: Runtime> Shared<R> {
         let _waker = lock(&self.guarded).waiters.remove(id);
     }
 
+    /// Begins a shutdown. The main loop stops this member when the node has sent what it has accepted.
+    pub(crate) fn close(&self) {
+        if self.name_lost.is_raised() || self.has_panicked() {
+            return self.stop();
+        }
+        self.with_all(|guarded, now| {
+            if !guarded.is_closed() {
+                guarded.stops_at = Some(self.after(DRAIN_MAX));
+                guarded.node.drain(now);
+            }
+        });
+        self.closed.raise();
+        self.called.notify(1);
+    }
+
     /// Stops this member. All its tasks, commands and event queues end soon afterwards.
     pub(crate) fn stop(&self) {
         let wakers = self.with_all(|guarded, _| {
@@ -207,6 +242,7 @@ impl<R: Runtime> Shared<R> {
             guarded.mailboxes.clear();
             guarded.waiters.remove_all()
         });
+        self.closed.raise();
         self.stopping.raise();
         self.called.notify(1);
         self.consumers.close();

@@ -208,6 +208,8 @@ pub enum Input<'a> {
         /// The command that has sent the query.
         query: CommandId,
     },
+    /// A call to [`Node::drain`](crate::Node::drain).
+    Drain,
 }
 
 impl<'a> Input<'a> {

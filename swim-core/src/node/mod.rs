@@ -10,6 +10,7 @@
 //! - `paths.rs` decides whether a packet travels as a datagram or in a stream.
 //! - `anti_entropy.rs` finds and repairs the differences in what two members know.
 //! - `event_fetch.rs` fetches the user events that we lack.
+//! - `drain.rs` sends what is left before the node stops.
 //! - `strays.rs` counts what comes from other clusters.
 //! - `trace.rs` records the inputs, and replays them.
 
@@ -18,6 +19,7 @@ mod commands;
 pub mod config;
 mod datagram;
 mod event_fetch;
+mod drain;
 pub mod input;
 mod outputs;
 mod paths;
@@ -42,6 +44,7 @@ use crate::node::config::{Config, ConfigError};
 use crate::node::datagram::receive::Reading;
 use crate::node::datagram::report_limit::{self, Reported};
 use crate::node::event_fetch::EventFetch;
+use crate::node::drain::Drain;
 use crate::node::input::{Input, StreamInput};
 use crate::node::strays::Strays;
 use crate::node::stream::Streams;
@@ -115,6 +118,7 @@ struct Core {
     fetches: Fetches,
     event_fetch: EventFetch,
     commands: Commands,
+    drain: Drain,
     /// Whether our wire format can still change. With `adopt_wire`, we take over the format of the first member that we
     /// meet.
     wire_choice: WireChoice,
@@ -230,6 +234,7 @@ impl Node {
             fetches: Fetches::default(),
             event_fetch: EventFetch::default(),
             commands: Commands::default(),
+            drain: Drain::default(),
             wire_choice: if adopts_wire { WireChoice::Open } else { WireChoice::Settled },
             first_contact: None,
             has_label: config.wire.label.header_len() > 0,

@@ -89,6 +89,9 @@ impl Core {
         };
         let has_no_way = self.paths.get(to).is_some_and(Search::has_no_way);
         let is_tunnelled = !has_no_way && self.tunnel(now, to, record, packet);
+        if is_tunnelled {
+            self.note_tunnelled(now, outgoing);
+        }
         let (mut cx, swim, _) = self.parts(now);
         if let (Outgoing::Tree { number, .. }, Some(reliable)) = (outgoing, swim.dissemination.reliable()) {
             if is_tunnelled {

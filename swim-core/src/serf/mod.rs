@@ -64,6 +64,7 @@ use crate::stats::Stats;
 use crate::swim::Swim;
 use crate::swim::dissemination::queue::{BroadcastQueue, Notify, retransmit_limit};
 use crate::swim::dissemination::{Outcome, Path, Reach, Urgency};
+use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::codec::{Codec, MessageError};
 use crate::wire::reader::Reader;
@@ -101,6 +102,8 @@ pub(crate) struct Serf {
     pub(crate) seeds: Seeds,
     heal: Heal,
     expiries: Expiries,
+    /// Until when other members may request values that we have announced.
+    announced_until: Instant,
 }
 
 impl Serf {
@@ -140,6 +143,7 @@ impl Serf {
             seeds: Seeds::new(cx.now),
             heal: Heal::new(&config, seed),
             expiries: Expiries::default(),
+            announced_until: Instant::ZERO,
             config,
         };
         serf.reset_logs(cx);
@@ -268,6 +272,11 @@ impl Serf {
 
     pub(crate) fn has_broadcasts(&self) -> bool {
         !(self.intents.is_empty() && self.queries.broadcasts.is_empty() && self.user_events.broadcasts.is_empty())
+    }
+
+    /// Whether a message or our leave still has to be gossiped, or values may still be requested.
+    pub(crate) fn has_unsent(&self, now: Instant) -> bool {
+        self.has_broadcasts() || self.leaving == Leaving::Announcement || now < self.announced_until
     }
 
     /// Sets the maximum length of a message that fits into a packet of its own.

@@ -433,6 +433,19 @@ impl Swim {
         self.dissemination.gossip.arm(cx, &self.table, &self.config);
     }
 
+    /// Prepares this node to stop, and requests full state exchanges with so many random members.
+    pub(crate) fn drain(&mut self, cx: &mut Cx<'_>, exchanges: usize) {
+        self.dissemination.gossip.drain(cx, &self.table, &self.config);
+        let (table, mut chosen) = (&self.table, Vec::new());
+        choose(table, cx.targets, exchanges, false, &mut chosen, |id| table.state(id) == Some(State::Alive));
+        self.exchanges.extend(chosen.iter().map(|id| Exchange::PushPull { peer: cx.roster.address(*id), join: false }));
+    }
+
+    /// See [`Dissemination::refuses`].
+    pub(crate) fn refuses_tree_packet(&mut self, cx: &mut Cx<'_>, from: SocketAddr, packet: &TreePacket<'_>) -> bool {
+        self.dissemination.refuses(cx, from, packet)
+    }
+
     /// Must be called when the Serf layer has queued a user event or a query for gossip.
     pub(crate) fn gossip_events(&mut self, cx: &mut Cx<'_>) {
         self.dissemination.gossip.hurry(cx, &self.table, &self.config);

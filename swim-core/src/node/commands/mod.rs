@@ -82,6 +82,11 @@ impl Commands {
     pub(super) fn done(&mut self, id: CommandId, result: Result<(), CommandError>) {
         self.replies.push_back((id, Reply::Done(result)));
     }
+
+    /// Whether new tags are still being gossiped.
+    pub(super) fn has_updates(&self) -> bool {
+        !self.updates.is_empty()
+    }
 }
 
 impl Node {
@@ -274,8 +279,13 @@ impl Node {
     pub fn user_event(&mut self, now: Instant, event: UserEvent<'_>) -> Result<LamportTime, EventTooLarge> {
         let input = || Input::UserEvent { event };
         self.enter(now, input, |core| {
+            let too_long = core.stats.broadcasts_too_long;
             let (mut cx, swim, serf) = core.parts(now);
-            serf.user_event(&mut cx, swim, &event)
+            let sent = serf.user_event(&mut cx, swim, &event);
+            if core.stats.broadcasts_too_long > too_long {
+                core.note_long_event(now);
+            }
+            sent
         })
     }
 

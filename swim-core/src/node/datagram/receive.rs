@@ -182,6 +182,9 @@ impl Core {
             // So ignore the packet. As we do not acknowledge it, the sender will retransmit it.
             return Outcome::Known;
         }
+        if swim.refuses_tree_packet(&mut cx, from, &packet) {
+            return Outcome::Known;
+        }
         if !swim.on_tree_packet(&mut cx, from, &packet) {
             self.stats.messages_unknown += 1;
             return Outcome::Known;
@@ -199,6 +202,7 @@ impl Core {
             if let Outcome::Deferred(owner) | Outcome::DeferredKnown(owner) = outcome
                 && self.hold_until_fetched(owner, message, range)
             {
+                self.serf.note_announced(now, body);
                 continue;
             }
             self.forward(now, message, range, outcome);
@@ -209,7 +213,10 @@ impl Core {
     /// Sends a message that came along the tree on to the other members in its `range`, if its `outcome` allows that.
     pub(crate) fn forward(&mut self, now: Instant, message: &[u8], range: Range, outcome: Outcome) {
         let urgency = match message {
-            [swim::USER, body @ ..] => serf::urgency(body),
+            [swim::USER, body @ ..] => {
+                self.serf.note_announced(now, body);
+                serf::urgency(body)
+            }
             _ => Urgency::Batched,
         };
         let (mut cx, swim, _) = self.parts(now);

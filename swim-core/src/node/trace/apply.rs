@@ -134,6 +134,7 @@ impl Node {
             Input::SetAdvertise { address } => {
                 let _unchanged = self.set_advertise(now, address);
             }
+            Input::Drain => self.drain(now),
             Input::SetSeeds { seeds } => self.set_seeds(now, &seeds),
             Input::HoldHandedOff { waits } => self.hold_handed_off(now, waits),
             Input::KeyringStored { change, result } => self.keyring_stored(now, change, result),

@@ -25,6 +25,7 @@ use crate::swim::Swim;
 use crate::swim::dissemination::Path;
 use crate::time::Instant;
 use crate::timers::Timer;
+use crate::wire::serf::kind;
 
 /// The values that a member has published, by key. Cloning is cheap, and later changes do not affect a clone. See
 /// [`Node::set_value`](crate::Node::set_value).
@@ -198,6 +199,7 @@ impl Serf {
             }
             message
         });
+        self.note_announced(cx.now, &message);
         broadcast(cx, swim, &message, Path::Local);
         self.events.push(cx.stats, || Event::Values { member: owner, changed: [key.into()].into() });
     }
@@ -206,7 +208,16 @@ impl Serf {
     /// values that an earlier process with our name has published.
     pub(crate) fn publish_all(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) {
         if let Some(message) = self.records.values.encode(cx.roster, self.local, swim.dissemination.body_len_max()) {
+            self.note_announced(cx.now, &message);
             broadcast(cx, swim, &message, Path::Local);
+        }
+    }
+
+    /// Must be called for a message that we send along the tree. If it only announces values, its receivers request
+    /// them from us.
+    pub(crate) fn note_announced(&mut self, now: Instant, message: &[u8]) {
+        if message.first() == Some(&kind::VALUES_CHANGED) {
+            self.announced_until = now + REQUESTED_WITHIN;
         }
     }
 }
@@ -262,6 +273,8 @@ impl fmt::Display for ValueError {
 
 impl core::error::Error for ValueError {}
 
+/// How long it may take until the receivers of an announcement have fetched the values.
+const REQUESTED_WITHIN: Duration = Duration::from_millis(750);
 /// Maximum length of a key, in bytes.
 pub(crate) const KEY_LEN_MAX: usize = 128;
 /// Upper limit for the settings `value_size_limit` and `values_size_limit`, in bytes. Also limits the total size of the

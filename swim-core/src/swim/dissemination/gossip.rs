@@ -27,6 +27,8 @@ pub(crate) struct Gossip {
     /// Only used with [`Baseline::buffered_ticks`](crate::swim::config::Baseline::buffered_ticks).
     tick_kept: bool,
     chosen: Vec<MemberId>,
+    /// Whether the node is about to stop.
+    pub(super) is_draining: bool,
 }
 
 impl Gossip {
@@ -37,6 +39,7 @@ impl Gossip {
             hurried: None,
             tick_kept: false,
             chosen: Vec::new(),
+            is_draining: false,
         }
     }
 
@@ -47,7 +50,14 @@ impl Gossip {
             return;
         }
         self.armed = true;
-        cx.timers.arm(Timer::GossipTick, self.next_tick(cx.now, gossip_interval));
+        let tick = self.next_tick(cx.now, gossip_interval);
+        cx.timers.arm(Timer::GossipTick, if self.is_draining { tick.min(cx.now + DRAIN_INTERVAL) } else { tick });
+    }
+
+    /// Lets the remaining ticks follow each other quickly, because the node is about to stop.
+    pub(crate) fn drain(&mut self, cx: &mut Cx<'_>, table: &Table, config: &Config) {
+        (self.is_draining, self.armed) = (true, false);
+        self.arm(cx, table, config);
     }
 
     /// Starts a round of gossip if any queue `has_messages`.
@@ -144,6 +154,9 @@ impl Gossip {
     }
 }
 
+/// The time between two ticks while the node is about to stop.
+const DRAIN_INTERVAL: Duration = Duration::from_millis(10);
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -198,7 +211,14 @@ mod tests {
     #[test]
     fn ticks_keep_their_phase() {
         let at = |millis| Instant::after_origin(Duration::from_millis(millis));
-        let gossip = Gossip { phase: at(130), armed: false, hurried: None, tick_kept: false, chosen: Vec::new() };
+        let gossip = Gossip {
+            phase: at(130),
+            armed: false,
+            hurried: None,
+            tick_kept: false,
+            chosen: Vec::new(),
+            is_draining: false,
+        };
         for (now, next) in [(0, 130), (129, 130), (130, 330), (131, 330), (329, 330), (330, 530), (10_000, 10_130)] {
             assert_eq!(gossip.next_tick(at(now), Duration::from_millis(200)), at(next), "after {now}");
         }

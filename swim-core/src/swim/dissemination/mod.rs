@@ -216,6 +216,18 @@ impl Dissemination {
         }
     }
 
+    /// Whether to ignore the messages in a packet, because this node is about to stop and would have to forward them.
+    /// Without our ack, the sender chooses another member. If so, handles the acks in the packet.
+    pub(super) fn refuses(&mut self, cx: &mut Cx<'_>, from: SocketAddr, packet: &TreePacket<'_>) -> bool {
+        let tree = self.tree.as_mut().filter(|_| self.gossip.is_draining);
+        let Some(tree) = tree else { return false };
+        let is_refused = tree.has_to_forward(packet);
+        if is_refused {
+            packet.acks().for_each(|id| tree.reliable.on_ack(cx, from, id));
+        }
+        is_refused
+    }
+
     /// Handles the acks in a packet of the tree, and queues our ack for the packet itself. Returns false if this node
     /// does not take part in the tree. Otherwise the caller must handle each message, and then
     /// [`forward`](Self::forward) it.
@@ -336,6 +348,11 @@ impl Dissemination {
     /// Whether messages are queued faster than the tree can send them.
     pub(crate) fn is_congested(&self) -> bool {
         self.tree.as_ref().is_some_and(|tree| tree.reliable.is_congested())
+    }
+
+    /// Whether a message of the tree waits to be sent or acknowledged.
+    pub(crate) fn has_unacknowledged(&self) -> bool {
+        self.tree.as_ref().is_some_and(|tree| !tree.reliable.is_empty())
     }
 
     /// How long it may take until a new message has reached all members.

@@ -396,6 +396,11 @@ impl Reliable {
         undelivered
     }
 
+    /// Whether all messages have been acknowledged or given up.
+    pub(super) const fn is_empty(&self) -> bool {
+        self.queued_bytes == 0
+    }
+
     pub(super) fn is_unresponsive(&self, address: SocketAddr) -> bool {
         self.unresponsive.any()
             && self.by_address.get(&address).is_some_and(|id| self.peers[*id as usize].is_unresponsive())

@@ -105,15 +105,18 @@ impl Tree {
         for id in packet.acks() {
             self.reliable.on_ack(cx, from, id);
         }
-        if self.reliable.has_congestion_to_report()
-            && packet.items().flatten().any(|item| self.ring.has_others(item.range, self.ours))
-        {
+        if self.reliable.has_congestion_to_report() && self.has_to_forward(packet) {
             self.reliable.report_congestion(from);
         }
         self.reliable.on_packet(cx, from, packet.id);
         if let Some(id) = self.gossip_only_peers.iter().copied().find(|id| cx.roster.address(*id) == from) {
             self.include(cx, table, id);
         }
+    }
+
+    /// Whether a packet has messages for other members than us.
+    pub(super) fn has_to_forward(&mut self, packet: &TreePacket<'_>) -> bool {
+        packet.items().flatten().any(|item| self.ring.has_others(item.range, self.ours))
     }
 
     pub(super) fn on_retransmit(&mut self, cx: &mut Cx<'_>, table: &Table, number: u32) {

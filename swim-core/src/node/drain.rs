@@ -1,0 +1,108 @@
+//! Sends what the node has accepted before it stops (docs/protocol/news.md).
+
+use core::time::Duration;
+
+use crate::node::input::Input;
+use crate::node::stream::role::{Dial, Initiator, Role};
+use crate::node::{Core, Node};
+use crate::outbox::Outgoing;
+use crate::time::Instant;
+
+/// What is on its way without an ack that the node could wait for.
+#[derive(Debug, Default)]
+pub(super) struct Drain {
+    /// Until when a packet may still be in a tunnel.
+    tunnelled_until: Instant,
+    /// Until when our last user event that fits no packet may be known to this node alone.
+    long_event_until: Instant,
+    /// Whether full state exchanges have been started to pass that event on.
+    is_exchanging: bool,
+}
+
+impl Node {
+    /// Prepares the node to stop. Go on driving it until [`is_drained`](Self::is_drained) returns true, or until a
+    /// deadline of your own, and give it no further commands. This cannot be undone.
+    ///
+    /// From now on, the node gossips every 10 ms. It does not acknowledge messages that it would have to forward, so
+    /// their senders choose another member. If it has just sent a user event that is too long for a packet, it
+    /// exchanges its full state with up to eight members.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use swim_core::UserEvent;
+    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
+    /// # use pair::*;
+    /// # let (mut now, mut a, mut b) = two();
+    ///
+    /// a.user_event(now, UserEvent { name: b"done", payload: None, coalesce: false })?;
+    /// a.drain(now);
+    /// assert!(!a.is_drained(now));
+    /// # run(&mut now, [&mut a, &mut b], 1);
+    /// // After the event has been sent and acknowledged:
+    /// assert!(a.is_drained(now));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn drain(&mut self, now: Instant) {
+        let input = || Input::Drain;
+        self.enter(now, input, |core| {
+            let has_long_event = now < core::mem::take(&mut core.drain.long_event_until);
+            core.drain.is_exchanging |= has_long_event;
+            let (mut cx, swim, _) = core.parts(now);
+            swim.drain(&mut cx, if has_long_event { EXCHANGES } else { 0 });
+        });
+    }
+
+    /// Whether nothing that the node has accepted is still unsent or unacknowledged: user events, queries and their
+    /// answers, values, tags, messages, its leave, and what it has to forward for others.
+    ///
+    /// A member that does not answer keeps the result false until it is declared failed, so do not wait without a
+    /// deadline. The result can also become true by the passing of time alone. See [`drain`](Self::drain) for an
+    /// example.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
+    /// # use pair::*;
+    /// # let (now, mut a, b) = two();
+    /// a.set_value(now, "shards", b"1-9", None)?;
+    /// assert!(!a.is_drained(now));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn is_drained(&self, now: Instant) -> bool {
+        let Core { swim, serf, streams, commands, outbox, drain, .. } = &self.core;
+        let has_stream = streams.open.values().any(|stream| match stream.role {
+            Role::Message(_) => true,
+            Role::PushPull { dial: Dial { initiator: Initiator::AntiEntropy, .. }, .. } => drain.is_exchanging,
+            Role::PushPull { .. } | Role::Accepted | Role::Probe(_) | Role::Fetch(_) => false,
+        });
+        let has_broadcast = swim.dissemination.has_unacknowledged()
+            || serf.has_unsent(now)
+            || commands.has_updates()
+            || now < drain.long_event_until;
+        let is_waiting = has_stream || now < drain.tunnelled_until || has_broadcast && swim.active() > 0;
+        outbox.is_empty() && !is_waiting
+    }
+}
+
+impl Core {
+    /// Must be called after the application has sent a user event that fits no packet.
+    pub(super) fn note_long_event(&mut self, now: Instant) {
+        self.drain.long_event_until = now + LONG_EVENT_SPREADS;
+    }
+
+    /// Must be called after a packet has been put into a tunnel, which may still have to connect.
+    pub(super) fn note_tunnelled(&mut self, now: Instant, outgoing: &Outgoing) {
+        if let Outgoing::User { .. } | Outgoing::Direct { .. } | Outgoing::Gossip { .. } | Outgoing::Events { .. } =
+            outgoing
+        {
+            self.drain.tunnelled_until = now + self.swim.dissemination.settling_time() * 2;
+        }
+    }
+}
+
+/// How many members get a user event that fits no packet directly. The others get it from these.
+const EXCHANGES: usize = 8;
+/// After this time, the periodic full state exchanges have passed such an event on.
+const LONG_EVENT_SPREADS: Duration = Duration::from_secs(300);
