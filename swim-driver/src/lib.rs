@@ -153,6 +153,7 @@ mod waiters;
 mod watch;
 
 pub use crate::cluster::Cluster;
+pub use crate::election::participants::ElectionProblem;
 pub use crate::election::task::Leader;
 pub use crate::errors::{
     AnswerError, AskError, LeaveError, MessageError, PingError, SetTagsError, SetValueError, UserEventError,

@@ -3,7 +3,7 @@
 use core::future::Future;
 use core::net::{IpAddr, SocketAddr};
 use std::io;
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
 use futures_io::{AsyncRead, AsyncWrite};
 
@@ -82,6 +82,10 @@ use crate::bind;
 ///         self.0.now()
 ///     }
 ///
+///     fn time_of_day(&self) -> std::time::SystemTime {
+///         self.0.time_of_day()
+///     }
+///
 ///     fn has_threads(&self) -> bool {
 ///         self.0.has_threads()
 ///     }
@@ -151,6 +155,11 @@ pub trait Runtime: Sized + Send + Sync + 'static {
     /// The current time, on the clock by which [`sleep_until`](Self::sleep_until) waits. It never goes back.
     fn now(&self) -> Instant {
         Instant::now()
+    }
+
+    /// The time of day. It is used only as the lower limit of a new [fencing token](crate::Leader::token).
+    fn time_of_day(&self) -> SystemTime {
+        SystemTime::now()
     }
 
     /// Binds a datagram socket to `address`, where port 0 stands for any free port. Returns the socket and its address.

@@ -1,8 +1,10 @@
 //! Elects one member as the leader.
 //!
-//! Read `rules.rs` first: it is a pure state machine. `wire.rs` encodes its messages. `task.rs` sends and receives
-//! them, and has the handle that applications use.
+//! Read `rules.rs` first: it is a pure state machine. `participants.rs` finds the other members that take part, and
+//! compares their settings with ours. `wire.rs` encodes the messages. `task.rs` sends and receives them, and has the
+//! handle that applications use.
 
+pub(crate) mod participants;
 mod rules;
 pub(crate) mod task;
 mod wire;

@@ -10,23 +10,26 @@
 //! - For the candidate, a lease begins when it asks for the vote; for the voter, when the request arrives. So the
 //!   candidate stops leading before the voter can vote for another one.
 //! - A member that has just started may have voted before a crash. So it does not vote until a full lease has passed.
-//! - The votes may be split between several candidates. A candidate gives its votes back when a voter refuses it in
-//!   favour of a candidate whose name sorts before its own, or when it has had no majority for a whole lease. It then
-//!   rests for a time that differs from member to member, so that the same candidates do not split the votes again.
-//! - In a large cluster, perhaps only a few members take part. So a member that begins to take part asks each of the
-//!   others once whether it takes part as well, until it knows all participants. After that, it asks only participants
-//!   for votes. As long as some participants are unknown, it also asks a few other members in each round, because
-//!   earlier messages may have been lost.
+//! - The votes may be split between several candidates. A candidate without a majority gives its votes back when it
+//!   learns of one whose name sorts before its own or that has a majority, or after a whole lease. It then rests for a
+//!   time that differs from member to member, so that the same candidates do not split the votes again.
+//! - A candidate that has gained a majority chooses its *fencing token*: higher than any that it or its voters know,
+//!   and at least the time of day, which helps if they have all forgotten. It then asks again, and leads only when a
+//!   majority has answered a request with the token. So the majority of the next leader includes a member that knows
+//!   it.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use swim_core::ids::Name;
 
-/// One member's part in an election.
+use crate::election::participants::{ElectionProblem, Participants};
+use crate::election::wire::{Message, RUN_MARK, SIZE_MAX, Terms, round_lease};
+
+/// One member's part in an election. In all methods, `peers` are the other live members, in the order of their names.
 #[derive(Debug)]
-pub(crate) struct Election {
+pub(super) struct Election {
     own: Name,
     /// A random number that distinguishes this `Election` from earlier ones of the same member, such as one before a
     /// restart.
@@ -43,15 +46,11 @@ pub(crate) struct Election {
     stands_at: Instant,
     /// After giving up a candidacy, this member does not become a candidate again before this time.
     rests_until: Instant,
-    /// The other members that are known to take part.
-    participants: BTreeSet<Name>,
-    /// The position that the search for participants has reached in the list of live members. While it is lower than
-    /// the length of the list, for example after this member has joined a large cluster, many members are asked at a
-    /// time. After that, the search slowly goes round the list again and again, and the position stays between the
-    /// length of the list and twice that length.
-    searched: usize,
-    /// When to ask members again whether they take part.
-    seeks_at: Instant,
+    participants: Participants,
+    /// How many other members have to vote for this one. Changed only by [`review`](Self::review).
+    votes_needed: usize,
+    /// The highest fencing token that this member knows.
+    token: u64,
 }
 
 /// To whom this member has given its vote.
@@ -68,52 +67,36 @@ struct Vote {
 #[derive(Debug)]
 struct Candidacy {
     began: Instant,
-    /// When this member last had a majority, or when the candidacy began if it has not had one yet.
+    /// When this member last led, or when the candidacy began if it has not led yet.
     last_led: Instant,
     /// When to ask for votes again.
     next: Instant,
-    /// How many times this member has asked for votes.
+    /// When to repeat the request to the members that have not answered, unless this member leads by then.
+    retry: Instant,
+    /// How many times this member has asked for votes, without the repetitions.
     rounds: u32,
-    /// The other members that have voted for this one, each with the time at which this member asked for that vote.
-    votes: BTreeMap<Name, Instant>,
+    votes: BTreeMap<Name, Granted>,
+    /// The fencing token, and when it was chosen. `None` unless this member has had a majority ever since.
+    token: Option<(u64, Instant)>,
 }
 
-/// A message of the election. `run` is the field `run` of the candidate's `Election`. `number` is the time at which the
-/// candidate asked for the vote or, in a `Release`, gave it back.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Message<'a> {
-    /// Asks for a vote.
-    Ask {
-        run: u64,
-        number: u64,
-    },
-    Vote {
-        run: u64,
-        number: u64,
-    },
-    /// Refuses to vote, because the vote belongs to the candidate `holder`.
-    Refuse {
-        holder: &'a [u8],
-    },
-    /// Gives a vote back.
-    Release {
-        run: u64,
-        number: u64,
-    },
-    /// Asks whether the receiver takes part in the election, as the sender does.
-    Seek,
-    /// Answers `Seek`: the sender takes part.
-    Here,
+/// The vote of another member for this one.
+#[derive(Clone, Copy, Debug)]
+struct Granted {
+    asked: Instant,
+    /// Until when this member may rely on the vote.
+    until: Instant,
 }
 
 /// Sends a message to the member with this name.
-pub(crate) type Send<'a> = dyn FnMut(&Name, Message<'_>) + 'a;
+pub(super) type Send<'a> = dyn FnMut(&Name, Message<'_>) + 'a;
 
 impl Election {
-    pub(crate) fn new(own: Name, run: u64, lease: Duration, size: usize, now: Instant) -> Self {
+    pub(super) fn new(own: Name, random: u32, lease: Duration, size: usize, now: Instant) -> Self {
+        let (lease, size) = (round_lease(lease), size.min(SIZE_MAX));
         Self {
             own,
-            run,
+            run: RUN_MARK << 32 | u64::from(random),
             origin: now,
             lease,
             size,
@@ -122,40 +105,152 @@ impl Election {
             candidacy: None,
             stands_at: now + lease,
             rests_until: now,
-            participants: BTreeSet::new(),
-            searched: 0,
-            seeks_at: now,
+            participants: Participants::new(size, lease, now),
+            votes_needed: size / 2,
+            token: 0,
         }
     }
 
-    /// The time until which this member leads. `None` if it does not lead.
-    pub(crate) fn leads_until(&self, now: Instant) -> Option<Instant> {
-        let candidacy = self.candidacy.as_ref()?;
-        let own = self.vote.as_ref().filter(|vote| vote.holder == self.own)?.until;
-        let mut asked: Vec<_> = candidacy.votes.values().copied().collect();
-        asked.sort_unstable_by(|a, b| b.cmp(a));
-        // A tenth of the lease is a safety margin for clocks that run at different speeds.
-        let until = match self.size / 2 {
-            0 => own,
-            others => *asked.get(others - 1)? + self.lease * 9 / 10,
-        };
-        (now < until).then_some(until)
+    /// This member's fencing token, and the time until which it leads. `None` if it does not lead.
+    pub(super) fn leads(&self, now: Instant) -> Option<(u64, Instant)> {
+        let (token, chosen) = self.candidacy.as_ref()?.token?;
+        Some((token, self.majority_until(now, chosen)?))
     }
 
     /// The member that has this member's vote, which may be this member itself.
-    pub(crate) fn choice(&self, now: Instant) -> Option<&Name> {
+    pub(super) fn choice(&self, now: Instant) -> Option<&Name> {
         self.vote.as_ref().filter(|vote| now < vote.until).map(|vote| &vote.holder)
     }
 
-    /// Asks for votes, and searches for participants, if either is due. `peers` are the other live members. Returns
-    /// when to call again.
-    pub(crate) fn tick(&mut self, now: Instant, peers: &[Name], send: &mut Send<'_>) -> Instant {
-        let next = self.stand(now, peers, send);
-        next.min(self.seek(now, peers, send))
+    pub(super) fn problem(&self, now: Instant) -> Option<ElectionProblem> {
+        self.participants.problem(now)
+    }
+
+    /// Forgets the participants that are gone for good, and with them their settings.
+    pub(super) fn forget(&mut self, is_gone: impl Fn(&Name) -> bool) {
+        self.participants.known.retain(|name, _| !is_gone(name));
+    }
+
+    /// Asks for votes, and searches for participants, if either is due. `time_of_day` is the lowest fencing token that
+    /// this member may choose. Returns when to call again.
+    pub(super) fn tick(&mut self, now: Instant, time_of_day: u64, peers: &[Name], send: &mut Send<'_>) -> Instant {
+        self.review(now);
+        let next = self.stand(now, time_of_day, peers, send);
+        let (sought, seeks_at) = self.participants.seek(now, peers);
+        let terms = self.terms(now);
+        sought.iter().for_each(|peer| send(peer, Message::Seek(terms)));
+        next.min(seeks_at)
+    }
+
+    /// Ends this member's candidacy and gives all votes back. After a pause, the member may become a candidate again.
+    pub(super) fn give_up(&mut self, now: Instant, send: &mut Send<'_>) {
+        let Some(Candidacy { votes, .. }) = self.candidacy.take() else { return };
+        self.vote.take_if(|vote| vote.holder == self.own);
+        self.rests_until = now + self.lease / 3 + self.lease / 96 * (self.run % 64) as u32;
+        // A request may have left at this very moment, and a `Release` gives back only earlier ones.
+        let (run, number) = (self.run, self.number(now + TICK * 2));
+        // Notify the voters first, because there may not be room for all messages. Also notify the other participants,
+        // because they may have voted without our knowledge: their answers may be lost or late.
+        let others = self.participants.known.keys().filter(|name| !votes.contains_key(*name));
+        let copies = (1..RELEASES).flat_map(|_| votes.keys());
+        votes.keys().chain(others).chain(copies).for_each(|peer| send(peer, Message::Release { run, number }));
+    }
+
+    pub(super) fn handle(
+        &mut self,
+        now: Instant,
+        from: &Name,
+        message: Message<'_>,
+        peers: &[Name],
+        send: &mut Send<'_>,
+    ) {
+        self.review(now);
+        let sender = self.participants.hear(now, from, peers);
+        match message {
+            // The candidate does not know yet that we understand terms. Without them, its request may be unsafe.
+            Message::Ask { run, terms: None, .. } if run >> 32 == RUN_MARK => {
+                return send(from, Message::Here(self.terms(now)));
+            }
+            // The request has been overtaken by the `Release` that follows it.
+            Message::Ask { run, number, .. }
+                if sender.released.is_some_and(|last| last.0 == run && number < last.1) =>
+            {
+                return;
+            }
+            Message::Ask { terms, .. } => (sender.terms, sender.released) = (terms, None),
+            Message::Vote { terms, .. } | Message::Seek(terms) | Message::Here(terms) => sender.terms = terms,
+            Message::Release { run, number } => sender.released = Some((run, number)),
+            Message::Refuse { .. } => {}
+        }
+        let terms = sender.terms;
+        self.token = self.token.max(terms.map_or(0, |terms| terms.token));
+        // If the sender has a longer lease, we may have had the same before a restart, and have voted with it.
+        let abstains = now < self.abstains_until
+            || terms.is_some_and(|terms| terms.lease > self.lease && now < self.origin + terms.lease);
+        match message {
+            // Do not vote for a candidate that this member believes to be dead, because the vote could not be sent.
+            Message::Ask { run, number, terms } if !abstains && peers.binary_search(from).is_ok() => {
+                // A member of 0.1.1 does not say whether it has a majority, so it may have one.
+                if !self.has_majority(now) && (*from < self.own || terms.is_none_or(|terms| terms.has_majority)) {
+                    self.give_up(now, send);
+                }
+                let has_lost = terms.is_some_and(|terms| !terms.has_majority) && self.leads(now).is_some();
+                let terms = terms.and_then(|_| self.terms(now));
+                let is_of_candidate = |vote: &Vote| vote.holder == *from && vote.run == run;
+                match self.vote.as_ref().filter(|vote| now < vote.until) {
+                    Some(vote) if !is_of_candidate(vote) => {
+                        let holder = vote.holder.clone();
+                        send(from, Message::Refuse { holder: holder.as_bytes() });
+                        if has_lost {
+                            send(from, Message::Ask { run: self.run, number: self.number(now), terms });
+                        }
+                    }
+                    vote => {
+                        // Keep the highest number. If a delayed request lowered it, an old `Release` that arrives even
+                        // later would take back a vote on which the candidate still relies.
+                        let latest = vote.map_or(number, |vote| vote.number.max(number));
+                        self.vote = Some(Vote { holder: from.clone(), run, number: latest, until: now + self.lease });
+                        send(from, Message::Vote { run, number, terms });
+                    }
+                }
+            }
+            Message::Vote { run, number, .. } if run == self.run && !abstains => self.count(now, from, number, send),
+            Message::Refuse { holder } => {
+                // The holder takes part, too, even if its own messages have been lost.
+                let known = peers.iter().find(|peer| peer.as_bytes() == holder);
+                let known = known.map(|name| self.participants.known.entry(name.clone()).or_default());
+                // If it has given up, the voter is about to learn that as well.
+                let is_rival = known.is_none_or(|holder| holder.released.is_none());
+                if is_rival && !self.has_majority(now) && holder < self.own.as_bytes() {
+                    self.give_up(now, send);
+                }
+            }
+            Message::Release { run, number } => {
+                let is_meant = |vote: &mut Vote| vote.holder == *from && vote.run == run && vote.number < number;
+                if self.vote.take_if(is_meant).is_some() {
+                    (self.stands_at, self.rests_until) = (now + TICK * 2, now);
+                }
+            }
+            Message::Seek(_) => send(from, Message::Here(self.terms(now))),
+            Message::Ask { .. } | Message::Vote { .. } | Message::Here(_) => {}
+        }
+    }
+
+    /// Discards the token if the majority is lost, because another member may lead before this one regains it. Then
+    /// adapts the majority to the participants.
+    fn review(&mut self, now: Instant) {
+        let needed = self.participants.votes_needed(now);
+        self.votes_needed = self.votes_needed.max(needed);
+        if !self.has_majority(now)
+            && let Some(candidacy) = &mut self.candidacy
+        {
+            candidacy.token = None;
+        }
+        self.votes_needed = needed;
     }
 
     /// Becomes a candidate or remains one, unless another member has this member's vote. Returns when to call again.
-    fn stand(&mut self, now: Instant, peers: &[Name], send: &mut Send<'_>) -> Instant {
+    fn stand(&mut self, now: Instant, time_of_day: u64, peers: &[Name], send: &mut Send<'_>) -> Instant {
         if let Some(vote) = self.vote.as_ref().filter(|vote| vote.holder != self.own && now < vote.until) {
             // Wait until the vote expires. If the candidate still wants the vote, it asks again before that, which
             // extends the vote.
@@ -167,140 +262,94 @@ impl Election {
         if self.candidacy.is_none() && now < stands_at {
             return stands_at;
         }
-        let leads = self.leads_until(now).is_some();
-        let fresh = || Candidacy { began: now, last_led: now, next: now, rounds: 0, votes: BTreeMap::new() };
-        let candidacy = self.candidacy.get_or_insert_with(fresh);
-        if now < candidacy.next {
-            return candidacy.next;
+        let (run, number) = (self.run, self.number(now));
+        self.vote = Some(Vote { holder: self.own.clone(), run, number, until: now + self.lease });
+        let has_majority = self.has_majority(now);
+        let candidacy = self.candidacy.get_or_insert_with(|| Candidacy::new(now));
+        if has_majority && candidacy.token.is_none() {
+            self.token = self.token.saturating_add(1).max(time_of_day);
+            // Only answers to later requests show that the voter knows the token.
+            (candidacy.token, candidacy.retry) = (Some((self.token, now + TICK)), now);
+            candidacy.last_led = now;
         }
+        self.ask(now, peers, send)
+    }
+
+    /// Asks for votes if that is due, or gives up. Returns when to call again.
+    fn ask(&mut self, now: Instant, peers: &[Name], send: &mut Send<'_>) -> Instant {
+        let (leads, terms, run) = (self.leads(now).is_some(), self.terms(now), self.run);
+        let Some(candidacy) = &mut self.candidacy else { return now };
         if leads {
             candidacy.last_led = now;
         } else if now - candidacy.last_led > self.lease {
             self.give_up(now, send);
             return self.rests_until;
         }
-        candidacy.next = now + self.lease / ROUNDS;
-        candidacy.rounds += 1;
-        // A leader rarely asks members that have never voted for it, because they may no longer take part.
-        let asks_all = !leads || candidacy.rounds.is_multiple_of(ROUNDS / 2);
-        let asked = peers.iter().filter(|peer| self.participants.contains(*peer));
-        let asked = asked.filter(|peer| asks_all || candidacy.votes.contains_key(*peer));
-        let mut asked: Vec<_> = asked.cloned().collect();
-        let (next, run, number) = (candidacy.next, self.run, self.number(now));
-        if asks_all {
-            asked.extend(self.search(peers, STRANGERS));
-        }
-        self.vote = Some(Vote { holder: self.own.clone(), run, number, until: now + self.lease });
-        asked.iter().for_each(|peer| send(peer, Message::Ask { run, number }));
-        next
-    }
-
-    /// Asks members that have not been asked yet whether they take part. Returns when to call again.
-    fn seek(&mut self, now: Instant, peers: &[Name], send: &mut Send<'_>) -> Instant {
-        if now < self.seeks_at {
-            return self.seeks_at;
-        }
-        let left = peers.len().saturating_sub(self.searched);
-        self.search(peers, left.min(SEEK_MAX)).iter().for_each(|peer| send(peer, Message::Seek));
-        let pauses = if self.searched < peers.len() { SEEKS } else { ROUNDS };
-        self.seeks_at = now + self.lease / pauses;
-        self.seeks_at
-    }
-
-    /// Continues the search for participants with the next `count` live members. Returns those that are not known to
-    /// take part.
-    fn search(&mut self, peers: &[Name], count: usize) -> Vec<Name> {
-        let known = peers.iter().filter(|peer| self.participants.contains(*peer)).count();
-        if peers.is_empty() || known + 1 >= self.size {
-            // All participants are known. If a new member replaces one of them later, the new member searches for the
-            // others itself.
-            self.searched = self.searched.max(peers.len());
-            return Vec::new();
-        }
-        let count = count.min(peers.len());
-        let next = peers.iter().cycle().skip(self.searched % peers.len()).take(count);
-        let strangers = next.filter(|peer| !self.participants.contains(*peer)).cloned().collect();
-        self.searched += count;
-        if self.searched >= 2 * peers.len() {
-            self.searched = peers.len() + self.searched % peers.len();
-        }
-        strangers
-    }
-
-    /// Ends this member's candidacy and gives all votes back. After a pause, the member may become a candidate again.
-    pub(crate) fn give_up(&mut self, now: Instant, send: &mut Send<'_>) {
-        let Some(Candidacy { votes, .. }) = self.candidacy.take() else { return };
-        self.vote.take_if(|vote| vote.holder == self.own);
-        self.rests_until = now + self.lease / 3 + self.lease / 96 * (self.run % 64) as u32;
-        let (run, number) = (self.run, self.number(now));
-        // Notify the voters first, because there may not be room for all messages. Also notify the other participants,
-        // because they may have voted without our knowledge: their answers may be lost or late.
-        let others = self.participants.iter().filter(|name| !votes.contains_key(*name));
-        votes.keys().chain(others).for_each(|peer| send(peer, Message::Release { run, number }));
-    }
-
-    pub(crate) fn handle(
-        &mut self,
-        now: Instant,
-        from: &Name,
-        message: Message<'_>,
-        peers: &[Name],
-        send: &mut Send<'_>,
-    ) {
-        // Only participants send messages, so remember the sender. Forget former members before their names fill the
-        // memory.
-        if self.participants.insert(from.clone()) && self.participants.len() > peers.len() + FORMER_MAX {
-            self.participants.retain(|name| peers.contains(name));
-        }
-        match message {
-            Message::Ask { run, number } => {
-                // Do not vote for a candidate that this member believes to be dead, because the vote could not be sent.
-                if now < self.abstains_until || !peers.contains(from) {
-                    return;
+        let lease = self.participants.lease_min();
+        let is_hurried = !leads && now - candidacy.last_led < lease / 3;
+        let is_round = now >= candidacy.next;
+        if is_round || is_hurried && now >= candidacy.retry {
+            candidacy.retry = now + RETRY;
+            if is_round {
+                (candidacy.next, candidacy.rounds) = (now + lease / ROUNDS, candidacy.rounds + 1);
+            }
+            let since = candidacy.token.map_or(candidacy.began, |(_, chosen)| chosen);
+            let number = (now.max(since) - self.origin).as_nanos() as u64;
+            // A leader rarely asks members that have never voted for it, because they may no longer take part.
+            let asks_all = !leads || candidacy.rounds.is_multiple_of(ROUNDS / 2);
+            for (name, participant) in self.participants.live(peers) {
+                let vote = candidacy.votes.get(name);
+                let has_voted = vote.is_some_and(|vote| vote.asked >= since && now < vote.until);
+                if is_round && vote.is_some() || asks_all && !has_voted {
+                    send(name, Message::Ask { run, number, terms: participant.terms.and(terms) });
                 }
-                let is_of_candidate = |vote: &Vote| vote.holder == *from && vote.run == run;
-                match self.vote.as_ref().filter(|vote| now < vote.until) {
-                    Some(vote) if !is_of_candidate(vote) => {
-                        let holder = vote.holder.clone();
-                        send(from, Message::Refuse { holder: holder.as_bytes() });
-                    }
-                    vote => {
-                        // Keep the highest number. If a delayed request lowered it, an old `Release` that arrives even
-                        // later would take back a vote on which the candidate still relies.
-                        let latest = vote.map_or(number, |vote| vote.number.max(number));
-                        self.vote = Some(Vote { holder: from.clone(), run, number: latest, until: now + self.lease });
-                        send(from, Message::Vote { run, number });
-                    }
+                if is_round && asks_all && !has_voted && !is_hurried && participant.terms.is_some() {
+                    send(name, Message::Seek(terms)); // It may have restarted as 0.1.1, which ignores our requests.
                 }
             }
-            Message::Vote { run, number } => {
-                // Ignore a vote that was requested in an earlier candidacy, because this member has already given it
-                // back.
-                if let Some(asked) = self.origin.checked_add(Duration::from_nanos(number))
-                    && let Some(candidacy) = &mut self.candidacy
-                    && run == self.run
-                    && (candidacy.began..=now).contains(&asked)
-                {
-                    let last = candidacy.votes.entry(from.clone()).or_insert(asked);
-                    *last = asked.max(*last);
-                }
+            if is_round && asks_all {
+                self.participants.strangers(peers).iter().for_each(|name| send(name, Message::Seek(terms)));
             }
-            Message::Refuse { holder } => {
-                // The holder takes part, too, even if its own messages have been lost.
-                self.participants.extend(peers.iter().find(|peer| peer.as_bytes() == holder).cloned());
-                if self.leads_until(now).is_none() && holder < self.own.as_bytes() {
-                    self.give_up(now, send);
-                }
-            }
-            Message::Release { run, number } => {
-                let is_meant = |vote: &mut Vote| vote.holder == *from && vote.run == run && vote.number < number;
-                if self.vote.take_if(is_meant).is_some() {
-                    self.stands_at = now;
-                }
-            }
-            Message::Seek => send(from, Message::Here),
-            Message::Here => {} // The sender has been noted above.
         }
+        if is_hurried { candidacy.next.min(candidacy.retry) } else { candidacy.next }
+    }
+
+    /// Counts the answer to our request with this `number`.
+    fn count(&mut self, now: Instant, voter: &Name, number: u64, send: &mut Send<'_>) {
+        let Some(candidacy) = &mut self.candidacy else {
+            // Give the vote back once more. A later request has a higher number, so this cannot affect it.
+            return send(voter, Message::Release { run: self.run, number: self.number(now) });
+        };
+        // Ignore a vote that was requested in an earlier candidacy, because this member has already given it back.
+        let asked = self.origin.checked_add(Duration::from_nanos(number));
+        let Some(asked) = asked.filter(|asked| (candidacy.began..=now + TICK).contains(asked)) else { return };
+        // A tenth of the lease is a safety margin for clocks that run at different speeds.
+        let until = asked + self.participants.lease_min() * 9 / 10;
+        let last = candidacy.votes.entry(voter.clone()).or_insert(Granted { asked, until });
+        if asked > last.asked {
+            *last = Granted { asked, until };
+        }
+    }
+
+    fn has_majority(&self, now: Instant) -> bool {
+        self.majority_until(now, self.origin).is_some()
+    }
+
+    /// Until when this member has a majority, counting only the votes that it has requested `since` then.
+    fn majority_until(&self, now: Instant, since: Instant) -> Option<Instant> {
+        let own = self.vote.as_ref().filter(|vote| vote.holder == self.own)?.until;
+        let votes = self.candidacy.iter().flat_map(|candidacy| candidacy.votes.values());
+        let mut ends: Vec<_> = votes.filter(|vote| vote.asked >= since).map(|vote| vote.until).collect();
+        ends.sort_unstable_by(|a, b| b.cmp(a));
+        let until = match self.votes_needed {
+            0 => own,
+            others => *ends.get(others - 1)?,
+        };
+        (now < until).then_some(until)
+    }
+
+    fn terms(&self, now: Instant) -> Option<Terms> {
+        Some(Terms { size: self.size, lease: self.lease, token: self.token, has_majority: self.has_majority(now) })
     }
 
     fn number(&self, now: Instant) -> u64 {
@@ -308,133 +357,24 @@ impl Election {
     }
 }
 
+impl Candidacy {
+    const fn new(now: Instant) -> Self {
+        Self { began: now, last_led: now, next: now, retry: now, rounds: 0, votes: BTreeMap::new(), token: None }
+    }
+}
+
 /// How many times a candidate or leader asks for votes during one lease. It asks more than once because messages may be
 /// lost.
 const ROUNDS: u32 = 6;
 
-/// As long as some participants are unknown, a candidate also asks this many other members for a vote in each round.
-const STRANGERS: usize = 16;
+/// How soon a new candidate repeats a request that was not granted. It does so for a third of a lease.
+const RETRY: Duration = Duration::from_millis(40);
 
-/// Maximum number of members to ask at a time whether they take part. The queue of the node has room for ten times as
-/// many messages, so the messages of the application still fit.
-const SEEK_MAX: usize = 100;
+/// Orders two things that happen at the same reading of the clock.
+const TICK: Duration = Duration::from_nanos(1);
 
-/// How many times during one lease to ask `SEEK_MAX` members whether they take part, until all have been asked. So a
-/// member can ask 20 000 others during its first lease, in which it cannot stand for election anyway.
-const SEEKS: u32 = 200;
-
-/// Maximum number of participants to remember beyond the number of live members.
-const FORMER_MAX: usize = 100;
+/// How many copies of a `Release` each voter gets. A member that leaves cannot repeat it later.
+const RELEASES: u32 = 4;
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const LEASE: Duration = Duration::from_secs(3);
-
-    fn names<const N: usize>(names: [&str; N]) -> [Name; N] {
-        names.map(|name| Name::from(name.as_bytes()))
-    }
-
-    /// Runs `call` and returns the messages that it sends, as strings.
-    fn sent(call: impl FnOnce(&mut Send<'_>)) -> Vec<String> {
-        let mut sent = Vec::new();
-        call(&mut |to, message| {
-            let what = match message {
-                Message::Ask { .. } => "ask".into(),
-                Message::Vote { .. } => "vote".into(),
-                Message::Refuse { holder } => format!("refuse for {}", String::from_utf8_lossy(holder)),
-                Message::Release { .. } => "release".into(),
-                Message::Seek => "seek".into(),
-                Message::Here => "here".into(),
-            };
-            sent.push(format!("{to}: {what}"));
-        });
-        sent
-    }
-
-    #[test]
-    fn one_vote_a_lease() {
-        let start = Instant::now();
-        let [a, b, c] = names(["a", "b", "c"]);
-        let peers = [a.clone(), b.clone()];
-        let mut voter = Election::new(c.clone(), 1, LEASE, 3, start);
-        let mut after = |leases: f64, from: &Name, message| {
-            sent(|send| voter.handle(start + LEASE.mul_f64(leases), from, message, &peers, send))
-        };
-        let ask = |number| Message::Ask { run: 7, number };
-        let nothing: [&str; 0] = [];
-        assert_eq!(after(0.5, &a, ask(5)), nothing, "it may have voted before a crash");
-        assert_eq!(after(1.0, &c, ask(5)), nothing, "no live member");
-        assert_eq!(after(1.0, &a, ask(5)), ["a: vote"]);
-        assert_eq!(after(1.5, &b, ask(5)), ["b: refuse for a"]);
-        assert_eq!(after(1.5, &a, ask(9)), ["a: vote"]);
-        assert_eq!(after(1.6, &a, ask(6)), ["a: vote"], "overtaken");
-        assert_eq!(after(2.5, &a, Message::Release { run: 7, number: 8 }), nothing);
-        assert_eq!(after(2.5, &a, Message::Release { run: 6, number: 10 }), nothing);
-        assert_eq!(after(2.5, &b, ask(5)), ["b: refuse for a"], "neither message gave the vote back");
-        assert_eq!(after(2.5, &a, Message::Ask { run: 8, number: 5 }), ["a: refuse for a"], "another run");
-        assert_eq!(after(2.5, &a, Message::Release { run: 7, number: 10 }), nothing);
-        assert_eq!(after(2.5, &b, ask(5)), ["b: vote"]);
-        assert_eq!(after(3.5, &a, ask(11)), ["a: vote"], "the lease is over");
-    }
-
-    #[test]
-    fn a_majority_makes_a_leader_for_less_than_a_lease() {
-        let start = Instant::now();
-        let [a, b, c] = names(["a", "b", "c"]);
-        let peers = [b.clone(), c];
-        let mut election = Election::new(a, 7, LEASE, 3, start);
-        let now = start + LEASE;
-        let mut number = 0;
-        election.tick(now, &peers, &mut |_, message| {
-            let Message::Ask { run: 7, number: asked } = message else { panic!("{message:?}") };
-            number = asked;
-        });
-        assert_eq!(election.leads_until(now), None);
-        let soon = now + LEASE / 10;
-        let mut vote = |run, number| {
-            election.handle(soon, &b, Message::Vote { run, number }, &peers, &mut |_, _| {});
-            election.leads_until(soon)
-        };
-        for (run, other) in [(7, number - 1), (7, number + 1_000_000_000), (7, u64::MAX), (8, number)] {
-            assert_eq!(vote(run, other), None, "not an answer to this question");
-        }
-        assert_eq!(vote(7, number), Some(now + LEASE * 9 / 10));
-        assert_eq!(election.leads_until(now + LEASE * 9 / 10), None);
-    }
-
-    #[test]
-    fn who_comes_first_wins() {
-        let start = Instant::now();
-        let [a, b, c] = names(["a", "b", "c"]);
-        let peers = [a.clone(), c.clone()];
-        let mut election = Election::new(b, 7, LEASE, 3, start);
-        let now = start + LEASE;
-        election.tick(now, &peers, &mut |_, _| {});
-        let mut refuse = |holder: &Name| {
-            let message = Message::Refuse { holder: holder.as_bytes() };
-            sent(|send| election.handle(now, &a, message, &peers, send))
-        };
-        assert!(refuse(&c).is_empty(), "c gives up");
-        assert_eq!(refuse(&a), ["a: release", "c: release"]);
-        assert_eq!(election.choice(now), None);
-    }
-
-    #[test]
-    fn voters_are_released_first() {
-        let start = Instant::now();
-        let [a, b, c] = names(["a", "b", "c"]);
-        let peers = [b.clone(), c.clone()];
-        let mut election = Election::new(a, 7, LEASE, 3, start);
-        let now = start + LEASE;
-        let asked = sent(|send| {
-            election.tick(now, &peers, send);
-        });
-        assert_eq!(asked, ["b: ask", "c: ask"]);
-        let number = LEASE.as_nanos() as u64;
-        election.handle(now, &b, Message::Refuse { holder: b.as_bytes() }, &peers, &mut |_, _| {});
-        election.handle(now, &c, Message::Vote { run: 7, number }, &peers, &mut |_, _| {});
-        assert_eq!(sent(|send| election.give_up(now, send)), ["c: release", "b: release"]);
-    }
-}
+mod tests;

@@ -1,24 +1,24 @@
 //! Sends and receives the messages of an election, which are direct messages that applications do not see.
 
 use core::fmt;
-use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Instant;
+use std::time::{Instant, UNIX_EPOCH};
 
 use event_listener::{Event as Signal, listener};
 use futures_lite::future::{or, pending};
-use swim_core::Event;
 use swim_core::ids::Name;
 use swim_core::serf::config::Life;
 use swim_core::serf::direct::SendError;
 use swim_core::serf::event::Delivery;
-use tracing::error;
+use swim_core::{Event, Status};
+use tracing::{error, warn};
 
 use crate::cluster::Cluster;
-use crate::election::rules::{Election, Message};
-use crate::election::wire::{MARK, decode, encode};
+use crate::election::participants::ElectionProblem;
+use crate::election::rules::Election;
+use crate::election::wire::{MARK, Message, decode, encode};
 use crate::latch::Latch;
 use crate::lock::lock;
 use crate::runtime::Runtime;
@@ -35,18 +35,23 @@ impl<R: Runtime> Cluster<R> {
     ///
     /// - no more than `size` members take part. So stop a member before you start the one that replaces it. A member
     ///   that is only cut off from the others still counts;
-    /// - all have the same `size` and the same stall tolerance (see `config.swim.stall_tolerance`). To change either,
-    ///   first drop the [`Leader`]s of all members, and wait for a few seconds;
+    /// - members whose `size` or stall tolerance (see `config.swim.stall_tolerance`) differ have heard from each other,
+    ///   which usually takes a round trip after the call. They then go by the largest size and the shortest tolerance.
+    ///   So change either on one member at a time, while none is cut off. Members of 0.1.1 do not tell their settings,
+    ///   and must have the same as all others;
     /// - clocks run at speeds that differ by less than a tenth, and never stop. The clock of a suspended machine does
     ///   stop, so after the machine wakes up, its member may believe for a moment that it still leads.
     ///
+    /// [`Leader::problem`] reports a size of 0, too many participants, and settings that differ.
+    ///
     /// When a leader fails, the next one takes over after little more than the stall tolerance: on a LAN, after about
     /// four seconds. The first election takes about as long, or longer if the cluster has more than 20 000 members.
-    /// When a leader leaves the cluster or drops its [`Leader`], the next one takes over within a second.
+    /// When a leader leaves the cluster or drops its [`Leader`], the next one takes over within a second, even if the
+    /// network loses 5 % of the packets.
     ///
     /// This is not a lock. A leader's machine may stall in the middle of a write, and complete the write when another
-    /// member already leads. If that would do harm, check [`is_local`](Leader::is_local) shortly before the write, and
-    /// let the storage refuse writes from previous leaders.
+    /// member already leads. If that would do harm, send the [`token`](Leader::token) with each write, and let the
+    /// storage refuse a token that is lower than one that it has seen.
     ///
     /// Elections need the native wire format. With Serf's wire format, nobody leads, and an error is logged.
     ///
@@ -79,7 +84,7 @@ impl<R: Runtime> Cluster<R> {
         seats.insert(name.as_bytes().into(), Arc::downgrade(&seat));
         drop(seats);
         let watch = self.watch();
-        shared.spawn(|shared| Task { shared, state, watch, peers: Vec::new(), complained: false }.run());
+        shared.spawn(|shared| Task { shared, state, watch, peers: Vec::new(), complained: false, warned: None }.run());
         Leader { shared: shared.clone(), seat }
     }
 }
@@ -95,7 +100,48 @@ pub struct Leader<R: Runtime> {
 impl<R: Runtime> Leader<R> {
     /// Whether this member leads at the moment.
     pub fn is_local(&self) -> bool {
-        self.leads_until().is_some()
+        self.leads().is_some()
+    }
+
+    /// The fencing token of this member, or `None` if it does not lead. It stays the same for as long as this member
+    /// leads without a break. Read it once when the work begins, and send it with each write.
+    ///
+    /// Whenever a member begins to lead, even if it has led before, its token is higher than that of every earlier
+    /// leader, provided that the conditions of [`Cluster::elect`] are met, and one of these two:
+    ///
+    /// - The new leader or one of the majority that elects it knows the previous token. A majority knows a token before
+    ///   it is used, and all messages pass it on, but only in memory. So this holds if no participant has restarted or
+    ///   runs 0.1.1, and also after restarts if each restarted member has heard from one that knows the token.
+    /// - The previous token is lower than the new leader's time of day, in microseconds since 1970. A token is at least
+    ///   that time. So this holds even if all members restart, unless a leader's clock is behind that of an earlier one
+    ///   by more than the time between their elections. After a restart of all, that is at least the stall tolerance.
+    ///
+    /// Tokens are not consecutive, and fit into an `i64`. A leader that runs 0.1.1 has none.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// let leader = cluster.elect("backup", 1);
+    /// leader.elected().await;
+    /// if let Some(token) = leader.token() {
+    ///     println!("UPDATE backups SET fence = {token}, state = 'running' WHERE fence <= {token}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn token(&self) -> Option<u64> {
+        self.leads().map(|(token, _)| token)
+    }
+
+    /// What is wrong with the setup of this election at the moment, as far as this member knows. It is also logged as a
+    /// warning, once a minute. The election goes on.
+    ///
+    /// A participant with other settings counts until it has left or been removed, or has been alive without taking
+    /// part for ten times the stall tolerance. If it has failed for good, use [`Cluster::force_leave`].
+    pub fn problem(&self) -> Option<ElectionProblem> {
+        lock(&self.seat.0.election).problem(self.shared.runtime.now())
     }
 
     /// The name of the member that has this member's vote. Usually that member leads or soon will, but a member that is
@@ -108,39 +154,39 @@ impl<R: Runtime> Leader<R> {
     /// Waits until this member leads. Returns false if this member leaves the cluster or stops before that.
     /// Cancel-safe.
     pub async fn elected(&self) -> bool {
-        self.until(|leads, _| leads).await;
+        self.until(|token| token.is_some()).await;
         !self.is_over()
     }
 
     /// Waits until this member ceases to lead, even if it soon leads again. Returns immediately if it does not lead.
     /// Cancel-safe.
     pub async fn deposed(&self) {
-        let first = self.seat.0.terms.load(Ordering::Acquire);
-        self.until(|leads, terms| !leads || terms != first).await;
+        let first = self.token();
+        self.until(|token| token.is_none() || token != first).await;
     }
 
     fn is_over(&self) -> bool {
-        self.seat.0.left.is_raised() || self.shared.stopping.is_raised()
+        self.seat.0.left.is_raised() || self.shared.closed.is_raised()
     }
 
-    fn leads_until(&self) -> Option<Instant> {
+    fn leads(&self) -> Option<(u64, Instant)> {
         // Take the lock before reading the clock. Waiting for the lock may take long, and this member may cease to lead
         // in the meantime.
         let election = lock(&self.seat.0.election);
-        election.leads_until(self.shared.runtime.now()).filter(|_| !self.shared.stopping.is_raised())
+        election.leads(self.shared.runtime.now()).filter(|_| !self.shared.closed.is_raised())
     }
 
-    /// Waits until `is_reached` returns true, or until this member has left or stopped. The arguments of `is_reached`
-    /// are whether this member leads, and how many times it has begun to lead.
-    async fn until(&self, is_reached: impl Fn(bool, u64) -> bool) {
+    /// Waits until `is_reached` returns true, or until this member has left or stopped. The argument of `is_reached`
+    /// is this member's token, if it leads.
+    async fn until(&self, is_reached: impl Fn(Option<u64>) -> bool) {
         let state = &self.seat.0;
         loop {
             listener!(state.changed => changed);
-            let until = self.leads_until();
-            if is_reached(until.is_some(), state.terms.load(Ordering::Acquire)) || self.is_over() {
+            let (token, until) = self.leads().unzip();
+            if is_reached(token) || self.is_over() {
                 return;
             }
-            let over = or(self.shared.stopping.wait(), state.left.wait());
+            let over = or(self.shared.closed.wait(), state.left.wait());
             or(over, or(changed, sleep_until(&self.shared, until))).await;
         }
     }
@@ -226,8 +272,6 @@ struct State {
     arrived: Signal,
     /// Notified when this member begins or ceases to lead, and when the time until which it leads is extended.
     changed: Signal,
-    /// How many times this member has begun to lead.
-    terms: AtomicU64,
     dropped: Latch,
     /// Raised when this member leaves the cluster, which cannot be undone.
     left: Latch,
@@ -235,20 +279,19 @@ struct State {
 
 impl State {
     fn new<R: Runtime>(shared: &Shared<R>, name: &str, size: usize) -> Self {
-        let mut run = [0; 8];
+        let mut run = [0; 4];
         if let Err(error) = shared.runtime.fill_random(&mut run) {
             // Go on with zeros. This hardly ever happens, because a member does not even start without random numbers.
             error!(%error, "no random numbers");
         }
         let (own, lease) = shared.read(|node| (node.local().name().clone(), node.config().swim.detection_min(size)));
-        let election = Election::new(own, u64::from_ne_bytes(run), lease, size, shared.runtime.now());
+        let election = Election::new(own, u32::from_le_bytes(run), lease, size, shared.runtime.now());
         Self {
             name: name.as_bytes().into(),
             election: Mutex::new(election),
             mail: Mutex::default(),
             arrived: Signal::new(),
             changed: Signal::new(),
-            terms: AtomicU64::new(0),
             dropped: Latch::default(),
             left: Latch::default(),
         }
@@ -260,10 +303,12 @@ struct Task<R: Runtime> {
     shared: Arc<Shared<R>>,
     state: Arc<State>,
     watch: Watch<R>,
-    /// The other live members.
+    /// The other live members, in the order of their names.
     peers: Vec<Name>,
     /// Whether a permanent error has been logged. It is logged only once.
     complained: bool,
+    /// When a problem was last logged.
+    warned: Option<Instant>,
 }
 
 impl<R: Runtime> Task<R> {
@@ -279,11 +324,11 @@ impl<R: Runtime> Task<R> {
             for (to, payload) in out {
                 self.send(&to, &payload).await;
             }
-            if is_over || shared.stopping.is_raised() {
+            if is_over || shared.closed.is_raised() {
                 return;
             }
             let woken = or(arrived, or(state.dropped.wait(), sleep_until(&shared, Some(next))));
-            or(shared.stopping.wait(), woken).await;
+            or(shared.closed.wait(), woken).await;
         }
     }
 
@@ -313,6 +358,7 @@ impl<R: Runtime> Task<R> {
             let own = self.shared.read(|node| node.local().name().clone());
             self.peers = self.watch.members().iter().map(|member| member.name.clone()).collect();
             self.peers.retain(|name| *name != own);
+            self.peers.sort_unstable();
         }
         let mut out = Vec::new();
         let mut send = |to: &Name, message: Message<'_>| out.push((to.clone(), encode(&self.state.name, message)));
@@ -321,23 +367,29 @@ impl<R: Runtime> Task<R> {
         // Read the clock only now. A lease that this member grants must not begin before the request for the vote has
         // arrived.
         let now = self.shared.runtime.now();
-        let led = election.leads_until(now);
+        let led = election.leads(now);
         for (from, payload) in mail {
             if let Some((_, message)) = decode(&payload) {
                 election.handle(now, &from, message, &self.peers, &mut send);
             }
         }
+        if election.problem(now).is_some() {
+            let status = |name: &Name| self.shared.read(|node| Some(node.member(name.as_bytes())?.status()));
+            election.forget(|name| status(name).is_none_or(|status| status == Status::Left));
+        }
         let next = if is_over {
             election.give_up(now, &mut send);
             now
         } else {
-            election.tick(now, &self.peers, &mut send)
+            let time_of_day = self.shared.runtime.time_of_day().duration_since(UNIX_EPOCH).unwrap_or_default();
+            election.tick(now, time_of_day.as_micros() as u64, &self.peers, &mut send)
         };
-        let leads = election.leads_until(now);
-        if led.is_none() && leads.is_some() {
-            self.state.terms.fetch_add(1, Ordering::AcqRel);
-        }
+        let (leads, problem) = (election.leads(now), election.problem(now));
         drop(election);
+        if let Some(problem) = problem.filter(|_| self.warned.is_none_or(|at| now >= at + QUIET)) {
+            self.warned = Some(now);
+            warn!(election = %String::from_utf8_lossy(&self.state.name), %problem, "election is set up wrongly");
+        }
         if led != leads {
             self.state.changed.notify(usize::MAX);
         }
@@ -355,6 +407,9 @@ async fn sleep_until<R: Runtime>(shared: &Shared<R>, at: Option<Instant>) {
 /// Maximum number of election messages that wait to be handled. In any election of reasonable size, the members send
 /// fewer than this at a time.
 const MAIL_MAX: usize = 4096;
+
+/// Minimum time between two warnings about an election.
+const QUIET: Duration = Duration::from_secs(60);
 
 /// Maximum number of attempts to send a message while too many others are waiting to be sent.
 const SEND_TRIES: u32 = 100;
@@ -381,14 +436,12 @@ mod tests {
         }
 
         fn start(&mut self, name: &str) {
-            let run = self.elections.len() as u64;
+            let run = self.elections.len() as u32;
             self.elections.insert(name.into(), Election::new(name.into(), run, LEASE, 3, self.now));
         }
 
         /// Lets a member leave the cluster.
         fn leave(&mut self, name: &str) {
-            // Let some time pass: a `Release` gives back only votes that were requested earlier, not at the same time.
-            self.now += Duration::from_millis(5);
             let name = Name::from(name);
             let mut election = self.elections.remove(&name).expect("the member takes part");
             let mut send = |to: &Name, message: Message<'_>| {
@@ -418,14 +471,14 @@ mod tests {
                         let (_, message) = decode(payload).expect("a valid message");
                         election.handle(self.now, from, message, peers, &mut send);
                     }
-                    election.tick(self.now, peers, &mut send);
+                    election.tick(self.now, 0, peers, &mut send);
                 }
             }
             wasted
         }
 
         fn leaders(&self) -> Vec<&Name> {
-            let leading = self.elections.iter().filter(|(_, election)| election.leads_until(self.now).is_some());
+            let leading = self.elections.iter().filter(|(_, election)| election.leads(self.now).is_some());
             leading.map(|(name, _)| name).collect()
         }
     }

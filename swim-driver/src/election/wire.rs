@@ -1,22 +1,85 @@
 //! The messages of an election as bytes (`docs/wire-format.md`).
 
-use crate::election::rules::Message;
+use core::time::Duration;
+
+/// A message of the election. `run` identifies the candidate's `Election`. `number` is the time at which the candidate
+/// asked for the vote or, in a `Release`, gave it back. Members of 0.1.1 send no [`Terms`], and ignore an `Ask` or a
+/// `Vote` that has them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Message<'a> {
+    /// Asks for a vote.
+    Ask {
+        run: u64,
+        number: u64,
+        terms: Option<Terms>,
+    },
+    Vote {
+        run: u64,
+        number: u64,
+        terms: Option<Terms>,
+    },
+    /// Refuses to vote, because the vote belongs to the candidate `holder`.
+    Refuse {
+        holder: &'a [u8],
+    },
+    /// Gives a vote back.
+    Release {
+        run: u64,
+        number: u64,
+    },
+    /// Asks whether the receiver takes part in the election, as the sender does.
+    Seek(Option<Terms>),
+    /// Answers `Seek`: the sender takes part.
+    Here(Option<Terms>),
+}
+
+/// The settings and the state of the sender.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Terms {
+    /// At most [`SIZE_MAX`].
+    pub(super) size: usize,
+    /// Whole milliseconds: see [`round_lease`].
+    pub(super) lease: Duration,
+    /// The highest fencing token that the sender knows.
+    pub(super) token: u64,
+    /// Whether the sender has the votes of a majority.
+    pub(super) has_majority: bool,
+}
+
+pub(super) const SIZE_MAX: usize = u32::MAX as usize;
+
+/// The upper half of `run` for all members that understand [`Terms`]. Drawn at random.
+pub(super) const RUN_MARK: u64 = 0x9d3b_61c5;
+
+/// The shortest stall tolerance that a node can have.
+const LEASE_MIN: Duration = Duration::from_millis(50);
+
+/// The lease that a message can carry.
+pub(super) fn round_lease(lease: Duration) -> Duration {
+    Duration::from_millis(u32::try_from(lease.as_millis()).unwrap_or(u32::MAX).into()).max(LEASE_MIN)
+}
 
 /// Distinguishes the messages of elections from those of applications. Drawn at random.
 pub(super) const MARK: [u8; 16] = *b"\x00\xf1\x8e\x52\xb4\x0d\xc7\x39\x6a\x95\x1b\xe0\x7d\x2c\xa8\x43";
 
 /// Encodes a message: [`MARK`], the kind, the length of the election's name, and the name. After that come `run` and
-/// `number` if the message has them, or, in a refusal, the name of the member that holds the vote.
+/// `number` and the terms if the message has them, or, in a refusal, the name of the member that holds the vote.
 pub(super) fn encode(election: &[u8], message: Message<'_>) -> Vec<u8> {
     let numbers = |run: u64, number: u64| [run.to_be_bytes(), number.to_be_bytes()].concat();
-    let (kind, rest) = match message {
-        Message::Ask { run, number } => (0, numbers(run, number)),
-        Message::Vote { run, number } => (1, numbers(run, number)),
-        Message::Refuse { holder } => (2, holder.to_vec()),
-        Message::Release { run, number } => (3, numbers(run, number)),
-        Message::Seek => (4, Vec::new()),
-        Message::Here => (5, Vec::new()),
+    let (kind, mut rest, terms) = match message {
+        Message::Ask { run, number, terms } => (0, numbers(run, number), terms),
+        Message::Vote { run, number, terms } => (1, numbers(run, number), terms),
+        Message::Refuse { holder } => (2, holder.to_vec(), None),
+        Message::Release { run, number } => (3, numbers(run, number), None),
+        Message::Seek(terms) => (4, Vec::new(), terms),
+        Message::Here(terms) => (5, Vec::new(), terms),
     };
+    if let Some(Terms { size, lease, token, has_majority }) = terms {
+        rest.extend((size as u32).to_be_bytes());
+        rest.extend((lease.as_millis() as u32).to_be_bytes());
+        rest.extend(token.to_be_bytes());
+        rest.push(has_majority.into());
+    }
     let len = u32::try_from(election.len()).unwrap_or(u32::MAX).to_be_bytes();
     [&MARK[..], &[kind], &len, election, &rest].concat()
 }
@@ -27,29 +90,49 @@ pub(super) fn decode(payload: &[u8]) -> Option<(&[u8], Message<'_>)> {
     let (election, rest) = rest.split_at_checked(u32::from_be_bytes(*len) as usize)?;
     match kind {
         2 => return Some((election, Message::Refuse { holder: rest })),
-        4 => return Some((election, Message::Seek)),
-        5 => return Some((election, Message::Here)),
+        4 => return Some((election, Message::Seek(decode_terms(rest)))),
+        5 => return Some((election, Message::Here(decode_terms(rest)))),
         _ => {}
     }
     let (run, rest) = rest.split_first_chunk()?;
-    let (run, number) = (u64::from_be_bytes(*run), u64::from_be_bytes(rest.try_into().ok()?));
+    let (number, rest) = rest.split_first_chunk()?;
+    let (run, number) = (u64::from_be_bytes(*run), u64::from_be_bytes(*number));
+    let terms = if rest.is_empty() { None } else { Some(decode_terms(rest)?) };
     let message = match kind {
-        0 => Message::Ask { run, number },
-        1 => Message::Vote { run, number },
+        0 => Message::Ask { run, number, terms },
+        1 => Message::Vote { run, number, terms },
         3 => Message::Release { run, number },
         _ => return None,
     };
     Some((election, message))
 }
 
+fn decode_terms(bytes: &[u8]) -> Option<Terms> {
+    let (size, rest) = bytes.split_first_chunk()?;
+    let (lease, rest) = rest.split_first_chunk()?;
+    let (token, rest) = rest.split_first_chunk()?;
+    Some(Terms {
+        size: u32::from_be_bytes(*size) as usize,
+        lease: round_lease(Duration::from_millis(u32::from_be_bytes(*lease).into())),
+        token: u64::from_be_bytes(*token),
+        has_majority: rest.first()? & 1 == 1,
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const TERMS: Option<Terms> = Some(Terms { size: 3, lease: Duration::from_secs(3), token: 9, has_majority: true });
+
     #[test]
     fn examples_of_the_manual() {
         let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/wire-format.md")).unwrap();
-        let examples = [("ask", Message::Ask { run: 7, number: 300 }), ("refuse", Message::Refuse { holder: b"b" })];
+        let examples = [
+            ("ask", Message::Ask { run: 7, number: 300, terms: None }),
+            ("here", Message::Here(TERMS)),
+            ("refuse", Message::Refuse { holder: b"b" }),
+        ];
         for (name, message) in examples {
             let hex: Vec<_> = encode(b"job", message).iter().map(|byte| format!("{byte:02x}")).collect();
             let line = format!("election {name} = {}\n", hex.join(" "));
@@ -60,12 +143,15 @@ mod tests {
     #[test]
     fn messages_come_as_they_were_sent() {
         let messages = [
-            Message::Ask { run: 7, number: 1 },
-            Message::Vote { run: 7, number: u64::MAX },
+            Message::Ask { run: 7, number: 1, terms: None },
+            Message::Ask { run: 7, number: 1, terms: TERMS },
+            Message::Vote { run: 7, number: u64::MAX, terms: None },
+            Message::Vote { run: 7, number: u64::MAX, terms: TERMS },
             Message::Refuse { holder: b"web-1" },
             Message::Release { run: u64::MAX, number: 4 },
-            Message::Seek,
-            Message::Here,
+            Message::Seek(None),
+            Message::Seek(TERMS),
+            Message::Here(None),
         ];
         for message in messages {
             let encoded = encode(b"backup", message);

@@ -9,7 +9,7 @@ use core::task::{Context, Poll};
 use core::time::Duration;
 use std::io;
 use std::sync::Arc;
-use std::time::Instant as StdInstant;
+use std::time::{Instant as StdInstant, SystemTime};
 
 use futures_io::{AsyncRead, AsyncWrite};
 use swim_core::Instant;
@@ -146,6 +146,11 @@ impl Runtime for Simulated {
 
     fn now(&self) -> StdInstant {
         self.kernel.clock()
+    }
+
+    /// Each simulation begins in 1970.
+    fn time_of_day(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + (self.kernel.now() - Instant::ZERO)
     }
 
     async fn bind_udp(&self, address: SocketAddr) -> io::Result<(SimulatedUdp, SocketAddr)> {

@@ -1,0 +1,201 @@
+//! The other members that take part in an election, and what follows from their settings.
+//!
+//! In a large cluster, perhaps only a few members take part. So a participant asks each live member once whether it
+//! takes part as well. As long as some participants are unknown, a candidate also asks a few members in each round,
+//! because earlier messages may have been lost.
+//!
+//! If the participants disagree, each goes by the largest size and the shortest lease that it knows. A participant that
+//! has failed still counts for this, because it may only be cut off.
+
+use core::fmt;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use swim_core::ids::Name;
+
+use crate::election::wire::Terms;
+
+/// A mistake in how an election is set up. See [`Leader::problem`](crate::Leader::problem).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ElectionProblem {
+    /// This member has called `elect` with a size of 0, which is treated like 1.
+    SizeZero,
+    /// More members take part than the size allows. If they are cut off from each other, two may lead.
+    TooMany {
+        /// The number of members that take part, including this one.
+        participants: usize,
+        /// The size that this member was given.
+        size: usize,
+    },
+    /// A participant has another size or stall tolerance than this member.
+    Disagreement {
+        /// The name of that participant.
+        member: Name,
+        /// Its size.
+        size: usize,
+        /// Its lease, which is its stall tolerance.
+        lease: Duration,
+    },
+}
+
+impl fmt::Display for ElectionProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::SizeZero => f.write_str("the size is 0: give the number of members that take part"),
+            Self::TooMany { participants, size } => {
+                write!(f, "{participants} members take part, but the size is {size}")
+            }
+            Self::Disagreement { member, size, lease } => {
+                write!(f, "{member} has other settings: the size {size} and a stall tolerance of {lease:?}")
+            }
+        }
+    }
+}
+
+impl core::error::Error for ElectionProblem {}
+
+/// In all methods, `peers` are the other live members, in the order of their names.
+#[derive(Debug)]
+pub(super) struct Participants {
+    /// Our own settings.
+    size: usize,
+    lease: Duration,
+    pub(super) known: BTreeMap<Name, Participant>,
+    /// When a participant last appeared: for the first time, or after a lease of silence.
+    met: Instant,
+    /// The live members that have been asked whether they take part.
+    greeted: BTreeSet<Name>,
+    /// The position in `peers` at which the search for missing participants goes on.
+    searched: usize,
+    seeks_at: Instant,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Participant {
+    /// `None` for a member of 0.1.1, and until the member has told us.
+    pub(super) terms: Option<Terms>,
+    /// `run` and `number` of its last `Release`, unless it has asked for votes again.
+    pub(super) released: Option<(u64, u64)>,
+    heard: Option<Instant>,
+    /// How often it has been asked since then whether it still takes part.
+    unanswered: u32,
+}
+
+impl Participants {
+    pub(super) const fn new(size: usize, lease: Duration, now: Instant) -> Self {
+        Self { size, lease, known: BTreeMap::new(), met: now, greeted: BTreeSet::new(), searched: 0, seeks_at: now }
+    }
+
+    /// Records a message from a member. Only participants send messages.
+    pub(super) fn hear(&mut self, now: Instant, from: &Name, peers: &[Name]) -> &mut Participant {
+        if self.known.len() > peers.len() + FORMER_MAX {
+            self.known.retain(|name, _| peers.binary_search(name).is_ok());
+        }
+        let participant = self.known.entry(from.clone()).or_default();
+        if participant.heard.replace(now).is_none_or(|last| now >= last + self.lease) {
+            self.met = now;
+        }
+        participant.unanswered = 0;
+        participant
+    }
+
+    /// The members to ask now whether they take part, and when to call again.
+    pub(super) fn seek(&mut self, now: Instant, peers: &[Name]) -> (Vec<Name>, Instant) {
+        if now < self.seeks_at {
+            return (Vec::new(), self.seeks_at);
+        }
+        self.greeted.retain(|name| peers.binary_search(name).is_ok());
+        let mut asked: Vec<_> =
+            peers.iter().filter(|peer| !self.greeted.contains(*peer)).take(SEEK_MAX).cloned().collect();
+        self.greeted.extend(asked.iter().cloned());
+        let is_done = asked.len() < SEEK_MAX;
+        if is_done {
+            // A member may have ceased to take part, or have restarted with other settings.
+            let (are_too_many, ours) = (self.live(peers).count() >= self.size.max(1), (self.size, self.lease));
+            self.known.retain(|name, participant| {
+                let disagrees = participant.terms.is_some_and(|terms| (terms.size, terms.lease) != ours);
+                if (are_too_many || disagrees) && peers.binary_search(name).is_ok() {
+                    participant.unanswered += 1;
+                    asked.push(name.clone());
+                }
+                participant.unanswered <= UNANSWERED_MAX
+            });
+        }
+        self.seeks_at = now + self.lease / if is_done { CHECKS } else { SEEKS };
+        (asked, self.seeks_at)
+    }
+
+    /// The next few members that are not known to take part, if participants are missing.
+    pub(super) fn strangers(&mut self, peers: &[Name]) -> Vec<Name> {
+        if peers.is_empty() || self.live(peers).count() + 1 >= self.size_max() {
+            return Vec::new();
+        }
+        let next = peers.iter().cycle().skip(self.searched % peers.len()).take(STRANGERS.min(peers.len()));
+        self.searched = (self.searched + STRANGERS) % peers.len();
+        next.filter(|peer| !self.known.contains_key(*peer)).cloned().collect()
+    }
+
+    pub(super) fn live(&self, peers: &[Name]) -> impl Iterator<Item = (&Name, &Participant)> {
+        self.known.iter().filter(|(name, _)| peers.binary_search(name).is_ok())
+    }
+
+    /// How many other members have to vote for a leader.
+    pub(super) fn votes_needed(&self, now: Instant) -> usize {
+        self.size_max().max(self.present(now)) / 2
+    }
+
+    /// For how long a candidate may rely on a vote.
+    pub(super) fn lease_min(&self) -> Duration {
+        self.terms().map(|(_, terms)| terms.lease).fold(self.lease, Duration::min)
+    }
+
+    pub(super) fn problem(&self, now: Instant) -> Option<ElectionProblem> {
+        let (participants, size) = (self.present(now), self.size);
+        if size == 0 {
+            return Some(ElectionProblem::SizeZero);
+        }
+        self.disagreement().or_else(|| (participants > size).then_some(ElectionProblem::TooMany { participants, size }))
+    }
+
+    fn disagreement(&self) -> Option<ElectionProblem> {
+        let (member, terms) = self.terms().find(|(_, terms)| (terms.size, terms.lease) != (self.size, self.lease))?;
+        Some(ElectionProblem::Disagreement { member: member.clone(), size: terms.size, lease: terms.lease })
+    }
+
+    /// The number of members that take part at the same time, including this one. A member that has been silent since
+    /// the latest one appeared does not count, because that one may be its replacement.
+    fn present(&self, now: Instant) -> usize {
+        let is_recent = |heard: Instant| heard >= self.met && now < heard + self.lease;
+        1 + self.known.values().filter(|participant| participant.heard.is_some_and(is_recent)).count()
+    }
+
+    fn size_max(&self) -> usize {
+        self.terms().map(|(_, terms)| terms.size).fold(self.size, usize::max)
+    }
+
+    fn terms(&self) -> impl Iterator<Item = (&Name, Terms)> {
+        self.known.iter().filter_map(|(name, participant)| Some((name, participant.terms?)))
+    }
+}
+
+/// As long as some participants are unknown, a candidate also asks this many other members in each round.
+const STRANGERS: usize = 16;
+
+/// Maximum number of members to ask at a time whether they take part. The queue of the node has room for ten times as
+/// many messages, so the messages of the application still fit.
+const SEEK_MAX: usize = 100;
+
+/// How many times during one lease to ask `SEEK_MAX` members whether they take part, until all have been asked. So a
+/// member can ask 20 000 others during its first lease, in which it cannot stand for election anyway.
+const SEEKS: u32 = 200;
+
+/// How many times during one lease to look for new members, and to check on participants that are too many or disagree.
+const CHECKS: u32 = 6;
+
+/// A live member that has answered no check for ten leases does not take part any more.
+const UNANSWERED_MAX: u32 = 10 * CHECKS;
+
+/// Maximum number of participants to remember beyond the number of live members.
+const FORMER_MAX: usize = 100;

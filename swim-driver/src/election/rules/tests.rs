@@ -1,0 +1,185 @@
+use super::*;
+
+const LEASE: Duration = Duration::from_secs(3);
+const NOTHING: [&str; 0] = [];
+
+fn names<const N: usize>(names: [&str; N]) -> [Name; N] {
+    names.map(|name| Name::from(name.as_bytes()))
+}
+
+fn terms(token: u64) -> Option<Terms> {
+    Some(Terms { size: 3, lease: LEASE, token, has_majority: false })
+}
+
+/// Runs `call` and returns the messages that it sends, as strings.
+fn sent(call: impl FnOnce(&mut Send<'_>)) -> Vec<String> {
+    let mut sent = Vec::new();
+    call(&mut |to, message| {
+        let what = match message {
+            Message::Ask { terms: None, .. } => "ask".into(),
+            Message::Ask { terms: Some(terms), .. } => format!("ask with {}", terms.token),
+            Message::Vote { terms: None, .. } => "vote".into(),
+            Message::Vote { terms: Some(terms), .. } => format!("vote with {}", terms.token),
+            Message::Refuse { holder } => format!("refuse for {}", String::from_utf8_lossy(holder)),
+            Message::Release { .. } => "release".into(),
+            Message::Seek(_) => "seek".into(),
+            Message::Here(_) => "here".into(),
+        };
+        sent.push(format!("{to}: {what}"));
+    });
+    sent
+}
+
+/// The member `b` in an election of three. It knows `a` and `c`, and has just asked them for their votes.
+struct Candidate {
+    election: Election,
+    now: Instant,
+    /// The number of its last request.
+    number: u64,
+}
+
+impl Candidate {
+    fn new(others: Option<Terms>) -> Self {
+        let now = Instant::now();
+        let mut this = Self { election: Election::new("b".into(), 7, LEASE, 3, now), now, number: 0 };
+        assert_eq!(this.tick(Duration::ZERO, 0), ["a: seek", "c: seek"]);
+        this.handle("a", Message::Here(others));
+        this.handle("c", Message::Here(others));
+        this.tick(LEASE, 0);
+        this
+    }
+
+    fn tick(&mut self, after: Duration, time_of_day: u64) -> Vec<String> {
+        self.now += after;
+        sent(|send| {
+            self.election.tick(self.now, time_of_day, &names(["a", "c"]), &mut |to, message| {
+                if let Message::Ask { number, .. } = message {
+                    self.number = number;
+                }
+                send(to, message);
+            });
+        })
+    }
+
+    fn handle(&mut self, from: &str, message: Message<'_>) -> Vec<String> {
+        sent(|send| self.election.handle(self.now, &from.into(), message, &names(["a", "c"]), send))
+    }
+
+    fn vote(&mut self, from: &str, terms: Option<Terms>) {
+        self.handle(from, Message::Vote { run: self.election.run, number: self.number, terms });
+    }
+
+    fn token(&self) -> Option<u64> {
+        self.election.leads(self.now).map(|(token, _)| token)
+    }
+}
+
+#[test]
+fn one_vote_a_lease() {
+    let start = Instant::now();
+    let [a, b, c] = names(["a", "b", "c"]);
+    let peers = [a.clone(), b.clone()];
+    let mut voter = Election::new(c.clone(), 1, LEASE, 3, start);
+    let mut after = |leases: f64, from: &Name, message| {
+        sent(|send| voter.handle(start + LEASE.mul_f64(leases), from, message, &peers, send))
+    };
+    let ask = |number| Message::Ask { run: 7, number, terms: None };
+    assert_eq!(after(0.5, &a, ask(5)), NOTHING, "it may have voted before a crash");
+    assert_eq!(after(1.0, &c, ask(5)), NOTHING, "no live member");
+    assert_eq!(after(1.0, &a, ask(5)), ["a: vote"]);
+    assert_eq!(after(1.5, &b, ask(5)), ["b: refuse for a"]);
+    assert_eq!(after(1.5, &a, ask(9)), ["a: vote"]);
+    assert_eq!(after(1.6, &a, ask(6)), ["a: vote"], "overtaken");
+    assert_eq!(after(2.5, &a, Message::Release { run: 7, number: 8 }), NOTHING);
+    assert_eq!(after(2.5, &a, Message::Release { run: 6, number: 10 }), NOTHING);
+    assert_eq!(after(2.5, &b, ask(5)), ["b: refuse for a"], "neither message gave the vote back");
+    assert_eq!(after(2.5, &a, Message::Ask { run: 8, number: 5, terms: None }), ["a: refuse for a"], "another run");
+    assert_eq!(after(2.5, &a, Message::Release { run: 7, number: 10 }), NOTHING);
+    assert_eq!(after(2.5, &a, ask(9)), NOTHING, "it was overtaken by the release");
+    assert_eq!(after(2.5, &b, ask(5)), ["b: vote"]);
+    assert_eq!(after(3.5, &a, ask(11)), ["a: vote"], "the lease is over");
+}
+
+#[test]
+fn a_member_leads_when_a_majority_knows_its_token_and_for_less_than_a_lease() {
+    let mut b = Candidate::new(terms(4));
+    let (run, number) = (b.election.run, b.number);
+    for (run, number) in [(run, number - 1), (run, number + 1_000_000_000), (run, u64::MAX), (8, number)] {
+        b.handle("a", Message::Vote { run, number, terms: terms(4) });
+        assert!(!b.election.has_majority(b.now), "not an answer to this question");
+    }
+    b.vote("a", terms(20));
+    assert_eq!(b.tick(Duration::ZERO, 10), ["a: ask with 21", "c: ask with 21"]);
+    b.handle("c", Message::Vote { run, number, terms: terms(4) });
+    assert_eq!(b.token(), None, "c has answered a request without the token");
+    b.vote("c", terms(21));
+    assert_eq!(b.election.leads(b.now), Some((21, b.now + TICK + LEASE * 9 / 10)));
+
+    b.tick(LEASE / 2, 10);
+    b.now += LEASE / 2;
+    assert_eq!(b.token(), None);
+    b.vote("c", terms(21));
+    assert_eq!(b.token(), None, "another member may have led in between");
+    b.tick(Duration::ZERO, 10);
+    b.vote("c", terms(22));
+    assert_eq!(b.token(), Some(22));
+    let late = b.handle("a", Message::Ask { run: 1, number: 1, terms: terms(0) });
+    assert_eq!(late, ["a: refuse for b", "a: ask with 22"], "the loser learns that it has lost");
+}
+
+#[test]
+fn voters_of_0_1_1_elect_a_leader_whose_token_is_the_time_of_day() {
+    let mut b = Candidate::new(None);
+    b.vote("a", None);
+    assert_eq!(b.tick(Duration::ZERO, 1000), ["a: ask", "c: ask"]);
+    b.vote("a", None);
+    assert_eq!(b.token(), Some(1000));
+}
+
+#[test]
+fn a_member_that_changes_its_version_is_asked_in_its_own_way() {
+    let mut b = Candidate::new(terms(0));
+    assert_eq!(b.tick(LEASE / 2, 0), ["a: ask with 0", "a: seek", "c: ask with 0", "c: seek"]);
+    b.handle("a", Message::Here(None));
+    assert_eq!(b.tick(LEASE / 6, 0)[0], "a: ask");
+    assert_eq!(b.handle("c", Message::Ask { run: RUN_MARK << 32, number: 1, terms: None }), ["c: here"]);
+}
+
+#[test]
+fn a_candidate_yields_to_an_earlier_name_and_to_a_majority() {
+    let ask = |terms| Message::Ask { run: 1, number: 1, terms };
+    let leading = terms(5).map(|terms| Terms { has_majority: true, ..terms });
+    #[rustfmt::skip]
+    let table = [
+        ("c", ask(terms(0)),                     Some("b")),
+        ("a", ask(terms(0)),                     Some("a")),
+        ("c", ask(leading),                      Some("c")),
+        ("c", ask(None),                         Some("c")),
+        ("a", Message::Refuse { holder: b"c" },  Some("b")),
+        ("c", Message::Refuse { holder: b"a" },  None),
+    ];
+    for (from, message, choice) in table {
+        let mut b = Candidate::new(terms(0));
+        b.handle(from, message);
+        assert_eq!(b.election.choice(b.now), choice.map(Name::from).as_ref(), "{from}: {message:?}");
+    }
+}
+
+#[test]
+fn voters_are_released_first_and_several_times() {
+    let mut b = Candidate::new(terms(0));
+    b.vote("c", terms(0));
+    let released = sent(|send| b.election.give_up(b.now, send));
+    assert_eq!(released, ["c: release", "a: release", "c: release", "c: release", "c: release"]);
+}
+
+#[test]
+fn a_member_abstains_for_the_longer_lease_of_another() {
+    let mut b = Candidate::new(terms(0));
+    let long = terms(0).map(|terms| Terms { lease: LEASE * 2, ..terms });
+    b.vote("a", long);
+    assert!(!b.election.has_majority(b.now));
+    assert_eq!(b.handle("a", Message::Ask { run: 1, number: 1, terms: long }), NOTHING);
+    b.now += LEASE;
+    assert_eq!(b.handle("a", Message::Ask { run: 1, number: 2, terms: long }).pop().unwrap(), "a: vote with 0");
+}
