@@ -57,7 +57,7 @@ fn no_two_lead_at_once() {
                 sim.node(name, move |_| stand(name, leaders.clone()));
             }
             let mut rng = Rng::new(seed);
-            let mut next = secs(12);
+            let (mut next, mut last) = (secs(12), (0, ""));
             for step in 0..8000 {
                 let at = ms(10 * step);
                 if at >= next {
@@ -67,6 +67,11 @@ fn no_two_lead_at_once() {
                 sim.sleep(ms(10)).await;
                 let leading = leading(&leaders);
                 assert!(leading.len() <= 1, "{leading:?} lead at once after {at:?}");
+                if let [name] = leading[..] {
+                    let now = (leaders.lock().expect("no panic")[name].token().expect("it leads"), name);
+                    assert!(now == last || now.0 > last.0, "{now:?} leads after {last:?}");
+                    last = now;
+                }
             }
             sim.heal();
             sim.network().default_link_mut().loss = 0.0;

@@ -1,0 +1,157 @@
+//! Tests fencing tokens, the handover, and members whose settings differ.
+
+use core::time::Duration;
+
+use futures_lite::future::or;
+use swim_driver::{ElectionProblem, Leader};
+use swim_sim::{Simulated, ms, secs};
+
+use crate::members::{Members, NAMES, stories};
+
+fn elect(all: &Members<'_>, names: &[&str], size: usize) -> Vec<Leader<Simulated>> {
+    names.iter().map(|name| all.at(name).elect("job", size)).collect()
+}
+
+/// The index of the member that leads, and its token.
+fn leading(leaders: &[Leader<Simulated>]) -> Option<(usize, u64)> {
+    let leading: Vec<_> = (0..).zip(leaders).filter_map(|(index, leader)| Some((index, leader.token()?))).collect();
+    assert!(leading.len() <= 1, "{leading:?} lead at once");
+    leading.first().copied()
+}
+
+/// Lets time pass, and checks that at most one leads. Returns the last leader.
+async fn watch(all: &Members<'_>, leaders: &[Leader<Simulated>], time: Duration) -> Option<(usize, u64)> {
+    for _ in 0..time.as_millis() / 10 {
+        all.sim.sleep(ms(10)).await;
+        leading(leaders);
+    }
+    leading(leaders)
+}
+
+#[test]
+fn the_handover_after_a_leave_takes_under_a_second_despite_loss() {
+    stories(200, async |all, rng| {
+        let names = &NAMES[..3 + rng.below(3) as usize];
+        all.start(names, rng, |_| {}).await;
+        all.lose(0.05);
+        let leaders = elect(all, names, names.len());
+        all.sim.sleep(ms(4000 + rng.below(6000))).await;
+        let (old, before) = leading(&leaders).expect("one leads");
+        let leave = async {
+            all.at(names[old]).leave().await.expect("it leaves");
+            core::future::pending().await
+        };
+        let (new, after) = or(leave, watch(all, &leaders, ms(990))).await.expect("the next one leads");
+        assert!(new != old && after > before);
+    });
+}
+
+#[test]
+fn the_losers_vote_for_the_leader() {
+    stories(30, async |all, rng| {
+        all.start(&NAMES, rng, |_| {}).await;
+        let mut leaders = elect(all, &NAMES[2..], 5);
+        all.sim.sleep(ms(4000 + rng.below(2000))).await;
+        all.sim.partition(&[&["a", "b"]]);
+        leaders.splice(0..0, elect(all, &NAMES[..2], 5));
+        all.sim.sleep(ms(3100 + rng.below(5000))).await;
+        all.sim.heal();
+        all.at("a").join(&["c"]).await.expect("c runs");
+        let (leader, _) = watch(all, &leaders, secs(4)).await.expect("one leads");
+        for member in &leaders {
+            assert_eq!(member.name(), Some(NAMES[leader].into()));
+        }
+    });
+}
+
+#[test]
+fn a_leader_with_a_longer_stall_tolerance_is_gone_before_the_next_leads() {
+    stories(20, async |all, rng| {
+        all.start(&["a"], rng, |options| options.config.swim.stall_tolerance = Some(secs(10))).await;
+        all.start(&["b", "c"], rng, |_| {}).await;
+        let mut leaders = elect(all, &["a"], 3);
+        all.sim.sleep(secs(10)).await;
+        leaders.extend(elect(all, &["b", "c"], 3));
+        all.sim.partition(&[&["c"]]);
+        all.sim.sleep(secs(30)).await;
+        all.sim.heal();
+        let (leader, _) = watch(all, &leaders, secs(10)).await.expect("one leads");
+        let problem = ElectionProblem::Disagreement { member: "a".into(), size: 3, lease: secs(10) };
+        assert_eq!(leaders[1].problem(), Some(problem));
+        all.sim.partition(&[&[NAMES[leader]]]);
+        assert!(watch(all, &leaders, secs(20)).await.is_some_and(|(next, _)| next != leader));
+    });
+}
+
+/// Two are a majority of three, and the other three are a majority of five.
+#[test]
+fn members_with_different_sizes_go_by_the_larger() {
+    stories(8, async |all, rng| {
+        all.start(&NAMES, rng, |_| {}).await;
+        let mut leaders = elect(all, &NAMES[..2], 3);
+        assert!(watch(all, &leaders, secs(5)).await.is_some());
+        leaders.extend(elect(all, &NAMES[2..], 5));
+        assert!(watch(all, &leaders, secs(10)).await.is_some());
+        all.sim.partition(&[&["a", "b"]]);
+        assert!(watch(all, &leaders, secs(60)).await.is_some_and(|(leader, _)| leader >= 2));
+        all.sim.heal();
+        all.sim.sleep(secs(120)).await;
+
+        all.at("e").leave().await.expect("it leaves");
+        leaders.truncate(2);
+        assert!(watch(all, &leaders, secs(40)).await.is_some(), "the others do not take part any more");
+        assert_eq!(leaders[0].problem(), None);
+    });
+}
+
+#[test]
+fn a_size_that_is_too_small_is_reported() {
+    stories(10, async |all, rng| {
+        all.start(&NAMES, rng, |_| {}).await;
+        assert_eq!(all.at("a").elect("other", 0).problem(), Some(ElectionProblem::SizeZero));
+        let size = 1 + rng.below(3) as usize;
+        let mut leaders = elect(all, &NAMES[..size], size);
+        all.sim.sleep(secs(5)).await;
+        assert_eq!(leaders[0].problem(), None);
+        leaders.extend(elect(all, &NAMES[size..=size], size));
+        assert!(watch(all, &leaders, secs(10)).await.is_some());
+        for leader in &leaders {
+            assert_eq!(leader.problem(), Some(ElectionProblem::TooMany { participants: size + 1, size }));
+        }
+        leaders.pop();
+        assert!(watch(all, &leaders, secs(5)).await.is_some());
+        assert_eq!(leaders[0].problem(), None);
+    });
+}
+
+#[test]
+fn a_replacement_is_not_reported() {
+    stories(10, async |all, rng| {
+        all.start(&NAMES[..4], rng, |_| {}).await;
+        let mut leaders = elect(all, &NAMES[..3], 3);
+        let (old, _) = watch(all, &leaders, secs(5)).await.expect("one leads");
+        all.sim.crash(NAMES[old]);
+        all.sim.sleep(ms(10)).await;
+        leaders[old] = all.at("d").elect("job", 3);
+        for _ in 0..100 {
+            all.sim.sleep(ms(100)).await;
+            assert!(leaders.iter().all(|leader| leader.problem().is_none()));
+        }
+    });
+}
+
+#[test]
+fn the_token_grows_even_if_all_members_restart() {
+    stories(10, async |all, rng| {
+        let names = &NAMES[..3];
+        all.start(names, rng, |_| {}).await;
+        let mut last = 0;
+        for _ in 0..3 {
+            let (_, token) = watch(all, &elect(all, names, 3), secs(15)).await.expect("one leads");
+            assert!(core::mem::replace(&mut last, token) < token);
+            names.iter().for_each(|name| all.sim.crash(name));
+            names.iter().for_each(|name| all.sim.restart(name));
+            all.sim.sleep(ms(10)).await;
+        }
+    });
+}
