@@ -47,11 +47,9 @@ impl Operator<'_> {
         loop {
             let left = end.saturating_duration_since(self.sim.clock());
             self.sim.sleep(left.min(if self.script.election { ms(100) } else { secs(10) })).await;
-            let all = self.all.borrow();
+            let mut all = self.all.borrow_mut();
             all.broken.clone().map_or(Ok(()), Err)?;
-            let leaders = all.running.values().filter(|it| it.leader.as_ref().is_some_and(|leader| leader.is_local()));
-            let leaders: Vec<_> = leaders.map(|it| &it.name).collect();
-            forbid("one-leader", (leaders.len() > 1).then(|| format!("{leaders:?} lead")))?;
+            all.check_leaders()?;
             if self.sim.clock() >= end {
                 return Ok(());
             }

@@ -13,6 +13,7 @@ mod checks;
 mod delivery;
 mod observer;
 mod operator;
+mod retirement;
 mod script;
 
 use core::fmt;
@@ -21,7 +22,7 @@ pub use self::delivery::Traffic;
 pub use self::script::{Back, Fault, Script, Step, Stop};
 
 /// The names of the rules. Each has a row in `docs/guarantees.md`.
-pub const RULES: [&str; 19] = [
+pub const RULES: [&str; 22] = [
     "one-cluster",
     "clusters-apart",
     "true-list",
@@ -40,6 +41,9 @@ pub const RULES: [&str; 19] = [
     "repair-ends",
     "query-answered",
     "one-leader",
+    "token-grows",
+    "quick-handover",
+    "last-event",
     "no-strays",
 ];
 

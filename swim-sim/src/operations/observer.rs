@@ -31,6 +31,8 @@ pub(super) struct Observers {
     pub(super) events_sent: u64,
     /// See [`Traffic::is_forgetful`].
     pub(super) is_forgetful: bool,
+    /// The last leader that was seen, and its token.
+    last_leader: Option<(Name, u64)>,
 }
 
 pub(super) struct Launch {
@@ -115,6 +117,14 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
 }
 
 impl Observers {
+    pub(super) fn check_leaders(&mut self) -> super::Checked {
+        let mut leaders: Vec<_> = self.running.values().filter_map(|it| Some((it.name.clone(), it.token()?))).collect();
+        forbid("one-leader", (leaders.len() > 1).then(|| format!("{leaders:?} lead")))?;
+        let Some(new) = leaders.pop() else { return Ok(()) };
+        let old = self.last_leader.replace(new.clone()).filter(|old| *old != new && old.1 >= new.1);
+        forbid("token-grows", old.map(|old| format!("{new:?} leads after {old:?}")))
+    }
+
     fn note(&mut self, machine: &str, check: impl FnOnce(&mut Self) -> super::Checked) {
         if let Err(Broken { rule, seen }) = check(self) {
             self.broken.get_or_insert(Broken { rule, seen: format!("the member on {machine} {seen}") });
@@ -170,6 +180,11 @@ impl Process {
                 forbid("events-give-list", told(is_wrong, "at another address than it had joined at"))
             }
         }
+    }
+
+    /// The fencing token of this process, if it leads.
+    pub(super) fn token(&self) -> Option<u64> {
+        self.leader.as_ref()?.token()
     }
 
     /// When this process was first told something that matches, from `since` on.

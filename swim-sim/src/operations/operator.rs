@@ -142,6 +142,14 @@ impl<'a> Operator<'a> {
                 }
                 Ok(())
             }
+            Step::Retire(place) => {
+                let leads = |place: &Place| self.all.borrow().running[&place.machine].token().is_some();
+                let (place, count) = (self.places.iter().position(leads).unwrap_or(place), self.next());
+                self.has_seed_stopped |= place < self.script.seeds;
+                self.retire(&self.places[place].machine, count.to_string().as_bytes()).await?;
+                self.bring_back(place, Back::Same).await;
+                Ok(())
+            }
             Step::Talk(place) => {
                 let (count, machine) = (self.next(), &self.places[place].machine);
                 let cluster = self.cluster(machine);
@@ -307,7 +315,9 @@ impl<'a> Operator<'a> {
             self.all.borrow_mut().is_forgetful = true;
         }
         let traffic = self.script.traffic.map(|traffic| (traffic, self.script.members as u32));
-        let launch = Launch { options, traffic, voters: votes.then_some(self.script.members), value: self.next() };
+        // In every other script, some processes are given a larger size.
+        let size = self.script.members + usize::from(self.script.seed % 2 == 1 && self.count.is_multiple_of(3));
+        let launch = Launch { options, traffic, voters: votes.then_some(size), value: self.next() };
         self.all.borrow_mut().launches.insert(machine.clone(), launch);
         if self.machines.insert(machine.clone()) {
             let (all, host) = (self.all.clone(), machine.clone());
@@ -332,7 +342,7 @@ impl<'a> Operator<'a> {
         self.kill(machine);
     }
 
-    fn kill(&self, machine: &str) {
+    pub(super) fn kill(&self, machine: &str) {
         self.sim.crash(machine);
         let process = self.all.borrow_mut().running.remove(machine);
         drop(process);

@@ -49,6 +49,8 @@ pub enum Step {
     Join(usize),
     /// A member changes its tags and its value, and sends a user event and a query.
     Talk(usize),
+    /// The leader, or else this member, sends a user event and shuts down, while packets are lost. Then it is back.
+    Retire(usize),
 }
 
 /// How a process ends.
@@ -96,7 +98,8 @@ impl Script {
         let rng = &mut Rng::new(seed);
         let (members, seeds) = (pick(rng, &[4, 4, 5, 5, 6, 8]), pick(rng, &[1, 2, 2, 3]));
         let (snapshots, coalescing, election) = (rng.chance(0.5), rng.chance(0.3), rng.chance(0.2));
-        let steps = (0..2 + rng.below(3)).map(|_| step(rng, members, seeds)).collect();
+        let mut steps: Vec<_> = (0..2 + rng.below(3)).map(|_| step(rng, members, seeds)).collect();
+        steps.extend((election || rng.chance(0.2)).then(|| Step::Retire(place(rng, 0..members))));
         let every =
             pick(rng, &[secs(10), secs(10), secs(1), secs(1), secs(1), ms(100), ms(100), ms(100), ms(10), ms(1)]);
         let count = if every < ms(100) { 2500 } else { 500 };
