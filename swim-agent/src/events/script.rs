@@ -183,7 +183,7 @@ fn environment(event: &AgentEvent, local: &MemberInfo) -> Vec<(String, OsString)
             variables.push(("SERF_USER_EVENT".to_owned(), os(name)));
             variables.push(("SERF_USER_LTIME".to_owned(), ltime.0.to_string().into()));
         }
-        AgentEvent::Missed { count, .. } => variables.push(("SERF_MISSED_COUNT".to_owned(), count.to_string().into())),
+        AgentEvent::Missed { count, .. } => variables.push(("SWIM_MISSED_COUNT".to_owned(), count.to_string().into())),
         AgentEvent::Query { ltime, name, .. } => {
             variables.push(("SERF_QUERY_NAME".to_owned(), os(name.as_bytes())));
             variables.push(("SERF_QUERY_LTIME".to_owned(), ltime.0.to_string().into()));
@@ -196,10 +196,11 @@ fn environment(event: &AgentEvent, local: &MemberInfo) -> Vec<(String, OsString)
             }
         }
     }
+    // These have another prefix, so that the events of Serf have exactly its `SERF_` variables.
     if let AgentEvent::User { origin: Some(origin), .. } | AgentEvent::Missed { origin: Some(origin), .. } = event {
-        variables.push(("SERF_USER_MEMBER".to_owned(), os(origin.member.as_bytes())));
-        variables.push(("SERF_USER_GENERATION".to_owned(), origin.generation.0.to_string().into()));
-        variables.push(("SERF_USER_NUMBER".to_owned(), origin.number.to_string().into()));
+        variables.push(("SWIM_USER_MEMBER".to_owned(), os(origin.member.as_bytes())));
+        variables.push(("SWIM_USER_GENERATION".to_owned(), origin.generation.0.to_string().into()));
+        variables.push(("SWIM_USER_NUMBER".to_owned(), origin.number.to_string().into()));
     }
     variables
 }

@@ -176,7 +176,8 @@ impl Session {
     }
 
     async fn stream(&mut self, seq: u64) -> Result<(), SessionError> {
-        let list = self.fields(&["Type"]).await?.text("Type")?;
+        let mut body = self.fields(&["Type", "Origins"]).await?;
+        let (list, with_origins) = (body.text("Type")?, body.flag("Origins")?);
         let filters = match EventFilter::parse_list(&list) {
             Ok(_) if self.streams.contains_key(&seq) => return self.reply(seq, STREAM_EXISTS, None).await,
             Ok(_) if self.is_full() => return self.reply(seq, TOO_MANY, None).await,
@@ -189,7 +190,14 @@ impl Session {
         let (stop, stopped) = oneshot::channel();
         self.streams.insert(seq, stop);
         let queries = Arc::clone(&self.queries);
-        self.tasks.spawn(send_events(Arc::clone(&self.outgoing), seq, filters, events, queries, stopped));
+        self.tasks.spawn(send_events(
+            Arc::clone(&self.outgoing),
+            seq,
+            (filters, with_origins),
+            events,
+            queries,
+            stopped,
+        ));
         Ok(())
     }
 

@@ -49,11 +49,12 @@ impl Queries {
     }
 }
 
-/// Sends every event that matches at least one of `filters`.
+/// Sends every event that matches at least one of `filters`. User events name their senders only `with_origins`,
+/// because clients written for HashiCorp's Serf may refuse further fields.
 pub(crate) async fn send_events(
     outgoing: Arc<Outgoing>,
     seq: u64,
-    filters: Vec<Filter>,
+    (filters, with_origins): (Vec<Filter>, bool),
     mut events: broadcast::Receiver<Arc<AgentEvent>>,
     queries: Arc<Mutex<Queries>>,
     mut stop: oneshot::Receiver<Infallible>,
@@ -75,13 +76,13 @@ pub(crate) async fn send_events(
         if !filters.iter().any(|filter| filter.matches(&event)) {
             continue;
         }
-        if outgoing.send_record(seq, || record(&event, &queries)).await.is_err() {
+        if outgoing.send_record(seq, || record(&event, &queries, with_origins)).await.is_err() {
             return;
         }
     }
 }
 
-fn record(event: &AgentEvent, queries: &Mutex<Queries>) -> Value {
+fn record(event: &AgentEvent, queries: &Mutex<Queries>, with_origins: bool) -> Value {
     let kind = Value::text(event.kind());
     match event {
         AgentEvent::Members { members, .. } => {
@@ -98,7 +99,7 @@ fn record(event: &AgentEvent, queries: &Mutex<Queries>) -> Value {
                 ("Name", Value::text(name)),
                 ("Payload", optional_bytes(payload.as_deref())),
             ];
-            with_origin(fields, origin.as_ref())
+            with_origin(fields, origin.as_ref().filter(|_| with_origins))
         }
         AgentEvent::Missed { count, origin } => {
             with_origin(vec![("Count", (*count).into()), ("Event", kind)], origin.as_ref())
@@ -206,8 +207,15 @@ mod tests {
         drop(events);
         let (near, mut far) = duplex(1 << 20);
         let (_stop, stop) = oneshot::channel();
-        send_events(Arc::new(Outgoing::new(Box::new(near))), 7, vec![Filter::Any], receiver, Arc::default(), stop)
-            .await;
+        send_events(
+            Arc::new(Outgoing::new(Box::new(near))),
+            7,
+            (vec![Filter::Any], false),
+            receiver,
+            Arc::default(),
+            stop,
+        )
+        .await;
         drop(logged);
 
         let mut bytes = Vec::new();

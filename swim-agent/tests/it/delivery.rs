@@ -13,14 +13,14 @@ fn senders_and_lost_events_are_reported() {
     let directory = Directory::new("delivery");
     let config = format!("-config-file={}", directory.write("config.json", r#"{"event_retention_bytes": 1000}"#));
     let seen = directory.write("seen", "");
-    let echo = "echo $SERF_EVENT $SERF_USER_MEMBER $SERF_USER_NUMBER $SERF_MISSED_COUNT";
+    let echo = "echo $SERF_EVENT $SWIM_USER_MEMBER $SWIM_USER_NUMBER $SWIM_MISSED_COUNT";
     let handler = format!("-event-handler=user:first,missed={echo} >> {seen}");
     let a = Agent::start("a", &[&config, "-stall-tolerance=2s"]);
     let join = format!("-join={}", a.bind);
     let b = Agent::start("b", &[&config, &join, "-stall-tolerance=2s"]);
     let mut c = Agent::start("c", &[&config, &join, &handler, "-metrics-addr=127.0.0.1:0"]);
     let (mut sender, mut listener) = (Client::shaken(&a), Client::shaken(&c));
-    assert_eq!(listener.ask("stream", 1, &json!({ "Type": "user,missed" })), Ok(None));
+    assert_eq!(listener.ask("stream", 1, &json!({ "Type": "user,missed", "Origins": true })), Ok(None));
     let mut send = |number, name| {
         assert_eq!(sender.ask("event", number, &json!({ "Name": name, "Coalesce": false })), Ok(None));
     };

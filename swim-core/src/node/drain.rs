@@ -75,10 +75,11 @@ impl Node {
         let has_stream = streams.open.values().any(|stream| match stream.role {
             Role::Message(_) => true,
             Role::PushPull { dial: Dial { initiator: Initiator::AntiEntropy, .. }, .. } => drain.is_exchanging,
-            Role::PushPull { .. } | Role::Accepted | Role::Probe(_) | Role::Fetch(_) => false,
+            Role::PushPull { .. } | Role::Accepted | Role::Probe(_) | Role::Fetch(_) | Role::Events => false,
         });
         let has_broadcast = swim.dissemination.has_unacknowledged()
             || serf.has_unsent(now)
+            || serf.has_unconfirmed_responses()
             || commands.has_updates()
             || now < drain.long_event_until;
         let is_waiting = has_stream || now < drain.tunnelled_until || has_broadcast && swim.active() > 0;

@@ -148,10 +148,16 @@ impl Serf {
         path: Path,
     ) -> bool {
         let origin = Origin::read(self.codec, rest);
-        let Some(stamp) = self.logs.as_ref().and_then(|_| Stamp::read(rest)) else {
+        if self.logs.is_none() {
             return self.handle_user_event(cx, event, origin);
-        };
-        self.handle_numbered(cx, event, &Header { stamp, ltime: event.ltime, age: 0 }, path)
+        }
+        match Stamp::read(rest) {
+            Some(stamp) => {
+                let header = Header { stamp, ltime: event.ltime, age: Header::read_age(rest) };
+                self.handle_numbered(cx, event, &header, path)
+            }
+            None => self.handle_user_event(cx, event, origin),
+        }
     }
 
     /// Handles a user event without a number from any member, including ourselves. Returns whether it is new.

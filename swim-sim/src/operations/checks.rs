@@ -157,16 +157,23 @@ impl Operator<'_> {
         let cluster = self.cluster(machine);
         cluster.user_event(text, None, false).expect("the event is short");
         let query = Query { name: text, timeout: Some(secs(3)), ..Query::default() };
-        let (mut answers, mut answered) = (cluster.query(query).expect("the query is short"), BTreeSet::new());
+        let loss = if self.script.seed.is_multiple_of(2) { 0.05 } else { 0.0 };
+        self.sim.network().default_link_mut().loss = loss;
+        let mut answers = cluster.query(query).expect("the query is short").until_all_answered();
+        let (mut answered, mut is_complete) = (BTreeSet::new(), false);
         while let Some(answer) = answers.next().await {
+            is_complete |= answer == QueryAnswer::AllAnswered;
             if let QueryAnswer::Response { from, .. } = answer {
                 forbid("query-answered", answered.replace(from).map(|from| format!("{from} has answered twice")))?;
             }
         }
+        self.sim.network().default_link_mut().loss = 0.0;
+        forbid("query-answered", (!is_complete).then(|| "the asker was not told that all have answered".to_owned()))?;
         let ours = |it: &Process, is_done: bool, what: &str| {
             (it.side == super::operator::OURS && !is_done).then(|| what.to_owned())
         };
         forbid("query-answered", self.any(|it| ours(it, answered.contains(&it.name), "has not answered")))?;
-        forbid("event-once", self.any(|it| ours(it, it.heard.contains(text), "has missed the event")))
+        self.within("event-once", secs(3), || self.any(|it| ours(it, it.heard.contains(text), "has missed the event")))
+            .await
     }
 }

@@ -3,6 +3,7 @@
 use core::cell::RefCell;
 use core::time::Duration;
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use swim_driver::{Cluster, Event, EventOrigin, Name, Runtime as _};
 
@@ -47,10 +48,11 @@ pub(super) async fn talk(
         runtime.sleep_until(runtime.now() + if left == 0 { ms(200) } else { traffic.every * members }).await;
         let mut all = all.borrow_mut();
         if left > 0 && all.events_left > 0 {
-            (all.events_left, all.events_sent) = (all.events_left - 1, all.events_sent + 1);
-            let name = cluster.local().name;
+            let (serial, name) = (all.sent.len() as u64, cluster.local().name);
+            all.events_left -= 1;
+            all.sent.push(runtime.now());
             // It is refused if the network does not keep up.
-            let _refused = cluster.user_event(&all.events_sent.to_be_bytes(), Some(name.as_bytes()), false);
+            let _refused = cluster.user_event(&serial.to_be_bytes(), Some(name.as_bytes()), false);
         }
     }
 }
@@ -63,7 +65,13 @@ impl Process {
 
 impl Observers {
     /// Checks that the events of each sender come in order, and that none is left out silently.
-    pub(super) fn on_delivery(&mut self, machine: &str, event: &Event, origin: Option<EventOrigin>) -> Checked {
+    pub(super) fn on_delivery(
+        &mut self,
+        machine: &str,
+        now: Instant,
+        event: &Event,
+        origin: Option<EventOrigin>,
+    ) -> Checked {
         if let Event::Member { member, .. } | Event::Restarted { member } = event {
             let other = self.running.values().find(|it| it.name == member.name);
             let known = member.generation.map(|generation| (member.name.clone(), generation.0 as u32));
@@ -84,32 +92,50 @@ impl Observers {
         let (EventOrigin { member, number, .. }, sender) =
             (&origin, (origin.member.clone(), origin.generation.0 as u32));
         let runs = self.running.values().any(|it| it.name == *member && it.sender().as_ref() == Some(&sender));
-        let is_forgetful = self.is_forgetful;
+        // A few events may have been on their way when a long outage began, and later ones may have overtaken them.
+        let is_overtaken = count <= IN_FLIGHT_MAX && self.troubled_since.is_some_and(|since| now - since >= GAP_WAIT);
+        let may_miss = !runs || self.is_forgetful || is_overtaken;
         let Some(process) = self.running.get_mut(machine) else { return Ok(()) };
         process.own_events += u64::from(*member == process.name && runs);
-        if let Event::User { payload: Some(payload), .. } = event {
+        if let Event::User { name, payload: Some(payload), .. } = event
+            && let Ok(serial) = <[u8; 8]>::try_from(&**name).map(u64::from_be_bytes)
+        {
             forbid("event-order", (**payload != *member.as_bytes()).then(|| format!("got {event:?} from {member}")))?;
+            let age = process.started.saturating_duration_since(self.sent[serial as usize]);
+            let is_old = age > OLD && !process.has_snapshot;
+            forbid("no-old-events", is_old.then(|| format!("got an event of {member} from {age:?} before its start")))?;
         }
         let last = process.inbox.last.insert(sender.clone(), number + count - 1).unwrap_or(0);
         forbid("event-order", (*number <= last).then(|| format!("got event {number} of {member} after {last}")))?;
         let owed = process.inbox.before.get(&sender).map(|before| last.max(*before) + 1).filter(|owed| owed < number);
         forbid("event-or-missed", owed.map(|owed| format!("got event {number} of {member}, and no word of {owed}")))?;
-        let is_avoidable = matches!(event, Event::Missed { .. }) && runs && !is_forgetful;
+        let is_avoidable = matches!(event, Event::Missed { .. }) && !may_miss;
         forbid("event-retained", is_avoidable.then(|| format!("missed {count} events of {member} from {number} on")))
     }
 }
 
 impl Operator<'_> {
+    /// Starts the traffic of a step, and lets it get going.
+    pub(super) async fn start_traffic(&self) -> Checked {
+        let Some(traffic) = self.script.traffic else { return Ok(()) };
+        self.all.borrow_mut().events_left = traffic.count;
+        self.wait(ms(500)).await?;
+        self.all.borrow_mut().troubled_since = Some(self.sim.clock());
+        Ok(())
+    }
+
     /// Ends the traffic of a step. Then each process must get to the last event that any other one has.
     pub(super) async fn catch_up(&self) -> Checked {
         if self.script.traffic.is_none() {
             return Ok(());
         }
         self.all.borrow_mut().events_left = 0;
+        self.all.borrow_mut().troubled_since = None;
         self.wait(ms(10)).await?;
         let behind = |it: &Process, other: &Process| {
             other.inbox.last.iter().find_map(|(sender, theirs)| {
-                let ours = it.inbox.last.get(sender).max(it.inbox.before.get(sender))?;
+                let before = it.inbox.before.get(sender)?;
+                let ours = it.inbox.last.get(sender).map_or(before, |last| last.max(before));
                 (ours < theirs).then(|| format!("is at event {ours} of {}, and {} at {theirs}", sender.0, other.name))
             })
         };
@@ -132,5 +158,10 @@ impl Operator<'_> {
     }
 }
 
-/// The longest wait for an event, and time for the news to spread.
+/// The longest wait for an event.
+const GAP_WAIT: Duration = secs(30);
+/// A node that was alone for a while brings its events along when it joins.
+const OLD: Duration = secs(60);
+const IN_FLIGHT_MAX: u64 = 20;
+/// That wait, and time for the news to spread.
 const CATCH_UP: Duration = secs(40);

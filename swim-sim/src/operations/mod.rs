@@ -22,7 +22,7 @@ pub use self::delivery::Traffic;
 pub use self::script::{Back, Fault, Script, Step, Stop};
 
 /// The names of the rules. Each has a row in `docs/guarantees.md`.
-pub const RULES: [&str; 22] = [
+pub const RULES: [&str; 23] = [
     "one-cluster",
     "clusters-apart",
     "true-list",
@@ -38,6 +38,7 @@ pub const RULES: [&str; 22] = [
     "event-order",
     "event-or-missed",
     "event-retained",
+    "no-old-events",
     "repair-ends",
     "query-answered",
     "one-leader",

@@ -26,9 +26,11 @@ pub(super) struct Observers {
     /// The running processes, by machine.
     pub(super) running: BTreeMap<String, Process>,
     pub(super) broken: Option<Broken>,
-    /// How many user events are still to be sent in this step, and how many have been sent in all steps.
+    /// How many user events are still to be sent in this step, and when each one so far was sent.
     pub(super) events_left: u64,
-    pub(super) events_sent: u64,
+    pub(super) sent: Vec<Instant>,
+    /// When the current step began, unless the cluster is one again.
+    pub(super) troubled_since: Option<Instant>,
     /// See [`Traffic::is_forgetful`].
     pub(super) is_forgetful: bool,
     /// The last leader that was seen, and its token.
@@ -58,6 +60,7 @@ pub(super) struct Process {
     /// The members whose departure was reported after their process had ended.
     pub(super) buried: BTreeSet<Name>,
     pub(super) heard: BTreeSet<Box<[u8]>>,
+    pub(super) has_snapshot: bool,
     pub(super) inbox: Inbox,
     pub(super) own_events: u64,
     newest: BTreeMap<Name, u64>,
@@ -71,6 +74,7 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
     let Launch { options, traffic, voters, value } =
         all.borrow_mut().launches.remove(&machine).expect("it was launched");
     let (name, side) = (options.config.name.clone(), options.config.tags.get(CLUSTER).unwrap_or_default().to_owned());
+    let has_snapshot = options.snapshot.as_ref().is_some_and(|path| path.exists());
     let cluster = Cluster::<Simulated>::start(options).await.expect("the options are valid");
     let (mut events, mut watch, local) = (cluster.events(), cluster.watch(), cluster.local());
     cluster.set(VALUE, value.to_be_bytes()).expect("the value is short");
@@ -87,6 +91,7 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
         watched: Vec::new(),
         buried: BTreeSet::new(),
         heard: BTreeSet::new(),
+        has_snapshot,
         inbox: Inbox::default(),
         own_events: 0,
         newest: BTreeMap::new(),
@@ -94,7 +99,7 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
     all.borrow_mut().running.insert(machine.clone(), process);
     let mut listen = pin!(async {
         while let Some((event, origin)) = events.next_with_origin().await {
-            all.borrow_mut().note(&machine, |all| all.on_delivery(&machine, &event, origin));
+            all.borrow_mut().note(&machine, |all| all.on_delivery(&machine, runtime.now(), &event, origin));
             all.borrow_mut().note(&machine, |all| all.on_event(&machine, runtime.now(), event));
         }
     });

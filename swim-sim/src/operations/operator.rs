@@ -86,8 +86,7 @@ impl<'a> Operator<'a> {
             let calm = rng.duration_between(secs(5), secs(15));
             let done = async {
                 self.wait(calm).await?;
-                self.all.borrow_mut().events_left = self.script.traffic.map_or(0, |traffic| traffic.count);
-                self.wait(ms(if self.script.traffic.is_some() { 500 } else { 0 })).await?;
+                self.start_traffic().await?;
                 self.step(step).await?;
                 self.settle().await?;
                 self.catch_up().await

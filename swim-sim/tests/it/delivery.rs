@@ -152,13 +152,11 @@ fn both_sides_of_a_long_partition_get_the_events_of_the_other() {
 
 #[test]
 fn a_gap_that_nobody_can_fill_holds_later_events_for_30_seconds() {
-    let mut net = five(6, |_| ());
-    net.partition(&[&["n2"]]);
-    send(&mut net, "n2", 0..1, ms(0));
-    net.run_for(ms(1));
-    net.heal();
-    // The second event goes out before the first one is sent again.
-    send(&mut net, "n2", 1..2, ms(4));
+    let mut net = five(6, |config| config.serf.user_event_size_limit = 9216);
+    // An event that is too long for a packet leaves its sender only on request.
+    let long = UserEvent { name: b"0", payload: Some(&[7; 9000]), coalesce: false };
+    net.on("n2", |node, now| node.user_event(now, long)).expect("it is allowed");
+    send(&mut net, "n2", 1..2, ms(10));
     net.crash("n2");
     net.run_for(secs(29));
     assert_heard(&net, "n5", 0..0);
@@ -189,10 +187,12 @@ fn a_restart_with_a_snapshot_brings_only_the_events_since_the_crash() {
         net.start("late");
         net.join("late", "n5");
         net.run_for(secs(10));
+        let snapshot = net.world().snapshot(net.host("late")).to_vec();
         net.crash("late");
         let count = if codec == Codec::Native { 2000 } else { 20 };
         send(&mut net, "n5", 10..count, ms(20));
-        net.restart("late");
+        let late = net.restart("late");
+        net.world_mut().restore(late, &snapshot);
         net.run_for(secs(30));
         let mut heard = heard(&net, "late");
         heard.sort_unstable();

@@ -320,7 +320,7 @@ impl Core {
         }
         let digest = ProbeDigest::read(more).filter(|_| is_native);
         let with_generations = digest.is_some_and(|digest| digest.generations != self.swim.generations_sum());
-        let with_logs = sender.is_some_and(|sender| self.roster.capabilities(sender).generations);
+        let with_logs = digest.is_some() || sender.is_some_and(|sender| self.roster.capabilities(sender).generations);
         let with_gossip = !is_native || sender.is_some();
         let (mut cx, swim, _) = self.parts(now);
         // In a tunnel, a repeated ping means that the tunnel was being opened, and not that our answer was lost.

@@ -10,6 +10,7 @@ use crate::node::input::ExchangeError;
 use crate::node::stream::Stream;
 use crate::node::stream::negotiation::WireChoice;
 use crate::node::stream::role::{Dial, Initiator, Purpose, Role};
+use crate::serf::Serf;
 use crate::serf::config::Life;
 use crate::serf::user_event::History;
 use crate::swim::anti_entropy::push_pull::{FullState, MergeError};
@@ -220,7 +221,10 @@ impl Core {
         let (join, automatic) = (purpose != Purpose::Repair, !purpose.unites());
         let mut user_state = Vec::new();
         let room = MESSAGE_LEN_MAX.saturating_sub(members.len_max());
-        let left_out = self.serf.encode_state(now, &self.roster, room, &mut user_state);
+        // The peer would take our recent events for those of a node that joins it, although they may be older than it.
+        let is_finding = purpose == Purpose::Unite && self.serf.user_events.has_merged && self.serf.logs.is_some();
+        let encode = if is_finding { Serf::encode_members } else { Serf::encode_state };
+        let left_out = encode(&self.serf, now, &self.roster, room, &mut user_state);
         left_out + members.encode(join, automatic, &user_state, MESSAGE_LEN_MAX, out)
     }
 

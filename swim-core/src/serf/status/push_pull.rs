@@ -22,6 +22,16 @@ impl Serf {
     /// who invents members could make the state longer than any receiver accepts. The part without members and events
     /// is always included, even if it is longer than `len_max`. Returns the number of omitted members and events.
     pub(crate) fn encode_state(&self, now: Instant, roster: &Roster, len_max: usize, out: &mut Vec<u8>) -> u64 {
+        self.encode_parts(now, roster, (len_max, Part::None), out)
+    }
+
+    /// Like [`encode_state`](Self::encode_state), but without the recent user events.
+    pub(crate) fn encode_members(&self, now: Instant, roster: &Roster, len_max: usize, out: &mut Vec<u8>) -> u64 {
+        self.encode_parts(now, roster, (len_max, Part::UserEvents), out)
+    }
+
+    /// Encodes at most the parts before `end`.
+    fn encode_parts(&self, now: Instant, roster: &Roster, (len_max, end): (usize, Part), out: &mut Vec<u8>) -> u64 {
         let mut logs = self.encode_logs(now);
         let len_max = len_max.saturating_sub(logs.len());
         let heads_len = logs.len();
@@ -29,6 +39,7 @@ impl Serf {
             self.encode_event_headers(now, &mut logs);
         }
         let (fitting, left_out) = self.fitting(roster, len_max, logs.len() - heads_len);
+        let fitting = fitting.min(end);
         let sent = || self.records.iter().filter(|(_, record)| Part::of(record) < fitting);
         let statuses = Counted {
             len: if fitting >= Part::UserEvents { self.records.len() } else { sent().count() },

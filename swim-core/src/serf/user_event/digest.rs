@@ -138,7 +138,7 @@ impl Events<'_> {
             self.codec.encode_serf_user_event(&content.at(ltime), out);
             write_origin(self.codec, origin, out);
             let header = self.logs.zip(numbered).and_then(|(logs, at)| logs.header(self.now, at.log, at.position));
-            header.iter().for_each(|header| header.stamp.write(out));
+            header.iter().for_each(|header| header.write(out));
         }
     }
 }

@@ -56,8 +56,9 @@ impl Serf {
             return false;
         }
         let log = self.logs.as_mut().and_then(|logs| logs.hear_of(cx.now, header, None, true));
-        let entry = log.map(|log| (log, self.make_entry(cx.now, event, header)));
-        if let Some((logs, (log, entry))) = self.logs.as_mut().zip(entry) {
+        // A comparison of recent events ends only if we also remember those that we leave out.
+        let entry = (log.is_some() || path == Path::Repair).then(|| self.make_entry(cx.now, event, header));
+        if let (Some(logs), Some(log), Some(entry)) = (&mut self.logs, log, entry) {
             logs.accept(cx.now, log, entry, path != Path::Repair);
         }
         self.follow_logs(cx);

@@ -74,6 +74,11 @@ impl<'a> Header<'a> {
         native::write(&(self.ltime, self.age), out);
     }
 
+    /// Reads what follows the stamp of a user event: the rest of a header if anti-entropy has sent it, or nothing.
+    pub(crate) fn read_age(reader: &mut Reader<'_>) -> u64 {
+        if reader.remaining() == 0 { 0 } else { native::read(reader).map_or(0, |(_, age): (u64, u64)| age) }
+    }
+
     /// Reads a list item: a header, or the byte 0. A header never begins with 0.
     pub(crate) fn read_optional(reader: &mut Reader<'a>) -> Option<Self> {
         if reader.rest().first() == Some(&NO_HEADER) { reader.u8().ok().and(None) } else { Self::read(reader) }

@@ -187,7 +187,10 @@ impl Logs {
         if position.number < log.next() || log.has_next() {
             return;
         }
-        gap.passed = Some(gap.passed.filter(|passed| passed.number < position.number).unwrap_or(position));
+        // An event is at least as old as any later one.
+        let sent = gap.passed.map_or(position.sent, |passed| passed.sent.min(position.sent));
+        let first = gap.passed.filter(|passed| passed.number < position.number).unwrap_or(position);
+        gap.passed = Some(Position { sent, ..first });
         if !gap.lacking.contains(&by) && gap.lacking.len() < WITNESSES {
             gap.due = now;
         }

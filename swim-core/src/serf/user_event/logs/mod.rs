@@ -144,12 +144,15 @@ impl Logs {
         let is_unwanted = self.is_before_our_time(now, position);
         let (is_own, has_room) = (id == self.own, self.held_bytes < self.held_bytes_max());
         let log = self.open(now, id, &header.stamp, position, is_here)?;
-        if position.number <= log.done.number || log.held.contains_key(&position.number) {
+        if position.number <= log.done.number {
             return None;
         }
         // If an event in our own log is not from us, our next one has to take a higher number.
         if is_own || is_unwanted && !log.has_begun {
             self.leave_out(now, id, position);
+            return None;
+        }
+        if log.held.contains_key(&position.number) {
             return None;
         }
         log.known = log.known.max(position.number);

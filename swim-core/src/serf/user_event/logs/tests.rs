@@ -75,6 +75,17 @@ fn the_waits_for_several_holes_do_not_add_up_and_a_pause_does_not_count() {
     assert!(!arrive(&mut logs, at(128_000), &header(b"a", 1), 1), "it would be out of order");
 }
 
+/// Copies that have waited in a gossip queue look younger than they are.
+#[test]
+fn word_of_its_true_age_leaves_out_an_event_that_is_held() {
+    let mut logs = logs(&Config::default());
+    for number in [5, 6] {
+        arrive(&mut logs, at(1000), &header(b"a", number), 1);
+    }
+    logs.hear_of(at(1000), &Header { age: 9_000_000, ..header(b"a", 5) }, None, false);
+    assert_eq!(told(&mut logs), [(6, 0)]);
+}
+
 #[test]
 fn a_backlog_is_delivered_in_portions() {
     let mut logs = logs(&Config::default());
