@@ -8,7 +8,7 @@ use crate::ids::MemberId;
 use crate::node::Core;
 use crate::node::input::ExchangeError;
 use crate::rate::Backoff;
-use crate::serf::user_event::logs::Ask;
+use crate::serf::user_event::logs::{Ask, Source};
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::message::StreamMessage;
@@ -70,16 +70,22 @@ impl Core {
     fn next_ask(&mut self, now: Instant) -> Option<Ask> {
         let ranges_max = (self.room_for_step().saturating_sub(REQUEST_LEN_MAX) / WANTED_LEN_MAX).max(1);
         let (cx, swim, serf) = self.parts(now);
-        let logs = serf.logs.as_mut()?;
-        logs.settling = swim.dissemination.settling_time();
-        logs.next_ask(now, ranges_max, |informant, sender, lacking| {
+        let (logs, coordinates) = (serf.logs.as_mut()?, serf.coordinates.as_ref());
+        let distance = |id| coordinates.and_then(|all| Some(all.get(id)?.distance_to(&all.own())));
+        logs.next_ask(now, ranges_max, |source, lacking| {
             let is_fit = |id: MemberId| cx.roster.capabilities(id).generations && !lacking.contains(&id);
-            let preferred = informant.into_iter().chain(sender.and_then(|name| cx.roster.find(name)));
-            let mut preferred = preferred.filter(|id| *id != swim.local() && swim.is_active(*id) && is_fit(*id));
+            let preferred = match source {
+                Source::Informant(id) => Some(id),
+                Source::Near => {
+                    let some = swim.choose(cx.targets, NEAREST_OF, is_fit);
+                    some.into_iter().min_by_key(|id| distance(*id).unwrap_or(Duration::MAX))
+                }
+                Source::Sender(name) => cx.roster.find(name),
+                Source::Any => None,
+            };
             // A few draws usually find one. If they do not, look at all members.
-            preferred
-                .next()
-                .or_else(|| [1, swim.active()].iter().find_map(|k| swim.choose(cx.targets, *k, is_fit).pop()))
+            let any = || [1, swim.active()].iter().find_map(|count| swim.choose(cx.targets, *count, is_fit).pop());
+            preferred.filter(|id| *id != swim.local() && swim.is_active(*id) && is_fit(*id)).or_else(any)
         })
     }
 
@@ -163,6 +169,8 @@ impl Core {
     }
 }
 
+/// A near member is the nearest of this many.
+const NEAREST_OF: usize = 32;
 /// More events than this are requested on a stream.
 const FEW: u64 = 32;
 /// Limits of [`EventFetch::room`], in bytes. The longest event fits into the minimum.

@@ -94,7 +94,7 @@ pub(crate) struct Serf {
     member_coalescer: MemberCoalescer,
     user_coalescer: UserCoalescer,
     events: EventQueue,
-    coordinates: Option<Coordinates>,
+    pub(crate) coordinates: Option<Coordinates>,
     coordinate_rng: Rng,
     /// Maximum length in bytes of a message that fits into a packet.
     message_len_max: usize,

@@ -201,6 +201,11 @@ impl Election {
                     Some(vote) if !is_of_candidate(vote) => {
                         let holder = vote.holder.clone();
                         send(from, Message::Refuse { holder: holder.as_bytes() });
+                        // The holder may have given up, and its `Release` may be lost. Then it answers with another.
+                        if self.participants.known.get(&holder).is_some_and(|holder| holder.terms.is_some()) {
+                            let (run, number) = (vote.run, vote.number);
+                            send(&holder, Message::Vote { run, number, terms: self.terms(now) });
+                        }
                         if has_lost {
                             send(from, Message::Ask { run: self.run, number: self.number(now), terms });
                         }

@@ -95,6 +95,20 @@ fn events_come_in_order_under_loss() {
     });
 }
 
+/// The acks that a sender reads after its pause must not look like a long round trip.
+#[test]
+fn a_sender_that_has_stood_still_repeats_a_lost_packet_quickly() {
+    let mut net = five(13, |_| ());
+    send(&mut net, "n1", 0..1, ms(0));
+    net.pause("n1", ms(2500));
+    net.run_for(secs(3));
+    net.partition(&[&["n1"]]);
+    send(&mut net, "n1", 1..2, ms(2));
+    net.heal();
+    net.run_for(ms(300));
+    net.names().iter().for_each(|name| assert_heard(&net, name, 0..2));
+}
+
 #[test]
 fn beyond_the_retention_the_count_is_exact() {
     let by_age = |config: &mut Config| config.serf.event_retention = secs(10);

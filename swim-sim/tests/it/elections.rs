@@ -34,7 +34,9 @@ fn the_handover_after_a_leave_takes_under_a_second_despite_loss() {
         let names = &NAMES[..3 + rng.below(3) as usize];
         all.start(names, rng, |_| {}).await;
         all.lose(0.05);
-        let leaders = elect(all, names, names.len());
+        // With the larger size, the next leader needs every vote.
+        let size = [names.len(), 2 * names.len() - 3][rng.below(2) as usize];
+        let leaders = elect(all, names, size);
         all.sim.sleep(ms(4000 + rng.below(6000))).await;
         let (old, before) = leading(&leaders).expect("one leads");
         let leave = async {

@@ -77,6 +77,7 @@ impl Serf {
         events.settled.after = settling;
         if let Some(logs) = &mut self.logs {
             logs.settling = settling;
+            events.settled.after = logs.patience(now);
         }
         let Some(logs) = self.logs.as_mut().filter(|_| has_logs) else {
             return events.digest(&self.config, now, current);

@@ -38,6 +38,17 @@ pub(crate) struct Ask {
     pub(crate) wanted: Vec<Wanted>,
 }
 
+/// Whom we would like to ask.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Source<'a> {
+    Informant(MemberId),
+    /// A member near us, because the longest links are the most likely to be congested.
+    Near,
+    /// The member with this name.
+    Sender(&'a [u8]),
+    Any,
+}
+
 impl Ask {
     /// The number of wanted events.
     pub(crate) fn count(&self) -> u64 {
@@ -71,7 +82,8 @@ impl Logs {
     /// Begins to wait, unless we do already. The events are usually on their way. But an `informant` has them, and has
     /// told us so long after they were sent.
     pub(super) fn note_gap(&mut self, now: Instant, id: LogId, informant: Option<MemberId>) {
-        let gap = self.gaps.entry(id).or_insert_with(|| Gap::new(now, now + self.settling));
+        let patience = self.patience(now);
+        let gap = self.gaps.entry(id).or_insert_with(|| Gap::new(now, now + patience));
         if informant.is_some_and(|informant| !gap.lacking.contains(&informant)) {
             (gap.informant, gap.due) = (informant, now);
         }
@@ -79,9 +91,25 @@ impl Logs {
         self.wake_at(due);
     }
 
+    /// How long to leave a gap to the tree. Under congestion, events overtake each other by seconds, and requests would
+    /// only add to it. So this adapts like the reordering window of RACK (RFC 8985).
+    pub(in crate::serf::user_event) fn patience(&self, now: Instant) -> Duration {
+        let (reordering, since) = self.reordering;
+        self.settling.max(if now - since < REORDERING_LASTS { reordering * 2 } else { Duration::ZERO })
+    }
+
+    /// Like [`note_progress`](Self::note_progress), if the event has come by itself.
+    pub(super) fn note_filled(&mut self, now: Instant, id: LogId) {
+        let waited = self.gaps.get(&id).map(|gap| (gap.waited + (now - gap.counted)).min(REORDERING_MAX));
+        if let Some(waited) = waited.filter(|waited| *waited * 4 > self.patience(now)) {
+            self.reordering = (waited.max(self.patience(now) / 2), now);
+        }
+        self.note_progress(now, id);
+    }
+
     pub(super) fn note_progress(&mut self, now: Instant, id: LogId) {
+        let due = now + self.patience(now);
         let Some(gap) = self.gaps.get_mut(&id) else { return };
-        let due = now + self.settling;
         *gap = Gap { informant: gap.informant, given_up: gap.given_up, ..Gap::new(now, due) };
         self.wake_at(due);
     }
@@ -111,12 +139,12 @@ impl Logs {
     }
 
     /// Returns the request that is due, with at most `ranges_max` ranges. `choose` returns a live member that can be
-    /// asked and is not among the given ones; the one with the given name, if possible.
+    /// asked and is not among the given ones; from the given source, if possible.
     pub(crate) fn next_ask(
         &mut self,
         now: Instant,
         ranges_max: usize,
-        mut choose: impl FnMut(Option<MemberId>, Option<&[u8]>, &[MemberId]) -> Option<MemberId>,
+        mut choose: impl FnMut(Source<'_>, &[MemberId]) -> Option<MemberId>,
     ) -> Option<Ask> {
         let is_full = self.held_bytes >= self.held_bytes_max();
         let mut due: Vec<_> = self.gaps.iter().map(|(id, gap)| (gap.due, *id)).collect();
@@ -136,10 +164,15 @@ impl Logs {
                 continue;
             }
             // The sender is the surest source, but if all members asked it first, they would flood it.
-            let sender = (gap.tries % 2 == 1).then(|| log.name.as_bytes());
+            let source = match (gap.informant, gap.tries) {
+                (Some(informant), _) => Source::Informant(informant),
+                (None, 0 | 1) => Source::Near,
+                (None, tries) if tries % 2 == 0 => Source::Sender(log.name.as_bytes()),
+                (None, _) => Source::Any,
+            };
             let mut member = ask.as_ref().map(|ask| ask.member);
             if member.is_none() || gap.passed.is_some() {
-                let fresh = choose(gap.informant, sender, &gap.lacking);
+                let fresh = choose(source, &gap.lacking);
                 if let Some(passed) = gap.passed
                     && (fresh.is_none() || gap.lacking.len() >= WITNESSES)
                     && (gap.waited >= REUNION || self.is_before_join(now, passed))
@@ -150,7 +183,7 @@ impl Logs {
                 }
                 member = member.or(fresh);
             }
-            let member = member.or_else(|| choose(None, None, &[]));
+            let member = member.or_else(|| choose(Source::Any, &[]));
             if let Some(member) = member {
                 let wanted = &mut ask.get_or_insert_with(|| Ask { member, wanted: Vec::new() }).wanted;
                 let holes = log.holes().take((ranges_max - wanted.len()).min(if is_full { 1 } else { HOLES_MAX }));
@@ -219,6 +252,9 @@ const GAP_WAIT_MAX: Duration = Duration::from_secs(30);
 const WITNESSES: usize = 16;
 /// But not before this time, because after an outage, we may not know yet which members are alive.
 const REUNION: Duration = Duration::from_secs(2);
+/// The limit of the remembered reordering, and how long it is remembered.
+const REORDERING_MAX: Duration = Duration::from_secs(2);
+const REORDERING_LASTS: Duration = Duration::from_secs(10);
 /// The longest pause between two requests for the same events.
 const TICK: Duration = Duration::from_secs(1);
 /// Maximum number of ranges of one log in a request.

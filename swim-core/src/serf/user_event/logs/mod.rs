@@ -13,8 +13,8 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-pub(crate) use self::gaps::Ask;
 use self::gaps::Gap;
+pub(crate) use self::gaps::{Ask, Source};
 pub(in crate::serf) use self::log::{Content, Entry, Position};
 use self::log::{Log, Micros, micros};
 use crate::ids::{Generation, LamportTime, MemberId};
@@ -51,6 +51,8 @@ pub(crate) struct Logs {
     wake: Option<Instant>,
     /// How long an event normally takes to reach all members.
     pub(crate) settling: Duration,
+    /// How long the tree has recently taken to fill a gap, and when that was.
+    reordering: (Duration, Instant),
     output: VecDeque<Output>,
 }
 
@@ -106,6 +108,7 @@ impl Logs {
             known_sum: None,
             wake: None,
             settling: SETTLING_MIN,
+            reordering: (Duration::ZERO, now),
             output: VecDeque::new(),
         }
     }
@@ -176,7 +179,7 @@ impl Logs {
             if is_complete && self.gaps.is_empty() {
                 return;
             }
-            self.note_progress(now, id);
+            self.note_filled(now, id);
         } else {
             self.held_bytes += entry.size();
             log.held.insert(entry.position.number, entry);

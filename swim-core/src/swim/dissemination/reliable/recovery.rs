@@ -29,10 +29,12 @@ impl Reliable {
         cx.timers.disarm(Timer::Retransmit(packet_id.number));
         self.unresponsive.on_ack(cx.now);
         let has_backlog = self.has_backlog(cx.now, &sent);
+        // An ack that seems to come much later than its timer was due has waited while our process stood still.
+        let rtt_max = (self.timeout_of(sent.to, sent.departure) * 4).max(LATE_MAX * sent.timeouts.min(1));
         let peer = &mut self.peers[sent.to as usize];
         let first = usize::from(packet_id.copy).checked_sub(1);
         if let Some(at) = first.and_then(|copy| sent.times.get(copy)).filter(|_| packet_id.copy <= sent.copies) {
-            let rtt = cx.now - *at;
+            let rtt = (cx.now - *at).min(rtt_max);
             self.typical.note(rtt);
             peer.rtt.note(rtt);
         }
