@@ -79,14 +79,15 @@ class Cluster:
 
     def hear(self):
         """Waits until every member has received all events."""
-        for agent, other in zip(self.agents, self.agents[1:] + self.agents):
+        for agent in self.agents:
             asked = time.monotonic() + 2
             while missing := set(range(self.told)) - set(heard(agent)):
                 if time.monotonic() > asked + 10:
                     raise Broken(f"{agent} misses events {sorted(missing)} of {self.told}")
                 if time.monotonic() > asked:
-                    # Gossip may miss a member that is just rejoining, until the next full exchange. Start one now.
-                    agent.must("join", "-replay", other.ip)
+                    # Gossip to or from a member that is just rejoining may be lost, until the next full exchange with
+                    # a member that has the event. Start these now.
+                    agent.must("join", "-replay", *(other.ip for other in self.agents if other is not agent))
                 time.sleep(0.05)
 
     def agree(self, tags):

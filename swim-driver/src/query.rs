@@ -232,8 +232,8 @@ impl<R: Runtime> Answers<R> {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
-    /// let mut answers = cluster.query(Query { name: b"load", timeout: Some(Duration::from_millis(100)), ..Query::default() })?;
-    /// assert_eq!(answers.next().await, None, "nobody has an answer");
+    /// let mut answers = cluster.query(Query { name: b"load", timeout: Some(Duration::from_millis(100)),
+    /// ..Query::default() })?; assert_eq!(answers.next().await, None, "nobody has an answer");
     /// # Ok(())
     /// # }
     /// ```

@@ -110,7 +110,7 @@ impl<R: Runtime> Member<R> {
                     QueryAnswer::Response { from, payload } => {
                         asked.responses.push((from.to_string(), payload.into_vec()));
                     }
-                    _ => panic!("not an answer: {answer:?}"),
+                    QueryAnswer::AllAnswered | _ => panic!("not an answer: {answer:?}"),
                 }
             }
             asked.took = start.elapsed();

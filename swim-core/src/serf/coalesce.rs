@@ -199,8 +199,10 @@ pub(crate) struct UserCoalescer {
 #[derive(Debug)]
 struct Latest {
     time: LamportTime,
-    payloads: Vec<(Option<Box<[u8]>>, Option<EventOrigin>)>,
+    payloads: Vec<(Payload, Option<EventOrigin>)>,
 }
+
+type Payload = Option<Box<[u8]>>;
 
 impl UserCoalescer {
     /// `max` is the number of events that can be delayed at the same time. When it is reached, the window closes, and

@@ -213,7 +213,7 @@ impl Serf {
             self.snapshot.on_user_event(cx.stats, LamportTime(start.0.saturating_sub(1)));
         }
         if let Some(logs) = self.logs.as_mut().filter(|_| is_first) {
-            logs.on_first_contact(cx.now, start.filter(|_| rest.remaining() == 0));
+            logs.on_first_contact(cx.now, start.max(self.user_events.restored).filter(|_| rest.remaining() == 0));
         }
         let heads: Vec<_> = core::iter::from_fn(|| Header::read_optional(rest)).collect();
         let mut numbered = Vec::new();

@@ -1,7 +1,7 @@
 //! Tests that every user event arrives, or is reported as missed: `docs/protocol/events.md`.
 
-use std::ops::Range;
-use std::time::Duration;
+use core::ops::Range;
+use core::time::Duration;
 
 use swim_core::{Codec, Config, Event, Status, UserEvent};
 use swim_sim::network::{Fault, Route};
@@ -72,7 +72,7 @@ fn a_member_that_was_cut_off_gets_all_events_in_order() {
 fn events_are_fetched_if_only_one_transport_works() {
     for fault in [Fault::TcpBlocked, Fault::UdpBlocked, Fault::Mtu(576)] {
         let mut net = five(2, |_| ());
-        net.impose(Route::all(), fault.clone());
+        net.impose(Route::all(), fault);
         net.run_for(secs(10));
         net.partition(&[&["n4"]]);
         send(&mut net, "n2", 0..2000, ms(5));
@@ -99,14 +99,54 @@ fn events_come_in_order_under_loss() {
 #[test]
 fn a_sender_that_has_stood_still_repeats_a_lost_packet_quickly() {
     let mut net = five(13, |_| ());
-    send(&mut net, "n1", 0..1, ms(0));
+    send(&mut net, "n1", 0..30, ms(20));
+    send(&mut net, "n1", 30..31, ms(0));
     net.pause("n1", ms(2500));
     net.run_for(secs(3));
     net.partition(&[&["n1"]]);
-    send(&mut net, "n1", 1..2, ms(2));
+    send(&mut net, "n1", 31..32, ms(2));
     net.heal();
-    net.run_for(ms(300));
-    net.names().iter().for_each(|name| assert_heard(&net, name, 0..2));
+    net.run_for(ms(100));
+    net.names().iter().for_each(|name| assert_heard(&net, name, 0..32));
+}
+
+/// A member without the native protocol passes events on as earlier versions do, in full states without numbers.
+#[test]
+fn with_older_members_each_event_comes_once() {
+    for_seeds(0..6, |seed| {
+        let mut net =
+            five(seed, |config| config.swim.baseline.gossip_only = ["n1", "n3"].iter().any(|old| config.name == *old));
+        net.set_loss(0.1);
+        net.partition(&[&["n4"], &["n1"]]);
+        for round in 0..20 {
+            for (sender, number) in ["n1", "n2", "n3", "n4"].into_iter().zip(round * 4..) {
+                send(&mut net, sender, number..number + 1, ms(500));
+            }
+        }
+        net.heal();
+        net.run_for(secs(400));
+        for name in net.names() {
+            let mut heard = heard(&net, &name);
+            heard.sort_unstable();
+            assert_eq!((heard, missed(&net, &name)), (Vec::from_iter(0..80), 0), "{name}");
+        }
+    });
+}
+
+#[test]
+fn an_event_that_is_still_gossiped_does_not_come_again_after_a_restart() {
+    for_seeds(0..20, |seed| {
+        let mut net =
+            five(seed, |config| config.swim.baseline.gossip_only = config.name != "n2" && config.name != "n4");
+        send(&mut net, "n2", 0..1, ms(5));
+        assert_heard(&net, "n4", 0..1);
+        let snapshot = net.world().snapshot(net.host("n4")).to_vec();
+        net.crash("n4");
+        let again = net.restart("n4");
+        net.world_mut().restore(again, &snapshot);
+        net.run_for(secs(60));
+        assert_heard(&net, "n4", 0..0);
+    });
 }
 
 #[test]

@@ -29,7 +29,7 @@ impl Serf {
     pub(in crate::serf) fn reset_logs(&mut self, cx: &Cx<'_>) {
         let (name, generation) = (cx.roster.slot(self.local).name.as_bytes(), cx.roster.generation(self.local));
         self.logs = (generation != Generation::NONE).then(|| Logs::new(cx.now, &self.config, name, generation));
-        self.logs.iter_mut().zip(self.user_events.restored).for_each(|(logs, time)| logs.replay_from = time);
+        self.logs.iter_mut().zip(self.user_events.restored).for_each(|(logs, time)| logs.resume(time));
     }
 
     /// Delivers an event of ours, and appends its stamp to the `encoded` event.
@@ -209,6 +209,6 @@ impl Serf {
     /// Asks for the events from before our join, from this Lamport time on, because an earlier run has not got them.
     pub(in crate::serf) fn resume_events(&mut self, time: LamportTime) {
         self.user_events.restored = Some(time);
-        self.logs.iter_mut().for_each(|logs| logs.replay_from = time);
+        self.logs.iter_mut().for_each(|logs| logs.resume(time));
     }
 }

@@ -129,7 +129,7 @@ impl Logs {
                 let next = Position { number: log.next(), sent: micros(now), ..log.done };
                 match held.map(Position::before).or(gap.passed).or(gap.is_stuck.then_some(next)) {
                     Some(lost) => gap.given_up = Some(lost),
-                    // Nothing is held back, and whoever has the events is out of reach. A later digest shows them.
+                    // Nothing is held back, and no member with the events is in reach. A later digest shows them.
                     None => log.known = log.done.number,
                 }
                 self.release(now, id);

@@ -39,8 +39,9 @@ pub(crate) struct Logs {
     /// When we first met our cluster. Earlier events are meant for us only from the Lamport time `replay_from` on.
     joined: Micros,
     pub(super) replay_from: LamportTime,
-    /// The event clock of the member that we joined through, if it was too old to tell us its logs.
-    joined_clock: LamportTime,
+    /// Events before this Lamport time are left out whatever their age seems to be: a copy that is still being gossiped
+    /// looks new. This is needed until a member has told us its logs, which older versions cannot do.
+    start: LamportTime,
     /// Logs whose last event was sent until then may have been forgotten to make room.
     evicted: Micros,
     swept: Instant,
@@ -101,7 +102,7 @@ impl Logs {
             retained_bytes_max: config.event_retention_bytes,
             joined: micros(now),
             replay_from: LamportTime(u64::MAX),
-            joined_clock: LamportTime(0),
+            start: LamportTime(0),
             evicted: Micros::MIN,
             swept: now,
             credit: Credit { left: burst, max: burst, since: micros(now) },
@@ -113,10 +114,15 @@ impl Logs {
         }
     }
 
-    /// Must be called when we merge the state of another member for the first time. If we skip its history, but it is
-    /// too old to have logs, `clock` is its event clock.
-    pub(super) fn on_first_contact(&mut self, now: Instant, clock: Option<LamportTime>) {
-        (self.joined, self.joined_clock) = (micros(now), clock.unwrap_or_default());
+    /// Must be called when we merge the state of another member for the first time. If that member has no logs,
+    /// `start` is the Lamport time of the first event that is meant for us.
+    pub(super) fn on_first_contact(&mut self, now: Instant, start: Option<LamportTime>) {
+        (self.joined, self.start) = (micros(now), start.unwrap_or_default());
+    }
+
+    /// Asks for the events from this Lamport time on, even if they are from before our join.
+    pub(super) fn resume(&mut self, time: LamportTime) {
+        (self.replay_from, self.start) = (time, time);
     }
 
     /// The number for our next event.
@@ -294,7 +300,7 @@ impl Logs {
 
     /// Whether an event is not meant for us, if its log has not begun.
     fn is_before_our_time(&self, now: Instant, position: Position) -> bool {
-        position.ltime < self.joined_clock
+        position.ltime < self.start
             || position.sent <= self.forgotten(now)
             || self.is_before_join(now, position) && position.ltime < self.replay_from
     }
