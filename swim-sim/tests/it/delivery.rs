@@ -6,6 +6,7 @@ use core::time::Duration;
 use swim_core::{Codec, Config, Event, Status, UserEvent};
 use swim_sim::network::{Fault, Route};
 use swim_sim::operations::{self, Script, Step, Traffic};
+use swim_sim::plan::NetworkPlan;
 use swim_sim::{TestNet, for_seeds, ms, secs};
 
 /// Five members that keep a snapshot.
@@ -299,6 +300,14 @@ fn an_event_that_is_too_long_for_a_packet_keeps_its_place() {
     net.on("n5", |node, now| node.user_event(now, long)).expect("it is allowed");
     send(&mut net, "n5", 2..3, secs(2));
     net.names().iter().for_each(|name| assert_heard(&net, name, 0..3));
+}
+
+/// In the first, a restarted seed alone has its earliest events, and a member learns late that the seed is back. In the
+/// second, events come while a request for earlier ones is overdue.
+#[test]
+fn what_the_swarm_has_found() {
+    assert_eq!(Script::generate(3529).run(), Ok(()));
+    NetworkPlan::generate(1019).run().unwrap_or_else(|failure| panic!("{failure}"));
 }
 
 #[test]

@@ -106,7 +106,8 @@ impl Serf {
                     self.handle_header(cx, &header, None);
                     let id = LogId::of(header.stamp.name, header.stamp.generation);
                     if let Some(logs) = self.logs.as_mut().filter(|_| ask.is_some()) {
-                        logs.note_passed(cx.now, id, member, Position::of(cx.now, &header));
+                        let by = (member, cx.roster.is_called(member, header.stamp.name));
+                        logs.note_passed(cx.now, id, by, Position::of(cx.now, &header));
                     }
                     (last, log) = (Some(header.stamp), Some(id));
                 }

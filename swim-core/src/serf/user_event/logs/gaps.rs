@@ -25,6 +25,8 @@ pub(super) struct Gap {
     lacking: Vec<MemberId>,
     /// Some of them have gone past it. None of those has an event from ours up to this one.
     passed: Option<Position>,
+    /// Whether the sender is one of them.
+    has_sender_passed: bool,
     /// Whether a member has it, but could not send it.
     is_stuck: bool,
     /// We do not wait for the events up to this one.
@@ -66,6 +68,7 @@ impl Gap {
             informant: None,
             lacking: Vec::new(),
             passed: None,
+            has_sender_passed: false,
             is_stuck: false,
             given_up: None,
         }
@@ -82,13 +85,17 @@ impl Logs {
     /// Begins to wait, unless we do already. The events are usually on their way. But an `informant` has them, and has
     /// told us so long after they were sent.
     pub(super) fn note_gap(&mut self, now: Instant, id: LogId, informant: Option<MemberId>) {
-        let patience = self.patience(now);
-        let gap = self.gaps.entry(id).or_insert_with(|| Gap::new(now, now + patience));
-        if informant.is_some_and(|informant| !gap.lacking.contains(&informant)) {
-            (gap.informant, gap.due) = (informant, now);
+        if !self.gaps.contains_key(&id) {
+            let due = now + self.patience(now);
+            self.gaps.insert(id, Gap::new(now, due));
+            self.wake_at(due);
         }
-        let due = gap.due;
-        self.wake_at(due);
+        if let Some(gap) = self.gaps.get_mut(&id)
+            && informant.is_some_and(|informant| !gap.lacking.contains(&informant))
+        {
+            (gap.informant, gap.due) = (informant, now);
+            self.wake_at(now);
+        }
     }
 
     /// How long to leave a gap to the tree. Under congestion, events overtake each other by seconds, and requests would
@@ -173,9 +180,10 @@ impl Logs {
             let mut member = ask.as_ref().map(|ask| ask.member);
             if member.is_none() || gap.passed.is_some() {
                 let fresh = choose(source, &gap.lacking);
+                let wait_min = if gap.has_sender_passed { REUNION } else { REUNION_WITH_SENDER };
                 if let Some(passed) = gap.passed
                     && (fresh.is_none() || gap.lacking.len() >= WITNESSES)
-                    && (gap.waited >= REUNION || self.is_before_join(now, passed))
+                    && (gap.waited >= wait_min || self.is_before_join(now, passed))
                 {
                     self.gaps.entry(id).and_modify(|gap| gap.given_up = Some(passed));
                     self.release(now, id);
@@ -213,7 +221,7 @@ impl Logs {
         &mut self,
         now: Instant,
         id: LogId,
-        by: MemberId,
+        (by, is_sender): (MemberId, bool),
         position: Position,
     ) {
         let (Some(gap), Some(log)) = (self.gaps.get_mut(&id), self.logs.get(&id)) else { return };
@@ -224,6 +232,7 @@ impl Logs {
         let sent = gap.passed.map_or(position.sent, |passed| passed.sent.min(position.sent));
         let first = gap.passed.filter(|passed| passed.number < position.number).unwrap_or(position);
         gap.passed = Some(Position { sent, ..first });
+        gap.has_sender_passed |= is_sender;
         if !gap.lacking.contains(&by) && gap.lacking.len() < WITNESSES {
             gap.due = now;
         }
@@ -252,6 +261,8 @@ const GAP_WAIT_MAX: Duration = Duration::from_secs(30);
 const WITNESSES: usize = 16;
 /// But not before this time, because after an outage, we may not know yet which members are alive.
 const REUNION: Duration = Duration::from_secs(2);
+/// The same, while we have not heard from the sender, which may be the only member that has the event.
+const REUNION_WITH_SENDER: Duration = Duration::from_secs(10);
 /// The limit of the remembered reordering, and how long it is remembered.
 const REORDERING_MAX: Duration = Duration::from_secs(2);
 const REORDERING_LASTS: Duration = Duration::from_secs(10);
