@@ -91,6 +91,15 @@ fn our_own_is_told_at_once_and_spread() {
     assert_eq!(scene.serf.poll_event(), None, "it comes back to us");
 }
 
+/// Otherwise we would ask an older member for the events from before our join again and again.
+#[test]
+fn a_span_with_ignored_events_is_not_compared() {
+    let mut scene = Scene::of(Config::default(), Codec::Native);
+    scene.serf.user_events.ignore_before(LamportTime(5));
+    let mut sum = |from| scene.serf.event_sum(scene.parts.now, Span { from: LamportTime(from), to: LamportTime(9) });
+    assert_eq!((sum(4), sum(5)), (None, Some(0)));
+}
+
 /// With an `event_buffer` of 4, the events of the last four Lamport times are remembered, and each of them is reported
 /// and passed on only once. Older events are ignored.
 #[test]
