@@ -150,6 +150,23 @@ fn an_event_that_is_still_gossiped_does_not_come_again_after_a_restart() {
     });
 }
 
+/// The bursts are longer than the queues of the tree, so the rest has to be fetched.
+#[test]
+fn a_flood_from_all_members_loses_nothing() {
+    let mut net = TestNet::tuned(3, 14, |config| config.serf.event_queue_max = 1 << 16).converged();
+    let (names, each) = (net.names(), 6000);
+    for (sender, first) in names.iter().zip((0..).step_by(each as usize)) {
+        (first..first + each).for_each(|number: u64| _ = net.user_event(sender, &number.to_string(), &"x".repeat(200)));
+    }
+    net.run_for(secs(20));
+    for name in &names {
+        let mut heard = heard(&net, name);
+        heard.sort_by_key(|number| number / each);
+        assert!(heard.into_iter().eq(0..3 * each) && missed(&net, name) == 0, "{name}");
+        assert!(net.stats(name).news_dropped > 0 && net.stats(name).user_events_fetched > 0, "{name}");
+    }
+}
+
 #[test]
 fn beyond_the_retention_the_count_is_exact() {
     let by_age = |config: &mut Config| config.serf.event_retention = secs(10);
