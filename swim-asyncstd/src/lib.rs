@@ -63,6 +63,9 @@ pub use swim_driver::{
     StartError, Stats, Status, Summary, Tags, TraceOptions, Transport, UserEvent, UserEventError, ValueError, Values,
     WEIGHT_MAX,
 };
+#[cfg(feature = "tls-no-provider")]
+pub use swim_driver::{Tls, TlsError, rustls};
+pub use swim_driver::{TlsMode, TlsStats};
 
 /// A running member of a cluster, on async-std; see [`swim_driver::Cluster`].
 pub type Cluster = swim_driver::Cluster<AsyncStd>;

@@ -219,12 +219,14 @@ impl<R: Runtime> Cluster<R> {
             if addresses.is_empty() {
                 break;
             }
+            let began = shared.runtime.now();
             let join = if are_configured { Traced::join_seeds } else { Traced::join };
             let outcome = match shared.run(|node, now| Ok::<_, Infallible>(join(node, now, &addresses, replay))).await {
                 Ok(outcome) => outcome,
                 Err(CommandFailure::Stopped) => return Err(seeds.failed_for(JoinErrorKind::Stopped)),
             };
             seeds.enter(outcome.replies);
+            seeds.explain(|address| shared.refusals.of(address, began));
             match outcome.done {
                 Ok(()) => {}
                 Err(CommandError::NotAlive) => return Err(seeds.failed_for(JoinErrorKind::NotAlive)),

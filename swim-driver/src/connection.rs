@@ -16,11 +16,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 /// The connection is closed when its last clone is dropped.
 #[derive(Clone)]
-pub(crate) struct Connection(Arc<Mutex<dyn Stream>>);
+pub(crate) struct Connection {
+    stream: Arc<Mutex<dyn Stream>>,
+    /// A byte that was read in advance. Only one of the clones reads.
+    peeked: Option<u8>,
+}
 
 impl Connection {
     pub(crate) fn new(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Self {
-        Self(Arc::new(Mutex::new(stream)))
+        Self { stream: Arc::new(Mutex::new(stream)), peeked: None }
+    }
+
+    /// Waits for the next byte, which the next read returns again.
+    #[cfg(feature = "tls-no-provider")]
+    pub(crate) async fn peek(&mut self) -> io::Result<u8> {
+        let mut byte = [0];
+        futures_lite::AsyncReadExt::read_exact(self, &mut byte).await?;
+        Ok(*self.peeked.insert(byte[0]))
     }
 
     /// Writes as much of `data` as is possible without waiting.
@@ -32,22 +44,28 @@ impl Connection {
 }
 
 impl AsyncRead for Connection {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *lock(&self.0)).poll_read(cx, buf)
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        if let Some(first) = buf.first_mut()
+            && let Some(peeked) = self.peeked.take()
+        {
+            *first = peeked;
+            return Poll::Ready(Ok(1));
+        }
+        Pin::new(&mut *lock(&self.stream)).poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for Connection {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *lock(&self.0)).poll_write(cx, buf)
+        Pin::new(&mut *lock(&self.stream)).poll_write(cx, buf)
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *lock(&self.0)).poll_flush(cx)
+        Pin::new(&mut *lock(&self.stream)).poll_flush(cx)
     }
 
     fn poll_close(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *lock(&self.0)).poll_close(cx)
+        Pin::new(&mut *lock(&self.stream)).poll_close(cx)
     }
 }
 

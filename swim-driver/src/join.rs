@@ -88,6 +88,8 @@ pub enum SeedError {
     NotAlive,
     /// This member has stopped.
     Stopped,
+    /// One side has refused the other's certificate, or only one uses TLS. The text says which side refused what.
+    Tls(String),
 }
 
 impl fmt::Display for JoinError {
@@ -124,6 +126,7 @@ impl fmt::Display for SeedError {
             Self::Syntax(what) => f.write_str(what),
             Self::Resolve(what) => write!(f, "cannot resolve the name: {what}"),
             Self::Exchange(error) => error.fmt(f),
+            Self::Tls(what) => write!(f, "TLS: {what}"),
             Self::Itself => f.write_str("no other member answers there"),
             Self::NotAlive => f.write_str("the node is leaving or has left"),
             Self::Stopped => f.write_str("the cluster has stopped"),
@@ -241,6 +244,17 @@ impl Seeds {
             let mut same = self.targets_mut().filter(is_meant);
             if let Some(target) = same.next() {
                 target.result = Some(result);
+            }
+        }
+    }
+
+    /// Replaces the errors of broken streams with the reasons that `refusal` knows for their addresses.
+    pub(crate) fn explain(&mut self, refusal: impl Fn(SocketAddr) -> Option<String>) {
+        for Target { address, result, .. } in self.targets_mut() {
+            if let Some(Err(error @ SeedError::Exchange(ExchangeError::Stream(_)))) = result
+                && let Some(text) = refusal(*address)
+            {
+                *error = SeedError::Tls(text);
             }
         }
     }

@@ -51,6 +51,7 @@
 //!
 //! drive              the loop: sends, waits (readable, due, called), receives, then handles due timers
 //! streams            accepts; one task per stream carries bytes between a connection and the node
+//! tls, refusal       mutual TLS around each connection, and why one has failed
 //! heal               resolves the names of the seeds whenever the node asks for it
 //!
 //! shared             the node behind its lock, and how handles and tasks call it
@@ -104,6 +105,9 @@
 //!
 //! # Features
 //!
+//! The feature `tls` adds `Options::tls`: mutual TLS with rustls and *ring*. A program that uses rustls with another
+//! provider of cryptography takes `tls-no-provider` instead, because rustls has no default if two are compiled in.
+//!
 //! With the feature `metrics`, a member publishes every counter of [`swim_core::stats::Stats`] and [`IoStats`], and the
 //! gauges of [`swim_core::node::Summary`], through the crate `metrics` every ten seconds. The names begin with `swim_`,
 //! and the label `node` is the name of the member. If two members in one process have the same name, for example in
@@ -137,6 +141,7 @@ mod options_file;
 mod overflow;
 mod platform;
 mod query;
+mod refusal;
 mod ring;
 mod run_until;
 mod runtime;
@@ -149,6 +154,9 @@ mod streams;
 mod tasks;
 #[cfg(test)]
 mod testing;
+#[cfg(feature = "tls-no-provider")]
+mod tls;
+mod tls_stats;
 mod trace;
 mod values;
 mod views;
@@ -170,8 +178,13 @@ pub use crate::ring::{Ring, WEIGHT_MAX};
 pub use crate::run_until::RunError;
 pub use crate::runtime::{Listener, Runtime, Udp};
 pub use crate::shared::IoStats;
+#[cfg(feature = "tls-no-provider")]
+pub use crate::tls::{Tls, TlsError};
+pub use crate::tls_stats::{TlsMode, TlsStats};
 pub use crate::trace::TraceOptions;
 pub use crate::watch::Watch;
+#[cfg(feature = "tls-no-provider")]
+pub use rustls;
 pub use swim_core;
 // The types that occur in the API of `Cluster`. All other types are in `swim_core`.
 pub use swim_core::{

@@ -84,6 +84,10 @@ pub struct Options {
     /// Whether to rejoin the members in the snapshot even if this member called [`leave`](crate::Cluster::leave) before
     /// the restart.
     pub rejoin_after_leave: bool,
+    /// Mutual TLS for all traffic. It needs the native wire format, and overwrites `config.transport` with
+    /// [`Transport::Tcp`](crate::Transport::Tcp), except in [`TlsMode::Accept`](crate::TlsMode::Accept).
+    #[cfg(feature = "tls-no-provider")]
+    pub tls: Option<crate::Tls>,
 }
 
 impl Options {
@@ -133,6 +137,8 @@ impl Options {
             trace: None,
             snapshot: None,
             rejoin_after_leave: false,
+            #[cfg(feature = "tls-no-provider")]
+            tls: None,
         }
     }
 }
@@ -140,8 +146,13 @@ impl Options {
 impl fmt::Debug for Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Leave out `seed`, the seed of the random numbers, because the nonces can be computed from it.
-        let Self { config, bind, advertise, seeds, seed: _, trace, snapshot, rejoin_after_leave } = self;
-        f.debug_struct("Options")
+        let Self { config, bind, advertise, seeds, trace, snapshot, rejoin_after_leave, .. } = self;
+        let mut options = f.debug_struct("Options");
+        #[cfg(feature = "tls-no-provider")]
+        if let Some(tls) = &self.tls {
+            options.field("tls", tls);
+        }
+        options
             .field("config", config)
             .field("bind", bind)
             .field("advertise", advertise)
@@ -184,6 +195,9 @@ pub enum StartError {
     Random,
     /// The caller does not run on the async runtime that the member needs, such as Tokio.
     Runtime(io::Error),
+    /// The settings or the files of TLS cannot be used.
+    #[cfg(feature = "tls-no-provider")]
+    Tls(crate::TlsError),
 }
 
 impl fmt::Display for StartError {
@@ -198,6 +212,8 @@ impl fmt::Display for StartError {
             Self::Snapshot(path, error) => write!(f, "cannot open snapshot file {}: {error}", path.display()),
             Self::Random => f.write_str("the operating system gave no random numbers"),
             Self::Runtime(error) => write!(f, "no runtime: {error}"),
+            #[cfg(feature = "tls-no-provider")]
+            Self::Tls(error) => write!(f, "cannot use TLS: {error}"),
         }
     }
 }
@@ -208,6 +224,8 @@ impl core::error::Error for StartError {
             Self::Bind { source, .. } => Some(source),
             Self::Trace(_, error) | Self::Snapshot(_, error) | Self::Runtime(error) => Some(error),
             Self::Config(_) | Self::Advertise | Self::Random => None,
+            #[cfg(feature = "tls-no-provider")]
+            Self::Tls(_) => None,
         }
     }
 }

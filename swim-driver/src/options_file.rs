@@ -38,6 +38,8 @@ struct File {
     zone: Option<String>,
     adopt_wire: Option<bool>,
     transport: Option<Transport>,
+    #[cfg(feature = "tls-no-provider")]
+    tls: Option<crate::Tls>,
     streams_max: Option<usize>,
     stream_bytes_max: Option<usize>,
     #[serde(default)]
@@ -93,6 +95,8 @@ impl File {
         // A service restarts with the same configuration file, so the trace of its previous run must not prevent the
         // start.
         options.trace = self.trace.map(|path| TraceOptions { move_old: true, ..TraceOptions::new(path) });
+        #[cfg(feature = "tls-no-provider")]
+        options.tls.clone_from(&self.tls);
         let config = &mut options.config;
         config.tags = self.tags.into_iter().collect();
         config.zone = self.zone;

@@ -23,6 +23,7 @@ use crate::latch::Latch;
 use crate::lock::lock;
 use crate::mailbox::Mailboxes;
 use crate::member_version::Changes;
+use crate::refusal::Refusals;
 use crate::runtime::Runtime;
 use crate::seeds::cache::Names;
 use crate::snapshot::SnapshotFile;
@@ -50,6 +51,9 @@ pub(crate) struct Shared<R> {
     pub(crate) ended: Latch,
     pub(crate) tasks: AtomicUsize,
     pub(crate) io: IoCounters,
+    pub(crate) refusals: Refusals,
+    #[cfg(feature = "tls-no-provider")]
+    pub(crate) tls: Option<Arc<crate::tls::Endpoint>>,
     pub(crate) trace: Option<Arc<Trace>>,
     pub(crate) snapshot: Option<Arc<SnapshotFile>>,
     /// The seeds, such as `host:port`, with the last known addresses of each.
@@ -109,6 +113,9 @@ impl<R: Runtime> Shared<R> {
             ended: Latch::default(),
             tasks: AtomicUsize::new(0),
             io: IoCounters::default(),
+            refusals: Refusals::default(),
+            #[cfg(feature = "tls-no-provider")]
+            tls: None,
             trace,
             snapshot,
             names: Names::new(seeds, default_port),

@@ -24,7 +24,10 @@ use crate::trace::{Files, Trace, TraceSink};
 
 /// See [`Cluster::start`].
 pub(crate) async fn start<R: Runtime>(options: Options) -> Result<Cluster<R>, StartError> {
-    let Options { mut config, bind, advertise, seeds, seed, trace, snapshot, rejoin_after_leave } = options;
+    let Options { mut config, bind, advertise, seeds, seed, trace, snapshot, rejoin_after_leave, .. } = options;
+    #[cfg(feature = "tls-no-provider")]
+    let tls =
+        options.tls.map(|tls| crate::tls::Endpoint::new(tls, &mut config)).transpose().map_err(StartError::Tls)?;
     let runtime = R::current().map_err(StartError::Runtime)?;
     // With port 0, this member gets any free port, but its seeds probably listen on the usual one.
     let default_port = if bind.port() == 0 { PORT } else { bind.port() };
@@ -67,7 +70,10 @@ pub(crate) async fn start<R: Runtime>(options: Options) -> Result<Cluster<R>, St
         drop(records);
     }
     let has_seeds = !seeds.is_empty();
-    let shared = Arc::new(Shared::new(runtime, clock, node, trace, snapshot, address, (seeds, default_port)));
+    let shared = Shared::new(runtime, clock, node, trace, snapshot, address, (seeds, default_port));
+    #[cfg(feature = "tls-no-provider")]
+    let shared = shared.with_tls(tls);
+    let shared = Arc::new(shared);
     if has_seeds {
         refresh::publish(&shared, None); // Before any other node can ask for them.
     }
@@ -110,6 +116,10 @@ pub(crate) async fn start<R: Runtime>(options: Options) -> Result<Cluster<R>, St
             accept(shared, listener).await;
         }
     });
+    #[cfg(feature = "tls-no-provider")]
+    if shared.tls.is_some() {
+        shared.spawn(crate::tls::reload::follow);
+    }
     #[cfg(feature = "metrics")]
     shared.spawn(crate::metrics::publish_until_stopped);
     Ok(cluster)

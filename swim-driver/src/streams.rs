@@ -20,6 +20,7 @@ use crate::cancel::unless;
 use crate::connection::Connection;
 use crate::mailbox::{Dial, Mailbox};
 use crate::platform::TOO_MANY_FILES;
+use crate::refusal::{Peer, Refusal};
 use crate::runtime::{Listener as _, Runtime};
 use crate::shared::{Shared, count};
 
@@ -30,7 +31,7 @@ pub(crate) async fn accept<R: Runtime>(shared: Arc<Shared<R>>, mut listener: R::
         match accepted {
             Ok((stream, from)) => {
                 backoff.reset();
-                take_in(&shared, stream, from_socket(from));
+                admit(&shared, Connection::new(stream), from_socket(from));
                 // Let other tasks run. While more connections are waiting, `accept` returns immediately and never
                 // yields, so on smol the other tasks would never run.
                 yield_now().await;
@@ -51,7 +52,16 @@ pub(crate) async fn accept<R: Runtime>(shared: Arc<Shared<R>>, mut listener: R::
     }
 }
 
-fn take_in<R: Runtime>(shared: &Arc<Shared<R>>, stream: R::Stream, from: SocketAddr) {
+fn admit<R: Runtime>(shared: &Arc<Shared<R>>, stream: Connection, from: SocketAddr) {
+    #[cfg(feature = "tls-no-provider")]
+    if let Some(endpoint) = &shared.tls {
+        return crate::tls::stream::accept(shared, endpoint, stream, from);
+    }
+    take_in(shared, stream, from);
+}
+
+/// Passes an accepted connection to the node, and starts its task.
+pub(crate) fn take_in<R: Runtime>(shared: &Arc<Shared<R>>, stream: Connection, from: SocketAddr) {
     // Accept the stream and add its mailbox without releasing the lock in between, because the node may use the stream
     // as soon as the lock is free.
     let accepted = shared.with_all(|guarded, now| {
@@ -64,7 +74,7 @@ fn take_in<R: Runtime>(shared: &Arc<Shared<R>>, stream: R::Stream, from: SocketA
         return;
     };
     shared.spawn(|shared| async move {
-        let work = carry(&shared, id, &mailbox, stream);
+        let work = carry(&shared, id, &mailbox, stream, Peer::Accepted(from));
         unless(shared.stopping.wait(), work).await;
         forget(&shared, id, &mailbox);
     });
@@ -75,15 +85,15 @@ pub(crate) fn dial<R: Runtime>(shared: &Arc<Shared<R>>, Dial { id, peer, mailbox
     shared.spawn(|shared| async move {
         let work = async {
             let given_up = mailbox.ended();
-            match unless(given_up, shared.runtime.connect(peer)).await {
+            match unless(given_up, connect(&shared, peer)).await {
                 None => {}
                 Some(Ok(stream)) => {
                     input(&shared, id, StreamInput::Opened);
-                    carry(&shared, id, &mailbox, stream).await;
+                    carry(&shared, id, &mailbox, stream, Peer::Dialled(peer)).await;
                 }
                 Some(Err(error)) => {
                     debug!(%peer, %error, "cannot open a stream");
-                    input(&shared, id, StreamInput::Failed(failure(&error)));
+                    fail(&shared, id, Peer::Dialled(peer), &error);
                 }
             }
         };
@@ -92,22 +102,34 @@ pub(crate) fn dial<R: Runtime>(shared: &Arc<Shared<R>>, Dial { id, peer, mailbox
     });
 }
 
+/// Opens a connection. With TLS, that includes the handshake, which the node must not take for a part of a round trip.
+async fn connect<R: Runtime>(shared: &Shared<R>, peer: SocketAddr) -> io::Result<Connection> {
+    let stream = Connection::new(shared.runtime.connect(peer).await?);
+    #[cfg(feature = "tls-no-provider")]
+    if let Some(endpoint) = &shared.tls {
+        return Box::pin(crate::tls::stream::connect(endpoint, stream, peer)).await;
+    }
+    Ok(stream)
+}
+
 /// Carries bytes in both directions until both sides have finished, one of them has failed, or the node has aborted the
 /// stream. After the node has finished the stream, the remaining work is cut short after `finish_timeout`.
-async fn carry<R: Runtime>(shared: &Shared<R>, id: StreamId, mailbox: &Mailbox, stream: R::Stream) {
-    let mut reader = Connection::new(stream);
+async fn carry<R: Runtime>(shared: &Shared<R>, id: StreamId, mailbox: &Mailbox, mut reader: Connection, peer: Peer) {
     let mut writer = reader.clone();
     mailbox.set_connection(reader.clone());
     let fail = |error: io::Error| {
         if !mailbox.is_ending() {
             debug!(?id, %error, "stream failed");
-            input(shared, id, StreamInput::Failed(failure(&error)));
+            fail(shared, id, peer, &error);
         }
     };
     let read = async {
-        let mut chunk = vec![0; CHUNK_MIN];
+        let (mut chunk, mut is_first) = (vec![0; CHUNK_MIN], true);
         loop {
             let read = reader.read(&mut chunk).await.map_err(fail)?;
+            if core::mem::take(&mut is_first) {
+                Refusal::check_plain(&chunk[..read]).map_err(fail)?;
+            }
             // Go on reading even after the node has finished the stream. Closing a connection with unread bytes resets
             // it, and the reset may reach the peer before the peer has read the last data.
             input(shared, id, if read == 0 { StreamInput::Finished } else { StreamInput::Data(&chunk[..read]) });
@@ -133,6 +155,11 @@ async fn carry<R: Runtime>(shared: &Shared<R>, id: StreamId, mailbox: &Mailbox, 
         shared.runtime.sleep_until(shared.after(shared.finish_timeout)).await;
     };
     unless(or(given_up, overdue), try_zip(read, write)).await;
+}
+
+fn fail<R: Runtime>(shared: &Shared<R>, id: StreamId, peer: Peer, error: &io::Error) {
+    shared.refusals.note(shared.runtime.now(), peer, error);
+    input(shared, id, StreamInput::Failed(failure(error)));
 }
 
 /// Passes an input to the node, unless the node has already forgotten the stream.

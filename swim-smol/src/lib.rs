@@ -59,6 +59,9 @@ pub use swim_driver::{
     StartError, Stats, Status, Summary, Tags, TraceOptions, Transport, UserEvent, UserEventError, ValueError, Values,
     WEIGHT_MAX,
 };
+#[cfg(feature = "tls-no-provider")]
+pub use swim_driver::{Tls, TlsError, rustls};
+pub use swim_driver::{TlsMode, TlsStats};
 
 /// A running member of a cluster, on smol; see [`swim_driver::Cluster`].
 pub type Cluster = swim_driver::Cluster<Smol>;

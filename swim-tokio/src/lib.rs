@@ -68,6 +68,9 @@ pub use swim_driver::{
     StartError, Stats, Status, Summary, Tags, TraceOptions, Transport, UserEvent, UserEventError, ValueError, Values,
     WEIGHT_MAX,
 };
+#[cfg(feature = "tls-no-provider")]
+pub use swim_driver::{Tls, TlsError, rustls};
+pub use swim_driver::{TlsMode, TlsStats};
 
 /// A running member of a cluster, on tokio; see [`swim_driver::Cluster`].
 pub type Cluster = swim_driver::Cluster<Tokio>;

@@ -3,5 +3,6 @@
 
 mod harness;
 mod only_tokio;
+mod tls;
 swim_driver::conformance_tests!(crate::harness::OnTokio);
 swim_driver::conformance_tests_alone!(harness::OnTokio);

@@ -1,0 +1,339 @@
+//! Tests of mutual TLS in the library. The agent's tests have the other runtimes, the logs, and files from `openssl`.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+use core::time::Duration;
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use rcgen::{
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType,
+    ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair, RevokedCertParams, date_time_ymd,
+};
+use swim_driver::conformance::support::*;
+use swim_tokio::rustls::pki_types::pem::PemObject as _;
+use swim_tokio::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use swim_tokio::rustls::server::WebPkiClientVerifier;
+use swim_tokio::rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig};
+use swim_tokio::{Cluster, Options, SeedError, StartError, Status, Tls, TlsMode};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpSocket, TcpStream};
+
+struct Ca(CertifiedIssuer<'static, KeyPair>);
+
+/// A certificate and its key, in PEM.
+#[derive(Clone)]
+struct Identity(String, String);
+
+impl Ca {
+    fn new(name: &str) -> Self {
+        let mut parameters = CertificateParams::default();
+        parameters.distinguished_name.push(DnType::CommonName, name);
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        Self(CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap())
+    }
+
+    fn issue(&self, serial: u64) -> Identity {
+        self.issue_with(|parameters| parameters.serial_number = Some(serial.into()))
+    }
+
+    fn issue_with(&self, change: impl FnOnce(&mut CertificateParams)) -> Identity {
+        let (mut parameters, key) = (CertificateParams::new(["swim".into()]).unwrap(), KeyPair::generate().unwrap());
+        change(&mut parameters);
+        Identity(parameters.signed_by(&key, &self.0).unwrap().pem(), key.serialize_pem())
+    }
+
+    fn issue_until(&self, end: SystemTime) -> Identity {
+        self.issue_with(|it| it.not_after = date_time_ymd(1970, 1, 1) + end.duration_since(UNIX_EPOCH).unwrap())
+    }
+
+    fn revoke(&self, serials: &[u64]) -> String {
+        let (revocation_time, reason_code, invalidity_date) = (date_time_ymd(2020, 1, 1), None, None);
+        let revoked = serials.iter().map(|serial| RevokedCertParams {
+            serial_number: (*serial).into(),
+            revocation_time,
+            reason_code,
+            invalidity_date,
+        });
+        let list = CertificateRevocationListParams {
+            this_update: revocation_time,
+            // A list that is overdue still counts.
+            next_update: date_time_ymd(2020, 1, 2),
+            crl_number: 1.into(),
+            issuing_distribution_point: None,
+            revoked_certs: revoked.collect(),
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        list.signed_by(&self.0).unwrap().pem().unwrap()
+    }
+
+    /// Configurations that trust this CA, and check nothing about their own certificate, which is even optional.
+    fn rustls(&self, Identity(cert, key): &Identity, is_shown_by_client: bool) -> (ClientConfig, ServerConfig) {
+        let mut roots = RootCertStore::empty();
+        roots.add(self.0.der().clone()).unwrap();
+        let chain = vec![CertificateDer::from_pem_slice(cert.as_bytes()).unwrap()];
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
+        #[allow(deprecated, reason = "it is the provider of the feature")]
+        let provider = Arc::new(swim_tokio::rustls::crypto::ring::default_provider());
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots.clone()), provider.clone());
+        let server = ServerConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
+        let server = server.unwrap().with_client_cert_verifier(verifier.allow_unauthenticated().build().unwrap());
+        let client = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let client = client.unwrap().with_root_certificates(roots);
+        let client = match is_shown_by_client {
+            true => client.with_client_auth_cert(chain.clone(), key.clone_key()).unwrap(),
+            false => client.with_no_client_auth(),
+        };
+        (client, server.with_single_cert(chain, key).unwrap())
+    }
+
+    fn unchecked(&self, identity: &Identity, is_shown_by_client: bool) -> Tls {
+        let (client, server) = self.rustls(identity, is_shown_by_client);
+        Tls::from_rustls(client, server)
+    }
+}
+
+/// The files of one member.
+struct Files(PathBuf);
+
+impl Files {
+    fn new(name: &str, ca: &Ca, identity: &Identity) -> Self {
+        let files = Self(std::env::temp_dir().join(format!("swim-tls-{name}-{}", std::process::id())));
+        fs::create_dir_all(&files.0).unwrap();
+        files.write("ca", &ca.0.pem());
+        files.write("crl", &ca.revoke(&[]));
+        files.show(identity);
+        files
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.0.join(name), text).unwrap();
+    }
+
+    fn show(&self, Identity(cert, key): &Identity) {
+        self.write("cert", cert);
+        self.write("key", key);
+    }
+
+    fn tls(&self) -> Tls {
+        Tls::new(self.0.join("ca"), self.0.join("cert"), self.0.join("key")).crl(self.0.join("crl"))
+    }
+}
+
+impl Drop for Files {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+fn with(name: &str, tls: Option<Tls>) -> Options {
+    Options { tls, ..options(name) }
+}
+
+async fn member(name: &str, tls: Tls) -> Cluster {
+    start_with(with(name, Some(tls))).await
+}
+
+async fn refusal(joiner: Option<Tls>, seed: &Cluster) -> String {
+    let joiner: Cluster = start_with(with("joiner", joiner)).await;
+    let error = within("join", joiner.join(&[address(seed)])).await.expect_err("the join is refused");
+    let SeedError::Tls(text) = &error.failed[0].error else { panic!("{error}") };
+    assert!(seed.member(b"joiner").is_none());
+    text.clone()
+}
+
+fn in_2001() -> SystemTime {
+    UNIX_EPOCH + Duration::from_secs(1_000_000_000)
+}
+
+#[tokio::test]
+async fn each_refusal_says_which_side_refused_what() {
+    let (ca, other) = (Ca::new("ours"), Ca::new("other"));
+    let files = Files::new("refusals", &ca, &ca.issue(1));
+    files.write("crl", &ca.revoke(&[2]));
+    let seed = member("seed", files.tls()).await;
+    let misnamed = ca.issue_with(|it| *it = CertificateParams::new(["web.example".into()]).unwrap());
+    let early = ca.issue_with(|it| it.not_before = date_time_ymd(4000, 1, 1));
+    for (identity, by_peer, by_us) in [
+        (other.issue(1), "is from a CA that the peer does not know", "is from an unknown CA, or"),
+        (Ca::new("ours").issue(1), "is from a CA that the peer does not know", "is from an unknown CA that"),
+        (ca.issue_until(in_2001()), "has expired", "expired at 2001-09-09T01:46:40Z"),
+        (early, "has expired, or is not valid yet", "is not valid before 4000-01-01"),
+        (ca.issue(2), "is revoked", "is revoked"),
+        (misnamed, "lacks the peer's cluster name", "lacks the cluster name 'swim'; its subject alternative names are"),
+    ] {
+        let text = refusal(Some(ca.unchecked(&identity, true)), &seed).await;
+        assert!(text.starts_with(&format!("the peer refused our certificate: it {by_peer}")), "{text}");
+        let text = refusal(Some(files.tls()), &member("bad", ca.unchecked(&identity, true)).await).await;
+        assert!(text.starts_with(&format!("we refused the peer's certificate: it {by_us}")), "{text}");
+
+        let own = Files::new("refusals-own", &ca, &identity);
+        own.write("crl", &ca.revoke(&[2]));
+        let Err(StartError::Tls(error)) = Cluster::start(with("own", Some(own.tls()))).await else { panic!("{by_us}") };
+        assert!(error.to_string().contains(&format!(": the certificate {by_us}")), "{error}");
+    }
+    let anonymous = ca.unchecked(&ca.issue(3), false);
+    assert_eq!(refusal(Some(anonymous), &seed).await, "the peer refused us: we have no certificate");
+    assert_eq!(refusal(None, &seed).await, "the peer accepts only TLS, and we have dialled without it");
+    let plain: Cluster = start_with(options("plain")).await;
+    assert!(refusal(Some(files.tls()), &plain).await.contains("it runs without TLS"));
+    let stats = seed.tls_stats().unwrap();
+    assert!(stats.refusals >= 7 && (stats.handshakes, stats.plain_connections) == (0, 0), "{stats:?}");
+}
+
+#[tokio::test]
+async fn files_that_cannot_work_are_refused_at_the_start() {
+    let ca = Ca::new("ours");
+    let good = ca.issue(1);
+    let only_server = ca.issue_with(|it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
+    let authority = ca.issue_with(|it| it.is_ca = IsCa::Ca(BasicConstraints::Unconstrained));
+    for (changes, expected) in [
+        (vec![("key", ca.issue(2).1)], "key: the key does not belong to the first certificate"),
+        (vec![("key", good.0.clone())], "key: it has no private key in PEM format"),
+        (vec![("cert", only_server.0), ("key", only_server.1)], "cert: the certificate needs both extended key usages"),
+        (vec![("cert", authority.0), ("key", authority.1)], "cert: the certificate is that of a CA"),
+        (vec![("crl", String::new())], "crl: it has no revocation list"),
+        (vec![("crl", ca.revoke(&[]) + &ca.revoke(&[2]))], "crl: it has two lists of one CA"),
+        (vec![("crl", Ca::new("ours").revoke(&[]))], "crl: the certificate cannot be checked with its CA's list"),
+        (vec![("ca", ca.0.pem() + &Ca::new("ours").0.pem())], "crl: two CAs have the name of a list's issuer"),
+    ] {
+        let files = Files::new("start", &ca, &good);
+        changes.iter().for_each(|(name, text)| files.write(name, text));
+        let error = Cluster::start(with("a", Some(files.tls()))).await.unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+    let files = Files::new("start", &ca, &good);
+    let error = Cluster::start(with("a", Some(files.tls().name("10.0.0.1")))).await.unwrap_err();
+    assert_eq!(error.to_string(), r#"cannot use TLS: the cluster name "10.0.0.1" is no DNS name"#);
+    let mut options = with("a", Some(files.tls().mode(TlsMode::Accept)));
+    options.config.wire.codec = swim_tokio::swim_core::Codec::Serf;
+    assert!(matches!(Cluster::start(options).await, Err(StartError::Tls(_))));
+}
+
+#[tokio::test]
+async fn a_programs_own_configuration_still_requires_a_certificate() {
+    let ca = Ca::new("ours");
+    let seed = member("seed", ca.unchecked(&ca.issue(1), true)).await;
+    let anonymous = member("anonymous", ca.unchecked(&ca.issue(2), false)).await;
+    within("join", anonymous.join(&[address(&seed)])).await.unwrap_err();
+    assert!(seed.members().len() == 1 && seed.tls_stats().unwrap().refusals > 0);
+
+    let b = member("b", ca.unchecked(&ca.issue(3), true)).await;
+    meet(&seed, &b).await;
+    reaches(&seed, b"b").await;
+    let before = seed.tls_stats().unwrap().handshakes;
+    seed.reload_tls().await.unwrap();
+    eventually("the peer is verified again", || seed.tls_stats().unwrap().handshakes > before).await;
+    reaches(&seed, b"b").await;
+}
+
+#[tokio::test]
+async fn a_connection_ends_with_its_certificate() {
+    let (ca, end) = (Ca::new("ours"), SystemTime::now() + Duration::from_secs(4));
+    let all = [("a", ca.issue(1)), ("renewed", ca.issue_until(end)), ("expired", ca.issue_until(end))];
+    let files = all.map(|(name, identity)| Files::new(&format!("expiry-{name}"), &ca, &identity));
+    let (a, renewed) = (member("a", files[0].tls()).await, member("renewed", files[1].tls()).await);
+    let expired = member("expired", files[2].tls()).await;
+    meet(&a, &renewed).await;
+    meet(&a, &expired).await;
+    reaches(&a, b"renewed").await;
+    let expires = expired.tls_stats().unwrap().expires.unwrap();
+    assert!(end.duration_since(expires).unwrap() < Duration::from_secs(1));
+    files[1].show(&ca.issue(2));
+    renewed.reload_tls().await.unwrap();
+    eventually("the expired member is out", || status(&a, "expired") == Some(Status::Failed)).await;
+    reaches(&a, b"renewed").await;
+    assert_eq!(a.stats().member_failures, 1);
+}
+
+#[tokio::test]
+async fn a_bad_file_keeps_its_content_and_holds_back_no_other() {
+    let ca = Ca::new("ours");
+    let (files, of_b) = (Files::new("bad-a", &ca, &ca.issue(1)), Files::new("bad-b", &ca, &ca.issue(2)));
+    let (a, b) = (member("a", files.tls()).await, member("b", of_b.tls()).await);
+    meet(&a, &b).await;
+    files.write("ca", &Ca::new("unrelated").0.pem());
+    assert!(a.reload_tls().await.unwrap_err().to_string().contains("unknown CA"));
+    files.write("cert", "-----BEGIN CERTIFICATE-----\nMII");
+    files.write("crl", &ca.revoke(&[2]));
+    assert!(a.reload_tls().await.unwrap_err().to_string().contains("damaged or incomplete"));
+    eventually("the revoked member is out", || status(&a, "b") == Some(Status::Failed)).await;
+
+    fs::remove_file(files.0.join("crl")).unwrap();
+    a.reload_tls().await.unwrap_err();
+    assert_eq!(refusal(Some(of_b.tls()), &a).await, "the peer refused our certificate: it is revoked");
+    of_b.show(&ca.issue(3));
+    meet(&a, &member("c", of_b.tls()).await).await;
+    assert!(a.tls_stats().unwrap().reload_errors >= 3);
+}
+
+/// Kubernetes updates a mounted secret by replacing the link `..data`, through which the links of all files lead.
+#[cfg(unix)]
+#[tokio::test]
+async fn swapped_links_are_followed_without_a_call() {
+    use std::os::unix::fs::symlink;
+    let (ca, end) = (Ca::new("ours"), UNIX_EPOCH + Duration::from_secs(40_000_000_000));
+    let (old, new) = (Files::new("old", &ca, &ca.issue(1)), Files::new("new", &ca, &ca.issue_until(end)));
+    let mount = Files::new("mount", &ca, &ca.issue(2));
+    symlink(&old.0, mount.0.join("..data")).unwrap();
+    for name in ["ca", "crl", "cert", "key"] {
+        fs::remove_file(mount.0.join(name)).unwrap();
+        symlink(format!("..data/{name}"), mount.0.join(name)).unwrap();
+    }
+    let a = member("a", mount.tls()).await;
+    symlink(&new.0, mount.0.join("..data_tmp")).unwrap();
+    fs::rename(mount.0.join("..data_tmp"), mount.0.join("..data")).unwrap();
+    eventually("the new certificate is used", || a.tls_stats().unwrap().expires == Some(end)).await;
+    assert_eq!(a.tls_stats().unwrap().reload_errors, 0);
+}
+
+/// The stranger has an address of its own. It holds more connections than there are places, half of them silent and
+/// half in a handshake, and replaces each one that is closed.
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn strangers_lock_nobody_out() {
+    async fn occupy(seed: core::net::SocketAddr, first: &[u8]) -> std::io::Result<TcpStream> {
+        let socket = TcpSocket::new_v4()?;
+        socket.bind(([127, 0, 0, 99], 0).into())?;
+        let mut stream = socket.connect(seed).await?;
+        stream.write_all(first).await?;
+        stream.read_to_end(&mut Vec::new()).await.map(|_| stream)
+    }
+    let ca = Ca::new("ours");
+    let files = Files::new("strangers", &ca, &ca.issue(1));
+    let (seed, mut hello) = (member("seed", files.tls()).await, Vec::new());
+    let client = Arc::new(ca.rustls(&ca.issue(2), false).0);
+    ClientConnection::new(client, "swim".try_into().unwrap()).unwrap().write_tls(&mut hello).unwrap();
+    let mut flood = tokio::task::JoinSet::new();
+    for n in 0..280 {
+        let (address, first) = (seed.bound_address(), if n % 2 == 0 { hello.clone() } else { Vec::new() });
+        flood.spawn(async move {
+            for _ in 0..200 {
+                let _ = occupy(address, &first).await;
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        });
+    }
+    eventually("the places are taken", || seed.tls_stats().unwrap().handshakes_dropped > 100).await;
+    for name in ["b", "c", "d"] {
+        let joiner = member(name, files.tls()).await;
+        meet(&seed, &joiner).await;
+        reaches(&seed, name.as_bytes()).await;
+        within("leave", joiner.leave()).await.unwrap();
+    }
+    assert_eq!(seed.stats().member_failures, 0);
+}
+
+#[tokio::test]
+async fn a_handshake_has_a_deadline() {
+    let ca = Ca::new("ours");
+    let mut options = with("a", Some(ca.unchecked(&ca.issue(1), true)));
+    options.config.swim.stream_timeout = Duration::from_millis(200);
+    let a: Cluster = start_with(options).await;
+    let mut stream = TcpStream::connect(a.bound_address()).await.unwrap();
+    stream.write_all(&[22, 3, 1, 1]).await.unwrap();
+    assert_eq!(within("the end", stream.read(&mut [0])).await.unwrap(), 0);
+    assert_eq!(a.tls_stats().unwrap().handshakes_dropped, 1);
+}
