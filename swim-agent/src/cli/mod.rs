@@ -29,6 +29,8 @@ mod reachability;
 mod rtt;
 mod set;
 mod tags;
+#[cfg(feature = "tls")]
+mod tls;
 #[cfg(feature = "top")]
 mod top;
 mod version;
@@ -89,6 +91,8 @@ const COMMANDS: &[&Command] = &[
     &rtt::COMMAND,
     &set::COMMAND,
     &tags::COMMAND,
+    #[cfg(feature = "tls")]
+    &tls::COMMAND,
     #[cfg(feature = "top")]
     &top::COMMAND,
     &version::COMMAND,

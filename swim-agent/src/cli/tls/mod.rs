@@ -1,0 +1,85 @@
+//! The command `tls`.
+
+mod authority;
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use self::authority::Authority;
+use crate::cli::flags::{Flag, Kind, Parsed};
+use crate::cli::format::{FORMAT, report, wants_json};
+use crate::cli::{Command, Failure};
+
+pub(crate) const COMMAND: Command = Command {
+    name: "tls",
+    synopsis: "Creates a CA and the certificates of members",
+    usage: "[options] member...",
+    about: "\
+Writes a certificate MEMBER.pem and its key MEMBER-key.pem for each member,
+for the agent's flags -tls-cert and -tls-key. The first run also creates the
+CA: ca.pem for -tls-ca, crl.pem for -tls-crl, and ca-key.pem and index.txt,
+which members do not need. Everybody who has ca-key.pem can add members.
+
+Examples:  tls web-1 web-2
+           tls -renew web-1
+           tls -revoke web-2",
+    flags: Some(&[
+        Flag { name: "days", kind: Kind::Int, hint: "=365", help: "How long the members' certificates are valid." },
+        Flag { name: "dir", kind: Kind::Text, hint: "=tls", help: "Directory of the CA and the certificates." },
+        FORMAT,
+        Flag {
+            name: "name",
+            kind: Kind::Text,
+            hint: "=swim",
+            help: "Cluster name, for -tls-name. Default: that of the CA's first run.",
+        },
+        Flag { name: "renew", kind: Kind::Bool, hint: "", help: "Replaces the certificate and key of a member." },
+        Flag {
+            name: "revoke",
+            kind: Kind::Bool,
+            hint: "",
+            help: "Adds all certificates that a member has had to crl.pem.",
+        },
+    ]),
+    prefix: "",
+    run,
+};
+
+fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
+    let json = wants_json(parsed)?;
+    let (members, renew, revoke) = (&parsed.rest, parsed.is_on("renew"), parsed.is_on("revoke"));
+    if members.is_empty() {
+        return Err(Failure::Usage("At least one member must be specified."));
+    }
+    if renew && revoke {
+        return Err(Failure::Usage("Only one of -renew and -revoke may be specified."));
+    }
+    let days = u64::try_from(parsed.int("days").unwrap_or(365)).ok().filter(|days| (1..=3650).contains(days));
+    let days = days.ok_or(Failure::Usage("The number of days must be from 1 to 3650."))?;
+    let directory = Path::new(parsed.text("dir").unwrap_or("tls"));
+    let done = members.iter().try_for_each(|member| authority::check_name(member)).and_then(|()| {
+        let mut authority = Authority::open(directory, parsed.text("name"), !renew && !revoke)?;
+        if revoke {
+            authority.revoke(members)?
+        } else {
+            authority.issue(members, days, renew)?
+        };
+        Ok((core::mem::take(&mut authority.written), authority.cluster.clone()))
+    });
+    let (written, cluster) = done.map_err(|error| Failure::Message(format!("Error: {error}")))?;
+
+    let mut text: String = written.iter().map(|path| format!("Wrote {}\n", path.display())).collect();
+    let file = |name: &str| directory.join(name).display().to_string();
+    if revoke {
+        text += &format!("\nCopy {} to all members, over the file of their -tls-crl.", file("crl.pem"));
+    } else {
+        let name = if cluster == authority::CLUSTER { String::new() } else { format!(" -tls-name={cluster}") };
+        let (cert, key) = (file(&format!("{}.pem", members[0])), file(&format!("{}-key.pem", members[0])));
+        let (ca, crl) = (file("ca.pem"), file("crl.pem"));
+        text += &format!("\nThe flags of {}:\n", members[0]);
+        text += &format!("    -tls-ca={ca} -tls-cert={cert} -tls-key={key} -tls-crl={crl}{name}");
+    }
+    let written: Vec<_> = written.iter().map(|path| path.display().to_string()).collect();
+    report(json, &serde_json::json!({ "name": cluster, "written": written }), &text)?;
+    Ok(ExitCode::SUCCESS)
+}
