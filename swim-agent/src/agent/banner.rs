@@ -6,6 +6,7 @@ use swim_tokio::Cluster;
 use swim_tokio::swim_core::wire;
 use swim_tokio::swim_core::wire::codec::Codec;
 
+use crate::agent::tls;
 use crate::config::Settings;
 use crate::log::console::Console;
 use crate::rpc::listener::Endpoint;
@@ -25,7 +26,8 @@ pub(crate) fn print(
         console.info(&format!("Advertise addr: '{}'", cluster.advertised_address()));
     }
     console.info(&format!("                   RPC addr: '{rpc}'"));
-    console.info(&format!("                  Encrypted: {}", encrypted(&config.wire)));
+    let encrypted = if tls::mode(cluster) == Some("only") { "true" } else { encrypted(&config.wire) };
+    console.info(&format!("                  Encrypted: {encrypted}"));
     console.info(&format!("                   Snapshot: {}", !settings.snapshot_path.is_empty()));
     console.info(&format!("                    Profile: {}", settings.profile));
     console.info(&format!("Message Compression Enabled: {}", config.wire.compression));
@@ -34,6 +36,12 @@ pub(crate) fn print(
     }
     if settings.transport == "tcp" {
         console.info("                  Transport: tcp");
+    }
+    if let Some(mode) = tls::mode(cluster) {
+        console.info(&format!(
+            "                        TLS: {mode}{}",
+            if mode == "only" { "" } else { ", NOT ENFORCED YET" }
+        ));
     }
     if let Some(zone) = &config.zone {
         console.info(&format!("                       Zone: {zone}"));

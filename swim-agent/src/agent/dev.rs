@@ -75,11 +75,12 @@ pub(crate) fn print_next_steps(console: &Console, cluster: &Cluster, rpc: &Endpo
     // The second member needs the key as well. Print a placeholder for it, because other people may see the terminal,
     // or a recording of it.
     let key = if cluster.config().wire.keyring.is_empty() { "" } else { " -encrypt=KEY" };
+    let tls = if super::tls::mode(cluster).is_some() { " -tls-ca=CA -tls-cert=CERT -tls-key=KEY" } else { "" };
     console.plain("");
     console.say("Add a second member and list both, each from another terminal:");
     let next_rpc = quoted(&next_rpc.to_string());
     console.info(&format!(
-        "{program} agent -dev{wire}{label}{key} -node=second -bind={bind} -rpc-addr={next_rpc} -join={first}"
+        "{program} agent -dev{wire}{label}{key}{tls} -node=second -bind={bind} -rpc-addr={next_rpc} -join={first}"
     ));
     console.info(&format!("{program} members{rpc_flag}"));
 }

@@ -10,4 +10,5 @@ pub(crate) mod plan;
 mod reload;
 mod retry_join;
 pub(crate) mod run;
-pub(crate) mod wire_format;
+pub(crate) mod tls;
+mod wire_format;

@@ -16,7 +16,7 @@ use swim_tokio::swim_core::wire::label::Label;
 use swim_tokio::{Options, TraceOptions, Transport};
 use tracing::{info, warn};
 
-use crate::agent::{dev, wire_format};
+use crate::agent::{dev, tls, wire_format};
 use crate::config::address::{self, resolve};
 use crate::config::{self, Settings, key};
 use crate::discovery::multicast::{self, Wanted};
@@ -119,6 +119,7 @@ impl Plan {
         options.rejoin_after_leave = settings.rejoin_after_leave;
         options.trace = trace(&settings);
         configure(&mut options, &settings)?;
+        tls::configure(&mut options, &settings)?;
         Ok(Self { settings, options, rpc, metrics, log_level, log_format, syslog, handlers, services, discovery })
     }
 
@@ -138,6 +139,9 @@ impl Plan {
             let key = Key::new(&key)
                 .map_err(|_| failed("Failed to create memberlist: key size must be 16, 24 or 32 bytes"))?;
             options.config.wire.keyring.add(key).map_err(|error| failed(&error.to_string()))?;
+        }
+        if tls::is_on(settings) && wire_format::has_short_key(&options.config) {
+            return Err(SHORT_KEY_WITHOUT_UDP.replace("-transport=tcp", "TLS"));
         }
         if options.config.transport == Transport::Tcp && wire_format::has_short_key(&options.config) {
             return Err(SHORT_KEY_WITHOUT_UDP.to_owned());

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use tokio::task::{JoinError, JoinSet};
 use tracing::warn;
 
-use crate::agent::plan;
 use crate::agent::run::Running;
+use crate::agent::{plan, tls};
 use crate::config::Settings;
 use crate::events::handlers::Handler;
 use crate::log::Level;
@@ -37,6 +37,15 @@ impl Running<'_> {
             self.supervisor.reloading();
         }
         self.console.say("Reloading configuration...");
+        #[cfg(feature = "tls")]
+        {
+            let (agent, console) = (Arc::clone(&self.agent), self.console.clone());
+            tokio::spawn(async move {
+                if let Err(error) = agent.cluster.reload_tls().await {
+                    console.fail(&format!("Failed to reload TLS, its earlier content stays in use: {error}"));
+                }
+            });
+        }
         let launch = self.launch.clone();
         // Read the files in another thread, because a slow disk must not delay probes.
         self.reload.reading.spawn_blocking(move || {
@@ -75,6 +84,9 @@ impl Running<'_> {
         match Level::from_name(&fresh.log_level) {
             Ok(level) => log.set_level(level),
             Err(error) => console.fail(&error.to_string()),
+        }
+        if tls::fixed(&fresh) != tls::fixed(current) {
+            console.say("Warning: changed tls_* settings apply only after a restart");
         }
         current.leave_on_terminate = fresh.leave_on_terminate;
         current.skip_leave_on_interrupt = fresh.skip_leave_on_interrupt;

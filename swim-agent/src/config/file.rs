@@ -92,6 +92,12 @@ const KEYS: &[(&str, Key)] = &[
     ("syslog_facility",           Key::Text(|s| &mut s.syslog_facility)),
     ("tags",                      Key::Tags),
     ("tags_file",                 Key::Text(|s| &mut s.tags_file)),
+    ("tls_ca",                    Key::Text(|s| &mut s.tls_ca)),
+    ("tls_cert",                  Key::Text(|s| &mut s.tls_cert)),
+    ("tls_crl",                   Key::Text(|s| &mut s.tls_crl)),
+    ("tls_key",                   Key::Text(|s| &mut s.tls_key)),
+    ("tls_mode",                  Key::Text(|s| &mut s.tls_mode)),
+    ("tls_name",                  Key::Text(|s| &mut s.tls_name)),
     ("tombstone_timeout",         Key::Duration(|s| &mut s.tombstone_timeout)),
     ("transport",                 Key::Text(|s| &mut s.transport)),
     ("user_event_size_limit",     Key::Number(|s| &mut s.user_event_size_limit)),
@@ -329,6 +335,7 @@ mod tests {
             "mdns": {"Interface": "p", "disable_ipv4": true, "disable_ipv6": true},
             "record_path": "q", "record_size_limit": 9, "label": "r", "heal_interval": "0s",
             "dead_node_reclaim_time": "4s", "datagram_len_max": 10, "allowed_networks": ["s"], "members_max": 11,
+            "tls_ca": "ca", "tls_cert": "cert", "tls_crl": "crl", "tls_key": "key", "tls_mode": "mode", "tls_name": "name",
             "transport": "tcp", "zone": "z"
         }"#;
         let expected = Settings {
@@ -349,6 +356,12 @@ mod tests {
             log_level: "debug".into(),
             profile: "wan".into(),
             wire: "serf".into(),
+            tls_ca: "ca".into(),
+            tls_cert: "cert".into(),
+            tls_crl: "crl".into(),
+            tls_key: "key".into(),
+            tls_mode: "mode".into(),
+            tls_name: "name".into(),
             transport: "tcp".into(),
             zone: "z".into(),
             protocol: 4,

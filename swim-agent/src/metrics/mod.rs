@@ -169,7 +169,7 @@ impl Metrics {
             }
         }
         for gauge in table::GAUGES.iter().filter(|gauge| !gauge.key.is_empty()) {
-            if let Some(value) = (gauge.read)(&known.summary) {
+            if let Some(value) = (gauge.read)(known) {
                 self.record(Kind::Gauge, gauge.key, value as f64, 1);
             }
         }

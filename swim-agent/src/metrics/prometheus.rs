@@ -13,7 +13,7 @@ pub(super) fn text(known: &Known, own: &Own) -> String {
     text.value("swim_build_info", &format!("version={}", quoted(VERSION)), 1);
     let mut previous = "";
     for gauge in GAUGES {
-        if let Some(value) = (gauge.read)(&known.summary) {
+        if let Some(value) = (gauge.read)(known) {
             if previous != gauge.name {
                 text.family(gauge.name, "gauge", gauge.help);
             }
@@ -21,7 +21,7 @@ pub(super) fn text(known: &Known, own: &Own) -> String {
             text.value(gauge.name, gauge.label, value);
         }
     }
-    for family in COUNTERS {
+    for family in COUNTERS.iter().filter(|family| family.counters.iter().any(|counter| (counter.exists)(known))) {
         text.family(family.name, "counter", family.help);
         for counter in family.counters.iter().filter(|counter| (counter.exists)(known)) {
             text.value(family.name, counter.label, (counter.read)(known));

@@ -4,9 +4,11 @@
 //! The names for statsd and statsite are Serf's. Metrics that Serf does not have get names that begin with `swim.`. A
 //! test compares the names with `docs/metrics.md`.
 
+use std::time::SystemTime;
+
 use swim_tokio::swim_core::node::Summary;
 use swim_tokio::swim_core::stats::Stats;
-use swim_tokio::{Cluster, IoStats};
+use swim_tokio::{Cluster, IoStats, TlsMode, TlsStats};
 
 /// The values of the cluster member's counters and gauges at one moment.
 #[derive(Clone, Debug, Default)]
@@ -14,11 +16,12 @@ pub(crate) struct Known {
     pub(crate) stats: Stats,
     pub(crate) io: IoStats,
     pub(crate) summary: Summary,
+    pub(crate) tls: Option<TlsStats>,
 }
 
 impl Known {
     pub(crate) fn of(cluster: &Cluster) -> Self {
-        Self { stats: cluster.stats(), io: cluster.io_stats(), summary: cluster.summary() }
+        Self { stats: cluster.stats(), io: cluster.io_stats(), summary: cluster.summary(), tls: cluster.tls_stats() }
     }
 }
 
@@ -91,7 +94,7 @@ pub(crate) struct Gauge {
     /// gauge is not sent to them.
     pub(crate) key: &'static str,
     /// Reads the value. Returns `None` if there is no value at the moment.
-    pub(crate) read: fn(&Summary) -> Option<u64>,
+    pub(crate) read: fn(&Known) -> Option<u64>,
 }
 
 /// The lengths of the queues that Serf measures every half minute, with Serf's names for them.
@@ -115,12 +118,26 @@ macro_rules! io {
     };
 }
 
+macro_rules! tls {
+    ($field:ident) => {
+        Counter::new(concat!("tls_", stringify!($field)), |known| known.tls.map_or(0, |tls| tls.$field))
+            .only_if(|known| known.tls.is_some())
+    };
+}
+
 macro_rules! gauge {
     ($field:ident, $name:literal, $label:literal, $key:literal, $help:literal) => {
         gauge!($field, $name, $label, $key, $help, |summary| u64::try_from(summary.$field).ok())
     };
     ($field:ident, $name:literal, $label:literal, $key:literal, $help:literal, $read:expr) => {
-        Gauge { field: stringify!($field), name: $name, label: $label, help: $help, key: $key, read: $read }
+        Gauge {
+            field: stringify!($field),
+            name: $name,
+            label: $label,
+            help: $help,
+            key: $key,
+            read: |known| Some(&known.summary).and_then($read),
+        }
     };
 }
 
@@ -229,6 +246,28 @@ pub(crate) const COUNTERS: &[Family] = &[
                 .label(r#"what="receive_dropped""#)
                 .only_if(|known| known.io.receive_drops.is_some()),
         ],
+    },
+    // Counters of TLS.
+    Family { name: "swim_tls_handshakes_total", help: "Completed TLS handshakes.", counters: &[tls!(handshakes)] },
+    Family {
+        name: "swim_tls_handshakes_dropped_total",
+        help: "TLS handshakes that were given up for lack of time or room.",
+        counters: &[tls!(handshakes_dropped)],
+    },
+    Family {
+        name: "swim_tls_refusals_total",
+        help: "Connections that one side refused because of a certificate, or for lack of TLS.",
+        counters: &[tls!(refusals)],
+    },
+    Family {
+        name: "swim_tls_plain_connections_total",
+        help: "Connections without TLS, while a cluster moves to it.",
+        counters: &[tls!(plain_connections)],
+    },
+    Family {
+        name: "swim_tls_reload_errors_total",
+        help: "Reloads in which a TLS file could not be used.",
+        counters: &[tls!(reload_errors)],
     },
     // Counters of paths and tunnels.
     Family {
@@ -530,9 +569,22 @@ pub(crate) const GAUGES: &[Gauge] = &[
         "How often this member's coordinate was reset; absent without coordinates.",
         |summary| summary.coordinate_resets
     ),
-    gauge!(sealed, "swim_encrypted", "", "", "1 if outgoing traffic is encrypted.", |summary| Some(u64::from(
-        summary.sealed
-    ))),
+    Gauge {
+        field: "sealed",
+        name: "swim_encrypted",
+        label: "",
+        help: "1 if outgoing traffic is encrypted.",
+        key: "",
+        read: |known| Some(u64::from(known.summary.sealed || known.tls.is_some_and(|tls| tls.mode == TlsMode::Only))),
+    },
+    Gauge {
+        field: "tls_expires",
+        name: "swim_tls_certificate_expiry_seconds",
+        label: "",
+        help: "Time until this member's certificate expires; 0 afterwards.",
+        key: "swim.tls.certificate_expiry",
+        read: |known| Some(known.tls?.expires?.duration_since(SystemTime::now()).unwrap_or_default().as_secs()),
+    },
 ];
 
 #[cfg(test)]
@@ -558,13 +610,15 @@ mod tests {
     #[test]
     fn every_counter_and_every_size_is_in_the_table() {
         let known = Known::default();
-        let counted = fields(&known.stats).union(&fields(&known.io)).cloned().collect::<BTreeSet<_>>();
+        let mut counted = fields(&known.stats).union(&fields(&known.io)).cloned().collect::<BTreeSet<_>>();
+        let tls = fields(&TlsStats::default()).into_iter().filter(|field| field != "mode" && field != "expires");
+        counted.extend(tls.map(|field| format!("tls_{field}")));
         assert!(counted.len() > 60, "{counted:?}");
         let listed = counters().map(|(_, counter)| counter.field.to_owned()).collect::<BTreeSet<_>>();
         assert_eq!(listed, counted);
         assert_eq!(counters().count(), counted.len(), "a counter is listed twice");
         let listed = GAUGES.iter().map(|gauge| gauge.field.to_owned()).collect::<BTreeSet<_>>();
-        assert_eq!(listed, fields(&known.summary));
+        assert_eq!(listed, &fields(&known.summary) | &BTreeSet::from(["tls_expires".to_owned()]));
     }
 
     #[test]
@@ -576,7 +630,7 @@ mod tests {
         known.summary.members = 5;
         let value = |field: &str| counters().find(|(_, counter)| counter.field == field).map(|(_, c)| (c.read)(&known));
         assert_eq!((value("member_leaves"), value("send_errors"), value("probes")), (Some(3), Some(4), Some(0)));
-        let gauges: Vec<_> = GAUGES[..3].iter().map(|gauge| (gauge.read)(&known.summary)).collect();
+        let gauges: Vec<_> = GAUGES[..3].iter().map(|gauge| (gauge.read)(&known)).collect();
         assert_eq!(gauges, [Some(4), Some(1), Some(0)]);
     }
 

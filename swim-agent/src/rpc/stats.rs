@@ -10,6 +10,7 @@ use swim_tokio::swim_core::wire::codec::Codec;
 use tokio::runtime::Handle;
 
 use crate::VERSION;
+use crate::agent::tls;
 use crate::handle::Agent;
 use crate::rpc::msgpack::Value;
 
@@ -37,9 +38,9 @@ pub(crate) fn stats(agent: &Agent) -> Value {
 
 fn serf(agent: &Agent) -> BTreeMap<&'static str, String> {
     let cluster = &agent.cluster;
-    let summary = cluster.summary();
+    let (summary, tls) = (cluster.summary(), tls::mode(cluster));
     let mut serf = BTreeMap::from([
-        ("encrypted", (!cluster.config().wire.keyring.is_empty()).to_string()),
+        ("encrypted", (!cluster.config().wire.keyring.is_empty() || tls == Some("only")).to_string()),
         ("event_queue", summary.event_queue.to_string()),
         ("event_time", summary.event_time.to_string()),
         ("failed", summary.failed.to_string()),
@@ -64,6 +65,7 @@ fn serf(agent: &Agent) -> BTreeMap<&'static str, String> {
     let has_chosen_serfs = agent.chooses_wire && cluster.config().wire.codec == Codec::Serf;
     serf.extend(has_chosen_serfs.then(|| ("wire", "serf".to_owned())));
     serf.extend((cluster.config().transport == Transport::Tcp).then(|| ("transport", "tcp".to_owned())));
+    serf.extend(tls.map(|mode| ("tls", mode.to_owned())));
     serf.extend(cluster.config().zone.map(|zone| ("zone", zone)));
     serf.extend(summary.coordinate_resets.map(|resets| ("coordinate_resets", resets.to_string())));
     serf

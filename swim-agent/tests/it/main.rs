@@ -63,6 +63,8 @@ mod support;
 mod systemd;
 #[cfg(unix)]
 mod terminal;
+#[cfg(all(target_os = "linux", feature = "tls"))]
+mod tls;
 #[cfg(all(unix, feature = "top"))]
 mod top;
 mod tour;
