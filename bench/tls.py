@@ -1,0 +1,163 @@
+#!/usr/bin/env python3
+"""Measures agents with mutual TLS beside agents with a shared key, and checks that they send nothing but TLS records.
+
+Runs in a network namespace of its own, so it needs root and iproute2. bench/README.md explains the parts.
+"""
+
+import argparse
+import os
+import pathlib
+import random
+import shutil
+import signal
+import socket
+import statistics
+import struct
+import subprocess
+import sys
+import time
+from collections import defaultdict
+
+sys.dont_write_bytecode = True
+
+import agent
+from agent import ROOT, RPC_PORT, Bench, Unusable
+
+KEY = "-encrypt=HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8="
+KINDS = {
+    "key": ["-wire=native", KEY],
+    "key, tcp": [KEY, "-transport=tcp"],
+    "TLS": ["-tls-ca=tls/ca.pem", "-tls-cert=tls/member.pem", "-tls-key=tls/member-key.pem", "-tls-crl=tls/crl.pem"],
+}
+IDLE = 30.0
+Samples = dict[str, dict[str, list[float]]]
+
+
+def loopback_bytes() -> int:
+    (line,) = [line for line in pathlib.Path("/proc/net/dev").read_text().splitlines() if "lo:" in line]
+    return int(line.split(":")[1].split()[0])
+
+
+def process_seconds(member: agent.Agent) -> float:
+    """The processor time of a process, including its threads that have ended: the clock of clock_getcpuclockid."""
+    return time.clock_gettime((~member.process.pid << 3) | 2)
+
+
+def measure(bench: Bench, kind: str, samples: Samples, is_first: bool) -> None:
+    agents, seconds, _ = bench.cluster(kind, 30)
+    samples["30 members start, until all know all (ms)"][kind].append(seconds * 1e3)
+    time.sleep(2)
+    for number in range(8):
+        time.sleep(0.3 + random.random() * 0.3)
+        figure = "later events" if number else "the first event"
+        samples[f"{figure} to the last of 30 (ms)"][kind].append(bench.user_event(agents, number) * 1e3)
+    if is_first:
+        # Until each member has probed all others, it still opens connections.
+        time.sleep(IDLE + 2)
+        spent, sent = sum(map(process_seconds, agents)), loopback_bytes()
+        time.sleep(IDLE)
+        spent, sent = sum(map(process_seconds, agents)) - spent, loopback_bytes() - sent
+        samples["idle member of 30: share of a core (%)"][kind].append(spent / 30 / IDLE * 100)
+        samples["idle member of 30: sent, with all headers (B/s)"][kind].append(sent / 30 / IDLE)
+        samples["idle member of 30: resident (MiB)"][kind] += [it.kibibytes("status", "VmRSS") / 1024 for it in agents]
+    victim = agents.pop(random.randrange(1, 30))
+    killed = time.perf_counter()
+    bench.kill(victim)
+    bench.until(agents, lambda member: member.rpc.serf("failed") == 1)
+    samples["SIGKILL to failed at all (s)"][kind].append(time.perf_counter() - killed)
+    bench.kill_all()
+
+
+def figures(bench: Bench) -> None:
+    samples: Samples = defaultdict(lambda: defaultdict(list))
+    for run in range(5):
+        for kind in KINDS:
+            measure(bench, kind, samples, run == 0)
+    print("| |", " | ".join(KINDS), "|")
+    for figure, values in samples.items():
+        print(f"| {figure} |", " | ".join(f"{statistics.median(values[kind]):.3g}" for kind in KINDS), "|")
+
+
+def capture(bench: Bench) -> None:
+    with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(0x0800)) as tap:
+        tap.bind(("lo", 0))
+        tap.setsockopt(socket.SOL_SOCKET, 33, 256 << 20)  # SO_RCVBUFFORCE: the packets wait until the end.
+        agents, _, _ = bench.cluster("TLS", 10)
+        bench.user_event(agents, 0)
+        for command in (["query", "-timeout=1s", "load"], ["set", "long", "value " * 5000], ["reachability"]):
+            call = [bench.programs["TLS"], command[0], f"-rpc-addr={agents[1].ip}:{RPC_PORT}", *command[1:]]
+            subprocess.run(call, check=True, stdout=subprocess.DEVNULL)
+        bench.kill(agents.pop())
+        bench.until(agents, lambda member: member.rpc.serf("failed") == 1)
+        bench.kill_all()
+        tap.setblocking(False)
+        streams: dict[bytes, dict[int, bytes]] = defaultdict(dict)
+        starts: dict[bytes, int] = {}
+        try:
+            while packet := tap.recv(1 << 17):
+                if packet[9] != socket.IPPROTO_TCP:
+                    raise Unusable(f"a packet is not TCP: {packet[:64].hex()}")
+                tcp = packet[4 * (packet[0] & 0x0F) :]
+                source, target, sequence = struct.unpack_from(">HHI", tcp)
+                key, data = packet[12:20] + tcp[:4], tcp[4 * (tcp[12] >> 4) :]
+                if tcp[13] & 0x02:
+                    starts[key] = sequence + 1
+                elif data and RPC_PORT not in (source, target):
+                    streams[key][(sequence - starts[key]) % 2**32] = data
+        except BlockingIOError:
+            pass
+    records = 0
+    for segments in streams.values():
+        stream = bytearray()
+        for offset, data in sorted(segments.items()):
+            stream[offset : offset + len(data)] = data
+        types = []
+        while stream:
+            if stream[1] != 3 or len(stream) < 5 + int.from_bytes(stream[3:5], "big"):
+                raise Unusable(f"this is no TLS record: {stream[:64].hex()}")
+            types.append(stream[0])
+            del stream[: 5 + int.from_bytes(stream[3:5], "big")]
+        # One hello, perhaps a change_cipher_spec, and then only encrypted records.
+        if types[0] != 22 or set(types[1:]) - {20, 23}:
+            raise Unusable(f"a connection has records of the types {types}")
+        records += len(types)
+    if not records:
+        raise Unusable("nothing was captured")
+    print(f"10 agents: no datagram; {len(streams)} halves of connections hold {records} TLS records and nothing else")
+
+
+def main() -> None:
+    parts = {"capture": capture, "figures": figures}
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--only", action="append", choices=parts, help="only this part; may be given several times")
+    parser.add_argument("--swim", default=ROOT / "target/release/swim", metavar="PATH", help="path of swim")
+    options = parser.parse_args()
+    if not os.access(options.swim, os.X_OK):
+        raise Unusable(f"there is no {options.swim}. Build it: cargo build --release; or: --swim=PATH")
+    if missing := [tool for tool in ("unshare", "ip") if not shutil.which(tool)]:
+        raise Unusable(f"this needs {', '.join(missing)}. Debian, Ubuntu: apt-get install iproute2")
+    if os.environ.get("SWIM_BENCH_NETWORK") != "own":
+        os.environ["SWIM_BENCH_NETWORK"] = "own"
+        os.execvp("unshare", ["unshare", "--net", sys.executable, *sys.argv])
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
+    agent.KINDS.update(KINDS)
+    program = os.path.abspath(options.swim)
+    bench = Bench(dict.fromkeys(KINDS, program), options)
+    try:
+        subprocess.run([program, "tls", "member"], cwd=bench.directory, check=True, stdout=subprocess.DEVNULL)
+        for part in options.only or parts:
+            parts[part](bench)
+    finally:
+        bench.kill_all()
+        shutil.rmtree(bench.directory, ignore_errors=True)
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except Unusable as error:
+        sys.exit(f"bench/tls.py: {error}")
+    except KeyboardInterrupt:
+        sys.exit("bench/tls.py: interrupted; its agents have been ended")
