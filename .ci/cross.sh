@@ -107,6 +107,12 @@ check() { # [--all-targets] targets
     fi
     [[ $# -gt 0 ]] || fail 'check needs a target, such as aarch64-apple-darwin'
     compiler "$@"
+    # A check links nothing, so skip the build script of ring, which would need a C compiler for each target.
+    local ring target
+    ring=$(sed -n '/^name = "ring"$/{n;s/^version = "\(.*\)"$/\1/p}' Cargo.lock)
+    for target in "$@"; do
+        options+=(--config "target.$target.ring_core_${ring//./_}_.rustc-cfg=[]")
+    done
     strictly check --workspace "${options[@]}" "${@/#/--target=}"
 }
 
