@@ -25,6 +25,10 @@ mod testing_programs {}
 mod security {}
 
 #[cfg(doctest)]
+#[doc = include_str!("tls.md")]
+mod tls {}
+
+#[cfg(doctest)]
 #[doc = include_str!("migrating.md")]
 mod migrating {}
 
