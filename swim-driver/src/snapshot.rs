@@ -5,6 +5,8 @@
 //! The node decides what the file contains ([`swim_core::serf::snapshot`]). This module decides when the bytes reach
 //! the disk, and handles errors, which are logged and never stop the node.
 
+mod recognition;
+
 use core::time::Duration;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -19,6 +21,7 @@ use tracing::{debug, error, info, warn};
 
 use crate::lock::lock;
 use crate::platform::{self, options_for_append};
+use crate::trace::suffixed;
 
 /// An opened snapshot file.
 pub(crate) struct Opened {
@@ -71,12 +74,13 @@ struct Waiting {
 
 impl SnapshotFile {
     /// Opens or creates the file, reads it and drops an incomplete last line. Unreadable lines are logged and skipped;
-    /// the next compaction removes them.
+    /// the next compaction removes them. A file that is not a snapshot is an error, and stays as it is.
     pub(crate) fn open(path: &Path) -> io::Result<Opened> {
-        let mut file = options_for_append().create(true).open(path)?;
-        if !file.metadata()?.is_file() {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a regular file"));
+        match recognition::check(path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Ok(()) | Err(_) => {}
         }
+        let mut file = options_for_append().create(true).open(path)?;
         // Resolve links, because a compaction must replace the file itself and not a link to it.
         let path = fs::canonicalize(path)?;
         let mut text = Vec::new();
@@ -374,9 +378,7 @@ impl Writer {
     /// Replaces the file atomically: after a crash, there is either the complete old file or the complete new one.
     /// HashiCorp's Serf, in contrast, deletes the old file first.
     fn replace(&mut self, lines: &[u8]) -> io::Result<()> {
-        let mut name = self.path.clone().into_os_string();
-        name.push(".compact");
-        let beside = PathBuf::from(name);
+        let beside = compaction_path(&self.path);
         // Delete what is at this path. It may be a file that a crash has left behind. It may also be a link that
         // another user has created, and whose target must not be overwritten.
         let _ = fs::remove_file(&beside);
@@ -435,6 +437,15 @@ impl Waiting {
         let sync = (self.syncs_asked > self.syncs_done).then_some(self.syncs_asked);
         Work { rewrite, sync, closed: self.closed }
     }
+}
+
+/// Where a compaction of the snapshot at `path` creates the new file: at Serf's path for it, unless that holds a file
+/// that no compaction has left there.
+fn compaction_path(path: &Path) -> PathBuf {
+    let usual = suffixed(path, "compact");
+    let is_taken = fs::symlink_metadata(&usual)
+        .is_ok_and(|found| !found.is_dir() && (!found.is_file() || recognition::check(&usual).is_err()));
+    if is_taken { suffixed(path, "swim-compact") } else { usual }
 }
 
 fn parse(text: &[u8]) -> Vec<Record<'static>> {

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 use std::ffi::OsString;
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -51,10 +51,11 @@ pub struct TraceOptions {
     pub bytes_max: u64,
     /// Whether to rename an existing trace to `path.old` (and `path.old.1`, …), replacing an older trace there. If this
     /// is false, an existing trace is an error, so that no trace is overwritten by accident. Anything else at `path`,
-    /// such as a directory, is always an error.
+    /// such as a directory, is always an error, and so is anything else at `path.old`.
     ///
     /// If only the first file of an old trace is missing, `path.1` is renamed to `path.1.old`, `path.2` to
-    /// `path.2.old`, and so on, before the new trace needs these paths.
+    /// `path.2.old`, and so on, before the new trace needs these paths. Other files in the way are renamed likewise,
+    /// and never replaced.
     pub move_old: bool,
 }
 
@@ -82,19 +83,7 @@ impl Files {
     /// Creates the first file. If the options say so, renames the files of an existing trace first.
     pub(crate) fn create(options: TraceOptions) -> io::Result<Self> {
         if options.move_old && options.path.exists() {
-            check_is_trace(&options.path)?;
-            let old = suffixed(&options.path, "old");
-            for n in 0.. {
-                let (from, to) = (nth(&options.path, n), nth(&old, n));
-                // Rename the file at `from` to `to`. If there is no file at `from`, delete the file at `to`, which
-                // belongs to an older trace with more files. Stop when there is nothing to delete either. Any other
-                // error, such as a read-only disk, also ends the loop, and will be reported when the new file is
-                // created.
-                let moved = from.is_file() && std::fs::rename(from, &to).is_ok();
-                if !moved && std::fs::remove_file(&to).is_err() {
-                    break;
-                }
-            }
+            move_old(&options)?;
         }
         let file = create_nth(&options, 0)?;
         Ok(Self { options, file, full: 0, bytes: 0, bytes_before: 0 })
@@ -119,11 +108,54 @@ fn nth(path: &Path, n: u32) -> PathBuf {
     if n == 0 { path.to_owned() } else { suffixed(path, &n.to_string()) }
 }
 
-fn suffixed(path: &Path, suffix: &str) -> PathBuf {
+pub(crate) fn suffixed(path: &Path, suffix: &str) -> PathBuf {
     let mut name = OsString::from(path);
     name.push(".");
     name.push(suffix);
     name.into()
+}
+
+/// Renames the files of the trace at `options.path`. They replace those of the trace that was renamed before.
+fn move_old(options: &TraceOptions) -> io::Result<()> {
+    check_is_trace(&options.path)?;
+    let old = suffixed(&options.path, "old");
+    if old.exists() {
+        check_is_trace(&old).map_err(|error| io::Error::new(error.kind(), format!("{} {error}", old.display())))?;
+    }
+    // Size of the previous file of the older trace, as long as all its files have been recognised.
+    let mut previous = Some(options.file_bytes_max);
+    for n in 0.. {
+        let (from, to) = (nth(&options.path, n), nth(&old, n));
+        let found = std::fs::symlink_metadata(&to).ok();
+        // Only the first file has a signature. But another one is begun only for bytes that do not fit into the last.
+        previous = found.as_ref().filter(|found| found.is_file()).map(Metadata::len).filter(|len| {
+            let follows = |previous: u64| *len == 0 || previous.saturating_add(*len) > options.file_bytes_max;
+            previous.is_some_and(follows) && File::open(&to).is_ok()
+        });
+        let cleared = match (previous, &found) {
+            (Some(_), _) => std::fs::remove_file(&to),
+            (None, Some(_)) => set_aside(&to),
+            (None, None) => Ok(()),
+        };
+        // An error, such as a read-only disk, will be reported when the new file is created.
+        let moved = cleared.is_ok() && from.is_file() && std::fs::rename(from, &to).is_ok();
+        if !moved && (found.is_none() || cleared.is_err()) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Renames a file that is in the way to `path.old`, or if that exists to `path.old-2`, `path.old-3` and so on.
+fn set_aside(path: &Path) -> io::Result<()> {
+    let mut free = suffixed(path, "old");
+    for n in 2_u64.. {
+        if std::fs::symlink_metadata(&free).is_err() {
+            break;
+        }
+        free = suffixed(path, &format!("old-{n}"));
+    }
+    std::fs::rename(path, free)
 }
 
 /// Checks that there is a trace or an empty file at `path`. Anything else must not be renamed: if the path is wrong, it
@@ -154,7 +186,7 @@ fn create_nth(options: &TraceOptions, n: u32) -> io::Result<File> {
     let next = nth(&options.path, n + 1);
     if options.move_old && next.is_file() {
         // If this fails, creating the next file reports an error.
-        let _ = std::fs::rename(&next, suffixed(&next, "old"));
+        let _ = set_aside(&next);
     }
     Ok(file)
 }
@@ -350,8 +382,9 @@ mod tests {
         // Start a new trace at the same path. The first trace must be renamed, and must replace an older trace, which
         // had more files.
         let old = suffixed(&path, "old");
-        (0..6).for_each(|n| std::fs::write(self::nth(&old, n), b"older").unwrap());
-        drop(Files::create(TraceOptions { move_old: true, ..TraceOptions::new(&path) }).unwrap());
+        (0..6).for_each(|n| std::fs::write(self::nth(&old, n), MAGIC.repeat(10)).unwrap());
+        drop(Files::create(TraceOptions { move_old: true, file_bytes_max: 100, ..TraceOptions::new(&path) }).unwrap());
+        assert!(!suffixed(&self::nth(&old, 1), "old").exists(), "the older trace is deleted");
         // The path is below a regular file, so there is nothing to rename and the new file cannot be created.
         let nowhere = TraceOptions { move_old: true, ..TraceOptions::new(path.join("trace")) };
         assert!(Files::create(nowhere).is_err());
@@ -430,6 +463,26 @@ mod tests {
             assert_eq!(std::fs::read_to_string(at(name)).unwrap(), text, "{name}");
         }
         drop(files);
+        std::fs::remove_dir_all(&directory).unwrap();
+    }
+
+    /// Files that only have the names of a trace's files are never replaced or deleted.
+    #[test]
+    fn other_files_beside_a_trace_are_kept() {
+        let directory = std::env::temp_dir().join(format!("swim-trace-beside-{}", std::process::id()));
+        std::fs::create_dir_all(&directory).unwrap();
+        let at = |name: &str| directory.join(name);
+        let start = || Files::create(TraceOptions { move_old: true, ..TraceOptions::new(at("trace")) })?.write(MAGIC);
+        let names = ["trace.1", "trace.1.old", "trace.old", "trace.old.1", "trace.old.2"];
+        names.iter().for_each(|name| std::fs::write(at(name), name).unwrap());
+        start().unwrap();
+        assert!(start().unwrap_err().to_string().ends_with("trace.old exists, and is not a recording"));
+        std::fs::rename(at("trace.old"), at("elsewhere")).unwrap();
+        (0..3).for_each(|_| assert!(start().unwrap()));
+        let files = std::fs::read_dir(&directory).unwrap();
+        let mut texts: Vec<_> = files.map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap()).collect();
+        texts.sort();
+        assert_eq!(texts, [&["swimtrc"; 2][..], &names].concat());
         std::fs::remove_dir_all(&directory).unwrap();
     }
 

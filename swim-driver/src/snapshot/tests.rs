@@ -285,7 +285,7 @@ fn when_compaction_is_wanted() {
         (size + 1,         1000,     true),
     ];
     for (len, members, wanted) in table {
-        let directory = Directory::with(b"#".repeat(len as usize - 1).as_slice());
+        let directory = Directory::with(&[&b"leave\n"[..], &b"#".repeat(len as usize - 7)].concat());
         let mut file = OpenOptions::new().append(true).open(directory.file()).unwrap();
         file.write_all(b"\n").unwrap();
         let running = Running::new(directory.open());
@@ -320,13 +320,30 @@ fn compaction_replaces_the_file_itself() {
     let access = || fs::metadata(&real).map(|file| (file.mode() & 0o777, file.uid(), file.gid())).unwrap();
     let old = access();
     std::os::unix::fs::symlink(&real, directory.file()).unwrap();
-    fs::write(directory.0.join("real.compact"), b"half a line of something much longer").unwrap();
+    fs::write(directory.0.join("real.compact"), b"alive: a 127.0.0.1:7946\nalive: half").unwrap();
     let running = Running::new(directory.open());
     running.0.compact(b"clock: 2\n".to_vec());
     running.sync();
     assert!(fs::symlink_metadata(directory.file()).unwrap().is_symlink());
     assert_eq!(fs::read(&real).unwrap(), b"clock: 2\n");
     assert_eq!(access(), old);
+    assert!(!directory.0.join("real.compact").exists());
+}
+
+#[test]
+fn other_files_are_left_alone() {
+    let directory = Directory::with(b"[\"a key\"]");
+    let error = || SnapshotFile::open(&directory.file()).map(drop).unwrap_err().kind();
+    assert_eq!(error(), io::ErrorKind::InvalidData);
+    assert_eq!(directory.text(), b"[\"a key\"]");
+
+    let directory = Directory::with(b"clock: 1\n");
+    fs::write(directory.beside(), b"notes").unwrap();
+    let running = Running::new(directory.open());
+    running.0.compact(b"clock: 2\n".to_vec());
+    running.sync();
+    assert_eq!(directory.text(), b"clock: 2\n");
+    assert_eq!(fs::read(directory.beside()).unwrap(), b"notes");
 }
 
 /// Another user may have created a link at the path where a compaction creates the new file. Checks that the compaction
