@@ -5,6 +5,7 @@
 
 mod banner;
 mod dev;
+mod distinct_files;
 mod notify;
 pub(crate) mod plan;
 mod reload;

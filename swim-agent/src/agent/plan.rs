@@ -16,7 +16,7 @@ use swim_tokio::swim_core::wire::label::Label;
 use swim_tokio::{Options, TraceOptions, Transport};
 use tracing::{info, warn};
 
-use crate::agent::{dev, tls, wire_format};
+use crate::agent::{dev, distinct_files, tls, wire_format};
 use crate::config::address::{self, resolve};
 use crate::config::{self, Settings, key};
 use crate::discovery::multicast::{self, Wanted};
@@ -98,6 +98,7 @@ impl Plan {
             metrics.map_or(Ok(()), |metrics| dev::check_loopback("-metrics-addr", metrics))?;
         }
 
+        distinct_files::check(launch, &settings)?;
         let nameservers = srv::nameservers(&settings.dns_servers);
         let services = Services::new(nameservers.map_err(|error| format!("Invalid DNS server: {error}"))?);
         let discovery = discovery(&settings, bind)?;

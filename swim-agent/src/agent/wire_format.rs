@@ -2,7 +2,7 @@
 //! does, the node adopts the format of the first member that it meets.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read as _};
 use std::path::Path;
 
 use swim_tokio::swim_core::Config;
@@ -10,7 +10,7 @@ use swim_tokio::swim_core::serf::snapshot::Record;
 use swim_tokio::swim_core::wire::codec::Codec;
 use tracing::info;
 
-use crate::program;
+use crate::{program, whole_file};
 
 /// Chooses a wire format if the setting is `auto` and one of these suggests a format: a key that only Serf's format
 /// accepts, a snapshot that names a format, or `serf` as the name of the program.
@@ -42,7 +42,9 @@ pub(super) fn has_short_key(config: &Config) -> bool {
 /// The last wire format that a snapshot names. `None` if there is no snapshot, or if it names no format. Snapshots
 /// written by Serf name none.
 fn remembered(path: &Path) -> Option<Codec> {
-    let mut file = BufReader::new(File::open(path).ok()?);
+    // Anything but a regular file is refused later. The format is named near the start of a snapshot.
+    let file = path.is_file().then(|| File::open(path))?.ok()?;
+    let mut file = BufReader::new(file.take(whole_file::LEN_MAX as u64));
     let (mut line, mut found) = (Vec::new(), None);
     while file.read_until(b'\n', &mut line).is_ok_and(|len| len > 0) {
         if let Ok(Some(Record::Wire(codec))) = Record::parse_line(line.trim_ascii_end()) {

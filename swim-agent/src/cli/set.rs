@@ -1,7 +1,6 @@
 //! The command `set`.
 
 use core::time::Duration;
-use std::fs;
 use std::process::ExitCode;
 
 use crate::agent::plan::VALUE_LEN_MAX;
@@ -10,6 +9,7 @@ use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::format::{FORMAT, report, wants_json};
 use crate::cli::{Command, Failure};
 use crate::config::duration::parse_duration;
+use crate::whole_file;
 
 pub(crate) const COMMAND: Command = Command {
     name: "set",
@@ -69,7 +69,8 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
 fn content(argument: &str) -> Result<Vec<u8>, Failure> {
     match argument.strip_prefix('@') {
         Some(text) if text.starts_with('@') => Ok(text.into()),
-        Some(path) => fs::read(path).map_err(|error| Failure::Message(format!("Error reading {path}: {error}"))),
+        Some(path) => whole_file::read_or_pipe(path.as_ref())
+            .map_err(|error| Failure::Message(format!("Error reading {path}: {error}"))),
         None => Ok(argument.into()),
     }
 }

@@ -10,6 +10,7 @@ use zeroize::{Zeroize, Zeroizing};
 use crate::config::duration::parse_duration;
 use crate::config::{Settings, json};
 use crate::io_text::io_text;
+use crate::whole_file;
 
 /// The type of a key's value, and the field of `Settings` that stores the value.
 enum Key {
@@ -117,14 +118,18 @@ const MDNS_KEYS: &[(&str, Key)] = &[
 /// in that order. The error text is ready to print and names the file.
 pub(crate) fn read(path: &Path) -> Result<Settings, String> {
     let mut settings = Settings::default();
-    let paths = if path.is_dir() { list(path)? } else { vec![path.to_owned()] };
-    for path in paths {
+    for path in files(path)? {
         let shown = path.display();
         // Wipe the contents from memory after use, because they may include encryption keys.
-        let bytes = std::fs::read(&path).map(Zeroizing::new).map_err(|error| unreadable(&path, &error))?;
+        let bytes = whole_file::read_or_pipe(&path).map(Zeroizing::new).map_err(|error| unreadable(&path, &error))?;
         settings.merge(decode(&bytes).map_err(|error| format!("Error decoding '{shown}': {error}"))?);
     }
     Ok(settings)
+}
+
+/// The files that [`read`] reads for `path`.
+pub(crate) fn files(path: &Path) -> Result<Vec<PathBuf>, String> {
+    if path.is_dir() { list(path) } else { Ok(vec![path.to_owned()]) }
 }
 
 fn unreadable(path: &Path, error: &std::io::Error) -> String {
@@ -145,10 +150,16 @@ fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
         if name.ends_with(b".json") && !companion && !path.is_dir() {
             paths.push(path);
         }
+        if paths.len() > FILES_MAX {
+            return Err(format!("Error reading '{}': more than {FILES_MAX} files called *.json", directory.display()));
+        }
     }
     paths.sort();
     Ok(paths)
 }
+
+/// Maximum number of configuration files in one directory.
+const FILES_MAX: usize = 4096;
 
 pub(crate) fn decode(bytes: &[u8]) -> Result<Settings, String> {
     let text = json::decode(bytes)?;
@@ -289,7 +300,9 @@ fn go_type(value: &Value) -> &'static str {
 
 /// The valid key that is most similar to `name`, if it is similar enough for `name` to be a typo of it.
 fn nearest<'a>(name: &str, keys: &[(&'a str, Key)]) -> Option<&'a str> {
-    let near = keys.iter().map(|(known, _)| (edit_distance(name, known), *known)).min()?;
+    // The distance takes long to compute for a long name, which is no typo anyway.
+    let keys = keys.iter().filter(|(known, _)| name.len() <= 2 * known.len());
+    let near = keys.map(|(known, _)| (edit_distance(name, known), *known)).min()?;
     (near.0 <= 1 + near.1.len() / 4).then_some(near.1)
 }
 

@@ -1,7 +1,8 @@
 //! The tags file and the keyring file. Whenever tags or keys change while the agent runs, it writes all of them to the
 //! file, so that they survive a restart (Serf: `agent.go`).
 //!
-//! If a file cannot be read, the agent does not start and leaves the file unchanged.
+//! If a file cannot be read, the agent does not start and leaves the file unchanged. Nor does it replace a
+//! file of another kind that has appeared since.
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
@@ -10,17 +11,19 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use serde::de::IgnoredAny;
 use swim_tokio::swim_core::serf::tags::Tags;
 use swim_tokio::swim_core::wire::keyring::{Key, Keyring};
 use zeroize::Zeroizing;
 
 use crate::config::{json, key};
 use crate::io_text::io_text;
-use crate::platform::{Access, NewVersion, open_locked, read_shared, sync};
+use crate::platform::{Access, NewVersion, open_locked, sync};
+use crate::whole_file;
 
 /// Reads a tags file. Returns `None` if the file does not exist.
 pub(crate) fn read_tags(path: &Path) -> Result<Option<BTreeMap<String, String>>, String> {
-    let bytes = match read_shared(path) {
+    let bytes = match whole_file::read(path) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(format!("Failed to read tags file: open {}: {}", path.display(), io_text(&error))),
@@ -54,7 +57,7 @@ pub(crate) fn tags_text(tags: &Tags) -> serde_json::Result<Vec<u8>> {
 /// Reads a keyring file. The first key in the file is used for encryption.
 pub(crate) fn read_keyring(path: &Path) -> Result<Keyring, String> {
     let shown = path.display();
-    let bytes = read_shared(path).map(Zeroizing::new).map_err(|error| {
+    let bytes = whole_file::read_or_pipe(path).map(Zeroizing::new).map_err(|error| {
         let call = if error.kind() == ErrorKind::NotFound { "stat" } else { "open" };
         format!("{call} {shown}: {}", io_text(&error))
     })?;
@@ -99,6 +102,7 @@ pub(crate) fn write_keyring(path: &Path, ring: &Keyring) -> Result<(), String> {
 /// Checks whether `replace` could write to a file, without changing the file. If not, the error text says why.
 pub(crate) fn check_replaceable(path: &Path) -> Result<(), String> {
     let target = followed(path);
+    check_is_like(&target, b"[").map_err(|error| io_text(&error))?;
     let temporary = new_version_of(&target);
     // Remove the new file while it is locked. Otherwise, it could already be another agent's.
     match NewVersion::create(&temporary).and_then(|mut new| new.remove()) {
@@ -128,8 +132,9 @@ pub(crate) enum KeyringFault {
 
 /// Replaces a file atomically, or overwrites it in place if it cannot be replaced. The file keeps its permissions, its
 /// owner and its group. If there was no file, only the owner can read the new one.
-fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
+pub(super) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
     let path = &followed(path);
+    check_is_like(path, text)?;
     let temporary = new_version_of(path);
     let old = Access::of(path);
     let written = NewVersion::create(&temporary).and_then(|mut new| {
@@ -160,17 +165,58 @@ fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
     }
 }
 
-/// The file that `path` leads to through symbolic links. If the link itself were replaced, the old keys would remain in
-/// the file that it points to.
-fn followed(path: &Path) -> PathBuf {
-    fs::canonicalize(path).unwrap_or_else(|_| path.to_owned())
+/// Checks that `path` holds nothing, or a regular file that begins like the JSON in `text`.
+fn check_is_like(path: &Path, text: &[u8]) -> io::Result<()> {
+    let old = match whole_file::read(path) {
+        Ok(old) => Zeroizing::new(old),
+        // The attempt to write reports these in a better way.
+        Err(error) if error.raw_os_error().is_some() => return Ok(()),
+        Err(error) => return Err(error),
+    };
+    let is_like = |old: &str| matches!(old, "" | "null") || old.as_bytes().first() == text.first();
+    match json::decode(&old).is_ok_and(|old| is_like(old.trim())) {
+        true => Ok(()),
+        false => Err(io::Error::new(ErrorKind::InvalidData, "another kind of file is there, and is left alone")),
+    }
 }
 
-/// The path at which a new version of a file is written before it replaces the file.
+/// The file that `path` leads to through symbolic links, even if it does not exist yet. If the link itself were
+/// replaced, the old keys would remain in the file that it points to.
+pub(crate) fn followed(path: &Path) -> PathBuf {
+    let mut path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    for _ in 0..LINKS_MAX {
+        if let Ok(existing) = fs::canonicalize(&path) {
+            return existing;
+        }
+        let (Some(Ok(directory)), Some(name)) = (path.parent().map(fs::canonicalize), path.file_name()) else { break };
+        match fs::read_link(&path) {
+            Ok(target) => path = directory.join(target),
+            Err(_) => return directory.join(name),
+        }
+    }
+    path
+}
+
+/// The path at which a new version of a file is written before it replaces the file. What is there gets removed. People
+/// call their next keyring `keyring.new`, too, so that path is used only if it holds no more than a torn file.
 fn new_version_of(path: &Path) -> PathBuf {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".new");
-    temporary.into()
+    let usual = suffixed(path, ".new");
+    let is_torn = |text: &[u8]| {
+        matches!(text.first(), None | Some(b'{' | b'['))
+            && serde_json::from_slice::<IgnoredAny>(text).is_err_and(|error| error.is_eof())
+    };
+    let is_free = match fs::symlink_metadata(&usual) {
+        Ok(found) if found.is_file() => whole_file::read(&usual).map(Zeroizing::new).is_ok_and(|text| is_torn(&text)),
+        Ok(found) => found.is_dir(), // It cannot be removed by mistake.
+        Err(_) => true,
+    };
+    if is_free { usual } else { suffixed(path, ".swim-new") }
+}
+
+pub(crate) fn suffixed(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
 }
 
 /// Whether a file that could not be replaced because of `error` may still be overwritten in place. For example, a file
@@ -193,6 +239,9 @@ fn write_over(path: &Path, text: &[u8]) -> io::Result<()> {
     file.set_len(text.len() as u64)?;
     sync(&file)
 }
+
+/// Maximum number of symbolic links that are followed in a row, as on Linux.
+const LINKS_MAX: usize = 40;
 
 #[cfg(test)]
 mod tests {
@@ -329,6 +378,9 @@ mod tests {
         ring.add(Key::new(&[1; 32]).unwrap()).unwrap();
         write_keyring(&path, &ring).unwrap();
         assert_eq!((access(&path), read_keyring(&path).unwrap().keys().len()), (old, 1));
+        let error = write_tags(&path, &Tags::default()).unwrap_err();
+        assert!(error.ends_with("another kind of file is there, and is left alone"), "{error}");
+        fs::write(&path, "null").unwrap();
         write_tags(&path, &Tags::default()).unwrap();
         assert_eq!((access(&path), fs::read_to_string(&path).unwrap()), (old, "{}".to_owned()));
     }

@@ -74,4 +74,6 @@ mod unix_socket;
 mod values;
 #[cfg(unix)]
 mod watch;
+#[cfg(unix)]
+mod wrong_files;
 mod zones;

@@ -72,9 +72,9 @@ pub(crate) fn open_locked(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).open(path).inspect(lock)
 }
 
-/// Reads a file that another agent may be replacing.
-pub(crate) fn read_shared(path: &Path) -> io::Result<Vec<u8>> {
-    fs::read(path)
+/// Opens a file for reading that another agent may be replacing.
+pub(crate) fn open_shared(path: &Path) -> io::Result<File> {
+    File::open(path)
 }
 
 /// Waits until `file` is on the disk.

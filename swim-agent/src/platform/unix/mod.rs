@@ -4,17 +4,18 @@ mod children;
 mod files;
 mod notify;
 mod open_files;
+mod pipes;
 mod shell;
 mod signals;
 mod sockets;
 
-use std::fs;
 use std::io::stdout;
 
 pub(crate) use children::start_reaper;
-pub(crate) use files::{Access, NewVersion, open_locked, read_shared, sync};
+pub(crate) use files::{Access, NewVersion, open_locked, open_shared, sync};
 pub(crate) use notify::{NotifySocket, monotonic_microseconds};
 pub(crate) use open_files::raise as raise_open_files;
+pub(crate) use pipes::open_stream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 pub(crate) use shell::{Pipes, Shell, fault, os_string, quoted};
 pub(crate) use signals::{Dumps, Signals};
@@ -22,7 +23,7 @@ pub(crate) use sockets::{EMSGSIZE, ENOBUFS, UnixListener, allow_restart, dial_un
 
 /// The system's nameservers and search domains, in the format of `resolv.conf(5)`. Empty if the file is missing.
 pub(crate) fn resolver_configuration() -> Vec<u8> {
-    fs::read("/etc/resolv.conf").unwrap_or_default()
+    crate::whole_file::read("/etc/resolv.conf".as_ref()).unwrap_or_default()
 }
 
 /// Whether the program that reads the standard output has exited.

@@ -110,9 +110,14 @@ pub(crate) fn open_locked(path: &Path) -> io::Result<File> {
     patiently(|| OpenOptions::new().write(true).share_mode(FILE_SHARE_READ).open(path))
 }
 
-/// Reads a file that another agent may be replacing.
-pub(crate) fn read_shared(path: &Path) -> io::Result<Vec<u8>> {
-    patiently(|| fs::read(path))
+/// Opens a file for reading that another agent may be replacing.
+pub(crate) fn open_shared(path: &Path) -> io::Result<File> {
+    patiently(|| File::open(path))
+}
+
+/// Only Unix has pipes in place of files.
+pub(crate) fn open_stream(_path: &Path) -> io::Result<Option<Box<dyn io::Read>>> {
+    Ok(None)
 }
 
 /// Waits until `file` is on the disk.

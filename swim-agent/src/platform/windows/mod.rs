@@ -10,7 +10,7 @@ use std::io;
 
 use ipconfig::{Adapter, OperStatus};
 
-pub(crate) use files::{Access, NewVersion, open_locked, read_shared, sync};
+pub(crate) use files::{Access, NewVersion, open_locked, open_shared, open_stream, sync};
 pub(crate) use shell::{Pipes, Shell, fault, os_string, quoted};
 pub(crate) use signals::{Dumps, Signals};
 pub(crate) use sockets::{

@@ -1,0 +1,36 @@
+//! Checks that no two settings name the same file. The content cannot show this while the file is missing or empty, and
+//! a configuration file may read like a tags file.
+
+use std::path::Path;
+
+use crate::agent::plan::Launch;
+use crate::config::{Settings, file};
+use crate::handle::files::{followed, suffixed};
+use crate::rpc::listener::unix_path;
+
+/// The error text is ready to print.
+pub(super) fn check(launch: &Launch, settings: &Settings) -> Result<(), String> {
+    // Each flag with its file, and the endings of the files that the agent creates beside that.
+    let written: &[(&str, &str, &[&str])] = &[
+        ("-keyring-file", &settings.keyring_file, &[".new"]),
+        ("-record", &settings.record_path, &[".1", ".old", ".old.1"]),
+        ("-rpc-addr", unix_path(&settings.rpc_addr).unwrap_or_default(), &[]),
+        ("-snapshot", &settings.snapshot_path, &[".compact"]),
+        ("-tags-file", &settings.tags_file, &[".new"]),
+    ];
+    let mut named = Vec::new();
+    for source in &launch.sources {
+        named.extend(file::files(source)?.iter().map(|path| ("the configuration", followed(path))));
+    }
+    let written = written.iter().filter(|(_, path, _)| !path.is_empty());
+    named.extend(written.clone().map(|(flag, path, _)| (*flag, followed(Path::new(path)))));
+    for (flag, path, endings) in written {
+        let path = followed(Path::new(path));
+        for used in [""].iter().chain(*endings).map(|ending| suffixed(&path, ending)) {
+            if let Some((other, _)) = named.iter().find(|(other, path)| other != flag && *path == used) {
+                return Err(format!("{flag} and {other} would both use {}: give each its own file", used.display()));
+            }
+        }
+    }
+    Ok(())
+}
