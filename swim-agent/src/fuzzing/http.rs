@@ -6,6 +6,7 @@ use std::sync::Arc;
 use swim_tokio::Options;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex, split};
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Semaphore;
 
 use crate::handle::Agent;
 use crate::http::{self, server};
@@ -30,7 +31,7 @@ pub fn http(bytes: &[u8]) {
     });
     // A client that closes the connection before the end of the request's headers gets no answer.
     if !answer.is_empty() {
-        check(&answer, bytes.starts_with(b"HEAD "));
+        check(&answer, server::without_empty_lines(bytes).starts_with(b"HEAD "));
     }
 }
 
@@ -43,7 +44,8 @@ async fn ask(agent: &Arc<Agent>, bytes: &[u8]) -> Vec<u8> {
         let _ = writer.shutdown().await;
     };
     let mut answer = Vec::new();
-    let exchange = server::exchange(far, |request| http::answer(Arc::clone(agent), request));
+    let turns = Semaphore::new(1);
+    let exchange = server::exchange(far, &turns, |request| http::answer(Arc::clone(agent), request));
     let (read, ..) = tokio::join!(reader.read_to_end(&mut answer), client, exchange);
     read.expect("the agent closes the connection");
     answer
@@ -73,22 +75,24 @@ fn check(answer: &[u8], has_no_body: bool) {
 }
 
 const BUFFER: usize = 1 << 20;
-const STATUSES: [&str; 7] = [
+const STATUSES: [&str; 8] = [
     "200 OK",
     "400 Bad Request",
     "404 Not Found",
     "405 Method Not Allowed",
     "408 Request Timeout",
+    "414 URI Too Long",
     "431 Request Header Fields Too Large",
     "505 HTTP Version Not Supported",
 ];
-const HEADERS: [&str; 8] = [
+const HEADERS: [&str; 9] = [
     "Allow",
     "Cache-Control",
     "Connection",
     "Content-Length",
     "Content-Security-Policy",
     "Content-Type",
+    "Date",
     "Referrer-Policy",
     "X-Content-Type-Options",
 ];

@@ -37,7 +37,7 @@ pub(super) async fn list(agent: &Agent, request: &Request) -> Result<Vec<u8>, St
     Ok(rows.end("}"))
 }
 
-/// Reads the parameters that select members. They have the names and the meaning of the flags of `swim members`. If the
+/// Reads the parameters that select members. They are the flags of `swim members`, but anchored as a whole. If the
 /// request does not filter by status, the expression `status` is used.
 pub(super) fn expressions(parameters: &Parameters, status: &str) -> Result<Expressions, String> {
     let tag =
@@ -48,7 +48,7 @@ pub(super) fn expressions(parameters: &Parameters, status: &str) -> Result<Expre
         tags.insert("role".to_owned(), role.to_owned());
     }
     let status = Some(parameters.text("status")).filter(|given| !given.is_empty()).unwrap_or(status);
-    Ok(Expressions { tags, status: status.to_owned(), name: parameters.text("name").to_owned() })
+    Ok(Expressions { tags, status: status.to_owned(), name: parameters.text("name").to_owned(), whole: true })
 }
 
 pub(super) fn bad_filter(error: FilterError) -> String {

@@ -104,7 +104,7 @@ mod tests {
     }
 
     async fn ask(agent: &Arc<Agent>, line: &str) -> Response {
-        let request = Request::parse(format!("{line} HTTP/1.1\r\n\r\n").as_bytes()).unwrap();
+        let request = Request::parse(format!("{line} HTTP/1.0\r\n\r\n").as_bytes()).unwrap();
         answer(Arc::clone(agent), request).await
     }
 
@@ -154,6 +154,11 @@ mod tests {
             ("?name=&status=&role=", 1),
             ("?tag=role=web", 1),
             ("?tag=role=we", 0),
+            ("?tag=role=db|web", 1),
+            ("?tag=role=we|db", 0), // unlike the command, whose anchors belong to the first and the last alternative
+            ("?role=db|eb", 0),
+            ("?status=al|failed", 0),
+            ("?name=%3Cimg|x", 0),
             ("?role=w.b", 1),
             ("?role=db", 0),
             ("?role=web&tag=role=db", 1), // the parameter `role` replaces the tag
@@ -177,6 +182,7 @@ mod tests {
         let agent = agent(&[]).await;
         for (target, reason) in [
             ("/members?name=(", "bad filter: \"^($\" is not in RE2's syntax, or nests too deep"),
+            ("/members?name=a)|(b", "bad filter: \"^a)|(b$\" is not in RE2's syntax, or nests too deep"),
             ("/members?tag=role", "\"role\" is not a tag's key and an expression: tag=role=web"),
             ("/members?tag==web", "\"=web\" is not a tag's key and an expression: tag=role=web"),
             ("/members?tags=role=web", "unknown parameter \"tags\"; there are name, role, status, tag"),

@@ -6,13 +6,14 @@ use std::borrow::Cow;
 use std::io;
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
-use tracing::{debug, error};
+use tracing::error;
 
-use crate::http::request::Request;
+use crate::http::request::{Refusal, Request};
 use crate::write_timeout::write_all;
 
 /// Serves the responses that `answer` returns, until this future is dropped.
@@ -21,8 +22,10 @@ where
     F: Future<Output = Response> + Send,
 {
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    loop {
-        let (stream, from) = match listener.accept().await {
+    let turns = Arc::new(Semaphore::new(ANSWERS_MAX));
+    // While all places are taken, further connections wait in the system's queue.
+    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+        let (stream, _) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
                 // The process has probably run out of file descriptors. Wait a moment before the next attempt, because
@@ -32,39 +35,44 @@ where
                 continue;
             }
         };
-        let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
-            debug!(target: "agent", "Refused a request for metrics from {from}: {CONNECTIONS_MAX} are being answered");
-            continue;
-        };
-        let answer = answer.clone();
+        let (answer, turns) = (answer.clone(), Arc::clone(&turns));
         tokio::spawn(async move {
             // Ignore errors, because the client repeats a request that has failed.
-            let _ = exchange(stream, answer).await;
+            let _ = exchange(stream, &turns, answer).await;
             drop(place);
         });
     }
 }
 
-/// Reads one request and answers it.
+/// Reads one request, waits for one of the `turns`, and answers.
 pub(crate) async fn exchange<F: Future<Output = Response>>(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    turns: &Semaphore,
     answer: impl Fn(Request) -> F,
 ) -> io::Result<()> {
-    let mut head = Vec::with_capacity(1024);
-    let response = match timeout(READ_PATIENCE, read_head(&mut stream, &mut head)).await {
+    let mut received = Vec::with_capacity(1024);
+    let read = timeout(READ_PATIENCE, read_head(&mut stream, &mut received)).await;
+    let head = without_empty_lines(&received);
+    let mut turn = None;
+    let response = match read {
         Err(_) => Response::error("408 Request Timeout", ""),
-        Ok(Ok(true)) => match Request::parse(&head) {
-            Ok(request) => answer(request).await,
-            Err(status) => Response::error(status, ""),
+        Ok(Ok(true)) => match Request::parse(head) {
+            Ok(request) => {
+                turn = turns.acquire().await.ok();
+                answer(request).await
+            }
+            Err(Refusal(status, reason)) => Response::error(status, reason),
         },
+        Ok(Ok(false)) if !head.contains(&b'\n') => Response::error("414 URI Too Long", ""),
         Ok(Ok(false)) => Response::error("431 Request Header Fields Too Large", ""),
         Ok(Err(error)) => return Err(error),
     };
-    write_all(&mut stream, response.head().as_bytes(), WRITE_TIMEOUT).await?;
+    write_all(&mut stream, response.head(Timestamp::now()).as_bytes(), WRITE_TIMEOUT).await?;
     // Responses to HEAD have no body, not even errors (RFC 9110, section 9.3.2).
     if !head.starts_with(b"HEAD ") {
         write_all(&mut stream, &response.body, WRITE_TIMEOUT).await?;
     }
+    drop((response, turn));
     timeout(WRITE_TIMEOUT, stream.shutdown()).await??;
     // Read the rest of what the client sends. Closing a connection with unread data resets the connection, and the
     // client may then lose the answer.
@@ -82,9 +90,9 @@ pub(crate) async fn exchange<F: Future<Output = Response>>(
 
 /// Reads a request up to the empty line that ends its headers. Returns false if the headers are too long.
 async fn read_head(stream: &mut (impl AsyncRead + Unpin), head: &mut Vec<u8>) -> io::Result<bool> {
-    let mut looked_at: usize = 0;
+    let (mut start, mut looked_at) = (0, 0_usize);
     // The end of the headers may be split between two reads, so also check the last three bytes of the previous read.
-    while !ends(&head[looked_at.saturating_sub(3)..]) {
+    while !ends(&head[looked_at.saturating_sub(3).max(start)..]) {
         looked_at = head.len();
         if head.len() >= HEAD_MAX {
             return Ok(false);
@@ -92,8 +100,17 @@ async fn read_head(stream: &mut (impl AsyncRead + Unpin), head: &mut Vec<u8>) ->
         if stream.read_buf(head).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+        start = head.len() - without_empty_lines(&head[start..]).len();
     }
     Ok(true)
+}
+
+/// Skips the empty lines that some clients send before a request (RFC 9112, section 2.2).
+pub(crate) fn without_empty_lines(mut head: &[u8]) -> &[u8] {
+    while let [b'\r', b'\n', rest @ ..] | [b'\n', rest @ ..] = head {
+        head = rest;
+    }
+    head
 }
 
 fn ends(head: &[u8]) -> bool {
@@ -125,9 +142,11 @@ impl Response {
         Self { headers, ..Self::error("405 Method Not Allowed", "") }
     }
 
-    fn head(&self) -> String {
-        let (headers, len) = (self.headers.concat(), self.body.len());
-        format!("HTTP/1.1 {}\r\n{headers}Content-Length: {len}\r\nConnection: close\r\n\r\n", self.status)
+    fn head(&self, now: Timestamp) -> String {
+        let (status, headers, len) = (self.status, self.headers.concat(), self.body.len());
+        // A server with a clock must send the date, in this form (RFC 9110, sections 6.6.1 and 5.6.7).
+        let date = now.strftime("%a, %d %b %Y %H:%M:%S GMT");
+        format!("HTTP/1.1 {status}\r\n{headers}Date: {date}\r\nContent-Length: {len}\r\nConnection: close\r\n\r\n")
     }
 }
 
@@ -135,8 +154,10 @@ const PLAIN_TEXT: &str = "Content-Type: text/plain; charset=utf-8\r\n";
 /// Tells browsers to trust the content type. Otherwise, they may guess from the contents that plain text is a page or a
 /// script, and run it.
 pub(super) const NO_SNIFFING: &str = "X-Content-Type-Options: nosniff\r\n";
-/// Maximum number of connections at the same time. Further connections are closed immediately.
-const CONNECTIONS_MAX: usize = 16;
+/// Maximum number of connections at the same time. Further connections wait.
+const CONNECTIONS_MAX: usize = 128;
+/// Maximum number of answers in memory at the same time. A list of members may have megabytes.
+const ANSWERS_MAX: usize = 16;
 /// Maximum length of the request line and the headers, in bytes. Browsers do not separate cookies by port: each server
 /// gets the cookies of all servers on the same host, which may be more than 8 KiB.
 const HEAD_MAX: usize = 32 << 10;
@@ -156,6 +177,8 @@ mod tests {
 
     use super::*;
 
+    static TURNS: Semaphore = Semaphore::const_new(ANSWERS_MAX);
+
     /// A server with one page, which contains `text`.
     fn says(text: &str) -> impl Fn(Request) -> core::future::Ready<Response> + Clone + use<> {
         let body = text.as_bytes().to_vec();
@@ -164,7 +187,7 @@ mod tests {
 
     async fn ask(request: &[u8]) -> String {
         let (mut near, far) = duplex(64 << 10);
-        let asked = tokio::spawn(exchange(far, says("a 1\n")));
+        let asked = tokio::spawn(exchange(far, &TURNS, says("a 1\n")));
         near.write_all(request).await.unwrap();
         let mut answer = String::new();
         near.read_to_string(&mut answer).await.unwrap();
@@ -175,20 +198,35 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn requests_and_answers() {
-        let of = |len: usize| format!("GET /metrics HTTP/1.1\r\nx: {}\r\n\r\n", "y".repeat(len - 30));
+        let of = |len: usize| format!("GET /metrics HTTP/1.0\r\nx: {}\r\n\r\n", "y".repeat(len - 30));
         let (longest, too_long) = (of(HEAD_MAX), of(HEAD_MAX + 1));
         assert_eq!(longest.len(), HEAD_MAX);
-        let table: [(&[u8], &str); 10] = [
+        let long_target = format!("GET /{} HTTP/1.0\r\n\r\n", "y".repeat(HEAD_MAX));
+        let table: &[(&[u8], &str)] = &[
             (longest.as_bytes(), "200 OK"),
             (b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n", "200 OK"),
             (b"GET /metrics?x=y HTTP/1.0\r\n\r\n", "200 OK"),
-            (b"GET /metrics HTTP/1.1\n\n", "200 OK"),
-            (b"POST /metrics HTTP/1.1\r\n\r\nbody", "200 OK"),
+            (b"GET /metrics HTTP/1.1\nhost:[::1]:9100 \n\n", "200 OK"),
+            (b"GET /metrics HTTP/1.1\r\nHost:\r\nx: \xff\r\n\r\n", "200 OK"),
+            (b"\r\n\r\nGET /metrics HTTP/1.1\r\nHost: x\r\n\r\n", "200 OK"),
+            (b"POST /metrics HTTP/1.1\r\nHost: x\r\n\r\nHost: body", "200 OK"),
             (b"GET /metrics HTTP/2\r\n\r\n", "505 HTTP Version Not Supported"),
+            (b"GET /metrics HTTP/1.x\r\nHost: x\r\n\r\n", "400 Bad Request"),
             (b"GET /metrics\r\n\r\n", "400 Bad Request"),
+            (b"GET /met\rrics HTTP/1.0\r\n\r\n", "400 Bad Request"),
             (b"\xff\xff\r\n\r\n", "400 Bad Request"),
-            (b"\r\n\r\n", "400 Bad Request"),
+            (b"GET /metrics HTTP/1.1\r\n\r\n", "400 Bad Request"),
+            (b"GET /metrics HTTP/1.0\r\nHost: x\r\nHOST: x\r\n\r\n", "400 Bad Request"),
+            (b"GET /metrics HTTP/1.1\r\nHost: x y\r\n\r\n", "400 Bad Request"),
+            (b"GET /metrics HTTP/1.1\r\nHost: u@x\r\n\r\n", "400 Bad Request"),
+            (b"GET /metrics HTTP/1.1\r\nHost: x:y\r\n\r\n", "400 Bad Request"),
+            (b"GET /metrics HTTP/1.0\r\nHost : x\r\n\r\n", "400 Bad Request"),
+            (b"GET /metrics HTTP/1.0\r\nx: y\r\n z: folded\r\n\r\n", "400 Bad Request"),
+            (b"GET /metrics HTTP/1.0\r\nx: y\rz\r\n\r\n", "400 Bad Request"),
+            (b"GET /metrics HTTP/1.0\r\nContent-Length: -1\r\n\r\n", "400 Bad Request"),
+            (b"\r\n\r\n", "408 Request Timeout"),
             (too_long.as_bytes(), "431 Request Header Fields Too Large"),
+            (long_target.as_bytes(), "414 URI Too Long"),
         ];
         for (request, status) in table {
             let answer = ask(request).await;
@@ -199,7 +237,7 @@ mod tests {
     /// The end of the headers is found no matter how the request is split into pieces.
     #[tokio::test(start_paused = true)]
     async fn requests_in_pieces() {
-        for request in [&b"GET /metrics HTTP/1.1\r\nx: y\r\n\r\n"[..], b"GET /metrics HTTP/1.1\n\n"] {
+        for request in [&b"GET /metrics HTTP/1.1\r\nx: y\r\n\r\n"[..], b"\r\n\n\r\nGET /metrics HTTP/1.1\n\n"] {
             for step in 1..request.len() {
                 let (mut near, mut far) = duplex(step);
                 let mut head = Vec::new();
@@ -213,9 +251,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn bodies() {
-        let head = "HTTP/1.1 200 OK\r\nContent-Type: a/b\r\nContent-Length: 4\r\nConnection: close\r\n\r\n";
-        assert_eq!(ask(b"GET / HTTP/1.1\r\n\r\n").await, format!("{head}a 1\n"));
-        assert_eq!(ask(b"HEAD / HTTP/1.1\r\n\r\n").await, head);
+        let head =
+            Response::ok(&["Content-Type: a/b\r\n"], b"a 1\n".into()).head("1994-11-06T08:49:37Z".parse().unwrap());
+        let rest = " GMT\r\nContent-Length: 4\r\nConnection: close\r\n\r\n";
+        assert_eq!(head, format!("HTTP/1.1 200 OK\r\nContent-Type: a/b\r\nDate: Sun, 06 Nov 1994 08:49:37{rest}"));
+        assert!(ask(b"GET / HTTP/1.0\r\n\r\n").await.ends_with(&format!("{rest}a 1\n")));
+        assert!(ask(b"\r\nHEAD / HTTP/1.0\r\n\r\n").await.ends_with(rest));
         let too_long = [b"HEAD / HTTP/1.1\r\nx: ", &*vec![b'y'; HEAD_MAX]].concat();
         for refused in [&b"HEAD / HTTP/2\r\n\r\n"[..], b"HEAD /\r\n\r\n", &too_long, b"HEAD / HT"] {
             let answer = ask(refused).await;
@@ -228,8 +269,8 @@ mod tests {
     async fn slow_lines_are_served() {
         let text = "x".repeat(1000);
         let (mut near, far) = duplex(100);
-        tokio::spawn(exchange(far, says(&text)));
-        near.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
+        tokio::spawn(exchange(far, &TURNS, says(&text)));
+        near.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
         let (start, mut answer, mut piece) = (Instant::now(), Vec::new(), [0; 100]);
         while let len @ 1.. = near.read(&mut piece).await.unwrap() {
             answer.extend_from_slice(&piece[..len]);
@@ -248,10 +289,10 @@ mod tests {
         assert!(five_seconds(start), "{:?}", start.elapsed());
         let (near, far) = duplex(16);
         // This client never reads the answer.
-        let asked = tokio::spawn(exchange(far, says(&"x".repeat(1000))));
+        let asked = tokio::spawn(exchange(far, &TURNS, says(&"x".repeat(1000))));
         let mut near = near;
         near.write_all(b"GET /metrics HTT").await.unwrap();
-        near.write_all(b"P/1.1\r\n\r\n").await.unwrap();
+        near.write_all(b"P/1.0\r\n\r\n").await.unwrap();
         let start = Instant::now();
         assert_eq!(asked.await.unwrap().unwrap_err().kind(), io::ErrorKind::TimedOut);
         assert!(five_seconds(start), "{:?}", start.elapsed());
@@ -260,10 +301,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn who_is_just_in_time_is_answered() {
         let (mut near, far) = duplex(64);
-        let asked = tokio::spawn(exchange(far, says(&"x".repeat(1000))));
+        let asked = tokio::spawn(exchange(far, &TURNS, says(&"x".repeat(1000))));
         near.write_all(b"GET /metrics HTT").await.unwrap();
         sleep(READ_PATIENCE - Duration::from_millis(2)).await;
-        near.write_all(b"P/1.1\r\n\r\n").await.unwrap();
+        near.write_all(b"P/1.0\r\n\r\n").await.unwrap();
         sleep(WRITE_TIMEOUT - Duration::from_millis(2)).await;
         let mut answer = String::new();
         near.read_to_string(&mut answer).await.unwrap();
@@ -272,31 +313,29 @@ mod tests {
         assert!(asked.await.unwrap().is_ok());
     }
 
+    /// Silent connections hold nobody up until they take all places. Then a further one waits, and is not closed.
     #[tokio::test]
     async fn connections_are_bounded() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = crate::rpc::listener::listen(([127, 0, 0, 1], 0).into()).unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(serve(listener, says("")));
-        let mut idle = Vec::new();
-        for _ in 0..CONNECTIONS_MAX {
-            idle.push(tokio::net::TcpStream::connect(address).await.unwrap());
-        }
-        let mut one_more = tokio::net::TcpStream::connect(address).await.unwrap();
-        // The server closes the additional connection without waiting for a request.
-        let closed = timeout(READ_PATIENCE, one_more.read(&mut [0; 1])).await.unwrap();
-        assert!(matches!(closed, Ok(0) | Err(_)));
-        drop(idle);
-        let answered = async {
-            loop {
-                let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
-                let mut answer = String::new();
-                let asked = stream.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").await;
-                if asked.is_ok() && stream.read_to_string(&mut answer).await.is_ok() && !answer.is_empty() {
-                    return answer;
-                }
-            }
+        let connect = async || tokio::net::TcpStream::connect(address).await.unwrap();
+        let ask = async || {
+            let (mut stream, mut answer) = (connect().await, String::new());
+            stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
+            stream.read_to_string(&mut answer).await.unwrap();
+            assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
         };
-        let answer = timeout(Duration::from_secs(20), answered).await.unwrap();
-        assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
+        let mut idle = Vec::new();
+        for _ in 1..CONNECTIONS_MAX {
+            idle.push(connect().await);
+        }
+        ask().await;
+        assert!(idle[0].try_read(&mut [0]).is_err(), "the silent ones are still waited for");
+        idle.push(connect().await);
+        let mut waiting = core::pin::pin!(ask());
+        assert!(timeout(Duration::from_millis(100), &mut waiting).await.is_err());
+        drop(idle);
+        waiting.await;
     }
 }

@@ -160,8 +160,12 @@ impl Session {
 
     async fn members_filtered(&mut self, seq: u64) -> Result<(), SessionError> {
         let mut body = self.fields(&["Tags", "Status", "Name"]).await?;
-        let wanted =
-            Expressions { tags: body.text_map("Tags")?, status: body.text("Status")?, name: body.text("Name")? };
+        let wanted = Expressions {
+            tags: body.text_map("Tags")?,
+            status: body.text("Status")?,
+            name: body.text("Name")?,
+            whole: false,
+        };
         let add = |passing: &mut Vec<_>, member: &_| passing.push(member_value(member));
         let passing = wanted.select(self.agent.cluster.members(), Vec::new(), add).await;
         let passing = passing.map_err(SessionError::Filter)?;

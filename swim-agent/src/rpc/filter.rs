@@ -20,6 +20,21 @@ impl Filter {
     /// tag is empty or missing. There is one size limit for all expressions together, because large expressions are
     /// slow to compile and to match. The limit grows with the length of the text, so that long lists of names fit.
     pub(crate) fn new(tags: BTreeMap<String, String>, status: &str, name: &str) -> Result<Self, FilterError> {
+        Self::with(anchored, tags, status, name)
+    }
+
+    /// Like [`new`](Self::new), but each alternative of an expression must match the whole text, as in Prometheus.
+    pub(crate) fn whole(tags: BTreeMap<String, String>, status: &str, name: &str) -> Result<Self, FilterError> {
+        // Read the expression by itself first, because the group would make `a)|(b` valid.
+        Self::with(|text| anchored(text).and_then(|_| anchored(&format!("(?:{text})"))), tags, status, name)
+    }
+
+    fn with(
+        anchored: fn(&str) -> Result<Expression, FilterError>,
+        tags: BTreeMap<String, String>,
+        status: &str,
+        name: &str,
+    ) -> Result<Self, FilterError> {
         let len = tags.values().map(String::len).sum::<usize>() + status.len() + name.len();
         if len > LEN_MAX {
             return Err(FilterError::TooLong);

@@ -16,6 +16,8 @@ pub(crate) struct Expressions {
     pub(crate) tags: BTreeMap<String, String>,
     pub(crate) status: String,
     pub(crate) name: String,
+    /// Whether they are read by [`Filter::whole`].
+    pub(crate) whole: bool,
 }
 
 impl Expressions {
@@ -43,7 +45,8 @@ impl Expressions {
         mut list: L,
         add: impl Fn(&mut L, &MemberInfo),
     ) -> Result<L, FilterError> {
-        let filter = Filter::new(self.tags, &self.status, &self.name)?;
+        let read = if self.whole { Filter::whole } else { Filter::new };
+        let filter = read(self.tags, &self.status, &self.name)?;
         let start = Instant::now();
         let mut turn = start;
         for member in members {

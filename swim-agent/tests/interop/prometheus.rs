@@ -48,6 +48,26 @@ fn ten_members_are_found_and_a_dead_one_is_dropped() {
     prometheus.wait_for_count("count(up{job='swim'} == 1)", "9");
 }
 
+/// Prometheus asks for the targets of all its jobs at the same moment. Here it does so only once.
+#[test]
+fn sixty_jobs_have_their_targets_at_the_first_refresh() {
+    if !Kind::Swim.is_ours() {
+        return;
+    }
+    let guide = Agent::start(Kind::Swim, "guide", &["-metrics-addr={ip}:9100"]);
+    let job = |number| {
+        let url = format!("http://{}:9100/targets?port=9100&name=guide|{number}", guide.bind().ip());
+        format!("- {{ job_name: j{number}, http_sd_configs: [{{ url: '{url}', refresh_interval: 1h }}] }}\n")
+    };
+    let prometheus = Prometheus::start(&format!("scrape_configs:\n{}", (0..60).map(job).collect::<String>()));
+    wait_until("every job has its target", secs(60), || {
+        match prometheus.get("/api/v1/targets?state=active")?["data"]["activeTargets"].as_array().map(Vec::len) {
+            Some(60) => Ok(()),
+            count => Err(format!("{count:?} targets")),
+        }
+    });
+}
+
 /// A running Prometheus server. It is killed when this value is dropped.
 struct Prometheus {
     child: Child,

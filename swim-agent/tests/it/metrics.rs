@@ -59,23 +59,11 @@ fn prometheus_can_ask() {
     assert!(value(&text, "swim_rpc_clients_total").unwrap() >= 2.0);
     assert!(value(&text, "swim_rpc_commands_total").unwrap() >= 4.0);
 
-    assert!(ask(address, "GET /nothing HTTP/1.1\r\n\r\n").starts_with("HTTP/1.1 404 "));
-    assert!(ask(address, "DELETE /metrics HTTP/1.1\r\n\r\n").starts_with("HTTP/1.1 405 "));
-    // Even if many clients connect and send no request, others are served after a short time.
+    assert!(ask(address, "GET /nothing HTTP/1.1\r\nHost: a\r\n\r\n").starts_with("HTTP/1.1 404 "));
+    assert!(ask(address, "DELETE /metrics HTTP/1.1\r\nHost: a\r\n\r\n").starts_with("HTTP/1.1 405 "));
+    // Even if many clients connect and send no request, others are served.
     let silent: Vec<_> = (0..40).map(|_| TcpStream::connect(address).unwrap()).collect();
-    let answered = || {
-        let mut stream = TcpStream::connect(address).ok()?;
-        stream.set_read_timeout(Some(PATIENCE)).ok()?;
-        stream.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
-        answer.starts_with("HTTP/1.1 200 OK").then_some(())
-    };
-    let deadline = Instant::now() + PATIENCE;
-    while answered().is_none() {
-        assert!(Instant::now() < deadline, "silent clients still block others");
-        thread::sleep(Duration::from_millis(100));
-    }
+    assert!(ask(address, "GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n").starts_with("HTTP/1.1 200 OK"));
     drop(silent);
     drop(b);
 }

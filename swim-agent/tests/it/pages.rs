@@ -3,6 +3,8 @@
 
 use core::net::SocketAddr;
 use core::time::Duration;
+use std::io::Write as _;
+use std::net::TcpStream;
 use std::thread;
 use std::time::Instant;
 
@@ -86,6 +88,27 @@ fn failed_members_are_no_targets() {
     assert_eq!(all[0]["labels"]["__meta_swim_status"], "failed");
 }
 
+/// Prometheus refreshes the lists of all its jobs at the same moment.
+#[test]
+fn requests_that_arrive_together_are_all_answered() {
+    let a = Agent::start("a", &["-metrics-addr=127.0.0.1:0"]);
+    let address = a.banner("Metrics");
+    // The system's queue holds at least 128 connections.
+    a.signal("STOP");
+    let request = |port| {
+        let mut stream = TcpStream::connect(address).unwrap();
+        write!(stream, "GET /targets?port={port} HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
+        (port, stream)
+    };
+    let asked: Vec<_> = (1..=100).map(request).collect();
+    a.signal("CONT");
+    for (port, stream) in asked {
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        let answer = std::io::read_to_string(stream).unwrap();
+        assert!(answer.contains(&format!("\"127.0.0.1:{port}\"")), "{answer}");
+    }
+}
+
 #[test]
 fn the_page_is_there() {
     let a = Agent::start("a", &["-metrics-addr=127.0.0.1:0"]);
@@ -95,8 +118,11 @@ fn the_page_is_there() {
     assert!(head.contains("\r\nContent-Security-Policy: default-src 'none'; "), "{head}");
     for link in ["page.js", "page.css"] {
         assert!(html.contains(&format!("=\"{link}\"")), "{html}");
-        assert!(ask(address, &format!("GET /{link} HTTP/1.1\r\n\r\n")).starts_with("HTTP/1.1 200 OK\r\n"), "{link}");
+        assert!(
+            ask(address, &format!("GET /{link} HTTP/1.1\r\nHost: a\r\n\r\n")).starts_with("HTTP/1.1 200 OK\r\n"),
+            "{link}"
+        );
     }
-    let nothing = ask(address, "HEAD /nothing HTTP/1.1\r\n\r\n");
+    let nothing = ask(address, "HEAD /nothing HTTP/1.1\r\nHost: a\r\n\r\n");
     assert!(nothing.starts_with("HTTP/1.1 404 ") && nothing.ends_with("\r\n\r\n"), "{nothing}");
 }
