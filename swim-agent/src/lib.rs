@@ -35,6 +35,7 @@ mod platform;
 mod printable;
 mod program;
 mod rpc;
+mod setting_names;
 mod whole_file;
 mod write_timeout;
 

@@ -1,5 +1,6 @@
 //! Makes text from the network safe for terminals.
 
+use core::fmt::Write as _;
 use std::borrow::Cow;
 use std::io::{IsTerminal, stdout};
 
@@ -11,32 +12,50 @@ pub(crate) fn shown(text: &str) -> Cow<'_, str> {
 
 /// Like [`shown`], for text with line feeds and tabs.
 pub(crate) fn shown_lines(text: &str) -> Cow<'_, str> {
-    if stdout().is_terminal() { printable_lines(text).into() } else { text.into() }
+    if stdout().is_terminal() { printable_lines(text) } else { text.into() }
 }
 
-/// Escapes characters that could control the terminal or mislead a reader: control characters, invisible characters,
-/// and those that change the direction of the text.
+/// Like [`shown`], for JSON. The escapes are those of JSON, so the document means the same.
+pub(crate) fn shown_json(json: String) -> String {
+    if stdout().is_terminal() { printable_json(&json) } else { json }
+}
+
+/// Escapes the characters that are not [printable](is_printable).
 pub(crate) fn printable(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            c if c.is_control() || INVISIBLE.iter().any(|(first, last)| (*first..=*last).contains(&c)) => {
-                shown.extend(c.escape_default());
-            }
-            c => shown.push(c),
-        }
-    }
-    shown
+    escaped(text, is_printable).into_owned()
 }
 
 /// Like [`printable`], but does not escape line feeds and tabs.
-pub(crate) fn printable_lines(text: &str) -> String {
-    text.split_inclusive(['\n', '\t'])
-        .flat_map(|part| {
-            let end = part.len() - part.ends_with(['\n', '\t']) as usize;
-            [printable(&part[..end]), part[end..].to_owned()]
-        })
-        .collect()
+pub(crate) fn printable_lines(text: &str) -> Cow<'_, str> {
+    escaped(text, |c| matches!(c, '\n' | '\t') || is_printable(c))
+}
+
+/// False for characters that could control the terminal or mislead a reader: control characters, invisible characters,
+/// and those that change the direction of the text.
+pub(crate) fn is_printable(c: char) -> bool {
+    !c.is_control() && (c.is_ascii() || !INVISIBLE.iter().any(|(first, last)| (*first..=*last).contains(&c)))
+}
+
+fn escaped(text: &str, stays: impl Fn(char) -> bool) -> Cow<'_, str> {
+    if text.chars().all(&stays) {
+        return text.into();
+    }
+    let mut shown = String::with_capacity(text.len());
+    text.chars().for_each(|c| if stays(c) { shown.push(c) } else { shown.extend(c.escape_default()) });
+    shown.into()
+}
+
+fn printable_json(json: &str) -> String {
+    let mut shown = String::with_capacity(json.len());
+    for c in json.chars() {
+        if c == '\n' || is_printable(c) {
+            shown.push(c);
+        } else {
+            // Writing to a string cannot fail.
+            c.encode_utf16(&mut [0; 2]).iter().for_each(|unit| _ = write!(shown, "\\u{unit:04x}"));
+        }
+    }
+    shown
 }
 
 /// Ranges of invisible characters: direction marks, joiners, fillers, line separators and Unicode's tag characters.
@@ -73,6 +92,14 @@ mod tests {
         for (text, shown) in table {
             assert_eq!(printable(text), shown, "{text:?}");
         }
+    }
+
+    #[test]
+    fn json_stays_json() {
+        let text = "é\u{9b}\u{202e}\u{e0041}";
+        let shown = printable_json(&serde_json::to_string_pretty(&[text]).unwrap());
+        assert_eq!(shown, "[\n  \"é\\u009b\\u202e\\udb40\\udc41\"\n]");
+        assert_eq!(serde_json::from_str::<[String; 1]>(&shown).unwrap(), [text]);
     }
 
     #[test]

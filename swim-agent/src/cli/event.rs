@@ -6,6 +6,7 @@ use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::format::{FORMAT, report, wants_json};
 use crate::cli::{Command, Failure};
+use crate::printable::shown;
 
 pub(crate) const COMMAND: Command = Command {
     name: "event",
@@ -46,6 +47,6 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let sent = connect(parsed)?.event(name, payload, coalesce);
     sent.map_err(|error| Failure::Message(format!("Error sending event: {error}")))?;
     let result = serde_json::json!({ "name": name, "coalesce": coalesce });
-    report(json, &result, &format!("Event '{name}' dispatched! Coalescing enabled: {coalesce}"))?;
+    report(json, &result, &format!("Event '{}' dispatched! Coalescing enabled: {coalesce}", shown(name)))?;
     Ok(ExitCode::SUCCESS)
 }

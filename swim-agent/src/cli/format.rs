@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::{Failure, say};
+use crate::printable::shown_json;
 
 pub(crate) const FORMAT: Flag =
     Flag { name: "format", kind: Kind::Text, hint: "=text", help: "Output format: 'text' or 'json'." };
@@ -49,7 +50,7 @@ pub(crate) fn json_line(result: &impl Serialize) -> Result<String, Failure> {
 /// Escapes `<`, `>` and `&` as Go's encoder does, to make the output safe for HTML. In JSON, these characters occur
 /// only inside strings.
 fn escaped(json: &str) -> String {
-    json.replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026")
+    shown_json(json.replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026"))
 }
 
 fn unknown(format: &str) -> Failure {

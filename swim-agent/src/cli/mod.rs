@@ -241,7 +241,7 @@ fn help(program: &str, command: &Command) -> String {
 /// Prints help or an error to standard error.
 fn complain(text: &str) {
     // The text may contain names from the network, so escape control characters.
-    let text = if stderr().is_terminal() { printable_lines(text).into() } else { Cow::from(text) };
+    let text = if stderr().is_terminal() { printable_lines(text) } else { Cow::from(text) };
     let _ = writeln!(stderr(), "{text}");
 }
 

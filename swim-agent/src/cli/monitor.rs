@@ -8,7 +8,7 @@ use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::format::{FORMAT, wants_json};
 use crate::cli::interrupt::exit_on_interrupt;
 use crate::cli::{Command, Failure, say};
-use crate::printable::shown_lines;
+use crate::printable::{shown_json, shown_lines};
 use crate::rpc::messages::Fields;
 use crate::rpc::msgpack::Value;
 
@@ -48,7 +48,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
             }
             (false, true) => say(&shown_lines(&event_text(&body))),
             // Print each JSON document on a line of its own.
-            (_, false) => say(&json(&body).to_string()),
+            (_, false) => say(&shown_json(json(&body).to_string())),
         };
         if !shown {
             // The program that reads the output has exited. Rust programs ignore SIGPIPE, so exit here.

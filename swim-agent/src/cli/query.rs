@@ -94,7 +94,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let failed = |error| Failure::Message(format!("Error sending query: {error}"));
     client.query(&question).map_err(failed)?;
     if as_text {
-        say(&format!("Query '{name}' dispatched"));
+        say(&format!("Query '{}' dispatched", shown(name)));
     }
     let mut answers = Answers { acks: None, responses: BTreeMap::new() };
     let mut responses = 0_usize;

@@ -50,7 +50,8 @@ pub(crate) async fn run(
 /// Line feeds stay, as in Serf's log, but a line that begins like a log line gets a mark, so that the output cannot
 /// forge log lines.
 fn shown(output: &[u8]) -> String {
-    let text = printable_lines(&String::from_utf8_lossy(output));
+    let text = String::from_utf8_lossy(output);
+    let text = printable_lines(&text);
     let is_like_ours = |line: &str| {
         let line = line.trim_start();
         let has_date = line.starts_with(|c: char| c.is_ascii_digit()) && line.as_bytes().get(4) == Some(&b'/');

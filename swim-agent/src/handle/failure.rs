@@ -9,6 +9,7 @@ use swim_tokio::{JoinError, JoinErrorKind, SeedError, SeedFailure, StartError};
 
 use crate::io_text::io_text;
 use crate::printable::printable;
+use crate::setting_names::translated;
 
 /// The error text for a cluster member that could not be started.
 pub(crate) fn start_text(error: &StartError) -> String {
@@ -28,7 +29,7 @@ pub(crate) fn start_text(error: &StartError) -> String {
     } else if let StartError::Snapshot(path, error) = error {
         format!("Failed to setup snapshot: failed to open snapshot: open {}: {}", path.display(), io_text(error))
     } else {
-        error.to_string()
+        translated(error.to_string())
     };
     format!("Failed to start the Serf agent: Error creating Serf: {cause}")
 }

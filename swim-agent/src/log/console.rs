@@ -15,6 +15,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 use crate::log::{Entry, Format, Level, json};
+use crate::printable::printable_lines;
 
 /// The agent's standard output. All clones use the same queue.
 #[derive(Clone)]
@@ -122,6 +123,7 @@ impl Console {
 
 impl Shared {
     fn tell(&mut self, prefix: &str, level: Level, text: &str) {
+        let text = printable_lines(text);
         let line = match self.format {
             Format::Text => format!("{prefix}{text}"),
             // Empty lines only make text easier to read, so leave them out of JSON.

@@ -14,6 +14,7 @@ pub(crate) mod syslog;
 
 use core::fmt::{self, Write as _};
 use core::sync::atomic::{AtomicU8, Ordering};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -25,6 +26,9 @@ use tracing::{Event, Metadata, Subscriber};
 use console::Console;
 use history::History;
 use syslog::Syslog;
+
+use crate::printable::printable_lines;
+use crate::setting_names;
 
 /// Log levels, with Serf's names. If a level is selected, lines of that level and of all more severe levels are logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -315,7 +319,11 @@ impl Fields {
 
 impl Visit for Fields {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        self.0.push((field.name(), shortened(format!("{value:?}"))));
+        // Every log line is made of fields, so no text gets to a terminal, the system log or a client unescaped.
+        let text = format!("{value:?}");
+        let text = if let Cow::Owned(escaped) = printable_lines(&text) { escaped } else { text };
+        let text = if field.name() == "error" { setting_names::translated(text) } else { text };
+        self.0.push((setting_names::field(field.name()), shortened(text)));
     }
 }
 

@@ -24,6 +24,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use crate::platform::Dumps;
 
+use crate::printable::is_printable;
 use memory::{Kind, Memory};
 use sink::Sink;
 use table::Known;
@@ -202,13 +203,14 @@ impl Metrics {
     }
 }
 
-/// The full name of a metric. Characters that would end the name, or the line that contains it, are replaced.
+/// The full name of a metric. Characters that would end the name, or the line that contains it, are replaced, and so
+/// are those that a terminal must not get.
 fn full_name(host: Option<&str>, key: &str) -> String {
     let name = match host {
         Some(host) => format!("{PREFIX}.{host}.{key}"),
         None => format!("{PREFIX}.{key}"),
     };
-    let plain = |c: char| if c.is_whitespace() || c.is_control() || matches!(c, ':' | '|') { '_' } else { c };
+    let plain = |c: char| if c.is_whitespace() || !is_printable(c) || matches!(c, ':' | '|') { '_' } else { c };
     name.chars().take(NAME_LEN_MAX).map(plain).collect()
 }
 

@@ -9,6 +9,7 @@ use swim_tokio::swim_core::serf::member::MemberInfo;
 use swim_tokio::{KeyReport, KeyText};
 
 use crate::rpc::msgpack::{Malformed, Value};
+use crate::setting_names::translated;
 
 /// The fields of a message, by name. A message is a map. Old clients may instead send an array of the values, in the
 /// order in which Serf declares the fields, or nil if all fields have Go's zero value.
@@ -319,7 +320,7 @@ impl KeyReply {
         let counts = |counts: &BTreeMap<KeyText, usize>| {
             counts.iter().map(|(key, count)| (key.as_str().to_owned(), *count as u64)).collect::<BTreeMap<_, _>>()
         };
-        let messages = report.messages.iter().map(|(name, message)| (name.to_string(), message.clone()));
+        let messages = report.messages.iter().map(|(name, message)| (name.to_string(), translated(message.clone())));
         Self {
             messages: messages.collect(),
             keys: listing.then(|| counts(&report.keys)),

@@ -23,6 +23,7 @@ use crate::rpc::messages::{DecodeError, Fields, RequestHeader};
 use crate::rpc::msgpack::{Framer, Value};
 use crate::rpc::outgoing::Outgoing;
 use crate::rpc::records::{Queries, Stop};
+use crate::setting_names::translated;
 
 pub(crate) struct Session {
     incoming: Incoming,
@@ -203,7 +204,7 @@ impl Session {
     }
 
     pub(super) async fn reply(&mut self, seq: u64, error: &str, body: Option<Value>) -> Result<(), SessionError> {
-        Ok(self.outgoing.send(seq, error, body).await?)
+        Ok(self.outgoing.send(seq, &translated(error.to_owned()), body).await?)
     }
 }
 

@@ -101,6 +101,29 @@ fn limits_hold() {
     assert_eq!(agent.swim("rtt", &["a"]).code, Some(1));
 }
 
+/// Errors that come from the library do not name its settings, which the agent does not have.
+#[test]
+fn errors_name_settings_of_the_agent() {
+    let directory = Directory::new("setting-names");
+    let file = directory.write("a.json", r#"{"event_retention": "25h"}"#);
+    let refused = crate::support::swim(&["agent", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", "-config-file", &file]);
+    assert!(refused.stdout.contains(": event_retention is "), "{refused:?}");
+
+    let key = "HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=";
+    let file = directory.write("a.json", r#"{"record_path": "recording", "record_size_limit": 1}"#);
+    let flags = ["-encrypt", key, "-encrypt-verify-incoming=false", "-config-file", &file];
+    let mut agent = Agent::start_in(directory.path(), &flags);
+    let refused = agent.swim("keys", &["-install", key]);
+    assert!(refused.stdout.contains("(encrypt_verify_incoming, encrypt_verify_outgoing)"), "{refused:?}");
+    let half = format!("@{}", directory.write("half", &"x".repeat(40_000)));
+    assert_eq!(agent.swim("set", &["one", &half]).code, Some(0));
+    let refused = agent.swim("set", &["two", &half]);
+    assert!(refused.stdout.ends_with("at most 65536 are allowed\n"), "{refused:?}");
+    assert_eq!(agent.swim("leave", &[]).code, Some(0));
+    agent.ended();
+    assert!(!agent.output.contains("bytes_max"), "{}", agent.output);
+}
+
 /// An agent with the setting `validate_node_names` does not accept a member with an invalid name.
 #[test]
 fn names_can_be_demanded_to_be_plain() {

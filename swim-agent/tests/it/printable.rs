@@ -1,7 +1,7 @@
 //! Names and other text from members cannot control the user's terminal, because commands escape them. If the output
 //! goes to a pipe instead, programs get every byte unchanged.
 
-use crate::support::{Agent, command};
+use crate::support::{Agent, Running, command};
 use crate::terminal::OnTerminal;
 
 const NAME: &str = "a\x1b[2Jb";
@@ -39,4 +39,33 @@ fn log_lines_do_nothing_to_a_terminal() {
     monitor.wait_for(r"user-event: e\n[INFO] forged");
     monitor.wait_for("output: \\u{1b}[2Jx\r\ny");
     assert!(!monitor.output().contains('\x1b'), "{:?}", monitor.output());
+}
+
+/// A direction override would make the rest of a line read backwards.
+#[test]
+fn direction_overrides_are_escaped() {
+    const ODD: &str = "a\u{202e}b";
+    for format in ["-log-format=text", "-log-format=json"] {
+        let (node, handler) = (format!("-node={ODD}"), format!("-event-handler=user=echo {ODD}; false"));
+        let ports = ["agent", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", "-log-level=debug"];
+        let mut log = Running::start(&[&ports[..], &[format, &node, &handler]].concat());
+        log.wait_for("Log data will now stream in");
+        let rpc = format!("-rpc-addr={}", log.output.split("RPC addr: '").nth(1).unwrap().split('\'').next().unwrap());
+        for arguments in [
+            &["event", "-coalesce=false", ODD][..],
+            &["set", ODD, ODD],
+            &["get", "-format=json"],
+            &["members", "-format=json"],
+            &["info", "-format=json"],
+            &["force-leave", &format!("{ODD}c")],
+        ] {
+            let all = [&[arguments[0], &*rpc], &arguments[1..]].concat();
+            let ended = OnTerminal::start(command(&all), 200, 24).ended();
+            assert!(!ended.output.contains('\u{202e}'), "{arguments:?}: {:?}", ended.output);
+        }
+        for line in ["Error invoking script", "Received event: value", "Cannot force leave"] {
+            log.wait_for(line);
+        }
+        assert!(log.output.contains(r"\u{202e}b 127.0.0.1") && !log.output.contains('\u{202e}'), "{}", log.output);
+    }
 }

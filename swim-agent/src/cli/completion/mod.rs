@@ -17,6 +17,7 @@ use std::thread;
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::{Command, Failure, say};
+use crate::printable::is_printable;
 use crate::program;
 
 pub(crate) const COMMAND: Command = Command {
@@ -60,8 +61,8 @@ fn member_names(parsed: Parsed) -> Vec<String> {
         let members =
             connect(&parsed).ok().and_then(|mut client| client.members_filtered(&BTreeMap::new(), "", "").ok());
         let names = members.unwrap_or_default().into_iter().map(|member| member.name);
-        // Each name is printed on its own line, so leave out names with control characters.
-        let names: Vec<_> = names.filter(|name| !name.chars().any(char::is_control)).collect();
+        // The shell shows the names as they are, so leave out those that would have to be escaped.
+        let names: Vec<_> = names.filter(|name| name.chars().all(is_printable)).collect();
         // Sending fails only if the time limit has passed, so that nothing waits for the names any more.
         let _ = found.send(names);
     });

@@ -1,0 +1,24 @@
+//! The library's errors name the library's settings. The agent has other names for some, and lacks others.
+
+/// An error text of the library that names only settings of the agent.
+pub(crate) fn translated(mut text: String) -> String {
+    for (library, agent) in PHRASES {
+        if text.contains(library) {
+            text = text.replace(library, agent);
+        }
+    }
+    text
+}
+
+/// The name under which a field of the library's log events is logged.
+pub(crate) fn field(name: &'static str) -> &'static str {
+    if name == "bytes_max" { "record_size_limit" } else { name }
+}
+
+const PHRASES: &[(&str, &str)] = &[
+    (": see serf.value_size_limit", ""),
+    (": see serf.values_size_limit", ""),
+    (" (its serf.message_size_limit)", ""),
+    ("serf.event_retention ", "event_retention "),
+    ("(verify_incoming, verify_outgoing)", "(encrypt_verify_incoming, encrypt_verify_outgoing)"),
+];
