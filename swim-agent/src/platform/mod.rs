@@ -33,3 +33,19 @@ impl Signal {
         }
     }
 }
+
+/// Variables that scripts do not inherit from the agent. With the supervisor's, a program that a script starts would
+/// report its state as the agent's. The others are set for some events only, and the agent has them if a handler has
+/// started it.
+const NOT_INHERITED: [&str; 10] = [
+    "NOTIFY_SOCKET",
+    "WATCHDOG_PID",
+    "WATCHDOG_USEC",
+    "LISTEN_FDS",
+    "LISTEN_FDNAMES",
+    "LISTEN_PID",
+    "SERF_VALUE_REMOVED",
+    "SWIM_USER_GENERATION",
+    "SWIM_USER_MEMBER",
+    "SWIM_USER_NUMBER",
+];

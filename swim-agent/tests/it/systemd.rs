@@ -77,6 +77,15 @@ fn a_reload_does_not_make_it_ready() {
     assert_eq!(datagram[..len].escape_ascii().to_string(), "STOPPING=1");
 }
 
+/// A program that a handler starts must not report its own state to the agent's supervisor.
+#[test]
+fn handlers_do_not_inherit_the_socket() {
+    let handler = "-event-handler=member-join=echo \"[$NOTIFY_SOCKET$WATCHDOG_USEC$KEPT]\"";
+    let variables = [("NOTIFY_SOCKET", "/nonexistent/socket"), ("WATCHDOG_USEC", "1"), ("KEPT", "kept")];
+    let supervised = |command: &mut Command| _ = command.envs(variables);
+    Agent::start_with(supervised, "127.0.0.1", "a", &["-log-level=debug", handler]).wait_for("script output: [kept]");
+}
+
 /// An agent starts with the configuration in `dist/`. The test changes only the file paths in it.
 #[test]
 fn the_first_configuration_works() {

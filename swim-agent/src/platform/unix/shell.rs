@@ -11,6 +11,7 @@ use tokio::process::{ChildStderr, ChildStdin, ChildStdout};
 use tokio::sync::oneshot::Receiver;
 
 use super::{children, open_files};
+use crate::platform::NOT_INHERITED;
 
 /// A script that has not been started yet.
 pub(crate) struct Shell(Command);
@@ -27,6 +28,7 @@ impl Shell {
             Some(limit) => command.args([&format!("ulimit -S -n {limit}; exec /bin/sh -c \"$0\""), script]),
             None => command.arg(script),
         };
+        NOT_INHERITED.iter().for_each(|name| _ = command.env_remove(name));
         command.envs(variables);
         // The script must not be killed when the agent exits, because the script may be what restarts the agent. The
         // standard library's `Command` never kills the processes that it has started.
