@@ -6,6 +6,7 @@
 mod banner;
 mod dev;
 mod distinct_files;
+mod foreign_wire;
 mod notify;
 pub(crate) mod plan;
 mod reload;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use swim_tokio::Cluster;
 use swim_tokio::swim_core::Event;
 use swim_tokio::swim_core::serf::config::Life;
+use swim_tokio::swim_core::wire::envelope::DatagramError;
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::timeout;
@@ -19,7 +20,7 @@ use crate::agent::notify::Supervisor;
 use crate::agent::plan::{Launch, Plan};
 use crate::agent::reload::Reload;
 use crate::agent::retry_join::{RetryJoin, follow_services};
-use crate::agent::{banner, dev};
+use crate::agent::{banner, dev, foreign_wire};
 use crate::config::Settings;
 use crate::discovery::multicast::{self, Multicast};
 use crate::discovery::seeds::Seeds;
@@ -365,6 +366,9 @@ async fn watch_events(mut events: Events<impl Source>, handlers: Handlers, agent
         events.give_way().await;
         match item {
             StreamItem::Event(event) => tell(&agent, &handlers, event),
+            StreamItem::Other(event @ Event::Rejected { from, error: DatagramError::ForeignWire }) => {
+                foreign_wire::warn_later(&agent.cluster, from, event);
+            }
             StreamItem::Other(event) => {
                 log_event(&event);
                 if let Event::Missed { count } = event {

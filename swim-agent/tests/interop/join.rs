@@ -79,6 +79,20 @@ fn the_wire_format_is_taken_over() {
     }
 }
 
+/// Serf answers the first attempt, in the native format, with an encrypted error. That is no reason for a warning.
+#[test]
+fn an_encrypted_cluster_is_joined_without_a_warning() {
+    if !Kind::Swim.is_ours() {
+        return; // Only our agent has two wire formats.
+    }
+    let key = "-encrypt=HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=";
+    let serf = Agent::start(Kind::Serf, "one", &["-profile=local", key]);
+    let swim = Agent::start(Kind::Swim, "two", &["-profile=local", key, "-wire=auto", &format!("-join={}", serf.bind)]);
+    wait_whole(&[&serf, &swim], secs(15));
+    std::thread::sleep(secs(3));
+    assert_eq!(swim.log_lines(&["--wire"]), Vec::<String>::new());
+}
+
 /// The acks of both agents contain coordinates that the other agent understands, so that Serf's agent can estimate the
 /// round-trip time.
 #[test]

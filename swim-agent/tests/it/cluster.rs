@@ -137,6 +137,20 @@ fn the_other_wire_format_is_named_in_the_log() {
     a.wait_for("start this agent with --wire");
 }
 
+/// Finding the wire format takes an attempt in the wrong one. Neither side warns of that.
+#[test]
+fn a_join_that_finds_the_wire_format_causes_no_warning() {
+    let key = "-encrypt=HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=";
+    let seed = Agent::start("seed", &[UNHURRIED, "-wire=serf", key]);
+    let joiner = Agent::start("joiner", &[UNHURRIED, key, &format!("-join={}", seed.bind)]);
+    std::thread::sleep(core::time::Duration::from_millis(2500));
+    for mut agent in [seed, joiner] {
+        agent.signal("TERM");
+        agent.ended();
+        assert!(!agent.output.contains("other wire format"), "{}", agent.output);
+    }
+}
+
 /// Without `-wire`, an agent uses the wire format of the member that it joins.
 #[test]
 fn the_wire_format_is_taken_over() {
