@@ -21,10 +21,11 @@ Prints a value that a member has published with the command 'set'. Without a
 key, lists the member's keys with the lengths of their values in bytes.
 
 Data that is not UTF-8 is written to files and pipes unchanged, except with
--format=json. Text that does not end with a line feed gets one.
+-format=json. Text that does not end with a line feed gets one, except with
+-raw.
 
 Examples:  get shards
-           get -member=web-1 cert > web-1.pem",
+           get -raw -member=web-1 cert > web-1.pem",
     flags: Some(&[
         FORMAT,
         Flag {
@@ -32,6 +33,12 @@ Examples:  get shards
             kind: Kind::Text,
             hint: "=name",
             help: "Name of the member. Default: the agent's own member.",
+        },
+        Flag {
+            name: "raw",
+            kind: Kind::Bool,
+            hint: "",
+            help: "Writes exactly the bytes of the value, and errors to standard error.",
         },
         RPC_ADDR,
         RPC_AUTH,
@@ -46,10 +53,15 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         [key] => Some(key),
         _ => return Err(Failure::Usage("Only one key can be specified.")),
     };
-    let json = wants_json(parsed)?;
+    let (json, raw) = (wants_json(parsed)?, parsed.is_on("raw"));
+    if raw && (json || key.is_none()) {
+        return Err(Failure::Usage("With -raw, a key must be specified, and the format cannot be json."));
+    }
     let member = parsed.text("member").unwrap_or_default();
     let values = connect(parsed)?.values(member);
     let values = values.map_err(|error| Failure::Message(format!("Error getting values: {error}")))?;
+    let missing = |key: &str| Failure::Message(format!("No value with the key '{}'", shown(key)));
+    let value = key.map(|key| values.get(key).ok_or_else(|| missing(key))).transpose()?;
     if json {
         let text = |value: &Vec<u8>| String::from_utf8_lossy(value).into_owned();
         let wanted = values.iter().filter(|(name, _)| key.is_none_or(|key| key == *name));
@@ -57,18 +69,17 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         report(true, &wanted, "")?;
         return Ok(ExitCode::SUCCESS);
     }
-    let Some(key) = key else {
+    let Some(value) = value else {
         for (key, value) in &values {
             say(&format!("{}  {}", shown(key), value.len()));
         }
         return Ok(ExitCode::SUCCESS);
     };
-    let value = values.get(key).ok_or_else(|| Failure::Message(format!("No value with the key '{}'", shown(key))))?;
     if stdout().is_terminal() {
         say(&shown_lines(&String::from_utf8_lossy(value.strip_suffix(b"\n").unwrap_or(value))));
         return Ok(ExitCode::SUCCESS);
     }
-    match write(value, &mut stdout().lock()) {
+    match write(value, raw, &mut stdout().lock()) {
         // It is not a failure if the reader, such as `head`, has closed the pipe.
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
             complain(&format!("Error writing the output: {}", io_text(&error)));
@@ -78,11 +89,11 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Writes a value to a file or a pipe. Appends a line feed to text that does not end with one, and leaves binary data
-/// unchanged.
-fn write(value: &[u8], out: &mut impl Write) -> io::Result<()> {
+/// Writes a value to a file or a pipe. Appends a line feed to text that does not end with one, unless `raw` is set,
+/// and leaves binary data unchanged.
+fn write(value: &[u8], raw: bool, out: &mut impl Write) -> io::Result<()> {
     out.write_all(value)?;
-    if !value.ends_with(b"\n") && str::from_utf8(value).is_ok() {
+    if !raw && !value.ends_with(b"\n") && str::from_utf8(value).is_ok() {
         out.write_all(b"\n")?;
     }
     out.flush()
@@ -104,7 +115,7 @@ mod tests {
         ];
         for (value, expected) in table {
             let mut written = Vec::new();
-            write(value, &mut written).unwrap();
+            write(value, false, &mut written).unwrap();
             assert_eq!(written, expected);
         }
     }

@@ -161,14 +161,13 @@ fn run(program: &str, command: &Command, arguments: &[String]) -> ExitCode {
             Failure::Usage("") => help(program, command),
             Failure::Usage(text) => format!("{text}\n\n{}", help(program, command)),
         };
-        // With `-format=json`, print errors to standard error, so that standard output contains only JSON. Serf always
-        // prints them to standard output.
-        match parsed.text("format") {
-            Some("json") => complain(&text),
-            _ => {
-                // The text may contain names from the network, so escape control characters.
-                say(&shown_lines(&text));
-            }
+        // With `-format=json` or `-raw`, print errors to standard error, so that standard output contains only data.
+        // Serf always prints them to standard output.
+        if parsed.text("format") == Some("json") || parsed.is_on("raw") {
+            complain(&text);
+        } else {
+            // The text may contain names from the network, so escape control characters.
+            say(&shown_lines(&text));
         }
         ExitCode::FAILURE
     })

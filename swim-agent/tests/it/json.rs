@@ -92,6 +92,38 @@ fn errors_stay_out_of_the_way() {
     }
 }
 
+/// Whether a command succeeds does not depend on the format.
+#[test]
+fn exit_codes_are_those_of_the_text() {
+    let agent = Agent::start("alpha", &[]);
+    #[rustfmt::skip]
+    let table: &[(&[&str], i32)] = &[
+        (&["event", "x", &"y".repeat(600)],     1),
+        (&["force-leave", "nobody"],            0),
+        (&["get"],                              0),
+        (&["get", "none"],                      1),
+        (&["get", "-member=nobody"],            1),
+        (&["info"],                             0),
+        (&["join", "127.0.0.1:1"],              1),
+        (&["keys", "-list"],                    1),
+        (&["keys", "-install=x"],               1),
+        (&["members", "-name=nobody"],          0),
+        (&["members", "-name=("],               1),
+        (&["monitor", "-log-level=loud"],       1),
+        (&["query", "-timeout=50ms", "x"],      0),
+        (&["rtt", "nobody"],                    1),
+        (&["set", "-delete", "none"],           0),
+        (&["set", "", "x"],                     1),
+        (&["tags", "-delete", "none"],          0),
+    ];
+    for (arguments, code) in table {
+        for format in ["-format=text", "-format=json"] {
+            let found = agent.swim(arguments[0], &[&[format], &arguments[1..]].concat());
+            assert_eq!(found.code, Some(*code), "{arguments:?} {format}: {found:?}");
+        }
+    }
+}
+
 /// An unknown format is refused before the command does anything.
 #[test]
 fn unknown_formats_change_nothing() {

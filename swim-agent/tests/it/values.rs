@@ -8,7 +8,7 @@ use std::time::Instant;
 use serde_json::{Value, json};
 
 use crate::client::Client;
-use crate::support::{Agent, Directory, Finished, PATIENCE, UNHURRIED};
+use crate::support::{Agent, Directory, Finished, PATIENCE, UNHURRIED, command};
 
 fn ok(found: &Finished) -> &str {
     assert_eq!((found.code, &*found.stderr), (Some(0), ""), "{found:?}");
@@ -79,4 +79,21 @@ fn values_are_read_by_others() {
     assert_eq!(refused.code, Some(1));
     assert!(refused.stdout.contains("at most 49152 are allowed"), "{refused:?}");
     assert_eq!(b.swim("get", &["-member=nobody", "k"]).stdout, "Error getting values: no such member\n");
+}
+
+#[test]
+fn raw_values_are_exact() {
+    let (agent, files) = (Agent::start("alpha", &[]), Directory::new("raw"));
+    let path = files.path().join("value");
+    for value in [&b"line\n"[..], b"\xff\0binary", b"dG9rZW4", b""] {
+        std::fs::write(&path, value).unwrap();
+        ok(&agent.swim("set", &["key", &format!("@{}", path.display())]));
+        let got = command(&["get", "-raw", &format!("-rpc-addr={}", agent.rpc), "key"]).output().unwrap();
+        assert_eq!((got.status.code(), &*got.stdout), (Some(0), value));
+    }
+    // An error must not end up in the file that was meant for the value.
+    for arguments in [&["-raw", "none"][..], &["-raw"], &["-raw", "-format=json", "key"]] {
+        let refused = agent.swim("get", arguments);
+        assert_eq!((refused.code, &*refused.stdout, refused.stderr.is_empty()), (Some(1), "", false), "{arguments:?}");
+    }
 }
