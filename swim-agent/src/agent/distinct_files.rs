@@ -17,6 +17,7 @@ pub(super) fn check(launch: &Launch, settings: &Settings) -> Result<(), String> 
         ("-rpc-addr", unix_path(&settings.rpc_addr).unwrap_or_default(), &[]),
         ("-snapshot", &settings.snapshot_path, &[".compact"]),
         ("-tags-file", &settings.tags_file, &[".new"]),
+        ("-values-file", &settings.values_file, &[".new"]),
     ];
     let mut named = Vec::new();
     for source in &launch.sources {

@@ -28,6 +28,7 @@ use crate::events::handlers::{Handlers, Policy};
 use crate::events::{AgentEvent, Events, STREAM_EVENTS_MAX, Source, StreamItem};
 use crate::handle::keyring::{self, KeyringFile};
 use crate::handle::tags::TagsFile;
+use crate::handle::values::ValuesFile;
 use crate::handle::{Agent, Exit, failure};
 use crate::http::{self, server};
 use crate::io_text::io_text;
@@ -117,12 +118,16 @@ impl<'a> Running<'a> {
         console.say("Starting Serf agent...");
         plan.complete()?;
         let settings = plan.settings;
+        let values_file = ValuesFile::read(&settings.values_file)
+            .map_err(|error| format!("Failed to setup the Serf agent: {error}"))?;
         info!(target: "agent", "Serf agent starting");
         let heal_interval = plan.options.config.serf.heal_interval;
         let cluster = Cluster::start(plan.options)
             .await
             .map_err(|error| failure::start_text(&error) + dev::hint(launch.dev, &error))?;
         let events = Events::new(cluster.events());
+        // The runtime has one thread, so the member has not answered anything yet.
+        values_file.restore(&cluster);
         let (multicast, listener, metrics_listener) = match listen(plan.discovery, &plan.rpc, plan.metrics).await {
             Ok(listeners) => listeners,
             Err(error) => {
@@ -143,6 +148,7 @@ impl<'a> Running<'a> {
             services: plan.services,
             seeds: Seeds::of(&settings),
             tags_file: TagsFile::new(&settings.tags_file),
+            values_file,
             keyring_file: (!settings.keyring_file.is_empty()).then(|| KeyringFile::new(&settings.keyring_file)),
             chooses_wire: settings.wire == "auto",
             exits,

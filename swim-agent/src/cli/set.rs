@@ -18,7 +18,8 @@ pub(crate) const COMMAND: Command = Command {
     about: "\
 Publishes a value that all members can read with the command 'get'. An
 earlier value is replaced. Values are for data that is too long for tags: up
-to 48 KiB each, and 64 KiB together. They last until the agent stops.
+to 48 KiB each, and 64 KiB together. They last until the agent stops,
+unless it has -values-file.
 
 If the value begins with '@', it is read from the file of that name; '@@'
 stands for a single '@'. Needs the native wire format.

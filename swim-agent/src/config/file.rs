@@ -103,6 +103,7 @@ const KEYS: &[(&str, Key)] = &[
     ("transport",                 Key::Text(|s| &mut s.transport)),
     ("user_event_size_limit",     Key::Number(|s| &mut s.user_event_size_limit)),
     ("validate_node_names",       Key::Flag(|s| &mut s.validate_node_names)),
+    ("values_file",               Key::Text(|s| &mut s.values_file)),
     ("wire",                      Key::Text(|s| &mut s.wire)),
     ("zone",                      Key::Text(|s| &mut s.zone)),
 ];
@@ -346,6 +347,7 @@ mod tests {
             "log_format": "json", "enable_syslog": true, "syslog_facility": "i", "statsd_addr": "j",
             "statsite_addr": "k", "metrics_addr": "l", "dns_servers": ["m"], "discover": "o",
             "mdns": {"Interface": "p", "disable_ipv4": true, "disable_ipv6": true},
+            "values_file": "f",
             "record_path": "q", "record_size_limit": 9, "label": "r", "heal_interval": "0s",
             "dead_node_reclaim_time": "4s", "datagram_len_max": 10, "allowed_networks": ["s"], "members_max": 11,
             "tls_ca": "ca", "tls_cert": "cert", "tls_crl": "crl", "tls_key": "key", "tls_mode": "mode", "tls_name": "name",
@@ -401,6 +403,7 @@ mod tests {
             handler_queue: 5,
             handler_skip_busy: true,
             tags_file: "g".into(),
+            values_file: "f".into(),
             keyring_file: "h".into(),
             disable_coordinates: true,
             disable_crash_detection: true,

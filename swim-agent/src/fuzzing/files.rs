@@ -3,8 +3,10 @@ use std::collections::BTreeMap;
 use swim_tokio::swim_core::serf::tags::Tags;
 
 use crate::handle::files::{keyring_text, parse_keyring, parse_tags, tags_text};
+use crate::handle::values;
 
-/// If the first byte of the input is even, parses the rest as a tags file, otherwise as a keyring file.
+/// If the first byte of the input is even, parses the rest as a tags file and as a values file, otherwise as a
+/// keyring file.
 ///
 /// # Panics
 ///
@@ -12,6 +14,9 @@ use crate::handle::files::{keyring_text, parse_keyring, parse_tags, tags_text};
 pub fn files(bytes: &[u8]) {
     let Some((first, text)) = bytes.split_first() else { return };
     if first & 1 == 0 {
+        if let Ok(kept) = values::decode(text) {
+            assert_eq!(values::decode(&values::encode(&kept).expect("keys are text")), Ok(kept));
+        }
         let Ok(read) = parse_tags(text) else { return };
         let tags: Tags = read.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
         let written = tags_text(&tags).expect("tags are text");

@@ -1,12 +1,13 @@
 //! The handle through which RPC sessions and background tasks use the running agent: its cluster member, its files and
 //! its metrics.
 //!
-//! `files`, `tags` and `keyring` store tags and keys, and `failure` formats errors as Serf does.
+//! `files`, `tags`, `values` and `keyring` store tags, values and keys, and `failure` formats errors as Serf does.
 
 pub(crate) mod failure;
 pub(crate) mod files;
 pub(crate) mod keyring;
 pub(crate) mod tags;
+pub(crate) mod values;
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ use crate::events::STREAM_EVENTS_MAX;
 use crate::events::handlers::Handler;
 use crate::handle::keyring::KeyringFile;
 use crate::handle::tags::TagsFile;
+use crate::handle::values::ValuesFile;
 use crate::log::history::History;
 use crate::metrics::Metrics;
 use crate::printable::printable;
@@ -48,6 +50,7 @@ pub(crate) struct Agent {
     pub(crate) services: Services,
     pub(crate) seeds: Seeds,
     pub(crate) tags_file: TagsFile,
+    pub(crate) values_file: ValuesFile,
     pub(crate) keyring_file: Option<KeyringFile>,
     /// Whether the agent chooses the wire format itself, because the setting `wire` is `auto` (the default).
     pub(crate) chooses_wire: bool,
@@ -95,6 +98,7 @@ impl Agent {
             services: Services::new(Vec::new()),
             seeds: Seeds::default(),
             tags_file: TagsFile::default(),
+            values_file: ValuesFile::default(),
             keyring_file: None,
             chooses_wire,
             exits,

@@ -308,12 +308,7 @@ impl Session {
     async fn set_value(&mut self, seq: u64) -> Result<(), SessionError> {
         let mut body = self.fields(&["Key", "Value", "Lifetime"]).await?;
         let (key, value, lifetime) = (body.text("Key")?, body.optional_bytes("Value")?, body.unsigned("Lifetime")?);
-        let cluster = &self.agent.cluster;
-        let set = match value {
-            Some(value) if lifetime > 0 => cluster.set_for(&key, value, Duration::from_nanos(lifetime)),
-            Some(value) => cluster.set(&key, value),
-            None => cluster.remove(&key),
-        };
+        let set = self.agent.set_value(key, value, (lifetime > 0).then(|| Duration::from_nanos(lifetime))).await;
         self.reply(seq, &text_of(set), None).await
     }
 

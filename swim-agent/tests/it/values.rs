@@ -97,3 +97,63 @@ fn raw_values_are_exact() {
         assert_eq!((refused.code, &*refused.stdout, refused.stderr.is_empty()), (Some(1), "", false), "{arguments:?}");
     }
 }
+
+/// With a values file, other members never see a restarted agent without its values.
+#[test]
+fn a_restart_removes_no_value() {
+    let files = Directory::new("values-file");
+    let watcher = Agent::start("watcher", &[UNHURRIED]);
+    let [file, snapshot] = ["values", "snapshot"].map(|name| files.path().join(name).display().to_string());
+    let seed = watcher.bind.to_string();
+    let start = || Agent::start("owner", &[UNHURRIED, "-values-file", &file, "-snapshot", &snapshot, "-join", &seed]);
+    let mut owner = start();
+    // The long value does not fit into a packet, so it has to be fetched.
+    let long = "x".repeat(5000);
+    for arguments in [&["a", "1"][..], &["-for=1h", "b", "2"], &["c", &long], &["d", "4"], &["-delete", "d"]] {
+        ok(&owner.swim("set", arguments));
+    }
+    assert_eq!(owner.swim("set", &["", "refused"]).code, Some(1));
+    let listed = || watcher.swim("get", &["-member=owner"]).stdout;
+    until(listed, |found| found == "a  1\nb  1\nc  5000\n");
+    let mut client = Client::shaken(&watcher);
+    assert_eq!(client.ask("stream", 1, &json!({ "Type": "value" })), Ok(None));
+    for round in ["1", "2"] {
+        ok(&owner.swim("leave", &[]));
+        owner.ended();
+        owner = start();
+        ok(&owner.swim("set", &["round", round]));
+        assert_eq!(client.record().1["Key"], "round", "no other value has changed");
+    }
+    owner.wait_for(&format!("Restored 4 value(s) from {file}"));
+    assert_eq!(listed(), "a  1\nb  1\nc  5000\nround  1\n");
+}
+
+#[test]
+fn lifetimes_go_on_while_the_agent_is_stopped() {
+    let files = Directory::new("values-expire");
+    let file = files.path().join("values").display().to_string();
+    let agent = Agent::start("a", &["-values-file", &file]);
+    ok(&agent.swim("set", &["-for=2s", "soon", "x"]));
+    ok(&agent.swim("set", &["-for=1h", "late", "x"]));
+    ok(&agent.swim("set", &["-for=1ms", "over", "x"]));
+    drop(agent);
+    let agent = Agent::start("a", &["-values-file", &file]);
+    assert_eq!(agent.swim("get", &["over"]).code, Some(1));
+    until(|| agent.swim("get", &[]).stdout, |found| found == "late  1\n");
+    drop(agent);
+
+    // Serf's wire format has no values, but the file keeps them.
+    let mut agent = Agent::start("a", &["-values-file", &file, "-wire=serf"]);
+    agent.wait_for(&format!("[WARN] agent: Value 'late' of {file} is not published"));
+    assert_eq!(agent.swim("set", &["-delete", "late"]).code, Some(1));
+    assert!(std::fs::read_to_string(&file).unwrap().contains("late"));
+}
+
+#[test]
+fn values_that_cannot_be_kept_are_refused() {
+    let files = Directory::new("values-unkept");
+    let agent = Agent::start_in(files.path(), &["-values-file=gone/values"]);
+    let refused = agent.swim("set", &["key", "x"]);
+    assert!(refused.stdout.contains("Failed to write values file gone/values: no such file"), "{refused:?}");
+    assert_eq!(ok(&agent.swim("get", &[])), "");
+}

@@ -26,6 +26,7 @@ fn files_of_another_kind_stay_as_they_are() {
             ("-snapshot=", "not a snapshot, and left alone"),
             ("-record=", "exists, and is not a recording"),
             ("-tags-file=", "Failed to decode tags file"),
+            ("-values-file=", "Failed to decode values file"),
             ("-rpc-addr=unix:", "something that is no socket is there"),
         ] {
             let said = refusal(&directory, &[&format!("{flag}{name}")]);
@@ -62,6 +63,7 @@ fn two_settings_cannot_name_one_file() {
         (["-snapshot=link", "-record=state"], "-record and -snapshot would both use "),
         (["-snapshot=state.old", "-record=state"], "-record and -snapshot would both use "),
         (["-tags-file=state", "-rpc-addr=unix:state"], "-rpc-addr and -tags-file would both use "),
+        (["-tags-file=state", "-values-file=state"], "-tags-file and -values-file would both use "),
         (["-tags-file=a.json", "-config-dir=."], "-tags-file and the configuration would both use "),
     ] {
         let said = refusal(&directory, &arguments);
@@ -87,6 +89,7 @@ fn what_is_no_ordinary_file_is_refused() {
         ("-config-file=",  [no_writer,   not_regular, no_writer,        "larger than 16 MiB"]),
         ("-keyring-file=", [no_writer,   not_regular, "is a directory", "larger than 16 MiB"]),
         ("-tags-file=",    [not_regular, not_regular, "is a directory", "larger than 16 MiB"]),
+        ("-values-file=",  [not_regular, not_regular, "is a directory", "larger than 16 MiB"]),
         ("-snapshot=",     [not_regular, not_regular, "is a directory", "larger than 512 MiB"]),
         ("@",              [no_writer,   not_regular, "is a directory", "larger than 16 MiB"]),
     ];

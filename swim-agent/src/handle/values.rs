@@ -1,0 +1,210 @@
+//! Changes this member's values, and the values file if there is one (docs/values.md).
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use swim_tokio::{Cluster, SetValueError};
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+use tracing::{error, info, warn};
+
+use crate::config::json;
+use crate::handle::{Agent, files};
+use crate::io_text::io_text;
+use crate::printable::printable;
+use crate::whole_file;
+
+/// The values file, if there is one. The lock is held while a value is changed, so that concurrent changes reach the
+/// file and the cluster in the same order.
+#[derive(Debug, Default)]
+pub(crate) struct ValuesFile(Option<(PathBuf, Arc<Mutex<Kept>>)>);
+
+/// The values in the file, by key.
+pub(crate) type Kept = BTreeMap<String, Value>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Value {
+    bytes: Vec<u8>,
+    expires: Option<Timestamp>,
+}
+
+impl ValuesFile {
+    /// Reads the file at `path`, which need not exist. If `path` is empty, values are not stored. The error text is
+    /// ready to print.
+    pub(crate) fn read(path: &str) -> Result<Self, String> {
+        if path.is_empty() {
+            return Ok(Self::default());
+        }
+        let kept = match whole_file::read(path.as_ref()) {
+            Ok(bytes) => decode(&bytes).map_err(|error| format!("Failed to decode values file {path}: {error}"))?,
+            Err(error) if error.kind() == ErrorKind::NotFound => Kept::new(),
+            Err(error) => return Err(format!("Failed to read values file: open {path}: {}", io_text(&error))),
+        };
+        Ok(Self(Some((path.into(), Arc::new(Mutex::new(kept))))))
+    }
+
+    /// Publishes the values in the file. Must be called before the tasks of `cluster` first run, so that no other
+    /// member sees this one without them.
+    pub(crate) fn restore(&self, cluster: &Cluster) {
+        let Some((path, Ok(kept))) = self.0.as_ref().map(|(path, kept)| (path.display(), kept.try_lock())) else {
+            return;
+        };
+        let (now, mut count) = (Timestamp::now(), 0);
+        for (key, value) in kept.iter().filter(|(_, value)| value.lives_at(now)) {
+            let lifetime = value.expires.map(|expires| now.duration_until(expires).unsigned_abs());
+            match publish(cluster, key, Some(&value.bytes), lifetime) {
+                Ok(()) => count += 1,
+                Err(error) => warn!(target: "agent", %error, "Value '{}' of {path} is not published", printable(key)),
+            }
+        }
+        if count > 0 {
+            info!(target: "agent", "Restored {count} value(s) from {path}");
+        }
+    }
+}
+
+impl Value {
+    fn lives_at(&self, now: Timestamp) -> bool {
+        self.expires.is_none_or(|expires| now < expires)
+    }
+}
+
+impl Agent {
+    /// Publishes a value of this member, or removes it if `bytes` is `None`. A change that cannot be stored is refused.
+    pub(crate) async fn set_value(
+        &self,
+        key: String,
+        bytes: Option<Vec<u8>>,
+        lifetime: Option<Duration>,
+    ) -> Result<(), String> {
+        let Some((path, kept)) = &self.values_file.0 else {
+            return publish(&self.cluster, &key, bytes.as_deref(), lifetime).map_err(|error| error.to_string());
+        };
+        let mut kept = Arc::clone(kept).lock_owned().await;
+        let (path, cluster) = (path.clone(), self.cluster.clone());
+        // Use another thread, because a slow disk must not delay probes. It goes on if this future is dropped.
+        let changed = spawn_blocking(move || {
+            let (now, mut changed) = (Timestamp::now(), kept.clone());
+            changed.retain(|other, value| *other != key && value.lives_at(now));
+            if let Some(bytes) = bytes.clone() {
+                let expires = lifetime.and_then(|lifetime| now.checked_add(lifetime).ok());
+                changed.insert(key.clone(), Value { bytes, expires });
+            }
+            // The file comes first, because what others have seen cannot be taken back.
+            write(&path, &changed)?;
+            if let Err(refusal) = publish(&cluster, &key, bytes.as_deref(), lifetime) {
+                write(&path, &kept).unwrap_or_else(|error| error!(target: "agent", "{error}"));
+                return Err(refusal.to_string());
+            }
+            *kept = changed;
+            Ok(())
+        });
+        changed.await.unwrap_or_else(|error| Err(error.to_string()))
+    }
+}
+
+fn publish(
+    cluster: &Cluster,
+    key: &str,
+    bytes: Option<&[u8]>,
+    lifetime: Option<Duration>,
+) -> Result<(), SetValueError> {
+    match (bytes, lifetime) {
+        (Some(bytes), Some(lifetime)) => cluster.set_for(key, bytes, lifetime),
+        (Some(bytes), None) => cluster.set(key, bytes),
+        (None, _) => cluster.remove(key),
+    }
+}
+
+fn write(path: &Path, kept: &Kept) -> Result<(), String> {
+    let written = encode(kept).map_err(io::Error::from).and_then(|text| files::replace(path, &text));
+    written.map_err(|error| format!("Failed to write values file {}: {}", path.display(), io_text(&error)))
+}
+
+#[derive(Serialize, Deserialize)]
+struct Document {
+    swim_values: u64,
+    values: BTreeMap<String, Entry>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Entry {
+    base64: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires: Option<String>,
+}
+
+pub(crate) fn encode(kept: &Kept) -> serde_json::Result<Vec<u8>> {
+    let entry = |Value { bytes, expires }: &Value| Entry {
+        base64: STANDARD.encode(bytes),
+        expires: expires.map(|time| time.to_string()),
+    };
+    let values = kept.iter().map(|(key, value)| (key.clone(), entry(value))).collect();
+    serde_json::to_vec_pretty(&Document { swim_values: VERSION, values })
+}
+
+/// Decodes the contents of a values file. An empty file has no values: it may have been created to be mounted.
+pub(crate) fn decode(bytes: &[u8]) -> Result<Kept, String> {
+    let text = json::decode(bytes)?;
+    if text.trim().is_empty() {
+        return Ok(Kept::new());
+    }
+    // Check the version first: later ones may have another form, and errors about other files might quote secrets.
+    let document: serde_json::Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+    match document.get("swim_values").and_then(serde_json::Value::as_u64) {
+        Some(VERSION) => {}
+        Some(version) => return Err(format!("it has version {version}, and this agent knows only {VERSION}")),
+        None => return Err("not a values file".to_owned()),
+    }
+    let Document { values, .. } = Document::deserialize(document).map_err(|error| error.to_string())?;
+    let value = |(key, Entry { base64, expires }): (String, Entry)| {
+        let bytes = STANDARD.decode(base64).map_err(|error| format!("value {key:?}: {error}"))?;
+        let expires =
+            expires.map(|time| time.parse()).transpose().map_err(|error| format!("value {key:?}: {error}"))?;
+        Ok((key, Value { bytes, expires }))
+    };
+    values.into_iter().map(value).collect()
+}
+
+/// The version of the file's format.
+const VERSION: u64 = 1;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The example in the manual is what the agent writes.
+    #[test]
+    fn the_documented_format() {
+        let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/values.md")).unwrap();
+        let example = manual.split("```json\n").nth(1).unwrap().split("\n```").next().unwrap();
+        let kept = decode(example.as_bytes()).unwrap();
+        assert_eq!(kept["shards"], Value { bytes: b"1-9".to_vec(), expires: None });
+        assert_eq!(kept["maintenance"].expires, Some("2027-01-31T12:00:00Z".parse().unwrap()));
+        assert_eq!(encode(&kept).unwrap(), example.as_bytes());
+    }
+
+    #[test]
+    fn other_files_are_refused() {
+        assert_eq!(decode(b"\n"), Ok(Kept::new()));
+        for (text, expected) in [
+            (r#"{"role": "web"}"#, "not a values file"),
+            (r#"["a key"]"#, "not a values file"),
+            (r#"{"swim_values": 2, "values": []}"#, "it has version 2"),
+            (r#"{"swim_values": 1, "val"#, "EOF while parsing"),
+            (r#"{"swim_values": 1, "values": {"k": {"base64": "!"}}}"#, "value \"k\": "),
+            (r#"{"swim_values": 1, "values": {"k": {"base64": "", "expires": "soon"}}}"#, "value \"k\": "),
+        ] {
+            let error = decode(text.as_bytes()).unwrap_err();
+            assert!(error.starts_with(expected), "{text}: {error}");
+        }
+    }
+}
