@@ -8,9 +8,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use swim_tokio::Cluster;
-use swim_tokio::swim_core::Event;
 use swim_tokio::swim_core::serf::config::Life;
+use swim_tokio::swim_core::serf::event::MemberEvent;
 use swim_tokio::swim_core::wire::envelope::DatagramError;
+use swim_tokio::swim_core::{Codec, Event};
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::timeout;
@@ -25,6 +26,7 @@ use crate::config::Settings;
 use crate::discovery::multicast::{self, Multicast};
 use crate::discovery::seeds::Seeds;
 use crate::events::handlers::{Handlers, Policy};
+use crate::events::values::Told;
 use crate::events::{AgentEvent, Events, STREAM_EVENTS_MAX, Source, StreamItem};
 use crate::handle::keyring::{self, KeyringFile};
 use crate::handle::tags::TagsFile;
@@ -39,6 +41,7 @@ use crate::log::quota::Quota;
 use crate::metrics::Metrics;
 use crate::metrics::sink::{Sink, Transport};
 use crate::platform::{self, Dumps, Signal, Signals};
+use crate::printable::printable;
 use crate::rpc::listener::{self, Endpoint, Listener};
 use crate::rpc::server::serve;
 
@@ -366,12 +369,22 @@ static RECEIVED: Quota = Quota::new(60_000, |line| info!(target: "agent", "{line
 /// Passes the cluster's events to the log, the metrics, the handlers and the RPC clients. Makes the agent exit if it
 /// has lost its name to another member.
 async fn watch_events(mut events: Events<impl Source>, handlers: Handlers, agent: Arc<Agent>) {
+    let (mut told, own) = (Told::default(), agent.cluster.local().name);
     while let Some(item) = events.next().await {
         // Thousands of events may be ready at once. Let other tasks run in between: the agent's cluster member must
         // read its packets, and events and log lines must be sent to RPC clients before the buffers are full.
         events.give_way().await;
+        // The members that may have lost values without an event about that.
+        let mut doubtful = Vec::new();
         match item {
-            StreamItem::Event(event) => tell(&agent, &handlers, event),
+            StreamItem::Event(event) => {
+                // A member that joins may have been forgotten just before. And it may have changed our wire format.
+                if let AgentEvent::Members { kind: MemberEvent::Reap | MemberEvent::Join, members } = &*event {
+                    doubtful.extend(members.iter().map(|member| member.name.clone()));
+                    doubtful.extend((agent.cluster.config().wire.codec == Codec::Serf).then(|| own.clone()));
+                }
+                tell(&agent, &handlers, event);
+            }
             StreamItem::Other(event @ Event::Rejected { from, error: DatagramError::ForeignWire }) => {
                 foreign_wire::warn_later(&agent.cluster, from, event);
             }
@@ -379,7 +392,12 @@ async fn watch_events(mut events: Events<impl Source>, handlers: Handlers, agent
                 log_event(&event);
                 if let Event::Missed { count } = event {
                     tell(&agent, &handlers, Arc::new(AgentEvent::Missed { count, origin: None }));
-                    handlers.catch_up(&agent.cluster.members());
+                    let members = agent.cluster.members();
+                    handlers.catch_up(&members);
+                    for owner in &members {
+                        owner.values.iter().for_each(|(key, _)| told.note(&owner.name, key, true));
+                    }
+                    doubtful = told.members();
                     if agent.cluster.has_lost_name() {
                         agent.exit(Exit::NameLost);
                     }
@@ -389,7 +407,9 @@ async fn watch_events(mut events: Events<impl Source>, handlers: Handlers, agent
                         let owner = agent.cluster.member(member.as_bytes());
                         for key in changed {
                             events.give_way().await;
-                            let value = owner.as_ref().and_then(|owner| owner.value(&key)).map(Into::into);
+                            let value = owner.as_ref().and_then(|owner| owner.value(&key));
+                            told.note(&member, &key, value.is_some());
+                            let value = value.map(Into::into);
                             let changed = AgentEvent::Value { member: member.clone(), key: key.into(), value };
                             tell(&agent, &handlers, Arc::new(changed));
                         }
@@ -402,6 +422,18 @@ async fn watch_events(mut events: Events<impl Source>, handlers: Handlers, agent
                     }
                     Event::Conflict { .. } | Event::Rejected { .. } | _ => {}
                 }
+            }
+        }
+        for member in doubtful {
+            for key in told.gone(&member, || agent.cluster.member(member.as_bytes())) {
+                events.give_way().await;
+                if member == own && agent.cluster.config().wire.codec == Codec::Serf {
+                    let key = printable(&key);
+                    warn!(target: "agent", "Value '{key}' is lost: the agent has adopted Serf's wire format, which has \
+                        no values. Use tags in this cluster");
+                }
+                told.note(&member, &key, false);
+                tell(&agent, &handlers, Arc::new(AgentEvent::Value { member: member.clone(), key, value: None }));
             }
         }
     }
@@ -480,6 +512,30 @@ mod tests {
         });
         watch_events(Events::new(Burst(burst.into_iter())), handlers, agent).await;
         assert_eq!(client.await.unwrap(), 6000);
+    }
+
+    /// A value that is removed while events are dropped is reported as removed all the same.
+    #[tokio::test]
+    async fn missed_removals_are_made_up_for() {
+        struct Fed(mpsc::UnboundedReceiver<Event>);
+        impl Source for Fed {
+            async fn next(&mut self) -> Option<(Event, Option<swim_tokio::EventOrigin>)> {
+                Some((self.0.recv().await?, None))
+            }
+        }
+        let agent = Agent::alone(Options::local("a", ([127, 0, 0, 1], 0).into()), "").await.unwrap();
+        let policy = policy(&Settings::default());
+        let handlers = Handlers::start(Vec::new(), policy, agent.cluster.clone(), agent.metrics.clone());
+        let (mut stream, (feed, fed)) = (agent.events.subscribe(), mpsc::unbounded_channel());
+        tokio::spawn(watch_events(Events::new(Fed(fed)), handlers, Arc::clone(&agent)));
+        agent.cluster.set("k", "v").unwrap();
+        feed.send(Event::Values { member: "a".into(), changed: vec!["k".into()] }).unwrap();
+        assert!(matches!(*stream.recv().await.unwrap(), AgentEvent::Value { value: Some(_), .. }));
+        agent.cluster.remove("k").unwrap();
+        feed.send(Event::Missed { count: 1 }).unwrap();
+        assert_eq!(stream.recv().await.unwrap().kind(), "missed");
+        let removal = timeout(Duration::from_secs(30), stream.recv()).await.unwrap().unwrap();
+        assert_eq!(*removal, AgentEvent::Value { member: "a".into(), key: "k".into(), value: None });
     }
 
     /// If its cluster member stops on its own, the agent exits with an error code, because supervisors restart only

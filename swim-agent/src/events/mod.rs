@@ -2,13 +2,15 @@
 //!
 //! `swim-core` reports the change of each member separately. As in HashiCorp's Serf, streams and handlers get lists of
 //! members with the same change. `filter` selects events. `handlers` passes them to scripts: `queue` holds the events
-//! that wait, `known` finds changes that were missed, and `script` runs a script.
+//! that wait, `known` finds changes that were missed, and `script` runs a script. `values` finds the values that are
+//! gone without an event.
 
 pub(crate) mod filter;
 pub(crate) mod handlers;
 mod known;
 mod queue;
 mod script;
+pub(crate) mod values;
 
 use core::future::ready;
 use std::collections::VecDeque;

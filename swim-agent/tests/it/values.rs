@@ -157,3 +157,30 @@ fn values_that_cannot_be_kept_are_refused() {
     assert!(refused.stdout.contains("Failed to write values file gone/values: no such file"), "{refused:?}");
     assert_eq!(ok(&agent.swim("get", &[])), "");
 }
+
+/// A value goes away with its member.
+#[test]
+fn values_of_forgotten_members_are_reported_as_removed() {
+    let handler = "-event-handler=value:cert=echo \"<$SERF_VALUE_MEMBER:$SERF_VALUE_REMOVED>\"";
+    let mut reader = Agent::start("reader", &["-log-level=debug", handler]);
+    let owner = Agent::start("owner", &["-join", &reader.bind.to_string()]);
+    ok(&owner.swim("set", &["cert", "one"]));
+    reader.wait_for("<owner:>");
+    let mut client = Client::shaken(&reader);
+    assert_eq!(client.ask("stream", 1, &json!({ "Type": "value" })), Ok(None));
+    drop(owner);
+    reader.members_until(|members| members.contains("failed"));
+    ok(&reader.swim("force-leave", &["-prune", "owner"]));
+    reader.wait_for("<owner:1>");
+    assert_eq!(client.record(), (1, json!({ "Event": "value", "Key": "cert", "Member": "owner", "Value": null })));
+}
+
+#[test]
+fn values_that_serfs_wire_takes_away_are_logged() {
+    let serf = Agent::start("serf", &["-wire=serf"]);
+    let mut agent = Agent::start("a", &["-log-level=debug", "-event-handler=value=echo \"<$SERF_VALUE_REMOVED>\""]);
+    ok(&agent.swim("set", &["cert", "one"]));
+    ok(&agent.swim("join", &[&serf.bind.to_string()]));
+    agent.wait_for("[WARN] agent: Value 'cert' is lost: the agent has adopted Serf's wire format");
+    agent.wait_for("<1>");
+}
