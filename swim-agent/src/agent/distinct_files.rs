@@ -19,7 +19,8 @@ pub(super) fn check(launch: &Launch, settings: &Settings) -> Result<(), String> 
         ("-tags-file", &settings.tags_file, &[".new"]),
         ("-values-file", &settings.values_file, &[".new"]),
     ];
-    let mut named = Vec::new();
+    let seeds = (!settings.seeds_file.is_empty()).then(|| ("-seeds-file", followed(settings.seeds_file.as_ref())));
+    let mut named = Vec::from_iter(seeds);
     for source in &launch.sources {
         named.extend(file::files(source)?.iter().map(|path| ("the configuration", followed(path))));
     }

@@ -94,6 +94,8 @@ impl Running<'_> {
             Some(retry_join) => retry_join.change(agent, &fresh),
             None => {
                 current.retry_join.clone_from(&fresh.retry_join);
+                current.seeds_file.clone_from(&fresh.seeds_file);
+                current.seeds_command.clone_from(&fresh.seeds_command);
                 agent.seeds.replace(current);
                 current.retry_interval = fresh.retry_interval;
                 current.retry_max_attempts = fresh.retry_max_attempts;

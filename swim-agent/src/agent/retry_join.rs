@@ -9,12 +9,14 @@ use tokio::sync::watch;
 use tracing::{error, info, warn};
 
 use crate::config::Settings;
+use crate::discovery::list::List;
 use crate::handle::{Agent, Exit};
 
 /// The settings that the retries use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Plan {
     seeds: Vec<String>,
+    lists: Vec<List>,
     replay: bool,
     backoff: Backoff,
     /// Maximum number of retries after the first attempt. Zero means that there is no limit.
@@ -29,6 +31,7 @@ impl Plan {
             Backoff::doubling(if settings.retry_max_attempts == 0 { FIRST_PAUSE } else { INTERVAL }, INTERVAL);
         Self {
             seeds: settings.retry_join.iter().chain(start_join).cloned().collect(),
+            lists: List::all(settings),
             replay: settings.replay_on_join,
             backoff: settings.retry_interval.map_or(default, Backoff::constant),
             retries_max: settings.retry_max_attempts,
@@ -36,7 +39,7 @@ impl Plan {
     }
 }
 
-/// The task that joins the members in the setting `retry_join`.
+/// The task that joins the members in the settings `retry_join`, `seeds_file` and `seeds_command`.
 #[derive(Debug)]
 pub(crate) struct RetryJoin {
     plan: watch::Sender<Plan>,
@@ -49,7 +52,7 @@ impl RetryJoin {
     /// Starts the task, unless there are no members to join.
     pub(crate) fn start(agent: &Arc<Agent>, settings: &Settings, with_start_join: bool) -> Self {
         let plan = Plan::new(settings, with_start_join);
-        let has_seeds = !plan.seeds.is_empty();
+        let has_seeds = !plan.seeds.is_empty() || !plan.lists.is_empty();
         let (plan, changes) = watch::channel(plan);
         if has_seeds {
             tokio::spawn(join(Arc::clone(agent), changes));
@@ -87,12 +90,12 @@ async fn join(agent: Arc<Agent>, mut changes: watch::Receiver<Plan>) {
     // `attempts` counts only the failures that may make the agent exit.
     let (mut attempts, mut pauses) = (0_u64, 0_u32);
     loop {
-        let Plan { seeds, replay, backoff, retries_max } = changes.borrow_and_update().clone();
-        if seeds.is_empty() {
+        let Plan { seeds, lists, replay, backoff, retries_max } = changes.borrow_and_update().clone();
+        if seeds.is_empty() && lists.is_empty() {
             return;
         }
         info!(target: "agent", "Joining cluster...(replay: {replay})");
-        let error = match agent.join_configured(&seeds, replay).await {
+        let error = match agent.join_configured(&seeds, &lists, replay).await {
             Ok(joined) => {
                 info!(target: "agent", "Join completed. Synced with {} initial agents", joined.reached);
                 return;
@@ -130,13 +133,20 @@ async fn join(agent: Arc<Agent>, mut changes: watch::Receiver<Plan>) {
     }
 }
 
-/// Looks up the service names again after each `interval`. The records may have been incomplete when the agent joined,
-/// so that its cluster has formed in several parts.
-pub(crate) async fn follow_services(agent: Arc<Agent>, interval: Duration) {
+/// Looks up the service names and reads the lists again after each `interval`. They may have been incomplete when the
+/// agent joined, so that its cluster has formed in several parts.
+pub(crate) async fn follow_seeds(agent: Arc<Agent>, interval: Duration) {
+    let mut logged = Vec::new();
     while !interval.is_zero() {
         tokio::time::sleep(interval.max(LOOKUP_PAUSE_MIN)).await;
-        let names = agent.seeds.services();
-        if !names.is_empty() {
+        let (names, lists) = (agent.seeds.services(), agent.seeds.lists());
+        let mut failed = Vec::new();
+        for list in &lists {
+            failed.extend(agent.seeds.read(list).await.err());
+        }
+        failed.iter().filter(|line| !logged.contains(*line)).for_each(|line| warn!(target: "agent", "{line}"));
+        logged = failed;
+        if !names.is_empty() || !lists.is_empty() {
             let expanded = agent.expand(&names).await;
             agent.cluster.set_seeds(&agent.seeds.with(&expanded.targets));
         }

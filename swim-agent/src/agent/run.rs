@@ -20,7 +20,7 @@ use tracing::{error, info, warn};
 use crate::agent::notify::Supervisor;
 use crate::agent::plan::{Launch, Plan};
 use crate::agent::reload::Reload;
-use crate::agent::retry_join::{RetryJoin, follow_services};
+use crate::agent::retry_join::{RetryJoin, follow_seeds};
 use crate::agent::{banner, dev, foreign_wire};
 use crate::config::Settings;
 use crate::discovery::multicast::{self, Multicast};
@@ -163,7 +163,7 @@ impl<'a> Running<'a> {
         }
         let handlers = Handlers::start(plan.handlers, policy(&settings), agent.cluster.clone(), agent.metrics.clone());
         tokio::spawn(watch_events(events, handlers.clone(), Arc::clone(&agent)));
-        tokio::spawn(follow_services(Arc::clone(&agent), heal_interval));
+        tokio::spawn(follow_seeds(Arc::clone(&agent), heal_interval));
         tokio::spawn(keep_keys(Arc::clone(&agent)));
         if let Some(multicast) = multicast {
             let found = Arc::clone(&agent);
@@ -240,7 +240,7 @@ impl<'a> Running<'a> {
         self.console.say(&format!("Joining cluster...(replay: {replay})"));
         let (agent, seeds) = (Arc::clone(&self.agent), self.settings.start_join.clone());
         tokio::select! {
-            joined = agent.join_configured(&seeds, replay) => {
+            joined = agent.join_configured(&seeds, &[], replay) => {
                 match joined {
                     Ok(joined) => {
                         self.console.info(&format!("Join completed. Synced with {} initial agents", joined.reached));

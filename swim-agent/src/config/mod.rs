@@ -96,6 +96,8 @@ pub(crate) struct Settings {
     pub(crate) metrics_addr: String,
     pub(crate) dns_servers: Vec<String>,
     pub(crate) discover: String,
+    pub(crate) seeds_file: String,
+    pub(crate) seeds_command: String,
     pub(crate) mdns_interface: String,
     pub(crate) mdns_disable_ipv4: bool,
     pub(crate) mdns_disable_ipv6: bool,
@@ -193,6 +195,8 @@ impl Settings {
             metrics_addr,
             dns_servers,
             discover,
+            seeds_file,
+            seeds_command,
             mdns_interface,
             mdns_disable_ipv4,
             mdns_disable_ipv6,
@@ -227,6 +231,8 @@ impl Settings {
             (&mut self.statsite_addr, statsite_addr),
             (&mut self.metrics_addr, metrics_addr),
             (&mut self.discover, discover),
+            (&mut self.seeds_file, seeds_file),
+            (&mut self.seeds_command, seeds_command),
             (&mut self.mdns_interface, mdns_interface),
         ] {
             if !theirs.is_empty() {

@@ -1,4 +1,4 @@
-//! Finding members to join: by SRV records, and by mDNS on the local network.
+//! Finding members to join: by SRV records, by mDNS on the local network, and in a `list` from a file or a command.
 //!
 //! Before a join, `srv` replaces names such as `_serf._tcp.example.org` with the addresses of their targets. `dns`
 //! queries the nameservers that `nameservers` selects, and `reply` reads their replies. `multicast` finds members by
@@ -7,6 +7,7 @@
 
 pub(crate) mod dns;
 mod link;
+pub(crate) mod list;
 pub(crate) mod mdns;
 pub(crate) mod multicast;
 pub(crate) mod nameservers;

@@ -1,16 +1,24 @@
-//! The seeds in the agent's configuration: the members in `start_join` and `retry_join`.
+//! The seeds in the agent's configuration: the members in `start_join` and `retry_join`, and in the lists of
+//! `seeds_file` and `seeds_command`.
 //!
 //! The cluster member resolves host names again and again by itself, but cannot look up SRV records. So it gets the
-//! targets of each service name instead, whenever the agent has looked them up.
+//! targets of each service name instead, whenever the agent has looked them up, and likewise what each list has.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::config::Settings;
+use crate::discovery::list::List;
 use crate::discovery::srv::is_service;
 
 /// Each seed as it is configured, and as the cluster member gets it.
 #[derive(Debug, Default)]
-pub(crate) struct Seeds(Mutex<Vec<(String, String)>>);
+pub(crate) struct Seeds(Mutex<Vec<(Seed, String)>>);
+
+#[derive(Debug, PartialEq, Eq)]
+enum Seed {
+    Named(String),
+    Listed(List),
+}
 
 impl Seeds {
     pub(crate) fn of(settings: &Settings) -> Self {
@@ -19,32 +27,49 @@ impl Seeds {
         seeds
     }
 
-    /// Takes over a new configuration. A service name stands for an empty seed until it has been looked up.
+    /// Takes over a new configuration. A service name or a list stands for an empty seed until it has been looked up.
     pub(crate) fn replace(&self, settings: &Settings) {
-        let first = |seed: &String| (seed.clone(), if is_service(seed) { String::new() } else { seed.clone() });
         let mut seeds = self.lock();
-        let kept = |seed: &String| seeds.iter().find(|(name, _)| name == seed).cloned().unwrap_or_else(|| first(seed));
-        *seeds = settings.start_join.iter().chain(&settings.retry_join).map(kept).collect();
+        let with_current = |seed: Seed| {
+            let current = match (seeds.iter().find(|(known, _)| *known == seed), &seed) {
+                (Some((_, current)), _) => current.clone(),
+                (None, Seed::Named(name)) if !is_service(name) => name.clone(),
+                (None, Seed::Named(_) | Seed::Listed(_)) => String::new(),
+            };
+            (seed, current)
+        };
+        let named = settings.start_join.iter().chain(&settings.retry_join).cloned().map(Seed::Named);
+        *seeds = named.chain(List::all(settings).into_iter().map(Seed::Listed)).map(with_current).collect();
     }
 
     /// Stores the `targets` of some service names, and returns all seeds for the cluster member. A name that could not
     /// be looked up keeps its last targets.
     pub(crate) fn with(&self, targets: &[(String, String)]) -> Vec<String> {
-        let mut seeds = self.lock();
-        for (name, current) in seeds.iter_mut() {
-            if let Some((_, found)) = targets.iter().find(|(other, _)| other == name) {
-                current.clone_from(found);
-            }
-        }
-        seeds.iter().map(|(_, current)| current.clone()).collect()
+        targets.iter().for_each(|(name, found)| self.store(&Seed::Named(name.clone()), found));
+        self.lock().iter().map(|(_, current)| current.clone()).collect()
+    }
+
+    /// Reads a list, and stores its addresses. If that fails, the list keeps its last ones.
+    pub(crate) async fn read(&self, list: &List) -> Result<String, String> {
+        list.read().await.inspect(|found| self.store(&Seed::Listed(list.clone()), found))
     }
 
     /// The service names among the seeds.
     pub(crate) fn services(&self) -> Vec<String> {
-        self.lock().iter().map(|(name, _)| name).filter(|name| is_service(name)).cloned().collect()
+        let name = |(seed, _): &(Seed, _)| if let Seed::Named(name) = seed { Some(name.clone()) } else { None };
+        self.lock().iter().filter_map(name).filter(|name| is_service(name)).collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<(String, String)>> {
+    pub(crate) fn lists(&self) -> Vec<List> {
+        let list = |(seed, _): &(Seed, _)| if let Seed::Listed(list) = seed { Some(list.clone()) } else { None };
+        self.lock().iter().filter_map(list).collect()
+    }
+
+    fn store(&self, seed: &Seed, found: &str) {
+        self.lock().iter_mut().filter(|(known, _)| known == seed).for_each(|(_, current)| found.clone_into(current));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<(Seed, String)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

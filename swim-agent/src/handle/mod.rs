@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use crate::config::secret::Secret;
+use crate::discovery::list::List;
 use crate::discovery::seeds::Seeds;
 use crate::discovery::srv::{Expanded, Services};
 use crate::events::AgentEvent;
@@ -107,12 +108,25 @@ impl Agent {
 
     /// Joins members on request, whatever cluster they belong to, and logs the result.
     pub(crate) async fn join(&self, seeds: &[String], replay: bool) -> Result<Joined, NotJoined> {
-        self.join_as(seeds, replay, false).await
+        self.join_as(seeds, Vec::new(), replay, false).await
     }
 
     /// Joins members from the configuration, whose addresses may belong to another cluster by now, and logs the result.
-    pub(crate) async fn join_configured(&self, seeds: &[String], replay: bool) -> Result<Joined, NotJoined> {
-        self.join_as(seeds, replay, true).await
+    pub(crate) async fn join_configured(
+        &self,
+        seeds: &[String],
+        lists: &[List],
+        replay: bool,
+    ) -> Result<Joined, NotJoined> {
+        let (mut seeds, mut failed) = (seeds.to_vec(), Vec::new());
+        for list in lists {
+            match self.seeds.read(list).await {
+                Ok(found) if found.is_empty() => failed.push(format!("No address in {list}")),
+                Ok(found) => seeds.push(found),
+                Err(error) => failed.push(error),
+            }
+        }
+        self.join_as(&seeds, failed, replay, true).await
     }
 
     /// Replaces the service names among `seeds` with addresses.
@@ -121,9 +135,17 @@ impl Agent {
         self.services.expand(seeds, self.cluster.bound_address().ip(), drop_own).await
     }
 
-    async fn join_as(&self, seeds: &[String], replay: bool, are_configured: bool) -> Result<Joined, NotJoined> {
+    /// `unlisted` has an error line for each list that has given no seeds.
+    async fn join_as(
+        &self,
+        seeds: &[String],
+        unlisted: Vec<String>,
+        replay: bool,
+        are_configured: bool,
+    ) -> Result<Joined, NotJoined> {
         info!(target: "agent", "joining: [{}] replay: {replay}", printable(&seeds.join(" ")));
-        let Expanded { seeds, failed, mut met_itself, targets } = self.expand(seeds).await;
+        let Expanded { seeds, mut failed, mut met_itself, targets } = self.expand(seeds).await;
+        failed.extend(unlisted);
         if are_configured {
             self.cluster.set_seeds(&self.seeds.with(&targets));
         }

@@ -57,6 +57,8 @@ mod restarts;
 mod rotation;
 mod rpc;
 mod saved;
+#[cfg(unix)]
+mod seed_lists;
 mod srv;
 mod startup;
 mod support;

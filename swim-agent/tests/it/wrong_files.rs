@@ -64,6 +64,7 @@ fn two_settings_cannot_name_one_file() {
         (["-snapshot=state.old", "-record=state"], "-record and -snapshot would both use "),
         (["-tags-file=state", "-rpc-addr=unix:state"], "-rpc-addr and -tags-file would both use "),
         (["-tags-file=state", "-values-file=state"], "-tags-file and -values-file would both use "),
+        (["-snapshot=state", "-seeds-file=state"], "-snapshot and -seeds-file would both use "),
         (["-tags-file=a.json", "-config-dir=."], "-tags-file and the configuration would both use "),
     ] {
         let said = refusal(&directory, &arguments);

@@ -95,7 +95,9 @@ fn flag_values(command: &str, flag: &Flag) -> Option<Values> {
         ("members", "status") => Values::Of(&["alive", "leaving", "left", "failed"]),
         (_, "wire") => Values::Of(&["auto", "native", "serf"]),
         (_, "transport") => Values::Of(&["udp", "tcp"]),
-        (_, "config-file" | "keyring-file" | "record" | "snapshot" | "tags-file" | "values-file") => Values::Files,
+        (_, "config-file" | "keyring-file" | "record" | "seeds-file" | "snapshot" | "tags-file" | "values-file") => {
+            Values::Files
+        }
         (_, "tls-ca" | "tls-cert" | "tls-crl" | "tls-key") => Values::Files,
         (_, "tls-mode") => Values::Of(&["accept", "dial", "only"]),
         (_, "config-dir") | ("tls", "dir") => Values::Directories,

@@ -17,7 +17,7 @@ pub(crate) use notify::{NotifySocket, monotonic_microseconds};
 pub(crate) use open_files::raise as raise_open_files;
 pub(crate) use pipes::open_stream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-pub(crate) use shell::{Pipes, Shell, fault, os_string, quoted};
+pub(crate) use shell::{Pipes, Process, Shell, fault, os_string, quoted};
 pub(crate) use signals::{Dumps, Signals};
 pub(crate) use sockets::{EMSGSIZE, ENOBUFS, UnixListener, allow_restart, dial_unix, share_port, syslog_paths};
 

@@ -11,7 +11,7 @@ use std::io;
 use ipconfig::{Adapter, OperStatus};
 
 pub(crate) use files::{Access, NewVersion, open_locked, open_shared, open_stream, sync};
-pub(crate) use shell::{Pipes, Shell, fault, os_string, quoted};
+pub(crate) use shell::{Pipes, Process, Shell, fault, os_string, quoted};
 pub(crate) use signals::{Dumps, Signals};
 pub(crate) use sockets::{
     EMSGSIZE, ENOBUFS, NotifySocket, UnixListener, allow_restart, dial_unix, monotonic_microseconds, share_port,

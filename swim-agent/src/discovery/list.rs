@@ -1,0 +1,157 @@
+//! Seeds from a file or from the output of a command, such as the client of a cloud or an inventory.
+
+use core::fmt;
+use core::time::Duration;
+use std::io;
+
+use tokio::io::{AsyncRead, AsyncReadExt as _, copy, sink};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::config::Settings;
+use crate::io_text::io_text;
+use crate::platform::{Pipes, Process, Shell, fault};
+use crate::printable::printable;
+use crate::whole_file;
+
+/// Where a list of seeds comes from. Only the configuration can name one, so RPC clients run no commands.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum List {
+    File(String),
+    Command(String),
+}
+
+impl List {
+    pub(crate) fn all(settings: &Settings) -> Vec<Self> {
+        let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+        let (file, command) = (given(&settings.seeds_file), given(&settings.seeds_command));
+        file.map(Self::File).into_iter().chain(command.map(Self::Command)).collect()
+    }
+
+    /// The current addresses as one seed, separated by commas, so that a join tries a few at a time and not all. Empty
+    /// if there are none. The error text is ready to print.
+    pub(crate) async fn read(&self) -> Result<String, String> {
+        let text = match self.clone() {
+            Self::File(path) => spawn_blocking(move || whole_file::read(path.as_ref()))
+                .await
+                .unwrap_or_else(|error| Err(io::Error::other(error))),
+            Self::Command(script) => output(&script, COMMAND_LIMIT).await,
+        };
+        let seed = text.map_err(|error| io_text(&error)).and_then(|text| parse(&text));
+        seed.map_err(|error| format!("Failed to get seeds from {self}: {error}"))
+    }
+}
+
+/// Leaves out the text of a command, which may contain a token.
+impl fmt::Display for List {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(path) => write!(f, "-seeds-file {path}"),
+            Self::Command(_) => f.write_str("-seeds-command"),
+        }
+    }
+}
+
+fn parse(text: &[u8]) -> Result<String, String> {
+    let text = String::from_utf8_lossy(text);
+    let mut addresses = Vec::new();
+    for (n, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
+        let line = line.split('#').next().unwrap_or_default();
+        for word in line.split(|c: char| c.is_whitespace() || c == ',').filter(|word| !word.is_empty()) {
+            // Do not quote the word or look it up: with a wrong path, it may be a key.
+            if word.len() > ADDRESS_LEN_MAX || !word.chars().all(|c| c.is_ascii_alphanumeric() || "-._:[]".contains(c))
+            {
+                return Err(format!("line {} has something that is not an address", n + 1));
+            }
+            if addresses.len() < ADDRESSES_MAX {
+                addresses.push(word);
+            }
+        }
+    }
+    Ok(addresses.join(","))
+}
+
+/// Runs a script, and returns its standard output if it succeeds within `limit`.
+async fn output(script: &str, limit: Duration) -> io::Result<Vec<u8>> {
+    let (process, Pipes { stdin, stdout, stderr }) = Shell::new(script, Vec::new(), true).start().await?;
+    drop(stdin);
+    let mut running = Running(Some(process));
+    let listed = async {
+        let listed = beginning(stdout, whole_file::LEN_MAX + 1).await?.0;
+        match listed.len() > whole_file::LEN_MAX {
+            true => Err(io::Error::other(format!("more than {} MiB of output", whole_file::LEN_MAX >> 20))),
+            false => Ok(listed),
+        }
+    };
+    let said = async {
+        let (said, rest) = beginning(stderr, SAID_MAX).await?;
+        if let Some(mut rest) = rest {
+            copy(&mut rest, &mut sink()).await?;
+        }
+        Ok(said)
+    };
+    let ended = timeout(limit, async { tokio::try_join!(listed, said, running.ended()) }).await;
+    let (listed, said, fault) = ended.map_err(|_| io::Error::other(format!("killed after {limit:?}")))??;
+    running.0 = None;
+    match (fault, printable(String::from_utf8_lossy(&said).trim())) {
+        (None, _) => Ok(listed),
+        (Some(fault), said) if said.is_empty() => Err(io::Error::other(fault)),
+        (Some(fault), said) => Err(io::Error::other(format!("{fault}: {said}"))),
+    }
+}
+
+/// Reads up to `len` bytes, and returns them with the pipe.
+async fn beginning<R: AsyncRead + Unpin>(mut pipe: Option<R>, len: usize) -> io::Result<(Vec<u8>, Option<R>)> {
+    let mut bytes = Vec::new();
+    if let Some(pipe) = &mut pipe {
+        pipe.take(len as u64).read_to_end(&mut bytes).await?;
+    }
+    Ok((bytes, pipe))
+}
+
+/// A script that is killed if it is given up, or if the agent exits.
+struct Running(Option<Process>);
+
+impl Running {
+    /// Waits for the script, and describes its failure, if any.
+    async fn ended(&mut self) -> io::Result<Option<String>> {
+        let Some(process) = &mut self.0 else { return Ok(None) };
+        process.ended().await.map(fault)
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.iter_mut().for_each(Process::kill);
+    }
+}
+
+const COMMAND_LIMIT: Duration = Duration::from_secs(30);
+/// Further addresses of a list are ignored.
+const ADDRESSES_MAX: usize = 4096;
+/// The longest host name, a colon and a port.
+const ADDRESS_LEN_MAX: usize = 254 + 6;
+/// Number of bytes of a script's standard error that go into the error text.
+const SAID_MAX: usize = 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists() {
+        let not_an_address = |line| Err(format!("line {line} has something that is not an address"));
+        #[rustfmt::skip]
+        let table = [
+            ("",                                          Ok(String::new())),
+            ("\u{feff}10.0.0.1\r\n\r\n[::1]:7 # two\r\n", Ok("10.0.0.1,[::1]:7".to_owned())),
+            ("# none\na.example:1\tb, c",                 Ok("a.example:1,b,c".to_owned())),
+            ("a\n[\"T9jncgl9mbLus\"]",                    not_an_address(2)),
+            (&"a".repeat(ADDRESS_LEN_MAX + 1),            not_an_address(1)),
+        ];
+        for (text, expected) in table {
+            assert_eq!(parse(text.as_bytes()), expected, "{text}");
+        }
+        assert_eq!(parse(&b"a ".repeat(ADDRESSES_MAX + 1)).unwrap().split(',').count(), ADDRESSES_MAX);
+    }
+}
