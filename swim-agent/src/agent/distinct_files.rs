@@ -19,8 +19,15 @@ pub(super) fn check(launch: &Launch, settings: &Settings) -> Result<(), String> 
         ("-tags-file", &settings.tags_file, &[".new"]),
         ("-values-file", &settings.values_file, &[".new"]),
     ];
-    let seeds = (!settings.seeds_file.is_empty()).then(|| ("-seeds-file", followed(settings.seeds_file.as_ref())));
-    let mut named = Vec::from_iter(seeds);
+    let read = [
+        ("-seeds-file", &settings.seeds_file),
+        ("-tls-ca", &settings.tls_ca),
+        ("-tls-cert", &settings.tls_cert),
+        ("-tls-crl", &settings.tls_crl),
+        ("-tls-key", &settings.tls_key),
+    ];
+    let read = read.into_iter().filter(|(_, path)| !path.is_empty());
+    let mut named = Vec::from_iter(read.map(|(flag, path)| (flag, followed(path.as_ref()))));
     for source in &launch.sources {
         named.extend(file::files(source)?.iter().map(|path| ("the configuration", followed(path))));
     }
