@@ -27,6 +27,7 @@ use zeroize::Zeroizing;
 
 use crate::io_text::io_text;
 use crate::platform::NewVersion;
+use crate::whole_file;
 
 pub(super) struct Authority {
     directory: PathBuf,
@@ -260,11 +261,8 @@ fn exists(path: &Path) -> bool {
 }
 
 fn read(path: &Path) -> Result<Zeroizing<String>, String> {
-    let metadata = fs::metadata(path).map_err(|error| about(path, io_text(&error)))?;
-    if !metadata.is_file() || metadata.len() > LEN_MAX {
-        return Err(about(path, "it is no regular file of at most 64 MiB"));
-    }
-    fs::read_to_string(path).map(Zeroizing::new).map_err(|error| about(path, io_text(&error)))
+    let bytes = whole_file::read(path).map_err(|error| about(path, io_text(&error)))?;
+    String::from_utf8(bytes).map(Zeroizing::new).map_err(|_| about(path, "it is not UTF-8"))
 }
 
 fn about(path: &Path, what: impl Display) -> String {
@@ -281,4 +279,3 @@ const CA_DAYS: u32 = 7300;
 const DAY: Duration = Duration::from_secs(86_400);
 /// Certificates are valid from this long ago, for members whose clocks are behind.
 const CLOCK_SKEW: Duration = Duration::from_secs(3600);
-const LEN_MAX: u64 = 64 << 20;
