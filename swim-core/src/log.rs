@@ -57,6 +57,7 @@
 //! | `merge_refused` | ERROR | `peer`, `error` | a received state was not merged |
 //! | `stream_dropped` | DEBUG | `peer`, `error` | data on a stream was malformed, or does not fit our configuration |
 //! | `stream_refused` | ERROR | `peer`, `error` | we refused a stream, usually because the peer has other keys |
+//! | `streams_limited` | WARN | `peer`, `cause` | a stream was closed or had to wait; as often as `claims_refused` |
 //! | `member_join`, `member_leave`, `member_failed` | INFO | `member`, `ip` | a member joined, left or failed |
 //! | `member_update`, `member_reap` | INFO | `member`, `ip` | a member changed its tags or address, or was forgotten |
 //! | `member_restart` | INFO | `member`, `ip` | a member is another process than before |

@@ -132,11 +132,19 @@ pub struct Stats {
     pub requests_over_limit: u64,
     /// Acks and nacks not sent because too many datagrams were already queued.
     pub acks_over_limit: u64,
-    /// Incoming streams refused because `streams_max` were already open.
+    /// Incoming streams closed or refused because `streams_max` were already open.
     pub streams_over_limit: u64,
     /// Streams aborted because the data held for all streams would have exceeded `stream_bytes_max`, or because the
     /// incomplete messages on incoming streams would have exceeded half of it.
     pub stream_bytes_over_limit: u64,
+    /// Requests on incoming streams that had to wait, because requests had used up their share of processor time.
+    pub stream_requests_delayed: u64,
+    /// Such requests that were dropped, because `streams_max` of them were already waiting.
+    pub stream_requests_over_limit: u64,
+    /// Encrypted requests and greetings of tunnels that were refused, because they are recordings of earlier ones.
+    pub stream_replays: u64,
+    /// Full states refused because they list more items than a real state of their length can.
+    pub state_items_over_limit: u64,
     /// Members and user events left out of a full state that we sent, because receivers would refuse a longer state.
     pub state_over_limit: u64,
     /// Joins refused because too many were already running.

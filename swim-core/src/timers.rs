@@ -80,6 +80,8 @@ pub(crate) enum Timer {
     EventLogs,
     /// Connect again to a seed that refused our join because it was busy.
     Dial,
+    /// A request that waits on an accepted stream has its turn.
+    Budget,
     /// Time for the next probe.
     ProbeTick,
     /// Time for a full state exchange.
@@ -105,6 +107,7 @@ impl Timer {
             | Self::Retransmit(_)
             | Self::RetryPeer
             | Self::EventLogs
+            | Self::Budget
             | Self::Pace
             | Self::Congestion
             | Self::Paths => None,

@@ -74,6 +74,7 @@ const CORE_LINES: &[(&str, &str, &str)] = &[
     ("encryption_not_enforced", "memberlist", "ENCRYPTION IS NOT ENFORCED YET: packets taken in: {incoming}, sent: {outgoing}"),
     ("message_dropped",      "memberlist", "Dropped an unreadable message from {from}"),
     ("claims_refused",       "memberlist", "Refused some of what came from {from}: {counters}"),
+    ("streams_limited",      "memberlist", "Limiting the streams of {peer}: {cause}"),
     ("members_full",         "memberlist", "Refused {member}: the list is full with {limit} members. Raise members_max, or remove failed and left members with 'swim force-leave -prune'"),
     ("datagram_refused",     "memberlist", "Decrypt packet failed: {error} from={from}"),
     ("lines_held_back",      "agent",      "left out: {count} lines ({event})"),

@@ -4,8 +4,11 @@
 //! processors about one third busy. To run them:
 //!
 //! cargo test --release -p swim-agent --test it flood -- --ignored --nocapture --test-threads=1
+//!
+//! The test with expensive requests takes a few seconds, and always runs.
 
 use core::net::SocketAddr;
+use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpStream, UdpSocket};
@@ -13,6 +16,10 @@ use std::thread;
 use std::time::Instant;
 
 use serde_json::json;
+use swim_tokio::swim_core::wire::envelope::Envelope;
+use swim_tokio::swim_core::wire::framing::{Side, frame_with_nonce};
+use swim_tokio::swim_core::wire::message::PushPullHeader;
+use swim_tokio::swim_core::{Codec, wire};
 
 use crate::client::Client;
 use crate::metrics::{ask, value};
@@ -40,6 +47,58 @@ fn on_the_native_wire() {
 #[ignore = "it takes three minutes and a third of two processors"]
 fn on_serfs_wire() {
     is_borne("serf", [204, 205, 206], b"\x01");
+}
+
+/// A client at the members' own address holds more connections than a member accepts, and sends it full states of 4 KB
+/// that decompress to a megabyte. The members have only TCP. None of them fails, and another one joins.
+#[test]
+fn expensive_requests_and_held_connections() {
+    let start = |name: &str, more: &str| Agent::start(name, &["-wire=native", "-transport=tcp", "-profile=lan", more]);
+    let mut victim = start("victim", "-metrics-addr=127.0.0.1:0");
+    let (to, metrics, join) = (victim.bind, victim.banner("Metrics"), format!("-join={}", victim.bind));
+    let other = start("b", &join);
+    let mut witness = Client::shaken(&other);
+    assert!(witness.ask("stream", 1, &json!({ "Type": "member-failed" })).is_ok());
+
+    let mut state = Vec::new();
+    Codec::Native.begin_push_pull(&PushPullHeader { join: false, entries: 0, user_state_len: 1_000_000 }, &mut state);
+    state.resize(state.len() + 1_000_000, 0);
+    let request = frame_with_nonce(&Envelope::new(wire::Config::native()).unwrap(), Side::Dialler, state, &[0; 24]);
+    let (is_over, deadline) = (AtomicBool::new(false), Instant::now() + PATIENCE);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut open: Vec<Option<TcpStream>> = (0..400).map(|_| None).collect();
+            while !is_over.load(Ordering::Relaxed) && Instant::now() < deadline {
+                for (n, slot) in open.iter_mut().enumerate() {
+                    let read = slot.as_mut().map(|stream| stream.read(&mut [0; 4096]));
+                    if !matches!(read, Some(Err(error)) if error.kind() == ErrorKind::WouldBlock) {
+                        *slot = TcpStream::connect_timeout(&to, Duration::from_secs(1)).ok();
+                        if let Some(stream) = slot {
+                            _ = stream.write_all(if n % 2 == 0 { &request } else { &request[..n % 3] });
+                            stream.set_nonblocking(true).unwrap();
+                        }
+                        thread::sleep(Duration::from_millis(1));
+                    }
+                }
+                thread::sleep(Duration::from_millis(10));
+            }
+        });
+        let is_reached = |what: &str| {
+            let counted = ask(metrics, "GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n");
+            value(&counted, &format!("swim_over_limit_total{{what=\"{what}\"}}")).unwrap() > 0.0
+        };
+        while !["streams", "stream_time", "stream_requests"].into_iter().all(is_reached) {
+            assert!(Instant::now() < deadline, "the client does not reach the limits");
+            thread::sleep(Duration::from_millis(100));
+        }
+        let joiner = start("c", &join);
+        for agent in [&victim, &other, &joiner] {
+            agent.members_until(|members| members.matches(" alive").count() == 3);
+        }
+        assert!(witness.is_silent(Duration::from_secs(3)), "a member was declared failed");
+        assert!(!is_over.swap(true, Ordering::Relaxed) && Instant::now() < deadline, "the client has kept it up");
+    });
+    victim.wait_for("Limiting the streams of 127.0.0.1:");
 }
 
 /// Floods one of three members twice, and checks that the cluster keeps working. Half of the datagrams begin with

@@ -489,9 +489,10 @@ impl Run {
         let (members, updates) = (node.members().count(), summary.update_queue);
         assert!(members <= MEMBERS_MAX, "{members} members, {MEMBERS_MAX} are allowed");
         assert!(updates <= MEMBERS_MAX, "{updates} updates wait, {MEMBERS_MAX} members are allowed");
-        // Other nodes can open as many streams as they like, so the node must limit how many it accepts.
+        // Other nodes can open as many streams as they like, so the node must limit how many it accepts. As many
+        // again may wait for the budget.
         let accepted = self.streams.iter().filter(|(_, is_accepted)| *is_accepted).count();
-        assert!(accepted <= STREAMS_MAX, "{accepted} streams of others are open");
+        assert!(accepted <= 2 * STREAMS_MAX, "{accepted} streams of others are open");
         let times = [summary.member_time.0, summary.event_time.0, summary.query_time.0];
         let (incarnation, before) = (node.local().incarnation().0, self.before);
         assert!(incarnation >= before.0, "the incarnation was {}, and is {incarnation}", before.0);

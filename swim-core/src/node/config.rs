@@ -63,7 +63,8 @@ pub struct Config {
     /// The function that decides whether a new member is admitted. A trace records only the function's name.
     #[serde(skip)]
     pub admission: Option<Admission>,
-    /// Maximum number of incoming streams that are open at the same time. Further streams are refused and counted.
+    /// Maximum number of incoming streams that are open at the same time. A further stream takes the place of an idle
+    /// one, or of one from the address that holds the most. As many again may wait with a complete request.
     pub streams_max: usize,
     /// Maximum number of bytes that are buffered for all streams together: received but not yet decoded, or waiting to
     /// be sent. Incomplete messages on incoming streams may take up only half of this amount.

@@ -377,9 +377,10 @@ impl Node {
         if self.poll_timeout().is_none_or(|due| now < due) {
             return;
         }
-        let input = || Input::Timeout;
-        self.enter(now, input, |core| {
-            while let Some(timer) = core.timers.pop_due(now) {
+        let record = |recorder: &mut Recorder, (): &()| recorder.input(now, &Input::Timeout);
+        self.enter_with(now, (), record, |node, ()| {
+            while let Some(timer) = node.core.timers.pop_due(now) {
+                let core = &mut node.core;
                 let (mut cx, swim, serf) = core.parts(now);
                 let cx = &mut cx;
                 match timer {
@@ -415,6 +416,7 @@ impl Node {
                     Timer::ValuesExpire => serf.on_values_expired(cx, swim),
                     Timer::EventLogs => core.on_event_logs_timer(now),
                     Timer::Dial => core.dial_again(now),
+                    Timer::Budget => node.on_budget_timer(now),
                     Timer::ProbeTick => {
                         swim.on_probe_tick(cx);
                         serf.seek_return(cx, swim);
@@ -428,15 +430,16 @@ impl Node {
                     Timer::PushPullTick => swim.on_push_pull_tick(cx),
                     Timer::GossipTick => swim.on_gossip_tick(cx, serf.has_broadcasts()),
                 }
-                core.settle(now);
+                node.core.settle(now);
             }
-            core.settle_strays(now);
-            core.lines.tell_held_back(now);
+            node.core.settle_strays(now);
+            node.core.lines.tell_held_back(now);
         });
     }
 
     /// Accepts a stream that a peer has opened. Returns the stream's id, which [`handle_stream`](Self::handle_stream)
-    /// needs. If `streams_max` accepted streams are already open, returns `None`; close the new stream then.
+    /// needs. If `streams_max` accepted streams are already open, the node aborts the one that least deserves its
+    /// place. If all deserve it, returns `None`; close the new stream then.
     ///
     /// # Examples
     ///

@@ -1,6 +1,7 @@
 //! Tests of whole nodes on a network without delay or loss. Tests that need faults or many members are in `swim-sim`.
 
 mod acks;
+mod budgets;
 mod clusters;
 mod compare;
 mod direct;
@@ -840,7 +841,6 @@ fn streams_are_bounded() {
     let now = net.now;
     let node = net.node(1);
     let (a, b) = (node.accept_stream(now, address(8)).unwrap(), node.accept_stream(now, address(8)).unwrap());
-    assert_eq!((node.accept_stream(now, address(9)), node.node().stats().streams_over_limit), (None, 1));
     // For each step: the stream, the next bytes of a frame that is never completed, and how many times the limit on
     // bytes has been exceeded so far. This limit is 10 bytes for both streams together, half of `stream_bytes_max`.
     for (id, data, over) in [(a, &b"\xf5\x41\0\0\0\xff"[..], 0), (b, b"\xf5\x41\0\0", 0), (a, b"\0", 1), (b, b"\0", 1)]
@@ -851,7 +851,10 @@ fn streams_are_bounded() {
     }
     assert_eq!((node.poll_stream(), node.poll_stream()), (Some(StreamAction::Abort { id: a }), None));
     assert!(node.accept_stream(now, address(9)).is_some());
-    assert_eq!((node.accept_stream(now, address(9)), node.node().stats().streams_over_limit), (None, 2));
+    assert_eq!((node.poll_stream(), node.node().stats().streams_over_limit), (None, 0));
+    assert!(node.accept_stream(now, address(9)).is_some());
+    assert!(matches!(node.poll_stream(), Some(StreamAction::Abort { .. })));
+    assert_eq!(node.node().stats().streams_over_limit, 1);
 }
 
 /// Outsiders who send messages that never end can use up only half of `stream_bytes_max`. So the node can still join

@@ -113,6 +113,7 @@ impl Scene {
                 | Timer::ValuesExpire
                 | Timer::ValuesFetch
                 | Timer::EventLogs
+                | Timer::Budget
                 | Timer::Dial
                 | Timer::Bootstrap
                 | Timer::ProbeTick

@@ -4,6 +4,9 @@
 //! The dialler begins with a [`Greeting`], in a frame like that of any other stream. After it, both sides send only
 //! *records*. Each packet has its own encryption and checksum, so a record needs neither.
 //!
+//! An encrypted greeting may be a recording. So the acceptor answers it with a [`Record::Challenge`], and the dialler
+//! repeats that in a second greeting, before its first record.
+//!
 //! ```text
 //! kind length(u16 BE) packet
 //! ```
@@ -21,14 +24,16 @@ use crate::wire::reader::Reader;
 pub(crate) struct Greeting {
     pub(crate) from: SocketAddr,
     pub(crate) to: SocketAddr,
+    /// The acceptor's challenge; 0 in the first greeting.
+    pub(crate) challenge: u64,
     /// That of the dialler, if the end of the connection may count as a sign of its crash.
     pub(crate) generation: Generation,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Record {
-    /// The first record of the acceptor. It contains its generation, if the end of the connection may count as a sign
-    /// of its crash.
+    /// The acceptor's answer to the last greeting. It contains its generation, if the end of the connection may count
+    /// as a sign of its crash.
     Accepted = 0,
     /// The sender's last record. The receiver sends what it has queued, and closes the stream.
     Closing = 1,
@@ -42,6 +47,8 @@ pub(crate) enum Record {
     Keepalive = 5,
     /// The sender is about to stop on purpose. Packets may still follow.
     Farewell = 6,
+    /// The acceptor's answer to a first greeting that is encrypted: eight random bytes.
+    Challenge = 7,
 }
 
 /// The bytes are not a record.
@@ -54,7 +61,9 @@ impl Greeting {
         let [kind::TUNNEL, body @ ..] = message else { return None };
         let reader = &mut Reader::new(body);
         let mut address = || Some(SocketAddr::new(native::ip(reader)?.to_canonical(), native::varint_u16(reader)?));
-        Some(Self { from: address()?, to: address()?, generation: generation::read(reader) })
+        let (from, to) = (address()?, address()?);
+        let challenge = u64::from_le_bytes(reader.array().ok()?);
+        Some(Self { from, to, challenge, generation: generation::read(reader) })
     }
 
     pub(crate) fn write(self, out: &mut Vec<u8>) {
@@ -62,6 +71,7 @@ impl Greeting {
         for address in [self.from, self.to] {
             native::write(&(address.ip(), address.port()), out);
         }
+        out.extend_from_slice(&self.challenge.to_le_bytes());
         generation::write(self.generation, out);
     }
 }
@@ -87,6 +97,7 @@ impl Record {
             Self::PacketByChoice,
             Self::Keepalive,
             Self::Farewell,
+            Self::Challenge,
         ];
         let record = *kinds.get(usize::from(kind)).ok_or(Malformed)?;
         let end = usize::from(u16::from_be_bytes([high, low])).saturating_add(HEADER_LEN);
@@ -107,11 +118,12 @@ mod tests {
         let greeting = Greeting {
             from: ([10, 0, 0, 1], 7946).into(),
             to: ([10, 0, 0, 2], 80).into(),
+            challenge: 9,
             generation: Generation::new(2, 7),
         };
         let mut bytes = Vec::new();
         greeting.write(&mut bytes);
-        assert_eq!(bytes, b"\x10\0\x0a\0\0\x01\xfb\x0a\x1f\0\x0a\0\0\x02\x50\x02\x07\0\0\0");
+        assert_eq!(bytes, b"\x10\0\x0a\0\0\x01\xfb\x0a\x1f\0\x0a\0\0\x02\x50\x09\0\0\0\0\0\0\0\x02\x07\0\0\0");
         assert_eq!(Greeting::read(&[&bytes[..], b"a later field"].concat()), Some(greeting));
         assert!((0..bytes.len() - 5).all(|len| Greeting::read(&bytes[..len]).is_none()));
     }

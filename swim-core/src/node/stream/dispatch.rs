@@ -11,16 +11,18 @@ use crate::node::Core;
 use crate::node::commands::direct;
 use crate::node::input::{CommandError, ExchangeError, StreamFailure};
 use crate::node::strays::Ignored;
+use crate::node::stream::budget::Work;
+use crate::node::stream::limit::Limit;
 use crate::node::stream::push_pull::MergeOptions;
 use crate::node::stream::role::{Purpose, Role};
 use crate::swim::dissemination::Path;
 use crate::time::Instant;
 use crate::timers::Timer;
-use crate::wire::codec::Codec;
+use crate::wire::codec::{Codec, MessageError};
 use crate::wire::envelope::Envelope;
 use crate::wire::framing::{Side, StreamError};
-use crate::wire::message::{Ack, FromCluster, Ping, StreamMessage};
-use crate::wire::serf::SerfMessage;
+use crate::wire::message::{Ack, FromCluster, Ping, StreamMessage, kind};
+use crate::wire::serf::{self, PushPullState, SerfMessage};
 
 impl Core {
     pub(super) fn stream_opened(&mut self, envelope: &Envelope, now: Instant, id: StreamId, role: Role) {
@@ -61,7 +63,7 @@ impl Core {
         self.send(envelope, now, id, Side::Dialler, message, false);
     }
 
-    /// Handles a complete message from the peer.
+    /// Handles a complete message from the peer. If it is a full state, it may have `items_max` items.
     pub(super) fn stream_message(
         &mut self,
         envelope: &Envelope,
@@ -69,8 +71,12 @@ impl Core {
         id: StreamId,
         (peer, role): (SocketAddr, Role),
         message: &[u8],
+        items_max: usize,
     ) {
-        let mut decoded = envelope.config().codec.decode_stream(message);
+        let Some(mut decoded) = self.decode_within(now, envelope.config().codec, role, message, items_max) else {
+            self.note_limit(now, peer, Limit::Items);
+            return self.abort(now, id, ExchangeError::Frame(StreamError::TooLarge));
+        };
         if let (Ok(StreamMessage::PushPull(state)), Codec::Serf) = (&mut decoded, envelope.config().codec) {
             self.put_sender_first(state, peer);
         }
@@ -138,6 +144,33 @@ impl Core {
         }
     }
 
+    /// Decodes a message, and charges the budget for a full state that a dialler has sent. `None` if a state has more
+    /// than `items_max` items. No memory has been taken for them then.
+    fn decode_within<'a>(
+        &mut self,
+        now: Instant,
+        codec: Codec,
+        role: Role,
+        message: &'a [u8],
+        items_max: usize,
+    ) -> Option<Result<StreamMessage<'a>, MessageError>> {
+        if message.first() != Some(&kind::PUSH_PULL) {
+            return Some(codec.decode_stream(message));
+        }
+        let entries = codec.push_pull_entries(message);
+        let left = items_max.checked_sub(entries)?;
+        let decoded = codec.decode_stream(message);
+        let items = match &decoded {
+            Ok(StreamMessage::PushPull(state)) => PushPullState::items(codec, state.user_state, left),
+            _ => Some(0),
+        };
+        if role == Role::Accepted {
+            let (len, items, members) = (message.len(), entries + items.unwrap_or(0), self.serf.records().len());
+            self.streams.budget.spend(now, Work::State { codec, len, items, members });
+        }
+        items.map(|_| decoded)
+    }
+
     /// Answers the request of a peer that dialled us.
     fn answer(
         &mut self,
@@ -195,6 +228,9 @@ impl Core {
                 }
             }
             StreamMessage::User(bytes) => {
+                if bytes.first() != Some(&serf::kind::DIRECT) {
+                    self.streams.budget.spend(now, Work::Fetch(bytes.len()));
+                }
                 let answer = match codec.decode_serf(bytes) {
                     Ok(SerfMessage::Direct(message)) => Some(self.take_direct(now, &message)),
                     _ if codec == Codec::Native => {

@@ -4,6 +4,8 @@
 //! This file keeps the open streams, their bounds and their timers. Read `role.rs` first, which says what a stream can
 //! be for.
 //!
+//! - `crowding.rs` chooses the accepted stream that has to go when one of the limits of `limit.rs` is reached.
+//! - `budget.rs` makes expensive requests wait when they have had their share of processor time.
 //! - `dispatch.rs` passes each complete message to the code for the stream's role.
 //! - `dial.rs` starts full state exchanges, and `push_pull.rs` encodes and merges the states.
 //! - `verify.rs` looks at a node first, if it may belong to another cluster.
@@ -11,9 +13,12 @@
 //! - `fetch.rs` requests the values that other members have published.
 //! - `tunnel.rs` has the only streams that stay open: those that carry packets, or show that a process has ended.
 
+mod budget;
+mod crowding;
 pub(super) mod dial;
 mod dispatch;
 pub(super) mod fetch;
+mod limit;
 pub(super) mod negotiation;
 mod push_pull;
 pub(super) mod role;
@@ -28,15 +33,16 @@ use core::time::Duration;
 use crate::ids::{CommandId, StreamId};
 use crate::log::log_some;
 use crate::node::Core;
-use crate::node::datagram::report_limit::as_datagram_error;
+use crate::node::datagram::report_limit::{REFUSED_MAX, Reported, as_datagram_error};
 use crate::node::input::{ExchangeError, StreamAction, StreamFailure, StreamInput};
+use crate::node::stream::budget::{Budget, Work};
 use crate::node::stream::role::{Dial, Initiator, Role};
 use crate::swim::Exchange;
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::codec::Codec;
 use crate::wire::envelope::Envelope;
-use crate::wire::framing::{FrameReader, Side, frame};
+use crate::wire::framing::{Frame, FrameReader, Side, StreamError, frame};
 use crate::wire::tunnel::Greeting;
 
 /// The open streams, and the actions that the driver has not fetched yet.
@@ -56,6 +62,9 @@ pub(super) struct Streams {
     accepted_max: usize,
     bytes_max: usize,
     timeout: Duration,
+    budget: Budget,
+    /// The peers about whose streams we have warned.
+    limited: Reported,
 }
 
 #[derive(Debug)]
@@ -65,6 +74,12 @@ pub(super) struct Stream {
     /// The wire format in which the peer sends, if it differs from ours and we may switch to it.
     pub(super) foreign: Option<Codec>,
     pub(super) reader: FrameReader,
+    /// The peer's complete request, while it waits for the budget.
+    request: Option<Frame>,
+    /// What the next greeting of the peer has to repeat, or 0 if we have not challenged it.
+    challenge: u64,
+    /// The time from which the stream counts as idle. Only for accepted streams.
+    busy_until: Instant,
     /// The message to send once the stream is open, if it is an application message or a request for values. Empty for
     /// all other streams, because their messages are encoded only when the stream opens.
     pending_message: Vec<u8>,
@@ -90,6 +105,8 @@ impl Streams {
             accepted_max,
             bytes_max,
             timeout,
+            budget: Budget::default(),
+            limited: Reported::new(REFUSED_MAX),
         }
     }
 
@@ -121,29 +138,23 @@ impl Streams {
         StreamId(self.last)
     }
 
-    /// Whether a stream with this role may receive `len` more bytes.
-    ///
-    /// A message can be decrypted only when it is complete, so outsiders can make us buffer incomplete messages. On
-    /// accepted streams, these may therefore take up only half of `bytes_max`. The rest is for our answers and the
-    /// streams that we open.
-    fn has_room(&self, role: Role, len: usize) -> bool {
-        let (bytes, half) = (self.bytes.saturating_add(len), self.bytes_max / 2);
-        if role != Role::Accepted || bytes <= half {
-            return bytes <= self.bytes_max;
-        }
-        let accepted = self.open.values().filter(|stream| stream.role == Role::Accepted);
-        let incomplete: usize = accepted.map(|stream| stream.reader.buffered()).sum();
-        bytes <= self.bytes_max && incomplete + len <= half
-    }
-
-    fn insert(&mut self, peer: SocketAddr, role: Role) -> StreamId {
+    fn insert(&mut self, peer: SocketAddr, role: Role, busy_until: Instant) -> StreamId {
         let id = self.next_id();
         let from = if role == Role::Accepted { Side::Dialler } else { Side::Acceptor };
-        let reader = FrameReader::new(from);
-        let pending_message = Vec::new();
-        let (opened, closing) = (false, false);
-        self.open
-            .insert(id, Stream { peer, role, foreign: None, reader, pending_message, sending: 0, opened, closing });
+        let stream = Stream {
+            peer,
+            role,
+            foreign: None,
+            reader: FrameReader::new(from),
+            request: None,
+            challenge: 0,
+            busy_until,
+            pending_message: Vec::new(),
+            sending: 0,
+            opened: false,
+            closing: false,
+        };
+        self.open.insert(id, stream);
         self.accepted += usize::from(role == Role::Accepted);
         self.messages += usize::from(matches!(role, Role::Message(_)));
         id
@@ -154,7 +165,22 @@ impl Streams {
         self.accepted -= usize::from(stream.role == Role::Accepted);
         self.messages -= usize::from(matches!(stream.role, Role::Message(_)));
         self.bytes -= stream.held();
+        if stream.request.is_some() {
+            self.budget.forget(id);
+        }
         Some(stream)
+    }
+
+    fn keep_request(&mut self, id: StreamId, request: Frame) {
+        if let Some(stream) = self.open.get_mut(&id) {
+            self.bytes += request.len();
+            stream.request = Some(request);
+        }
+    }
+
+    fn take_request(&mut self, id: StreamId) -> Option<Frame> {
+        self.budget.forget(id);
+        self.open.get_mut(&id)?.request.take().inspect(|request| self.bytes -= request.len())
     }
 
     /// Stores the message to send once the stream is open.
@@ -177,6 +203,10 @@ impl Streams {
         assert_eq!(bytes, self.bytes, "every byte is accounted for");
         assert!(self.open.keys().all(|id| timers.deadline(Timer::Stream(*id)).is_some()), "every stream has its timer");
         assert_eq!(self.open.values().filter(|stream| stream.role == Role::Accepted).count(), self.accepted);
+        let waiting = self.open.values().filter(|stream| stream.request.is_some()).count();
+        assert_eq!(waiting, self.budget.waiting());
+        assert!(waiting <= self.accepted_max, "{waiting} requests wait");
+        assert!(waiting == 0 || timers.deadline(Timer::Budget).is_some(), "waiting requests get their turn");
         let messages = self.open.values().filter(|stream| matches!(stream.role, Role::Message(_))).count();
         assert_eq!(messages, self.messages);
         assert!(messages <= MESSAGES_MAX, "{messages} messages are under way");
@@ -186,17 +216,21 @@ impl Streams {
 impl Stream {
     /// Number of bytes that are buffered for this stream.
     fn held(&self) -> usize {
-        self.reader.buffered() + self.pending_message.len() + self.sending
+        self.received() + self.pending_message.len() + self.sending
+    }
+
+    /// Number of bytes from the peer that have not been handled yet.
+    fn received(&self) -> usize {
+        self.reader.buffered() + self.request.as_ref().map_or(0, Frame::len)
     }
 }
 
 impl Core {
     pub(super) fn accept_stream(&mut self, now: Instant, from: SocketAddr) -> Option<StreamId> {
-        if self.streams.accepted >= self.streams.accepted_max {
-            self.stats.streams_over_limit += 1;
+        if !self.make_place(now, from) {
             return None;
         }
-        let id = self.streams.insert(from, Role::Accepted);
+        let id = self.streams.insert(from, Role::Accepted, now);
         self.timers.arm(Timer::Stream(id), now + self.streams.timeout);
         Some(id)
     }
@@ -226,9 +260,7 @@ impl Core {
         command: CommandId,
         message: Vec<u8>,
     ) -> bool {
-        // Once more than half of `bytes_max` is in use, accept no more application messages. The rest is reserved for
-        // the membership protocol.
-        if self.streams.messages >= MESSAGES_MAX || self.streams.bytes > self.streams.bytes_max / 2 {
+        if self.streams.messages >= MESSAGES_MAX || !self.streams.has_room_for_message() {
             return false;
         }
         let id = self.open_stream(peer, Role::Message(command), now + self.streams.timeout);
@@ -251,7 +283,7 @@ impl Core {
     }
 
     fn open_stream(&mut self, peer: SocketAddr, role: Role, deadline: Instant) -> StreamId {
-        let id = self.streams.insert(peer, role);
+        let id = self.streams.insert(peer, role, deadline);
         self.timers.arm(Timer::Stream(id), deadline);
         self.streams.actions.push_back(StreamAction::Open { id, peer });
         id
@@ -283,9 +315,9 @@ impl Core {
                 }
             }
             StreamInput::Finished => {
-                // This is not an error if `closing` is set: while we are still writing our answer, the dialler may
-                // already have closed its half of the stream, because it has sent its only message.
-                if !stream.closing {
+                // This is not an error while its request waits or our answer is being written: the dialler may already
+                // have closed its half of the stream, because it has sent its only message.
+                if !stream.closing && stream.request.is_none() {
                     self.abort(now, id, ExchangeError::Closed);
                 }
             }
@@ -299,65 +331,83 @@ impl Core {
     fn stream_data<'a>(&mut self, envelope: &Envelope, now: Instant, id: StreamId, data: &'a [u8]) -> Option<&'a [u8]> {
         let stream = self.streams.open.get(&id)?;
         self.stats.stream_bytes_received += data.len() as u64;
-        if stream.closing {
-            return None;
-        }
-        if !self.streams.has_room(stream.role, data.len()) {
-            self.stats.stream_bytes_over_limit += 1;
-            self.abort(now, id, ExchangeError::Busy);
+        let (peer, role) = (stream.peer, stream.role);
+        if stream.closing || stream.request.is_some() || !self.make_space(now, id, role == Role::Accepted, data.len()) {
             return None;
         }
         let stream = self.streams.open.get_mut(&id)?;
+        stream.note_received(now, data.len());
         let before = stream.reader.buffered();
-        let taken = stream.reader.push(envelope, data);
-        let after = stream.reader.buffered();
-        self.streams.bytes = self.streams.bytes - before + after;
-        let (peer, role, surplus) = (stream.peer, stream.role, stream.reader.surplus());
-        match taken {
-            Ok(None) => {}
-            Ok(Some(message)) => {
-                let is_native = envelope.config().codec == Codec::Native;
-                if let Some(greeting) = Greeting::read(&message).filter(|_| role == Role::Accepted && is_native) {
-                    if self.accept_tunnel(now, id, peer, greeting) {
-                        return data.get(data.len().saturating_sub(surplus)..);
-                    }
-                    self.abort(now, id, ExchangeError::Busy);
-                    return None;
-                }
-                let refused = self.stats.refusals();
-                self.stream_message(envelope, now, id, (peer, role), &message);
-                self.log_refused(now, peer, refused);
-            }
-            Err(error) => {
-                let (cx, ..) = self.parts(now);
-                log_some!(cx, DEBUG, "stream_dropped", peer = peer, error = error);
-                if let Some(error) = as_datagram_error(error) {
-                    self.report_rejected(now, peer, error);
-                }
-                match error.answer().filter(|_| role == Role::Accepted) {
-                    Some(text) => {
-                        let (cx, ..) = self.parts(now);
-                        log_some!(cx, ERROR, "stream_refused", peer = peer, error = text);
-                        let mut message = Vec::new();
-                        envelope.config().codec.encode_stream_error(text, &mut message);
-                        self.send(envelope, now, id, Side::Acceptor, message, true);
-                    }
-                    None => self.abort(now, id, ExchangeError::Frame(error)),
-                }
-            }
+        let taken = stream.reader.push_frame(envelope, data);
+        self.streams.bytes = self.streams.bytes - before + stream.reader.buffered();
+        let surplus = stream.reader.surplus();
+        let mut frame = taken.map_err(|error| self.on_bad_frame(envelope, now, id, error)).ok()??;
+        if role == Role::Accepted {
+            frame = self.admit(now, (id, peer), envelope.config().codec, frame)?;
         }
-        None
+        self.handle_frame(envelope, now, id, &frame);
+        data.get(data.len().saturating_sub(surplus)..).filter(|_| self.tunnels.contains(id))
+    }
+
+    /// Decompresses the peer's message, and handles it.
+    fn handle_frame(&mut self, envelope: &Envelope, now: Instant, id: StreamId, frame: &Frame) {
+        let Some(&Stream { peer, role, challenge, .. }) = self.streams.open.get(&id) else { return };
+        let (codec, message) = (envelope.config().codec, frame.message());
+        if role == Role::Accepted && frame.is_packed() {
+            let len = message.as_ref().map_or(frame.message_len_max(), |message| message.len());
+            self.streams.budget.spend(now, Work::Unpacked(codec, len));
+        }
+        let message = match message {
+            Ok(message) => message,
+            Err(error) => return self.on_bad_frame(envelope, now, id, error),
+        };
+        if let Some(greeting) = Greeting::read(&message).filter(|_| role == Role::Accepted && codec == Codec::Native) {
+            self.on_greeting(now, id, greeting, frame.tag().is_some());
+        } else if challenge != 0 {
+            self.abort(now, id, ExchangeError::Unexpected);
+        } else {
+            let refused = self.stats.refusals();
+            self.stream_message(envelope, now, id, (peer, role), &message, frame.items_max());
+            self.log_refused(now, peer, refused);
+        }
+    }
+
+    fn on_bad_frame(&mut self, envelope: &Envelope, now: Instant, id: StreamId, error: StreamError) {
+        let Some(&Stream { peer, role, challenge, .. }) = self.streams.open.get(&id) else { return };
+        let (cx, ..) = self.parts(now);
+        log_some!(cx, DEBUG, "stream_dropped", peer = peer, error = error);
+        if let Some(error) = as_datagram_error(error) {
+            self.report_rejected(now, peer, error);
+        }
+        match error.answer().filter(|_| role == Role::Accepted && challenge == 0) {
+            Some(text) => {
+                let (cx, ..) = self.parts(now);
+                log_some!(cx, ERROR, "stream_refused", peer = peer, error = text);
+                let mut message = Vec::new();
+                envelope.config().codec.encode_stream_error(text, &mut message);
+                let data = frame(envelope, Side::Acceptor, message, &mut self.stream_nonces);
+                self.write_stream(now, id, data, true);
+            }
+            None => self.abort(now, id, ExchangeError::Frame(error)),
+        }
     }
 
     /// Passes a message to the driver for writing. `closing` means that this is our last message on this stream.
     fn send(&mut self, envelope: &Envelope, now: Instant, id: StreamId, side: Side, message: Vec<u8>, closing: bool) {
+        if side == Side::Acceptor {
+            let is_lzw = envelope.config().codec == Codec::Serf && envelope.config().compression;
+            self.streams.budget.spend(now, Work::Answer { len: message.len(), is_lzw });
+        }
         let data = frame(envelope, side, message, &mut self.stream_nonces);
-        if self.streams.bytes.saturating_add(data.len()) > self.streams.bytes_max {
-            self.stats.stream_bytes_over_limit += 1;
-            self.abort(now, id, ExchangeError::Busy);
+        self.write_stream(now, id, data, closing);
+    }
+
+    fn write_stream(&mut self, now: Instant, id: StreamId, data: Vec<u8>, closing: bool) {
+        if !self.make_space(now, id, false, data.len()) {
             return;
         }
         let Some(stream) = self.streams.open.get_mut(&id) else { return };
+        stream.note_sending(now, data.len());
         stream.sending = data.len();
         stream.closing = closing;
         self.streams.bytes += data.len();

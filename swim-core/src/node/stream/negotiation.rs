@@ -67,16 +67,21 @@ impl Node {
         {
             stream.foreign = Some(other(self.config.wire.codec));
         }
+        let mut records = None;
+        self.in_wire_of(now, id, |core, envelope| records = core.handle_stream(envelope, now, id, input));
+        if let Some(records) = records {
+            self.read_tunnel(now, id, records);
+        }
+    }
+
+    /// Lets `act` work on a stream in the wire format that the stream uses, and then takes that format over if we must.
+    pub(super) fn in_wire_of(&mut self, now: Instant, id: StreamId, act: impl FnOnce(&mut Core, &Envelope)) {
         match self.core.codec_of(id).filter(|codec| *codec != self.config.wire.codec) {
             Some(codec) => match self.envelope_in(codec) {
-                Ok(envelope) => _ = self.core.handle_stream(&envelope, now, id, input),
+                Ok(envelope) => act(&mut self.core, &envelope),
                 Err(_) => self.core.abort(now, id, ExchangeError::Frame(StreamError::ForeignWire)),
             },
-            None => {
-                if let Some(records) = self.core.handle_stream(&self.envelope, now, id, input) {
-                    self.read_tunnel(now, id, records);
-                }
-            }
+            None => act(&mut self.core, &self.envelope),
         }
         let Some(FirstContact { codec, peer, kind }) = self.core.first_contact.take() else { return };
         if codec != self.config.wire.codec {
@@ -103,7 +108,7 @@ impl Node {
             ContactKind::Leads(dial) => self.core.dial_for(now, dial, Purpose::Unite),
             ContactKind::Joins(id, _) if is_foreign => self.core.abort(now, id, error),
             ContactKind::Joins(id, message) => {
-                self.core.stream_message(&self.envelope, now, id, (peer, Role::Accepted), &message);
+                self.core.stream_message(&self.envelope, now, id, (peer, Role::Accepted), &message, usize::MAX);
             }
         }
     }
@@ -132,7 +137,7 @@ impl Stream {
     fn becomes_foreign(&self, envelope: &Envelope, data: &[u8]) -> bool {
         self.role == Role::Accepted
             && self.reader.buffered() <= envelope.config().label.header_len()
-            && self.reader.clone().push(envelope, data) == Err(StreamError::ForeignWire)
+            && self.reader.clone().push_frame(envelope, data) == Err(StreamError::ForeignWire)
     }
 }
 

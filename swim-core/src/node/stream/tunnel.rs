@@ -14,13 +14,14 @@ use core::time::Duration;
 
 use crate::cx::Via;
 use crate::ids::{Generation, StreamId};
-use crate::node::input::{StreamAction, StreamFailure, StreamInput};
+use crate::node::input::{ExchangeError, StreamAction, StreamFailure, StreamInput};
+use crate::node::stream::limit::Limit;
 use crate::node::{Core, Node};
 use crate::rate::Backoff;
 use crate::time::Instant;
 use crate::timers::{Timer, Timers};
 use crate::wire::envelope::Envelope;
-use crate::wire::framing::{Side, frame};
+use crate::wire::framing::{FrameReader, Side, frame};
 use crate::wire::message::generation;
 use crate::wire::reader::Reader;
 use crate::wire::tunnel::{Greeting, HEADER_LEN, Record};
@@ -49,6 +50,8 @@ struct Tunnel {
     is_needed: bool,
     /// Records to write. Until the peer has accepted the tunnel, those that were written stay here as well.
     queue: Vec<u8>,
+    /// Our greeting, until it is written.
+    greeting: Vec<u8>,
     /// How many bytes of `queue` have been written.
     written: usize,
     is_writing: bool,
@@ -89,7 +92,9 @@ enum State {
     /// The peer was busy, and is dialled again soon.
     Waiting,
     Dialling,
-    /// We have sent the greeting, and the first packets behind it.
+    /// We have sent an encrypted greeting, and wait for the peer's challenge.
+    Knocked,
+    /// We have sent the last greeting, and the first packets behind it.
     Greeted,
     Open,
     /// We send no more packets, and wait until the peer has sent its last.
@@ -160,6 +165,7 @@ impl Tunnel {
             process,
             is_needed,
             queue,
+            greeting: Vec::new(),
             written,
             is_writing,
             received,
@@ -183,7 +189,7 @@ impl Node {
         let core = &mut self.core;
         let Some(tunnel) = core.tunnels.open.get_mut(&id) else { return };
         match input {
-            StreamInput::Opened => core.greet(&self.envelope, now, id),
+            StreamInput::Opened => core.greet(&self.envelope, now, id, None),
             StreamInput::Sent => {
                 tunnel.is_writing = false;
                 core.write_tunnel(id);
@@ -211,6 +217,10 @@ impl Node {
                 Ok(Some((Record::Accepted, body))) => {
                     self.core.on_tunnel_accepted(now, id, generation::read(&mut Reader::new(body)));
                 }
+                Ok(Some((Record::Challenge, body))) => match body.first_chunk() {
+                    Some(challenge) => self.core.greet(&self.envelope, now, id, Some(u64::from_le_bytes(*challenge))),
+                    None => break true,
+                },
                 Ok(Some((Record::Keepalive, body))) => self.core.on_keepalive(id, !body.is_empty()),
                 Ok(Some((Record::Farewell, _))) => {
                     self.core.tunnels.open.entry(id).and_modify(|tunnel| tunnel.process = Process::Stopping);
@@ -272,13 +282,35 @@ impl Core {
         self.tunnels.unavailable.remove(&peer);
     }
 
-    /// Turns a stream from `source` into a tunnel, if its greeting is meant for us.
-    pub(super) fn accept_tunnel(&mut self, now: Instant, id: StreamId, source: SocketAddr, greeting: Greeting) -> bool {
-        let Greeting { from, to, generation } = greeting;
-        let is_wanted = to == self.roster.address(self.swim.local()) && self.swim.config().allows(from.ip());
-        if !is_wanted || !self.swim.protocol.is_native() {
-            return false;
+    /// Handles a greeting on an accepted stream. An encrypted one counts only if it repeats our challenge. Until then
+    /// the stream is no tunnel, so a recorded greeting affects neither the tunnels nor the member that it names.
+    pub(super) fn on_greeting(&mut self, now: Instant, id: StreamId, greeting: Greeting, is_sealed: bool) {
+        let Some(stream) = self.streams.open.get_mut(&id) else { return };
+        let is_wanted = greeting.to == self.roster.address(self.swim.local())
+            && self.swim.config().allows(greeting.from.ip())
+            && self.swim.protocol.is_native();
+        let (source, is_writing) = (stream.peer, stream.sending > 0);
+        if greeting.challenge != stream.challenge {
+            self.turn_away(now, id, Limit::Replay);
+        } else if is_wanted && is_sealed && stream.challenge == 0 {
+            (stream.challenge, stream.reader) = (self.stream_nonces.next_u64().max(1), FrameReader::second());
+            let mut record = Vec::new();
+            Record::Challenge.write(&stream.challenge.to_le_bytes(), &mut record);
+            self.write_stream(now, id, record, false);
+        } else if !is_wanted || !self.accept_tunnel(now, id, source, greeting, is_writing) {
+            self.abort(now, id, ExchangeError::Busy);
         }
+    }
+
+    /// Turns a stream from `source` into a tunnel, if there is room. The driver may still be writing our challenge.
+    fn accept_tunnel(
+        &mut self,
+        now: Instant,
+        id: StreamId,
+        source: SocketAddr,
+        Greeting { from, generation, .. }: Greeting,
+        is_writing: bool,
+    ) -> bool {
         if let Some(earlier) = self.tunnels.usable.get(&(from, false)).copied() {
             self.close_tunnel(now, earlier, State::Closing);
         }
@@ -286,7 +318,7 @@ impl Core {
             return false;
         }
         self.streams.remove(id);
-        let (mut tunnel, mut own) = (Tunnel::new(now, from, State::Open), Vec::new());
+        let (mut tunnel, mut own) = (Tunnel { is_writing, ..Tunnel::new(now, from, State::Open) }, Vec::new());
         // A proxy has an address of its own, and its restart would look like the crash of the process behind it.
         if source.ip() == from.ip() || source.ip().is_loopback() && from.ip().is_loopback() {
             tunnel.process = Process::of(generation);
@@ -304,7 +336,7 @@ impl Core {
             State::Waiting => self.dial_tunnel(now, id),
             State::Open if now < tunnel.used + IDLE_MAX => self.timers.arm(Timer::Stream(id), tunnel.used + IDLE_MAX),
             State::Open => self.close_tunnel(now, id, State::Closing),
-            State::Dialling | State::Greeted | State::Closing | State::Draining => {
+            State::Dialling | State::Knocked | State::Greeted | State::Closing | State::Draining => {
                 self.end_tunnel(now, id, End::Aborted);
             }
         }
@@ -361,20 +393,21 @@ impl Core {
         self.streams.actions.push_back(StreamAction::Open { id, peer: tunnel.peer });
     }
 
-    /// Sends the greeting, and the packets behind it without waiting for an answer.
-    fn greet(&mut self, envelope: &Envelope, now: Instant, id: StreamId) {
-        let generation = self.generation_to_name();
-        let Some(tunnel) = self.tunnels.open.get_mut(&id).filter(|tunnel| tunnel.state == State::Dialling) else {
-            return;
-        };
+    /// Sends a greeting: the first, or the one that repeats the peer's `challenge`. The packets follow the last one
+    /// without waiting for an answer.
+    fn greet(&mut self, envelope: &Envelope, now: Instant, id: StreamId, challenge: Option<u64>) {
+        let (from, generation) = (self.roster.address(self.swim.local()), self.generation_to_name());
+        let expected = if challenge.is_some() { State::Knocked } else { State::Dialling };
+        let Some(tunnel) = self.tunnels.open.get_mut(&id).filter(|tunnel| tunnel.state == expected) else { return };
         let mut message = Vec::new();
-        Greeting { from: self.roster.address(self.swim.local()), to: tunnel.peer, generation }.write(&mut message);
-        let mut data = frame(envelope, Side::Dialler, message, &mut self.stream_nonces);
-        data.extend_from_slice(&tunnel.queue);
-        (tunnel.state, tunnel.connected) = (State::Greeted, now);
-        (tunnel.written, tunnel.is_writing) = (tunnel.queue.len(), true);
-        self.stats.stream_bytes_sent += data.len() as u64;
-        self.streams.actions.push_back(StreamAction::Send { id, data });
+        Greeting { from, to: tunnel.peer, challenge: challenge.unwrap_or(0), generation }.write(&mut message);
+        tunnel.greeting = frame(envelope, Side::Dialler, message, &mut self.stream_nonces);
+        if challenge.is_some() {
+            tunnel.greeting.drain(..envelope.config().label.header_len());
+        }
+        tunnel.state = if challenge.is_none() && envelope.is_sealing() { State::Knocked } else { State::Greeted };
+        tunnel.connected = now;
+        self.write_tunnel(id);
     }
 
     fn on_tunnel_accepted(&mut self, now: Instant, id: StreamId, generation: Generation) {
@@ -390,7 +423,11 @@ impl Core {
         let Some(tunnel) = self.tunnels.open.get_mut(&id).filter(|tunnel| !tunnel.is_writing) else { return };
         let data = match tunnel.state {
             State::Waiting | State::Dialling => return,
-            State::Greeted => tunnel.queue[core::mem::replace(&mut tunnel.written, tunnel.queue.len())..].to_vec(),
+            State::Knocked => core::mem::take(&mut tunnel.greeting),
+            State::Greeted => {
+                let written = core::mem::replace(&mut tunnel.written, tunnel.queue.len());
+                [&core::mem::take(&mut tunnel.greeting), &tunnel.queue[written..]].concat()
+            }
             State::Open | State::Closing | State::Draining => {
                 self.tunnels.queued -= tunnel.queue.len();
                 core::mem::take(&mut tunnel.queue)
@@ -411,7 +448,9 @@ impl Core {
         let Some(tunnel) = self.tunnels.open.get_mut(&id) else { return };
         match tunnel.state {
             State::Waiting => _ = self.remove_tunnel(id, None),
-            State::Dialling | State::Greeted => _ = self.remove_tunnel(id, Some(StreamAction::Abort { id })),
+            State::Dialling | State::Knocked | State::Greeted => {
+                _ = self.remove_tunnel(id, Some(StreamAction::Abort { id }))
+            }
             State::Open | State::Closing | State::Draining => {
                 tunnel.state = state;
                 self.timers.arm(Timer::Stream(id), now + self.streams.timeout);
@@ -442,7 +481,7 @@ impl Core {
                 Process::Stopping => {}
             }
         }
-        if !matches!(state, State::Dialling | State::Greeted) || !is_needed {
+        if !matches!(state, State::Dialling | State::Knocked | State::Greeted) || !is_needed {
             return;
         }
         if is_by_peer && redials < REDIALS_MAX {

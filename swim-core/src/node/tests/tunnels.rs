@@ -29,7 +29,12 @@ fn lone() -> Node {
 }
 
 fn from_port(port: u16) -> Greeting {
-    Greeting { from: SocketAddr::new(address(2).ip(), port), to: address(1), generation: Generation::NONE }
+    Greeting {
+        from: SocketAddr::new(address(2).ip(), port),
+        to: address(1),
+        challenge: 0,
+        generation: Generation::NONE,
+    }
 }
 
 #[test]
@@ -119,6 +124,56 @@ fn tunnels_and_their_buffers_are_bounded() {
     }
 }
 
+/// An outsider has recorded the greetings of n2, and sends them to n1, which may or may not have seen them. Whatever
+/// records follow, the real tunnel stays, no packet goes astray, and the end of the stream starts no crash check.
+#[cfg(feature = "encryption")]
+#[test]
+fn recorded_greetings_achieve_nothing() {
+    let wire = wire::Config { keyring: keyring(7), label: "blue".into(), ..wire::Config::native() };
+    let mut net = Net::new((1..=2).map(|n| tcp(n, wire.clone())));
+    net.join(2, 1);
+    net.run(Duration::from_secs(5));
+    let (now, generation) = (net.now, net.node(2).node().local().generation().unwrap());
+    let (node, envelope) = (net.node(1), Envelope::new(wire).unwrap());
+    let recorded = |nonce: u16, challenge| {
+        let (mut message, mut nonces) = (Vec::new(), [0; 24]);
+        Greeting { challenge, generation, ..from_port(7946) }.write(&mut message);
+        nonces[..2].copy_from_slice(&nonce.to_le_bytes());
+        frame_with_nonce(&envelope, Side::Dialler, message, &nonces)
+    };
+    let (tunnels, label) = (node.node().summary().tunnels, envelope.config().label.header_len());
+    for n in 0..600 {
+        let more: [&[u8]; 4] = [b"", b"\x01\0\0", &recorded(n + 1000, 77)[label..], &recorded(n + 2000, 0)[label..]];
+        // The second time, the greeting is recognised, and gets no challenge.
+        for challenges in [1, 0] {
+            let id = node.accept_stream(now, address(2)).unwrap();
+            node.handle_stream(now, id, StreamInput::Data(&recorded(n, 0)));
+            node.handle_stream(now, id, StreamInput::Data(more[usize::from(n % 4)]));
+            if n % 8 == 0 {
+                node.handle_stream(now, id, StreamInput::Finished);
+            }
+            node.handle_timeout(now);
+            let mut sent = 0;
+            while let Some(action) = node.poll_stream() {
+                match action {
+                    StreamAction::Send { id: to, data } if to == id && data.starts_with(b"\x07\0\x08") => sent += 1,
+                    StreamAction::Abort { id } if !node.node().core.tunnels.contains(id) => {}
+                    StreamAction::Open { .. }
+                    | StreamAction::Send { .. }
+                    | StreamAction::Finish { .. }
+                    | StreamAction::Abort { .. } => panic!("{action:?}"),
+                }
+            }
+            assert_eq!((sent, node.node().summary().tunnels), (challenges, tunnels), "greeting {n}");
+        }
+    }
+    assert_eq!(node.node().stats().stream_replays, 600 + 300);
+    let opened = node.node().stats().tunnels_opened;
+    net.run(Duration::from_secs(30));
+    let stats = net.node(1).node().stats();
+    assert_eq!((stats.tunnels_opened, stats.probes_failed), (opened, 0));
+}
+
 /// Only the orderly end of a direct connection to the listed process makes the node dial the member's port.
 #[test]
 fn what_starts_a_crash_check() {
@@ -137,7 +192,7 @@ fn what_starts_a_crash_check() {
         let mut net = Net::of(2, &wire::Config::native());
         net.join(2, 1);
         let (now, own) = (net.now, net.node(2).node().local().generation().unwrap());
-        let greeting = Greeting { from: direct, to: address(1), generation: Generation::new(1, own.process() ^ other) };
+        let greeting = Greeting { generation: Generation::new(1, own.process() ^ other), ..from_port(direct.port()) };
         let (node, mut message) = (net.node(1), Vec::new());
         greeting.write(&mut message);
         let data = [&frame_with_nonce(&node.node().envelope, Side::Dialler, message, &[0; 24]), records].concat();

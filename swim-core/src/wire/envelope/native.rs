@@ -191,7 +191,7 @@ pub(in crate::wire) const MARK: u8 = 0xf5;
 pub(super) const HEAD_LEN: usize = 2;
 const VERSION: u8 = 1;
 const FLAGS_VERSION: u8 = 0x0f;
-const FLAG_SEALED: u8 = 0x10;
+pub(in crate::wire) const FLAG_SEALED: u8 = 0x10;
 /// If this flag is set, the content is compressed: it consists of its original length and an LZ4 block.
 pub(in crate::wire) const FLAG_LZ4: u8 = 0x20;
 const FLAG_CRC: u8 = 0x40;

@@ -10,11 +10,13 @@ mod serf;
 
 pub use super::errors::StreamError;
 
+use alloc::borrow::Cow;
 use alloc::vec::Vec;
 
 use super::Config;
 use super::cipher::NATIVE_NONCE;
 use super::codec::{Codec, StreamScan};
+use super::compress::Compressor;
 use super::envelope::Envelope;
 use super::message::kind;
 use super::msgpack::Skip;
@@ -48,6 +50,62 @@ pub struct FrameReader {
     surplus: usize,
 }
 
+/// A complete frame: decrypted, but not decompressed yet, which can cost far more than receiving it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Frame {
+    content: Vec<u8>,
+    /// The wire format, if the content is compressed.
+    packed: Option<Codec>,
+    tag: Option<u64>,
+}
+
+impl Frame {
+    /// The message, which begins with its kind byte.
+    pub(crate) fn message(&self) -> Result<Cow<'_, [u8]>, StreamError> {
+        self.unpack(self.message_len_max())
+    }
+
+    /// The message, if it has at most `len_max` bytes and can be decompressed.
+    pub(crate) fn glance(&self, len_max: usize) -> Option<Cow<'_, [u8]>> {
+        (self.len() <= len_max).then(|| self.unpack(len_max).ok()).flatten()
+    }
+
+    /// Length of the content as it has arrived, in bytes.
+    pub(crate) fn len(&self) -> usize {
+        self.content.len()
+    }
+
+    pub(crate) const fn is_packed(&self) -> bool {
+        self.packed.is_some()
+    }
+
+    /// Maximum length of the decompressed message, in bytes.
+    pub(crate) fn message_len_max(&self) -> usize {
+        stream_plain_max(self.len().saturating_sub(usize::from(self.packed == Some(Codec::Serf))))
+    }
+
+    /// Maximum number of items in all lists of a full state. Real items differ from each other, so each takes three
+    /// bytes or more even when compressed. Without this limit, a few kilobytes could list a million.
+    pub(crate) fn items_max(&self) -> usize {
+        ITEMS_FREE.saturating_add(self.len() / 2)
+    }
+
+    /// A part of the authentication tag, which tells encrypted frames apart. `None` if the frame was not encrypted.
+    pub(crate) const fn tag(&self) -> Option<u64> {
+        self.tag
+    }
+
+    fn unpack(&self, len_max: usize) -> Result<Cow<'_, [u8]>, StreamError> {
+        let mut plain = Vec::new();
+        match self.packed {
+            None => return Ok(Cow::Borrowed(&self.content)),
+            Some(Codec::Native) => Compressor::default().decompress_lz4(&self.content, &mut plain, len_max)?,
+            Some(Codec::Serf) => serf::unpack(&self.content, &mut plain, len_max)?,
+        }
+        Ok(Cow::Owned(plain))
+    }
+}
+
 impl FrameReader {
     /// Makes a reader for the bytes that `side` writes.
     pub fn new(side: Side) -> Self {
@@ -61,6 +119,11 @@ impl FrameReader {
             over: false,
             surplus: 0,
         }
+    }
+
+    /// Makes a reader for the second frame of a dialler, which has no label header.
+    pub(crate) fn second() -> Self {
+        Self { label_len: Some(0), ..Self::new(Side::Dialler) }
     }
 
     /// Adds received bytes. When they complete the message, returns it decrypted and decompressed, beginning with its
@@ -91,6 +154,12 @@ impl FrameReader {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn push(&mut self, envelope: &Envelope, data: &[u8]) -> Result<Option<Vec<u8>>, StreamError> {
+        let Some(frame) = self.push_frame(envelope, data)? else { return Ok(None) };
+        Ok(Some(if frame.is_packed() { frame.message()?.into_owned() } else { frame.content }))
+    }
+
+    /// Like [`push`](Self::push), but does not decompress the message.
+    pub(crate) fn push_frame(&mut self, envelope: &Envelope, data: &[u8]) -> Result<Option<Frame>, StreamError> {
         if self.over {
             return Ok(None);
         }
@@ -143,7 +212,7 @@ impl FrameReader {
         self.surplus
     }
 
-    fn advance(&mut self, config: &Config) -> Result<Option<Vec<u8>>, StreamError> {
+    fn advance(&mut self, config: &Config) -> Result<Option<Frame>, StreamError> {
         let start = match self.label_len {
             Some(len) => len,
             None if !writes_label(config.codec, self.side) => 0,
@@ -224,6 +293,11 @@ fn announced_len(head: &[u8], head_len: usize, received: &[u8]) -> Result<Option
     Ok((received.len().saturating_sub(head_len) >= len).then_some(len))
 }
 
+/// The end of an encrypted payload, which is part of its authentication tag in both wire formats.
+fn tag_of(payload: &[u8]) -> Option<u64> {
+    payload.last_chunk().copied().map(u64::from_le_bytes)
+}
+
 /// Maximum number of bytes to which `packed_len` compressed bytes may decompress. Senders do not compress a message
 /// that is longer than this limit, because receivers would refuse it.
 fn stream_plain_max(packed_len: usize) -> usize {
@@ -242,6 +316,8 @@ const PLAIN_FREE: usize = 1 << 20;
 /// Number of bytes to which each compressed byte may decompress, in addition to the `PLAIN_FREE` bytes that are always
 /// allowed. The state of a real cluster stays far below this ratio.
 const RATIO_MAX: usize = 32;
+/// Every full state may have this many items, however short it is.
+const ITEMS_FREE: usize = 4096;
 /// Maximum number of bytes that the headers and the encryption of a frame add to a message.
 const FRAME_OVERHEAD_MAX: usize = 128;
 /// Maximum number of bytes that are buffered for one direction of a stream.

@@ -8,15 +8,16 @@
 
 use alloc::vec::Vec;
 
-use super::{FrameReader, Side, StreamError, announced_len, stream_plain_max};
+use super::{Frame, FrameReader, Side, StreamError, announced_len, stream_plain_max, tag_of};
 use crate::wire::Config;
 use crate::wire::checksum::{self, crc32};
 use crate::wire::cipher::{self, NATIVE_NONCE};
+use crate::wire::codec::Codec;
 use crate::wire::compress::Compressor;
-use crate::wire::envelope::native::{FLAG_LZ4, MARK, aad, check_head, flags, open_body};
+use crate::wire::envelope::native::{FLAG_LZ4, FLAG_SEALED, MARK, aad, check_head, flags, open_body};
 
 impl FrameReader {
-    pub(super) fn advance_native(&mut self, config: &Config, start: usize) -> Result<Option<Vec<u8>>, StreamError> {
+    pub(super) fn advance_native(&mut self, config: &Config, start: usize) -> Result<Option<Frame>, StreamError> {
         let received = self.buf.get(start..).unwrap_or_default();
         let flags = match (check_head(config, received), received) {
             // Only the first byte of the head has arrived, but not the flags.
@@ -26,16 +27,15 @@ impl FrameReader {
         let Some(head) = received.first_chunk::<HEAD_LEN>().copied() else { return Ok(None) };
         let Some(len) = announced_len(&head, HEAD_LEN, received)? else { return Ok(None) };
         let mut body = self.take(start.saturating_add(HEAD_LEN), len)?;
+        let tag = tag_of(&body).filter(|_| flags & FLAG_SEALED != 0);
         let content = open_body(config, flags, &head, &tail(self.side), &mut body)?;
-        if flags & FLAG_LZ4 != 0 {
-            let packed = body.get(content).unwrap_or_default();
-            let mut plain = Vec::new();
-            Compressor::default().decompress_lz4(packed, &mut plain, stream_plain_max(packed.len()))?;
-            return Ok(Some(plain));
-        }
         body.truncate(content.end);
         body.drain(..content.start);
-        if body.is_empty() { Err(StreamError::Malformed) } else { Ok(Some(body)) }
+        let packed = (flags & FLAG_LZ4 != 0).then_some(Codec::Native);
+        if body.is_empty() && packed.is_none() {
+            return Err(StreamError::Malformed);
+        }
+        Ok(Some(Frame { content: body, packed, tag }))
     }
 }
 

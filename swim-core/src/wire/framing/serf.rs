@@ -10,9 +10,12 @@
 
 use alloc::vec::Vec;
 
-use super::{FrameReader, MESSAGE_LEN_MAX, Side, StreamError, announced_len, stream_plain_max, writes_label};
+use super::{
+    Frame, FrameReader, MESSAGE_LEN_MAX, Side, StreamError, announced_len, stream_plain_max, tag_of, writes_label,
+};
 use crate::wire::Config;
 use crate::wire::cipher::{self, Aad, NATIVE_NONCE, SERF_NONCE};
+use crate::wire::codec::Codec;
 use crate::wire::compress::{self, Compressor};
 use crate::wire::envelope::{KIND_MAX, native};
 use crate::wire::message::kind;
@@ -23,7 +26,7 @@ impl FrameReader {
         config: &Config,
         start: usize,
         first: u8,
-    ) -> Result<Option<Vec<u8>>, StreamError> {
+    ) -> Result<Option<Frame>, StreamError> {
         if first == native::MARK {
             return Err(StreamError::ForeignWire);
         }
@@ -34,15 +37,16 @@ impl FrameReader {
             return Err(StreamError::NotSealed);
         }
         let received = self.buf.get(start..).unwrap_or_default();
-        if first == kind::COMPRESS {
-            let whole = self.compress_map.advance(received, &mut self.compress_end)?;
-            return if whole { unpack(received).map(Some) } else { Ok(None) };
-        }
-        let Some(len) = config.codec.scan_stream(&mut self.scan, received)? else { return Ok(None) };
-        self.take(start, len).map(Some)
+        let packed = (first == kind::COMPRESS).then_some(Codec::Serf);
+        let len = match packed {
+            Some(_) => self.compress_map.advance(received, &mut self.compress_end)?.then_some(self.compress_end),
+            None => config.codec.scan_stream(&mut self.scan, received)?,
+        };
+        let Some(len) = len else { return Ok(None) };
+        Ok(Some(Frame { content: self.take(start, len)?, packed, tag: None }))
     }
 
-    fn advance_serf_sealed(&mut self, config: &Config, start: usize) -> Result<Option<Vec<u8>>, StreamError> {
+    fn advance_serf_sealed(&mut self, config: &Config, start: usize) -> Result<Option<Frame>, StreamError> {
         if config.keyring.is_empty() {
             return Err(StreamError::SealedWithoutKeys);
         }
@@ -53,13 +57,14 @@ impl FrameReader {
         let mut aad = Aad::new();
         aad.push(&head);
         aad.push(config.label.as_bytes());
+        let tag = tag_of(&message);
         let plain = cipher::open_serf(&config.keyring, aad.as_bytes(), &mut message)?;
         message.truncate(plain.end);
         message.drain(..plain.start);
         match message.first() {
             None | Some(&kind::ENCRYPT) => Err(StreamError::Malformed),
-            Some(&kind::COMPRESS) => unpack(&message).map(Some),
-            Some(_) => Ok(Some(message)),
+            Some(&kind::COMPRESS) => Ok(Some(Frame { content: message, packed: Some(Codec::Serf), tag })),
+            Some(_) => Ok(Some(Frame { content: message, packed: None, tag })),
         }
     }
 }
@@ -113,12 +118,10 @@ fn pack(message: Vec<u8>) -> Vec<u8> {
 
 /// Decompresses a message that has arrived completely. In streams, a compressed message must not contain another
 /// compressed message.
-fn unpack(message: &[u8]) -> Result<Vec<u8>, StreamError> {
-    let body = message.get(1..).unwrap_or_default();
-    let mut plain = Vec::new();
-    compress::unpack_message(&mut Compressor::default(), body, &mut plain, stream_plain_max(body.len()))?;
+pub(super) fn unpack(message: &[u8], plain: &mut Vec<u8>, len_max: usize) -> Result<(), StreamError> {
+    compress::unpack_message(&mut Compressor::default(), message.get(1..).unwrap_or_default(), plain, len_max)?;
     match plain.first() {
-        Some(&first) if first <= KIND_MAX && !matches!(first, kind::COMPRESS | kind::ENCRYPT) => Ok(plain),
+        Some(&first) if first <= KIND_MAX && !matches!(first, kind::COMPRESS | kind::ENCRYPT) => Ok(()),
         Some(_) | None => Err(StreamError::Malformed),
     }
 }

@@ -239,6 +239,12 @@ impl Codec {
         }
     }
 
+    /// The number of members that a whole message announces; 0 if it is no push/pull message.
+    pub(crate) fn push_pull_entries(self, message: &[u8]) -> usize {
+        let [kind::PUSH_PULL, body @ ..] = message else { return 0 };
+        self.stream_body(&mut Reader::new(body), PushPullHeader::read).map_or(0, |header| usize_of(header.entries))
+    }
+
     /// The generations of the members in a whole push/pull message, in the order of its entries. Empty with Serf's wire
     /// format.
     pub(crate) fn push_pull_generations(self, message: &[u8]) -> Vec<Generation> {

@@ -77,6 +77,18 @@ impl<'a> List<'a> {
             .transpose()
     }
 
+    /// Skips the items that are nil in Serf's wire format, up to the next other one. A million of them compress to
+    /// 2 KB, and would take long to decode one by one.
+    pub(super) fn skip_nils(&mut self) -> &mut Self {
+        if self.codec == Codec::Serf {
+            let rest = self.reader.rest().iter().take(usize::try_from(self.missing).unwrap_or(usize::MAX));
+            let nils = rest.take_while(|byte| **byte == NIL).count();
+            self.missing = self.missing.saturating_sub(nils as u64);
+            _ = self.reader.take(nils);
+        }
+        self
+    }
+
     /// Decodes all items, and returns an error if one of them is malformed. Otherwise returns a reader for the bytes
     /// after the list.
     pub(super) fn check<T>(
@@ -152,3 +164,6 @@ fn array_len(container: Container) -> Option<u32> {
         Container::Map(_) => None,
     }
 }
+
+/// msgpack's nil.
+const NIL: u8 = 0xc0;

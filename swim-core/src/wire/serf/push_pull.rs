@@ -92,15 +92,31 @@ impl Codec {
 
 impl<'a> PushPullState<'a> {
     pub(super) fn read(codec: Codec, reader: &mut Reader<'a>) -> Result<Self, MessageError> {
-        match codec {
-            Codec::Native => Self::read_native(reader),
-            Codec::Serf => Self::read_msgpack(reader),
+        Self::read_within(codec, reader, PUSH_PULL_ENTRIES_MAX.into()).map(|(state, _)| state)
+    }
+
+    /// The number of items in all lists of an encoded state: 0 if it is malformed, and `None` if there are more than
+    /// `max`. The empty slots of the ring buffer do not count.
+    pub(crate) fn items(codec: Codec, bytes: &'a [u8], max: usize) -> Option<usize> {
+        let [kind::PUSH_PULL, body @ ..] = bytes else { return Some(0) };
+        match Self::read_within(codec, &mut Reader::new(body), (max as u64).min(PUSH_PULL_ENTRIES_MAX.into())) {
+            Ok((_, items)) => usize::try_from(items).ok().filter(|items| *items <= max),
+            Err(error) => (error != MessageError::TooLarge).then_some(0),
         }
+    }
+
+    /// Reads a state in which no list has more than `max` items, and returns it with the number of all items.
+    fn read_within(codec: Codec, reader: &mut Reader<'a>, max: u64) -> Result<(Self, u64), MessageError> {
+        let state = match codec {
+            Codec::Native => Self::read_native(reader, max)?,
+            Codec::Serf => Self::read_msgpack(reader)?,
+        };
+        state.check(max).map(|items| (state, items))
     }
 
     fn read_msgpack(reader: &mut Reader<'a>) -> Result<Self, MessageError> {
         let [event, events, member, left, query, statuses] = msgpack::read(&PUSH_PULL, reader)?;
-        Self {
+        Ok(Self {
             clocks: Clocks {
                 member: LamportTime(member.unsigned()?),
                 event: LamportTime(event.unsigned()?),
@@ -109,36 +125,34 @@ impl<'a> PushPullState<'a> {
             statuses: Statuses(List::of_map(&statuses)?),
             left: Names(List::of_array(&left)?),
             events: EventSlots(List::of_array(&events)?),
-        }
-        .checked()
+        })
     }
 
-    fn read_native(reader: &mut Reader<'a>) -> Result<Self, MessageError> {
+    fn read_native(reader: &mut Reader<'a>, max: u64) -> Result<Self, MessageError> {
         let clocks = native::read(reader)?;
         let statuses = List::at(Codec::Native, *reader)?;
-        bounded(statuses.len())?;
+        bounded(statuses.len(), max)?;
         let left = List::at(Codec::Native, statuses.check(read_status)?)?;
-        bounded(left.len())?;
+        bounded(left.len(), max)?;
         // In the native wire format, only occupied slots are sent, to save space. Their number is not sent, but an end
         // marker follows the last one.
         let events = List::native(u64::MAX, left.check(read_text)?);
-        Self { clocks, statuses: Statuses(statuses), left: Names(left), events: EventSlots(events) }.checked()
+        Ok(Self { clocks, statuses: Statuses(statuses), left: Names(left), events: EventSlots(events) })
     }
 
-    /// Decodes all lists once, so that later iterations over them cannot fail.
-    fn checked(self) -> Result<Self, MessageError> {
-        bounded(self.statuses.0.len())?;
-        bounded(self.left.0.len())?;
+    /// Decodes all lists once, so that later iterations over them cannot fail. Returns the number of their items.
+    fn check(&self, max: u64) -> Result<u64, MessageError> {
+        bounded(self.statuses.0.len(), max)?;
+        bounded(self.left.0.len(), max)?;
         self.statuses.0.check(read_status)?;
         self.left.0.check(read_text)?;
         let (mut slots, mut count) = (self.events.0, 0_u64);
-        while let Some(slot) = slots.next(read_slot).transpose()? {
-            let Slot::Occupied(EventSlot { events, .. }) = slot else { continue };
-            count = count.saturating_add(1).saturating_add(events.0.len());
-            bounded(count)?;
+        while let Some(EventSlot { events, .. }) = slots.skip_nils().next(read_slot).transpose()? {
+            count = count.saturating_add(events.0.len().max(1));
+            bounded(count, max)?;
             events.0.check(read_event)?;
         }
-        Ok(self)
+        Ok(count.saturating_add(self.statuses.0.len()).saturating_add(self.left.0.len()))
     }
 }
 
@@ -171,12 +185,7 @@ impl<'a> Iterator for EventSlots<'a> {
     type Item = EventSlot<'a>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            match self.0.next(read_slot)?.ok()? {
-                Slot::Empty => {}
-                Slot::Occupied(slot) => return Some(slot),
-            }
-        }
+        self.0.skip_nils().next(read_slot)?.ok()
     }
 }
 
@@ -213,10 +222,10 @@ pub struct RecordedEvent<'a> {
     pub payload: Option<Bytes<'a>>,
 }
 
-/// Returns an error if a list has more items than a push/pull message may have members. Without this limit, a message
-/// could contain far more items, because items with an empty name are very short.
-fn bounded(count: u64) -> Result<(), MessageError> {
-    if count > u64::from(PUSH_PULL_ENTRIES_MAX) { Err(MessageError::TooLarge) } else { Ok(()) }
+/// Returns an error if a list has more than `max` items. Items with an empty name are very short, so the length of a
+/// message hardly limits them.
+fn bounded(count: u64, max: u64) -> Result<(), MessageError> {
+    if count > max { Err(MessageError::TooLarge) } else { Ok(()) }
 }
 
 fn read_status<'a>(codec: Codec, reader: &mut Reader<'a>) -> Result<Option<(&'a [u8], LamportTime)>, MessageError> {
@@ -226,28 +235,20 @@ fn read_status<'a>(codec: Codec, reader: &mut Reader<'a>) -> Result<Option<(&'a 
     }))
 }
 
-enum Slot<'a> {
-    Empty,
-    Occupied(EventSlot<'a>),
-}
-
-fn read_slot<'a>(codec: Codec, reader: &mut Reader<'a>) -> Result<Option<Slot<'a>>, MessageError> {
+/// Decodes an occupied slot. Empty ones have to be skipped before.
+fn read_slot<'a>(codec: Codec, reader: &mut Reader<'a>) -> Result<Option<EventSlot<'a>>, MessageError> {
     match codec {
         Codec::Native => {
             let Some((ltime, len)) = native::read(reader)? else { return Ok(None) };
             let events = List::native(len, *reader);
             *reader = events.check(read_event)?;
             let events = RecordedEvents(events);
-            Ok(Some(Slot::Occupied(EventSlot { ltime, events })))
-        }
-        Codec::Serf if reader.rest().first() == Some(&NIL) => {
-            msgpack::skip(reader)?;
-            Ok(Some(Slot::Empty))
+            Ok(Some(EventSlot { ltime, events }))
         }
         Codec::Serf => {
             let [events, ltime] = msgpack::read(&EVENT_SLOT, reader)?;
             let events = RecordedEvents(List::of_array(&events)?);
-            Ok(Some(Slot::Occupied(EventSlot { ltime: LamportTime(ltime.unsigned()?), events })))
+            Ok(Some(EventSlot { ltime: LamportTime(ltime.unsigned()?), events }))
         }
     }
 }
@@ -355,8 +356,6 @@ const PUSH_PULL: [Field; 6] = [
 const EVENT_SLOT: [Field; 2] = [field("Events", 1, Kind::Nested), field("LTime", 0, Kind::Unsigned)];
 
 const EVENT: [Field; 2] = [field("Name", 0, Kind::Text), field("Payload", 1, Kind::Bytes)];
-
-const NIL: u8 = 0xc0;
 
 #[cfg(test)]
 mod tests;

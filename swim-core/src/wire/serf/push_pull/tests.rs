@@ -83,9 +83,8 @@ fn lists_are_bounded() {
     let clocks = Clocks { member: LamportTime(1), event: LamportTime(1), query: LamportTime(1) };
     let statuses = |count| (vec![(Vec::new(), 0); count], Vec::new(), Vec::new());
     let left = |count| (Vec::new(), vec![Vec::new(); count], Vec::new());
-    // The slot counts as one item, and so does each of its events. A slot with `count - 1` events therefore has `count`
-    // items.
-    let events = |count| (Vec::new(), Vec::new(), vec![Some((1, vec![(Vec::new(), None); count - 1]))]);
+    // Each event counts as one item, and so does a slot without any.
+    let events = |count| (Vec::new(), Vec::new(), vec![Some((1, vec![(Vec::new(), None); count]))]);
     let slots = |count| (Vec::new(), Vec::new(), vec![Some((1, Vec::new())); count]);
     for codec in BOTH {
         for lists in [statuses, left, events, slots] as [fn(usize) -> _; 4] {

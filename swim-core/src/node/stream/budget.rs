@@ -1,0 +1,226 @@
+//! The *budget*: the share of processor time that requests on accepted streams get (docs/protocol/budgets.md).
+//!
+//! The core has no clock, so it estimates the time from the bytes and items that it has handled. While the budget is
+//! spent, cheap messages are still handled at once, and expensive requests wait for their turn. They wait decrypted but
+//! still compressed, so they hold no more memory than their sender has sent.
+
+use alloc::collections::VecDeque;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use crate::ids::StreamId;
+use crate::node::input::ExchangeError;
+use crate::node::stream::limit::{Limit, Source};
+use crate::node::{Core, Node};
+use crate::time::Instant;
+use crate::timers::Timer;
+use crate::wire::codec::Codec;
+use crate::wire::framing::Frame;
+use crate::wire::message::{FromCluster, StreamMessage, kind};
+use crate::wire::serf;
+
+#[derive(Debug, Default)]
+pub(crate) struct Budget {
+    /// When the work done so far will have been earned: all of it, and the reading of long requests alone.
+    earned_at: Instant,
+    long_earned_at: Instant,
+    /// The requests that wait, the oldest first. Their frames are in their streams.
+    waiting: VecDeque<Waiting>,
+    /// Whether the next turn goes by rank. Every other one goes to the oldest request, so that none starves.
+    is_turn_of_best: bool,
+    /// The authentication tags of the latest encrypted requests.
+    seen: VecDeque<u64>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Waiting {
+    id: StreamId,
+    source: Source,
+    class: Class,
+}
+
+/// What a request is, as far as a glance shows. The first goes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Class {
+    /// The state of a node that knows only itself, or a look that has a brief answer.
+    Join,
+    /// Any other short request, as for the member list, for values or for events.
+    Short,
+    Long,
+}
+
+/// Work that a request has caused. Messages that never wait must cost nothing, or a flood of them would starve the
+/// others.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Work {
+    /// So many bytes were decompressed.
+    Unpacked(Codec, usize),
+    /// A full state was read and merged, and our `members` were gone through for the answer.
+    State { codec: Codec, len: usize, items: usize, members: usize },
+    /// Another request of this length was handled, such as one for values or events.
+    Fetch(usize),
+    /// An answer was encoded, compressed and encrypted.
+    Answer { len: usize, is_lzw: bool },
+}
+
+impl Work {
+    /// The estimated processor time. docs/protocol/budgets.md says how the figures were measured.
+    fn time(self) -> Duration {
+        let nanos = |count: usize, each: u64| (count as u64).saturating_mul(each);
+        Duration::from_nanos(match self {
+            Self::Unpacked(_, ..=SHORT_MAX) | Self::Answer { len: ..=ACK_MAX, .. } => 0,
+            Self::Unpacked(Codec::Native, len) => nanos(len, 1),
+            Self::Unpacked(Codec::Serf, len) => nanos(len, 4),
+            Self::State { codec, len, items, members } => {
+                // In msgpack each byte can be a value of its own, and nested values are gone through several times.
+                let bytes = nanos(len, if codec == Codec::Serf { 60 } else { 5 });
+                10_000 + bytes + nanos(items, 200) + nanos(members, 30)
+            }
+            Self::Fetch(len) => 10_000 + nanos(len, 20),
+            Self::Answer { len, is_lzw } => nanos(len, if is_lzw { 16 } else { 4 }),
+        })
+    }
+}
+
+impl Budget {
+    pub(super) fn spend(&mut self, now: Instant, work: Work) {
+        self.earned_at = self.earned_at.max(now) + work.time() * ONE_IN;
+        if let Work::Unpacked(_, len) | Work::State { len, .. } | Work::Fetch(len) = work
+            && len > SHORT_MAX
+        {
+            self.long_earned_at = self.long_earned_at.max(now) + work.time() * ONE_IN;
+        }
+    }
+
+    /// Whether a frame with this tag has come before. No sender uses a nonce twice, so it is a recording.
+    pub(super) fn is_replay(&mut self, tag: u64) -> bool {
+        if self.seen.contains(&tag) {
+            return true;
+        }
+        if self.seen.len() == SEEN_MAX {
+            self.seen.pop_front();
+        }
+        self.seen.push_back(tag);
+        false
+    }
+
+    pub(super) fn forget(&mut self, id: StreamId) {
+        self.waiting.retain(|waiting| waiting.id != id);
+    }
+
+    pub(super) fn waiting(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// How long it takes until the budget allows a request of this class.
+    fn pause(&self, now: Instant, class: Class) -> Duration {
+        let pause = |earned_at: Instant, saved_max| (earned_at.max(now) - now).saturating_sub(saved_max * ONE_IN);
+        let long = if class == Class::Long { pause(self.long_earned_at, LONG_SAVED_MAX) } else { Duration::ZERO };
+        pause(self.earned_at, SAVED_MAX).max(long)
+    }
+
+    /// How long it takes until the next turn. `None` if no request waits.
+    fn next_turn(&self, now: Instant) -> Option<Duration> {
+        self.waiting.iter().map(|waiting| waiting.class).min().map(|class| self.pause(now, class))
+    }
+
+    /// The waiting requests, each behind its rank. The lowest deserves most: its source has the fewest requests
+    /// waiting, its class is the first, and it is the oldest.
+    fn ranked(&self) -> impl Iterator<Item = ((usize, Class, usize), StreamId)> {
+        let loads = Source::totals(self.waiting.iter().map(|waiting| (waiting.source, 1)));
+        self.waiting.iter().enumerate().map(move |(place, it)| ((loads[&it.source], it.class, place), it.id))
+    }
+
+    /// The request whose turn it is, among those that the budget allows.
+    fn next(&mut self, now: Instant) -> Option<StreamId> {
+        let allowed = self.ranked().filter(|((_, class, _), _)| self.pause(now, *class).is_zero());
+        let (_, id) = if self.is_turn_of_best { allowed.min() } else { allowed.min_by_key(|((.., place), _)| *place) }?;
+        self.is_turn_of_best = !self.is_turn_of_best;
+        Some(id)
+    }
+}
+
+impl Class {
+    /// `None` for a message that is cheap to handle, such as a ping, a greeting or a short direct message.
+    fn of(codec: Codec, frame: &Frame) -> Option<Self> {
+        let Some(message) = frame.glance(SHORT_MAX) else { return Some(Self::Long) };
+        if message.first() == Some(&kind::PUSH_PULL) {
+            let is_brief = || FromCluster::read(codec, &message).seeding.is_some_and(|it| it.wants_seeds_only);
+            let entries = codec.push_pull_entries(&message);
+            return Some(if entries == 1 || entries == 0 && is_brief() { Self::Join } else { Self::Short });
+        }
+        let Ok(StreamMessage::User(bytes)) = codec.decode_stream(&message) else { return None };
+        (bytes.first() != Some(&serf::kind::DIRECT)).then_some(Self::Short)
+    }
+}
+
+impl Core {
+    /// Returns the request on an accepted stream if it may be handled now. Otherwise it waits, or is dropped.
+    pub(super) fn admit(
+        &mut self,
+        now: Instant,
+        (id, peer): (StreamId, SocketAddr),
+        codec: Codec,
+        frame: Frame,
+    ) -> Option<Frame> {
+        let budget = &mut self.streams.budget;
+        if frame.tag().is_some_and(|tag| budget.is_replay(tag)) {
+            self.turn_away(now, id, Limit::Replay);
+            return None;
+        }
+        let is_turn_due = budget.next_turn(now) == Some(Duration::ZERO);
+        let must_wait = |class| is_turn_due || !budget.pause(now, class).is_zero();
+        // As a rule not even a long request has to wait, and the glance can be saved.
+        let class = must_wait(Class::Long).then(|| Class::of(codec, &frame)).flatten();
+        let Some(class) = class.filter(|class| must_wait(*class)) else { return Some(frame) };
+        budget.waiting.push_back(Waiting { id, source: Source::of(peer), class });
+        let is_full = budget.waiting.len() > self.streams.accepted_max;
+        let last = is_full.then(|| budget.ranked().max()).flatten();
+        self.streams.keep_request(id, frame);
+        match last {
+            Some((_, last)) => self.turn_away(now, last, Limit::Requests),
+            None => self.note_limit(now, peer, Limit::Time),
+        }
+        if let Some(pause) = self.streams.budget.next_turn(now) {
+            self.timers.arm(Timer::Budget, now + pause);
+        }
+        None
+    }
+
+    /// Closes a stream because of a limit.
+    pub(super) fn turn_away(&mut self, now: Instant, id: StreamId, limit: Limit) {
+        if let Some(stream) = self.streams.open.get(&id) {
+            self.note_limit(now, stream.peer, limit);
+            self.abort(now, id, ExchangeError::Busy);
+        }
+    }
+}
+
+impl Node {
+    /// Handles [`Timer::Budget`]: one request has its turn.
+    pub(in crate::node) fn on_budget_timer(&mut self, now: Instant) {
+        let streams = &mut self.core.streams;
+        if let Some(id) = streams.budget.next(now)
+            && let Some(frame) = streams.take_request(id)
+        {
+            self.in_wire_of(now, id, |core, envelope| core.handle_frame(envelope, now, id, &frame));
+        }
+        if let Some(pause) = self.core.streams.budget.next_turn(now) {
+            // Never at once, so that the driver reads datagrams between two requests.
+            self.core.timers.arm(Timer::Budget, now + pause.max(Duration::from_micros(1)));
+        }
+    }
+}
+
+/// Requests get one part of the time in so many.
+const ONE_IN: u32 = 4;
+/// How much processor time can be saved up, for many nodes that join at once.
+const SAVED_MAX: Duration = Duration::from_secs(2);
+/// The same for long requests. Their sender decides what they cost, so two seconds of them could come in one piece.
+const LONG_SAVED_MAX: Duration = Duration::from_millis(100);
+/// Maximum length of a short request, in bytes. The state of a new node with the longest tags fits.
+const SHORT_MAX: usize = 8 << 10;
+/// Maximum length of the answer to a ping or to a direct message, in bytes.
+const ACK_MAX: usize = 32;
+/// Number of requests whose tags are remembered.
+const SEEN_MAX: usize = 4096;
