@@ -1,10 +1,12 @@
-//! Finds out which commit is being built, for `versions::COMMIT`.
+//! Finds out which commit is being built, for `versions::COMMIT`, and takes the messages of the log events from their
+//! documentation.
 
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
 
 fn main() {
+    write_messages();
     println!("cargo::rerun-if-env-changed=SWIM_COMMIT");
     let given = env::var("SWIM_COMMIT").ok().filter(|commit| !commit.is_empty());
     let commit = given.or_else(packaged).or_else(checked_out).unwrap_or_default();
@@ -13,6 +15,23 @@ fn main() {
         return;
     }
     println!("cargo::rustc-env=SWIM_COMMIT={commit:.8}");
+}
+
+/// Turns the table in `src/log.rs` into a macro that gives the message of each event.
+fn write_messages() {
+    println!("cargo::rerun-if-changed=src/log.rs");
+    let source = fs::read_to_string("src/log.rs").expect("the source can be read");
+    let mut code = String::from("macro_rules! message_in_table {\n");
+    for row in source.lines().filter_map(|line| line.strip_prefix("//! | `")?.strip_suffix(" |")) {
+        let (names, _) = row.split_once(" | ").expect("a row has four columns");
+        let (_, meaning) = row.rsplit_once(" | ").expect("a row has four columns");
+        for name in names.split(", ").map(|name| name.trim_matches('`')) {
+            code += &format!("    ({name:?}) => {{ {:?} }};\n", format!("{meaning} ({name})"));
+        }
+    }
+    code += "}\npub(crate) use message_in_table;\n";
+    let directory = env::var_os("OUT_DIR").expect("cargo sets it");
+    fs::write(Path::new(&directory).join("messages.rs"), code).expect("the directory is ours");
 }
 
 /// The commit that `cargo package` has noted in a published crate.

@@ -1,5 +1,6 @@
 //! The events that a node logs. Each has a stable name, a level and fields, and the target `swim`. The application's
-//! `tracing` subscriber formats them.
+//! `tracing` subscriber formats them. The message of an event is its meaning in the table below, followed by its name;
+//! `build.rs` reads both from there.
 //!
 //! One datagram can hold thousands of messages, so events that a remote message can trigger are limited to 16 a minute
 //! for each event name, or 1024 at DEBUG. Events that are often counted or searched for have higher limits:
@@ -37,7 +38,7 @@
 //! | `suspicion_over` | INFO | `member`, `confirmations` | the member did not refute a suspicion in time |
 //! | `silence_confirmed` | INFO | `member`, `confirmations` | others cannot reach the member either: it has failed |
 //! | `silence_unconfirmed` | WARN | `member`, `confirmations` | too few others agree, so only we list it as failed |
-//! | `crash_confirmed` | INFO | `member` | its connection and its port are closed, so `silence_confirmed` comes at once |
+//! | `crash_confirmed` | INFO | `member` | the member has crashed: its connection and its port are closed |
 //! | `crash_detection_unavailable` | INFO | `member`, `peer` | its crash would count as silence, as behind a proxy |
 //! | `member_silent` | DEBUG | `member` | silent for a quarter of `stall_tolerance`, so we ask others to ping it |
 //! | `stall_tolerance_derived` | INFO | `ms`, `members` | `stall_tolerance` is not set, and this one is in effect |
@@ -58,12 +59,16 @@
 //! | `stream_dropped` | DEBUG | `peer`, `error` | data on a stream was malformed, or does not fit our configuration |
 //! | `stream_refused` | ERROR | `peer`, `error` | we refused a stream, usually because the peer has other keys |
 //! | `streams_limited` | WARN | `peer`, `cause` | a stream was closed or had to wait; as often as `claims_refused` |
-//! | `member_join`, `member_leave`, `member_failed` | INFO | `member`, `ip` | a member joined, left or failed |
-//! | `member_update`, `member_reap` | INFO | `member`, `ip` | a member changed its tags or address, or was forgotten |
-//! | `member_restart` | INFO | `member`, `ip` | a member is another process than before |
+//! | `member_join` | INFO | `member`, `ip` | a member has joined |
+//! | `member_leave` | INFO | `member`, `ip` | a member has left |
+//! | `member_failed` | INFO | `member`, `ip` | a member has failed |
+//! | `member_update` | INFO | `member`, `ip` | a member has changed its tags or its address |
+//! | `member_reap` | INFO | `member`, `ip` | a member that was gone has been forgotten |
+//! | `member_restart` | INFO | `member`, `ip` | a member has restarted |
 //! | `generation_raised` | INFO | `generation`, `earlier` | the cluster knows an earlier process with our name |
 //! | `address_changed` | INFO | `former`, `address` | we advertise another address from now on |
-//! | `member_leave_forced`, `member_reap_forced` | INFO | `member`, `ip` | marked as left, or forgotten, on request |
+//! | `member_leave_forced` | INFO | `member`, `ip` | a member has been marked as left, on request |
+//! | `member_reap_forced` | INFO | `member`, `ip` | a member has been forgotten, on request |
 //! | `coordinate_rejected` | DEBUG | `member`, `error` | the coordinate or the round trip time of an ack is unusable |
 //! | `snapshot_leave_ignored` | INFO | `members` | we rejoin a cluster that we left (`rejoin_after_leave`) |
 //! | `rejoin_started` | INFO | `member`, `address` | we try to rejoin the cluster through this member of the snapshot |
@@ -103,7 +108,7 @@
 //! | `wire_adopted` | INFO | `wire` | we switched to the wire format of a seed, or of the first member that we met |
 //! | `query_unreadable` | WARN | `name`, `time` | a part of a query cannot be read, so we do not pass the query on |
 //! | `queue_long` | WARN | `queue`, `depth` | many of Serf's messages are waiting to be gossiped |
-//! | `queue_over_limit` | WARN | `queue`, `depth`, `limit` | queue full: the messages sent most often were dropped |
+//! | `queue_over_limit` | WARN | `queue`, `depth`, `limit` | a queue is full: the most often sent were dropped |
 //! | `user_event` | DEBUG | `event`, `time` | a user event arrived by gossip or as news, for the first time or again |
 //! | `user_event_old` | WARN | `event`, `time`, `current` | a user event is too old to tell whether it is new |
 //! | `user_events_missed` | WARN | `member`, `count` | user events of this member are lost: no member could supply them |
@@ -113,11 +118,20 @@ use core::time::Duration;
 
 use crate::time::Instant;
 
+#[cfg(feature = "tracing")]
+include!(concat!(env!("OUT_DIR"), "/messages.rs"));
+
 /// Logs an event. Without the feature `tracing`, the macro compiles to nothing, and its arguments are not evaluated.
 macro_rules! log {
-    ($level:ident, $name:literal $(, $field:ident = $value:expr)+ $(,)?) => {{
+    ($level:ident, $name:tt $(, $field:ident = $value:expr)+ $(,)?) => {{
         #[cfg(feature = "tracing")]
-        tracing::event!(name: $name, target: "swim", tracing::Level::$level, $($field = %$value),+);
+        tracing::event!(
+            name: $name,
+            target: "swim",
+            tracing::Level::$level,
+            message = format_args!($crate::log::message_in_table!($name)),
+            $($field = %$value),+
+        );
         #[cfg(not(feature = "tracing"))]
         let _unused = || { $(let _unused = &$value;)+ };
     }};
@@ -127,7 +141,7 @@ pub(crate) use log;
 /// Like `log!`, for events that remote nodes can trigger at will. [`Lines`] limits how often they are logged.
 macro_rules! log_some {
     // DEBUG events can occur once per message, so they must cost nothing without a subscriber.
-    ($cx:expr, DEBUG, $name:literal $(, $field:ident = $value:expr)+ $(,)?) => {{
+    ($cx:expr, DEBUG, $name:tt $(, $field:ident = $value:expr)+ $(,)?) => {{
         #[cfg(feature = "tracing")]
         if tracing::enabled!(target: "swim", tracing::Level::DEBUG)
             && $cx.lines.may_say($cx.now, $name, $crate::log::Severity::DEBUG)
@@ -140,7 +154,7 @@ macro_rules! log_some {
             $crate::log::log!(DEBUG, $name $(, $field = $value)+);
         }
     }};
-    ($cx:expr, $level:ident, $name:literal $(, $field:ident = $value:expr)+ $(,)?) => {
+    ($cx:expr, $level:ident, $name:tt $(, $field:ident = $value:expr)+ $(,)?) => {
         if $cx.lines.may_say($cx.now, $name, $crate::log::Severity::$level) {
             $crate::log::log!($level, $name $(, $field = $value)+);
         }

@@ -1,5 +1,5 @@
 //! The text of log lines for two kinds of events: the cluster's events ([`Event`]), and the events that `swim-core`
-//! logs, which have a name and fields but no text.
+//! logs, in Serf's words.
 
 use swim_tokio::swim_core::Event;
 use swim_tokio::swim_core::wire::envelope::DatagramError;

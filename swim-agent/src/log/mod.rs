@@ -174,7 +174,12 @@ impl Subscriber for Log {
     fn event(&self, event: &Event<'_>) {
         let metadata = event.metadata();
         let mut fields = Fields::default();
-        event.record(&mut fields);
+        // The lines for the core's events have Serf's words instead of the core's message.
+        event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
+            if metadata.target() != CORE || field.name() != "message" {
+                fields.record_debug(field, value);
+            }
+        });
         let text = if metadata.target() != CORE {
             Text::Ready(component(metadata.target()).unwrap_or("agent"), fields.message())
         } else if lines::is_known(metadata.name()) {
@@ -288,7 +293,7 @@ fn component(target: &str) -> Option<&str> {
     }
 }
 
-/// The `tracing` target of the events that `swim-core` logs. They have names and fields but no text.
+/// The `tracing` target of the events that `swim-core` logs.
 const CORE: &str = "swim";
 
 fn line(entry: &Entry<'_>) -> String {
