@@ -133,6 +133,9 @@ mod latch;
 mod lock;
 mod mailbox;
 mod member_version;
+// For the agent only, and not covered by semantic versioning.
+#[doc(hidden)]
+pub mod metric_table;
 #[cfg(feature = "metrics")]
 mod metrics;
 mod offload;

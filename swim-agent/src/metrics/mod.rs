@@ -1,5 +1,7 @@
-//! The agent's metrics. `table` lists the counters and gauges of the cluster member, with their names in Serf and in
-//! Prometheus. `memory` keeps the measurements of the last minute, which the agent prints on SIGUSR1. `sink` sends
+//! The agent's metrics. The driver's `metric_table` lists the counters and gauges of the cluster member, with their
+//! names in Serf and in Prometheus.
+//!
+//! `memory` keeps the measurements of the last minute, which the agent prints on SIGUSR1. `sink` sends
 //! measurements to statsd and statsite. `prometheus` formats them for Prometheus.
 //!
 //! The counters of the cluster member are read once a second. HashiCorp's Serf records a sample each time something
@@ -9,7 +11,6 @@
 mod memory;
 mod prometheus;
 pub(crate) mod sink;
-mod table;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use std::io::Write as _;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use jiff::{Timestamp, Zoned};
+use swim_driver::metric_table::{self as table, Known};
 use swim_tokio::Cluster;
 use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -27,7 +29,6 @@ use crate::platform::Dumps;
 use crate::printable::is_printable;
 use memory::{Kind, Memory};
 use sink::Sink;
-use table::Known;
 
 /// The agent's measurements. All clones share them.
 #[derive(Clone)]

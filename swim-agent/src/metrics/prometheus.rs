@@ -2,9 +2,10 @@
 
 use core::fmt::{Display, Write as _};
 
+use swim_driver::metric_table::{COUNTERS, GAUGES, Known};
+
 use crate::VERSION;
 use crate::metrics::Own;
-use crate::metrics::table::{COUNTERS, GAUGES, Known};
 
 /// Formats all metrics.
 pub(super) fn text(known: &Known, own: &Own) -> String {

@@ -192,7 +192,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::metrics::table::Known;
+    use crate::metrics::Known;
     use crate::metrics::{Metrics, prometheus};
 
     /// Time limit for each step of these tests. It is much longer than any step should take.

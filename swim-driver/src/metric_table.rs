@@ -1,46 +1,49 @@
-//! All counters and gauges that the library `swim-tokio` provides for this member, with their names in Serf and in
-//! Prometheus.
+//! All counters and gauges that a member has, with their names in Serf and in
+//! Prometheus. The agent and the feature `metrics` both publish them.
 //!
 //! The names for statsd and statsite are Serf's. Metrics that Serf does not have get names that begin with `swim.`. A
 //! test compares the names with `docs/metrics.md`.
 
 use std::time::SystemTime;
 
-use swim_tokio::swim_core::node::Summary;
-use swim_tokio::swim_core::stats::Stats;
-use swim_tokio::{Cluster, IoStats, TlsMode, TlsStats};
+use swim_core::node::Summary;
+use swim_core::stats::Stats;
+
+use crate::{Cluster, IoStats, Runtime, TlsMode, TlsStats};
 
 /// The values of the cluster member's counters and gauges at one moment.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Known {
-    pub(crate) stats: Stats,
-    pub(crate) io: IoStats,
-    pub(crate) summary: Summary,
-    pub(crate) tls: Option<TlsStats>,
+pub struct Known {
+    pub stats: Stats,
+    pub io: IoStats,
+    pub summary: Summary,
+    pub tls: Option<TlsStats>,
 }
 
 impl Known {
-    pub(crate) fn of(cluster: &Cluster) -> Self {
+    pub fn of<R: Runtime>(cluster: &Cluster<R>) -> Self {
         Self { stats: cluster.stats(), io: cluster.io_stats(), summary: cluster.summary(), tls: cluster.tls_stats() }
     }
 }
 
 /// Counters that have the same name in Prometheus and differ in the value of a label.
-pub(crate) struct Family {
-    pub(crate) name: &'static str,
-    pub(crate) help: &'static str,
-    pub(crate) counters: &'static [Counter],
+#[derive(Debug)]
+pub struct Family {
+    pub name: &'static str,
+    pub help: &'static str,
+    pub counters: &'static [Counter],
 }
 
 /// A value that never decreases.
-pub(crate) struct Counter {
+#[derive(Debug)]
+pub struct Counter {
     /// Name of the field from which the counter is read.
-    pub(crate) field: &'static str,
-    pub(crate) read: fn(&Known) -> u64,
+    pub field: &'static str,
+    pub read: fn(&Known) -> u64,
     /// Whether this system has the counter.
-    pub(crate) exists: fn(&Known) -> bool,
+    pub exists: fn(&Known) -> bool,
     /// The Prometheus label with its value, such as `direction="in"`. Empty if there is none.
-    pub(crate) label: &'static str,
+    pub label: &'static str,
     /// Serf's name for the counter, without the prefix `serf-agent.`. If Serf has no such counter, this is empty, and
     /// the name is `swim.` followed by the field's name.
     serf: &'static str,
@@ -50,7 +53,7 @@ pub(crate) struct Counter {
     ///
     /// Each time the counter is read, its increase is divided equally among the samples that were added. If none was
     /// added, the whole increase becomes a single sample.
-    pub(crate) times: Option<fn(&Known) -> u64>,
+    pub times: Option<fn(&Known) -> u64>,
 }
 
 impl Counter {
@@ -75,30 +78,30 @@ impl Counter {
     }
 
     /// The name for statsd and statsite, without the prefix `serf-agent.`.
-    pub(crate) fn key(&self) -> String {
+    pub fn key(&self) -> String {
         if self.serf.is_empty() { format!("swim.{}", self.field) } else { self.serf.to_owned() }
     }
 }
 
 /// A value that can rise and fall.
-pub(crate) struct Gauge {
+#[derive(Debug)]
+pub struct Gauge {
     /// Name of the field in `Summary` from which the gauge is read.
-    #[cfg_attr(not(test), expect(dead_code, reason = "a test compares it"))]
-    pub(crate) field: &'static str,
-    pub(crate) name: &'static str,
-    pub(crate) label: &'static str,
+    pub field: &'static str,
+    pub name: &'static str,
+    pub label: &'static str,
     /// The help text in Prometheus. Empty if the gauge before this one has the same name, because a name has only one
     /// help text.
-    pub(crate) help: &'static str,
+    pub help: &'static str,
     /// The name for statsd and statsite, without the prefix `serf-agent.` and the host's name. If it is empty, the
     /// gauge is not sent to them.
-    pub(crate) key: &'static str,
+    pub key: &'static str,
     /// Reads the value. Returns `None` if there is no value at the moment.
-    pub(crate) read: fn(&Known) -> Option<u64>,
+    pub read: fn(&Known) -> Option<u64>,
 }
 
 /// The lengths of the queues that Serf measures every half minute, with Serf's names for them.
-pub(crate) fn queues(summary: &Summary) -> [(&'static str, usize); 3] {
+pub fn queues(summary: &Summary) -> [(&'static str, usize); 3] {
     [
         ("serf.queue.Intent", summary.intent_queue),
         ("serf.queue.Event", summary.event_queue),
@@ -141,7 +144,7 @@ macro_rules! gauge {
     };
 }
 
-pub(crate) const COUNTERS: &[Family] = &[
+pub const COUNTERS: &[Family] = &[
     // Traffic counters.
     Family {
         name: "swim_datagrams_total",
@@ -521,7 +524,7 @@ pub(crate) const COUNTERS: &[Family] = &[
 ];
 
 /// All gauges. Those with the same name are next to each other.
-pub(crate) const GAUGES: &[Gauge] = &[
+pub const GAUGES: &[Gauge] = &[
     gauge!(
         members,
         "swim_members",
