@@ -74,6 +74,7 @@ impl Parts {
             application: versions().application,
             process: 7,
             adopts_wire: false,
+            has_values: false,
         };
         let mut swim = Swim::new(&mut self.cx(), config, codec, None, introduction, 3, 5);
         if let Some(reliable) = swim.dissemination.reliable() {

@@ -72,6 +72,7 @@ impl Core {
         }
         let events = self.event_sums(now, member, &digest).map(|(_, own, theirs)| own != theirs);
         let values = self.serf.values_sum(&self.roster) != digest.values;
+        self.catch_up_by_digest(now, member, digest.members == members && !values);
         if digest.members != members || events == Some(true) || values || digest.generations.is_some() {
             let (mut cx, swim, _) = self.parts(now);
             swim.reconciler.on_difference(&mut cx, member, digest, swim.dissemination.settling_time());

@@ -1,6 +1,8 @@
 //! The configuration of a node, and its validation.
 
+use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::fmt;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -12,7 +14,7 @@ use crate::path::Transport;
 use crate::serf::direct::MESSAGE_LEN_MAX;
 use crate::serf::tags::{FIRST_WITH_TAGS, Tags, TagsTooLarge};
 use crate::serf::user_event::USER_EVENT_LEN_MAX;
-use crate::serf::values::VALUES_LEN_MAX;
+use crate::serf::values::{VALUES_LEN_MAX, ValueError, check_value};
 use crate::swim::admission::Admission;
 use crate::swim::protocol::Protocol;
 use crate::wire::zone::{self, ZONE_LEN_MAX};
@@ -39,6 +41,10 @@ pub struct Config {
     pub advertise: SocketAddr,
     /// Our initial tags.
     pub tags: Tags,
+    /// Our initial [values](crate::Node::set_value), by key. They need the native wire format. The other members get
+    /// all of them at once, and [know](crate::Member::awaits_values) whether they are still on their way.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub values: BTreeMap<String, Vec<u8>>,
     /// Where we run, such as a region or an availability zone: 1 to 64 visible ASCII characters. On the native wire, a
     /// broadcast enters each zone only once. The zone is no tag, but counts towards the size limit of the tags.
     #[serde(default)]
@@ -91,6 +97,7 @@ impl Config {
             name: name.into(),
             advertise,
             tags: Tags::default(),
+            values: BTreeMap::new(),
             zone: None,
             wire: wire::Config::native(),
             adopt_wire: false,
@@ -166,6 +173,11 @@ impl Config {
         if let Some((field, limit)) = limits.into_iter().find(|(_, limit)| *limit > VALUES_LEN_MAX) {
             return Err(ConfigError::ValueSizeLimit { field, limit });
         }
+        let is_native = Protocol::of(self.wire.codec, &self.swim).is_native();
+        self.values.iter().try_fold(0, |others, (key, value)| {
+            let total = if is_native { check_value(&self.serf, key, value, others) } else { Err(ValueError::SerfWire) };
+            total.map_err(|error| ConfigError::Value { key: key.clone(), error })
+        })?;
         let (interval, max) = (self.serf.heal_interval, self.serf.heal_interval_max);
         if !interval.is_zero() && max < interval {
             return Err(ConfigError::HealIntervals { interval, max });
@@ -177,12 +189,19 @@ impl Config {
             ("swim.retransmit_mult", self.swim.retransmit_mult as usize),
             ("swim.members_max", self.swim.members_max),
             ("streams_max", self.streams_max),
+            ("stream_bytes_max", self.stream_bytes_max),
             ("serf.event_queue_max", self.serf.event_queue_max),
             ("serf.event_buffer", self.serf.event_buffer),
             ("serf.events_per_time_max", self.serf.events_per_time_max),
         ];
         if let Some((field, _)) = at_least_one.into_iter().find(|(_, value)| *value == 0) {
             return Err(ConfigError::Zero(field));
+        }
+        if self.swim.stream_timeout.is_zero() {
+            return Err(ConfigError::Unusable {
+                field: "swim.stream_timeout",
+                reason: "with zero, every join times out",
+            });
         }
         if self.serf.event_retention > serf::config::EVENT_RETENTION_MAX {
             return Err(ConfigError::EventRetention(self.serf.event_retention));
@@ -257,6 +276,20 @@ pub enum ConfigError {
     Zone(String),
     /// A `zone` is set, but `serf.protocol` is too low to announce it.
     ZoneProtocol,
+    /// One of the initial `values` cannot be published.
+    Value {
+        /// Its key.
+        key: String,
+        /// The reason.
+        error: ValueError,
+    },
+    /// With this setting, the node can be in no cluster.
+    Unusable {
+        /// The name of the field.
+        field: &'static str,
+        /// What would go wrong.
+        reason: &'static str,
+    },
 }
 
 impl fmt::Display for ConfigError {
@@ -291,6 +324,8 @@ impl fmt::Display for ConfigError {
                 write!(f, "zone must be 1 to {ZONE_LEN_MAX} ASCII characters without spaces, not {name:?}")
             }
             Self::ZoneProtocol => write!(f, "a zone needs protocol version {FIRST_WITH_TAGS} or higher"),
+            Self::Value { key, error } => write!(f, "cannot publish the value {key:?}: {error}"),
+            Self::Unusable { field, reason } => write!(f, "{field} cannot work: {reason}"),
             Self::Zero(field) => write!(f, "{field} must be at least 1"),
             Self::Buffer(field) => write!(f, "{field} must be at most {BUFFER_MAX}"),
         }

@@ -210,6 +210,8 @@ pub enum Input<'a> {
     },
     /// A call to [`Node::drain`](crate::Node::drain).
     Drain,
+    /// A call to [`Node::announce_leave`](crate::Node::announce_leave).
+    AnnounceLeave,
 }
 
 impl<'a> Input<'a> {

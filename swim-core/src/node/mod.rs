@@ -9,12 +9,14 @@
 //! - `datagram/` and `stream/` receive and send.
 //! - `paths.rs` decides whether a packet travels as a datagram or in a stream.
 //! - `anti_entropy.rs` finds and repairs the differences in what two members know.
+//! - `catch_up.rs` finds out when a node that has joined has all members and values.
 //! - `event_fetch.rs` fetches the user events that we lack.
 //! - `drain.rs` sends what is left before the node stops.
 //! - `strays.rs` counts what comes from other clusters.
 //! - `trace.rs` records the inputs, and replays them.
 
 mod anti_entropy;
+mod catch_up;
 mod commands;
 pub mod config;
 mod datagram;
@@ -39,6 +41,7 @@ pub use self::views::Summary;
 use crate::cx::{Cx, Packet, Via};
 use crate::ids::StreamId;
 use crate::log::{Lines, log};
+use crate::node::catch_up::CatchUp;
 use crate::node::commands::Commands;
 use crate::node::config::{Config, ConfigError};
 use crate::node::datagram::receive::Reading;
@@ -120,6 +123,7 @@ struct Core {
     fetches: Fetches,
     event_fetch: EventFetch,
     commands: Commands,
+    catch_up: CatchUp,
     drain: Drain,
     /// Whether our wire format can still change. With `adopt_wire`, we take over the format of the first member that we
     /// meet.
@@ -215,6 +219,7 @@ impl Node {
             application: VersionRange { min: low, max: high, current: config.serf.protocol },
             process: identity.next_u64() as u32,
             adopts_wire,
+            has_values: !config.values.is_empty(),
         };
         let mut swim = Swim::new(
             &mut cx,
@@ -226,6 +231,7 @@ impl Node {
             cluster_id,
         );
         let mut serf = Serf::new(&mut cx, config.serf.clone(), codec, config.tags.clone(), &swim, seed);
+        serf.start_with_values(cx.roster, &config.values);
         fit(&mut envelope, &mut swim, &mut serf);
         let mut core = Core {
             swim,
@@ -237,6 +243,7 @@ impl Node {
             fetches: Fetches::default(),
             event_fetch: EventFetch::default(),
             commands: Commands::default(),
+            catch_up: CatchUp::default(),
             drain: Drain::default(),
             wire_choice: if adopts_wire { WireChoice::Open } else { WireChoice::Settled },
             first_contact: None,

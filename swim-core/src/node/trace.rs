@@ -226,6 +226,7 @@ forward! {
     join(now: Instant, seeds: &[SocketAddr], replay: bool) -> CommandId;
     join_seeds(now: Instant, seeds: &[SocketAddr], replay: bool) -> CommandId;
     leave(now: Instant) -> CommandId;
+    announce_leave(now: Instant);
     set_tags(now: Instant, tags: &Tags) -> Result<CommandId, TagsTooLarge>;
     user_event(now: Instant, event: UserEvent<'_>) -> Result<LamportTime, EventTooLarge>;
     force_leave(now: Instant, name: &[u8], prune: bool) -> CommandId;

@@ -287,7 +287,13 @@ impl Node {
         }
     }
 
-    fn view(&self, id: MemberId) -> Member<'_> {
+    /// How often the status of a member has changed. For the driver only: a leave intent causes no event.
+    #[doc(hidden)]
+    pub fn status_changes(&self) -> u64 {
+        self.core.serf.records().changes
+    }
+
+    pub(super) fn view(&self, id: MemberId) -> Member<'_> {
         let Core { swim, serf, roster, .. } = &self.core;
         Member { id, roster, swim, records: serf.records() }
     }

@@ -12,7 +12,6 @@ use crate::ids::{MemberId, Name};
 use crate::log::{Escaped, log_some};
 use crate::roster::Roster;
 use crate::serf::Serf;
-use crate::serf::config::Life;
 pub use crate::serf::event::Delivery;
 use crate::serf::event::Event;
 use crate::stats::Stats;
@@ -34,7 +33,7 @@ impl Serf {
         if self.codec == Codec::Serf {
             return Err(SendError::SerfWire);
         }
-        if self.life() != Life::Alive {
+        if !self.is_serving() {
             return Err(SendError::NotAlive);
         }
         let receiver = roster.find(to).ok_or(SendError::NoMember)?;

@@ -17,6 +17,7 @@ use crate::roster::Roster;
 use crate::serf::status::records::Records;
 use crate::serf::tags::{self, Tags};
 use crate::serf::values::Values;
+use crate::serf::values::store::starts_with_values;
 use crate::swim::Swim;
 use crate::swim::detector::witness::degraded::is_degraded;
 use crate::versions::Versions;
@@ -314,6 +315,14 @@ impl<'a> Member<'a> {
     /// has failed.
     pub fn values(self) -> Values {
         self.records.values(self.id)
+    }
+
+    /// Whether the member has started with [values](crate::Config::values) that have not arrived yet. After a restart,
+    /// [`values`](Self::values) are those of the earlier process until then.
+    pub fn awaits_values(self) -> bool {
+        self.swim.protocol.is_native()
+            && starts_with_values(self.roster, self.id)
+            && !self.records.has_values(self.roster, self.id)
     }
 
     /// A copy of all data about the member, in newly allocated memory.

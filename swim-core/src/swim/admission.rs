@@ -8,7 +8,7 @@ use crate::versions::Versions;
 /// A named function by which the application admits or refuses members (memberlist: the alive and merge delegates).
 ///
 /// The function's result must depend on its argument alone, because the replay of a trace calls the function again and
-/// needs the same result.
+/// needs the same result. It runs in the middle of a call to the node, so it must not call the member, or block.
 ///
 /// ```
 /// use swim_core::swim::push_pull::MergeError;

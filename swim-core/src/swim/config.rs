@@ -73,7 +73,7 @@ pub struct Config {
     /// same time is added again. Zero turns the exchanges off. With the native wire format, members that can compare
     /// digests (docs/protocol/repair.md) exchange full states only once an hour, unless this time is less than 15 s.
     pub push_pull_interval: Duration,
-    /// Timeout for each part of an exchange over a stream: for connecting, for writing, and for reading.
+    /// Timeout for each part of an exchange over a stream: for connecting, for writing, and for reading. Not zero.
     pub stream_timeout: Duration,
     /// With Serf's wire format, how long a member must have been dead before a node with another address may take over
     /// its name. With zero, the name becomes free only when the dead member is forgotten. With the native wire format,
@@ -252,7 +252,8 @@ impl Config {
         ];
         let timing = |config: &Self| (config.probe_interval, config.probe_timeout, config.suspicion_mult);
         let preset = presets.iter().find(|(preset, _)| timing(preset) == timing(self));
-        self.stall_tolerance.or_else(|| preset.map(|(_, tolerance)| *tolerance))
+        let given = self.stall_tolerance.map(|tolerance| tolerance.min(TOLERANCE_MAX));
+        given.or_else(|| preset.map(|(_, tolerance)| *tolerance))
     }
 
     /// Whether members may have the address `ip`.
@@ -345,6 +346,8 @@ impl core::error::Error for NetworkError {}
 
 /// Minimum stall tolerance. With a shorter one, ordinary scheduling delays would look like failures.
 pub(super) const TOLERANCE_MIN: Duration = Duration::from_millis(50);
+/// A longer one, such as `Duration::MAX`, also means "never", but its multiples would overflow.
+const TOLERANCE_MAX: Duration = Duration::from_secs(u32::MAX as u64);
 
 fn same_prefix(a: u128, b: u128, prefix_len: u8) -> bool {
     prefix_len == 0 || (a ^ b) >> (128 - u32::from(prefix_len)) == 0

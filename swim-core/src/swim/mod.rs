@@ -51,7 +51,7 @@ use crate::swim::members::selection::{choose, choose_one};
 use crate::swim::members::silences::Silences;
 use crate::swim::members::suspicion::Suspicions;
 use crate::swim::members::table::Table;
-use crate::swim::protocol::{ADOPTS_WIRE, Protocol};
+use crate::swim::protocol::{ADOPTS_WIRE, Protocol, STARTS_WITH_VALUES};
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::versions::{VersionRange, Versions};
@@ -140,6 +140,8 @@ pub(crate) struct Introduction<'a> {
     pub(crate) process: u32,
     /// Whether it takes over the wire format of others.
     pub(crate) adopts_wire: bool,
+    /// Whether it starts with values.
+    pub(crate) has_values: bool,
 }
 
 impl Swim {
@@ -158,8 +160,9 @@ impl Swim {
         slot.port = introduction.advertise.port();
         slot.meta = introduction.meta.into();
         let protocol = Protocol::of(codec, &config);
-        let features =
-            protocol.features() | if introduction.adopts_wire && protocol.is_native() { ADOPTS_WIRE } else { 0 };
+        let features = protocol.features()
+            | if introduction.adopts_wire && protocol.is_native() { ADOPTS_WIRE } else { 0 }
+            | if introduction.has_values { STARTS_WITH_VALUES } else { 0 };
         let versions = Versions { protocol: config.protocol, application: introduction.application, features };
         cx.roster.set_versions(local, versions);
         if protocol.is_native() {

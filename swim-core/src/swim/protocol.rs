@@ -13,6 +13,8 @@ use crate::wire::zone;
 
 /// The bit in [`Versions::features`] with which a member announces that it would follow a seed to Serf's wire format.
 pub(crate) const ADOPTS_WIRE: u32 = 1 << 3;
+/// The bit with which a member announces that it has had values from its start.
+pub(crate) const STARTS_WITH_VALUES: u32 = 1 << 4;
 
 /// The mechanisms by which a node detects failures and exchanges updates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -151,17 +151,44 @@ impl Node {
         self.enter(now, input, |core| {
             let id = core.commands.start();
             match core.serf.life() {
-                Life::Alive => {
+                Life::Alive | Life::Leaving if core.serf.is_serving() => {
                     core.commands.leaves.push_back(id);
                     let (mut cx, swim, serf) = core.parts(now);
                     serf.leave(&mut cx, swim);
                 }
                 // The node is already leaving. This command completes together with the one that started the leave.
-                Life::Leaving => core.commands.leaves.push_back(id),
+                Life::Alive | Life::Leaving => core.commands.leaves.push_back(id),
                 Life::Left => core.commands.done(id, Ok(())),
             }
             id
         })
+    }
+
+    /// Tells the others that this node is about to leave, but stays until [`leave`](Self::leave) is called. They list
+    /// it as [`Leaving`](crate::Status::Leaving), and can stop giving it new work. This cannot be undone.
+    ///
+    /// Events, queries, messages and values work as before. The node cannot join or change its tags any more.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use swim_core::Status;
+    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
+    /// # use pair::*;
+    /// # let (mut now, mut a, mut b) = two();
+    ///
+    /// a.announce_leave(now);
+    /// # run(&mut now, [&mut a, &mut b], 100);
+    /// assert_eq!(b.member(b"a").expect("they have met").status(), Status::Leaving);
+    /// ```
+    pub fn announce_leave(&mut self, now: Instant) {
+        let input = || Input::AnnounceLeave;
+        self.enter(now, input, |core| {
+            if core.serf.life() == Life::Alive {
+                let (mut cx, swim, serf) = core.parts(now);
+                serf.keep_draining(&mut cx, swim);
+            }
+        });
     }
 
     /// Replaces our tags and announces them. The reply is [`Reply::Done`]. It comes when the announcement has been

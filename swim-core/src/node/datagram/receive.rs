@@ -256,10 +256,13 @@ impl Core {
                     self.on_path_changed(now, peer);
                     return Outcome::Foreign; // Any node answers a question, so this is no sign of our cluster.
                 }
+                let is_commanded = swim.pings.is_commanded(ack.seq);
                 if let Some(Answered { member, rtt }) = swim.handle_ack(cx, ack.seq, !more.is_empty()) {
                     serf.note_answer(cx, member);
                     serf.handle_ack_payload(cx, member, rtt, ack.payload.as_deref().unwrap_or_default());
                     self.read_digest(now, member, more);
+                } else if is_commanded {
+                    self.catch_up_by_ping(now, from, more);
                 }
             }
             Message::Nack(nack) => swim.handle_nack(cx, nack.seq),

@@ -183,6 +183,7 @@ impl Core {
             self.wire_choice = WireChoice::Settled;
             self.serf.forget_refusal();
         }
+        self.catch_up_by_state();
         self.stats.push_pulls_merged += 1;
         Ok(())
     }

@@ -89,6 +89,7 @@ impl Node {
             Input::Leave => {
                 self.leave(now);
             }
+            Input::AnnounceLeave => self.announce_leave(now),
             Input::SetTags { tags } => {
                 let _unchanged = self.set_tags(now, &tags);
             }

@@ -159,6 +159,8 @@ impl Serf {
                 self.records.set_status(id, Status::Left);
                 self.tell_forced(cx, swim, MemberEvent::Leave, id);
             }
+            // A member that drains repeats its intent.
+            Some(Status::Leaving) if !listed => self.records.set_leave_time(id, cx.now),
             Some(Status::Leaving | Status::Left) | None => {}
         }
         if leave.prune {

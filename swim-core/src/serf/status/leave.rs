@@ -1,9 +1,10 @@
 //! How the local node leaves the cluster (docs/protocol/serf.md 7). The node first gossips Serf's leave intent, then
 //! SWIM's announcement of the leave. If one of these two steps takes longer than `broadcast_timeout`, or if no other
 //! member remains, the next step starts anyway. Finally, the node waits for `leave_propagate_delay`, so that others can
-//! pass the announcement on.
+//! pass the announcement on. A node that drains sends only the intent, until the application lets it leave.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use crate::cx::Cx;
 use crate::serf::config::Life;
@@ -20,6 +21,8 @@ use crate::wire::serf::Leave;
 pub(crate) enum Leaving {
     /// Not leaving.
     No,
+    /// The others have been told of the leave, but the node goes on working.
+    Draining,
     /// Serf's leave intent is being gossiped.
     Intent,
     /// SWIM's announcement of the leave is being gossiped.
@@ -31,29 +34,51 @@ pub(crate) enum Leaving {
 }
 
 impl Serf {
-    /// Starts the leave. Must be called only once, while the node is [`Life::Alive`].
+    /// Starts the leave. Must be called only once, while the node [`is_serving`](Self::is_serving).
     pub(crate) fn leave(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) {
         self.snapshot.on_leave(cx.stats);
         self.leaving = Leaving::Intent;
-        let ltime = self.clock.increment();
-        let name = cx.roster.slot(self.local).name.clone();
-        let leave = Leave { ltime, node: name.as_bytes(), prune: false };
-        self.handle_leave_intent(cx, swim, &leave);
+        let intent = self.own_leave_intent(cx, swim);
         if !self.another_is_alive(swim) {
             self.announce_leave(cx, swim);
             return;
         }
+        broadcast(cx, swim, &intent, Path::Local);
+        self.queue_intent(cx, swim, Some(Notify::LeaveIntent), |buf| buf.extend_from_slice(&intent));
+        cx.timers.arm(Timer::Leave, cx.now + self.config.broadcast_timeout);
+    }
+
+    /// Sends a leave intent, and again at intervals until [`leave`](Self::leave) is called.
+    pub(crate) fn keep_draining(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) {
+        self.leaving = Leaving::Draining;
+        let intent = self.own_leave_intent(cx, swim);
+        if swim.active() > 0 {
+            broadcast(cx, swim, &intent, Path::Local);
+            self.queue_intent(cx, swim, None, |buf| buf.extend_from_slice(&intent));
+        }
+        cx.timers.arm(Timer::Leave, cx.now + INTENT_INTERVAL);
+    }
+
+    /// Whether the application may still publish values and send messages.
+    pub(crate) const fn is_serving(&self) -> bool {
+        matches!(self.leaving, Leaving::No | Leaving::Draining)
+    }
+
+    /// Marks us as leaving, and returns the message that tells others.
+    fn own_leave_intent(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) -> Vec<u8> {
+        let name = cx.roster.slot(self.local).name.clone();
+        let leave = Leave { ltime: self.clock.increment(), node: name.as_bytes(), prune: false };
+        self.handle_leave_intent(cx, swim, &leave);
         let mut encoded = Vec::new();
         self.codec.encode_serf_leave(&leave, &mut encoded);
-        broadcast(cx, swim, &encoded, Path::Local);
-        self.queue_intent(cx, swim, Some(Notify::LeaveIntent), |buf| buf.extend_from_slice(&encoded));
-        cx.timers.arm(Timer::Leave, cx.now + self.config.broadcast_timeout);
+        encoded
     }
 
     /// Starts the next step of the leave, because the current one has finished or timed out. Returns whether the leave
     /// is complete.
     pub(crate) fn continue_leave(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) -> bool {
         match self.leaving {
+            Leaving::Draining => self.keep_draining(cx, swim),
             Leaving::Intent => self.announce_leave(cx, swim),
             Leaving::Announcement => self.propagate_leave(cx),
             Leaving::Propagation => {
@@ -87,7 +112,7 @@ impl Serf {
     pub(crate) fn life(&self) -> Life {
         match self.leaving {
             Leaving::No => Life::Alive,
-            Leaving::Intent | Leaving::Announcement | Leaving::Propagation => Life::Leaving,
+            Leaving::Draining | Leaving::Intent | Leaving::Announcement | Leaving::Propagation => Life::Leaving,
             Leaving::Over => Life::Left,
         }
     }
@@ -113,6 +138,10 @@ impl Serf {
             && self.records.iter().any(|(id, record)| id != self.local && record.status == Some(Status::Alive))
     }
 }
+
+/// How often a node that drains repeats its intent. Others take it for alive again a minute after the last one (see
+/// `note_stay`), and also when it is back after they have declared it failed.
+const INTENT_INTERVAL: Duration = Duration::from_secs(15);
 
 #[cfg(test)]
 mod tests {

@@ -19,6 +19,8 @@ pub(crate) struct Records {
     len: usize,
     /// The index in `failed` at which [`next_failed`](Self::next_failed) continues.
     turn: usize,
+    /// How often a status has changed.
+    pub(crate) changes: u64,
     pub(crate) values: Store,
 }
 
@@ -49,6 +51,7 @@ impl Records {
         if before == Some(status) {
             return;
         }
+        self.changes += 1;
         self.values.on_status();
         self.delist(id);
         self.len += usize::from(before.is_none());

@@ -14,10 +14,12 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
+use core::ops::Bound;
 use core::time::Duration;
 
 use crate::cx::Cx;
-use crate::serf::config::Life;
+use crate::roster::Roster;
+use crate::serf::config::Config;
 use crate::serf::event::Event;
 use crate::serf::values::published::cost;
 use crate::serf::{Serf, broadcast};
@@ -63,6 +65,26 @@ impl Values {
     /// All keys in order, with their values.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &[u8])> {
         self.map().iter().map(|(key, stored)| (&**key, &*stored.bytes))
+    }
+
+    /// The keys that begin with `prefix`, in order, with their values.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
+    /// # use pair::*;
+    /// # let (now, mut a, b) = two();
+    /// for key in ["cert", "shard/1", "shard/2", "shards"] {
+    ///     a.set_value(now, key, b"", None)?;
+    /// }
+    /// let values = a.local().values();
+    /// assert!(values.with_prefix("shard/").map(|(key, _)| key).eq(["shard/1", "shard/2"]));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn with_prefix<'a>(&'a self, prefix: &str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+        let later = self.map().range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        later.take_while(move |(key, _)| key.starts_with(prefix)).map(|(key, stored)| (&**key, &*stored.bytes))
     }
 
     /// The number of keys.
@@ -120,6 +142,15 @@ impl fmt::Debug for Values {
 }
 
 impl Serf {
+    /// Takes the initial values. Nothing is sent, so no member can get a part of them: a join publishes all at once.
+    pub(crate) fn start_with_values(&mut self, roster: &Roster, values: &BTreeMap<String, Vec<u8>>) {
+        for (key, value) in values {
+            self.records
+                .values
+                .change_own(self.local, roster.generation(self.local), |own| own.change(key, Some(value)));
+        }
+    }
+
     /// Publishes a value, or removes it.
     pub(crate) fn set_value(
         &mut self,
@@ -132,24 +163,13 @@ impl Serf {
         if !swim.protocol.is_native() {
             return Err(ValueError::SerfWire);
         }
-        if self.life() != Life::Alive {
+        if !self.is_serving() {
             return Err(ValueError::NotAlive);
         }
         let known = self.records.values.values(self.local);
         if let Some(value) = value {
-            if key.is_empty() || key.len() > KEY_LEN_MAX {
-                return Err(ValueError::Key { len: key.len() });
-            }
-            let limit = self.config.value_size_limit;
-            if value.len() > limit {
-                return Err(ValueError::TooLong { len: value.len(), limit });
-            }
             let others = known.iter().filter(|(other, _)| *other != key);
-            let len = others.map(|(key, value)| cost(key, Some(value))).sum::<usize>() + cost(key, Some(value));
-            let limit = self.config.values_size_limit;
-            if len > limit {
-                return Err(ValueError::TooMuch { len, limit });
-            }
+            check_value(&self.config, key, value, others.map(|(key, value)| cost(key, Some(value))).sum())?;
         }
         self.expiries.remove(key);
         if let Some(lifetime) = lifetime {
@@ -170,7 +190,7 @@ impl Serf {
             self.expiries.iter().filter(|(_, at)| **at <= now).map(|(key, _)| key.clone()).collect();
         for key in over {
             self.expiries.remove(&key);
-            if self.life() == Life::Alive {
+            if self.is_serving() {
                 self.publish(cx, swim, &key, None);
             }
         }
@@ -220,6 +240,18 @@ impl Serf {
             self.announced_until = now + REQUESTED_WITHIN;
         }
     }
+}
+
+/// Checks a value against the limits. `others` is the cost of the member's other values. Returns the cost of all.
+pub(crate) fn check_value(config: &Config, key: &str, value: &[u8], others: usize) -> Result<usize, ValueError> {
+    if key.is_empty() || key.len() > KEY_LEN_MAX {
+        return Err(ValueError::Key { len: key.len() });
+    }
+    if value.len() > config.value_size_limit {
+        return Err(ValueError::TooLong { len: value.len(), limit: config.value_size_limit });
+    }
+    let (len, limit) = (others + cost(key, Some(value)), config.values_size_limit);
+    if len > limit { Err(ValueError::TooMuch { len, limit }) } else { Ok(len) }
 }
 
 /// When our own values expire, by key. Values without a limited lifetime are not included.

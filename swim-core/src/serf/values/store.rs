@@ -20,6 +20,7 @@ use crate::swim::Swim;
 use crate::swim::anti_entropy::ranges::ReconciledSet;
 use crate::swim::dissemination::Outcome;
 use crate::swim::members::generation::{Succession, is_plausible};
+use crate::swim::protocol::STARTS_WITH_VALUES;
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::message;
@@ -70,6 +71,11 @@ impl Store {
 
     pub(in crate::serf) fn is_empty(&self) -> bool {
         self.published.is_empty()
+    }
+
+    /// Number of members of whose values we have heard.
+    pub(crate) fn owners(&self) -> usize {
+        self.published.len()
     }
 
     pub(crate) fn values(&self, id: MemberId) -> Values {
@@ -182,10 +188,28 @@ impl Records {
         self.values.wanted(roster, id)
     }
 
+    /// Whether we know that the current process of a member has values, but have none of them.
+    pub(crate) fn awaits_values(&self, roster: &Roster, id: MemberId) -> bool {
+        (starts_with_values(roster, id) || self.lacks_values(id)) && !self.has_values(roster, id)
+    }
+
+    /// Whether we have values of the current process of a member. The first that are accepted are always all of them.
+    pub(crate) fn has_values(&self, roster: &Roster, id: MemberId) -> bool {
+        self.values.published.get(&id).is_some_and(|published| {
+            let succession = Succession::of(roster.generation(id), Generation(published.generation));
+            published.generation > 0 && matches!(succession, Succession::Same | Succession::Unknown)
+        })
+    }
+
     /// Whether others know changes of a member's values that we do not know.
     pub(crate) fn lacks_values(&self, id: MemberId) -> bool {
         self.values.published.get(&id).is_some_and(Published::lacks)
     }
+}
+
+/// Whether a member announces that it has had values from its start.
+pub(crate) fn starts_with_values(roster: &Roster, id: MemberId) -> bool {
+    roster.versions(id).features & STARTS_WITH_VALUES != 0
 }
 
 /// The values of the live members, as a set that can be compared with that of another member.

@@ -103,6 +103,11 @@ impl Pings {
         self.outcomes.pop_front()
     }
 
+    /// Whether the application has asked for the ping with this number.
+    pub(crate) fn is_commanded(&self, seq: SequenceNumber) -> bool {
+        self.running.get(&seq).is_some_and(|ping| matches!(ping.purpose, PingPurpose::Command(_)))
+    }
+
     /// Whether a ping with this number has not been sent yet.
     pub(in crate::swim) fn is_waiting(&self, seq: SequenceNumber) -> bool {
         self.running.get(&seq).is_some_and(|ping| ping.sent.is_none())
