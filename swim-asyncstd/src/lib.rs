@@ -56,12 +56,12 @@ use swim_driver::{Listener, Runtime, Udp};
 
 pub use swim_driver::swim_core;
 pub use swim_driver::{
-    AnswerError, AskError, CommandError, Config, Coordinate, Delivery, EVENTS_MAX, ElectionProblem, Event, EventOrigin,
-    Events, ExchangeError, Generation, IoStats, JoinError, JoinErrorKind, Joined, Key, KeyReport, KeyText, KeysError,
-    LamportTime, LeaveError, Life, MESSAGE_BYTES_MAX, Member, MemberEvent, MessageError, Name, Options, PathReport,
-    PingError, Query, QueryAnswer, QueryId, Ring, RunError, SeedError, SeedFailure, SetTagsError, SetValueError,
-    StartError, Stats, Status, Summary, Tags, TraceOptions, Transport, UserEvent, UserEventError, ValueError, Values,
-    WEIGHT_MAX,
+    AnswerError, AskError, Change, CommandError, Config, Coordinate, Delivery, EVENTS_MAX, ElectionProblem, Event,
+    EventOrigin, Events, ExchangeError, Generation, IoStats, JoinError, JoinErrorKind, Joined, Key, KeyReport, KeyText,
+    KeysError, LamportTime, LeaveError, Life, MESSAGE_BYTES_MAX, Member, MemberEvent, MemberValue, MessageError, Name,
+    Options, PathReport, PingError, Query, QueryAnswer, QueryId, Ring, RunError, SeedError, SeedFailure, SetTagsError,
+    SetValueError, StartError, Stats, Status, Summary, Tags, TraceOptions, Transport, UserEvent, UserEventError,
+    ValueError, Values, WEIGHT_MAX,
 };
 #[cfg(feature = "tls-no-provider")]
 pub use swim_driver::{Tls, TlsError, rustls};

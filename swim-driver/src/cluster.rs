@@ -6,13 +6,13 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use futures_lite::future::or;
-use swim_core::PathReport;
 use swim_core::ids::LamportTime;
 use swim_core::node::input::{CommandError, Reply};
 use swim_core::node::trace::Traced;
 use swim_core::serf::direct::Delivery;
 use swim_core::serf::tags::Tags;
 use swim_core::serf::user_event::UserEvent;
+use swim_core::{Instant, PathReport};
 
 use crate::errors::{LeaveError, MessageError, PingError, SetTagsError, UserEventError};
 use crate::events::Events;
@@ -61,8 +61,8 @@ impl<R: Runtime> Cluster<R> {
     /// Binds the sockets and starts a node that knows no other member. Call [`join`](Self::join) or set
     /// [`Options::seeds`] to join a cluster.
     ///
-    /// Call this method on the runtime that should run the member's tasks. The method is cancel-safe, because it never
-    /// waits.
+    /// Call this method on the runtime that should run the member's tasks. The method is cancel-safe. It waits only to
+    /// resolve [`Options::advertise_host`].
     ///
     /// # Errors
     ///
@@ -185,12 +185,15 @@ impl<R: Runtime> Cluster<R> {
         self.join_as(seeds, replay, true).await
     }
 
-    /// Replaces [`Options::seeds`], for programs that find their seeds by other means than host names. An empty string
-    /// stands for seeds that have not been found yet. See the example of [`join_seeds`](Self::join_seeds).
+    /// Replaces [`Options::seeds`], for programs that find their seeds themselves. New ones are tried within about two
+    /// seconds. An empty string stands for seeds that have not been found yet. See the example of [`join_seeds`](Self::join_seeds).
     pub fn set_seeds<S: AsRef<str>>(&self, seeds: &[S]) {
         let shared = self.shared();
-        shared.names.replace(seeds.iter().map(|seed| seed.as_ref().to_owned()).collect());
+        let has_new_names = shared.names.replace(seeds.iter().map(|seed| seed.as_ref().to_owned()).collect());
         refresh::publish(shared, None);
+        if has_new_names && !shared.closed.is_raised() {
+            refresh::resolve(shared);
+        }
     }
 
     async fn join_as<S: AsRef<str>>(
@@ -528,13 +531,9 @@ impl<R: Runtime> Cluster<R> {
     /// # }
     /// ```
     pub async fn leave(&self) -> Result<(), LeaveError> {
-        let votes = self.shared().elections.resign(|| self.shared().runtime.now());
+        let resign = self.resign();
         let leave = |node: &mut Traced<Option<TraceSink>>, now| {
-            for (to, message) in votes {
-                // Tell each member that may have voted for this one that it can vote for a new leader immediately.
-                // Errors can be ignored, because the vote expires anyway.
-                let _ = node.send(now, to.as_bytes(), &message, Delivery::Datagram);
-            }
+            resign(node, now);
             Ok::<_, Infallible>(node.leave(now))
         };
         let outcome = match self.shared().run(leave).await {
@@ -547,6 +546,51 @@ impl<R: Runtime> Cluster<R> {
             snapshot.sync().await;
         }
         outcome.done.map_err(LeaveError::Command)
+    }
+
+    /// Tells the others that this member is about to leave, so that it can drain: finish its work, and get no new work.
+    /// It stays in the cluster until you call [`leave`](Self::leave). This cannot be undone.
+    ///
+    /// The others list the member as [`Leaving`](crate::Status::Leaving), and [`Watch::without_leaving`] leaves it out.
+    /// Events, queries, messages and values work as before. The member ceases to take part in elections, and cannot
+    /// join or change its tags. If it fails now, it counts as left.
+    ///
+    /// [`Watch::without_leaving`]: crate::Watch::without_leaving
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// # let (signal, requests_finished) = (async {}, async {});
+    /// let drained = async {
+    ///     signal.await;
+    ///     cluster.announce_leave();
+    ///     requests_finished.await;
+    /// };
+    /// cluster.run_until(drained).await?; // then leaves and shuts down
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn announce_leave(&self) {
+        let resign = self.resign();
+        self.shared().call(|node, now| {
+            resign(node, now);
+            node.announce_leave(now);
+        });
+    }
+
+    /// Ceases to lead. The result tells each member that may have voted for this one that it can vote anew.
+    fn resign(&self) -> impl FnOnce(&mut Traced<Option<TraceSink>>, Instant) {
+        let votes = self.shared().elections.resign(|| self.shared().runtime.now());
+        |node, now| {
+            for (to, message) in votes {
+                // Errors can be ignored, because the vote expires anyway.
+                let _ = node.send(now, to.as_bytes(), &message, Delivery::Datagram);
+            }
+        }
     }
 
     /// Sends what the member has accepted, for at most a second, and then stops it without leaving the cluster. The

@@ -108,7 +108,7 @@ fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
         }
         let resolve = guarded.node.poll_resolve();
         let node = guarded.node.node();
-        (resolve, Changes::count(node.stats()), node.has_lost_name())
+        (resolve, Changes::count(node.stats()) + node.status_changes(), node.has_lost_name())
     });
     if resolve {
         refresh::resolve(shared);
@@ -119,6 +119,9 @@ fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
     events.retain(|(event, _)| !shared.elections.take(event));
     let is_change = events.iter().any(|(event, _)| Changes::is_change(event));
     let is_name_lost = is_name_lost(events.iter().map(|(event, _)| event), has_lost_name);
+    if events.iter().any(|(event, _)| matches!(event, Event::KeyringChanged { .. } | Event::Missed { .. })) {
+        shared.keyring_changed.notify(1);
+    }
     // Publish events before waking the calls that wait for replies: when a join returns, the events that it has caused
     // must already be in the event queues.
     shared.consumers.publish(&mut events);

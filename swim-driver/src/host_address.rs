@@ -8,7 +8,6 @@ use futures_lite::future::or;
 use swim_core::Network;
 
 use crate::bind::own_address;
-use crate::lock::lock;
 use crate::runtime::Runtime;
 use crate::shared::Shared;
 
@@ -28,11 +27,7 @@ pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>, host: Vec<IpAddr>
         // Listing the addresses takes milliseconds on Windows, and on hosts with many containers.
         pause = shared.runtime.now().saturating_duration_since(began).saturating_mul(1000).clamp(PAUSE, PAUSE_MAX);
         if let Some(ip) = choice.revise(host) {
-            shared.call(|node, now| {
-                if node.set_advertise(now, SocketAddr::new(ip, shared.bound.port())).is_ok() {
-                    *lock(&shared.advertised) = node.node().config().advertise;
-                }
-            });
+            shared.set_advertise(SocketAddr::new(ip, shared.bound.port()));
         }
     }
 }

@@ -4,6 +4,7 @@ use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use core::pin::Pin;
 use core::task::Poll;
+use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
@@ -173,7 +174,8 @@ impl Seeds {
     /// looked up at a time. A name that is given twice is looked up once.
     pub(crate) async fn resolve<R: Runtime, S: AsRef<str>>(shared: &Shared<R>, seeds: &[S]) -> Self {
         let names: BTreeSet<&str> = seeds.iter().flat_map(|seed| parts(seed.as_ref())).collect();
-        let lookups = names.iter().map(|name| resolve(shared, name));
+        let lookups =
+            names.iter().map(|name| look_up(&shared.runtime, name, shared.names.default_port, shared.finish_timeout));
         let found: Found<'_> = names.iter().copied().zip(all(lookups, LOOKUPS_MAX).await).collect();
         let own = shared.own_addresses();
         let seeds = seeds.iter().map(AsRef::as_ref);
@@ -371,16 +373,21 @@ fn targets(found: &Found<'_>, own: &OwnAddresses, seed: &str) -> Result<Vec<Targ
     }
 }
 
-async fn resolve<R: Runtime>(shared: &Shared<R>, text: &str) -> Result<Vec<SocketAddr>, SeedError> {
-    let (host, port) = parse(text, shared.names.default_port).map_err(SeedError::Syntax)?;
+/// The addresses of `host[:port]`.
+pub(crate) async fn look_up<R: Runtime>(
+    runtime: &R,
+    text: &str,
+    default_port: u16,
+    patience: Duration,
+) -> Result<Vec<SocketAddr>, SeedError> {
+    let (host, port) = parse(text, default_port).map_err(SeedError::Syntax)?;
     if let Ok(ip) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }
-    let resolving = async { shared.runtime.resolve(host, port).await.map_err(|error: io::Error| error.to_string()) };
+    let resolving = async { runtime.resolve(host, port).await.map_err(|error: io::Error| error.to_string()) };
     // A resolver may take minutes to give up on its name servers, so limit the time.
-    let patience = shared.finish_timeout;
     let overdue = async {
-        shared.runtime.sleep_until(shared.after(patience)).await;
+        runtime.sleep_until(runtime.now() + patience).await;
         Err(format!("no answer within {patience:?}"))
     };
     or(resolving, overdue).await.map_err(SeedError::Resolve)

@@ -247,6 +247,8 @@ impl<'a, R: Runtime> Keys<'a, R> {
     /// would have only the old keys and could not communicate with the others. See
     /// [`Node::keyring_stored`](swim_core::Node::keyring_stored).
     ///
+    /// This is for keys that are kept elsewhere than in [`Options::keyring_file`](crate::Options::keyring_file).
+    ///
     /// # Examples
     ///
     /// ```

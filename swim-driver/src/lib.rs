@@ -43,10 +43,14 @@
 //! ```text
 //! cluster, views     the handle: what an application can do, and what it can look at
 //! watch, serve       the handle: waiting for changes of the members, and for the end
+//! synced, change     waiting until a join is complete; the differences between two lists of members
 //! values             publishing values about this member
 //! ring               divides keys among the members
 //! leader, election   elects one member that leads
 //! start              sockets, files, the node, then the tasks
+//! settings           refuses settings that cannot work
+//! keyring_file       reads the keys, and writes them when they change
+//! advertise_host     resolves the host name to advertise
 //! tasks              counts tasks and threads, so that a cluster knows when it has ended
 //!
 //! drive              the loop: sends, waits (readable, due, called), receives, then handles due timers
@@ -68,40 +72,15 @@
 //!
 //! # Logs
 //!
-//! The protocol logs `tracing` events that have a name and fields, but no message. Many formatters leave out the name.
-//! This subscriber prints the name, too, as in `INFO member_failed member=web-2 ip=10.0.0.8`:
+//! The protocol logs `tracing` events with the target `swim`. Each has a stable name, fields, and a message that ends
+//! with the name, so any subscriber will do. `tracing_subscriber::fmt::init()` prints:
 //!
-//! ```
-//! use std::fmt::Debug;
-//! use tracing::field::Field;
-//! use tracing::span::{Attributes, Id, Record};
-//! use tracing::{Event, Level, Metadata, Subscriber};
-//!
-//! struct Print;
-//!
-//! impl Subscriber for Print {
-//!     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-//!         metadata.target().starts_with("swim") && *metadata.level() <= Level::INFO
-//!     }
-//!     fn event(&self, event: &Event<'_>) {
-//!         let mut line = format!("{} {}", event.metadata().level(), event.metadata().name());
-//!         event.record(&mut |field: &Field, value: &dyn Debug| line += &format!(" {field}={value:?}"));
-//!         eprintln!("{line}");
-//!     }
-//!     fn new_span(&self, _: &Attributes<'_>) -> Id {
-//!         Id::from_u64(1)
-//!     }
-//!     fn record(&self, _: &Id, _: &Record<'_>) {}
-//!     fn record_follows_from(&self, _: &Id, _: &Id) {}
-//!     fn enter(&self, _: &Id) {}
-//!     fn exit(&self, _: &Id) {}
-//! }
-//!
-//! tracing::subscriber::set_global_default(Print).expect("no other subscriber is set");
+//! ```text
+//! INFO swim: a member has failed (member_failed) member=web-2 ip=10.0.0.8
 //! ```
 //!
-//! A subscriber must not call methods of [`Cluster`]: the member logs while it is locked, so the call would never
-//! return.
+//! A subscriber must not call methods of [`Cluster`], and neither must an [admission function](swim_core::Admission):
+//! both run while the member is locked. Such a call panics with a message that says so, and the member stops.
 //!
 //! # Features
 //!
@@ -109,14 +88,19 @@
 //! provider of cryptography takes `tls-no-provider` instead, because rustls has no default if two are compiled in.
 //!
 //! With the feature `metrics`, a member publishes every counter of [`swim_core::stats::Stats`] and [`IoStats`], and the
-//! gauges of [`swim_core::node::Summary`], through the crate `metrics` every ten seconds. The names begin with `swim_`,
-//! and the label `node` is the name of the member. If two members in one process have the same name, for example in
+//! gauges of [`swim_core::node::Summary`], through the crate `metrics` every ten seconds. They have the names, labels
+//! and descriptions that the agent serves to Prometheus, such as `swim_member_events_total{kind="join"}`, so the same
+//! alerts work. Most are also published under the names of their fields, such as `swim_member_joins`.
+//!
+//! The label `node` is the name of the member. If two members in one process have the same name, for example in
 //! different clusters, their counters are added up, and their gauges overwrite each other. Install the recorder of the
 //! crate `metrics` before starting members, or their first counts are lost.
 
+mod advertise_host;
 mod backoff;
 mod bind;
 mod cancel;
+mod change;
 mod clock;
 mod cluster;
 #[cfg(feature = "conformance")]
@@ -128,6 +112,7 @@ mod errors;
 mod events;
 mod host_address;
 mod join;
+mod keyring_file;
 mod keys;
 mod latch;
 mod lock;
@@ -150,10 +135,12 @@ mod run_until;
 mod runtime;
 mod seeds;
 mod sender;
+mod settings;
 mod shared;
 mod snapshot;
 mod start;
 mod streams;
+mod synced;
 mod tasks;
 #[cfg(test)]
 mod testing;
@@ -166,6 +153,7 @@ mod views;
 mod waiters;
 mod watch;
 
+pub use crate::change::{Change, MemberValue};
 pub use crate::cluster::Cluster;
 pub use crate::election::participants::ElectionProblem;
 pub use crate::election::task::Leader;

@@ -19,10 +19,15 @@ impl Changes {
         self.version.load(Ordering::Acquire)
     }
 
-    /// How many times a member has joined, left, failed, restarted or changed its tags, whether or not the node has
-    /// reported an event for it.
+    /// How many times a member has joined, left, failed, restarted, or changed its tags or values, whether or not the
+    /// node has reported an event for it.
     pub(crate) fn count(stats: &Stats) -> u64 {
-        stats.member_joins + stats.member_leaves + stats.member_failures + stats.member_updates + stats.member_restarts
+        stats.member_joins
+            + stats.member_leaves
+            + stats.member_failures
+            + stats.member_updates
+            + stats.member_restarts
+            + stats.values_received
     }
 
     /// Whether the event may stand for a change. `Missed` does, because it may replace events about members.
@@ -32,7 +37,7 @@ impl Changes {
 
     /// Counts a change if the member list may have changed since the last call. The events alone, of which one
     /// `is_change`, do not show this, because a node that coalesces its events reports some changes late or never. So
-    /// `counted` must be the current result of [`count`](Self::count).
+    /// `counted` must include the current result of [`count`](Self::count).
     pub(crate) fn note(&self, counted: u64, is_change: bool) {
         if self.counted.swap(counted, Ordering::Relaxed) != counted || is_change {
             self.version.fetch_add(1, Ordering::Release);

@@ -20,6 +20,7 @@ use crate::trace::TraceOptions;
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let mut options = Options::lan("web-1", "127.0.0.1:0".parse()?);
 /// options.config.tags.insert("role", "web");
+/// options.config.values.insert("shards".into(), "1-9".into());
 /// options.config.wire.keyring.add(Key::new(&[7; 32])?)?; // use a random key in production
 /// options.snapshot = Some(std::env::temp_dir().join(format!("web-1-{}.snapshot", std::process::id())));
 /// # let path = options.snapshot.clone().expect("just set");
@@ -60,6 +61,10 @@ pub struct Options {
     /// this is `None`, the member advertises the address on which it listens. If that is unspecified (`0.0.0.0`), it
     /// advertises an address of this host, preferably a private one, and changes to another one when the host loses it.
     pub advertise: Option<SocketAddr>,
+    /// A host name, as `host` or `host:port`, whose address is advertised in place of [`advertise`](Self::advertise).
+    /// The default port is the one on which this member listens. The member does not start unless the name can be
+    /// resolved. It resolves the name again every ten seconds, and follows it to a new address.
+    pub advertise_host: Option<String>,
     /// Seeds that this member joins on its own, in the format of [`join`](crate::Cluster::join). Their names are
     /// resolved in the background, at the start and again later. A seed address at which there is no known member is
     /// tried after about a second and then less and less often, down to once per `config.serf.heal_interval_max`. So
@@ -81,6 +86,14 @@ pub struct Options {
     /// The snapshot file, in which this member keeps a list of the other members, so that it can rejoin them after a
     /// restart. The file is created if it is missing. Each member needs its own file.
     pub snapshot: Option<PathBuf>,
+    /// The file in which this member keeps its encryption keys, so that it has the current ones after a restart. The
+    /// format is the agent's: a JSON list of keys in base64, the primary one first, of at most 64 KiB.
+    ///
+    /// If the file exists, its keys replace those in `config.wire.keyring`. If not, it is created with these, and there
+    /// must be at least one. After each [change of the keys](crate::Keys), the member replaces the file atomically,
+    /// with one that only its owner can read, before it confirms the change. A file that is not a keyring is never
+    /// overwritten.
+    pub keyring_file: Option<PathBuf>,
     /// Whether to rejoin the members in the snapshot even if this member called [`leave`](crate::Cluster::leave) before
     /// the restart.
     pub rejoin_after_leave: bool,
@@ -132,10 +145,12 @@ impl Options {
             config,
             bind,
             advertise: None,
+            advertise_host: None,
             seeds: Vec::new(),
             seed: None,
             trace: None,
             snapshot: None,
+            keyring_file: None,
             rejoin_after_leave: false,
             #[cfg(feature = "tls-no-provider")]
             tls: None,
@@ -146,7 +161,18 @@ impl Options {
 impl fmt::Debug for Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Leave out `seed`, the seed of the random numbers, because the nonces can be computed from it.
-        let Self { config, bind, advertise, seeds, trace, snapshot, rejoin_after_leave, .. } = self;
+        let Self {
+            config,
+            bind,
+            advertise,
+            advertise_host,
+            seeds,
+            trace,
+            snapshot,
+            keyring_file,
+            rejoin_after_leave,
+            ..
+        } = self;
         let mut options = f.debug_struct("Options");
         #[cfg(feature = "tls-no-provider")]
         if let Some(tls) = &self.tls {
@@ -156,9 +182,11 @@ impl fmt::Debug for Options {
             .field("config", config)
             .field("bind", bind)
             .field("advertise", advertise)
+            .field("advertise_host", advertise_host)
             .field("seeds", seeds)
             .field("trace", trace)
             .field("snapshot", snapshot)
+            .field("keyring_file", keyring_file)
             .field("rejoin_after_leave", rejoin_after_leave)
             .finish_non_exhaustive()
     }
@@ -198,6 +226,10 @@ pub enum StartError {
     /// The settings or the files of TLS cannot be used.
     #[cfg(feature = "tls-no-provider")]
     Tls(crate::TlsError),
+    /// [`Options::advertise_host`] could not be resolved to a usable address.
+    AdvertiseHost(String, io::Error),
+    /// The keyring file could not be read or created.
+    KeyringFile(PathBuf, io::Error),
 }
 
 impl fmt::Display for StartError {
@@ -210,6 +242,8 @@ impl fmt::Display for StartError {
             Self::Config(error) => error.fmt(f),
             Self::Trace(path, error) => write!(f, "cannot create trace file {}: {error}", path.display()),
             Self::Snapshot(path, error) => write!(f, "cannot open snapshot file {}: {error}", path.display()),
+            Self::AdvertiseHost(name, error) => write!(f, "cannot advertise {name}: {error}"),
+            Self::KeyringFile(path, error) => write!(f, "cannot use keyring file {}: {error}", path.display()),
             Self::Random => f.write_str("the operating system gave no random numbers"),
             Self::Runtime(error) => write!(f, "no runtime: {error}"),
             #[cfg(feature = "tls-no-provider")]
@@ -223,6 +257,7 @@ impl core::error::Error for StartError {
         match self {
             Self::Bind { source, .. } => Some(source),
             Self::Trace(_, error) | Self::Snapshot(_, error) | Self::Runtime(error) => Some(error),
+            Self::AdvertiseHost(_, error) | Self::KeyringFile(_, error) => Some(error),
             Self::Config(_) | Self::Advertise | Self::Random => None,
             #[cfg(feature = "tls-no-provider")]
             Self::Tls(_) => None,

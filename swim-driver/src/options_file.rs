@@ -24,15 +24,20 @@ struct File {
     #[serde(default)]
     preset: Preset,
     bind: Option<SocketAddr>,
-    advertise: Option<SocketAddr>,
+    /// An address, or a host name as in `advertise_host`.
+    advertise: Option<String>,
+    advertise_host: Option<String>,
     #[serde(default)]
     seeds: Vec<String>,
     snapshot: Option<PathBuf>,
+    keyring_file: Option<PathBuf>,
     #[serde(default)]
     rejoin_after_leave: bool,
     trace: Option<PathBuf>,
     #[serde(default)]
     tags: BTreeMap<String, String>,
+    #[serde(default)]
+    values: BTreeMap<String, String>,
     #[serde(default)]
     keys: Keys,
     zone: Option<String>,
@@ -88,9 +93,11 @@ impl File {
             Preset::Local => Options::local,
         };
         let mut options = preset(self.name, self.bind.unwrap_or(SocketAddr::from(([0; 4], PORT))));
-        options.advertise = self.advertise;
+        options.advertise = self.advertise.as_ref().and_then(|text| text.parse().ok());
+        options.advertise_host = self.advertise_host.or(self.advertise.filter(|_| options.advertise.is_none()));
         options.seeds = self.seeds;
         options.snapshot = self.snapshot;
+        options.keyring_file = self.keyring_file;
         options.rejoin_after_leave = self.rejoin_after_leave;
         // A service restarts with the same configuration file, so the trace of its previous run must not prevent the
         // start.
@@ -99,6 +106,7 @@ impl File {
         options.tls.clone_from(&self.tls);
         let config = &mut options.config;
         config.tags = self.tags.into_iter().collect();
+        config.values = self.values.into_iter().map(|(key, value)| (key, value.into())).collect();
         config.zone = self.zone;
         config.adopt_wire = self.adopt_wire.unwrap_or(config.adopt_wire);
         config.transport = self.transport.unwrap_or(config.transport);
@@ -221,6 +229,16 @@ mod tests {
         config.serf.reconnect_timeout = Duration::from_secs(9000);
         config.serf.user_event_size_limit = 1000;
         assert_eq!(format!("{options:?}"), format!("{same:?}"));
+    }
+
+    #[test]
+    fn values_a_keyring_file_and_a_host_name() {
+        let file = json!({ "name": "a", "advertise": "a.example:7", "keyring_file": "keys", "values": { "k": "v" } });
+        let options = read(file).unwrap();
+        assert_eq!((options.advertise, options.advertise_host.as_deref()), (None, Some("a.example:7")));
+        assert_eq!((options.keyring_file, &*options.config.values["k"]), (Some("keys".into()), &b"v"[..]));
+        let options = read(json!({ "name": "a", "advertise": "10.0.0.7:0" })).unwrap();
+        assert_eq!((options.advertise, options.advertise_host), ("10.0.0.7:0".parse().ok(), None));
     }
 
     #[test]

@@ -20,7 +20,7 @@ use crate::clock::Clock;
 use crate::election::task::Elections;
 use crate::events::Consumers;
 use crate::latch::Latch;
-use crate::lock::lock;
+use crate::lock::{lock, lock_node};
 use crate::mailbox::Mailboxes;
 use crate::member_version::Changes;
 use crate::refusal::Refusals;
@@ -41,6 +41,8 @@ pub(crate) struct Shared<R> {
     /// Notified when the main loop finds more datagrams in the socket than it reads at once.
     pub(crate) backlog: Signal,
     pub(crate) changes: Changes,
+    /// Notified when the keys may have changed.
+    pub(crate) keyring_changed: Signal,
     pub(crate) elections: Elections,
     /// Raised when another member has taken over this member's name.
     pub(crate) name_lost: Latch,
@@ -66,7 +68,7 @@ pub(crate) struct Shared<R> {
 }
 
 /// Longer than any process runs, but short enough to be added to a clock's time without overflow.
-const FOREVER: Duration = Duration::from_secs(u32::MAX as u64);
+pub(crate) const FOREVER: Duration = Duration::from_secs(u32::MAX as u64);
 
 /// How long a shutdown may go on sending.
 const DRAIN_MAX: Duration = Duration::from_secs(1);
@@ -106,6 +108,7 @@ impl<R: Runtime> Shared<R> {
             called: Signal::new(),
             backlog: Signal::new(),
             changes: Changes::default(),
+            keyring_changed: Signal::new(),
             elections: Elections::default(),
             name_lost: Latch::default(),
             closed: Latch::default(),
@@ -138,7 +141,7 @@ impl<R: Runtime> Shared<R> {
     }
 
     pub(crate) fn read<T>(&self, look: impl FnOnce(&Node) -> T) -> T {
-        look(lock(&self.guarded).node.node())
+        look(lock_node(&self.guarded).node.node())
     }
 
     /// Calls the closure with the node, and wakes the driver's main loop, which takes the node's output. `None` if this
@@ -152,7 +155,7 @@ impl<R: Runtime> Shared<R> {
     /// Gives `call` access to the node, the waiters and the mailboxes, all under one lock. Reads the clock under the
     /// same lock, so that time never goes back between calls.
     pub(crate) fn with_all<T>(&self, call: impl FnOnce(&mut Guarded, Instant) -> T) -> T {
-        let mut guarded = lock(&self.guarded);
+        let mut guarded = lock_node(&self.guarded);
         let now = self.now();
         call(&mut guarded, now)
     }
@@ -169,6 +172,15 @@ impl<R: Runtime> Shared<R> {
 
     pub(crate) fn advertised(&self) -> SocketAddr {
         *lock(&self.advertised)
+    }
+
+    /// Advertises another address, unless the node refuses it.
+    pub(crate) fn set_advertise(&self, address: SocketAddr) {
+        self.call(|node, now| {
+            if node.set_advertise(now, address).is_ok() {
+                *lock(&self.advertised) = node.node().config().advertise;
+            }
+        });
     }
 
     pub(crate) fn own_addresses(&self) -> OwnAddresses {
@@ -190,7 +202,7 @@ impl<R: Runtime> Shared<R> {
     ) -> Result<Outcome, CommandFailure<E>> {
         let command = Command { shared: self, id: self.command(Wanted::Outcome, call)? };
         let outcome = poll_fn(|cx| {
-            let (outcome, _old) = lock(&self.guarded).waiters.poll_outcome(command.id, cx);
+            let (outcome, _old) = lock_node(&self.guarded).waiters.poll_outcome(command.id, cx);
             outcome
         });
         outcome.await.ok_or(CommandFailure::Stopped)
@@ -218,13 +230,13 @@ impl<R: Runtime> Shared<R> {
 
     /// The next reply to a command sent with [`Wanted::EachReply`]; `None` after the last reply.
     pub(crate) fn poll_reply(&self, id: CommandId, cx: &Context<'_>) -> Poll<Option<Reply>> {
-        let (reply, _old) = lock(&self.guarded).waiters.poll_reply(id, cx);
+        let (reply, _old) = lock_node(&self.guarded).waiters.poll_reply(id, cx);
         reply
     }
 
     /// Discards the replies to the command `id`, including those that have not arrived yet.
     pub(crate) fn forget(&self, id: CommandId) {
-        let _waker = lock(&self.guarded).waiters.remove(id);
+        let _waker = lock_node(&self.guarded).waiters.remove(id);
     }
 
     /// Begins a shutdown. The main loop stops this member when the node has sent what it has accepted.

@@ -1,22 +1,28 @@
 //! Starts a member: binds the sockets, opens the files, creates the node, and then starts the tasks.
 
+use core::time::Duration;
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use swim_core::Config;
 use swim_core::node::trace::Traced;
 use swim_core::serf::snapshot::Record;
 
+use crate::advertise_host;
 use crate::bind::{self, Bound};
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::drive::drive;
 use crate::host_address;
 use crate::join::Seeds;
+use crate::keyring_file;
 use crate::options::{Options, PORT, StartError};
 use crate::overflow;
 use crate::runtime::Runtime;
 use crate::seeds::refresh;
-use crate::shared::Shared;
+use crate::settings;
+use crate::shared::{FOREVER, Shared};
 use crate::snapshot::{Opened, SnapshotFile};
 use crate::streams::accept;
 use crate::tasks::{StopGuard, TaskGuard};
@@ -24,7 +30,19 @@ use crate::trace::{Files, Trace, TraceSink};
 
 /// See [`Cluster::start`].
 pub(crate) async fn start<R: Runtime>(options: Options) -> Result<Cluster<R>, StartError> {
-    let Options { mut config, bind, advertise, seeds, seed, trace, snapshot, rejoin_after_leave, .. } = options;
+    let Options {
+        mut config,
+        bind,
+        mut advertise,
+        advertise_host,
+        seeds,
+        seed,
+        trace,
+        snapshot,
+        keyring_file,
+        rejoin_after_leave,
+        ..
+    } = options;
     #[cfg(feature = "tls-no-provider")]
     let tls =
         options.tls.map(|tls| crate::tls::Endpoint::new(tls, &mut config)).transpose().map_err(StartError::Tls)?;
@@ -32,11 +50,22 @@ pub(crate) async fn start<R: Runtime>(options: Options) -> Result<Cluster<R>, St
     // With port 0, this member gets any free port, but its seeds probably listen on the usual one.
     let default_port = if bind.port() == 0 { PORT } else { bind.port() };
     let Bound { udp: socket, tcp: listener, address } = bind::bind(&runtime, bind, config.transport).await?;
+    if let Some(name) = &advertise_host {
+        // A timeout of zero is refused below, with a better message.
+        let patience = config.swim.stream_timeout.clamp(Duration::from_secs(1), FOREVER);
+        let found = advertise_host::resolve(&runtime, name, address, patience).await;
+        advertise = Some(found.map_err(|error| StartError::AdvertiseHost(name.clone(), error))?[0]);
+    }
     let host = (advertise.is_none() && address.ip().is_unspecified()).then(|| runtime.host_addresses());
     config.advertise = bind::advertise(advertise, address, || host.clone().unwrap_or_default())?;
     config.serf.snapshot = snapshot.is_some();
     config.serf.rejoin_after_leave = rejoin_after_leave;
     config.validate()?;
+    settings::check(&config)?;
+    if let Some(path) = &keyring_file {
+        take_keyring_file(&mut config, path, snapshot.as_deref())
+            .map_err(|error| StartError::KeyringFile(path.clone(), error))?;
+    }
     let seed = match seed {
         Some(seed) => seed,
         None => fresh_seed(&runtime)?,
@@ -102,6 +131,12 @@ pub(crate) async fn start<R: Runtime>(options: Options) -> Result<Cluster<R>, St
     if socket.is_some() {
         overflow::start(&shared);
     }
+    if let Some(path) = keyring_file {
+        shared.spawn(|shared| keyring_file::keep(shared, path));
+    }
+    if let Some(name) = advertise_host {
+        shared.spawn(|shared| advertise_host::follow(shared, name));
+    }
     if let Some(host) = host {
         shared.spawn(|shared| host_address::follow(shared, host));
     }
@@ -123,6 +158,19 @@ pub(crate) async fn start<R: Runtime>(options: Options) -> Result<Cluster<R>, St
     #[cfg(feature = "metrics")]
     shared.spawn(crate::metrics::publish_until_stopped);
     Ok(cluster)
+}
+
+/// Takes the keys from the file, or creates it with those of `config`.
+fn take_keyring_file(config: &mut Config, path: &Path, snapshot: Option<&Path>) -> io::Result<()> {
+    match keyring_file::read(path)? {
+        Some(keyring) => config.wire.keyring = keyring,
+        None => keyring_file::write(path, &config.wire.keyring)?,
+    }
+    if snapshot.and_then(|snapshot| snapshot.canonicalize().ok()) == Some(path.canonicalize()?) {
+        return Err(io::Error::other("it is also the snapshot file"));
+    }
+    config.serf.keyring_stored = true;
+    config.validate().map_err(io::Error::other)
 }
 
 /// Uses the last wire format that the snapshot names, if there is one, and turns `adopt_wire` off. Without this, if all

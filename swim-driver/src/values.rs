@@ -13,7 +13,7 @@ impl<R: Runtime> Cluster<R> {
     /// reaches all members within milliseconds.
     ///
     /// An earlier value with this key is replaced. Values are lost when this member stops, so publish them again after
-    /// a restart. Each may be up to 1 KiB long, and all of them together 64 KiB; see `serf.value_size_limit` and
+    /// a restart, best in [`Config::values`](swim_core::Config::values). Each may be up to 1 KiB long, and all of them together 64 KiB; see `serf.value_size_limit` and
     /// `serf.values_size_limit`.
     ///
     /// # Errors

@@ -9,13 +9,14 @@ use event_listener::listener;
 use futures_lite::future::or;
 use swim_core::serf::member::{Member, MemberInfo, Status};
 
+use crate::change::{self, Change, MemberValue, is_same};
 use crate::cluster::Cluster;
 use crate::runtime::Runtime;
 use crate::shared::Shared;
 
 impl<R: Runtime> Cluster<R> {
     /// Watches which members are alive. Use this instead of [`events`](Self::events) if you need the current members
-    /// and not the individual changes.
+    /// or values, or want to keep something in step with them.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};
@@ -66,9 +67,17 @@ impl<R: Runtime> Cluster<R> {
 /// There is no queue that could fill up. A slow reader skips intermediate lists, but always gets the latest one. In a
 /// large cluster that changes all the time, a fast reader skips some lists as well, because copying a list blocks the
 /// member for a moment. The next list then arrives up to a second late. A `Watch` does not keep the member running.
+///
+/// A member that starts with [values](swim_core::Config::values) is listed only when these have arrived.
+///
+/// [`changed`](Self::changed), [`changes`](Self::changes) and [`value_changes`](Self::value_changes) all advance the
+/// same list, so use one `Watch` for each.
 pub struct Watch<R: Runtime> {
     shared: Arc<Shared<R>>,
     is_wanted: Box<dyn Fn(&MemberInfo) -> bool + Send + Sync>,
+    with_leaving: bool,
+    /// Whether members are listed before their initial values have arrived.
+    with_incomplete: bool,
     members: Vec<MemberInfo>,
     /// The version of the member list that `members` was taken from; `None` before the first call to `changed`.
     seen: Option<u64>,
@@ -79,7 +88,7 @@ pub struct Watch<R: Runtime> {
 /// The outcome of [`Watch::refresh`].
 pub(crate) enum Refreshed {
     /// The list has changed.
-    New,
+    New { old: Vec<MemberInfo> },
     /// The list is the same as before.
     Same,
     /// The list may have changed, but will not be copied before this time.
@@ -89,7 +98,28 @@ pub(crate) enum Refreshed {
 impl<R: Runtime> Watch<R> {
     pub(crate) fn new(shared: Arc<Shared<R>>) -> Self {
         let next = shared.runtime.now();
-        Self { shared, is_wanted: Box::new(|_| true), members: Vec::new(), seen: None, next }
+        Self {
+            shared,
+            is_wanted: Box::new(|_| true),
+            with_leaving: true,
+            with_incomplete: false,
+            members: Vec::new(),
+            seen: None,
+            next,
+        }
+    }
+
+    pub(crate) fn with_incomplete(mut self) -> Self {
+        self.with_incomplete = true;
+        self
+    }
+
+    /// Leaves out the members that have [announced their leave](Cluster::announce_leave), so that they get no new work.
+    /// Otherwise they are listed until they have left.
+    #[must_use]
+    pub fn without_leaving(mut self) -> Self {
+        self.with_leaving = false;
+        self
     }
 
     /// Watches only those members for which `is_wanted` returns true.
@@ -119,12 +149,85 @@ impl<R: Runtime> Watch<R> {
     ///
     /// Cancel-safe: a change that was not reported is reported by the next call.
     pub async fn changed(&mut self) -> bool {
+        self.advance().await.is_some()
+    }
+
+    /// Like [`changed`](Self::changed), but returns what has changed, or `None` if this member has stopped.
+    ///
+    /// The first call returns a snapshot immediately, in which every member is [`Added`](Change::Added). Each later one
+    /// returns the differences from the call before. So if you apply them all, you always have the current members,
+    /// however slowly you read. Changes that are undone between two calls are not reported.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// use swim_tokio::Change;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// let mut peers = cluster.watch().without_leaving();
+    /// # cluster.shutdown().await;
+    /// while let Some(changes) = peers.changes().await {
+    ///     for change in changes {
+    ///         match change {
+    ///             Change::Added(member) => println!("connect to {}", member.address),
+    ///             Change::Changed { old, new } => println!("{} was at {}, is at {}", new.name, old.address, new.address),
+    ///             Change::Removed(member) => println!("disconnect from {}", member.address),
+    ///         }
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn changes(&mut self) -> Option<Vec<Change<MemberInfo>>> {
+        self.differences(change::of_members).await
+    }
+
+    /// Like [`changes`](Self::changes), for the values of the watched members whose keys begin with `prefix`. Pass the
+    /// same prefix each time. When a member is gone, its values are [`Removed`](Change::Removed).
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// use swim_tokio::Change;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// cluster.set("shard/1", "open")?;
+    /// let mut shards = cluster.watch();
+    /// let snapshot = shards.value_changes("shard/").await.expect("the member runs");
+    /// assert!(matches!(&snapshot[..], [Change::Added(shard)] if shard.key == "shard/1"));
+    ///
+    /// cluster.set("shard/1", "closed")?;
+    /// let changes = shards.value_changes("shard/").await.expect("the member runs");
+    /// assert!(matches!(&changes[..], [Change::Changed { new, .. }] if new.value == b"closed"));
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn value_changes(&mut self, prefix: &str) -> Option<Vec<Change<MemberValue>>> {
+        self.differences(|old, new| change::of_values(old, new, prefix)).await
+    }
+
+    /// Waits until `compare` finds differences between an old and a new list. The first call does not wait.
+    async fn differences<T>(&mut self, compare: impl Fn(&[MemberInfo], &[MemberInfo]) -> Vec<T>) -> Option<Vec<T>> {
+        let is_first = self.seen.is_none();
+        loop {
+            let old = self.advance().await?;
+            let found = compare(&old, &self.members);
+            if is_first || !found.is_empty() {
+                return Some(found);
+            }
+        }
+    }
+
+    /// Waits for a new list, and returns the one that it replaces.
+    async fn advance(&mut self) -> Option<Vec<MemberInfo>> {
         let shared = self.shared.clone();
         loop {
             listener!(shared.changes.signal => changed);
             match self.refresh() {
-                Refreshed::New => return true,
-                Refreshed::Same if shared.stopping.is_raised() => return false,
+                Refreshed::New { old } => return Some(old),
+                Refreshed::Same if shared.stopping.is_raised() => return None,
                 Refreshed::Same => or(shared.stopping.wait(), changed).await,
                 Refreshed::NotBefore(next) => or(shared.stopping.wait(), shared.runtime.sleep_until(next)).await,
             }
@@ -142,24 +245,21 @@ impl<R: Runtime> Watch<R> {
         if started < self.next && !self.shared.stopping.is_raised() {
             return Refreshed::NotBefore(self.next);
         }
-        // Members that are leaving count as alive until they have left, because the announcement of a leave causes no
-        // event and can be refuted.
-        let is_alive = |member: &Member<'_>| matches!(member.status(), Status::Alive | Status::Leaving);
+        let is_listed = |member: &Member<'_>| {
+            (member.status() == Status::Alive || self.with_leaving && member.status() == Status::Leaving)
+                && (self.with_incomplete || !member.awaits_values())
+        };
         let mut members: Vec<_> =
-            self.shared.read(|node| node.members().filter(is_alive).map(Member::to_info).collect());
+            self.shared.read(|node| node.members().filter(is_listed).map(Member::to_info).collect());
         members.retain(|member| (self.is_wanted)(member));
         let is_first = self.seen.replace(version).is_none();
-        let is_same = |(new, old): (&MemberInfo, &MemberInfo)| {
-            (&new.name, new.address, &new.meta, &new.values) == (&old.name, old.address, &old.meta, &old.values)
-                && new.generation == old.generation
-        };
-        let is_new = is_first || members.len() != self.members.len() || !members.iter().zip(&self.members).all(is_same);
-        if is_new {
-            self.members = members;
-        }
+        let is_new = is_first
+            || members.len() != self.members.len()
+            || !self.members.iter().zip(&members).all(|(old, new)| is_same(old, new));
+        let old = is_new.then(|| core::mem::replace(&mut self.members, members));
         let took = self.shared.runtime.now() - started;
         self.next = self.shared.after((took * 10).min(PAUSE_MAX));
-        if is_new { Refreshed::New } else { Refreshed::Same }
+        old.map_or(Refreshed::Same, |old| Refreshed::New { old })
     }
 
     /// The live members, including this one, as of the last call to [`changed`](Self::changed). Empty before the first

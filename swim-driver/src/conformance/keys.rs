@@ -213,3 +213,29 @@ pub(super) async fn what_cannot_work_is_not_sent<H: Harness>() {
     assert!(report.is_complete(), "{report:?}");
     assert_eq!(serf.keys().keyring(), [id(&OLD), id(&[7; 16])]);
 }
+
+pub(super) async fn the_keyring_file_follows_the_keys<H: Harness>() {
+    let file = Scratch::new::<H>("keyring");
+    let with_file = |options| Options { keyring_file: Some(file.path().to_owned()), ..options };
+    let error = within("start", ClusterOn::<H>::start(with_file(options("a")))).await.expect_err("there is no key");
+    assert!(error.to_string().contains("no key to create it with") && !file.path().exists(), "{error}");
+
+    let a: ClusterOn<H> = start_with(with_file(sealed("a"))).await;
+    let stored = || serde_json::from_slice::<Vec<String>>(&file.bytes()).expect("a list").len();
+    assert_eq!(stored(), 1);
+    assert!(within("install", a.keys().install(&NEW)).await.expect("a is asked").is_complete());
+    assert_eq!(stored(), 2, "the file is written before the change is confirmed");
+    assert!(within("use", a.keys().use_key(&NEW)).await.expect("a is asked").is_complete());
+    within("shutdown", a.shutdown()).await;
+
+    let as_snapshot = Options { snapshot: Some(file.path().to_owned()), ..with_file(sealed("a")) };
+    within("start", ClusterOn::<H>::start(as_snapshot)).await.expect_err("the snapshot would destroy the keys");
+    let a: ClusterOn<H> = start_with(with_file(sealed("a"))).await;
+    assert_eq!(a.keys().keyring(), [id(&NEW), id(&OLD)]);
+
+    std::fs::write(file.path(), "something else").expect("the file is ours");
+    let report = within("remove", a.keys().remove(&OLD)).await.expect("a is asked");
+    assert!(report.messages[&b"a"[..]].contains("not a keyring"), "{report:?}");
+    within("shutdown", a.shutdown()).await;
+    assert_eq!(file.bytes(), b"something else");
+}

@@ -38,6 +38,7 @@ pub mod plain;
 mod replay;
 mod seeds;
 mod serve;
+mod service;
 mod snapshot;
 mod sockets;
 pub mod support;
@@ -170,6 +171,7 @@ cases! { $
         refusals_are_reported
         what_is_not_stored_is_reported
         what_cannot_work_is_not_sent
+        the_keyring_file_follows_the_keys
     }
     snapshot {
         back_after_a_stop
@@ -186,6 +188,15 @@ cases! { $
         the_members_are_watched
         a_member_serves_until_a_signal
         a_member_that_loses_its_name_stops
+    }
+    service {
+        values_come_as_a_snapshot_and_changes
+        synced_on_serfs_wire_and_after_the_end
+        a_member_drains
+        a_host_name_is_advertised
+        settings_that_cannot_work_are_refused
+        ; // these need real sockets or threads
+        an_admission_function_that_calls_its_member_does_not_hang
     }
     life {
         a_bad_configuration_is_refused

@@ -83,7 +83,7 @@ impl<R: Runtime> Cluster<R> {
         seats.retain(|_, seat| seat.strong_count() > 0);
         seats.insert(name.as_bytes().into(), Arc::downgrade(&seat));
         drop(seats);
-        let watch = self.watch();
+        let watch = self.watch().with_incomplete();
         shared.spawn(|shared| Task { shared, state, watch, peers: Vec::new(), complained: false, warned: None }.run());
         Leader { shared: shared.clone(), seat }
     }
@@ -354,7 +354,7 @@ impl<R: Runtime> Task<R> {
     /// Handles the messages that have arrived. Then asks for votes if it is time to, or gives all votes back if
     /// `is_over` is true. Returns the messages to send, and when to call again.
     fn step(&mut self, is_over: bool) -> (Vec<(Name, Vec<u8>)>, Instant) {
-        if matches!(self.watch.refresh(), Refreshed::New) {
+        if matches!(self.watch.refresh(), Refreshed::New { .. }) {
             let own = self.shared.read(|node| node.local().name().clone());
             self.peers = self.watch.members().iter().map(|member| member.name.clone()).collect();
             self.peers.retain(|name| *name != own);
@@ -362,35 +362,37 @@ impl<R: Runtime> Task<R> {
         }
         let mut out = Vec::new();
         let mut send = |to: &Name, message: Message<'_>| out.push((to.clone(), encode(&self.state.name, message)));
-        let mut election = lock(&self.state.election);
-        let mail = core::mem::take(&mut *lock(&self.state.mail));
-        // Read the clock only now. A lease that this member grants must not begin before the request for the vote has
-        // arrived.
-        let now = self.shared.runtime.now();
-        let led = election.leads(now);
-        for (from, payload) in mail {
-            if let Some((_, message)) = decode(&payload) {
-                election.handle(now, &from, message, &self.peers, &mut send);
+        // Lock the node first, as a `tracing` subscriber does that asks a `Leader` while the node logs.
+        let (now, next, has_changed, problem) = self.shared.read(|node| {
+            let mut election = lock(&self.state.election);
+            let mail = core::mem::take(&mut *lock(&self.state.mail));
+            // Read the clock only now. A lease that this member grants must not begin before the request for the vote has
+            // arrived.
+            let now = self.shared.runtime.now();
+            let led = election.leads(now);
+            for (from, payload) in mail {
+                if let Some((_, message)) = decode(&payload) {
+                    election.handle(now, &from, message, &self.peers, &mut send);
+                }
             }
-        }
-        if election.problem(now).is_some() {
-            let status = |name: &Name| self.shared.read(|node| Some(node.member(name.as_bytes())?.status()));
-            election.forget(|name| status(name).is_none_or(|status| status == Status::Left));
-        }
-        let next = if is_over {
-            election.give_up(now, &mut send);
-            now
-        } else {
-            let time_of_day = self.shared.runtime.time_of_day().duration_since(UNIX_EPOCH).unwrap_or_default();
-            election.tick(now, time_of_day.as_micros() as u64, &self.peers, &mut send)
-        };
-        let (leads, problem) = (election.leads(now), election.problem(now));
-        drop(election);
+            if election.problem(now).is_some() {
+                let status = |name: &Name| Some(node.member(name.as_bytes())?.status());
+                election.forget(|name| status(name).is_none_or(|status| status == Status::Left));
+            }
+            let next = if is_over {
+                election.give_up(now, &mut send);
+                now
+            } else {
+                let time_of_day = self.shared.runtime.time_of_day().duration_since(UNIX_EPOCH).unwrap_or_default();
+                election.tick(now, time_of_day.as_micros() as u64, &self.peers, &mut send)
+            };
+            (now, next, led != election.leads(now), election.problem(now))
+        });
         if let Some(problem) = problem.filter(|_| self.warned.is_none_or(|at| now >= at + QUIET)) {
             self.warned = Some(now);
             warn!(election = %String::from_utf8_lossy(&self.state.name), %problem, "election is set up wrongly");
         }
-        if led != leads {
+        if has_changed {
             self.state.changed.notify(usize::MAX);
         }
         (out, next)

@@ -30,15 +30,24 @@ pub(crate) fn copy_access(old: &File, new: &File, _new_path: &Path) -> io::Resul
     Ok(())
 }
 
+/// Gives the file `new` the owner and the group of the file at `old`, if there is one and this user may do so.
+pub(crate) fn copy_owner(old: &Path, new: &File) {
+    let _ = fs::metadata(old).and_then(|old| fchown(new, Some(old.uid()), Some(old.gid())));
+}
+
 /// Renames the file `new` from `from` to `to`, where it replaces the file `current`. If this succeeds, `current` is the
 /// new file.
 pub(crate) fn replace_open(current: &mut File, new: File, from: &Path, to: &Path) -> io::Result<()> {
+    replace(from, to).map(|()| *current = new)
+}
+
+/// Renames a file, and waits until the new name is on the disk.
+pub(crate) fn replace(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
-    *current = new;
     // If the directory cannot be synced, a crash may bring back the old file, which is still valid.
     let directory = to.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     if let Err(error) = File::open(directory).and_then(|directory| sync(&directory, File::sync_all)) {
-        debug!(%error, "the directory of the snapshot cannot be synced");
+        debug!(%error, path = %to.display(), "the directory of the file cannot be synced");
     }
     Ok(())
 }

@@ -51,6 +51,14 @@ pub(crate) fn replace_open(current: &mut File, new: File, from: &Path, to: &Path
     })
 }
 
+/// Renames a file.
+pub(crate) fn replace(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)
+}
+
+/// Does nothing: a private file belongs to the user that creates it.
+pub(crate) fn copy_owner(_old: &Path, _new: &File) {}
+
 /// Waits until `file` is on the disk. `how` is [`File::sync_all`] or [`File::sync_data`].
 pub(crate) fn sync(file: &File, how: fn(&File) -> io::Result<()>) -> io::Result<()> {
     how(file)

@@ -39,15 +39,22 @@ impl Names {
         names
     }
 
-    /// Replaces the configured seeds. Those that stay keep their addresses.
-    pub(crate) fn replace(&self, given: Vec<String>) {
+    /// Replaces the configured seeds. Those that stay keep their addresses. Returns whether a new one has to be
+    /// resolved.
+    pub(crate) fn replace(&self, given: Vec<String>) -> bool {
         let mut state = lock(&self.state);
         let mut known: BTreeMap<_, _> = state.given.drain(..).map(|named| (named.text, named.addresses)).collect();
+        let mut has_new_names = false;
         let named = |text: String| {
-            let addresses = known.remove(&text).unwrap_or_else(|| literal_addresses(&text, self.default_port));
+            let addresses = known.remove(&text).unwrap_or_else(|| {
+                let addresses = literal_addresses(&text, self.default_port);
+                has_new_names |= addresses.is_empty() && !text.is_empty();
+                addresses
+            });
             Named { text, addresses }
         };
         state.given = given.into_iter().map(named).collect();
+        has_new_names
     }
 
     /// Remembers the seeds that a join has reached, with the addresses at which it has reached them.

@@ -40,6 +40,7 @@ mod replay;
 mod restarts;
 mod serf;
 mod serf_stories;
+mod services;
 mod shutdown;
 mod simulator;
 mod state_changes;

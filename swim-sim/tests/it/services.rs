@@ -1,0 +1,187 @@
+//! Services on simulated machines: initial values, readiness, draining, and seeds that are found later.
+
+use core::time::Duration;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use swim_core::{Codec, Status};
+use swim_driver::{Cluster, Options, Runtime as _};
+use swim_sim::network::Latency;
+use swim_sim::{Simulated, Simulation, for_seeds, ms, run, secs};
+
+/// The members that the programs have started, by name.
+#[derive(Clone, Default)]
+struct Members(Rc<RefCell<BTreeMap<String, Cluster<Simulated>>>>);
+
+impl Members {
+    /// Starts a program that joins the machine `m0`, and then runs `work`.
+    fn start<F: Future<Output = ()> + 'static>(
+        &self,
+        sim: &Simulation,
+        name: &str,
+        change: impl Fn(&mut Options),
+        work: impl Fn(Cluster<Simulated>) -> F + Clone + 'static,
+    ) {
+        let mut options = Options::lan(name, ([0; 4], 7946).into());
+        options.seeds = vec!["m0".into()];
+        change(&mut options);
+        let members = self.clone();
+        sim.node(name, move |_| {
+            let (options, members, work) = (options.clone(), members.clone(), work.clone());
+            async move {
+                let name = options.config.name.to_string();
+                let cluster = Cluster::start(options).await.expect("a free port");
+                let _earlier = members.0.borrow_mut().insert(name, cluster.clone());
+                work(cluster.clone()).await;
+                cluster.stopped().await;
+            }
+        });
+    }
+
+    fn get(&self, name: &str) -> Cluster<Simulated> {
+        self.0.borrow()[name].clone()
+    }
+}
+
+async fn sleep(cluster: &Cluster<Simulated>, time: Duration) {
+    cluster.runtime().sleep_until(cluster.runtime().now() + time).await;
+}
+
+/// The values do not fit into a packet, so they come a round trip or more after their member. A restarted member has
+/// the same values again, which causes no event.
+#[test]
+fn a_member_is_never_watched_without_its_initial_values() {
+    for_seeds(0..6, |seed| {
+        run(seed, async |sim| {
+            sim.network().default_link_mut().loss = (seed % 2) as f64 / 10.0;
+            let (members, counts) = (Members::default(), Rc::new(RefCell::new(BTreeMap::new())));
+            for n in 0..8 {
+                let values = |options: &mut Options| {
+                    options.config.values = (0..3).map(|key| (key.to_string(), vec![key; 1000])).collect();
+                };
+                let counts = counts.clone();
+                members.start(sim, &format!("m{n}"), values, move |cluster| {
+                    let counts = counts.clone();
+                    async move {
+                        let mut watch = cluster.watch();
+                        while watch.changed().await {
+                            assert!(watch.members().iter().all(|member| member.values.len() == 3));
+                            counts.borrow_mut().insert(n, watch.members().len());
+                        }
+                    }
+                });
+            }
+            for _ in 0..2 {
+                sim.sleep(secs(20)).await;
+                assert!(counts.borrow().values().eq(&[8; 8]), "{counts:?}");
+                sim.power_off("m3");
+                sim.restart("m3");
+            }
+        });
+    });
+}
+
+/// Twenty members join thirty at once, so some get only a part of the members from the seed, and many peers are as new
+/// as they are. The values are set after the start, so nothing announces them.
+#[test]
+fn synced_members_have_all_values() {
+    // Loss, latency in milliseconds, whether values change all the time, and the seconds that it may take.
+    for (seed, (loss, latency, changes, limit)) in
+        (0..).zip([(0.0, 1, false, 1), (0.2, 1, false, 15), (0.0, 50, false, 10), (0.0, 50, true, 30)])
+    {
+        run(seed, async |sim| {
+            sim.network().default_link_mut().latency = Latency::Constant(ms(latency));
+            let (members, synced) = (Members::default(), Rc::new(RefCell::new(0)));
+            for n in 0..30 {
+                members.start(
+                    sim,
+                    &format!("m{n}"),
+                    |_| {},
+                    move |cluster| async move {
+                        cluster.set("cert", [n; 1000]).expect("it fits");
+                        sleep(&cluster, secs(10) + ms(20) * n.into()).await;
+                        for load in (0_u32..).take_while(|_| changes && n < 10) {
+                            cluster.set("load", load.to_le_bytes()).expect("it fits");
+                            sleep(&cluster, ms(200)).await;
+                        }
+                    },
+                );
+            }
+            sim.sleep(secs(12)).await;
+            sim.network().default_link_mut().loss = loss;
+            for n in 0..20 {
+                let synced = synced.clone();
+                members.start(
+                    sim,
+                    &format!("new{n}"),
+                    |_| {},
+                    move |cluster| {
+                        let synced = synced.clone();
+                        async move {
+                            cluster.join(&["m0"]).await.expect("the seed runs");
+                            assert!(cluster.synced().await);
+                            let certs =
+                                cluster.members().iter().filter(|member| member.value("cert").is_some()).count();
+                            assert_eq!(certs, 30, "row {seed}");
+                            *synced.borrow_mut() += 1;
+                        }
+                    },
+                );
+            }
+            let began = sim.clock();
+            while *synced.borrow() < 20 {
+                assert!(sim.clock() - began < secs(limit), "row {seed}: {synced:?}");
+                sim.sleep(ms(10)).await;
+            }
+            println!("row {seed}: all are synced after {:?}", sim.clock() - began);
+        });
+    }
+}
+
+/// A member that is listed as leaving for a minute would count as alive again, unless it repeats its intent.
+#[test]
+fn a_long_drain_stays_a_drain() {
+    for codec in [Codec::Native, Codec::Serf] {
+        run(1, async |sim| {
+            let members = Members::default();
+            let start = |name| members.start(sim, name, |options| options.config.wire.codec = codec, |_| async {});
+            ["m0", "m1", "m2"].into_iter().for_each(start);
+            sim.sleep(secs(10)).await;
+            let status = |at| members.get(at).member(b"m1").map(|member| member.status);
+            members.get("m1").announce_leave();
+            for second in 0..200 {
+                sim.sleep(secs(1)).await;
+                assert_eq!([status("m0"), status("m2")], [Some(Status::Leaving); 2], "{codec:?} after {second} s");
+                if second == 100 {
+                    start("late");
+                }
+            }
+            assert_eq!(status("late"), Some(Status::Leaving));
+            members.get("m1").leave().await.expect("it runs");
+            sim.sleep(secs(2)).await;
+            assert_eq!([status("m0"), status("late")], [Some(Status::Left); 2]);
+        });
+    }
+}
+
+#[test]
+fn new_seeds_are_resolved_at_once() {
+    run(1, async |sim| {
+        let members = Members::default();
+        for name in ["a", "b"] {
+            let change = |options: &mut Options| {
+                (options.seeds, options.advertise_host) = (Vec::new(), Some(name.into()));
+                // This also checks that the longest tolerance overflows nothing.
+                options.config.swim.stall_tolerance = Some(Duration::MAX);
+            };
+            members.start(sim, name, change, |_| async {});
+        }
+        sim.sleep(secs(600)).await;
+        members.get("b").set_seeds(&["a"]);
+        sim.sleep(secs(2)).await;
+        assert_eq!(members.get("a").member(b"b").map(|b| b.address.ip()), Some(sim.address("b").ip()));
+        sim.power_off("b");
+        sim.sleep(secs(60)).await;
+    });
+}
