@@ -23,7 +23,8 @@ impl Example {
         program.set_file_name("examples");
         program.push(name);
         program.set_extension(std::env::consts::EXE_EXTENSION);
-        let mut process = Command::new(program).args(arguments).stdout(Stdio::piped()).spawn().expect(BUILT);
+        let mut process =
+            Command::new(program).args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect(BUILT);
         let output = BufReader::new(process.stdout.take().expect("it is piped")).lines();
         (Self(process), output)
     }
@@ -87,6 +88,27 @@ fn the_job_goes_on_elsewhere() {
     let first = worker.recv_timeout(PATIENCE).expect("one of them works");
     running.remove(first);
     while worker.recv_timeout(PATIENCE).expect("another one goes on") == first {}
+}
+
+/// The client uses both servers and no other member, and none of its requests fails when one of them drains and exits.
+#[test]
+fn requests_are_balanced_over_the_servers() {
+    let (_a, mut a) = Example::start("balance", &["server", "a", "127.0.0.1:0"]);
+    let seed = line(&mut a, "members at ");
+    let (mut b, _output) = Example::start("balance", &["server", "b", "127.0.0.1:0", &seed]);
+    let (_c, c) = Example::start("balance", &["client", "c", "127.0.0.1:0", &seed]);
+    let mut answers = c.take(600).map(|line| line.expect("text")).inspect(|line| {
+        assert!(line == "answered by a" || line == "answered by b", "{line}");
+    });
+    for server in ['a', 'b'] {
+        assert!(answers.any(|line| line.ends_with(server)), "{server} gets requests");
+    }
+    drop(b.0.stdin.take());
+    while b.0.try_wait().expect("it is our child").is_none() {
+        answers.next().expect("b exits");
+    }
+    assert!(b.0.wait().expect("it has exited").success());
+    assert_eq!(answers.take(10).count(), 10);
 }
 
 /// Maximum time to wait until a process does the job. This is much longer than an election takes on a busy machine.
