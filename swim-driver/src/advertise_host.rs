@@ -33,15 +33,19 @@ pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>, name: String) {
     let following = async {
         loop {
             shared.runtime.sleep_until(shared.after(INTERVAL)).await;
-            match resolve(&shared.runtime, &name, shared.bound, shared.finish_timeout).await {
-                // A resolver may answer with the name's loopback address while the network is down.
-                Ok(found) if found.contains(&shared.advertised()) || found[0].ip().is_loopback() => {}
-                Ok(found) => shared.set_advertise(found[0]),
-                Err(error) => debug!(%name, %error, "no new address to advertise"),
-            }
+            revise(&shared, &name).await;
         }
     };
     or(shared.stopping.wait(), following).await;
+}
+
+async fn revise<R: Runtime>(shared: &Shared<R>, name: &str) {
+    match resolve(&shared.runtime, name, shared.bound, shared.finish_timeout).await {
+        // A resolver may answer with the name's loopback address while the network is down.
+        Ok(found) if found.contains(&shared.advertised()) || found[0].ip().is_loopback() => {}
+        Ok(found) => shared.set_advertise(found[0]),
+        Err(error) => debug!(%name, %error, "no new address to advertise"),
+    }
 }
 
 fn ranked(found: Vec<SocketAddr>, bound: IpAddr) -> Vec<SocketAddr> {
@@ -58,7 +62,23 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
+    use futures_lite::future::block_on;
+
     use super::*;
+    use crate::testing::shared;
+
+    #[test]
+    fn the_member_follows_the_name() {
+        let shared = shared();
+        let at = |ip: &str| SocketAddr::new(ip.parse().unwrap(), 7946);
+        let steps =
+            [("10.0.0.5 10.0.0.1", "10.0.0.1"), ("127.0.1.1", "10.0.0.1"), ("", "10.0.0.1"), ("10.0.0.5", "10.0.0.5")];
+        for (found, advertised) in steps {
+            shared.runtime.knows("a.example", found.split_whitespace().map(at).collect());
+            block_on(revise(&shared, "a.example"));
+            assert_eq!([shared.advertised(), shared.read(|node| node.local().address())], [at(advertised); 2]);
+        }
+    }
 
     #[test]
     fn the_best_address_comes_first() {

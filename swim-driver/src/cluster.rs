@@ -186,7 +186,8 @@ impl<R: Runtime> Cluster<R> {
     }
 
     /// Replaces [`Options::seeds`], for programs that find their seeds themselves. New ones are tried within about two
-    /// seconds. An empty string stands for seeds that have not been found yet. See the example of [`join_seeds`](Self::join_seeds).
+    /// seconds. An empty string stands for seeds that have not been found yet. See the example of
+    /// [`join_seeds`](Self::join_seeds).
     pub fn set_seeds<S: AsRef<str>>(&self, seeds: &[S]) {
         let shared = self.shared();
         let has_new_names = shared.names.replace(seeds.iter().map(|seed| seed.as_ref().to_owned()).collect());

@@ -13,8 +13,8 @@ impl<R: Runtime> Cluster<R> {
     /// reaches all members within milliseconds.
     ///
     /// An earlier value with this key is replaced. Values are lost when this member stops, so publish them again after
-    /// a restart, best in [`Config::values`](swim_core::Config::values). Each may be up to 1 KiB long, and all of them together 64 KiB; see `serf.value_size_limit` and
-    /// `serf.values_size_limit`.
+    /// a restart, best in [`Config::values`](swim_core::Config::values). Each may be up to 1 KiB long, and all of them
+    /// together 64 KiB; see `serf.value_size_limit` and `serf.values_size_limit`.
     ///
     /// # Errors
     ///
@@ -72,7 +72,7 @@ impl<R: Runtime> Cluster<R> {
     ///
     /// # Errors
     ///
-    /// If this member is leaving or has stopped, or uses Serf's wire format.
+    /// If this member has called `leave` or has stopped, or uses Serf's wire format.
     ///
     /// # Examples
     ///

@@ -171,7 +171,7 @@ impl<R: Runtime> Watch<R> {
     ///     for change in changes {
     ///         match change {
     ///             Change::Added(member) => println!("connect to {}", member.address),
-    ///             Change::Changed { old, new } => println!("{} was at {}, is at {}", new.name, old.address, new.address),
+    ///             Change::Changed { old, new } => println!("was at {}, is at {}", old.address, new.address),
     ///             Change::Removed(member) => println!("disconnect from {}", member.address),
     ///         }
     ///     }

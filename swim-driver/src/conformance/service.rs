@@ -101,7 +101,7 @@ pub(super) async fn a_host_name_is_advertised<H: Harness>() {
     let named = |host: &str| Options { bind: LOCALHOST, advertise_host: Some(host.into()), ..options("a") };
     let a: ClusterOn<H> = start_with(named("localhost")).await;
     assert_eq!(a.advertised_address().port(), a.bound_address().port());
-    let mapped: ClusterOn<H> = start_with(named("localhost:7")).await;
+    let mapped: ClusterOn<H> = aside::<H::Runtime, _>(start_with(named("localhost:7"))).await;
     assert_eq!(mapped.local().address, (a.advertised_address().ip(), 7).into());
     let error = within("start", ClusterOn::<H>::start(named("localhost:http"))).await.expect_err("no port");
     assert_eq!(error.to_string(), "cannot advertise localhost:http: port is not a number");

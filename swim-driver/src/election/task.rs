@@ -366,8 +366,8 @@ impl<R: Runtime> Task<R> {
         let (now, next, has_changed, problem) = self.shared.read(|node| {
             let mut election = lock(&self.state.election);
             let mail = core::mem::take(&mut *lock(&self.state.mail));
-            // Read the clock only now. A lease that this member grants must not begin before the request for the vote has
-            // arrived.
+            // Read the clock only now. A lease that this member grants must not begin before the request for the vote
+            // has arrived.
             let now = self.shared.runtime.now();
             let led = election.leads(now);
             for (from, payload) in mail {
