@@ -190,11 +190,9 @@ impl<R: Runtime> Cluster<R> {
     /// [`join_seeds`](Self::join_seeds).
     pub fn set_seeds<S: AsRef<str>>(&self, seeds: &[S]) {
         let shared = self.shared();
-        let has_new_names = shared.names.replace(seeds.iter().map(|seed| seed.as_ref().to_owned()).collect());
+        shared.names.replace(seeds.iter().map(|seed| seed.as_ref().to_owned()).collect());
         refresh::publish(shared, None);
-        if has_new_names && !shared.closed.is_raised() {
-            refresh::resolve(shared);
-        }
+        refresh::resolve_new(shared);
     }
 
     async fn join_as<S: AsRef<str>>(

@@ -23,6 +23,8 @@ struct State {
     kept: VecDeque<Named>,
     /// Whether the names are being resolved at the moment.
     resolving: bool,
+    /// Whether names have been added since the last resolution began.
+    has_new_names: bool,
 }
 
 #[derive(Debug)]
@@ -33,15 +35,14 @@ struct Named {
 
 impl Names {
     pub(crate) fn new(given: Vec<String>, default_port: u16) -> Self {
-        let state = State { given: Vec::new(), kept: VecDeque::new(), resolving: false };
+        let state = State { given: Vec::new(), kept: VecDeque::new(), resolving: false, has_new_names: false };
         let names = Self { default_port, state: Mutex::new(state) };
         names.replace(given);
         names
     }
 
-    /// Replaces the configured seeds. Those that stay keep their addresses. Returns whether a new one has to be
-    /// resolved.
-    pub(crate) fn replace(&self, given: Vec<String>) -> bool {
+    /// Replaces the configured seeds. Those that stay keep their addresses.
+    pub(crate) fn replace(&self, given: Vec<String>) {
         let mut state = lock(&self.state);
         let mut known: BTreeMap<_, _> = state.given.drain(..).map(|named| (named.text, named.addresses)).collect();
         let mut has_new_names = false;
@@ -54,7 +55,12 @@ impl Names {
             Named { text, addresses }
         };
         state.given = given.into_iter().map(named).collect();
-        has_new_names
+        state.has_new_names |= has_new_names;
+    }
+
+    /// Whether some configured names have never been looked up.
+    pub(crate) fn has_new_names(&self) -> bool {
+        lock(&self.state).has_new_names
     }
 
     /// Remembers the seeds that a join has reached, with the addresses at which it has reached them.
@@ -80,6 +86,7 @@ impl Names {
         if texts.is_empty() || core::mem::replace(&mut state.resolving, true) {
             return None;
         }
+        state.has_new_names = false;
         Some(texts)
     }
 

@@ -18,9 +18,17 @@ pub(crate) fn resolve<R: Runtime>(shared: &Arc<Shared<R>>) {
     // the resolution must count as ended in that case too.
     let under_way = UnderWay(shared.clone());
     shared.spawn(|shared| async move {
-        let _under_way = under_way;
         or(shared.stopping.wait(), resolve_now(&shared, &texts)).await;
+        drop(under_way);
+        resolve_new(&shared);
     });
+}
+
+/// Like [`resolve`], but only if there are new names. If a resolution is under way, another one follows it.
+pub(crate) fn resolve_new<R: Runtime>(shared: &Arc<Shared<R>>) {
+    if shared.names.has_new_names() && !shared.closed.is_raised() {
+        resolve(shared);
+    }
 }
 
 async fn resolve_now<R: Runtime>(shared: &Shared<R>, texts: &[String]) {

@@ -1,7 +1,7 @@
 //! Services on simulated machines: initial values, readiness, draining, and seeds that are found later.
 
+use core::cell::RefCell;
 use core::time::Duration;
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -178,7 +178,8 @@ fn new_seeds_are_resolved_at_once() {
             members.start(sim, name, change, |_| async {});
         }
         sim.sleep(secs(600)).await;
-        members.get("b").set_seeds(&["a"]);
+        members.get("b").set_seeds(&["unknown"]);
+        members.get("b").set_seeds(&["a"]); // while the first name is being resolved
         sim.sleep(secs(2)).await;
         assert_eq!(members.get("a").member(b"b").map(|b| b.address.ip()), Some(sim.address("b").ip()));
         sim.power_off("b");
