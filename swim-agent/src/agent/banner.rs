@@ -6,8 +6,7 @@ use swim_tokio::Cluster;
 use swim_tokio::swim_core::wire;
 use swim_tokio::swim_core::wire::codec::Codec;
 
-use crate::agent::tls;
-use crate::config::Settings;
+use crate::config::{Settings, tls};
 use crate::log::console::Console;
 use crate::rpc::listener::Endpoint;
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use swim_tokio::{Cluster, StartError};
 
-use crate::config::Settings;
+use crate::config::{Settings, tls};
 use crate::log::console::Console;
 use crate::platform::quoted;
 use crate::rpc::listener::Endpoint;
@@ -75,7 +75,7 @@ pub(crate) fn print_next_steps(console: &Console, cluster: &Cluster, rpc: &Endpo
     // The second member needs the key as well. Print a placeholder for it, because other people may see the terminal,
     // or a recording of it.
     let key = if cluster.config().wire.keyring.is_empty() { "" } else { " -encrypt=KEY" };
-    let tls = if super::tls::mode(cluster).is_some() { " -tls-ca=CA -tls-cert=CERT -tls-key=KEY" } else { "" };
+    let tls = if tls::mode(cluster).is_some() { " -tls-ca=CA -tls-cert=CERT -tls-key=KEY" } else { "" };
     console.plain("");
     console.say("Add a second member and list both, each from another terminal:");
     let next_rpc = quoted(&next_rpc.to_string());

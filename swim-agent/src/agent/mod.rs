@@ -12,5 +12,4 @@ pub(crate) mod plan;
 mod reload;
 mod retry_join;
 pub(crate) mod run;
-pub(crate) mod tls;
 mod wire_format;

@@ -16,9 +16,9 @@ use swim_tokio::swim_core::wire::label::Label;
 use swim_tokio::{Options, TraceOptions, Transport};
 use tracing::{info, warn};
 
-use crate::agent::{dev, distinct_files, tls, wire_format};
+use crate::agent::{dev, distinct_files, wire_format};
 use crate::config::address::{self, resolve};
-use crate::config::{self, Settings, key};
+use crate::config::{self, Settings, key, tls};
 use crate::discovery::multicast::{self, Wanted};
 use crate::discovery::seeds::Seeds;
 use crate::discovery::srv::{self, Services};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use tokio::task::{JoinError, JoinSet};
 use tracing::warn;
 
+use crate::agent::plan;
 use crate::agent::run::Running;
-use crate::agent::{plan, tls};
-use crate::config::Settings;
+use crate::config::{Settings, tls};
 use crate::events::handlers::Handler;
 use crate::log::Level;
 

@@ -140,7 +140,7 @@ Runs an agent, one member of a cluster, until it is stopped.",
         text("tls-key", "=path", "PEM file with the private key of this member."),
         text("tls-crl", "=path", "File with revocation lists. All these files are reloaded if they change."),
         text("tls-name", "=swim", "DNS name that the certificates of all members have."),
-        text("tls-mode", "=only", "While a running cluster moves to TLS: first accept, then dial, then only."),
+        text("tls-mode", "=only", "While a running cluster moves to TLS: accept, then dial, then only."),
         text(
             "transport",
             "=udp",

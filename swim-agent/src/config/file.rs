@@ -513,7 +513,7 @@ mod tests {
     fn the_deployments_have_every_key() {
         let deployments = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/deployment");
         let mut found = std::collections::BTreeSet::new();
-        for directory in ["serf", "swim", "kept"] {
+        for directory in ["serf", "swim", "kept", "tls"] {
             for path in list(&deployments.join(directory)).unwrap() {
                 let file: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
                 found.extend(file.as_object().unwrap().keys().map(|key| key.to_lowercase()));

@@ -12,6 +12,7 @@ pub(crate) mod file;
 pub(crate) mod json;
 pub(crate) mod key;
 pub(crate) mod secret;
+pub(crate) mod tls;
 
 use core::time::Duration;
 use std::collections::BTreeMap;

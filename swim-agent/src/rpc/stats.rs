@@ -10,7 +10,7 @@ use swim_tokio::swim_core::wire::codec::Codec;
 use tokio::runtime::Handle;
 
 use crate::VERSION;
-use crate::agent::tls;
+use crate::config::tls;
 use crate::handle::Agent;
 use crate::rpc::msgpack::Value;
 

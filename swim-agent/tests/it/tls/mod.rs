@@ -197,6 +197,18 @@ fn both_sides_log_a_peer_without_tls() {
 }
 
 #[test]
+fn the_keys_of_a_file_take_effect() {
+    let directory = Directory::new("tls");
+    assert_eq!(tls(&directory.path().join("tls"), &["-name=gossip.example", "web-1"]).code, Some(0));
+    let file = concat!("-config-file=", env!("CARGO_MANIFEST_DIR"), "/tests/deployment/tls/agent.json");
+    let mut agent = Agent::start_in(directory.path(), &[file]);
+    agent.wait_for("TLS: dial, NOT ENFORCED YET");
+    agent.wait_for("this member also accepts traffic without it");
+    let info = agent.swim("info", &[]).stdout;
+    assert!(info.contains("tls = dial") && info.contains("encrypted = false"), "{info}");
+}
+
+#[test]
 fn settings_that_cannot_work_are_refused() {
     let ca = authority(&["a"]);
     let all = flags(ca.path(), "a");

@@ -7,12 +7,12 @@ use swim_tokio::{Cluster, Options, TlsMode};
 use crate::config::Settings;
 
 /// The settings that a reload cannot change. It only reads the files again.
-pub(super) fn fixed(settings: &Settings) -> [&str; 6] {
+pub(crate) fn fixed(settings: &Settings) -> [&str; 6] {
     let Settings { tls_ca, tls_cert, tls_key, tls_crl, tls_name, tls_mode, .. } = settings;
     [tls_ca, tls_cert, tls_key, tls_crl, tls_name, tls_mode].map(String::as_str)
 }
 
-pub(super) fn is_on(settings: &Settings) -> bool {
+pub(crate) fn is_on(settings: &Settings) -> bool {
     fixed(settings).iter().any(|setting| !setting.is_empty())
 }
 
@@ -25,13 +25,13 @@ pub(crate) fn mode(cluster: &Cluster) -> Option<&'static str> {
 const MODES: [(&str, TlsMode); 3] = [("only", TlsMode::Only), ("dial", TlsMode::Dial), ("accept", TlsMode::Accept)];
 
 #[cfg(not(feature = "tls"))]
-pub(super) fn configure(_: &mut Options, settings: &Settings) -> Result<(), String> {
+pub(crate) fn configure(_: &mut Options, settings: &Settings) -> Result<(), String> {
     if is_on(settings) { Err("This agent was built without the feature tls".to_owned()) } else { Ok(()) }
 }
 
 /// Adds TLS to `options`, if the settings ask for it. The files are read when the member starts.
 #[cfg(feature = "tls")]
-pub(super) fn configure(options: &mut Options, settings: &Settings) -> Result<(), String> {
+pub(crate) fn configure(options: &mut Options, settings: &Settings) -> Result<(), String> {
     if !is_on(settings) {
         return Ok(());
     }
