@@ -89,7 +89,8 @@ impl<R: Runtime> Cluster<R> {
     /// # }
     /// ```
     pub async fn start(options: Options) -> Result<Self, StartError> {
-        start(options).await
+        // On the heap, because the future is large, and unoptimised builds copy it in each caller.
+        Box::pin(start(options)).await
     }
 
     /// Joins a cluster through seeds, which are known members of this cluster. Exchanges the full state with each seed.
