@@ -19,6 +19,10 @@ const PHRASES: &[(&str, &str)] = &[
     (": see serf.value_size_limit", ""),
     (": see serf.values_size_limit", ""),
     (" (its serf.message_size_limit)", ""),
+    (" (streams_max)", ""),
+    (" (stream_bytes_max)", ""),
+    ("swim.allowed_networks", "allowed_networks"),
+    ("swim.members_max", "members_max"),
     ("serf.event_retention ", "event_retention "),
     ("(verify_incoming, verify_outgoing)", "(encrypt_verify_incoming, encrypt_verify_outgoing)"),
 ];

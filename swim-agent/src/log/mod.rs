@@ -327,7 +327,8 @@ impl Visit for Fields {
         // Every log line is made of fields, so no text gets to a terminal, the system log or a client unescaped.
         let text = format!("{value:?}");
         let text = if let Cow::Owned(escaped) = printable_lines(&text) { escaped } else { text };
-        let text = if field.name() == "error" { setting_names::translated(text) } else { text };
+        let text =
+            if matches!(field.name(), "error" | "cause" | "setting") { setting_names::translated(text) } else { text };
         self.0.push((setting_names::field(field.name()), shortened(text)));
     }
 }

@@ -105,9 +105,16 @@ fn limits_hold() {
 #[test]
 fn errors_name_settings_of_the_agent() {
     let directory = Directory::new("setting-names");
-    let file = directory.write("a.json", r#"{"event_retention": "25h"}"#);
-    let refused = crate::support::swim(&["agent", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", "-config-file", &file]);
-    assert!(refused.stdout.contains(": event_retention is "), "{refused:?}");
+    for (text, expected) in
+        [(r#"{"event_retention": "25h"}"#, ": event_retention is "), (r#"{"members_max": 1}"#, ": members_max cannot")]
+    {
+        let file = directory.write("a.json", text);
+        let refused =
+            crate::support::swim(&["agent", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", "-config-file", &file]);
+        assert!(refused.stdout.contains(expected), "{refused:?}");
+    }
+    let file = directory.write("a.json", r#"{"allowed_networks": ["10.0.0.0/8"]}"#);
+    Agent::start("a", &["-config-file", &file]).wait_for("setting=allowed_networks");
 
     let key = "HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=";
     let file = directory.write("a.json", r#"{"record_path": "recording", "record_size_limit": 1}"#);
