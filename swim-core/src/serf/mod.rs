@@ -139,7 +139,7 @@ impl Serf {
             coordinates: config.coordinates.then(|| Coordinates::new(swim.local())),
             coordinate_rng: Rng::new(seed, Stream::Coordinates),
             message_len_max: usize::MAX,
-            snapshot: SnapshotLog::new(config.snapshot),
+            snapshot: SnapshotLog::new(config.snapshot).rejoining(config.rejoin_after_leave),
             seeds: Seeds::new(cx.now),
             heal: Heal::new(&config, seed),
             expiries: Expiries::default(),

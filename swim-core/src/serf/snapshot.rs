@@ -306,10 +306,12 @@ pub enum Step {
 /// Decides which records a running node adds to its snapshot. Does nothing if snapshots are disabled.
 ///
 /// After the local node has left, only the times of the member clock (the Lamport clock for joins and leaves) are
-/// written, as in HashiCorp's Serf. So the file typically ends in the line `leave` and a line such as `clock: 7`.
+/// written, as in HashiCorp's Serf. So the file typically ends in the line `leave` and a line such as `clock: 7`. A
+/// node that will rejoin also writes the other two clocks, or it would get the events of its leave a second time.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotLog {
     enabled: bool,
+    rejoins: bool,
     waiting: VecDeque<Step>,
     /// The last time of each Lamport clock in the file and in the records that are still waiting to be written.
     written: Clocks,
@@ -330,6 +332,10 @@ pub(crate) struct SnapshotLog {
 impl SnapshotLog {
     pub(crate) fn new(enabled: bool) -> Self {
         Self { enabled, ..Self::default() }
+    }
+
+    pub(crate) fn rejoining(self, rejoins: bool) -> Self {
+        Self { rejoins, ..self }
     }
 
     /// Takes over the state that was read from the existing file.
@@ -369,7 +375,7 @@ impl SnapshotLog {
 
     /// Records the Lamport time of a new user event, if it is higher than all earlier ones.
     pub(crate) fn on_user_event(&mut self, stats: &mut Stats, time: LamportTime) {
-        if self.enabled && self.left.is_none() && time > self.written.event {
+        if self.enabled && (self.left.is_none() || self.rejoins) && time > self.written.event {
             self.written.event = time;
             self.push(stats, Record::EventClock(time));
         }
@@ -378,7 +384,7 @@ impl SnapshotLog {
     /// Records the Lamport time of a new query, if it is higher than all earlier ones. Serf's internal queries count as
     /// well.
     pub(crate) fn on_query(&mut self, stats: &mut Stats, time: LamportTime) {
-        if self.enabled && self.left.is_none() && time > self.written.query {
+        if self.enabled && (self.left.is_none() || self.rejoins) && time > self.written.query {
             self.written.query = time;
             self.push(stats, Record::QueryClock(time));
         }

@@ -286,6 +286,15 @@ fn the_clock_alone_is_written_twice_a_second() {
 }
 
 #[test]
+fn a_node_that_will_rejoin_records_the_events_of_its_leave() {
+    let mut scene = Scene::new(SnapshotLog::new(true).rejoining(true), b"");
+    scene.log.on_leave(&mut scene.stats);
+    scene.log.on_user_event(&mut scene.stats, LamportTime(5));
+    scene.log.on_query(&mut scene.stats, LamportTime(6));
+    assert_eq!(replay(&scene.written(), true).clocks, clocks(0, 5, 6));
+}
+
+#[test]
 fn after_a_leave_only_the_clock_goes_on() {
     let mut scene = Scene::on();
     scene.join(b"a", 1);
