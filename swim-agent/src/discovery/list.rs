@@ -1,6 +1,7 @@
 //! Seeds from a file or from the output of a command, such as the client of a cloud or an inventory.
 
 use core::fmt;
+use core::pin::pin;
 use core::time::Duration;
 use std::io;
 
@@ -76,22 +77,36 @@ async fn output(script: &str, limit: Duration) -> io::Result<Vec<u8>> {
     let (process, Pipes { stdin, stdout, stderr }) = Shell::new(script, Vec::new(), true).start().await?;
     drop(stdin);
     let mut running = Running(Some(process));
-    let listed = async {
-        let listed = beginning(stdout, whole_file::LEN_MAX + 1).await?.0;
+    let (mut listed, mut said, mut fault) = (Vec::new(), Vec::new(), None);
+    let list = async {
+        beginning(stdout, whole_file::LEN_MAX + 1, &mut listed).await?;
         match listed.len() > whole_file::LEN_MAX {
             true => Err(io::Error::other(format!("more than {} MiB of output", whole_file::LEN_MAX >> 20))),
-            false => Ok(listed),
+            false => Ok(()),
         }
     };
-    let said = async {
-        let (said, rest) = beginning(stderr, SAID_MAX).await?;
-        if let Some(mut rest) = rest {
+    let say = async {
+        if let Some(mut rest) = beginning(stderr, SAID_MAX, &mut said).await? {
             copy(&mut rest, &mut sink()).await?;
         }
-        Ok(said)
+        Ok(())
     };
-    let ended = timeout(limit, async { tokio::try_join!(listed, said, running.ended()) }).await;
-    let (listed, said, fault) = ended.map_err(|_| io::Error::other(format!("killed after {limit:?}")))??;
+    let work = async {
+        let mut read = pin!(async { tokio::try_join!(list, say) });
+        tokio::select! {
+            read = &mut read => {
+                read?;
+                fault = running.ended().await?;
+            }
+            ended = running.ended() => {
+                fault = ended?;
+                // A process that the command has left behind may keep the pipes open.
+                timeout(REST_MAX, read).await.unwrap_or(Ok(((), ())))?;
+            }
+        }
+        io::Result::Ok(())
+    };
+    timeout(limit, work).await.map_err(|_| io::Error::other(format!("killed after {limit:?}")))??;
     running.0 = None;
     match (fault, printable(String::from_utf8_lossy(&said).trim())) {
         (None, _) => Ok(listed),
@@ -101,12 +116,15 @@ async fn output(script: &str, limit: Duration) -> io::Result<Vec<u8>> {
 }
 
 /// Reads up to `len` bytes, and returns them with the pipe.
-async fn beginning<R: AsyncRead + Unpin>(mut pipe: Option<R>, len: usize) -> io::Result<(Vec<u8>, Option<R>)> {
-    let mut bytes = Vec::new();
+async fn beginning<R: AsyncRead + Unpin>(
+    mut pipe: Option<R>,
+    len: usize,
+    bytes: &mut Vec<u8>,
+) -> io::Result<Option<R>> {
     if let Some(pipe) = &mut pipe {
-        pipe.take(len as u64).read_to_end(&mut bytes).await?;
+        pipe.take(len as u64).read_to_end(bytes).await?;
     }
-    Ok((bytes, pipe))
+    Ok(pipe)
 }
 
 /// A script that is killed if it is given up, or if the agent exits.
@@ -133,6 +151,8 @@ const ADDRESSES_MAX: usize = 4096;
 const ADDRESS_LEN_MAX: usize = 254 + 6;
 /// Number of bytes of a script's standard error that go into the error text.
 const SAID_MAX: usize = 1024;
+/// How long the output is still read after the command has ended.
+const REST_MAX: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

@@ -28,6 +28,7 @@ fn failures_are_explained() {
         ("echo 127.0.0.1:1; echo no token >&2; exit 3", "-seeds-command: exit status 3: no token"),
         ("yes", "-seeds-command: more than 16 MiB of output"),
         ("echo '{\"error\": 1}'", "-seeds-command: line 1 has something that is not an address"),
+        ("echo 127.0.0.1:1; sleep 40 &", "Failed to join 127.0.0.1"),
         ("cat", "No address in -seeds-command"),
     ];
     at_once(table, |(script, expected)| {
