@@ -103,11 +103,11 @@ pub(crate) fn dial<R: Runtime>(shared: &Arc<Shared<R>>, Dial { id, peer, mailbox
 }
 
 /// Opens a connection. With TLS, that includes the handshake, which the node must not take for a part of a round trip.
-async fn connect<R: Runtime>(shared: &Shared<R>, peer: SocketAddr) -> io::Result<Connection> {
+async fn connect<R: Runtime>(shared: &Arc<Shared<R>>, peer: SocketAddr) -> io::Result<Connection> {
     let stream = Connection::new(shared.runtime.connect(peer).await?);
     #[cfg(feature = "tls-no-provider")]
     if let Some(endpoint) = &shared.tls {
-        return Box::pin(crate::tls::stream::connect(endpoint, stream, peer)).await;
+        return Box::pin(crate::tls::stream::connect(shared, endpoint, stream, peer)).await;
     }
     Ok(stream)
 }

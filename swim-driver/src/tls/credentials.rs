@@ -72,13 +72,16 @@ impl Credentials {
         old: Option<&Files>,
     ) -> Result<Self, TlsError> {
         let provider = provider(settings)?;
-        let (mut roots, mut issuers) = (RootCertStore::empty(), Vec::new());
-        for (number, ca) in (1..).zip(files.ca.certificates()?) {
-            roots.add(ca).map_err(|error| files.ca.error(format!("certificate {number} {}", fault(&error))))?;
+        let (mut roots, mut issuers, cas) = (RootCertStore::empty(), Vec::new(), files.ca.certificates()?);
+        for (number, ca) in (1..).zip(&cas) {
+            roots.add(ca.clone()).map_err(|error| files.ca.error(format!("certificate {number} {}", fault(&error))))?;
         }
-        let (roots, chain) = (Arc::new(roots), files.cert.certificates()?);
         let lists = files.crl.as_ref().map(|file| revocation_lists(file, &roots, &mut issuers)).transpose()?;
         let lists = lists.unwrap_or_default();
+        // A bundle may contain intermediate CAs. As anchors, they would be trusted although they are revoked.
+        let anchors = roots.roots.into_iter().zip(&cas).filter(|(_, ca)| !is_revoked(ca, &lists));
+        let roots = Arc::new(anchors.map(|(anchor, _)| anchor).collect::<RootCertStore>());
+        let chain = files.cert.certificates()?;
         let for_client = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone());
         let for_client = for_client.with_crls(lists.clone()).allow_unknown_revocation_status().build();
         let for_server = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
@@ -169,6 +172,13 @@ fn revocation_lists(
         issuers.push(list.issuer().to_vec());
     }
     Ok(lists)
+}
+
+fn is_revoked(ca: &CertificateDer<'_>, lists: &[CertificateRevocationListDer<'_>]) -> bool {
+    let Ok(ca) = EndEntityCert::try_from(ca) else { return false };
+    let lists = lists.iter().filter_map(|list| webpki::BorrowedCertRevocationList::from_der(list).ok());
+    let mut lists = lists.map(CertRevocationList::from).filter(|list| list.issuer() == ca.issuer());
+    lists.any(|list| matches!(list.find_serial(ca.serial()), Ok(Some(_))))
 }
 
 /// Decides who is a member.
@@ -267,4 +277,4 @@ impl Validity {
 }
 
 const KEY_KINDS: &str = "the key is damaged, or none of RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, Ed25519";
-const LIST_KINDS: &str = "a list is damaged, or is no complete list of version 2, for which openssl needs a crlnumber";
+const LIST_KINDS: &str = "a list is damaged, or follows one in DER, or lacks version 2 (openssl: set crlnumber)";

@@ -60,6 +60,10 @@ pub(super) fn fault(error: &Error) -> String {
         Fault::InvalidPurpose | Fault::InvalidPurposeContext { .. } => {
             "needs both extended key usages, serverAuth and clientAuth".into()
         }
+        Fault::UnsupportedSignatureAlgorithmContext { .. }
+        | Fault::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "is signed with an unsupported algorithm, such as SHA-1, P-521, or ECDSA with SHA-512".into()
+        }
         Fault::Other(other) => match other.0.downcast_ref() {
             Some(webpki::Error::CaUsedAsEndEntity) => "is that of a CA, not of a member".into(),
             Some(webpki::Error::UnsupportedCertVersion) => "has version 1, without subject alternative names".into(),

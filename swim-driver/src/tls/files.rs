@@ -56,9 +56,7 @@ impl File {
 
     pub(super) fn key(&self) -> Result<PrivateKeyDer<'static>, TlsError> {
         // PKCS #8 says so in the label, and the older formats in a header.
-        let marks: [&[u8]; 2] = [b"BEGIN ENCRYPTED ", b"4,ENCRYPTED"];
-        let content = self.content()?;
-        if marks.iter().any(|mark| content.windows(mark.len()).any(|window| window == *mark)) {
+        if self.has(b"BEGIN ENCRYPTED ")? || self.has(b"4,ENCRYPTED")? {
             return Err(self.error("the key is encrypted; decrypt it with 'openssl pkey'"));
         }
         Ok(self.objects("private key")?.swap_remove(0))
@@ -76,8 +74,19 @@ impl File {
         self.content.as_ref().map(|content| content.as_slice()).map_err(|error| self.error(error))
     }
 
+    fn has(&self, mark: &[u8]) -> Result<bool, TlsError> {
+        Ok(self.content()?.windows(mark.len()).any(|window| window == mark))
+    }
+
     /// All PEM blocks of one kind; at least one.
     fn objects<T: PemObject>(&self, kind: &str) -> Result<Vec<T>, TlsError> {
+        // Neither may pass for text around the blocks.
+        if self.content()?.contains(&0) {
+            return Err(self.error("it is DER or UTF-16, at least in part; convert it to PEM in UTF-8"));
+        }
+        if self.has(b"-BEGIN TRUSTED ")? {
+            return Err(self.error("it has a TRUSTED CERTIFICATE; convert that with 'openssl x509'"));
+        }
         match T::pem_slice_iter(&tidy(self.content()?)).collect::<Result<Vec<_>, _>>() {
             Ok(objects) if objects.is_empty() => Err(self.error(format!("it has no {kind} in PEM format"))),
             Ok(objects) => Ok(objects),
@@ -153,6 +162,8 @@ mod tests {
         assert!(error(&format!("{BLOCK}\n{}", &BLOCK[..35])).ends_with("damaged or incomplete"));
         assert!(error(&BLOCK.replace("AQID", "A?ID")).ends_with("damaged or incomplete"));
         assert!(file(&BLOCK.replace("CERTIFICATE", "ENCRYPTED PRIVATE KEY")).key().unwrap_err().0.contains("decrypt"));
+        assert!(error(&format!("{BLOCK}\n0\x03\0")).contains("DER or UTF-16"));
+        assert!(error(&format!("{BLOCK}\n{}", BLOCK.replace("CERT", "TRUSTED CERT"))).contains("openssl x509"));
         assert!(File::read("CA", &std::env::temp_dir()).certificates().unwrap_err().0.ends_with("no regular file"));
     }
 }

@@ -34,7 +34,8 @@ pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>) {
                     warned = Some((error, now));
                 }
                 Some(_) => {}
-                None => warned = None,
+                None if warned.take().is_some() => info!("All TLS files can be used again"),
+                None => {}
             }
         }
         core::future::pending().await

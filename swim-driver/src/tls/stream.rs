@@ -40,7 +40,7 @@ pub(crate) fn accept<R: Runtime>(shared: &Arc<Shared<R>>, endpoint: &Arc<Endpoin
                 Ok(connection) => take_in(&shared, connection, from),
                 Err(error) => {
                     shared.refusals.note(shared.runtime.now(), Peer::Accepted(from), &explain(error));
-                    unless(shared.runtime.sleep_until(shared.after(LINGER)), linger(raw)).await;
+                    linger(&shared, raw).await;
                 }
             }
         };
@@ -74,26 +74,37 @@ async fn handshake(
 }
 
 /// Lets the peer read our alert. Closing a connection with unread bytes resets it, which can destroy the alert.
-async fn linger(mut raw: Connection) {
-    if raw.close().await.is_ok() {
-        let _ = copy(raw.take(LINGER_BYTES), sink()).await;
-    }
+async fn linger<R: Runtime>(shared: &Shared<R>, mut raw: Connection) {
+    let work = async {
+        if raw.close().await.is_ok() {
+            let _ = copy(raw.take(LINGER_BYTES), sink()).await;
+        }
+    };
+    unless(or(shared.stopping.wait(), shared.runtime.sleep_until(shared.after(LINGER))), work).await;
 }
 
 /// Runs the handshake on a connection that we have dialled. The peer's verdict on us comes with the first read.
-pub(crate) async fn connect(endpoint: &Arc<Endpoint>, raw: Connection, peer: SocketAddr) -> io::Result<Connection> {
+pub(crate) async fn connect<R: Runtime>(
+    shared: &Arc<Shared<R>>,
+    endpoint: &Arc<Endpoint>,
+    raw: Connection,
+    peer: SocketAddr,
+) -> io::Result<Connection> {
     if endpoint.settings.mode == TlsMode::Accept {
         count(&endpoint.plain_connections);
         return Ok(raw);
     }
     let credentials = endpoint.credentials();
-    match TlsConnector::from(credentials.client.clone()).connect(endpoint.name.clone(), raw).await {
+    match TlsConnector::from(credentials.client.clone()).connect(endpoint.name.clone(), raw.clone()).await {
         Ok(stream) => secure(endpoint, credentials, stream.into(), peer),
         Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {
             let text = "the peer has closed the connection in the handshake: it runs without TLS, or is overloaded";
             Err(Refusal { is_doubtful: true, ..Refusal::new(text) }.into())
         }
-        Err(error) => Err(explain(error)),
+        Err(error) => {
+            shared.spawn(|shared| async move { linger(&shared, raw).await });
+            Err(explain(error))
+        }
     }
 }
 
@@ -129,11 +140,11 @@ async fn invalidated(
         }
         let current = endpoint.credentials();
         if !Arc::ptr_eq(&current, &credentials) {
-            match current.loaded.as_ref().map(|loaded| loaded.verifier.verify(&chain, is_server)) {
-                Some(Ok(())) => credentials = current,
-                Some(Err(error)) => return refusal(&error).into(),
-                None => return io::Error::other("the peer is to be verified again"),
+            // This is no refusal yet: the peer may have a new certificate by now, and the next handshake will tell.
+            if current.loaded.as_ref().is_none_or(|loaded| loaded.verifier.verify(&chain, is_server).is_err()) {
+                return io::Error::other("the peer is to be verified again");
             }
+            credentials = current;
         }
         recheck.await;
     }

@@ -164,9 +164,11 @@ async fn each_refusal_says_which_side_refused_what() {
         (ca.issue(2), "is revoked", "is revoked"),
         (misnamed, "lacks the peer's cluster name", "lacks the cluster name 'swim'; its subject alternative names are"),
     ] {
+        let bad = member("bad", ca.unchecked(&identity, true)).await;
         let text = refusal(Some(ca.unchecked(&identity, true)), &seed).await;
         assert!(text.starts_with(&format!("the peer refused our certificate: it {by_peer}")), "{text}");
-        let text = refusal(Some(files.tls()), &member("bad", ca.unchecked(&identity, true)).await).await;
+        let text = refusal(Some(files.tls()), &bad).await;
+        eventually("the other side learns of it", || bad.tls_stats().unwrap().refusals > 0).await;
         assert!(text.starts_with(&format!("we refused the peer's certificate: it {by_us}")), "{text}");
 
         let own = Files::new("refusals-own", &ca, &identity);
@@ -210,6 +212,21 @@ async fn files_that_cannot_work_are_refused_at_the_start() {
     let mut options = with("a", Some(files.tls().mode(TlsMode::Accept)));
     options.config.wire.codec = swim_tokio::swim_core::Codec::Serf;
     assert!(matches!(Cluster::start(options).await, Err(StartError::Tls(_))));
+}
+
+#[tokio::test]
+async fn a_revoked_ca_in_the_bundle_is_no_anchor() {
+    let (root, mut parameters) = (Ca::new("root"), CertificateParams::default());
+    (parameters.is_ca, parameters.serial_number) = (IsCa::Ca(BasicConstraints::Unconstrained), Some(7.into()));
+    parameters.distinguished_name.push(DnType::CommonName, "middle");
+    let middle = Ca(CertifiedIssuer::signed_by(parameters, KeyPair::generate().unwrap(), &root.0).unwrap());
+    let files = Files::new("bundle", &root, &root.issue(1));
+    files.write("ca", &(root.0.pem() + &middle.0.pem()));
+    let (a, joiner) = (member("a", files.tls()).await, root.unchecked(&middle.issue(1), true));
+    meet(&a, &member("b", joiner.clone()).await).await;
+    files.write("crl", &root.revoke(&[7]));
+    a.reload_tls().await.unwrap();
+    assert!(refusal(Some(joiner), &a).await.starts_with("the peer refused our certificate"));
 }
 
 #[tokio::test]

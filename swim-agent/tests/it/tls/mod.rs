@@ -119,6 +119,7 @@ fn life(count: usize) {
     install_trust(&[&new]);
     reload(&mut agents);
     works(&mut agents, "new");
+    assert!(agents.iter().all(|agent| metric(agent, "swim_tls_refusals_total") == 0.0));
 
     let revoked = agents.pop().unwrap();
     assert_eq!(tls(new.path(), &["-revoke", &revoked.name]).code, Some(0));
