@@ -327,6 +327,11 @@ fn metrics_address(text: &str) -> Result<Option<SocketAddr>, String> {
 /// Reads the tags and keys that an earlier run has stored.
 fn read_files(options: &mut Options, settings: &Settings) -> Result<(), String> {
     let config = &mut options.config;
+    for path in [&settings.tags_file, &settings.values_file].into_iter().filter(|path| !path.is_empty()) {
+        if files::followed(path.as_ref()).parent().is_some_and(|directory| !directory.is_dir()) {
+            warn!(target: "agent", "The directory of {path} does not exist, so changes cannot be stored");
+        }
+    }
     if !settings.tags_file.is_empty() {
         if !settings.tags.is_empty() {
             return Err(TAGS_TWICE.to_owned());

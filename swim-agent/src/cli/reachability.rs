@@ -203,7 +203,7 @@ const MORE: &str = "These members answer, but are not listed as alive: the failu
 const LESS: &str = "They may have failed a moment ago, or packets to or from them are lost.";
 const TIPS: &str = "\
 Troubleshooting tips:
-* Both UDP and TCP must pass between all members, on the port of -bind.
+* TCP must pass between all members on the port of -bind, and UDP unless they use TLS or -transport=tcp.
 * Each member must be reachable at the address it advertises; see -advertise.
 * `members` on the hosts in question shows whether they see the others.
 * `info` shows the health score of an agent: above 0, its host is slow or loses packets.

@@ -115,7 +115,7 @@ async fn output(script: &str, limit: Duration) -> io::Result<Vec<u8>> {
     }
 }
 
-/// Reads up to `len` bytes, and returns them with the pipe.
+/// Reads up to `len` bytes into `bytes`, and returns the pipe.
 async fn beginning<R: AsyncRead + Unpin>(
     mut pipe: Option<R>,
     len: usize,

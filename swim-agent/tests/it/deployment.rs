@@ -101,6 +101,13 @@ fn limits_hold() {
     assert_eq!(agent.swim("rtt", &["a"]).code, Some(1));
 }
 
+#[test]
+fn a_missing_directory_is_reported_at_the_start() {
+    for flag in ["-tags-file=/nowhere/file", "-values-file=/nowhere/file"] {
+        Agent::start("a", &[flag]).wait_for("The directory of /nowhere/file does not exist");
+    }
+}
+
 /// Errors that come from the library do not name its settings, which the agent does not have.
 #[test]
 fn errors_name_settings_of_the_agent() {
