@@ -143,9 +143,16 @@ impl Credentials {
 fn provider(settings: &Tls) -> Result<Arc<CryptoProvider>, TlsError> {
     let chosen = settings.provider.clone().or_else(|| CryptoProvider::get_default().cloned());
     #[cfg(feature = "tls")]
-    #[allow(deprecated, reason = "ring has no post-quantum key exchange, but is small and builds quickly")]
-    let chosen = chosen.or_else(|| Some(Arc::new(rustls::crypto::ring::default_provider())));
+    let chosen = chosen.or_else(|| Some(Arc::new(ring())));
     chosen.ok_or_else(|| TlsError("no provider of cryptography is set or installed, and the feature tls is off".into()))
+}
+
+/// Prefers X25519. P-384, which would come first, takes ring many times as long.
+#[cfg(feature = "tls")]
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, but is small and builds quickly")]
+fn ring() -> CryptoProvider {
+    use rustls::crypto::ring::{default_provider, kx_group};
+    CryptoProvider { kx_groups: vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1], ..default_provider() }
 }
 
 /// Reads the lists, and adds their `issuers`. A list is found by its issuer's name alone, and only the first counts.

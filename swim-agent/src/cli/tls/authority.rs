@@ -64,7 +64,7 @@ impl Authority {
         let lock = NewVersion::create(&directory.join(".swim-tls.lock"));
         let _lock = Lock(lock.map_err(|error| about(directory, io_text(&error)))?);
         let is_new = is_new();
-        let key = if is_new { KeyPair::generate().map_err(|error| error.to_string())? } else { read_key(directory)? };
+        let key = if is_new { new_key()? } else { read_key(directory)? };
         let (issued, revoked, written) = Default::default();
         let name = cluster.unwrap_or(CLUSTER).to_owned();
         let mut authority = Self { directory: directory.into(), key, cluster: name, issued, revoked, written, _lock };
@@ -127,7 +127,7 @@ impl Authority {
             parameters.extended_key_usages =
                 vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
             parameters.use_authority_key_identifier_extension = true;
-            let key = KeyPair::generate().map_err(|error| error.to_string())?;
+            let key = new_key()?;
             let certificate = parameters.signed_by(&key, &Issuer::from_params(&ca, &self.key));
             let certificate = certificate.map_err(|error| error.to_string())?;
             // The index comes first: a certificate that it lacks could not be revoked.
@@ -209,6 +209,11 @@ pub(super) fn check_name(member: &str) -> Result<(), String> {
     } else {
         Ok(())
     }
+}
+
+/// The default of rcgen is P-384, which takes ring many times as long in each handshake.
+fn new_key() -> Result<KeyPair, String> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(|error| error.to_string())
 }
 
 /// Reads the key of a CA that this command has made.

@@ -89,6 +89,11 @@ fn it_accepts_ours_and_needs_a_certificate() {
     let verify = shell(&ca, "openssl verify -x509_strict -crl_check -CAfile ca.pem -CRLfile crl.pem b.pem c.pem");
     assert!(verify.stdout == "b.pem: OK\n" && verify.stderr.contains("certificate revoked"), "{verify:?}");
 
+    assert_eq!(
+        shell(&ca, "openssl x509 -text -in b.pem; openssl x509 -text -in ca.pem").stdout.matches("P-256").count(),
+        2
+    );
+
     let mut a = agent("a", &flags(ca.path(), "a"), &[]);
     let client = format!("openssl s_client -brief -connect {} -CAfile ca.pem -verify_hostname swim", a.bind);
     let member = shell(&ca, &format!("{client} -verify_return_error -cert b.pem -key b-key.pem"));
