@@ -147,12 +147,13 @@ fn provider(settings: &Tls) -> Result<Arc<CryptoProvider>, TlsError> {
     chosen.ok_or_else(|| TlsError("no provider of cryptography is set or installed, and the feature tls is off".into()))
 }
 
-/// Prefers X25519. P-384, which would come first, takes ring many times as long.
+/// Leaves out the key exchange with P-384. Rustls chooses it whenever it is offered, and ring takes several times as
+/// long.
 #[cfg(feature = "tls")]
 #[allow(deprecated, reason = "ring has no post-quantum key exchange, but is small and builds quickly")]
 fn ring() -> CryptoProvider {
     use rustls::crypto::ring::{default_provider, kx_group};
-    CryptoProvider { kx_groups: vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1], ..default_provider() }
+    CryptoProvider { kx_groups: vec![kx_group::X25519, kx_group::SECP256R1], ..default_provider() }
 }
 
 /// Reads the lists, and adds their `issuers`. A list is found by its issuer's name alone, and only the first counts.
