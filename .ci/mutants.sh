@@ -2,10 +2,11 @@
 # Makes small changes to swim-core, one at a time, and reports those that no test notices. Installs cargo-mutants if
 # it is missing. The settings are in .cargo/mutants.toml.
 #
-#     .ci/mutants.sh [COUNT [SHARD]]
+#     .ci/mutants.sh [COUNT [SEED [FILES]]]
 #
-# Tests one shard of at most COUNT mutants (8). Each takes a build and up to a full run of the tests. SHARD is any
-# number; by default it changes each day. The results are in target/mutants.out.
+# Tests a random sample of COUNT mutants (8), from the files whose paths match the regular expression FILES (all). Each
+# takes a build and up to a full run of the tests. SEED is any number; by default it changes each day. The results are
+# in target/mutants.out.
 #
 # Survivors do not fail the script, because some mutants change nothing that can be observed. It fails if the tests of
 # the unchanged code fail, or if the tool does.
@@ -14,9 +15,10 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 version=27.1.0
 count=${1:-8}
-shard=${2:-$(($(date +%s) / 86400))}
-if [[ $# -gt 2 || ! $count =~ ^[1-9][0-9]{0,8}$ || ! $shard =~ ^(0|[1-9][0-9]{0,8})$ ]]; then
-    echo "usage: $0 [COUNT [SHARD]]" >&2
+seed=${2:-$(($(date +%s) / 86400))}
+files=${3:-.}
+if [[ $# -gt 3 || ! $count =~ ^[1-9][0-9]{0,8}$ || ! $seed =~ ^[0-9]+$ ]]; then
+    echo "usage: $0 [COUNT [SEED [FILES]]]" >&2
     exit 2
 fi
 
@@ -29,16 +31,29 @@ if [[ $(cargo-mutants mutants --version 2>/dev/null) != "cargo-mutants $version"
     cargo install --locked --debug --root "$target/tools" --version "$version" cargo-mutants
 fi
 
-total=$(cargo-mutants mutants --package swim-core --list | wc -l)
-if [[ $total -eq 0 ]]; then
-    echo 'there are no mutants: check the paths in .cargo/mutants.toml' >&2
-    exit 1
+# The sample is the mutants whose names have the lowest hashes, so a larger one contains the smaller. The tool's filter
+# by name lets deleted fields pass, so all others go into the list of mutants that `--iterate` skips.
+rm -rf "$target/mutants.out"
+mkdir "$target/mutants.out"
+cargo-mutants mutants --package swim-core --list | python3 -c '
+import hashlib, re, sys
+count, seed, files = sys.argv[1:]
+names = sys.stdin.read().splitlines()
+eligible = [name for name in names if re.search(files, name.split(":")[0])]
+if not eligible:
+    sys.exit(f"there are no mutants in {files}: check that, and the paths in .cargo/mutants.toml")
+sample = set(sorted(eligible, key=lambda name: hashlib.sha256((seed + name).encode()).digest())[: int(count)])
+print(f"{len(sample)} of {len(eligible)} mutants, seed {seed}", file=sys.stderr)
+print("\n".join(name for name in names if name not in sample))
+' "$count" "$seed" "$files" >"$target/mutants.out/previously_caught.txt"
+options=(--iterate)
+# Unlike `cargo test`, this runner stops at the first test that fails.
+if cargo nextest --version &>/dev/null; then
+    options+=(--test-tool=nextest)
 fi
-shards=$(((total + count - 1) / count))
-echo "shard $((shard % shards)) of $shards, from $total mutants"
 
 code=0
-cargo-mutants mutants --package swim-core --shard "$((shard % shards))/$shards" --output "$target" || code=$?
+CARGO_PROFILE_DEV_DEBUG=0 cargo-mutants mutants --package swim-core "${options[@]}" --output "$target" || code=$?
 case $code in
 # 2: a mutant has survived. 3: a mutant has kept the tests from ending, and so has been noticed.
 0 | 2 | 3) ;;
