@@ -61,7 +61,7 @@
 //! | `streams_limited` | WARN | `peer`, `cause` | a stream was closed or had to wait; as often as `claims_refused` |
 //! | `member_join` | INFO | `member`, `ip` | a member has joined |
 //! | `member_leave` | INFO | `member`, `ip` | a member has left |
-//! | `member_failed` | INFO | `member`, `ip` | a member has failed |
+//! | `member_failed` | INFO | `member`, `ip`, `accuser` | a member has failed |
 //! | `member_update` | INFO | `member`, `ip` | a member has changed its tags or its address |
 //! | `member_reap` | INFO | `member`, `ip` | a member that was gone has been forgotten |
 //! | `member_restart` | INFO | `member`, `ip` | a member has restarted |

@@ -66,6 +66,12 @@ pub(crate) fn core_line<'a>(
     Some((component, text))
 }
 
+/// A second line for an event whose first one, in Serf's words, lacks a field. Like [`core_line`].
+pub(crate) fn sequel<'a>(name: &str, field: impl Fn(&str) -> Option<&'a str>) -> Option<(&'static str, String)> {
+    let (member, accuser) = (name == "member_failed").then(|| field("member").zip(field("accuser")))??;
+    Some(("memberlist", format!("{member} was declared failed by {accuser}")))
+}
+
 /// A row for each event that `swim-core` logs: its name, and the component and the text of its log line. Names of
 /// fields are in braces.
 #[rustfmt::skip]

@@ -189,7 +189,27 @@ impl Subscriber for Log {
         };
         let level = (*metadata.level()).into();
         let event = (metadata.target() == CORE).then_some(metadata.name());
-        let line = Arc::new(Line { time: jiff::Timestamp::now(), level, event, fields, text });
+        let (time, sequel) = (jiff::Timestamp::now(), event.and_then(|name| lines::sequel(name, |it| fields.get(it))));
+        self.write(Line { time, level, event, fields, text });
+        if let Some((component, text)) = sequel {
+            self.write(Line {
+                time,
+                level,
+                event: None,
+                fields: Fields::default(),
+                text: Text::Ready(component, text),
+            });
+        }
+    }
+
+    fn enter(&self, _: &Id) {}
+
+    fn exit(&self, _: &Id) {}
+}
+
+impl Log {
+    fn write(&self, line: Line) {
+        let (level, line) = (line.level, Arc::new(line));
         self.latest.note(&line);
         self.history.add(level, line.clone());
         if self.is_logged(level) {
@@ -204,10 +224,6 @@ impl Subscriber for Log {
             });
         }
     }
-
-    fn enter(&self, _: &Id) {}
-
-    fn exit(&self, _: &Id) {}
 }
 
 /// A log line before it is formatted. Most lines are below the log level, and only wait in the history.

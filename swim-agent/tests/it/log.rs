@@ -291,6 +291,11 @@ fn accusations() {
         a.wait_for("EventMemberFailed: c ");
         others[0].wait_for("EventMemberFailed: c ");
         assert!(marked(&a.output) + marked(&others[0].output) >= 1, "{}\n{}", a.output, others[0].output);
+        let accuser = |own, other, output: &str| if marked(output) > 0 { own } else { other };
+        for (agent, own, other) in [(&mut a, "a", "b"), (&mut others[0], "b", "a")] {
+            let accuser = accuser(own, other, &agent.output);
+            agent.wait_for(&format!("[INFO] memberlist: c was declared failed by {accuser}\n"));
+        }
     }
     let mut a = Agent::start("a", &["-wire=serf"]);
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();

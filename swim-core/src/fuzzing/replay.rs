@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use super::bytes::Bytes;
 use super::node;
+use crate::node::trace::describe::Describer;
 use crate::node::trace::{Replay, ReplayError, Step};
 use crate::wire::keyring::Keyring;
 
@@ -19,7 +20,7 @@ use crate::wire::keyring::Keyring;
 ///
 /// If an undamaged recording does not replay to its end; if a step moves backwards in the file or past its end; if a
 /// second replay differs from the first; if the same file, cut off after a record, replays differently up to that
-/// point; if the node's state becomes inconsistent.
+/// point; if the node's state becomes inconsistent; if the description of a packet has a control character.
 pub fn run(bytes: &[u8]) {
     let mut input = Bytes(bytes);
     if !input.flag() {
@@ -40,11 +41,11 @@ pub fn run(bytes: &[u8]) {
 }
 
 fn look(trace: &[u8]) -> Option<Seen> {
-    let first = replay(trace)?;
-    let second = replay(trace);
+    let first = replay(trace, true)?;
+    let second = replay(trace, false);
     assert!(second.as_ref() == Some(&first), "the same trace, and not the same replay: {first:?} {second:?}");
     if let Some((end, _)) = first.steps.get(first.steps.len() / 2) {
-        let cut = replay(&trace[..*end]).expect("its header is the same");
+        let cut = replay(&trace[..*end], false).expect("its header is the same");
         let steps = first.steps.len() / 2 + 1;
         assert!(cut.steps[..] == first.steps[..steps], "cut off after a record: {cut:?} {first:?}");
         assert_eq!(cut.end, Ok(()), "cut off after a record, there is nothing to complain of");
@@ -60,12 +61,16 @@ struct Seen {
     end: Result<(), ReplayError>,
 }
 
-/// Replays a trace. Returns `None` if its header is invalid.
-fn replay(trace: &[u8]) -> Option<Seen> {
+/// Replays a trace. Returns `None` if its header is invalid. Whether it `describes` the traffic must make no
+/// difference.
+fn replay(trace: &[u8], describes: bool) -> Option<Seen> {
     let mut replay = Replay::new(trace, Keyring::new(), None).ok()?.with_keys(node::keys());
     let mut steps = Vec::new();
     let mut last = replay.position();
     for _ in 0..STEPS_MAX {
+        if describes {
+            describe(&mut replay);
+        }
         let announced = replay.peek().map(|(at, _)| at);
         match replay.step(|_| ()) {
             Ok(Step::End) => break,
@@ -81,6 +86,15 @@ fn replay(trace: &[u8]) -> Option<Seen> {
     }
     assert_eq!(replay.position() + replay.rest(), trace.len(), "all of the file is read, or left");
     Some(Seen { steps, end: Ok(()) })
+}
+
+fn describe(replay: &mut Replay<'_>) {
+    for traffic in replay.tap() {
+        let mut describer = Describer::of(replay.node()).expect("the node has the same settings");
+        for (_, value) in describer.describe(&traffic).iter().flat_map(|message| &message.fields) {
+            assert!(!value.as_str().is_some_and(|text| text.contains(char::is_control)), "{value}");
+        }
+    }
 }
 
 const STEPS_MAX: usize = 2_000;

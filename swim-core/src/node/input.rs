@@ -212,6 +212,11 @@ pub enum Input<'a> {
     Drain,
     /// A call to [`Node::announce_leave`](crate::Node::announce_leave).
     AnnounceLeave,
+    /// See [`Traced::note_time_of_day`](crate::node::trace::Traced::note_time_of_day).
+    TimeOfDay {
+        /// The time since 1970.
+        since_epoch: Duration,
+    },
 }
 
 impl<'a> Input<'a> {

@@ -57,6 +57,7 @@ use crate::node::stream::negotiation::{FirstContact, WireChoice};
 use crate::node::stream::tunnel::Tunnels;
 use crate::node::stream::tunnel::watch::Watch;
 use crate::node::trace::recorder::Recorder;
+use crate::node::trace::tap::{Content, Tap};
 use crate::outbox::Outbox;
 use crate::path::{Paths, Transport};
 use crate::rng::{Rng, Stream};
@@ -147,6 +148,7 @@ struct Core {
     /// Scratch space for the payload of acks.
     ack_payload: Vec<u8>,
     packet: Packet,
+    tap: Tap,
 }
 
 impl Node {
@@ -263,6 +265,7 @@ impl Node {
             stream_nonces: Rng::new(seed, Stream::FrameNonces),
             ack_payload: Vec::new(),
             packet,
+            tap: None,
         };
         core.settle(now);
         Ok(Self { config, envelope, core, recorder: None })
@@ -320,6 +323,10 @@ impl Node {
         let Self { envelope, core, config, .. } = self;
         let codec = config.wire.codec;
         core.packet = Packet { from: Some(from), via, ..Packet::default() };
+        core.tap(false, from, || match via {
+            Via::Datagram | Via::OtherSource(_) => Content::Datagram(packet.to_vec()),
+            Via::Tunnel { .. } => Content::Tunnelled(packet.to_vec()),
+        });
         let refused = core.stats.refusals();
         let opened = envelope.open_for(packet, &mut Reading::new(core, codec, now, from));
         core.stats.datagrams_unsealed = envelope.unsealed();
@@ -491,6 +498,7 @@ impl Node {
         let record =
             |recorder: &mut Recorder, &input: &StreamInput<'_>| recorder.input(now, &Input::Stream { id, input });
         self.enter_with(now, input, record, |node, input| {
+            node.core.tap_end(id, input);
             node.handle_any_stream(now, id, input);
         });
     }

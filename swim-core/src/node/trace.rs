@@ -9,17 +9,21 @@
 //! ```
 //!
 //! Later builds can read the traces of earlier ones: the configuration only gains named fields, the variants of
-//! [`Input`](crate::node::input::Input) never change, and new variants are added at the end. The `3` in the header is
+//! [`Input`] never change, and new variants are added at the end. The `3` in the header is
 //! the format version. Version 2, whose header is bincode like an input, can still be read.
 //!
 //! A trace contains the seed, from which every nonce follows, and everything that the node received: keep it
 //! confidential.
 
 mod apply;
+#[doc(hidden)]
+pub mod describe;
 mod errors;
 pub(super) mod format;
 pub(super) mod recorder;
 mod replay;
+#[doc(hidden)]
+pub mod tap;
 #[cfg(test)]
 mod tests;
 mod version2;
@@ -34,7 +38,7 @@ pub use self::replay::{Output, Replay, Step};
 use crate::ids::{CommandId, KeyringChange, LamportTime, QueryId, StreamId};
 use crate::node::Node;
 use crate::node::config::{Config, ConfigError};
-use crate::node::input::{Reply, StreamAction, StreamInput, Transmit};
+use crate::node::input::{Input, Reply, StreamAction, StreamInput, Transmit};
 use crate::node::trace::recorder::Recorder;
 use crate::serf::direct::{Delivery, SendError};
 use crate::serf::event::{Event, EventOrigin};
@@ -159,6 +163,15 @@ impl<S: Sink> Traced<S> {
     pub fn checkpoint(&mut self) {
         if let Some(recorder) = &mut self.node.recorder {
             recorder.checkpoint();
+        }
+        self.flush();
+    }
+
+    /// Writes the time of day to the trace, as the time since 1970, so that a replay can show it. Call this method at
+    /// the start, and again if the system's clock has jumped. It has no effect on the node.
+    pub fn note_time_of_day(&mut self, now: Instant, since_epoch: Duration) {
+        if let Some(recorder) = &mut self.node.recorder {
+            recorder.input(now, &Input::TimeOfDay { since_epoch });
         }
         self.flush();
     }

@@ -30,7 +30,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::cx::Cx;
-use crate::ids::{CommandId, Generation, Incarnation, MemberId, SequenceNumber};
+use crate::ids::{CommandId, Generation, Incarnation, MemberId, Name, SequenceNumber};
 use crate::rng::Rng;
 use crate::roster::{Holder, Roster};
 use crate::swim::admission::Admission;
@@ -93,7 +93,7 @@ pub(crate) struct Swim {
 }
 
 /// A membership change, reported to the Serf layer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     /// A member is alive, for the first time or again.
     Joined(MemberId),
@@ -105,8 +105,8 @@ pub(crate) enum Change {
     Restarted(MemberId),
     /// We have raised our own generation.
     GenerationRaised,
-    /// A member has died or left.
-    Departed(MemberId),
+    /// A member has died or left, according to the member with this name.
+    Departed(MemberId, Name),
     /// A node at another address claims the name of a member.
     Conflict(MemberId, SocketAddr),
     /// A member has become degraded (most packets from or to it are lost or late), or has recovered.

@@ -37,6 +37,7 @@ use crate::node::datagram::report_limit::{REFUSED_MAX, Reported, as_datagram_err
 use crate::node::input::{ExchangeError, StreamAction, StreamFailure, StreamInput};
 use crate::node::stream::budget::{Budget, Work};
 use crate::node::stream::role::{Dial, Initiator, Role};
+use crate::node::trace::tap::Content;
 use crate::swim::Exchange;
 use crate::time::Instant;
 use crate::timers::Timer;
@@ -361,6 +362,7 @@ impl Core {
             Ok(message) => message,
             Err(error) => return self.on_bad_frame(envelope, now, id, error),
         };
+        self.tap(false, peer, || Content::Message(codec, message.to_vec()));
         if let Some(greeting) = Greeting::read(&message).filter(|_| role == Role::Accepted && codec == Codec::Native) {
             self.on_greeting(now, id, greeting, frame.tag().is_some());
         } else if challenge != 0 {
@@ -397,6 +399,9 @@ impl Core {
         if side == Side::Acceptor {
             let is_lzw = envelope.config().codec == Codec::Serf && envelope.config().compression;
             self.streams.budget.spend(now, Work::Answer { len: message.len(), is_lzw });
+        }
+        if let Some(&Stream { peer, .. }) = self.streams.open.get(&id) {
+            self.tap(true, peer, || Content::Message(envelope.config().codec, message.clone()));
         }
         let data = frame(envelope, side, message, &mut self.stream_nonces);
         self.write_stream(now, id, data, closing);

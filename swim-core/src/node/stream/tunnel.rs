@@ -16,6 +16,7 @@ use crate::cx::Via;
 use crate::ids::{Generation, StreamId};
 use crate::node::input::{ExchangeError, StreamAction, StreamFailure, StreamInput};
 use crate::node::stream::limit::Limit;
+use crate::node::trace::tap::Content;
 use crate::node::{Core, Node};
 use crate::rate::Backoff;
 use crate::time::Instant;
@@ -106,6 +107,10 @@ enum State {
 impl Tunnels {
     pub(crate) fn contains(&self, id: StreamId) -> bool {
         self.open.contains_key(&id)
+    }
+
+    pub(crate) fn peer(&self, id: StreamId) -> Option<SocketAddr> {
+        self.open.get(&id).map(|tunnel| tunnel.peer)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -264,6 +269,7 @@ impl Core {
             self.stats.tunnel_packets_dropped += 1;
         } else {
             self.stats.tunnel_packets_sent += 1;
+            self.tap(true, peer, || Content::Tunnelled(packet.to_vec()));
             self.tunnels.push(id, record, packet);
             self.write_tunnel(id);
         }
@@ -401,12 +407,14 @@ impl Core {
         let Some(tunnel) = self.tunnels.open.get_mut(&id).filter(|tunnel| tunnel.state == expected) else { return };
         let mut message = Vec::new();
         Greeting { from, to: tunnel.peer, challenge: challenge.unwrap_or(0), generation }.write(&mut message);
-        tunnel.greeting = frame(envelope, Side::Dialler, message, &mut self.stream_nonces);
+        tunnel.greeting = frame(envelope, Side::Dialler, message.clone(), &mut self.stream_nonces);
         if challenge.is_some() {
             tunnel.greeting.drain(..envelope.config().label.header_len());
         }
         tunnel.state = if challenge.is_none() && envelope.is_sealing() { State::Knocked } else { State::Greeted };
         tunnel.connected = now;
+        let peer = tunnel.peer;
+        self.tap(true, peer, || Content::Message(envelope.config().codec, message));
         self.write_tunnel(id);
     }
 

@@ -135,6 +135,7 @@ impl Node {
             Input::SetAdvertise { address } => {
                 let _unchanged = self.set_advertise(now, address);
             }
+            Input::TimeOfDay { .. } => {}
             Input::Drain => self.drain(now),
             Input::SetSeeds { seeds } => self.set_seeds(now, &seeds),
             Input::HoldHandedOff { waits } => self.hold_handed_off(now, waits),

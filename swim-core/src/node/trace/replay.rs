@@ -10,6 +10,7 @@ use crate::node::Node;
 use crate::node::input::{Input, KeyRef, StreamAction, Transmit};
 use crate::node::trace::errors::ReplayError;
 use crate::node::trace::format::{MARKER_LEN, Outputs, Running, decode, header, split};
+use crate::node::trace::tap::{Content, Traffic};
 use crate::serf::event::Event;
 use crate::swim::admission::Admission;
 use crate::time::Instant;
@@ -221,6 +222,7 @@ impl<'t> Replay<'t> {
         let transmit = self.node.apply_with_keys(self.now, input, &self.keys, &mut self.buf);
         if let Some(Transmit { destination }) = transmit {
             self.outputs.datagram(destination, &self.buf);
+            self.node.core.tap(true, destination, || Content::Datagram(self.buf.clone()));
             see(Output::Datagram { destination, datagram: &self.buf });
         }
         while let Some(action) = self.node.poll_stream() {
@@ -356,6 +358,13 @@ impl<'t> Replay<'t> {
     /// The replayed node in its current state.
     pub fn node(&self) -> &Node {
         &self.node
+    }
+
+    /// Takes the traffic since the last call, if there has been one. For `swim-sim` only, and not covered by semantic
+    /// versioning.
+    #[doc(hidden)]
+    pub fn tap(&mut self) -> Vec<Traffic> {
+        self.node.core.tap.replace(Vec::new()).unwrap_or_default()
     }
 
     fn check(&mut self) -> Result<Step, ReplayError> {

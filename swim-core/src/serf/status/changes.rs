@@ -31,8 +31,8 @@ impl Serf {
             Change::Moved(id) => self.on_moved(cx, swim, id),
             Change::Restarted(id) => self.on_restarted(cx, swim, id),
             Change::GenerationRaised => self.renew_values(cx, swim),
-            Change::Departed(id) => {
-                self.on_departed(cx, swim, id);
+            Change::Departed(id, accuser) => {
+                self.on_departed(cx, swim, id, &accuser);
                 self.hurry_leave(cx, swim);
             }
             Change::Conflict(id, other) => {
@@ -120,7 +120,7 @@ impl Serf {
     ///
     /// We may have missed the intent. Full state exchanges would repeat it, but the reconciliation that replaces them
     /// does not. So a member of the native protocol also counts as left if SWIM reports it as left.
-    fn on_departed(&mut self, cx: &mut Cx<'_>, swim: &Swim, id: MemberId) {
+    fn on_departed(&mut self, cx: &mut Cx<'_>, swim: &Swim, id: MemberId, accuser: &Name) {
         let has_left = swim.protocol.is_native_with(cx.roster.capabilities(id)) && swim.state(id) == Some(State::Left);
         let (status, event) = match self.records.get(id).status {
             Some(Status::Alive) if !has_left => (Status::Failed, MemberEvent::Failed),
@@ -135,6 +135,10 @@ impl Serf {
         self.records.set_leave_time(id, cx.now);
         self.heal_departed(cx, id);
         self.stop_awaiting(id);
+        if event == MemberEvent::Failed {
+            let (member, ip) = (&cx.roster.slot(id).name, cx.roster.address(id).ip());
+            log!(INFO, "member_failed", member = member, ip = ip, accuser = accuser);
+        }
         self.tell(cx, swim, event, id);
     }
 
@@ -176,7 +180,7 @@ fn log_event(kind: MemberEvent, name: &Name, address: SocketAddr) {
     match kind {
         MemberEvent::Join => log!(INFO, "member_join", member = name, ip = ip),
         MemberEvent::Leave => log!(INFO, "member_leave", member = name, ip = ip),
-        MemberEvent::Failed => log!(INFO, "member_failed", member = name, ip = ip),
+        MemberEvent::Failed => {} // Logged by `on_departed`, which knows the accuser.
         MemberEvent::Update => log!(INFO, "member_update", member = name, ip = ip),
         MemberEvent::Reap => log!(INFO, "member_reap", member = name, ip = ip),
     }

@@ -643,7 +643,8 @@ impl Swim {
         self.broadcast_update(cx, update, |roster, out| {
             codec.encode_dead(told.unwrap_or(&accusation_by(roster, local, id, incarnation)), out);
         });
-        self.changes.push_back(Change::Departed(id));
+        let accuser = told.map_or_else(|| cx.roster.slot(local).name.clone(), |told| told.from.into());
+        self.changes.push_back(Change::Departed(id, accuser));
         // If we leave, we stay on our own hash ring, because the others keep us on theirs until they get the message.
         self.dissemination.on_member_change(cx, &self.table, id);
     }

@@ -41,7 +41,7 @@ fn names_are_kept_by_majority() {
         scene.meet(2);
         let conflict = crate::swim::Change::Conflict(scene.swim.local(), address(64));
         for _ in 0..2 {
-            scene.serf.handle_change(&mut scene.parts.cx(), &mut scene.swim, conflict);
+            scene.serf.handle_change(&mut scene.parts.cx(), &mut scene.swim, conflict.clone());
         }
         assert!(scene.serf.resolve_conflict(&mut scene.parts.cx(), &mut scene.swim));
         assert!(!scene.serf.resolve_conflict(&mut scene.parts.cx(), &mut scene.swim), "one question at a time");
@@ -78,6 +78,6 @@ fn names_are_kept_by_majority() {
     let mut scene = Scene::new();
     scene.serf.config.resolve_name_conflicts = false;
     let conflict = crate::swim::Change::Conflict(scene.swim.local(), address(64));
-    scene.serf.handle_change(&mut scene.parts.cx(), &mut scene.swim, conflict);
+    scene.serf.handle_change(&mut scene.parts.cx(), &mut scene.swim, conflict.clone());
     assert!(!scene.serf.resolve_conflict(&mut scene.parts.cx(), &mut scene.swim));
 }

@@ -1,0 +1,314 @@
+//! Decodes packets and messages for people to read: each message becomes its kind and its main fields.
+//!
+//! For `swim-sim` only, and not covered by semantic versioning.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::fmt::Display;
+use core::net::SocketAddr;
+
+use serde_json::Value;
+
+use crate::log::Escaped;
+use crate::node::Node;
+use crate::node::trace::tap::{Content, Traffic};
+use crate::swim::members::silences;
+use crate::wire::codec::{Codec, MessageError};
+use crate::wire::envelope::Envelope;
+use crate::wire::message::anti_entropy::{Compare, Set, Step};
+use crate::wire::message::tree::TreePacket;
+use crate::wire::message::{Accusation, Message, PORT_CHECK, Ping, StreamMessage, kind};
+use crate::wire::reader::Reader;
+use crate::wire::serf::{self, Confirmation, SerfMessage, ValuesUpdate, flag};
+use crate::wire::tunnel::Greeting;
+
+/// One message. Texts are escaped, so that they are safe to print. Fields that are empty or false are left out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Description {
+    /// One of [`KINDS`].
+    pub kind: &'static str,
+    /// Numbers, texts and flags.
+    pub fields: Vec<(&'static str, Value)>,
+}
+
+/// All kinds of [`Description`].
+#[rustfmt::skip]
+pub const KINDS: &[&str] = &[
+    "ping", "indirect_ping", "ack", "nack", "alive", "suspect", "dead", "left", "news", "compare", "full_state",
+    "greeting", "error", "join_intent", "leave_intent", "user_event", "query", "query_ack", "query_answer",
+    "query_confirmation", "relay", "direct", "direct_answer", "values", "values_wanted", "values_found",
+    "events_wanted", "events_found", "connection_closed", "connection_failed", "unreadable",
+];
+
+/// Opens the packets of one node.
+#[derive(Debug)]
+pub struct Describer {
+    incoming: Envelope,
+    outgoing: Envelope,
+}
+
+impl Describer {
+    /// Takes the node's present keys and wire format. `None` if these do not fit together.
+    pub fn of(node: &Node) -> Option<Self> {
+        let config = node.envelope.config();
+        let outgoing =
+            crate::wire::Config { verify_incoming: false, skip_inbound_label_check: false, ..config.clone() };
+        Some(Self { incoming: Envelope::new(config.clone()).ok()?, outgoing: Envelope::new(outgoing).ok()? })
+    }
+
+    /// Whether the node still has the same keys and wire format.
+    pub fn is_current(&self, node: &Node) -> bool {
+        let (ours, now) = (self.incoming.config(), node.envelope.config());
+        ours.codec == now.codec && ours.keyring.keys().eq(now.keyring.keys())
+    }
+
+    /// The messages in `traffic`, in their order. Those inside another message follow it.
+    pub fn describe(&mut self, traffic: &Traffic) -> Vec<Description> {
+        let mut list = List { codec: self.incoming.config().codec, found: Vec::new() };
+        let result = match &traffic.content {
+            Content::Datagram(packet) | Content::Tunnelled(packet) => {
+                // A proxy that removes labels leaves those in a tunnel.
+                let has_label = traffic.is_sent
+                    || matches!(traffic.content, Content::Tunnelled(_)) && packet.first() == Some(&kind::LABEL);
+                let envelope = if has_label { &mut self.outgoing } else { &mut self.incoming };
+                let opened = envelope.open(&mut packet.clone(), &mut |part| match part {
+                    Ok((kind, body)) => list.add_part(kind, body, false),
+                    Err(error) => list.add_unreadable(error),
+                });
+                opened.map_err(|error| error.to_string())
+            }
+            Content::Message(codec, message) => {
+                list.codec = *codec;
+                list.stream_message(message).map_err(|error| error.to_string())
+            }
+            Content::Closed => Ok(_ = list.add("connection_closed")),
+            Content::Failed(failure) => Ok(_ = list.add("connection_failed").shown("error", failure)),
+        };
+        result.unwrap_or_else(|error| list.add_unreadable(error));
+        list.found
+    }
+}
+
+impl Description {
+    fn number(&mut self, name: &'static str, number: impl TryInto<u64>) -> &mut Self {
+        self.fields.extend(number.try_into().ok().map(|number| (name, number.into())));
+        self
+    }
+
+    fn flag(&mut self, name: &'static str, is_set: bool) -> &mut Self {
+        self.fields.extend(is_set.then(|| (name, true.into())));
+        self
+    }
+
+    fn shown(&mut self, name: &'static str, value: impl Display) -> &mut Self {
+        self.fields.extend(Some(value.to_string()).filter(|text| !text.is_empty()).map(|text| (name, text.into())));
+        self
+    }
+
+    fn text(&mut self, name: &'static str, bytes: &[u8]) -> &mut Self {
+        self.shown(name, Escaped(bytes))
+    }
+
+    fn payload(&mut self, payload: &[u8]) -> &mut Self {
+        let beginning = payload.get(..PAYLOAD_SHOWN_MAX).map(|beginning| format!("{}...", Escaped(beginning)));
+        self.number("len", payload.len()).shown("payload", beginning.unwrap_or_else(|| Escaped(payload).to_string()))
+    }
+}
+
+struct List {
+    codec: Codec,
+    found: Vec<Description>,
+}
+
+impl List {
+    fn add(&mut self, kind: &'static str) -> &mut Description {
+        debug_assert!(KINDS.contains(&kind), "{kind}");
+        let at = self.found.len();
+        self.found.push(Description { kind, fields: Vec::new() });
+        &mut self.found[at]
+    }
+
+    fn add_unreadable(&mut self, error: impl Display) {
+        self.add("unreadable").shown("error", error);
+    }
+
+    /// Adds a message of a packet. Messages that hold others cannot be nested, which bounds the recursion.
+    fn add_part(&mut self, kind: u8, body: &[u8], is_nested: bool) {
+        let result = match (kind, self.codec) {
+            (kind::NEWS, Codec::Native) if !is_nested => self.news(body),
+            (kind::COMPARE, Codec::Native) if !is_nested => self.compare(body),
+            _ => self.message(kind, body),
+        };
+        result.unwrap_or_else(|error| self.add_unreadable(error));
+    }
+
+    fn add_nested(&mut self, message: &[u8]) {
+        if let Some((kind, body)) = message.split_first() {
+            self.add_part(*kind, body, true);
+        }
+    }
+
+    fn news(&mut self, body: &[u8]) -> Result<(), MessageError> {
+        let packet = TreePacket::read(body)?;
+        let acks: Vec<String> = packet.acks().map(|id| id.number.to_string()).collect();
+        // Otherwise it only names the cluster, in front of gossip.
+        if packet.id.is_some() || !acks.is_empty() {
+            let news = self.add("news");
+            if let Some(id) = packet.id {
+                news.number("number", id.number).number("copy", id.copy);
+            }
+            news.shown("acks", acks.join(","));
+        }
+        packet.items().try_for_each(|item| item.map(|item| self.add_nested(item.message)))
+    }
+
+    fn compare(&mut self, body: &[u8]) -> Result<(), MessageError> {
+        let Compare { set, step, .. } = Compare::read(body)?;
+        let set = match set {
+            Set::Members => "members",
+            Set::Events(_) | Set::Logs(_) => "events",
+            Set::Values => "values",
+            Set::Generations => "generations",
+        };
+        let name = match step {
+            Step::Sums(_) => "sums",
+            Step::List(_) => "list",
+            Step::Wanted(_) => "wanted",
+            Step::Items(_) => "items",
+            Step::Fetch(_) => "fetch",
+            Step::Found(_) => "found",
+        };
+        self.add("compare").shown("set", set).shown("step", name);
+        if let Step::Items(items) = step {
+            items.for_each(|message| self.add_nested(message));
+        }
+        Ok(())
+    }
+
+    fn message(&mut self, kind: u8, body: &[u8]) -> Result<(), MessageError> {
+        let reader = &mut Reader::new(body);
+        let (message, is_native) = (self.codec.decode_from(kind, reader)?, self.codec == Codec::Native);
+        let more = if is_native { reader.rest() } else { &[] };
+        match message {
+            Message::Ping(ping) => self.ping(&ping),
+            Message::IndirectPing(request) => {
+                (self.add("indirect_ping").number("seq", request.seq.0).text("member", request.node))
+                    .flag("nack", request.nack)
+                    .flag("check_port", more.first() == Some(&PORT_CHECK));
+            }
+            Message::Ack(ack) => _ = self.add("ack").number("seq", ack.seq.0),
+            Message::Nack(nack) => _ = self.add("nack").number("seq", nack.seq.0),
+            Message::Suspect(accusation) => _ = self.accusation("suspect", accusation),
+            Message::Dead(Accusation { incarnation, node, from }) if node == from => {
+                self.add("left").text("member", node).number("incarnation", incarnation.0);
+            }
+            Message::Dead(accusation) => {
+                let dead = self.accusation("dead", accusation);
+                if let Some(silence) = silences::read(more).filter(|silence| !silence.is_zero()) {
+                    dead.number("silent_ms", silence.as_millis());
+                }
+            }
+            Message::Alive(alive) => {
+                let described = self.add("alive").text("member", alive.node).number("incarnation", alive.incarnation.0);
+                if let Some(ip) = alive.ip {
+                    described.shown("address", SocketAddr::new(ip.to_canonical(), alive.port));
+                }
+            }
+            Message::User(message) => self.serf_message(message)?,
+        }
+        Ok(())
+    }
+
+    fn ping(&mut self, ping: &Ping<'_>) {
+        self.add("ping").number("seq", ping.seq.0).text("member", ping.node);
+    }
+
+    fn accusation(
+        &mut self,
+        kind: &'static str,
+        Accusation { incarnation, node, from }: Accusation<'_>,
+    ) -> &mut Description {
+        self.add(kind).text("member", node).number("incarnation", incarnation.0).text("accuser", from)
+    }
+
+    fn stream_message(&mut self, message: &[u8]) -> Result<(), MessageError> {
+        if let Some(Greeting { from, .. }) = Greeting::read(message).filter(|_| self.codec == Codec::Native) {
+            self.add("greeting").shown("address", from);
+            return Ok(());
+        }
+        if message.first() == Some(&kind::PUSH_PULL) {
+            // Only the header, because the node may have refused this state for its size.
+            let members = self.codec.push_pull_entries(message);
+            self.add("full_state").number("members", members);
+            return Ok(());
+        }
+        match self.codec.decode_stream(message)? {
+            StreamMessage::Ping(ping) => self.ping(&ping),
+            StreamMessage::Ack(ack) => _ = self.add("ack").number("seq", ack.seq.0),
+            StreamMessage::PushPull(_) => return Err(MessageError::Malformed),
+            StreamMessage::User(message) => self.serf_message(message)?,
+            StreamMessage::Error(text) => _ = self.add("error").text("text", text),
+        }
+        Ok(())
+    }
+
+    /// Never shows the payload of a built-in query or of any answer, because those about keys contain the keys.
+    fn serf_message(&mut self, message: &[u8]) -> Result<(), MessageError> {
+        use serf::kind;
+        match (self.codec, message) {
+            (Codec::Native, [kind::VALUES | kind::VALUES_CHANGED, body @ ..]) => {
+                let ValuesUpdate { owner, version, entries, .. } = ValuesUpdate::read(body)?;
+                let keys: Vec<_> = entries.map(|entry| entry.key).collect();
+                (self.add("values").text("member", owner).number("version", version))
+                    .text("keys", keys.join(",").as_bytes());
+            }
+            (Codec::Native, [kind::VALUES_WANTED, ..]) => _ = self.add("values_wanted"),
+            (Codec::Native, [kind::VALUES_FOUND, ..]) => _ = self.add("values_found"),
+            (Codec::Native, [kind::EVENTS_WANTED, ..]) => _ = self.add("events_wanted"),
+            (Codec::Native, [kind::EVENTS_FOUND, ..]) => _ = self.add("events_found"),
+            (Codec::Native, [kind::QUERY_CONFIRMATION, body @ ..]) => {
+                let Confirmation { ltime, to, .. } = Confirmation::decode(body)?;
+                self.add("query_confirmation").number("time", ltime.0).text("member", to);
+            }
+            _ => self.common_serf_message(self.codec.decode_serf(message)?),
+        }
+        Ok(())
+    }
+
+    /// Adds a message for which `wire` has a public type.
+    fn common_serf_message(&mut self, message: SerfMessage<'_>) {
+        match message {
+            SerfMessage::Join(join) => self.add("join_intent").text("member", join.node).number("time", join.ltime.0),
+            SerfMessage::Leave(leave) => (self.add("leave_intent").text("member", leave.node))
+                .number("time", leave.ltime.0)
+                .flag("prune", leave.prune),
+            SerfMessage::PushPull(_) => self.add("full_state"),
+            SerfMessage::UserEvent(event) => (self.add("user_event").text("name", event.name))
+                .number("time", event.ltime.0)
+                .payload(event.payload.as_deref().unwrap_or_default()),
+            SerfMessage::Query(query) => {
+                let described = self.add("query").text("name", query.name).number("time", query.ltime.0);
+                described.text("member", query.source_node);
+                match query.payload.as_deref().unwrap_or_default() {
+                    payload if query.name.starts_with(b"_serf_") => described.number("len", payload.len()),
+                    payload => described.payload(payload),
+                }
+            }
+            SerfMessage::QueryResponse(response) => {
+                let kind = if response.flags & flag::ACK == 0 { "query_answer" } else { "query_ack" };
+                (self.add(kind).number("time", response.ltime.0).text("member", response.from))
+                    .number("len", response.payload.as_deref().map_or(0, <[u8]>::len))
+            }
+            SerfMessage::Relay(relay) => self.add("relay").text("member", relay.name).number("len", relay.inner.len()),
+            SerfMessage::Direct(direct) => self.add("direct").payload(direct.payload),
+            SerfMessage::DirectAnswer(answer) => match answer.refusal {
+                Some(refusal) => self.add("direct_answer").shown("error", refusal),
+                None => self.add("direct_answer"),
+            },
+        };
+    }
+}
+
+/// Of a payload that has this many bytes or more, only so many are shown.
+const PAYLOAD_SHOWN_MAX: usize = 64;
