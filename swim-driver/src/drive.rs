@@ -103,6 +103,11 @@ fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
         while let Some(event) = guarded.node.poll_event_with_origin() {
             events.push(event);
         }
+        if let Some(trace) = &shared.trace {
+            // With coalescing, the event about a change comes later than the change.
+            let has_reported = events.iter().any(|(event, _)| matches!(event, Event::Member { .. }));
+            trace.follow(&mut guarded.node, shared.now(), shared.runtime.time_of_day(), has_reported);
+        }
         while let Some((id, reply)) = guarded.node.poll_reply() {
             wakers.extend(guarded.waiters.receive(id, reply));
         }

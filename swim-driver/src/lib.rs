@@ -76,7 +76,7 @@
 //! with the name, so any subscriber will do. `tracing_subscriber::fmt::init()` prints:
 //!
 //! ```text
-//! INFO swim: a member has failed (member_failed) member=web-2 ip=10.0.0.8
+//! INFO swim: a member has failed (member_failed) member=web-2 ip=10.0.0.8 accuser=web-3
 //! ```
 //!
 //! A subscriber must not call methods of [`Cluster`], and neither must an [admission function](swim_core::Admission):

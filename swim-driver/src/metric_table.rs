@@ -254,6 +254,11 @@ pub const COUNTERS: &[Family] = &[
                 .only_if(|known| known.io.receive_drops.is_some()),
         ],
     },
+    Family {
+        name: "swim_recording_ended_total",
+        help: "Recordings that have ended while the member runs, by cause.",
+        counters: &[io!(recordings_full).label(r#"cause="limit""#), io!(recordings_failed).label(r#"cause="disk""#)],
+    },
     // Counters of TLS.
     Family { name: "swim_tls_handshakes_total", help: "Completed TLS handshakes.", counters: &[tls!(handshakes)] },
     Family {

@@ -25,7 +25,7 @@ pub(crate) async fn publish_until_stopped<R: Runtime>(shared: Arc<Shared<R>>) {
 fn publish<R: Runtime>(shared: &Shared<R>, before: &Known) -> Known {
     let (name, stats, summary) =
         shared.read(|node| (node.local().name().to_string(), node.stats().clone(), node.summary()));
-    let known = Known { stats, io: shared.io.read(), summary, tls: shared.tls_stats() };
+    let known = Known { stats, io: shared.io_stats(), summary, tls: shared.tls_stats() };
     let node = Label::new("node", name);
     let labels = |label: &'static str| {
         let own = label.split_once('=').map(|(key, value)| Label::new(key, value.trim_matches('"')));

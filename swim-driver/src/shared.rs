@@ -187,6 +187,12 @@ impl<R: Runtime> Shared<R> {
         OwnAddresses::new(self.bound, self.advertised(), || self.runtime.host_addresses())
     }
 
+    pub(crate) fn io_stats(&self) -> IoStats {
+        let counters = self.trace.as_ref().map(|trace| [&trace.full, &trace.failed].map(|n| n.load(Ordering::Relaxed)));
+        let [recordings_full, recordings_failed] = counters.unwrap_or_default();
+        IoStats { recordings_full, recordings_failed, ..self.io.read() }
+    }
+
     /// Whether a call to the node has panicked.
     pub(crate) fn has_panicked(&self) -> bool {
         self.guarded.is_poisoned()
@@ -298,7 +304,7 @@ impl<R: Runtime> Drop for Command<'_, R> {
     }
 }
 
-/// Socket errors since the member started. The counters never decrease.
+/// Errors of the sockets and of the recording since the member started. The counters never decrease.
 ///
 /// See [`Cluster::io_stats`](crate::Cluster::io_stats).
 #[derive(Clone, Copy, Debug, Default, Eq)]
@@ -316,14 +322,27 @@ pub struct IoStats {
     /// buffer was full. `None` if the system does not tell; only Linux does. The number is updated within a second of
     /// a burst of datagrams, and otherwise every five minutes.
     pub receive_drops: Option<u64>,
+    /// 1 if the recording has ended at [`TraceOptions::bytes_max`](crate::TraceOptions::bytes_max).
+    pub recordings_full: u64,
+    /// Above 0 if the recording has ended because its file could not be written, or not fast enough.
+    pub recordings_failed: u64,
 }
 
 /// An unknown number of drops equals zero, so that [`IoStats::default`] stands for "no errors" on every system.
 impl PartialEq for IoStats {
     fn eq(&self, other: &Self) -> bool {
         let counts = |stats: &Self| {
-            let Self { send_errors, sends_blocked, receive_errors, accept_errors, receive_drops } = *stats;
-            [send_errors, sends_blocked, receive_errors, accept_errors, receive_drops.unwrap_or(0)]
+            let Self {
+                send_errors,
+                sends_blocked,
+                receive_errors,
+                accept_errors,
+                receive_drops,
+                recordings_full,
+                recordings_failed,
+            } = *stats;
+            let sockets = [send_errors, sends_blocked, receive_errors, accept_errors, receive_drops.unwrap_or(0)];
+            (sockets, recordings_full, recordings_failed)
         };
         counts(self) == counts(other)
     }
@@ -346,6 +365,7 @@ impl IoCounters {
             receive_errors: self.receive_errors.load(Ordering::Relaxed),
             accept_errors: self.accept_errors.load(Ordering::Relaxed),
             receive_drops: *lock(&self.receive_drops),
+            ..IoStats::default()
         }
     }
 }

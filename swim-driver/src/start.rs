@@ -94,6 +94,9 @@ pub(crate) async fn start<R: Runtime>(options: Options) -> Result<Cluster<R>, St
     let started = runtime.now();
     let clock = Clock::start(started);
     let mut node = Traced::new(config, seed, clock.at(started), trace.clone().map(TraceSink))?;
+    if let Some(trace) = &trace {
+        trace.follow(&mut node, clock.at(runtime.now()), runtime.time_of_day(), false);
+    }
     if !records.is_empty() {
         node.restore(clock.at(runtime.now()), &records);
         drop(records);
@@ -117,7 +120,7 @@ pub(crate) async fn start<R: Runtime>(options: Options) -> Result<Cluster<R>, St
             let spawned = shared.spawn_thread("swim-trace", move || trace.write_to(files));
             spawned.map_err(|error| StartError::Trace(path, error))?;
         } else {
-            shared.spawn(|_| async move { trace.write_as_task(files).await });
+            shared.spawn(|shared| async move { trace.write_as_task(&shared.runtime, files).await });
         }
     }
     if let Some((path, writer)) = writer {

@@ -1,29 +1,35 @@
 //! The files in which a node's inputs are recorded.
 
+use core::sync::atomic::AtomicU64;
 use core::time::Duration;
 use std::ffi::OsString;
 use std::fs::{File, Metadata};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::SystemTime;
 
 use event_listener::{Event as Signal, listener};
-use swim_core::node::trace::Sink;
+use futures_lite::future::or;
+use swim_core::Instant;
+use swim_core::node::trace::{Sink, Traced};
 use tracing::{error, warn};
 
 use crate::lock::lock;
 use crate::platform::create_private;
+use crate::runtime::Runtime;
+use crate::shared::count;
 
 /// Options for recording a node's inputs, which can later be replayed bit for bit
 /// ([`Replay`](swim_core::node::trace::Replay), `swim-sim replay`).
 ///
 /// A replay needs the trace from its first byte, so old parts are never deleted. When the file `path` is full, the
 /// trace continues in `path.1`, then in `path.2`, and so on. `Replay` takes the bytes of all files, one after the
-/// other. When all files together reach [`bytes_max`](Self::bytes_max), the trace ends with a warning in the log. It
-/// can still be replayed up to that point.
+/// other. When all files together reach [`bytes_max`](Self::bytes_max), the trace ends with a warning in the log, and
+/// [`IoStats`](crate::IoStats) counts that. It can still be replayed up to that point.
 ///
-/// To keep the cost low, inputs are gathered for up to five seconds before they are written to the files. If the
-/// process is killed, the inputs gathered since the last write are missing.
+/// To keep the cost low, inputs are gathered for up to five seconds before they are written to the files, or until the
+/// status of a member changes. If the process is killed, the inputs gathered since the last write are missing.
 ///
 /// ```
 /// use swim_tokio::{Cluster, Options, TraceOptions};
@@ -60,8 +66,8 @@ pub struct TraceOptions {
 }
 
 impl TraceOptions {
-    /// Options for a trace at `path`, with files of 64 MiB and at most 1 GiB in total. That is enough for two months in
-    /// a quiet cluster. Each event and each membership change takes up a little more than its own length.
+    /// Options for a trace at `path`, with files of 64 MiB and at most 1 GiB in total. That is enough for more than two
+    /// months in a quiet cluster. `docs/replay.md` has the figures for busy ones.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into(), file_bytes_max: 64 << 20, bytes_max: 1 << 30, move_old: false }
     }
@@ -193,10 +199,10 @@ fn create_nth(options: &TraceOptions, n: u32) -> io::Result<File> {
 
 /// Holds the bytes of a trace until the writer thread writes them to the files.
 ///
-/// The bytes are written every [`TRACE_GATHERING`], and earlier if [`TRACE_GATHERED_MAX`] bytes are waiting or the
-/// trace ends. Waking the thread for each datagram would cost a quiet node more than the recording itself. Waking it at
-/// fixed intervals wastes nothing, because even a quiet node always has something to write. If the process is killed,
-/// the bytes not yet written are lost.
+/// The bytes are written every [`TRACE_GATHERING`], and earlier if [`TRACE_GATHERED_MAX`] bytes are waiting, a
+/// member's status changes, or the trace ends. Waking the thread for each datagram would cost a quiet node more than
+/// the recording itself. Waking it at fixed intervals wastes nothing, because even a quiet node always has something to
+/// write. If the process is killed, the bytes not yet written are lost.
 ///
 /// The node's lock is held while bytes are added. So adding only copies them, and never waits for the disk. If more
 /// than [`TRACE_WAITING_MAX`] bytes are waiting, the trace ends, because it could not be replayed past a gap.
@@ -207,19 +213,33 @@ pub(crate) struct Trace {
     changed: Condvar,
     /// Wakes the writer if it runs as a task, as in simulations.
     asked: Signal,
+    /// How often the trace has ended at its size limit, and because of its disk.
+    pub(crate) full: AtomicU64,
+    pub(crate) failed: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct Waiting {
     bytes: Vec<u8>,
     over: bool,
+    /// Whether the bytes are to be written at once.
+    is_urgent: bool,
+    /// The node's count of status changes at the last [`Trace::follow`].
+    status_changes: u64,
+    /// The last time of day in the trace, and the node's time at that moment.
+    time_of_day: Option<(Duration, Instant)>,
 }
 
 impl Waiting {
+    const fn is_gathering(&self) -> bool {
+        !self.over && !self.is_urgent
+    }
+
     /// Replaces `bytes` with the waiting ones, and returns whether they are the last ones.
     fn take(&mut self, bytes: &mut Vec<u8>) -> bool {
         bytes.clear();
         core::mem::swap(bytes, &mut self.bytes);
+        self.is_urgent = false;
         self.over
     }
 }
@@ -232,17 +252,39 @@ impl Trace {
         }
         if waiting.bytes.len() + bytes.len() > TRACE_WAITING_MAX {
             error!("the trace ends here: its file cannot be written as fast as the node works");
+            count(&self.failed);
             waiting.over = true;
         } else {
-            let before = waiting.bytes.len();
             waiting.bytes.extend_from_slice(bytes);
-            // Do not wake the writer. If few bytes are waiting, it wakes up on its own at the next interval. If many
-            // are waiting, an earlier call has woken it already.
-            if before >= TRACE_GATHERED_MAX || waiting.bytes.len() < TRACE_GATHERED_MAX {
+            // If few bytes are waiting, the writer wakes up on its own at the next interval.
+            if waiting.bytes.len() < TRACE_GATHERED_MAX || core::mem::replace(&mut waiting.is_urgent, true) {
                 return;
             }
         }
         self.wake_writer();
+    }
+
+    /// Must be called at the start, and whenever the node has worked. Records the time of day unless it follows from
+    /// the last one, which it does not after the clock was set or the machine suspended. Writes the trace at once if
+    /// the status of a member has changed, or if the node `has_reported` that.
+    pub(crate) fn follow<S: Sink>(&self, node: &mut Traced<S>, now: Instant, clock: SystemTime, has_reported: bool) {
+        let since_epoch = clock.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let status_changes = node.node().status_changes() + node.node().stats().isolations;
+        let mut waiting = lock(&self.waiting);
+        let expected = waiting.time_of_day.map(|(noted, at)| noted + (now - at));
+        let has_jumped = expected.is_none_or(|expected| expected.abs_diff(since_epoch) > CLOCK_JUMP_MIN);
+        if has_jumped {
+            waiting.time_of_day = Some((since_epoch, now));
+        }
+        let has_changed = core::mem::replace(&mut waiting.status_changes, status_changes) != status_changes;
+        drop(waiting);
+        if has_jumped {
+            node.note_time_of_day(now, since_epoch);
+        }
+        if has_changed || has_reported {
+            lock(&self.waiting).is_urgent = true;
+            self.wake_writer();
+        }
     }
 
     /// Ends the trace after the bytes that have been added so far.
@@ -262,10 +304,9 @@ impl Trace {
         let mut bytes = Vec::new();
         loop {
             let over = {
-                let gathers = |waiting: &mut Waiting| !waiting.over && waiting.bytes.len() < TRACE_GATHERED_MAX;
                 let (mut waiting, _) = self
                     .changed
-                    .wait_timeout_while(lock(&self.waiting), TRACE_GATHERING, gathers)
+                    .wait_timeout_while(lock(&self.waiting), TRACE_GATHERING, |waiting| waiting.is_gathering())
                     .unwrap_or_else(PoisonError::into_inner);
                 waiting.take(&mut bytes)
             };
@@ -277,7 +318,7 @@ impl Trace {
 
     /// Like [`write_to`](Self::write_to), but as a task. It blocks the runtime while it waits for the disk, so it is
     /// only for runtimes without threads.
-    pub(crate) async fn write_as_task(&self, mut files: Files) {
+    pub(crate) async fn write_as_task(&self, runtime: &impl Runtime, mut files: Files) {
         let mut bytes = Vec::new();
         loop {
             listener!(self.asked => asked);
@@ -285,7 +326,7 @@ impl Trace {
             if !self.write_once(&mut files, &bytes, over) {
                 return;
             }
-            asked.await;
+            or(asked, runtime.sleep_until(runtime.now() + TRACE_GATHERING)).await;
         }
     }
 
@@ -296,8 +337,12 @@ impl Trace {
             Ok(false) if over => {}
             Ok(false) => {
                 warn!(bytes_max = files.options.bytes_max, "the trace ends here: its files have reached their limit");
+                count(&self.full);
             }
-            Err(error) => error!(%error, "the trace ends here: its file cannot be written"),
+            Err(error) => {
+                error!(%error, "the trace ends here: its file cannot be written");
+                count(&self.failed);
+            }
         }
         self.close();
         false
@@ -319,6 +364,8 @@ const MAGIC: &[u8] = b"swimtrc";
 const TRACE_WAITING_MAX: usize = 64 << 20;
 const TRACE_GATHERED_MAX: usize = 64 << 10;
 const TRACE_GATHERING: Duration = Duration::from_secs(5);
+/// A smaller difference between the clocks may only mean that they were not read at the same moment.
+const CLOCK_JUMP_MIN: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
 mod tests {
@@ -496,5 +543,6 @@ mod tests {
         let waiting = lock(&trace.waiting);
         assert_eq!(waiting.bytes.len(), TRACE_WAITING_MAX);
         assert!(waiting.over);
+        assert_eq!(trace.failed.load(core::sync::atomic::Ordering::Relaxed), 1);
     }
 }

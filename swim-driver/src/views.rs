@@ -99,7 +99,7 @@ impl<R: Runtime> Cluster<R> {
 
     /// Socket errors since the member started.
     pub fn io_stats(&self) -> IoStats {
-        self.shared().io.read()
+        self.shared().io_stats()
     }
 
     /// The current number of members, the lengths of the queues, and similar values.
