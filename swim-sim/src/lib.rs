@@ -10,7 +10,7 @@
 //! tests in `tests/` use `test_net/`. `plan/` generates lists of faults from seeds, runs them with the checkers in
 //! `checks/`, and shortens those that break a rule. `experiments/` has measurements, and `report/` shows their results.
 //! `cli/` is the command-line program, and `fuzzing.rs` turns a fuzzer's input into plans. `operations/` plays
-//! what operators do to whole programs, and checks the guarantees.
+//! what operators do to whole programs, and checks the guarantees. `recording.rs` opens a member's recording.
 //!
 //! ```
 //! use swim_core::serf::member::Status;
@@ -33,6 +33,7 @@ pub mod network;
 pub mod operations;
 pub mod plan;
 pub mod puppet;
+mod recording;
 pub mod report;
 pub mod rng;
 pub mod runtime;
@@ -43,6 +44,7 @@ pub mod world;
 
 pub use crate::network::Latency;
 pub use crate::puppet::{Puppet, Relay};
+pub use crate::recording::Recording;
 pub use crate::runtime::{Simulated, Simulation, block_on, for_seeds, run};
 pub use crate::speech::{EntrySaid, Said, StreamSaid, VERSIONS};
 pub use crate::test_net::{TestNet, ms, secs};

@@ -1,5 +1,5 @@
-//! The program `swim-sim`, one subcommand per file. `swarm.rs` searches for failures, `replay.rs` shows a member's
-//! recording, `run.rs` runs experiments, `report.rs` turns their results into a page, `convergence.rs` plots how fast
+//! The program `swim-sim`, one subcommand per file. `swarm.rs` searches for failures, `replay/` shows members'
+//! recordings, `run.rs` runs experiments, `report.rs` turns their results into a page, `convergence.rs` plots how fast
 //! gossip reaches all members, and `bench.rs` measures the simulator's speed. `networks.rs` runs chosen rows of
 //! the experiment of that name.
 
@@ -34,7 +34,7 @@ enum Command {
     Networks(networks::Networks),
     Report(report::Report),
     Run(run::Run),
-    Replay(replay::Recording),
+    Replay(replay::Args),
     Swarm(swarm::Args),
 }
 

@@ -172,7 +172,7 @@ pub const EXPERIMENTS: &[Experiment] = &[
     },
     Experiment {
         name: "detection",
-        about: "time until all members know of a crash, and which other faults are mistaken for one",
+        about: "time until all members know of a power failure, and which other faults are mistaken for one",
         run: detection::run,
     },
     Experiment { name: "loss", about: "how many live members are declared failed under packet loss", run: loss::run },

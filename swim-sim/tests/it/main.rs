@@ -46,6 +46,7 @@ mod simulator;
 mod state_changes;
 mod stories;
 mod suspicion;
+mod timeline;
 mod user_events;
 mod values;
 mod watch;

@@ -6,22 +6,23 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use swim_core::node::trace::ReplayError;
 use swim_core::serf::query::Query;
 use swim_core::serf::user_event::UserEvent;
 use swim_core::wire::keyring::Key;
-use swim_core::{Config, Event};
-use swim_sim::{Latency, World, ms, secs};
+use swim_core::{Config, Event, MemberEvent};
+use swim_sim::{Latency, Recording, World, ms, secs};
 
-struct Directory(PathBuf);
+pub(crate) struct Directory(pub(crate) PathBuf);
 
 impl Directory {
-    fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         let path = std::env::temp_dir().join(format!("swim-replay-{name}-{}", std::process::id()));
         fs::create_dir_all(&path).unwrap();
         Self(path)
     }
 
-    fn write(&self, name: &str, bytes: impl AsRef<[u8]>) -> PathBuf {
+    pub(crate) fn write(&self, name: &str, bytes: impl AsRef<[u8]>) -> PathBuf {
         let path = self.0.join(name);
         fs::write(&path, bytes).unwrap();
         path
@@ -39,7 +40,7 @@ fn replay(file: &Path, arguments: &[&str]) -> Output {
     command.arg("replay").arg(file).args(arguments).output().unwrap()
 }
 
-fn text(bytes: &[u8]) -> &str {
+pub(crate) fn text(bytes: &[u8]) -> &str {
     core::str::from_utf8(bytes).unwrap()
 }
 
@@ -93,6 +94,13 @@ fn a_life_in_several_files() {
         "{said}"
     );
     assert!(said.lines().last().unwrap().starts_with("stopped as told after "), "{said}");
+    let never = replay(&file, &["--until-event=member-failed n2"]);
+    assert!(!never.status.success(), "{never:?}");
+    assert!(text(&never.stderr).ends_with("a: no event contains \"member-failed n2\"\n"), "{never:?}");
+    let events = Recording::open(&file).unwrap().events().unwrap();
+    let is_failure = |event: &Event| matches!(event, Event::Member { kind: MemberEvent::Failed, .. });
+    let failures: Vec<_> = events.iter().filter(|(_, event)| is_failure(event)).map(|(time, _)| *time).collect();
+    assert!(matches!(failures[..], [time] if time > secs(10) && time < secs(16)), "{events:?}");
     let early = replay(&file, &["--until=4"]);
     assert!(!text(&early.stdout).contains("user deploy"), "{early:?}");
     let first = replay(&file, &["--until-input=10"]);
@@ -115,6 +123,9 @@ fn a_sealed_life_needs_its_keys() {
     );
     let with = replay(&file, &["--keyring", ring.to_str().unwrap()]);
     assert!(with.status.success(), "{with:?}");
+    let recording = Recording::open(&file).unwrap();
+    assert_eq!(recording.events().unwrap_err(), ReplayError::UnknownKey(keys[0].id()));
+    assert!(recording.with_keys(keys.into_iter().rev()).events().unwrap().len() > 5);
     let bad = directory.write("bad", r#"["short"]"#);
     let bad = replay(&file, &["--keyring", bad.to_str().unwrap()]);
     assert!(text(&bad.stderr).contains("a key must be 16, 24 or 32 bytes in base64"), "{bad:?}");
@@ -134,6 +145,7 @@ fn broken_ones() {
     let mut edited = trace.clone();
     let last = edited.len() - 1;
     edited[last] ^= 1;
+    assert!(matches!(Recording::from(edited.clone()).events(), Err(ReplayError::Diverged { .. })));
     let edited = replay(&directory.write("edited", edited), &[]);
     assert!(text(&edited.stderr).contains("other outputs than recorded, after input "), "{edited:?}");
     // With another seed in the recording, the node's outputs differ from the recorded ones. All inputs are shown

@@ -1,0 +1,246 @@
+//! The entries of a timeline, as data, text and JSON.
+
+use core::fmt::{self, Display};
+use core::net::SocketAddr;
+use std::rc::Rc;
+
+use serde_json::{Map, Value, json};
+use swim_core::node::trace::describe::Description;
+
+use super::clock::{Clock, Time, length};
+
+/// A member's name, escaped for printing.
+pub(super) type Name = Rc<str>;
+
+#[derive(Clone, Debug)]
+pub(super) struct Entry {
+    pub(super) time: Time,
+    /// The number of the recording, and the member that has made it.
+    pub(super) lane: usize,
+    pub(super) member: Name,
+    pub(super) what: What,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum What {
+    Packet(Packet),
+    Note(Note),
+}
+
+/// A packet, the message of a stream, or the end of a connection.
+#[derive(Clone, Debug)]
+pub(super) struct Packet {
+    pub(super) is_sent: bool,
+    pub(super) address: SocketAddr,
+    pub(super) peer: Option<Name>,
+    pub(super) carrier: &'static str,
+    pub(super) len: usize,
+    /// The same at both ends. `None` for the end of a connection.
+    pub(super) hash: Option<u64>,
+    pub(super) messages: Vec<Description>,
+    pub(super) fate: Fate,
+}
+
+/// What the recording at the other end says about a packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fate {
+    /// There is none.
+    Unknown,
+    /// It does not cover this time.
+    Unrecorded,
+    Lost,
+    /// The other end is in `lane`.
+    Arrived {
+        lane: usize,
+        delay: Time,
+    },
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Note {
+    pub(super) class: Class,
+    pub(super) about: Description,
+    pub(super) text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Class {
+    /// A log event of this level.
+    Log(&'static str),
+    /// An event for the application.
+    Event,
+    /// A call by the application.
+    Command,
+    /// What the recording shows about the process: `start`, `stall`, `clock_jump` and `end`.
+    Process,
+}
+
+impl Note {
+    pub(super) fn new(class: Class, kind: &'static str, text: impl Into<String>) -> Self {
+        Self { class, about: Description { kind, fields: Vec::new() }, text: text.into() }
+    }
+
+    pub(super) fn with(mut self, field: &'static str, value: impl Into<Value>) -> Self {
+        self.about.fields.push((field, value.into()));
+        self
+    }
+}
+
+impl Packet {
+    /// The peer's name or, if that is unknown, its address.
+    pub(super) fn other_end(&self) -> String {
+        self.peer.as_deref().map_or_else(|| self.address.to_string(), str::to_owned)
+    }
+}
+
+impl Fate {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Unknown => "unknown",
+            Self::Unrecorded => "unrecorded",
+            Self::Lost => "lost",
+            Self::Arrived { .. } => "arrived",
+        }
+    }
+}
+
+/// Access to the fields of a message or a note.
+pub(super) trait Fields {
+    fn get(&self, name: &str) -> Option<&Value>;
+
+    fn text(&self, name: &str) -> Option<&str> {
+        self.get(name)?.as_str()
+    }
+
+    fn number(&self, name: &str) -> Option<i64> {
+        self.get(name)?.as_i64()
+    }
+
+    fn is_about(&self, member: &str) -> bool {
+        self.text("member") == Some(member)
+    }
+}
+
+impl Fields for Description {
+    fn get(&self, name: &str) -> Option<&Value> {
+        self.fields.iter().find(|(field, _)| *field == name).map(|(_, value)| value)
+    }
+}
+
+impl Entry {
+    pub(super) const fn packet(&self) -> Option<&Packet> {
+        if let What::Packet(packet) = &self.what { Some(packet) } else { None }
+    }
+
+    /// The messages of a packet, or what a note is about.
+    pub(super) fn items(&self) -> &[Description] {
+        match &self.what {
+            What::Packet(packet) => &packet.messages,
+            What::Note(note) => core::slice::from_ref(&note.about),
+        }
+    }
+
+    pub(super) fn find(&self, kind: &str) -> Option<&Description> {
+        self.items().iter().find(|item| item.kind == kind)
+    }
+
+    /// The sender and the receiver of a packet, if both are known.
+    pub(super) fn ends(&self) -> Option<(&str, &str)> {
+        let packet = self.packet().filter(|packet| packet.hash.is_some())?;
+        let (member, peer) = (&*self.member, packet.peer.as_deref()?);
+        Some(if packet.is_sent { (member, peer) } else { (peer, member) })
+    }
+
+    pub(super) const fn class(&self) -> &'static str {
+        match &self.what {
+            What::Packet(_) => "packet",
+            What::Note(Note { class: Class::Log(_), .. }) => "log",
+            What::Note(Note { class: Class::Event, .. }) => "event",
+            What::Note(Note { class: Class::Command, .. }) => "command",
+            What::Note(Note { class: Class::Process, .. }) => "process",
+        }
+    }
+
+    pub(super) fn has_kind(&self, kind: &str) -> bool {
+        let is_lost = self.packet().is_some_and(|packet| packet.fate == Fate::Lost);
+        kind == self.class() || kind == "lost" && is_lost || self.find(kind).is_some()
+    }
+
+    /// Whether the member has recorded this entry, is at the other end, or is what it is about.
+    pub(super) fn concerns(&self, member: &str) -> bool {
+        *self.member == *member
+            || self.packet().is_some_and(|packet| packet.peer.as_deref() == Some(member))
+            || self.items().iter().any(|item| item.is_about(member))
+    }
+
+    pub(super) fn json(&self, clock: Clock) -> Value {
+        let fields = |item: &Description| -> Map<String, Value> {
+            item.fields.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect()
+        };
+        let mut json = match &self.what {
+            What::Packet(packet) => {
+                let messages = packet.messages.iter().map(|item| json!({ "kind": item.kind, "fields": fields(item) }));
+                json!({
+                    "direction": if packet.is_sent { "sent" } else { "received" },
+                    "peer": packet.peer.as_deref(),
+                    "address": packet.address.to_string(),
+                    "carrier": packet.carrier,
+                    "len": packet.len,
+                    "fate": packet.fate.name(),
+                    "delay_us": if let Fate::Arrived { delay, .. } = packet.fate { Some(delay) } else { None },
+                    "messages": messages.collect::<Vec<_>>(),
+                })
+            }
+            What::Note(note) => {
+                let level = if let Class::Log(level) = note.class { Some(level) } else { None };
+                json!({ "kind": note.about.kind, "level": level, "text": note.text, "fields": fields(&note.about) })
+            }
+        };
+        json["time"] = clock.timestamp(self.time).map(|time| format!("{time:.6}")).into();
+        json["seconds"] = clock.seconds(self.time).into();
+        json["member"] = (*self.member).into();
+        json["class"] = self.class().into();
+        json
+    }
+}
+
+impl Display for What {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Note(Note { class: Class::Log(level), about, text }) => write!(f, "{level} {text}{}", Listed(about)),
+            Self::Note(Note { class: Class::Event | Class::Command, about, text }) => {
+                write!(f, "{} {text}", about.kind)
+            }
+            Self::Note(Note { class: Class::Process, text, .. }) => f.write_str(text),
+            Self::Packet(packet) => {
+                write!(f, "{} {}", if packet.is_sent { "->" } else { "<-" }, packet.other_end())?;
+                if matches!(packet.carrier, "tunnel" | "stream") {
+                    write!(f, " by {}", packet.carrier)?;
+                }
+                for (n, message) in packet.messages.iter().enumerate() {
+                    write!(f, "{} {}{}", if n == 0 { ":" } else { ";" }, message.kind, Listed(message))?;
+                }
+                match packet.fate {
+                    Fate::Lost => f.write_str("  [LOST]"),
+                    Fate::Unrecorded => f.write_str("  [not recorded there]"),
+                    Fate::Arrived { delay, .. } if !packet.is_sent => write!(f, "  [after {}]", length(delay)),
+                    Fate::Arrived { .. } | Fate::Unknown => Ok(()),
+                }
+            }
+        }
+    }
+}
+
+/// Fields, each after a space.
+struct Listed<'a>(&'a Description);
+
+impl Display for Listed<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fields.iter().try_for_each(|(name, value)| match value.as_str() {
+            _ if value.is_boolean() => write!(f, " {name}"),
+            Some(text) if text.contains([' ', ';', '"']) => write!(f, " {name}=\"{}\"", text.replace('"', "\\\"")),
+            Some(text) => write!(f, " {name}={text}"),
+            None => write!(f, " {name}={value}"),
+        })
+    }
+}

@@ -1,0 +1,90 @@
+//! Draws a timeline as a page, with one lane for each member. The page gets its data as JSON, and puts all texts into
+//! the document as text.
+
+use std::io::Read as _;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::entry::{Class, Entry, Fate, Fields as _, Note, What};
+use super::survey::Survey;
+use super::why::Explanation;
+use crate::cli::{Failure, at};
+
+pub(super) struct Page<'a> {
+    survey: &'a Survey,
+    entries: Vec<Value>,
+    count: usize,
+}
+
+impl<'a> Page<'a> {
+    pub(super) const fn new(survey: &'a Survey) -> Self {
+        Self { survey, entries: Vec::new(), count: 0 }
+    }
+
+    pub(super) fn add(&mut self, entry: &Entry) {
+        self.count += 1;
+        if self.count > ENTRIES_MAX {
+            return;
+        }
+        // The shape in which the entry is drawn, the member at which that ends, and the time until then.
+        let (shape, other, length) = match &entry.what {
+            What::Packet(packet) => {
+                let shape = match (packet.is_sent, packet.fate) {
+                    _ if packet.hash.is_none() => "warning",
+                    (true, Fate::Lost) => "lost",
+                    (true, _) => "sent",
+                    (false, Fate::Arrived { .. }) => "arrived",
+                    (false, _) => "received",
+                };
+                let delay = if let Fate::Arrived { delay, .. } = packet.fate { delay } else { 0 };
+                (shape, Some(packet.other_end()), delay)
+            }
+            What::Note(Note { class, about, .. }) => {
+                let shape = match (about.kind, class) {
+                    (kind @ ("stall" | "member_failed" | "member_join"), _) => kind,
+                    (_, Class::Log("WARN" | "ERROR")) => "warning",
+                    _ => "note",
+                };
+                (shape, about.text("member").map(str::to_owned), about.number("max_us").unwrap_or(0))
+            }
+        };
+        let time = entry.time - self.survey.clock.start;
+        self.entries.push(json!([time, *entry.member, shape, other, length, entry.what.to_string()]));
+    }
+
+    pub(super) fn write(self, path: &Path, explanations: &[Explanation]) -> Result<(), Failure> {
+        let Survey { clock, lanes, remarks, .. } = self.survey;
+        if self.count > ENTRIES_MAX {
+            return Err(format!(
+                "{} entries are too many for a page, which takes {ENTRIES_MAX}: choose some with --from, --to, --member \
+                 or --kind",
+                self.count
+            ));
+        }
+        // `--html *.trace` would otherwise destroy a recording.
+        let mut start = Vec::new();
+        if path.is_file() {
+            let _is_unreadable = std::fs::File::open(path).and_then(|file| file.take(7).read_to_end(&mut start));
+        }
+        if start == b"swimtrc" {
+            return Err(format!("{}: this is a recording; --html takes the name of the page", path.display()));
+        }
+        let faults = lanes.iter().flat_map(|lane| lane.faults.iter().map(|fault| format!("{}: {fault}", lane.member)));
+        let texts = explanations.iter().map(|it| it.text(*clock)).chain(remarks.iter().cloned()).chain(faults);
+        let spans = lanes.iter().map(|lane| json!([*lane.member, lane.start - clock.start, lane.end - clock.start]));
+        let data = json!({
+            "start": clock.has_time_of_day.then_some(clock.start),
+            "date": clock.date(clock.start),
+            "recordings": spans.collect::<Vec<_>>(),
+            "texts": texts.collect::<Vec<_>>(),
+            "entries": self.entries,
+        });
+        // Without `<`, no text can end the element that holds the data.
+        let page = include_str!("page.html").replacen("DATA", &data.to_string().replace('<', "\\u003c"), 1);
+        at(path, std::fs::write(path, page))
+    }
+}
+
+/// With more, a browser becomes slow.
+const ENTRIES_MAX: usize = 200_000;

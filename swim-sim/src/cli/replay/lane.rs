@@ -1,0 +1,250 @@
+//! Replays one recording, and turns it into entries.
+
+use core::hash::BuildHasher as _;
+use core::net::SocketAddr;
+use std::collections::{BTreeMap, VecDeque};
+
+use foldhash::quality::FixedState;
+use swim_core::node::input::Input;
+use swim_core::node::trace::describe::Describer;
+use swim_core::node::trace::tap::{Content, Traffic};
+use swim_core::node::trace::{Output, Replay, ReplayError, Step};
+use swim_core::wire::message::kind;
+use swim_core::{Instant, Member, Node, Status};
+
+use super::check::{build, cut_off_text, damage_text, event_text};
+use super::clock::{SECOND, Time, length, micros};
+use super::entry::{Class, Entry, Fate, Name, Note, Packet, What};
+use super::{Source, log};
+use crate::cli::Failure;
+
+/// The entries of one recording, at the times of its own clock.
+pub(super) struct Lane<'a> {
+    replay: Replay<'a>,
+    number: usize,
+    pub(super) summary: Summary,
+    /// The time that belongs to the origin of the node's clock.
+    origin: Time,
+    /// Packets before this time are not decoded.
+    pub(super) decodes_from: Time,
+    describer: Option<Describer>,
+    directory: Directory,
+    ready: VecDeque<Entry>,
+    is_over: bool,
+}
+
+/// What is known about a recording as a whole. It is complete when the lane has ended.
+#[derive(Clone, Debug)]
+pub(super) struct Summary {
+    pub(super) member: Name,
+    pub(super) address: SocketAddr,
+    pub(super) start: Time,
+    pub(super) end: Time,
+    pub(super) has_time_of_day: bool,
+    /// Whether the member has begun to shut down.
+    pub(super) has_stopped: bool,
+    /// Whether this build does what the member did. Otherwise only the inputs are facts.
+    pub(super) is_exact: bool,
+    pub(super) faults: Vec<Failure>,
+}
+
+impl<'a> Lane<'a> {
+    pub(super) fn new(source: &'a Source, number: usize) -> Result<Self, Failure> {
+        log::take();
+        let mut replay = source.replay()?;
+        replay.tap();
+        let (now, local) = (replay.now(), replay.node().local());
+        let origin = replay.peek().and_then(|(at, input)| origin_by(at, &input));
+        let start = origin.map_or(0, |origin| origin + time_of(now));
+        let summary = Summary {
+            member: local.name().to_string().into(),
+            address: local.address(),
+            start,
+            end: start,
+            has_time_of_day: origin.is_some(),
+            has_stopped: false,
+            is_exact: true,
+            faults: Vec::new(),
+        };
+        let text = format!("starts at {}, version {}", summary.address, build(replay.build(), replay.commit()));
+        let mut lane = Self {
+            replay,
+            number,
+            summary,
+            origin: start - time_of(now),
+            decodes_from: Time::MAX,
+            describer: None,
+            directory: Directory::default(),
+            ready: VecDeque::new(),
+            is_over: false,
+        };
+        lane.note(Note::new(Class::Process, "start", text));
+        log::take().into_iter().for_each(|note| lane.note(note));
+        Ok(lane)
+    }
+
+    fn note(&mut self, note: Note) {
+        self.push(What::Note(note));
+    }
+
+    fn push(&mut self, what: What) {
+        let Summary { member, end, .. } = &self.summary;
+        self.ready.push_back(Entry { time: *end, lane: self.number, member: member.clone(), what });
+    }
+
+    fn step(&mut self) {
+        if let Some((at, input)) = self.replay.peek() {
+            self.note_stall(at);
+            self.note_input(at, &input);
+        }
+        // Before the step, which may remove the key of the packet that it receives.
+        let decodes = self.summary.end >= self.decodes_from;
+        if decodes && !self.describer.as_ref().is_some_and(|describer| describer.is_current(self.replay.node())) {
+            self.describer = Describer::of(self.replay.node());
+        }
+        let mut event = None;
+        let step = self.replay.step(|output| {
+            if let Output::Event(taken) = output {
+                event = Some(Note::new(Class::Event, "event", event_text(&taken)));
+            }
+        });
+        let (sent, received): (Vec<_>, Vec<_>) = self.replay.tap().into_iter().partition(|traffic| traffic.is_sent);
+        received.iter().for_each(|traffic| self.note_traffic(traffic));
+        log::take().into_iter().chain(event).for_each(|note| self.note(note));
+        sent.iter().for_each(|traffic| self.note_traffic(traffic));
+        match step {
+            Ok(Step::Input(_) | Step::Checkpoint) => {}
+            Ok(Step::End) => self.end(cut_off_text(&self.replay)),
+            Err(error @ ReplayError::Diverged { .. }) => {
+                if core::mem::take(&mut self.summary.is_exact) {
+                    let recorder = build(self.replay.build(), self.replay.commit());
+                    self.summary.faults.push(format!(
+                        "{error}. From there on, what it sends and logs is what this build would do; \
+                         replay it with {recorder}"
+                    ));
+                }
+            }
+            Err(error) => self.end(Some(damage_text(&self.replay, &error))),
+        }
+    }
+
+    /// Notes that the member did not run, if its next input, `at` this time, comes long after a timer was due.
+    fn note_stall(&mut self, at: Instant) {
+        let (node, now) = (self.replay.node(), self.replay.now());
+        let Some(due) = node.poll_timeout().filter(|_| !self.summary.has_stopped) else { return };
+        let (late, idle) = (micros(at - due.max(now)), micros(at - now));
+        // Another build may have other timers, but each member has an input in each probe interval.
+        let doubt = if self.summary.is_exact { 0 } else { micros(node.config().swim.probe_interval) };
+        if late > STALL_MIN + doubt {
+            let text = format!("stands still for {} to {}", length(late), length(idle));
+            self.note(Note::new(Class::Process, "stall", text).with("min_us", late).with("max_us", idle));
+        }
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other inputs are commands")]
+    fn note_input(&mut self, at: Instant, input: &Input<'_>) {
+        self.summary.end = self.origin + time_of(at);
+        match input {
+            Input::Datagram { .. } | Input::AcceptStream { .. } | Input::Stream { .. } => {}
+            Input::Timeout | Input::PollTransmit | Input::PollEvent => {}
+            Input::TimeOfDay { .. } => {
+                let jump =
+                    origin_by(at, input).filter(|_| self.summary.has_time_of_day).map_or(0, |to| to - self.origin);
+                if jump.abs() > STALL_MIN {
+                    let text = format!("the clock jumps by {}: it was set, or the machine suspended", length(jump));
+                    self.note(Note::new(Class::Process, "clock_jump", text).with("us", jump));
+                }
+                self.origin += jump;
+                self.summary.end += jump;
+            }
+            command => {
+                self.summary.has_stopped |= *command == Input::Drain;
+                // Recordings contain the ids of keys, and not the keys themselves.
+                let text: String = format!("{command:?}").chars().take(COMMAND_LEN_MAX).collect();
+                self.note(Note::new(Class::Command, "command", text));
+            }
+        }
+    }
+
+    fn note_traffic(&mut self, traffic: &Traffic) {
+        let (carrier, bytes) = match &traffic.content {
+            Content::Datagram(bytes) => ("datagram", Some(without_label(bytes))),
+            Content::Tunnelled(bytes) => ("tunnel", Some(without_label(bytes))),
+            Content::Message(_, bytes) => ("stream", Some(&bytes[..])),
+            Content::Closed | Content::Failed(_) => ("connection", None),
+        };
+        let packet = Packet {
+            is_sent: traffic.is_sent,
+            address: traffic.peer,
+            peer: self.directory.name_at(self.replay.node(), traffic.peer),
+            carrier,
+            len: bytes.map_or(0, <[u8]>::len),
+            hash: bytes.map(|bytes| FixedState::default().hash_one(bytes)),
+            messages: self.describer.as_mut().map(|describer| describer.describe(traffic)).unwrap_or_default(),
+            fate: Fate::Unknown,
+        };
+        self.push(What::Packet(packet));
+    }
+
+    fn end(&mut self, fault: Option<Failure>) {
+        self.summary.faults.extend(fault);
+        let text = if self.summary.has_stopped { "has shut down" } else { "the recording ends, without a shutdown" };
+        self.note(Note::new(Class::Process, "end", text));
+        self.is_over = true;
+    }
+}
+
+impl Iterator for Lane<'_> {
+    type Item = Entry;
+
+    fn next(&mut self) -> Option<Entry> {
+        while self.ready.is_empty() && !self.is_over {
+            self.step();
+        }
+        self.ready.pop_front()
+    }
+}
+
+/// The members that a node knows, by address.
+#[derive(Default)]
+struct Directory {
+    known: BTreeMap<SocketAddr, (swim_core::Name, Name)>,
+    /// The node's count of changes when `known` was filled.
+    changes: u64,
+}
+
+impl Directory {
+    fn name_at(&mut self, node: &Node, address: SocketAddr) -> Option<Name> {
+        let changes = node.status_changes() + node.stats().member_updates;
+        let is_live = |member: &Member<'_>| matches!(member.status(), Status::Alive | Status::Leaving);
+        let is_there = |name: &swim_core::Name| {
+            node.member(name.as_bytes()).is_some_and(|it| it.address() == address && is_live(&it))
+        };
+        if changes != self.changes && !self.known.get(&address).is_some_and(|(name, _)| is_there(name)) {
+            self.changes = changes;
+            // Live members come last, and so replace members that had their addresses before.
+            let (live, gone): (Vec<_>, Vec<_>) = node.members().partition(is_live);
+            let members = gone.into_iter().chain(live);
+            self.known = members.map(|it| (it.address(), (it.name().clone(), it.name().to_string().into()))).collect();
+        }
+        self.known.get(&address).map(|(_, name)| name.clone())
+    }
+}
+
+fn time_of(instant: Instant) -> Time {
+    micros(instant - Instant::ZERO)
+}
+
+/// The time that belongs to the origin of the node's clock, if this input tells.
+fn origin_by(at: Instant, input: &Input<'_>) -> Option<Time> {
+    if let Input::TimeOfDay { since_epoch } = input { Some(micros(*since_epoch) - time_of(at)) } else { None }
+}
+
+/// A proxy may remove the label of a packet on its way.
+fn without_label(packet: &[u8]) -> &[u8] {
+    if let [kind::LABEL, len, rest @ ..] = packet { rest.get(usize::from(*len)..).unwrap_or(rest) } else { packet }
+}
+
+/// Shorter delays are usual on a busy machine.
+const STALL_MIN: Time = SECOND / 5;
+const COMMAND_LEN_MAX: usize = 200;

@@ -1,0 +1,104 @@
+//! `swim-sim replay`: shows and checks what recorded members received and did.
+//!
+//! `check.rs` goes through one recording input by input. The other files make a timeline of any number of them:
+//! `lane.rs` turns a recording into the entries of `entry.rs`, with the log events from `log.rs`. `survey.rs` replays
+//! all once, to align their clocks and to find out which packets have arrived. `timeline.rs` replays them again,
+//! merged, and passes the entries to the output, to `why.rs` or to `html.rs`. `clock.rs` writes and reads times.
+
+mod check;
+mod clock;
+mod entry;
+mod html;
+mod keys;
+mod lane;
+mod log;
+mod survey;
+mod timeline;
+mod why;
+
+use std::io::{self, BufWriter, ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use swim_core::node::trace::{Replay, ReplayError};
+use swim_sim::Recording;
+
+use self::check::Check;
+use self::timeline::Timeline;
+use super::Failure;
+
+/// Replay members' recordings (`swim agent -record=FILE`, `Options::trace`).
+///
+/// With one recording, prints the events that the member's application received. With several, or with an option of the
+/// timeline, prints what the members sent, received and logged. Always checks that this build produces the same bytes
+/// as the recorded member. If it does not, reports where the difference begins, and goes on. If the member had an
+/// admission function, which decides whom a member accepts, the recording can be replayed only by a program with the
+/// same function.
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// The first file of each recording. Also reads FILE.1, FILE.2 and so on.
+    #[arg(value_name = "FILE", required = true)]
+    files: Vec<PathBuf>,
+    /// File with all keys that the members had during the recordings: a JSON list of base64 strings, like an agent's
+    /// keyring file.
+    #[arg(long, value_name = "FILE")]
+    keyring: Option<PathBuf>,
+    #[command(flatten)]
+    timeline: Option<Timeline>,
+    #[command(flatten)]
+    check: Option<Check>,
+}
+
+impl Args {
+    pub(super) fn run(self) -> Result<ExitCode, Failure> {
+        let keys = self.keyring.as_deref().map(keys::read_keyring).transpose()?.unwrap_or_default();
+        let mut sources = Vec::new();
+        for (n, path) in self.files.iter().enumerate() {
+            // A pattern of the shell may also match the later files of a recording.
+            if !self.files[..n].contains(path) && !self.files.iter().any(|first| continues(path, first)) {
+                let recording = Recording::open(path).map_err(|error| error.to_string())?;
+                sources.push(Source { path: path.clone(), recording: recording.with_keys(keys.clone()) });
+            }
+        }
+        let out = &mut BufWriter::new(io::stdout().lock());
+        let done = match (self.timeline, self.check, &sources[..]) {
+            (None, check, [source]) => (check.unwrap_or_default().run(source.replay()?, out))
+                .map(|faults| faults.iter().map(|fault| source.at(fault)).collect()),
+            (_, Some(_), _) => return Err("the options for going input by input take one recording".into()),
+            (timeline, None, _) => timeline.unwrap_or_default().run(&sources, out)?,
+        };
+        match done.and_then(|faults| out.flush().map(|()| faults)) {
+            Ok(faults) if !faults.is_empty() => Err(faults.join("\nswim-sim: ")),
+            Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(format!("cannot write: {error}")),
+            Ok(_) | Err(_) => Ok(ExitCode::SUCCESS),
+        }
+    }
+}
+
+/// A recording, and its first file.
+struct Source {
+    path: PathBuf,
+    recording: Recording,
+}
+
+impl Source {
+    fn replay(&self) -> Result<Replay<'_>, Failure> {
+        self.recording.replay().map_err(|error| {
+            self.at(&if let ReplayError::UnknownKey(id) = error {
+                format!("recorded with the key {id}, which recordings do not contain; pass it with --keyring")
+            } else {
+                error.to_string()
+            })
+        })
+    }
+
+    fn at(&self, fault: &str) -> Failure {
+        format!("{}: {fault}", self.path.display())
+    }
+}
+
+/// Whether `path` is a later file of the recording that begins in `first`.
+fn continues(path: &Path, first: &Path) -> bool {
+    let is_numbered = path.extension().is_some_and(|end| end.as_encoded_bytes().iter().all(u8::is_ascii_digit));
+    is_numbered && path.with_extension("") == first
+}

@@ -1,0 +1,186 @@
+//! Compares the recordings of a cluster with each other: finds each packet at both its ends, and from that how far the
+//! members' clocks differ, and which packets were lost.
+
+use core::net::SocketAddr;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Source;
+use super::clock::{Clock, SECOND, Time, length};
+use super::entry::{Entry, Fate, Name, What};
+use super::lane::{Lane, Summary};
+use crate::cli::Failure;
+
+#[derive(Debug)]
+pub(super) struct Survey {
+    /// With corrected times.
+    pub(super) lanes: Vec<Summary>,
+    /// What to add to the times of each lane.
+    pub(super) shifts: Vec<Time>,
+    /// For each lane, the fates of its packets in their order. Empty if there is only one lane.
+    pub(super) fates: Vec<Vec<Fate>>,
+    pub(super) clock: Clock,
+    /// What the reader should know about the times.
+    pub(super) remarks: Vec<String>,
+    /// The recorded members by their first addresses. A node that joins knows its seed only by the address.
+    addresses: BTreeMap<SocketAddr, Name>,
+}
+
+/// One end of a packet.
+#[derive(Debug)]
+struct End {
+    hash: u64,
+    time: Time,
+    lane: usize,
+    /// Its place among the packets of the lane.
+    index: usize,
+    is_sent: bool,
+    peer: Option<Name>,
+}
+
+impl Survey {
+    pub(super) fn of(sources: &[Source]) -> Result<Self, Failure> {
+        let lanes = sources.iter().enumerate().map(|(number, source)| Lane::new(source, number));
+        let lanes: Vec<_> = lanes.collect::<Result<_, _>>()?;
+        let mut survey = Self {
+            lanes: Vec::new(),
+            shifts: vec![0; lanes.len()],
+            fates: Vec::new(),
+            clock: Clock { start: 0, has_time_of_day: lanes.iter().any(|lane| lane.summary.has_time_of_day) },
+            remarks: Vec::new(),
+            addresses: lanes.iter().map(|lane| (lane.summary.address, lane.summary.member.clone())).collect(),
+        };
+        let mut ends = Vec::new();
+        for mut lane in lanes {
+            let first = ends.len();
+            for mut entry in &mut lane {
+                survey.name_peer(&mut entry);
+                if let What::Packet(packet) = entry.what
+                    && let Some(hash) = packet.hash.filter(|_| sources.len() > 1)
+                {
+                    let (time, lane, index) = (entry.time, entry.lane, ends.len() - first);
+                    ends.push(End { hash, time, lane, index, is_sent: packet.is_sent, peer: packet.peer });
+                }
+            }
+            survey.fates.push(vec![Fate::Unknown; ends.len() - first]);
+            survey.lanes.push(lane.summary);
+        }
+        ends.sort_unstable_by_key(|end| (end.hash, end.lane, end.index));
+        let is_placed = survey.align(&ends, sources);
+        for (lane, shift) in survey.lanes.iter_mut().zip(&survey.shifts) {
+            (lane.start, lane.end) = (lane.start + shift, lane.end + shift);
+        }
+        ends.iter_mut().for_each(|end| end.time += survey.shifts[end.lane]);
+        survey.clock.start = survey.lanes.iter().map(|lane| lane.start).min().unwrap_or(0);
+        ends.chunk_by(|a, b| a.hash == b.hash).for_each(|alike| survey.pair(alike, &is_placed));
+        Ok(survey)
+    }
+
+    pub(super) fn name_peer(&self, entry: &mut Entry) {
+        if let What::Packet(packet) = &mut entry.what
+            && packet.peer.is_none()
+        {
+            packet.peer = self.addresses.get(&packet.address).cloned();
+        }
+    }
+
+    /// Finds the `shifts`, and returns for each lane whether its times can be trusted. Like NTP, assumes that packets
+    /// take equally long in both directions. As that is not certain, corrects a clock only if packets would otherwise
+    /// arrive before they are sent.
+    fn align(&mut self, ends: &[End], sources: &[Source]) -> Vec<bool> {
+        let mut samples: BTreeMap<(usize, usize), Vec<Time>> = BTreeMap::new();
+        let fits = |end: &End, other: &End| end.peer.as_ref().is_none_or(|peer| *peer == self.lanes[other.lane].member);
+        for alike in ends.chunk_by(|a, b| a.hash == b.hash) {
+            if let [a, b] = alike
+                && a.is_sent != b.is_sent
+                && fits(a, b)
+                && fits(b, a)
+            {
+                let (sent, received) = if a.is_sent { (a, b) } else { (b, a) };
+                samples.entry((sent.lane, received.lane)).or_default().push(received.time - sent.time);
+            }
+        }
+        let median = |(route, mut all): (_, Vec<Time>)| {
+            let middle = all.len() / 2;
+            (route, *all.select_nth_unstable(middle).1)
+        };
+        let delays: BTreeMap<(usize, usize), Time> = samples.into_iter().map(median).collect();
+        let mut order: Vec<_> = (0..self.lanes.len()).collect();
+        order.sort_by_key(|lane| !self.lanes[*lane].has_time_of_day);
+        let (mut is_seen, mut is_placed) = (vec![false; order.len()], vec![true; order.len()]);
+        for (n, root) in order.iter().copied().enumerate() {
+            if core::mem::replace(&mut is_seen[root], true) {
+                continue;
+            }
+            if n > 0 && !self.lanes[root].has_time_of_day {
+                (is_placed[root], self.shifts[root]) = (false, self.lanes[order[0]].start);
+                let remark = "it lacks the time of day and shares no packet with the others, so its times are a guess";
+                self.remarks.push(sources[root].at(remark));
+            }
+            let mut aligned = vec![root];
+            while let Some(known) = aligned.pop() {
+                for lane in 0..order.len() {
+                    // The delays in both directions, with the clock of `known` corrected.
+                    let there = delays.get(&(known, lane)).map(|delay| delay - self.shifts[known]);
+                    let back = delays.get(&(lane, known)).map(|delay| delay + self.shifts[known]);
+                    let Some(ahead) = there.zip(back).map(|(there, back)| (there - back) / 2) else { continue };
+                    if core::mem::replace(&mut is_seen[lane], true) {
+                        continue;
+                    }
+                    if !self.lanes[lane].has_time_of_day || there.min(back) < Some(0) {
+                        self.shifts[lane] = -ahead;
+                    }
+                    if self.lanes[lane].has_time_of_day && self.shifts[lane].abs() > SKEW_MENTIONED {
+                        let (by, side) = (length(ahead.abs()), if ahead > 0 { "ahead of" } else { "behind" });
+                        let remark = format!("its clock is {by} {side} {}'s; corrected", self.lanes[root].member);
+                        self.remarks.push(sources[lane].at(&remark));
+                    }
+                    is_placed[lane] = is_placed[root];
+                    aligned.push(lane);
+                }
+            }
+        }
+        is_placed
+    }
+
+    /// Decides the fates of packets that have the same bytes. Each received one belongs to the last that was sent.
+    fn pair(&mut self, alike: &[End], is_placed: &[bool]) {
+        let numbered = alike.iter().enumerate();
+        let sent = numbered.filter(|(_, end)| end.is_sent).map(|(n, end)| (end.lane, end.peer.as_deref(), end.time, n));
+        let mut waiting: BTreeSet<_> = sent.collect();
+        for received in alike.iter().filter(|end| !end.is_sent) {
+            let mut candidates = Vec::new();
+            for (from, sender) in self.lanes.iter().enumerate() {
+                if received.peer.as_ref().is_some_and(|peer| *peer != sender.member) {
+                    continue;
+                }
+                for to in [Some(&*self.lanes[received.lane].member), None] {
+                    let at = |time| (from, to, time, usize::MAX);
+                    candidates.extend(waiting.range(at(Time::MIN)..=at(received.time)).next_back().copied());
+                    candidates.extend(waiting.range(at(received.time)..=at(received.time + SECOND)).next().copied());
+                }
+            }
+            let nearest = candidates.into_iter().min_by_key(|(_, _, time, _)| (received.time - time).abs());
+            if let Some(key @ (.., n)) = nearest {
+                waiting.remove(&key);
+                let (sent, delay) = (&alike[n], received.time - alike[n].time);
+                self.fates[sent.lane][sent.index] = Fate::Arrived { lane: received.lane, delay };
+                self.fates[received.lane][received.index] = Fate::Arrived { lane: sent.lane, delay };
+            }
+        }
+        for (from, to, time, n) in waiting {
+            let is_sure = |lane: usize| self.lanes[lane].is_exact && is_placed[lane];
+            let fate = (0..self.lanes.len())
+                .filter(|lane| to == Some(&self.lanes[*lane].member) && is_sure(*lane) && is_sure(from))
+                .map(|lane| (self.lanes[lane].start..self.lanes[lane].end - SECOND).contains(&time))
+                .max();
+            self.fates[from][alike[n].index] = match fate {
+                Some(true) => Fate::Lost,
+                Some(false) => Fate::Unrecorded,
+                None => Fate::Unknown,
+            };
+        }
+    }
+}
+
+/// Smaller corrections are not worth a remark.
+const SKEW_MENTIONED: Time = SECOND / 100;

@@ -1,0 +1,173 @@
+//! Merges recordings into one timeline, and prints the chosen part of it.
+
+use core::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::io::{self, Write};
+use std::path::PathBuf;
+
+use super::clock::{Moment, Time};
+use super::entry::{Entry, Fate, What};
+use super::html::Page;
+use super::lane::Lane;
+use super::survey::Survey;
+use super::why::Inquiry;
+use super::{Source, log};
+use crate::cli::Failure;
+
+#[derive(Debug, Default, clap::Args)]
+#[group(id = "timeline_options", conflicts_with = "check")]
+#[command(next_help_heading = "The timeline")]
+pub(super) struct Timeline {
+    /// Print the decoded messages and the log events. The other options of the timeline imply this.
+    #[arg(long)]
+    timeline: bool,
+    /// Only what this member has recorded, what was sent to or by it, and what is about it. May be repeated.
+    #[arg(long, value_name = "NAME")]
+    member: Vec<String>,
+    /// Only these kinds: of messages (ping, dead, user_event, ...), of log events (member_failed, ...), or packet,
+    /// lost, log, event, command, process.
+    #[arg(long, value_name = "KIND", value_delimiter = ',')]
+    kind: Vec<String>,
+    /// Only from this time on: seconds since the start, 14:05:09.5 in UTC, or 2026-12-26T15:05:09+01:00.
+    #[arg(long, value_name = "TIME")]
+    from: Option<Moment>,
+    /// Only up to this time.
+    #[arg(long, value_name = "TIME")]
+    to: Option<Moment>,
+    /// Print one JSON object on each line.
+    #[arg(long)]
+    json: bool,
+    /// Instead of the timeline, print why this member was declared failed. Fails if it never was.
+    #[arg(long, value_name = "NAME")]
+    why: Option<String>,
+    /// Instead of printing the timeline, draw it in this file: one page, which needs no other.
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+}
+
+impl Timeline {
+    /// Fails if there can be no timeline. Otherwise returns what is wrong with the recordings, if anything.
+    pub(super) fn run(&self, sources: &[Source], out: &mut impl Write) -> Result<io::Result<Vec<Failure>>, Failure> {
+        log::catch();
+        let survey = Survey::of(sources)?;
+        survey.remarks.iter().for_each(|remark| eprintln!("swim-sim: {remark}"));
+        let resolve = |moment: Option<Moment>, none| moment.map_or(Ok(none), |moment| survey.clock.resolve(moment));
+        let (from, to) = (resolve(self.from, Time::MIN)?, resolve(self.to, Time::MAX)?);
+        if from > to {
+            return Err("--from is later than --to".into());
+        }
+        // An explanation also needs what has happened before and after.
+        let entries = Merged::new(sources, &survey, if self.why.is_some() { Time::MIN } else { from })?;
+        Ok(self.show(entries, &survey, (from, to), out).map(|faults| {
+            let lanes = sources.iter().zip(&survey.lanes);
+            lanes.flat_map(|(source, lane)| lane.faults.iter().map(|fault| source.at(fault))).chain(faults).collect()
+        }))
+    }
+
+    fn show(
+        &self,
+        entries: Merged<'_>,
+        survey: &Survey,
+        (from, to): (Time, Time),
+        out: &mut impl Write,
+    ) -> io::Result<Vec<Failure>> {
+        let (clock, mut faults) = (survey.clock, Vec::new());
+        let mut inquiry = self.why.as_deref().map(|name| Inquiry::new(name, survey));
+        let mut page = self.html.as_ref().map(|_| Page::new(survey));
+        let width = survey.lanes.iter().map(|lane| lane.member.chars().count()).max().unwrap_or(0);
+        let (mut date, mut is_empty) = (None, true);
+        for entry in entries {
+            if (from..=to).contains(&entry.time) && self.has_chosen(&entry) {
+                is_empty = false;
+                match &mut page {
+                    Some(page) => page.add(&entry),
+                    None if inquiry.is_some() => {}
+                    None if self.json => writeln!(out, "{}", entry.json(clock))?,
+                    None => {
+                        if let Some(today) = clock.date(entry.time).filter(|today| Some(today) != date.as_ref()) {
+                            writeln!(out, "{}", date.insert(today))?;
+                        }
+                        writeln!(out, "{:>15} {:width$}  {}", clock.show(entry.time), entry.member, entry.what)?;
+                    }
+                }
+            }
+            inquiry.iter_mut().for_each(|inquiry| inquiry.observe(&entry));
+        }
+        let mut explanations = inquiry.map(Inquiry::finish).unwrap_or_default();
+        explanations.retain(|explanation| (from..=to).contains(&explanation.time));
+        for explanation in &explanations {
+            if self.json {
+                writeln!(out, "{}", explanation.json(clock))?;
+            } else {
+                write!(out, "{}", explanation.text(clock))?;
+            }
+        }
+        match &self.why {
+            Some(name) if explanations.is_empty() => {
+                let time = if self.from.or(self.to).is_some() { " in this time" } else { "" };
+                faults.push(format!("no recorded member has reported {name:?} as failed{time}"));
+            }
+            None if is_empty => eprintln!("swim-sim: nothing in the recordings matches"),
+            Some(_) | None => {}
+        }
+        if let Some((page, path)) = page.zip(self.html.as_deref()) {
+            faults.extend(page.write(path, &explanations).err());
+        }
+        Ok(faults)
+    }
+
+    fn has_chosen(&self, entry: &Entry) -> bool {
+        (self.member.is_empty() || self.member.iter().any(|member| entry.concerns(member)))
+            && (self.kind.is_empty() || self.kind.iter().any(|kind| entry.has_kind(kind)))
+    }
+}
+
+/// The entries of all lanes in the order of their corrected times, and with the fates of their packets.
+struct Merged<'a> {
+    survey: &'a Survey,
+    /// Each with its next entry, and the fates of its further packets.
+    lanes: Vec<(Lane<'a>, Option<Entry>, &'a [Fate])>,
+    /// If the clock of a simulation gives both ends of a packet the same time, the sender comes first.
+    order: BinaryHeap<Reverse<(Time, bool, usize)>>,
+}
+
+impl<'a> Merged<'a> {
+    fn new(sources: &'a [Source], survey: &'a Survey, decodes_from: Time) -> Result<Self, Failure> {
+        let mut merged = Self { survey, lanes: Vec::new(), order: BinaryHeap::new() };
+        for (number, source) in sources.iter().enumerate() {
+            let mut lane = Lane::new(source, number)?;
+            lane.decodes_from = decodes_from.saturating_sub(survey.shifts[number]);
+            lane.summary.is_exact = survey.lanes[number].is_exact;
+            merged.lanes.push((lane, None, &survey.fates[number]));
+            merged.advance(number);
+        }
+        Ok(merged)
+    }
+
+    /// Prepares the next entry of a lane, and returns the one before.
+    fn advance(&mut self, number: usize) -> Option<Entry> {
+        let (lane, next, fates) = &mut self.lanes[number];
+        let Some(mut entry) = lane.next() else { return next.take() };
+        entry.time += self.survey.shifts[number];
+        self.survey.name_peer(&mut entry);
+        if let What::Packet(packet) = &mut entry.what
+            && packet.hash.is_some()
+        {
+            packet.fate = fates.split_off_first().copied().unwrap_or(Fate::Unknown);
+            if let Fate::Arrived { lane, .. } = packet.fate {
+                packet.peer = Some(self.survey.lanes[lane].member.clone());
+            }
+        }
+        self.order.push(Reverse((entry.time, entry.packet().is_some_and(|packet| !packet.is_sent), number)));
+        next.replace(entry)
+    }
+}
+
+impl Iterator for Merged<'_> {
+    type Item = Entry;
+
+    fn next(&mut self) -> Option<Entry> {
+        let Reverse((.., number)) = self.order.pop()?;
+        self.advance(number)
+    }
+}

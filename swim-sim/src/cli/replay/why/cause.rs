@@ -1,0 +1,176 @@
+//! Finds out what has happened to a member that was declared failed, above all from its own recording.
+
+use std::collections::BTreeSet;
+
+use super::evidence::Evidence;
+use super::list;
+use crate::cli::replay::clock::{SECOND, Time, length};
+use crate::cli::replay::entry::{Entry, Fate, Fields as _};
+use crate::cli::replay::lane::Summary;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    Crashed,
+    Stopped,
+    Vanished,
+    Ended,
+    Paused,
+    NotReceiving,
+    NotSending,
+    CutOff,
+    Partition,
+    AccuserCutOff,
+    Loss,
+    Unknown,
+}
+
+impl Cause {
+    /// Its name in JSON, and its text.
+    pub(super) const fn words(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Crashed => ("crashed", "it had crashed"),
+            Self::Stopped => ("stopped", "it had shut down without leaving"),
+            Self::Vanished => ("vanished", "it had stopped running, and its host did not answer for it"),
+            Self::Ended => ("ended", "its process had ended"),
+            Self::Paused => ("paused", "it was paused"),
+            Self::NotReceiving => ("not_receiving", "it could not receive"),
+            Self::NotSending => ("not_sending", "it could not send"),
+            Self::CutOff => ("cut_off", "it was cut off"),
+            Self::Partition => ("partition", "the network was split between it and its accuser"),
+            Self::AccuserCutOff => ("accuser_cut_off", "its accuser was cut off"),
+            Self::Loss => ("loss", "it ran, but its answers were lost or late"),
+            Self::Unknown => ("unknown", "it did not answer"),
+        }
+    }
+}
+
+/// The cause, and what the member's own recording shows.
+pub(super) fn find(evidence: &Evidence<'_>) -> (Cause, String) {
+    let Evidence { survey, since, until, .. } = *evidence;
+    let own = || survey.lanes.iter().enumerate().filter(|(_, lane)| *lane.member == *evidence.member);
+    let outside = if evidence.is_port_closed() { Cause::Ended } else { Cause::Unknown };
+    let Some((lane, summary)) = own().filter(|(_, lane)| lane.start <= since).max_by_key(|(_, lane)| lane.start) else {
+        let text = match own().next() {
+            Some(_) => "begins later, so it is of a new process; the earlier one is kept as FILE.old",
+            None => "was not given; it would tell what has happened",
+        };
+        return (outside, text.to_owned());
+    };
+    if summary.end < since.midpoint(until) || outside == Cause::Ended && summary.end <= until {
+        return after_the_end(evidence, summary, outside);
+    }
+    paused(evidence, lane).unwrap_or_else(|| from_traffic(evidence, lane))
+}
+
+fn after_the_end(evidence: &Evidence<'_>, summary: &Summary, outside: Cause) -> (Cause, String) {
+    let (end, ago) = (evidence.survey.clock.show(summary.end), length(evidence.until - summary.end));
+    let (cause, how) = if summary.has_stopped {
+        (Cause::Stopped, "with a shutdown")
+    } else if evidence.last_heard().is_some_and(|heard| heard.time > summary.end + UNWRITTEN_MAX) {
+        (outside, "although it went on running: it was copied early, or had reached its limit")
+    } else if outside == Cause::Ended {
+        (Cause::Crashed, "without a shutdown (its last seconds may be missing)")
+    } else {
+        (Cause::Vanished, "without a shutdown: its host lost power or was frozen, or it crashed behind a firewall")
+    };
+    (cause, format!("ends at {end}, {ago} before, {how}"))
+}
+
+/// Says so if the member has stood still for at least half of the time in which it did not answer.
+fn paused(evidence: &Evidence<'_>, lane: usize) -> Option<(Cause, String)> {
+    let Evidence { since, until, .. } = *evidence;
+    let stall = |entry: &Entry| {
+        let stall = entry.find("stall").and_then(|stall| stall.number("min_us").zip(stall.number("max_us")));
+        let (min, max) = stall.or_else(|| entry.find("clock_jump")?.number("us").map(|jump| (jump, jump)))?;
+        (entry.time + max > since && max > 0).then_some((entry.time, min, max))
+    };
+    let stalls: Vec<_> = evidence.before.iter().filter(|entry| entry.lane == lane).filter_map(stall).collect();
+    let overlap: Time = stalls.iter().map(|(start, _, max)| until.min(start + max) - since.max(*start)).sum();
+    let (min, max) = stalls.iter().fold((0, 0), |sums, (_, min, max)| (sums.0 + min, sums.1 + max));
+    let (start, ..) = stalls.first().filter(|_| overlap * 2 >= until - since)?;
+    let times = if stalls.len() > 1 { format!(" in {} stalls", stalls.len()) } else { String::new() };
+    let start = evidence.survey.clock.show(*start);
+    Some((
+        Cause::Paused,
+        format!("shows that it stood still for {} to {}{times}, after {start}", length(min), length(max)),
+    ))
+}
+
+/// How many packets in one direction have arrived, of those whose fate is known.
+#[derive(Clone, Copy, Debug, Default)]
+struct Tally {
+    arrived: usize,
+    all: usize,
+}
+
+impl Tally {
+    /// Counts the packets from or to the member whose other end is one of `peers`, or anybody if there are none such.
+    /// Counts only datagrams if there are any, because TCP stalls in both directions if one is cut.
+    fn of(evidence: &Evidence<'_>, is_outgoing: bool, peers: &BTreeSet<&str>) -> Self {
+        let count = |only_peers: bool, only_datagrams: bool| {
+            let mut tally = Self::default();
+            for entry in evidence.during {
+                let Some((packet, (from, to))) = entry.packet().zip(entry.ends()) else { continue };
+                let (member, peer) = if is_outgoing { (from, to) } else { (to, from) };
+                let is_chosen =
+                    (!only_peers || peers.contains(peer)) && (!only_datagrams || packet.carrier == "datagram");
+                if packet.is_sent && member == evidence.member && is_chosen {
+                    tally.arrived += usize::from(matches!(packet.fate, Fate::Arrived { .. }));
+                    tally.all += usize::from(matches!(packet.fate, Fate::Arrived { .. } | Fate::Lost));
+                }
+            }
+            Some(tally).filter(|tally| tally.all > 0)
+        };
+        let choices = [(true, true), (true, false), (false, true), (false, false)];
+        choices
+            .into_iter()
+            .find_map(|(only_peers, only_datagrams)| count(only_peers, only_datagrams))
+            .unwrap_or_default()
+    }
+
+    /// Whether this direction works. A member that gets a fifth of its packets through is not declared failed.
+    fn works(self) -> Option<bool> {
+        (self.all > 0).then_some(self.arrived * 5 > self.all)
+    }
+}
+
+/// The member was running, so its packets tell.
+fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
+    let mut judges = evidence.witnesses().1;
+    judges.extend(evidence.suspecting().into_iter().chain([evidence.accuser]));
+    let own = evidence.during.iter().filter(|entry| entry.lane == lane && entry.ends().is_some());
+    let (sent, received): (Vec<_>, Vec<_>) = own.partition(|entry| entry.packet().is_some_and(|packet| packet.is_sent));
+    // A packet that was on its way when the fault began proves nothing.
+    let later = || received.iter().filter(|it| (it.time - evidence.since) * 4 > evidence.until - evidence.since);
+    let is_answered = later().any(|entry| entry.find("ack").is_some());
+    let heard: BTreeSet<_> = later().filter_map(|entry| Some(entry.ends()?.0)).collect();
+    let is_split = !heard.is_empty() && heard.is_disjoint(&judges);
+    let (incoming, outgoing) = (Tally::of(evidence, false, &judges), Tally::of(evidence, true, &judges));
+    let mut text = format!("shows that it ran, sent {} packets and received {}", sent.len(), received.len());
+    for (tally, direction) in [(incoming, "to"), (outgoing, "from")] {
+        if tally.all > 0 {
+            text += &format!("; {} of {} {direction} it were lost", tally.all - tally.arrived, tally.all);
+        }
+    }
+    let receives = incoming.works().unwrap_or(!received.is_empty());
+    let sends = outgoing.works().or((!received.is_empty()).then_some(is_answered));
+    let cause = match (receives, sends) {
+        _ if is_answered && evidence.is_unconfirmed && evidence.is_accuser_isolated() => Cause::AccuserCutOff,
+        (true, Some(true) | None) => Cause::Loss,
+        (false, _) if is_split => Cause::Partition,
+        _ if is_answered => Cause::Loss,
+        (true, Some(false)) => Cause::NotSending,
+        (false, Some(true) | None) => Cause::NotReceiving,
+        (false, Some(false)) => Cause::CutOff,
+    };
+    if cause == Cause::Partition {
+        text += &format!("; it still heard {}", list(heard));
+    }
+    if sends.is_none() {
+        text += "; only the others' recordings would tell whether it could send";
+    }
+    (cause, text)
+}
+
+/// A recording is written every five seconds.
+const UNWRITTEN_MAX: Time = 7 * SECOND;

@@ -1,0 +1,191 @@
+//! What the other members have seen of a member before they declared it failed.
+
+use core::fmt::Write as _;
+use std::collections::BTreeSet;
+
+use swim_core::node::trace::describe::Description;
+
+use super::{Explanation, list};
+use crate::cli::replay::clock::{SECOND, Time, length};
+use crate::cli::replay::entry::{Entry, Fields as _};
+use crate::cli::replay::survey::Survey;
+
+pub(super) struct Evidence<'a> {
+    pub(super) survey: &'a Survey,
+    pub(super) member: &'a str,
+    pub(super) accuser: &'a str,
+    pub(super) is_unconfirmed: bool,
+    /// When the member began to miss answers, and when it was declared failed.
+    pub(super) since: Time,
+    pub(super) until: Time,
+    /// The entries up to `until`, and those of them from `since` on.
+    pub(super) before: &'a [Entry],
+    pub(super) during: &'a [Entry],
+    /// Whether the accuser is among the recordings.
+    has_accuser: bool,
+    /// The silence that the accuser has reported.
+    silence: Option<Time>,
+}
+
+impl<'a> Evidence<'a> {
+    pub(super) fn of(failure: &'a Explanation, recent: &'a [Entry], survey: &'a Survey) -> Self {
+        let (member, accuser) = (&*failure.member, &*failure.accuser);
+        let own_report = failure.reports.values().find(|(name, _)| **name == *accuser);
+        let until = own_report.map_or(failure.time, |(_, time)| *time);
+        let before = &recent[..recent.iter().rposition(|entry| entry.time <= until).map_or(0, |last| last + 1)];
+        let silence = (recent.iter().rev().take_while(|entry| entry.time >= failure.time))
+            .flat_map(Entry::items)
+            .filter(|item| item.kind == "dead" && item.is_about(member) && item.text("accuser") == Some(accuser))
+            .find_map(|dead| dead.number("silent_ms"))
+            .map(|ms| ms * 1000);
+        let (is_unconfirmed, has_accuser) = (failure.is_unconfirmed, own_report.is_some());
+        let mut evidence = Self {
+            survey,
+            member,
+            accuser,
+            is_unconfirmed,
+            since: until,
+            until,
+            before,
+            during: &[],
+            has_accuser,
+            silence,
+        };
+        // The reported silence is rounded down.
+        evidence.since = silence.map_or_else(|| evidence.first_doubt(), |silence| until - silence - 1000);
+        let first = before.iter().rposition(|entry| entry.time < evidence.since).map_or(0, |last| last + 1);
+        evidence.during = &before[first..];
+        evidence
+    }
+
+    /// The time of the first ping or suspicion after the last sign that the member could answer.
+    fn first_doubt(&self) -> Time {
+        let counts =
+            |entry: &Entry| *entry.member != *self.member && (!self.has_accuser || *entry.member == *self.accuser);
+        let has = |entry: &Entry, kind| self.about(entry, kind).is_some();
+        let is_sign = |entry: &Entry| self.is_from_member(entry) && entry.find("ack").is_some() || has(entry, "alive");
+        let first = self.before.iter().rposition(|entry| counts(entry) && is_sign(entry)).map_or(0, |last| last + 1);
+        let mut later = self.before[first..].iter().filter(|entry| counts(entry));
+        later.find(|entry| has(entry, "ping") || has(entry, "suspect")).map_or(self.until - SECOND, |entry| entry.time)
+    }
+
+    fn about<'e>(&self, entry: &'e Entry, kind: &str) -> Option<&'e Description> {
+        entry.items().iter().find(|item| item.kind == kind && item.is_about(self.member))
+    }
+
+    /// Whether another member has received this from the member.
+    fn is_from_member(&self, entry: &Entry) -> bool {
+        *entry.member != *self.member && entry.ends().is_some_and(|(from, _)| from == self.member)
+    }
+
+    pub(super) fn last_heard(&self) -> Option<&'a Entry> {
+        self.before.iter().rev().find(|entry| self.is_from_member(entry))
+    }
+
+    /// Whether a member has found that nothing listens at the member's port, although its host answers.
+    pub(super) fn is_port_closed(&self) -> bool {
+        self.during.iter().any(|entry| {
+            let is_there = entry.packet().is_some_and(|packet| packet.peer.as_deref() == Some(self.member));
+            let error = entry.find("connection_failed").and_then(|failed| failed.text("error"));
+            is_there && error == Some("connection refused")
+                || self.about(entry, "indirect_ping").is_some_and(|request| request.get("check_port").is_some())
+        })
+    }
+
+    /// Whether no member at all had answered the accuser.
+    pub(super) fn is_accuser_isolated(&self) -> bool {
+        let own = self.before.iter().rev().filter(|entry| *entry.member == *self.accuser);
+        let mut kinds = own.flat_map(Entry::items).map(|item| item.kind);
+        kinds.find(|kind| matches!(*kind, "isolated" | "isolation_over")) == Some("isolated")
+    }
+
+    /// The members that the accuser has asked to ping the member, and those of them that have replied with a nack.
+    pub(super) fn witnesses(&self) -> (BTreeSet<&'a str>, BTreeSet<&'a str>) {
+        let (mut requests, mut confirmed) = (BTreeSet::new(), BTreeSet::new());
+        for entry in self.during.iter().filter(|entry| !self.has_accuser || *entry.member == *self.accuser) {
+            let Some((from, to)) = entry.ends() else { continue };
+            if let Some(request) = self.about(entry, "indirect_ping")
+                && from == self.accuser
+                && request.get("nack").is_some()
+            {
+                requests.insert((to, request.number("seq")));
+            } else if let Some(nack) = entry.find("nack")
+                && to == self.accuser
+                && requests.contains(&(from, nack.number("seq")))
+            {
+                confirmed.insert(from);
+            }
+        }
+        (requests.into_iter().map(|(witness, _)| witness).collect(), confirmed)
+    }
+
+    /// The members that have gossiped a suspicion, as they do on Serf's wire.
+    pub(super) fn suspecting(&self) -> BTreeSet<&'a str> {
+        let items = self.during.iter().flat_map(Entry::items);
+        items
+            .filter(|it| it.kind == "suspect" && it.is_about(self.member))
+            .filter_map(|it| it.text("accuser"))
+            .collect()
+    }
+
+    pub(super) fn lines(&self) -> Vec<(&'static str, String)> {
+        let when = |entry: &Entry| {
+            let (time, ago) = (self.survey.clock.show(entry.time), length(self.until - entry.time));
+            format!("{time}, {ago} before, by {}", entry.member)
+        };
+        let heard = self.last_heard();
+        let mut lines = vec![("last heard", heard.map_or_else(|| "not by a recorded member".to_owned(), when))];
+        let answer = self.before.iter().rev().find(|entry| self.is_from_member(entry) && entry.find("ack").is_some());
+        if heard.is_some_and(|heard| heard.time >= self.since) {
+            lines.extend(answer.map(|answer| ("last answer", when(answer))));
+        }
+        lines.push(("accuser", self.accusation()));
+        let ((asked, confirmed), suspecting) = (self.witnesses(), self.suspecting());
+        let mute: BTreeSet<_> = asked.difference(&confirmed).copied().collect();
+        let parts = [
+            (
+                confirmed,
+                if self.has_accuser {
+                    "could not reach it either"
+                } else {
+                    "could not reach it; others may not be recorded"
+                },
+            ),
+            (mute, "had not replied yet"),
+            (suspecting, "suspected it"),
+        ];
+        let parts = parts.into_iter().filter(|(names, _)| !names.is_empty());
+        let parts: Vec<_> = parts.map(|(names, words)| format!("{} {words}", list(names))).collect();
+        let none = if self.has_accuser { "none" } else { "not among the recordings" };
+        lines.push(("witnesses", if parts.is_empty() { none.to_owned() } else { parts.join("; ") }));
+        lines
+    }
+
+    fn accusation(&self) -> String {
+        let mut text = self.accuser.to_owned();
+        let own = self.during.iter().filter(|entry| *entry.member == *self.accuser);
+        let is_ping =
+            |entry: &&Entry| entry.ends() == Some((self.accuser, self.member)) && entry.find("ping").is_some();
+        let _ = match (own.clone().filter(is_ping).count(), self.silence) {
+            (0, None) => Ok(()),
+            (0, Some(silence)) => write!(text, ", after {} without an answer", length(silence)),
+            (1, _) => write!(text, ", after a ping without an answer"),
+            (pings, _) => {
+                write!(text, ", after {pings} pings in {} without an answer", length(self.until - self.since))
+            }
+        };
+        for (kind, words) in [
+            ("crash_confirmed", "; its connection was closed, and its port refused a new one"),
+            ("suspicion_over", "; a suspicion was not refuted in time"),
+            ("silence_unconfirmed", "; it had too few witnesses, and told nobody"),
+        ] {
+            if own.clone().any(|entry| self.about(entry, kind).is_some()) {
+                text.push_str(words);
+            }
+        }
+        if self.is_accuser_isolated() {
+            text.push_str("; no other member answered it either");
+        }
+        text
+    }
+}

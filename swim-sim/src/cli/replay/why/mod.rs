@@ -1,0 +1,166 @@
+//! Explains why a member was declared failed. This file finds the failures in a timeline. `evidence.rs` collects what
+//! the others have seen before one of them, and `cause.rs` what the member's own recording adds.
+
+mod cause;
+mod evidence;
+
+use core::fmt::Write as _;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use serde_json::{Value, json};
+
+use self::cause::Cause;
+use self::evidence::Evidence;
+use super::clock::{Clock, SECOND, Time, length};
+use super::entry::{Entry, Fields as _, Name, What};
+use super::survey::Survey;
+
+/// Reads a timeline for the failures of one member.
+pub(super) struct Inquiry<'a> {
+    name: &'a str,
+    survey: &'a Survey,
+    /// The entries of the last minutes that can matter.
+    recent: VecDeque<Entry>,
+    failures: Vec<Explanation>,
+    /// How many of the failures have been examined.
+    examined: usize,
+}
+
+/// One failure, as all recordings report it.
+#[derive(Debug)]
+pub(super) struct Explanation {
+    member: String,
+    /// The time of the first report, and the accuser that it names.
+    pub(super) time: Time,
+    accuser: String,
+    /// Whether the accuser has found too few witnesses, and so has told nobody.
+    is_unconfirmed: bool,
+    other_accusers: BTreeSet<String>,
+    /// By lane.
+    reports: BTreeMap<usize, (Name, Time)>,
+    returned: Option<Time>,
+    cause: Cause,
+    lines: Vec<(&'static str, String)>,
+}
+
+impl<'a> Inquiry<'a> {
+    pub(super) const fn new(name: &'a str, survey: &'a Survey) -> Self {
+        Self { name, survey, recent: VecDeque::new(), failures: Vec::new(), examined: 0 }
+    }
+
+    pub(super) fn observe(&mut self, entry: &Entry) {
+        // Wait a little, because the accuser's own entries may come a moment after the first report.
+        self.examine(entry.time - SECOND);
+        let about = |kind| entry.find(kind).filter(|item| item.is_about(self.name));
+        if let Some(failed) = about("member_failed") {
+            self.note_report(entry, failed.text("accuser").unwrap_or_default());
+        } else if about("member_join").is_some() {
+            let reported = self.failures.iter_mut().rev().find(|failure| failure.reports.contains_key(&entry.lane));
+            reported.into_iter().for_each(|failure| _ = failure.returned.get_or_insert(entry.time));
+        }
+        let matters = match &entry.what {
+            What::Packet(_) => entry.concerns(self.name) || entry.find("nack").is_some(),
+            What::Note(note) => note.about.is_about(self.name) || GENERAL.contains(&note.about.kind),
+        };
+        if matters {
+            self.recent.push_back(entry.clone());
+        }
+        while self.recent.len() > RECENT_MAX {
+            self.recent.pop_front();
+        }
+    }
+
+    pub(super) fn finish(mut self) -> Vec<Explanation> {
+        self.examine(Time::MAX);
+        self.failures
+    }
+
+    fn note_report(&mut self, entry: &Entry, accuser: &str) {
+        let mut at_once = self.recent.iter().rev().take_while(|earlier| earlier.time == entry.time);
+        let is_unconfirmed = at_once.any(|it| it.lane == entry.lane && it.find("silence_unconfirmed").is_some());
+        let report = (entry.member.clone(), entry.time);
+        match self.failures.iter_mut().rev().find(|failure| failure.is_unconfirmed == is_unconfirmed) {
+            Some(failure) if entry.time - failure.time < SPREAD_MAX && !failure.reports.contains_key(&entry.lane) => {
+                failure.reports.insert(entry.lane, report);
+                failure.other_accusers.extend((accuser != failure.accuser).then(|| accuser.to_owned()));
+            }
+            Some(_) | None => self.failures.push(Explanation {
+                member: self.name.to_owned(),
+                time: entry.time,
+                accuser: accuser.to_owned(),
+                is_unconfirmed,
+                other_accusers: BTreeSet::new(),
+                reports: BTreeMap::from([(entry.lane, report)]),
+                returned: None,
+                cause: Cause::Unknown,
+                lines: Vec::new(),
+            }),
+        }
+    }
+
+    fn examine(&mut self, before: Time) {
+        while let Some(failure) = self.failures.get_mut(self.examined).filter(|failure| failure.time < before) {
+            let evidence = Evidence::of(failure, self.recent.make_contiguous(), self.survey);
+            let (cause, own) = cause::find(&evidence);
+            let lines = evidence.lines().into_iter().chain([("its recording", own)]).collect();
+            (failure.cause, failure.lines) = (cause, lines);
+            self.examined += 1;
+        }
+    }
+}
+
+impl Explanation {
+    fn all_lines(&self, clock: Clock) -> Vec<(&'static str, String)> {
+        let mut lines = self.lines.clone();
+        let last = self.reports.values().map(|(_, time)| *time).max().unwrap_or(self.time);
+        let mut reported = list(self.reports.values().map(|(name, _)| &**name));
+        if self.reports.len() > 1 {
+            let _ = write!(reported, ", within {}", length(last - self.time));
+        }
+        if !self.other_accusers.is_empty() {
+            let _ = write!(reported, "; also accused by {}", list(self.other_accusers.iter().map(String::as_str)));
+        }
+        lines.push(("reported by", reported));
+        let returned = |time| format!("{}, {} later", clock.show(time), length(time - self.time));
+        lines.extend(self.returned.map(|time| ("alive again", returned(time))));
+        lines
+    }
+
+    pub(super) fn text(&self, clock: Clock) -> String {
+        let Self { member, time, cause, .. } = self;
+        let date = clock.date(*time).map_or_else(|| " s".to_owned(), |date| format!(" ({date})"));
+        let mut text = format!("{member} was declared failed at {}{date}: {}\n", clock.show(*time), cause.words().1);
+        for (label, line) in self.all_lines(clock) {
+            let _ = writeln!(text, "  {label:14} {line}");
+        }
+        text
+    }
+
+    pub(super) fn json(&self, clock: Clock) -> Value {
+        let lines = self.all_lines(clock).into_iter().map(|(label, line)| (label.replace(' ', "_"), line.into()));
+        json!({
+            "member": self.member,
+            "time": clock.timestamp(self.time).map(|time| format!("{time:.6}")),
+            "seconds": clock.seconds(self.time),
+            "accuser": self.accuser,
+            "cause": self.cause.words().0,
+            "details": lines.collect::<serde_json::Map<_, _>>(),
+        })
+    }
+}
+
+/// Names with commas between them. Of many, only the first few.
+fn list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let names: Vec<_> = names.into_iter().collect();
+    match names.split_at_checked(NAMES_MAX) {
+        Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
+        Some(_) | None => names.join(", "),
+    }
+}
+
+/// The notes that matter although they do not name the member.
+const GENERAL: &[&str] = &["isolated", "isolation_over", "stall", "clock_jump"];
+/// A report that comes later than this after the first is of another failure.
+const SPREAD_MAX: Time = 60 * SECOND;
+const RECENT_MAX: usize = 200_000;
+const NAMES_MAX: usize = 10;
