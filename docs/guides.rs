@@ -21,6 +21,10 @@ mod configuration {}
 mod testing_programs {}
 
 #[cfg(doctest)]
+#[doc = include_str!("replay.md")]
+mod replay {}
+
+#[cfg(doctest)]
 #[doc = include_str!("security.md")]
 mod security {}
 

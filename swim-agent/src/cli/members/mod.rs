@@ -24,7 +24,8 @@ pub(crate) const COMMAND: Command = Command {
     usage: "[options]",
     about: "\
 Lists the members that the agent knows, including those that have left or
-failed within the last day. Regular expressions must match the whole value.
+failed within the last day. Regular expressions must match the whole value,
+but as in Serf, a|b means ^a|b$: write (a|b).
 
 Example:  members -watch -tag role=web",
     flags: Some(&[
