@@ -18,6 +18,8 @@ use crate::replay::{Directory, text};
 
 const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
+type Adjust = fn(&mut Options);
+
 /// Six members that record into files with their names.
 struct Scene<'a> {
     sim: &'a Simulation,
@@ -25,7 +27,7 @@ struct Scene<'a> {
 }
 
 impl<'a> Scene<'a> {
-    async fn start(sim: &'a Simulation, directory: &Directory, adjust: fn(&mut Options)) -> Self {
+    async fn start(sim: &'a Simulation, directory: &Directory, adjust: Adjust) -> Self {
         let members = Rc::new(RefCell::new(BTreeMap::new()));
         for name in NAMES {
             let (members, path) = (members.clone(), directory.0.join(name));
@@ -84,7 +86,7 @@ fn without_udp(options: &mut Options) {
 }
 
 /// Records a cluster in which `d` has this fault for 40 s.
-fn incident(seed: u64, directory: &Directory, adjust: fn(&mut Options), fault: &str) {
+fn incident(seed: u64, directory: &Directory, adjust: Adjust, fault: &str) {
     run(seed, async |sim| {
         let scene = Scene::start(sim, directory, adjust).await;
         sim.sleep(ms(seed * 617 % 5000)).await;
@@ -110,7 +112,7 @@ fn incident(seed: u64, directory: &Directory, adjust: fn(&mut Options), fault: &
 fn each_fault_has_its_explanation() {
     let all = ["crashed", "stopped", "vanished", "paused", "not_receiving", "not_sending", "cut_off", "partition"];
     // If TCP is cut in one direction, it stalls in both.
-    let worlds: [(&str, fn(&mut Options), &[&str]); 3] =
+    let worlds: [(&str, Adjust, &[&str]); 3] =
         [("native", |_| {}, &all), ("serf", serf_wire, &all), ("tcp", without_udp, &[&all[..4], &all[6..]].concat())];
     for_seeds(0..2, |seed| {
         for (world, adjust, faults) in worlds {
@@ -239,7 +241,7 @@ fn messages_are_decoded_but_keys_and_markup_stay_harmless() {
             options.config.wire.keyring.add(Key::new(b"first key, of thirty-two bytes..").unwrap()).unwrap();
             options.config.wire.label = "blue".into();
         }
-        let adjust: fn(&mut Options) = match codec {
+        let adjust: Adjust = match codec {
             Codec::Native => sealed,
             Codec::Serf => |options| _ = (serf_wire(options), sealed(options)),
         };
