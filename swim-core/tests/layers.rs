@@ -53,7 +53,13 @@ fn commands_and_streams_import_in_no_circle() {
 }
 
 /// Every mechanism of the SWIM layer is a type of its own. Only these files route between them.
-const ROUTERS: &[&str] = &["swim/mod.rs", "swim/members/local.rs", "swim/members/updates.rs", "swim/probing.rs"];
+const ROUTERS: &[&str] = &[
+    "swim/mod.rs",
+    "swim/members/accusations.rs",
+    "swim/members/local.rs",
+    "swim/members/updates.rs",
+    "swim/probing.rs",
+];
 
 #[test]
 fn only_routers_have_methods_of_swim() {

@@ -6,8 +6,8 @@
 //! - `anti_entropy/` gives a member what it has missed.
 //!
 //! Each mechanism is a type that owns its state, and `protocol.rs` says which of them run. `Swim` owns them all and
-//! routes between them: here, in `members/updates.rs` (claims about members), in `members/local.rs` (claims about
-//! ourselves) and in `probing.rs` (pings and verdicts).
+//! routes between them: here, in `members/updates.rs` and `members/accusations.rs` (claims about members), in
+//! `members/local.rs` (claims about ourselves) and in `probing.rs` (pings and verdicts).
 //!
 //! The application's settings are in `config.rs` and `admission.rs`. `handoff.rs` is for measurements only.
 

@@ -1,10 +1,10 @@
-//! Handles claims about members: alive, suspect, dead (SWIM §4.2; docs/protocol/swim.md 3).
+//! Handles full states, and the claims that a member is alive (SWIM §4.2; docs/protocol/swim.md 3). `accusations.rs`
+//! has the other claims.
 //!
 //! `precedence.rs` decides which of two claims wins, and `local.rs` answers those about the local member. This file
 //! does the rest: addresses, timers, broadcasts and events. Each claim that changes something is passed on with its
 //! fields as received.
 
-use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
@@ -14,19 +14,15 @@ use crate::log::{Escaped, log, log_some};
 use crate::outbox::Outgoing;
 use crate::roster::Roster;
 use crate::swim::admission::Candidate;
-use crate::swim::anti_entropy::members::encode_announcement;
 use crate::swim::anti_entropy::push_pull::{MergeError, check_admission, check_versions};
 use crate::swim::detector::witness::degraded;
-use crate::swim::dissemination::{Outcome, Path, Reach, Update};
+use crate::swim::dissemination::{Outcome, Path, Update};
 use crate::swim::members::generation::{Succession, is_plausible};
 use crate::swim::members::precedence::supersede;
-use crate::swim::members::silences;
 use crate::swim::protocol::Capabilities;
 use crate::swim::{Change, Swim};
-use crate::timers::Timer;
 use crate::wire::codec::Codec;
-use crate::wire::message::{Accusation, Alive, Entry, Message, PushPull, State, generation, kind};
-use crate::wire::reader::Reader;
+use crate::wire::message::{Accusation, Alive, Entry, PushPull, State, generation};
 
 /// How a claim about a member reached us.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -471,221 +467,6 @@ impl Swim {
         });
     }
 
-    /// Appends what we know about a member, for the member itself: its last announcement, or that it is dead.
-    pub(crate) fn encode_notice(&self, roster: &Roster, id: MemberId, out: &mut Vec<u8>) {
-        if self.table.is_active(id) {
-            encode_announcement(self.codec, roster, &self.table, id, out);
-        } else {
-            self.codec.encode_dead(&accusation_by(roster, self.local, id, self.table.record(id).incarnation), out);
-            if roster.generation(id) != Generation::NONE {
-                silences::write(Duration::ZERO, out);
-                generation::write(roster.generation(id), out);
-            }
-        }
-    }
-
-    /// Handles a `dead` message in a datagram. `more` is the rest of the message, after the known fields.
-    pub(crate) fn handle_dead_from(
-        &mut self,
-        cx: &mut Cx<'_>,
-        from: SocketAddr,
-        accusation: &Accusation<'_>,
-        more: &[u8],
-    ) -> Outcome {
-        if !self.protocol.is_native() || self.left || !cx.roster.is_called(self.local, accusation.node) {
-            let outcome = self.handle_dead(cx, accusation);
-            self.note_silence(cx.roster, accusation.node, more);
-            return outcome;
-        }
-        let generation = generation::read(&mut Reader::new(more.get(silences::LEN..).unwrap_or_default()));
-        if !self.succeed(cx, generation, accusation.incarnation) {
-            self.handle_dead(cx, accusation);
-        }
-        // Our broadcast does not reach the accuser if we consider it dead in turn, as after a partition.
-        let accuser =
-            cx.find(accusation.from).filter(|id| !self.table.is_active(*id) && cx.roster.address(*id) == from);
-        if accuser.is_some() && !core::mem::replace(&mut cx.packet.requested, true) {
-            cx.outbox.push_answer(Outgoing::Notice { member: self.local, to: from });
-        }
-        Outcome::Known
-    }
-
-    /// Takes a `dead` message that came along the tree out of the gossip, if the tree reaches all members. One that it
-    /// misses finds the difference by anti-entropy, which needs probes.
-    pub(in crate::swim) fn leave_to_tree(&mut self, cx: &mut Cx<'_>, body: &[u8]) {
-        if self.reach_of(Path::Tree) == Reach::Partial || self.config.probe_interval.is_zero() {
-            return;
-        }
-        let Ok(Message::Dead(accusation)) = self.codec.decode_from(kind::DEAD, &mut Reader::new(body)) else { return };
-        let Some(id) = cx.find(accusation.node).filter(|id| *id != self.local) else { return };
-        self.dissemination.queue.forget(id);
-        // Gossip also goes to the dead, so that they can refute, but the tree does not.
-        if self.table.state(id) == Some(State::Dead) && cx.targets.below(self.table.active()) < DEAD_NOTICES {
-            cx.outbox.push_answer(Outgoing::Notice { member: id, to: cx.roster.address(id) });
-        }
-    }
-
-    /// Answers a member whose own announcement has too low an incarnation to change its state in our table, as happens
-    /// after a restart. Without an answer, it would stay dead or suspect until the next full state exchange (memberlist
-    /// issue 311). So repeat the accusation, which the member can then refute, unless it is still being gossiped.
-    fn accuse_again(&mut self, cx: &mut Cx<'_>, id: MemberId, (state, incarnation): (State, Incarnation)) {
-        if self.dissemination.queue.has(id) || self.config.baseline.ignore_stale {
-            return;
-        }
-        match state {
-            State::Suspect => {
-                // Repeat the suspicion in the name of the first accuser. In our own name, it would count as an
-                // independent confirmation.
-                let Some(from) = self.suspicions.accuser(id).cloned() else { return };
-                let node = cx.roster.slot(id).name.clone();
-                self.broadcast_suspicion(
-                    cx,
-                    id,
-                    &Accusation { incarnation, node: node.as_bytes(), from: from.as_bytes() },
-                );
-            }
-            State::Dead => {
-                let (codec, local) = (self.codec, self.local);
-                self.broadcast_update(cx, Update::Accusation(id), |roster, out| {
-                    codec.encode_dead(&accusation_by(roster, local, id, incarnation), out);
-                });
-            }
-            State::Alive | State::Left => {}
-        }
-    }
-
-    /// Handles a suspicion about a member (docs/protocol/swim.md 3.3).
-    pub(crate) fn handle_suspect(&mut self, cx: &mut Cx<'_>, accusation: &Accusation<'_>, path: Path) {
-        let Some(id) = self.accused(cx, accusation) else { return };
-        if !self.detector.may_suspect(accusation.incarnation) {
-            cx.stats.refused_incarnations += 1;
-            return;
-        }
-        if self.suspicions.is_running(id) {
-            if let Some(deadline) = self.suspicions.confirm(id, accusation.from) {
-                cx.stats.suspicions_confirmed += 1;
-                self.detector.on_confirmation(cx, id, deadline);
-                self.broadcast_suspicion(cx, id, accusation);
-            }
-            return;
-        }
-        let record = self.table.record(id);
-        let Some(state) = record.state else { return };
-        if supersede((state, record.incarnation), (State::Suspect, accusation.incarnation)).is_none() {
-            return;
-        }
-        if id == self.local {
-            self.refute(cx, "suspect", accusation.from, accusation.incarnation);
-            return;
-        }
-        self.table.set(id, State::Suspect, accusation.incarnation, cx.now, cx.targets);
-        let members = self.table.len();
-        let deadline = self.suspicions.start(cx.now, id, accusation.from, &self.config, members);
-        cx.stats.suspicions += 1;
-        // Anti-entropy reports a failed member as suspected, and only to this node.
-        let is_ours_alone = path == Path::Repair || accusation.from == cx.roster.slot(self.local).name.as_bytes();
-        self.detect(|detector, env| detector.on_suspicion(cx, env, id, deadline, is_ours_alone));
-        self.broadcast_suspicion(cx, id, accusation);
-    }
-
-    fn broadcast_suspicion(&mut self, cx: &mut Cx<'_>, id: MemberId, accusation: &Accusation<'_>) {
-        let codec = self.codec;
-        self.broadcast_update(cx, Update::Accusation(id), |_, out| codec.encode_suspect(accusation, out));
-    }
-
-    /// Handles the claim that a member has died or left (docs/protocol/swim.md 3.4).
-    pub(crate) fn handle_dead(&mut self, cx: &mut Cx<'_>, accusation: &Accusation<'_>) -> Outcome {
-        let Some(id) = self.accused(cx, accusation) else { return Outcome::Known };
-        let record = self.table.record(id);
-        let Some(state) = record.state else { return Outcome::Known };
-        let told = if accusation.from == accusation.node { State::Left } else { State::Dead };
-        if supersede((state, record.incarnation), (told, accusation.incarnation)).is_none() {
-            return Outcome::Known;
-        }
-        if id == self.local && !self.left {
-            self.refute(cx, "dead", accusation.from, accusation.incarnation);
-            return Outcome::Known;
-        }
-        self.depart(cx, id, told, accusation.incarnation, Some(accusation));
-        Outcome::New
-    }
-
-    /// Handles a suspicion that has not been refuted in time (docs/protocol/swim.md 6.3).
-    pub(crate) fn on_suspicion_timeout(&mut self, cx: &mut Cx<'_>, id: MemberId) {
-        if !self.detect(|detector, env| detector.on_suspicion_timeout(cx, env, id)) {
-            return;
-        }
-        let confirmations = self.suspicions.confirmations(id);
-        if !self.suspicions.end(id) || self.table.state(id) != Some(State::Suspect) {
-            return;
-        }
-        cx.stats.deaths_declared += 1;
-        log!(INFO, "suspicion_over", member = cx.roster.slot(id).name, confirmations = confirmations);
-        self.depart(cx, id, State::Dead, self.incarnation(id), None);
-    }
-
-    /// Marks a member as dead or left, and gossips this. `told` is the received message that says so, which is passed
-    /// on unchanged. If it is `None`, we make the claim in our own name.
-    pub(crate) fn depart(
-        &mut self,
-        cx: &mut Cx<'_>,
-        id: MemberId,
-        state: State,
-        incarnation: Incarnation,
-        told: Option<&Accusation<'_>>,
-    ) {
-        self.end_suspicion(cx, id);
-        self.end_probe(cx, id);
-        self.table.set(id, state, incarnation, cx.now, cx.targets);
-        self.note_fingerprint(cx.roster, id);
-        let (codec, local) = (self.codec, self.local);
-        let update = if id == local { Update::OwnLeave } else { Update::Accusation(id) };
-        self.broadcast_update(cx, update, |roster, out| {
-            codec.encode_dead(told.unwrap_or(&accusation_by(roster, local, id, incarnation)), out);
-        });
-        let accuser = told.map_or_else(|| cx.roster.slot(local).name.clone(), |told| told.from.into());
-        self.changes.push_back(Change::Departed(id, accuser));
-        // If we leave, we stay on our own hash ring, because the others keep us on theirs until they get the message.
-        self.dissemination.on_member_change(cx, &self.table, id);
-    }
-
-    /// Returns the accused member. Returns `None` if we do not know it, or if the accusation is outdated or refused.
-    fn accused(&mut self, cx: &mut Cx<'_>, accusation: &Accusation<'_>) -> Option<MemberId> {
-        let id = cx.find(accusation.node)?;
-        let record = self.table.record(id);
-        record.state?;
-        if accusation.from.len() > name_len_max(self.codec) {
-            // Without this check, we would store the accuser's long name, and the accusation might not fit into any
-            // packet.
-            cx.stats.refused_names += 1;
-            return None;
-        }
-        if accusation.incarnation < record.incarnation {
-            if id == self.local {
-                self.refute_again(cx);
-            }
-            return None;
-        }
-        if id == self.local && accusation.incarnation == Incarnation::MAX {
-            // No incarnation is higher, so we could not refute the accusation, and would be excluded for good.
-            cx.stats.refused_incarnations += 1;
-            return None;
-        }
-        Some(id)
-    }
-
-    fn end_suspicion(&mut self, cx: &mut Cx<'_>, id: MemberId) {
-        if self.suspicions.end(id) {
-            cx.timers.disarm(Timer::Suspicion(id));
-        }
-    }
-
-    fn end_probe(&mut self, cx: &mut Cx<'_>, id: MemberId) {
-        if let Some(witness) = self.detector.witness() {
-            witness.end(cx, id);
-        }
-    }
-
     /// Tells the Serf layer if a member has become degraded or has recovered since it announced the features `before`.
     fn report_degraded(&mut self, roster: &Roster, id: MemberId, before: u32) {
         if degraded::has_changed(roster, id, before) {
@@ -713,44 +494,6 @@ impl Swim {
         let alive = pending.alive(node.as_bytes());
         self.handle_alive(cx, Announcement { alive: &alive, generation: pending.generation }, Origin::Exchange);
     }
-
-    /// Records how long a dead member had been silent, if `more`, the rest of a `dead` message about it, says so.
-    fn note_silence(&mut self, roster: &Roster, node: &[u8], more: &[u8]) {
-        if let Some(silence) = silences::read(more)
-            && let Some(id) = roster.find(node).filter(|id| self.table.state(*id) == Some(State::Dead))
-        {
-            self.silences.insert_reported(id, silence);
-        }
-    }
-
-    /// How long a dead member had been silent when it was declared dead, if this is known.
-    pub(crate) fn silence(&self, id: MemberId) -> Option<Duration> {
-        self.silences.get(id).filter(|_| self.table.state(id) == Some(State::Dead))
-    }
-
-    /// Asserts that the timers and the suspicions match the member table. Called after each step of a test.
-    pub(crate) fn check(&self, roster: &Roster, timers: &crate::timers::Timers) {
-        self.table.check();
-        self.dissemination.check(roster, &self.table, timers);
-        if self.protocol.is_native() {
-            self.fingerprints.check(roster, &self.table);
-        }
-        self.detector.check(&self.table, timers);
-        let mut suspects = 0;
-        for id in self.table.iter() {
-            if self.table.state(id) == Some(State::Suspect) {
-                suspects += 1;
-                assert!(self.suspicions.is_running(id), "every suspect has its suspicion");
-                assert!(timers.deadline(Timer::Suspicion(id)).is_some(), "every suspicion has its timer");
-            }
-        }
-        assert_eq!(self.suspicions.len(), suspects, "every suspicion has its suspect");
-    }
-}
-
-/// An accusation of the member `id` in the name of the member `from`.
-pub(crate) fn accusation_by(roster: &Roster, from: MemberId, id: MemberId, incarnation: Incarnation) -> Accusation<'_> {
-    Accusation { incarnation, node: roster.slot(id).name.as_bytes(), from: roster.slot(from).name.as_bytes() }
 }
 
 /// Maximum length of a member's name, in bytes. The limit is low, because each full state contains the name up to three
@@ -765,8 +508,6 @@ pub(crate) const fn name_len_max(codec: Codec) -> usize {
 
 /// How long after we have met a process it may still be unaware of an earlier one with its name.
 const UNORDERED_MAX: Duration = Duration::from_secs(60);
-/// How many members, on average, tell a member that the tree has reported its death.
-const DEAD_NOTICES: usize = 8;
 /// Maximum length of a host name, in bytes (RFC 1035, 2.3.4).
 const HOST_NAME_LEN_MAX: usize = 255;
 /// Maximum length of a member's name and metadata together, in bytes. Members with at most 512 bytes of metadata, as
