@@ -4,6 +4,8 @@
 //! program that is not bound to tokio can be tested with `swim-sim` instead, which is faster and can simulate more
 //! kinds of faults.
 //!
+//! With the same `rng_seed` and `epoch` in turmoil's builder, members do the same in each run.
+//!
 //! ```
 //! use std::time::Duration;
 //! use swim_tokio::Options;
@@ -25,13 +27,16 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-use core::cell::Cell;
+use core::cell::RefCell;
 use core::fmt;
 use core::hash::{Hash as _, Hasher as _};
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
+use core::sync::atomic::{AtomicU64, Ordering};
+use core::time::Duration;
 use std::hash::DefaultHasher;
 use std::io;
-use std::time::Instant;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Instant, SystemTime};
 
 use swim_driver::{Listener, Runtime, Udp};
 use tokio_util::compat::{Compat, TokioAsyncReadCompatExt as _};
@@ -44,7 +49,44 @@ pub type Cluster = swim_driver::Cluster<Turmoil>;
 
 /// The runtime of a simulated host.
 #[derive(Clone, Debug)]
-pub struct Turmoil(Tokio);
+pub struct Turmoil(Tokio, Arc<Random>);
+
+/// The random numbers of a runtime and its clones.
+#[derive(Debug, Default)]
+struct Random {
+    seed: OnceLock<Seed>,
+    drawn: AtomicU64,
+}
+
+/// The simulated time at which a runtime first needed random numbers, and its rank among those that did at that time.
+type Seed = (Option<Duration>, u64);
+
+impl Turmoil {
+    /// A seed that no other runtime of this simulation has, and that is the same in each run.
+    ///
+    /// turmoil tells neither which host nor which simulation is running. So hosts that start at the same time learn of
+    /// each other through a list in the thread. Each entry belongs to a task of its host, and so ends with the
+    /// simulation at the latest.
+    fn fresh_seed(&self) -> Seed {
+        thread_local! {
+            static TAKEN: RefCell<Vec<Weak<Seed>>> = const { RefCell::new(Vec::new()) };
+        }
+        let now = turmoil::sim_elapsed();
+        TAKEN.with_borrow_mut(|taken| {
+            taken.retain(|seed| seed.strong_count() > 0);
+            let ranks = taken.iter().filter_map(Weak::upgrade).filter(|seed| seed.0 == now).map(|seed| seed.1 + 1);
+            let seed = Arc::new((now, ranks.max().unwrap_or(0)));
+            taken.push(Arc::downgrade(&seed));
+            let held = seed.clone();
+            self.0.spawn(async move {
+                // Hosts take turns of one tick, so after a second, all of them are past this time.
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                drop(held);
+            });
+            *seed
+        })
+    }
+}
 
 impl Runtime for Turmoil {
     type Udp = Datagrams;
@@ -55,7 +97,7 @@ impl Runtime for Turmoil {
         if !turmoil::in_simulation() {
             return Err(io::Error::other("not called in a simulation"));
         }
-        Tokio::current().map(Self)
+        Ok(Self(Tokio::current()?, Arc::default()))
     }
 
     fn udp(&self, _: std::net::UdpSocket) -> io::Result<Datagrams> {
@@ -90,6 +132,10 @@ impl Runtime for Turmoil {
         tokio::time::Instant::now().into_std()
     }
 
+    fn time_of_day(&self) -> SystemTime {
+        turmoil::since_epoch().map_or_else(SystemTime::now, |time| SystemTime::UNIX_EPOCH + time)
+    }
+
     async fn bind_udp(&self, address: SocketAddr) -> io::Result<(Datagrams, SocketAddr)> {
         let socket = UdpSocket::bind(address).await?;
         let bound = socket.local_addr()?;
@@ -109,13 +155,10 @@ impl Runtime for Turmoil {
     /// Supplies the same numbers in each run of a test, regardless of the simulation's seed, because turmoil does not
     /// give access to its own random numbers.
     fn fill_random(&self, bytes: &mut [u8]) -> io::Result<()> {
-        thread_local! {
-            static CALLS: Cell<u64> = const { Cell::new(0) };
-        }
+        let seed = self.1.seed.get_or_init(|| self.fresh_seed());
         for chunk in bytes.chunks_mut(8) {
-            CALLS.set(CALLS.get() + 1);
             let mut hasher = DefaultHasher::new();
-            CALLS.get().hash(&mut hasher);
+            (seed, self.1.drawn.fetch_add(1, Ordering::Relaxed)).hash(&mut hasher);
             chunk.copy_from_slice(&hasher.finish().to_le_bytes()[..chunk.len()]);
         }
         Ok(())
