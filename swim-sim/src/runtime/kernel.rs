@@ -205,6 +205,13 @@ impl Kernel {
         Instant::after_origin(time.saturating_duration_since(self.origin))
     }
 
+    /// Takes one of the tasks that a process has spawned, and that have not been started yet.
+    pub(super) fn take_spawned(&self, process: Process) -> Option<BoxedTask> {
+        let mut state = self.lock();
+        let at = state.spawned.iter().position(|(owner, _)| *owner == process)?;
+        state.spawned.remove(at).map(|(_, work)| work)
+    }
+
     /// Puts a task at the end of the queue of tasks to poll.
     pub(super) fn make_ready(&self, task: usize) {
         self.ready.lock().unwrap_or_else(PoisonError::into_inner).push_back(task);

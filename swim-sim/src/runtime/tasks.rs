@@ -360,6 +360,10 @@ impl Simulation {
             let Some(task) = task else { break };
             task.runtime.clone().enter(|| drop(task));
         }
+        // Tasks that destructors have spawned must not outlive the process.
+        while let Some(work) = self.kernel.take_spawned(process) {
+            Simulated { kernel: self.kernel.clone(), process }.enter(|| drop(work));
+        }
         // A process that is killed runs no destructors, so nothing that they have written may arrive.
         self.kernel.lock().actions.retain(|(owner, action)| match end {
             _ if *owner != process => true,
@@ -394,6 +398,8 @@ impl Drop for Simulation {
     fn drop(&mut self) {
         let processes: Vec<_> = self.tasks.borrow().processes.keys().copied().collect();
         processes.into_iter().for_each(|process| self.end(Some(process), End::Exit));
+        // A task that waits to be started usually has a runtime, and so would keep itself and the kernel in memory.
+        self.carry_out();
     }
 }
 

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use swim_driver::{Cluster, Leader, Options};
+use swim_driver::{Cluster, Leader, Options, Runtime as _};
 use swim_sim::rng::Rng;
 use swim_sim::{Simulated, Simulation, for_seeds, ms, run, secs};
 
@@ -84,4 +84,37 @@ fn no_two_lead_at_once() {
             assert_eq!(leading(&leaders).len(), 1, "somebody leads in the end");
         });
     });
+}
+
+/// Spawns a task when it is dropped. The task owns the `Arc`, and never ends.
+struct Heir(Simulated, Arc<()>);
+
+impl Drop for Heir {
+    fn drop(&mut self) {
+        let owned = (self.0.clone(), self.1.clone());
+        self.0.spawn(async move {
+            let _owned = owned;
+            core::future::pending().await
+        });
+    }
+}
+
+#[test]
+fn no_task_outlives_its_process_or_the_simulation() {
+    let token = Arc::new(());
+    run(1, async |sim| {
+        let weak = Arc::downgrade(&token);
+        sim.node("a", move |runtime| {
+            let heir = Heir(runtime, weak.upgrade().expect("the test has it"));
+            async move {
+                let _heir = heir;
+                core::future::pending::<()>().await;
+            }
+        });
+        let runtime = sim.runtime("a");
+        sim.crash("a");
+        assert_eq!(Arc::strong_count(&token), 1);
+        drop(Heir(runtime, token.clone()));
+    });
+    assert_eq!(Arc::strong_count(&token), 1);
 }
