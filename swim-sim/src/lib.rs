@@ -38,6 +38,7 @@ pub mod report;
 pub mod rng;
 pub mod runtime;
 pub mod script;
+mod shrink;
 pub mod speech;
 pub mod test_net;
 pub mod world;

@@ -20,6 +20,7 @@ use core::fmt;
 
 pub use self::delivery::Traffic;
 pub use self::script::{Back, Fault, Script, Step, Stop};
+use crate::shrink::{drop_steps, panic_text};
 
 /// The names of the rules. Each has a row in `docs/guarantees.md`.
 pub const RULES: [&str; 24] = [
@@ -82,21 +83,16 @@ impl Script {
     /// The first rule that is broken.
     pub fn run(&self) -> Result<(), Broken> {
         let run = || crate::run(self.seed, async |sim| operator::Operator::new(sim, self).play().await);
-        std::panic::catch_unwind(run).unwrap_or_else(|panic| {
-            let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref().copied());
-            Err(Broken { rule: "panic", seen: text.unwrap_or_default().to_owned() })
-        })
+        std::panic::catch_unwind(run).unwrap_or_else(|panic| Err(Broken { rule: "panic", seen: panic_text(&*panic) }))
     }
 
     /// Drops each step without which the same rule is still broken.
     pub fn shrink(mut self, mut broken: Broken) -> (Self, Broken) {
-        for step in (0..self.steps.len()).rev() {
-            let mut shorter = self.clone();
-            shorter.steps.remove(step);
-            if let Some(again) = shorter.run().err().filter(|again| again.rule == broken.rule) {
-                (self, broken) = (shorter, again);
-            }
-        }
+        drop_steps(self.steps.clone(), |steps| {
+            let shorter = Self { steps, ..self.clone() };
+            let again = shorter.run().err().filter(|again| again.rule == broken.rule);
+            again.map(|again| (self, broken) = (shorter, again)).is_some()
+        });
         (self, broken)
     }
 }

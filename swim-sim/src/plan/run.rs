@@ -26,6 +26,7 @@ use super::{Act, Plan, PlanError, Preset, Step};
 use crate::checks::{Checks, Cluster, Running, Violation};
 use crate::network::Latency;
 use crate::rng::Rng;
+use crate::shrink::panic_text;
 use crate::world::{HostId, World};
 
 /// The result of a run in which no rule was broken.
@@ -147,9 +148,7 @@ fn guarded(checks: &RefCell<Checks>, play: impl FnOnce() -> Result<Outcome, Viol
     catch_unwind(AssertUnwindSafe(play)).unwrap_or_else(|panic| {
         let checks = checks.borrow();
         let rule = if checks.was_looking_inside() { "parts_agree" } else { "no_panic" };
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic without a text");
-        Err(Violation { rule, at: checks.last_step(), what: text.to_owned() })
+        Err(Violation { rule, at: checks.last_step(), what: panic_text(&*panic) })
     })
 }
 

@@ -1,9 +1,9 @@
-//! Shortens a plan that breaks a rule, as long as it still breaks the same rule. First, half of the steps are removed
-//! at a time, then a quarter, and so on down to single steps (delta debugging). Then nodes are removed, and shorter
-//! faults and simpler settings are tried.
+//! Shortens a plan that breaks a rule, as long as it still breaks the same rule. First, steps are removed, then nodes.
+//! Then shorter faults and simpler settings are tried.
 
 use super::{Act, Failure, Plan, Setting};
 use crate::checks::Violation;
+use crate::shrink::drop_steps;
 
 /// The shortest plan found.
 #[derive(Clone, Debug, PartialEq)]
@@ -29,7 +29,7 @@ impl Plan {
         let mut search = Search { best: shrunk, runs_max, run };
         loop {
             let before = search.best.plan.clone();
-            search.drop_steps();
+            drop_steps(before.steps.clone(), |steps| search.try_plan(Self { steps, ..before.clone() }));
             search.drop_nodes();
             search.simplify();
             if search.best.plan == before || search.best.runs >= runs_max {
@@ -58,21 +58,6 @@ impl<R: FnMut(&Plan) -> Option<Failure>> Search<R> {
                 true
             }
             _ => false,
-        }
-    }
-
-    fn drop_steps(&mut self) {
-        let mut size = self.best.plan.steps.len().div_ceil(2);
-        while size > 0 {
-            let mut from = 0;
-            while from < self.best.plan.steps.len() {
-                let mut plan = self.best.plan.clone();
-                plan.steps.drain(from..(from + size).min(plan.steps.len()));
-                if !self.try_plan(plan) {
-                    from += size;
-                }
-            }
-            size = if size == 1 { 0 } else { size.div_ceil(2) };
         }
     }
 

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::run::same;
 use super::{Failure, Outcome, Place, Plan, PlanError, STEPS_MAX, TIME_MAX, paste};
 use crate::checks::Violation;
+use crate::shrink::drop_steps;
 use crate::world::Interruption;
 
 /// A [`Plan`] with additional faults of the network. It is generated from a seed or parsed from JSON.
@@ -127,17 +128,13 @@ impl NetworkPlan {
     /// plan, and how it breaks the rule.
     pub fn shrink(&self, violation: &Violation, mut runs_max: u32) -> (Self, Violation) {
         let (mut best, mut violation) = (self.clone(), violation.clone());
-        for index in (0..self.network.len()).rev() {
-            let Some(left) = runs_max.checked_sub(1) else { break };
+        drop_steps(self.network.clone(), |network| {
+            let Some(left) = runs_max.checked_sub(1) else { return false };
             runs_max = left;
-            let mut shorter = best.clone();
-            shorter.network.remove(index);
-            if let Err(Failure::Rule(found)) = shorter.run()
-                && found.rule == violation.rule
-            {
-                (best, violation) = (shorter, found);
-            }
-        }
+            let shorter = Self { plan: self.plan.clone(), network };
+            let Err(Failure::Rule(found)) = shorter.run() else { return false };
+            (found.rule == violation.rule).then(|| (best, violation) = (shorter, found)).is_some()
+        });
         let with = |plan: &Plan| Self { plan: plan.clone(), network: best.network.clone() };
         let shrunk = best.plan.shrink_by(&violation, runs_max, |plan| with(plan).run().err());
         (with(&shrunk.plan), shrunk.violation)
