@@ -21,6 +21,10 @@ mod configuration {}
 mod testing_programs {}
 
 #[cfg(doctest)]
+#[doc = include_str!("fuzzing-programs.md")]
+mod fuzzing_programs {}
+
+#[cfg(doctest)]
 #[doc = include_str!("replay.md")]
 mod replay {}
 

@@ -10,7 +10,8 @@
 //! tests in `tests/` use `test_net/`. `plan/` generates lists of faults from seeds, runs them with the checkers in
 //! `checks/`, and shortens those that break a rule. `experiments/` has measurements, and `report/` shows their results.
 //! `cli/` is the command-line program, and `fuzzing.rs` turns a fuzzer's input into plans. `operations/` plays
-//! what operators do to whole programs, and checks the guarantees. `recording.rs` opens a member's recording.
+//! what operators do to whole programs, and checks the guarantees. `runtime/` runs such programs, and `schedule/` lets
+//! a fuzzer choose their faults. `recording.rs` opens a member's recording.
 //!
 //! ```
 //! use swim_core::serf::member::Status;
@@ -37,6 +38,7 @@ mod recording;
 pub mod report;
 pub mod rng;
 pub mod runtime;
+pub mod schedule;
 pub mod script;
 mod shrink;
 pub mod speech;

@@ -48,6 +48,7 @@ use swim_driver::Runtime as _;
 
 pub use self::seeds::for_seeds;
 pub use self::sockets::{Simulated, SimulatedListener, SimulatedStream, SimulatedUdp};
+pub(crate) use self::tasks::run_silently;
 pub use self::tasks::{Simulation, block_on, run};
 use crate::network::Network;
 
@@ -90,7 +91,7 @@ impl Simulation {
                 let (running, machine) = (program(runtime), machine.clone());
                 Box::pin(async move {
                     if let Some(error) = running.await.error() {
-                        panic!("the program on {machine:?} has failed: {error}");
+                        panic!("the program on {machine:?}{PROGRAM_FAILED}{error}");
                     }
                 })
             }),
@@ -192,3 +193,6 @@ impl Simulation {
         self.world().digest()
     }
 }
+
+/// What precedes the error of a program in the message of the panic.
+pub(crate) const PROGRAM_FAILED: &str = " has failed: ";

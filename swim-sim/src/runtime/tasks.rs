@@ -92,6 +92,11 @@ impl Wake for TaskWaker {
 /// something that does not happen. The seed is printed.
 pub fn run<T>(seed: u64, test: impl AsyncFnOnce(&Simulation) -> T) -> T {
     let _report = ReportSeed(seed);
+    run_silently(seed, test)
+}
+
+/// Like [`run`], but does not print the seed.
+pub(crate) fn run_silently<T>(seed: u64, test: impl AsyncFnOnce(&Simulation) -> T) -> T {
     let simulation = Simulation::new(seed);
     simulation.run(pin!(test(&simulation)), |poll| poll())
 }

@@ -38,6 +38,7 @@ mod regressions;
 mod relaying;
 mod replay;
 mod restarts;
+mod schedules;
 mod serf;
 mod serf_stories;
 mod services;

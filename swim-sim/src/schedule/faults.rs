@@ -1,0 +1,117 @@
+//! Reads schedules from bytes.
+//!
+//! ```text
+//! input:  seed* record*
+//! record: kind wait machine how
+//! ```
+//!
+//! A record gives a step and the wait after it. A byte from 0xc0 to 0xfe always begins a record, so when a fuzzer
+//! inserts or removes a byte, all other records keep their meaning. 0xff does not, because fuzzers insert long runs of
+//! it. Bytes beyond the fourth of a record are ignored.
+
+use core::time::Duration;
+
+use super::{Schedule, Step};
+use crate::ms;
+
+/// The machines and actions from which schedules are made.
+///
+/// A schedule has up to 32 faults or actions, each followed by a wait. Waits and pauses last up to 32 s, and half of
+/// them less than 4 s. A later version may make other schedules from the same input, also with new kinds of steps.
+#[derive(Clone, Debug)]
+pub struct Faults {
+    machines: Vec<&'static str>,
+    actions: Vec<&'static str>,
+}
+
+impl Faults {
+    /// Faults of these machines, and of the network between them. Other machines of the simulation keep running, and
+    /// are outside of each partition.
+    ///
+    /// # Panics
+    ///
+    /// Unless there are 1 to 192 machines.
+    pub fn new(machines: &[&'static str]) -> Self {
+        assert!((1..=usize::from(KIND)).contains(&machines.len()), "faults need 1 to {KIND} machines");
+        Self { machines: machines.to_vec(), actions: Vec::new() }
+    }
+
+    /// Adds actions of the test's own, such as a request or a deployment: see [`Schedule::play_with`].
+    ///
+    /// # Panics
+    ///
+    /// If that makes more than 192 actions.
+    #[must_use]
+    pub fn with_actions(mut self, actions: &[&'static str]) -> Self {
+        self.actions.extend(actions);
+        assert!(self.actions.len() <= usize::from(KIND), "there can be at most {KIND} actions");
+        self
+    }
+
+    /// The schedule that a fuzzer's input stands for. Every input is valid. If a byte is changed, inserted or removed,
+    /// all but the seed or the steps at that place stay the same.
+    pub fn schedule(&self, bytes: &[u8]) -> Schedule {
+        let (seed, records) = bytes.split_at(bytes.iter().take_while(|byte| !is_kind(**byte)).count());
+        let seed = seed.iter().take(4).rev().fold(0, |seed, byte| seed * u64::from(KIND) + u64::from(*byte));
+        let steps = records.chunk_by(|_, next| !is_kind(*next)).take(RECORDS_MAX).flat_map(|record| {
+            // A missing byte follows from the one before. With a fixed value, most faults would hit the same machine.
+            let mut byte = 0;
+            let [kind, wait, machine, how] = core::array::from_fn(|at| {
+                byte = record.get(at).copied().unwrap_or((u32::from(byte) * 101 % 191) as u8) % KIND;
+                byte
+            });
+            let wait = Some(duration(wait)).filter(|wait| !wait.is_zero());
+            self.step(kind, machine.into(), how).into_iter().chain(wait.map(Step::Wait))
+        });
+        Schedule::new(seed, steps)
+    }
+
+    /// Random schedules for proptest (feature `proptest`). The strategy does not shrink them, because
+    /// [`Schedule::check`] does.
+    #[cfg(feature = "proptest")]
+    pub fn strategy(&self) -> impl proptest::strategy::Strategy<Value = Schedule> + use<> {
+        use proptest::strategy::Strategy as _;
+        let records = proptest::collection::vec([KIND..u8::MAX, 0..KIND, 0..KIND, 0..KIND], 1..=RECORDS_MAX);
+        let faults = self.clone();
+        let schedule = move |(seed, records): (u32, Vec<[u8; 4]>)| Schedule {
+            seed: seed.into(),
+            ..faults.schedule(records.as_flattened())
+        };
+        (proptest::num::u32::ANY, records).prop_map(schedule).no_shrink()
+    }
+
+    fn step(&self, kind: u8, machine: usize, how: u8) -> Option<Step> {
+        let after = |places: usize| self.machines[(machine + places) % self.machines.len()];
+        let (name, others) = (after(0), self.machines.len() - 1);
+        Some(match kind % 16 {
+            0 => Step::Crash(name),
+            1 => Step::PowerOff(name),
+            2 | 3 => Step::Restart(name),
+            4 | 5 => Step::Pause(name, duration(how)),
+            6 | 7 => {
+                // Each bit adds one of the next machines, but never the last, so that the other side is not empty.
+                let places = (0..others.clamp(1, 8)).filter(|places| *places == 0 || how >> (places - 1) & 1 == 1);
+                Step::Partition(places.map(after).collect())
+            }
+            8 => Step::Cut(name, after(1 + usize::from(how).checked_rem(others)?)),
+            9 => Step::Deafen(name),
+            10 => Step::Mute(name),
+            11 => Step::Loss((u32::from(how) * 100 / u32::from(KIND - 1)) as u8),
+            12 | 13 => Step::Heal,
+            _ => Step::Action(self.actions[usize::from(how).checked_rem(self.actions.len())?], name),
+        })
+    }
+}
+
+fn is_kind(byte: u8) -> bool {
+    (KIND..u8::MAX).contains(&byte)
+}
+
+/// Grows with the third power, so that there are times both for races of milliseconds and for timeouts.
+fn duration(byte: u8) -> Duration {
+    ms(u64::from(byte).pow(3) / 216)
+}
+
+/// The lowest byte that begins a record, and the number of values that the other bytes stand for.
+const KIND: u8 = 0xc0;
+const RECORDS_MAX: usize = 32;
