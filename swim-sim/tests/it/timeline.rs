@@ -163,6 +163,62 @@ fn an_explanation_says_what_its_recordings_show() {
 }
 
 #[test]
+fn the_healthy_are_not_blamed() {
+    let cause = |directory: &Directory, files: &[&str], why| objects(directory, files, &[why])[0]["cause"].clone();
+    let directory = Directory::new("accuser");
+    incident(4, &directory, serf_wire, "not_receiving");
+    let victims = ["--why=a", "--why=b", "--why=c", "--why=e", "--why=f"];
+    let accused = victims.into_iter().filter(|why| replay(&directory, &NAMES, &[why]).status.success());
+    let causes: Vec<_> = accused.map(|why| cause(&directory, &NAMES, why)).collect();
+    assert!(!causes.is_empty() && causes.iter().all(|cause| cause == "accuser_cut_off"), "{causes:?}");
+
+    let directory = Directory::new("pair");
+    run(4, async |sim| {
+        let scene = Scene::start(sim, &directory, |_| {}).await;
+        for name in &NAMES[2..] {
+            scene.member(name).leave().await.unwrap();
+        }
+        scene.deafen("b");
+        sim.sleep(secs(15)).await;
+    });
+    assert_eq!(["--why=a", "--why=b"].map(|why| cause(&directory, &["a", "b"], why)), ["partition"; 2]);
+}
+
+/// TCP delivers all packets when the cut ends.
+#[test]
+fn packets_that_come_after_the_verdict_do_not_count() {
+    let directory = Directory::new("late");
+    run(4, async |sim| {
+        let _scene = Scene::start(sim, &directory, without_udp).await;
+        sim.partition(&[&["d"]]);
+        sim.sleep(secs(6)).await;
+        sim.heal();
+        sim.sleep(secs(20)).await;
+    });
+    assert_eq!(objects(&directory, &NAMES, &["--why=d"])[0]["cause"], "cut_off");
+    assert!(objects(&directory, &NAMES, &[]).iter().all(|entry| entry["delay_us"].as_i64().is_none_or(|us| us >= 0)));
+}
+
+#[test]
+fn recordings_that_do_not_belong_together() {
+    let (one, other) = (Directory::new("one"), Directory::new("other"));
+    incident(1, &one, |_| {}, "stopped");
+    incident(2, &other, |_| {}, "paused");
+    one.write("copy", fs::read(one.0.join("a")).unwrap());
+    one.write("stranger", fs::read(other.0.join("c")).unwrap());
+    for (files, error) in [
+        (&["a", "b", "copy"][..], "copy: a is the same recording"),
+        (&["a", "b", "stranger"], "seems to be of another cluster or run"),
+        (&["d"], "no member reports itself"),
+    ] {
+        let output = replay(&one, files, &["--why=d"]);
+        assert!(!output.status.success() && text(&output.stderr).contains(error), "{files:?}: {output:?}");
+    }
+    let misspelt = replay(&one, &["a", "a", "b"], &["--kind=ping,member-failed"]);
+    assert_eq!(text(&misspelt.stderr), "swim-sim: no entry has the kind \"member-failed\"\n");
+}
+
+#[test]
 fn a_restarted_member_has_two_recordings() {
     let directory = Directory::new("restart");
     run(1, async |sim| {
@@ -248,7 +304,7 @@ fn messages_are_decoded_but_keys_and_markup_stay_harmless() {
         run(2, async |sim| {
             let scene = Scene::start(sim, &directory, adjust).await;
             let a = scene.member("a");
-            a.user_event(b"</script><img src=x>", Some(b"\x1b[2J DATA"), false).unwrap();
+            a.user_event(b"</script><img src=x>", Some("\x1b[2J\u{202e} DATA".as_bytes()), false).unwrap();
             let _answers = a.query(Query { name: b"load", request_ack: true, ..Query::default() }).unwrap();
             if codec == Codec::Native {
                 a.set("role", b"db").unwrap();
@@ -271,7 +327,9 @@ fn messages_are_decoded_but_keys_and_markup_stay_harmless() {
         assert!(!kinds.contains("unreadable") && all.iter().all(|entry| entry["fate"] != "lost"), "{codec:?}");
 
         let lines = printed(&directory, &NAMES, &["--keyring=keys"]);
-        assert!(lines.contains(r#"user_event name="</script><img src=x>" time=1 len=9 payload="\u{1b}[2J DATA""#));
+        assert!(
+            lines.contains(r#"user_event name="</script><img src=x>" time=1 len=12 payload="\u{1b}[2J\u{202e} DATA""#)
+        );
         assert!(
             lines.contains("INFO a member has joined (member_join) member=b ") && lines.contains("_serf_install-key")
         );

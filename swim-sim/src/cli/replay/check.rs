@@ -9,6 +9,7 @@ use swim_core::node::input::{Input, StreamAction, StreamInput};
 use swim_core::node::trace::{Output, Replay, ReplayError, Step};
 use swim_core::versions::COMMIT;
 
+use super::entry::printable;
 use crate::cli::Failure;
 
 #[derive(Debug, Default, clap::Args)]
@@ -65,7 +66,7 @@ impl Check {
             let since = time(next.map_or(replay.now(), |(at, _)| at) - start);
             let step = replay.step(|output| {
                 let line = match output {
-                    Output::Event(event) => event_text(&event),
+                    Output::Event(event) => printable(event_text(&event)),
                     Output::Datagram { destination, datagram } if self.outputs => {
                         format!("-> {destination}: datagram of {} bytes", datagram.len())
                     }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use serde_json::{Map, Value, json};
 use swim_core::node::trace::describe::Description;
 
-use super::clock::{Clock, Time, length};
+use super::clock::{Clock, SECOND, Time, length};
 
 /// A member's name, escaped for printing.
 pub(super) type Name = Rc<str>;
@@ -224,11 +224,24 @@ impl Display for What {
                     Fate::Lost => f.write_str("  [LOST]"),
                     Fate::Unrecorded => f.write_str("  [not recorded there]"),
                     Fate::Arrived { delay, .. } if !packet.is_sent => write!(f, "  [after {}]", length(delay)),
+                    Fate::Arrived { delay: delay @ SECOND.., .. } => write!(f, "  [arrives after {}]", length(delay)),
                     Fate::Arrived { .. } | Fate::Unknown => Ok(()),
                 }
             }
         }
     }
+}
+
+/// Escapes the characters that control a terminal, or the direction of text (Unicode's `Bidi_Control`).
+pub(super) fn printable(text: String) -> String {
+    let is_unsafe = |c: char| {
+        c.is_control()
+            || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    if !text.contains(is_unsafe) {
+        return text;
+    }
+    text.chars().map(|c| if is_unsafe(c) { c.escape_default().to_string() } else { c.to_string() }).collect()
 }
 
 /// Fields, each after a space.

@@ -1,7 +1,8 @@
 //! Draws a timeline as a page, with one lane for each member. The page gets its data as JSON, and puts all texts into
 //! the document as text.
 
-use std::io::Read as _;
+use std::fs::File;
+use std::io::{Read as _, Write as _};
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -65,7 +66,7 @@ impl<'a> Page<'a> {
         // `--html *.trace` would otherwise destroy a recording.
         let mut start = Vec::new();
         if path.is_file() {
-            let _is_unreadable = std::fs::File::open(path).and_then(|file| file.take(7).read_to_end(&mut start));
+            let _is_unreadable = File::open(path).and_then(|file| file.take(7).read_to_end(&mut start));
         }
         if start == b"swimtrc" {
             return Err(format!("{}: this is a recording; --html takes the name of the page", path.display()));
@@ -82,7 +83,12 @@ impl<'a> Page<'a> {
         });
         // Without `<`, no text can end the element that holds the data.
         let page = include_str!("page.html").replacen("DATA", &data.to_string().replace('<', "\\u003c"), 1);
-        at(path, std::fs::write(path, page))
+        let mut options = File::options();
+        // The page is as confidential as the recordings.
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        let file = options.write(true).create(true).truncate(true).open(path);
+        at(path, file.and_then(|mut file| file.write_all(page.as_bytes())))
     }
 }
 

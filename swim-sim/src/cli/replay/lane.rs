@@ -5,6 +5,7 @@ use core::net::SocketAddr;
 use std::collections::{BTreeMap, VecDeque};
 
 use foldhash::quality::FixedState;
+use serde_json::Value;
 use swim_core::node::input::Input;
 use swim_core::node::trace::describe::Describer;
 use swim_core::node::trace::tap::{Content, Traffic};
@@ -14,7 +15,7 @@ use swim_core::{Instant, Member, Node, Status};
 
 use super::check::{build, cut_off_text, damage_text, event_text};
 use super::clock::{SECOND, Time, length, micros};
-use super::entry::{Class, Entry, Fate, Name, Note, Packet, What};
+use super::entry::{Class, Entry, Fate, Name, Note, Packet, What, printable};
 use super::{Source, log};
 use crate::cli::Failure;
 
@@ -48,6 +49,13 @@ pub(super) struct Summary {
     pub(super) faults: Vec<Failure>,
 }
 
+impl Summary {
+    /// Whether both are of one process, though one may have been copied earlier.
+    pub(super) fn is_same_run(&self, other: &Self) -> bool {
+        (&self.member, self.start) == (&other.member, other.start) && (self.has_time_of_day || self.end == other.end)
+    }
+}
+
 impl<'a> Lane<'a> {
     pub(super) fn new(source: &'a Source, number: usize) -> Result<Self, Failure> {
         log::take();
@@ -57,7 +65,7 @@ impl<'a> Lane<'a> {
         let origin = replay.peek().and_then(|(at, input)| origin_by(at, &input));
         let start = origin.map_or(0, |origin| origin + time_of(now));
         let summary = Summary {
-            member: local.name().to_string().into(),
+            member: printable(local.name().to_string()).into(),
             address: local.address(),
             start,
             end: start,
@@ -105,7 +113,7 @@ impl<'a> Lane<'a> {
         let mut event = None;
         let step = self.replay.step(|output| {
             if let Output::Event(taken) = output {
-                event = Some(Note::new(Class::Event, "event", event_text(&taken)));
+                event = Some(Note::new(Class::Event, "event", printable(event_text(&taken))));
             }
         });
         let (sent, received): (Vec<_>, Vec<_>) = self.replay.tap().into_iter().partition(|traffic| traffic.is_sent);
@@ -173,16 +181,21 @@ impl<'a> Lane<'a> {
             Content::Message(_, bytes) => ("stream", Some(&bytes[..])),
             Content::Closed | Content::Failed(_) => ("connection", None),
         };
-        let packet = Packet {
+        let mut packet = Packet {
             is_sent: traffic.is_sent,
             address: traffic.peer,
             peer: self.directory.name_at(self.replay.node(), traffic.peer),
             carrier,
             len: bytes.map_or(0, <[u8]>::len),
-            hash: bytes.map(|bytes| FixedState::default().hash_one(bytes)),
+            hash: bytes.map(|bytes| FixedState::default().hash_one((carrier, bytes))),
             messages: self.describer.as_mut().map(|describer| describer.describe(traffic)).unwrap_or_default(),
             fate: Fate::Unknown,
         };
+        for (_, value) in packet.messages.iter_mut().flat_map(|message| &mut message.fields) {
+            if let Value::String(text) = value {
+                *text = printable(core::mem::take(text));
+            }
+        }
         self.push(What::Packet(packet));
     }
 
@@ -225,7 +238,9 @@ impl Directory {
             // Live members come last, and so replace members that had their addresses before.
             let (live, gone): (Vec<_>, Vec<_>) = node.members().partition(is_live);
             let members = gone.into_iter().chain(live);
-            self.known = members.map(|it| (it.address(), (it.name().clone(), it.name().to_string().into()))).collect();
+            self.known = members
+                .map(|it| (it.address(), (it.name().clone(), printable(it.name().to_string()).into())))
+                .collect();
         }
         self.known.get(&address).map(|(_, name)| name.clone())
     }

@@ -7,7 +7,7 @@ use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
-use super::entry::{Class, Note};
+use super::entry::{Class, Note, printable};
 
 thread_local! {
     static CAUGHT: RefCell<Vec<Note>> = const { RefCell::new(Vec::new()) };
@@ -32,9 +32,7 @@ impl Subscriber for Catcher {
     fn event(&self, event: &Event<'_>) {
         let mut note = Note::new(Class::Log(event.metadata().level().as_str()), event.metadata().name(), "");
         event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
-            let escape = |c: char| if c.is_control() { c.escape_default().collect() } else { String::from(c) };
-            let text = format!("{value:?}");
-            let text = if text.contains(char::is_control) { text.chars().map(escape).collect() } else { text };
+            let text = printable(format!("{value:?}"));
             match field.name() {
                 "message" => note.text = text,
                 name => note.about.fields.push((name, text.into())),

@@ -62,6 +62,10 @@ impl Survey {
                 }
             }
             survey.fates.push(vec![Fate::Unknown; ends.len() - first]);
+            if let Some(same) = survey.lanes.iter().position(|known| known.is_same_run(&lane.summary)) {
+                let same = sources[same].path.display();
+                return Err(sources[survey.lanes.len()].at(&format!("{same} is the same recording; give one of them")));
+            }
             survey.lanes.push(lane.summary);
         }
         ends.sort_unstable_by_key(|end| (end.hash, end.lane, end.index));
@@ -72,7 +76,33 @@ impl Survey {
         ends.iter_mut().for_each(|end| end.time += survey.shifts[end.lane]);
         survey.clock.start = survey.lanes.iter().map(|lane| lane.start).min().unwrap_or(0);
         ends.chunk_by(|a, b| a.hash == b.hash).for_each(|alike| survey.pair(alike, &is_placed));
+        survey.find_strangers(&ends, sources);
         Ok(survey)
+    }
+
+    /// Packets get lost, but none arrives that was not sent. So if most do, the recordings do not belong together.
+    fn find_strangers(&mut self, ends: &[End], sources: &[Source]) {
+        let mut counts: BTreeMap<(usize, usize), (usize, usize)> = BTreeMap::new();
+        for end in ends.iter().filter(|end| !end.is_sent && self.lanes[end.lane].is_exact) {
+            let is_sender = |lane: &Summary| {
+                let is_recording = (lane.start + SECOND..lane.end - SECOND).contains(&end.time);
+                end.peer.as_ref() == Some(&lane.member) && lane.is_exact && is_recording
+            };
+            if let Some(sender) = self.lanes.iter().position(is_sender) {
+                let (unsent, all) = counts.entry((end.lane, sender)).or_default();
+                *unsent += usize::from(self.fates[end.lane][end.index] == Fate::Unknown);
+                *all += 1;
+            }
+        }
+        for ((lane, sender), (unsent, all)) in counts {
+            if unsent >= UNSENT_MIN && unsent * 2 > all {
+                let other = sources[sender].path.display();
+                self.lanes[lane].faults.push(format!(
+                    "{other} did not send {unsent} of the {all} packets from its member, so it seems to be of another \
+                     cluster or run, and what follows from comparing the two is wrong"
+                ));
+            }
+        }
     }
 
     pub(super) fn name_peer(&self, entry: &mut Entry) {
@@ -142,8 +172,10 @@ impl Survey {
         is_placed
     }
 
-    /// Decides the fates of packets that have the same bytes. Each received one belongs to the last that was sent.
+    /// Decides the fates of packets that have the same bytes. Each received one belongs to the last that was sent
+    /// before it. A later one counts only for lack of that, because the clocks may still differ a little.
     fn pair(&mut self, alike: &[End], is_placed: &[bool]) {
+        let lead_max = if alike.len() == 2 { 3600 * SECOND } else { SECOND };
         let numbered = alike.iter().enumerate();
         let sent = numbered.filter(|(_, end)| end.is_sent).map(|(n, end)| (end.lane, end.peer.as_deref(), end.time, n));
         let mut waiting: BTreeSet<_> = sent.collect();
@@ -156,10 +188,14 @@ impl Survey {
                 for to in [Some(&*self.lanes[received.lane].member), None] {
                     let at = |time| (from, to, time, usize::MAX);
                     candidates.extend(waiting.range(at(Time::MIN)..=at(received.time)).next_back().copied());
-                    candidates.extend(waiting.range(at(received.time)..=at(received.time + SECOND)).next().copied());
+                    candidates.extend(waiting.range(at(received.time)..=at(received.time + lead_max)).next().copied());
                 }
             }
-            let nearest = candidates.into_iter().min_by_key(|(_, _, time, _)| (received.time - time).abs());
+            let nearest = candidates.into_iter().min_by_key(|(_, _, time, _)| match received.time - time {
+                delay @ 0.. => delay,
+                lead if -lead < SKEW_MENTIONED => SECOND - lead,
+                lead => Time::MAX / 2 - lead,
+            });
             if let Some(key @ (.., n)) = nearest {
                 waiting.remove(&key);
                 let (sent, delay) = (&alike[n], received.time - alike[n].time);
@@ -184,3 +220,5 @@ impl Survey {
 
 /// Smaller corrections are not worth a remark.
 const SKEW_MENTIONED: Time = SECOND / 100;
+/// Fewer packets without a sender may be accidents.
+const UNSENT_MIN: usize = 3;

@@ -1,12 +1,13 @@
 //! Merges recordings into one timeline, and prints the chosen part of it.
 
 use core::cmp::Reverse;
+use core::convert::Infallible;
 use std::collections::BinaryHeap;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
 use super::clock::{Moment, Time};
-use super::entry::{Entry, Fate, What};
+use super::entry::{Entry, Fate, What, printable};
 use super::html::Page;
 use super::lane::Lane;
 use super::survey::Survey;
@@ -22,7 +23,7 @@ pub(super) struct Timeline {
     #[arg(long)]
     timeline: bool,
     /// Only what this member has recorded, what was sent to or by it, and what is about it. May be repeated.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = as_printed)]
     member: Vec<String>,
     /// Only these kinds: of messages (ping, dead, user_event, ...), of log events (member_failed, ...), or packet,
     /// lost, log, event, command, process.
@@ -35,14 +36,18 @@ pub(super) struct Timeline {
     #[arg(long, value_name = "TIME")]
     to: Option<Moment>,
     /// Print one JSON object on each line.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "html")]
     json: bool,
     /// Instead of the timeline, print why this member was declared failed. Fails if it never was.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = as_printed)]
     why: Option<String>,
     /// Instead of printing the timeline, draw it in this file: one page, which needs no other.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
+}
+
+fn as_printed(name: &str) -> Result<String, Infallible> {
+    Ok(printable(name.to_owned()))
 }
 
 impl Timeline {
@@ -53,6 +58,9 @@ impl Timeline {
         survey.remarks.iter().for_each(|remark| eprintln!("swim-sim: {remark}"));
         let resolve = |moment: Option<Moment>, none| moment.map_or(Ok(none), |moment| survey.clock.resolve(moment));
         let (from, to) = (resolve(self.from, Time::MIN)?, resolve(self.to, Time::MAX)?);
+        if self.why.is_some() && self.html.is_none() && !(self.member.is_empty() && self.kind.is_empty()) {
+            return Err("--member and --kind choose from the timeline, which --why does not print".into());
+        }
         if from > to {
             return Err("--from is later than --to".into());
         }
@@ -76,7 +84,10 @@ impl Timeline {
         let mut page = self.html.as_ref().map(|_| Page::new(survey));
         let width = survey.lanes.iter().map(|lane| lane.member.chars().count()).max().unwrap_or(0);
         let (mut date, mut is_empty) = (None, true);
+        let (mut unseen_members, mut unseen_kinds) = (self.member.clone(), self.kind.clone());
         for entry in entries {
+            unseen_members.retain(|member| !entry.concerns(member));
+            unseen_kinds.retain(|kind| !entry.has_kind(kind));
             if (from..=to).contains(&entry.time) && self.has_chosen(&entry) {
                 is_empty = false;
                 match &mut page {
@@ -102,12 +113,18 @@ impl Timeline {
                 write!(out, "{}", explanation.text(clock))?;
             }
         }
+        let time = if self.from.or(self.to).is_some() { " in this time" } else { "" };
+        unseen_members.iter().for_each(|member| eprintln!("swim-sim: no entry{time} concerns a member \"{member}\""));
+        unseen_kinds.iter().for_each(|kind| eprintln!("swim-sim: no entry{time} has the kind {kind:?}"));
         match &self.why {
             Some(name) if explanations.is_empty() => {
-                let time = if self.from.or(self.to).is_some() { " in this time" } else { "" };
-                faults.push(format!("no recorded member has reported {name:?} as failed{time}"));
+                let is_alone = survey.lanes.iter().all(|lane| *lane.member == **name);
+                let hint = if is_alone { "; no member reports itself, so add another's recording" } else { "" };
+                faults.push(format!("no recorded member has reported \"{name}\" as failed{time}{hint}"));
             }
-            None if is_empty => eprintln!("swim-sim: nothing in the recordings matches"),
+            None if is_empty && unseen_members.is_empty() && unseen_kinds.is_empty() => {
+                eprintln!("swim-sim: nothing in the recordings matches");
+            }
             Some(_) | None => {}
         }
         if let Some((page, path)) = page.zip(self.html.as_deref()) {

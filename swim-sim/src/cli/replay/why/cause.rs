@@ -30,13 +30,13 @@ impl Cause {
         match self {
             Self::Crashed => ("crashed", "it had crashed"),
             Self::Stopped => ("stopped", "it had shut down without leaving"),
-            Self::Vanished => ("vanished", "it had stopped running, and its host did not answer for it"),
+            Self::Vanished => ("vanished", "it fell silent, and its recording ends"),
             Self::Ended => ("ended", "its process had ended"),
             Self::Paused => ("paused", "it was paused"),
             Self::NotReceiving => ("not_receiving", "it could not receive"),
             Self::NotSending => ("not_sending", "it could not send"),
             Self::CutOff => ("cut_off", "it was cut off"),
-            Self::Partition => ("partition", "the network was split between it and its accuser"),
+            Self::Partition => ("partition", "the network had failed between it and its accuser"),
             Self::AccuserCutOff => ("accuser_cut_off", "its accuser was cut off"),
             Self::Loss => ("loss", "it ran, but its answers were lost or late"),
             Self::Unknown => ("unknown", "it did not answer"),
@@ -51,12 +51,12 @@ pub(super) fn find(evidence: &Evidence<'_>) -> (Cause, String) {
     let outside = if evidence.is_port_closed() { Cause::Ended } else { Cause::Unknown };
     let Some((lane, summary)) = own().filter(|(_, lane)| lane.start <= since).max_by_key(|(_, lane)| lane.start) else {
         let text = match own().next() {
-            Some(_) => "begins later, so it is of a new process; the earlier one is kept as FILE.old",
+            Some(_) => "begins later; only that of the process before, such as FILE.old, would tell",
             None => "was not given; it would tell what has happened",
         };
         return (outside, text.to_owned());
     };
-    if summary.end < since.midpoint(until) || outside == Cause::Ended && summary.end <= until {
+    if summary.end < since.midpoint(until).min(since + SECOND) || outside == Cause::Ended && summary.end <= until {
         return after_the_end(evidence, summary, outside);
     }
     paused(evidence, lane).unwrap_or_else(|| from_traffic(evidence, lane))
@@ -66,12 +66,14 @@ fn after_the_end(evidence: &Evidence<'_>, summary: &Summary, outside: Cause) -> 
     let (end, ago) = (evidence.survey.clock.show(summary.end), length(evidence.until - summary.end));
     let (cause, how) = if summary.has_stopped {
         (Cause::Stopped, "with a shutdown")
-    } else if evidence.last_heard().is_some_and(|heard| heard.time > summary.end + UNWRITTEN_MAX) {
+    } else if evidence.last_heard().is_some_and(|heard| heard.time > evidence.since.min(summary.end + UNWRITTEN_MAX))
+        && outside != Cause::Ended
+    {
         (outside, "although it went on running: it was copied early, or had reached its limit")
     } else if outside == Cause::Ended {
         (Cause::Crashed, "without a shutdown (its last seconds may be missing)")
     } else {
-        (Cause::Vanished, "without a shutdown: its host lost power or was frozen, or it crashed behind a firewall")
+        (Cause::Vanished, "without a shutdown: its host failed, or it was still paused, or the file was copied early")
     };
     (cause, format!("ends at {end}, {ago} before, {how}"))
 }
@@ -96,7 +98,7 @@ fn paused(evidence: &Evidence<'_>, lane: usize) -> Option<(Cause, String)> {
     ))
 }
 
-/// How many packets in one direction have arrived, of those whose fate is known.
+/// How many packets in one direction have arrived within a second, of those whose fate is known.
 #[derive(Clone, Copy, Debug, Default)]
 struct Tally {
     arrived: usize,
@@ -115,7 +117,9 @@ impl Tally {
                 let is_chosen =
                     (!only_peers || peers.contains(peer)) && (!only_datagrams || packet.carrier == "datagram");
                 if packet.is_sent && member == evidence.member && is_chosen {
-                    tally.arrived += usize::from(matches!(packet.fate, Fate::Arrived { .. }));
+                    // TCP delivers what has waited when the fault ends.
+                    let is_timely = matches!(packet.fate, Fate::Arrived { delay, .. } if delay < SECOND);
+                    tally.arrived += usize::from(is_timely);
                     tally.all += usize::from(matches!(packet.fate, Fate::Arrived { .. } | Fate::Lost));
                 }
             }
@@ -136,35 +140,43 @@ impl Tally {
 
 /// The member was running, so its packets tell.
 fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
-    let mut judges = evidence.witnesses().1;
+    let (asked, mut judges) = evidence.witnesses();
+    let has_witness = !judges.is_empty();
     judges.extend(evidence.suspecting().into_iter().chain([evidence.accuser]));
     let own = evidence.during.iter().filter(|entry| entry.lane == lane && entry.ends().is_some());
     let (sent, received): (Vec<_>, Vec<_>) = own.partition(|entry| entry.packet().is_some_and(|packet| packet.is_sent));
     // A packet that was on its way when the fault began proves nothing.
     let later = || received.iter().filter(|it| (it.time - evidence.since) * 4 > evidence.until - evidence.since);
-    let is_answered = later().any(|entry| entry.find("ack").is_some());
+    let acks = later().filter(|entry| entry.find("ack").is_some());
+    let answering: BTreeSet<_> = acks.filter_map(|entry| Some(entry.ends()?.0)).collect();
+    let is_answered = !answering.is_empty();
+    let mut peers = sent.iter().chain(&received).filter_map(|entry| entry.packet()?.peer.as_deref());
+    let is_pair = evidence.has_accuser && asked.is_empty() && peers.all(|peer| peer == evidence.accuser);
     let heard: BTreeSet<_> = later().filter_map(|entry| Some(entry.ends()?.0)).collect();
     let is_split = !heard.is_empty() && heard.is_disjoint(&judges);
     let (incoming, outgoing) = (Tally::of(evidence, false, &judges), Tally::of(evidence, true, &judges));
     let mut text = format!("shows that it ran, sent {} packets and received {}", sent.len(), received.len());
     for (tally, direction) in [(incoming, "to"), (outgoing, "from")] {
         if tally.all > 0 {
-            text += &format!("; {} of {} {direction} it were lost", tally.all - tally.arrived, tally.all);
+            text += &format!("; {} of {} {direction} it were lost or late", tally.all - tally.arrived, tally.all);
         }
     }
     let receives = incoming.works().unwrap_or(!received.is_empty());
     let sends = outgoing.works().or((!received.is_empty()).then_some(is_answered));
     let cause = match (receives, sends) {
-        _ if is_answered && evidence.is_unconfirmed && evidence.is_accuser_isolated() => Cause::AccuserCutOff,
+        _ if is_answered && !has_witness && evidence.is_accuser_isolated => Cause::AccuserCutOff,
         (true, Some(true) | None) => Cause::Loss,
         (false, _) if is_split => Cause::Partition,
+        _ if is_pair || is_answered && answering.is_disjoint(&judges) => Cause::Partition,
         _ if is_answered => Cause::Loss,
         (true, Some(false)) => Cause::NotSending,
         (false, Some(true) | None) => Cause::NotReceiving,
         (false, Some(false)) => Cause::CutOff,
     };
-    if cause == Cause::Partition {
-        text += &format!("; it still heard {}", list(heard));
+    if cause == Cause::Partition && is_pair {
+        text += "; without a third member, the fault may be at either end";
+    } else if cause == Cause::Partition {
+        text += &format!("; it still heard {}", list(heard.difference(&judges).copied()));
     }
     if sends.is_none() {
         text += "; only the others' recordings would tell whether it could send";

@@ -14,7 +14,8 @@ pub(super) struct Evidence<'a> {
     pub(super) survey: &'a Survey,
     pub(super) member: &'a str,
     pub(super) accuser: &'a str,
-    pub(super) is_unconfirmed: bool,
+    /// Whether nobody at all has answered the accuser in that time, although it was long enough to ask others.
+    pub(super) is_accuser_isolated: bool,
     /// When the member began to miss answers, and when it was declared failed.
     pub(super) since: Time,
     pub(super) until: Time,
@@ -22,7 +23,7 @@ pub(super) struct Evidence<'a> {
     pub(super) before: &'a [Entry],
     pub(super) during: &'a [Entry],
     /// Whether the accuser is among the recordings.
-    has_accuser: bool,
+    pub(super) has_accuser: bool,
     /// The silence that the accuser has reported.
     silence: Option<Time>,
 }
@@ -30,20 +31,20 @@ pub(super) struct Evidence<'a> {
 impl<'a> Evidence<'a> {
     pub(super) fn of(failure: &'a Explanation, recent: &'a [Entry], survey: &'a Survey) -> Self {
         let (member, accuser) = (&*failure.member, &*failure.accuser);
-        let own_report = failure.reports.values().find(|(name, _)| **name == *accuser);
-        let until = own_report.map_or(failure.time, |(_, time)| *time);
+        let own_report = failure.reports.values().find(|report| *report.by == *accuser);
+        let until = own_report.map_or(failure.time, |report| report.time);
         let before = &recent[..recent.iter().rposition(|entry| entry.time <= until).map_or(0, |last| last + 1)];
         let silence = (recent.iter().rev().take_while(|entry| entry.time >= failure.time))
             .flat_map(Entry::items)
             .filter(|item| item.kind == "dead" && item.is_about(member) && item.text("accuser") == Some(accuser))
             .find_map(|dead| dead.number("silent_ms"))
             .map(|ms| ms * 1000);
-        let (is_unconfirmed, has_accuser) = (failure.is_unconfirmed, own_report.is_some());
+        let has_accuser = own_report.is_some();
         let mut evidence = Self {
             survey,
             member,
             accuser,
-            is_unconfirmed,
+            is_accuser_isolated: false,
             since: until,
             until,
             before,
@@ -55,6 +56,8 @@ impl<'a> Evidence<'a> {
         evidence.since = silence.map_or_else(|| evidence.first_doubt(), |silence| until - silence - 1000);
         let first = before.iter().rposition(|entry| entry.time < evidence.since).map_or(0, |last| last + 1);
         evidence.during = &before[first..];
+        evidence.is_accuser_isolated =
+            own_report.is_some_and(|report| report.answered < evidence.since.min(until - 2 * SECOND));
         evidence
     }
 
@@ -90,13 +93,6 @@ impl<'a> Evidence<'a> {
             is_there && error == Some("connection refused")
                 || self.about(entry, "indirect_ping").is_some_and(|request| request.get("check_port").is_some())
         })
-    }
-
-    /// Whether no member at all had answered the accuser.
-    pub(super) fn is_accuser_isolated(&self) -> bool {
-        let own = self.before.iter().rev().filter(|entry| *entry.member == *self.accuser);
-        let mut kinds = own.flat_map(Entry::items).map(|item| item.kind);
-        kinds.find(|kind| matches!(*kind, "isolated" | "isolation_over")) == Some("isolated")
     }
 
     /// The members that the accuser has asked to ping the member, and those of them that have replied with a nack.
@@ -183,7 +179,7 @@ impl<'a> Evidence<'a> {
                 text.push_str(words);
             }
         }
-        if self.is_accuser_isolated() {
+        if self.is_accuser_isolated {
             text.push_str("; no other member answered it either");
         }
         text

@@ -21,6 +21,8 @@ pub(super) struct Inquiry<'a> {
     survey: &'a Survey,
     /// The entries of the last minutes that can matter.
     recent: VecDeque<Entry>,
+    /// For each lane, when it last received an ack from anybody.
+    answered: Vec<Time>,
     failures: Vec<Explanation>,
     /// How many of the failures have been examined.
     examined: usize,
@@ -37,15 +39,24 @@ pub(super) struct Explanation {
     is_unconfirmed: bool,
     other_accusers: BTreeSet<String>,
     /// By lane.
-    reports: BTreeMap<usize, (Name, Time)>,
+    reports: BTreeMap<usize, Report>,
     returned: Option<Time>,
     cause: Cause,
     lines: Vec<(&'static str, String)>,
 }
 
+#[derive(Debug)]
+struct Report {
+    by: Name,
+    time: Time,
+    /// When the reporting member had last received an ack from anybody.
+    answered: Time,
+}
+
 impl<'a> Inquiry<'a> {
-    pub(super) const fn new(name: &'a str, survey: &'a Survey) -> Self {
-        Self { name, survey, recent: VecDeque::new(), failures: Vec::new(), examined: 0 }
+    pub(super) fn new(name: &'a str, survey: &'a Survey) -> Self {
+        let answered = survey.lanes.iter().map(|lane| lane.start).collect();
+        Self { name, survey, recent: VecDeque::new(), answered, failures: Vec::new(), examined: 0 }
     }
 
     pub(super) fn observe(&mut self, entry: &Entry) {
@@ -57,6 +68,9 @@ impl<'a> Inquiry<'a> {
         } else if about("member_join").is_some() {
             let reported = self.failures.iter_mut().rev().find(|failure| failure.reports.contains_key(&entry.lane));
             reported.into_iter().for_each(|failure| _ = failure.returned.get_or_insert(entry.time));
+        }
+        if entry.packet().is_some_and(|packet| !packet.is_sent) && entry.find("ack").is_some() {
+            self.answered[entry.lane] = entry.time;
         }
         let matters = match &entry.what {
             What::Packet(_) => entry.concerns(self.name) || entry.find("nack").is_some(),
@@ -78,7 +92,7 @@ impl<'a> Inquiry<'a> {
     fn note_report(&mut self, entry: &Entry, accuser: &str) {
         let mut at_once = self.recent.iter().rev().take_while(|earlier| earlier.time == entry.time);
         let is_unconfirmed = at_once.any(|it| it.lane == entry.lane && it.find("silence_unconfirmed").is_some());
-        let report = (entry.member.clone(), entry.time);
+        let report = Report { by: entry.member.clone(), time: entry.time, answered: self.answered[entry.lane] };
         match self.failures.iter_mut().rev().find(|failure| failure.is_unconfirmed == is_unconfirmed) {
             Some(failure) if entry.time - failure.time < SPREAD_MAX && !failure.reports.contains_key(&entry.lane) => {
                 failure.reports.insert(entry.lane, report);
@@ -112,8 +126,8 @@ impl<'a> Inquiry<'a> {
 impl Explanation {
     fn all_lines(&self, clock: Clock) -> Vec<(&'static str, String)> {
         let mut lines = self.lines.clone();
-        let last = self.reports.values().map(|(_, time)| *time).max().unwrap_or(self.time);
-        let mut reported = list(self.reports.values().map(|(name, _)| &**name));
+        let last = self.reports.values().map(|report| report.time).max().unwrap_or(self.time);
+        let mut reported = list(self.reports.values().map(|report| &*report.by));
         if self.reports.len() > 1 {
             let _ = write!(reported, ", within {}", length(last - self.time));
         }
@@ -159,7 +173,7 @@ fn list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
 }
 
 /// The notes that matter although they do not name the member.
-const GENERAL: &[&str] = &["isolated", "isolation_over", "stall", "clock_jump"];
+const GENERAL: &[&str] = &["stall", "clock_jump"];
 /// A report that comes later than this after the first is of another failure.
 const SPREAD_MAX: Time = 60 * SECOND;
 const RECENT_MAX: usize = 200_000;
