@@ -33,7 +33,7 @@ pub(super) fn check(path: &Path) -> io::Result<()> {
 }
 
 /// Whether a file that begins with `start` is a snapshot. `is_whole` says that nothing follows.
-fn is_snapshot(start: &[u8], is_whole: bool) -> bool {
+pub(crate) fn is_snapshot(start: &[u8], is_whole: bool) -> bool {
     let (mut good, mut bad, mut has_comments, mut has_signs) = (0_usize, 0_usize, false, false);
     // After a power failure, zeros may stand where the file had not reached the disk.
     let lines = start.split_inclusive(|byte| matches!(byte, b'\n' | 0));
@@ -63,7 +63,8 @@ fn is_snapshot(start: &[u8], is_whole: bool) -> bool {
 /// Whether `text` can be the beginning of a record.
 fn is_torn_record(text: &[u8]) -> bool {
     let keywords = ["alive: ", "not-alive: ", "clock: ", "event-clock: ", "query-clock: ", "# cluster: ", "# wire: "];
-    keywords.iter().map(|word| word.as_bytes()).any(|word| text.starts_with(word) || word.starts_with(text))
+    b"leave".starts_with(text)
+        || keywords.iter().map(|word| word.as_bytes()).any(|word| text.starts_with(word) || word.starts_with(text))
 }
 
 /// Maximum size of a snapshot that is read, in bytes: twice what a million members need before a compaction.
@@ -83,10 +84,11 @@ mod tests {
         let quoted = format!("{rows}alive: a 10.0.0.1:7946\n");
         let damaged = format!("alive: a 10.0.0.1:7946\n{rows}");
         #[rustfmt::skip]
-        let table: [(&[u8], bool); 19] = [
+        let table: [(&[u8], bool); 20] = [
             (b"",                                                   true),
             (b"\n\0\0\0",                                           true),
             (b"ali",                                                true),
+            (b"lea",                                                true),
             (b"# wi\0\0",                                           true),
             (b"alive: a 10.0",                                      true),
             (b"alive: a 10.0.0.1:7946\r\n",                         true),
