@@ -1,5 +1,6 @@
 //! Reads values from the input of a fuzz target.
 
+use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr};
 
 /// Takes values from the front of the input. When the input is used up, numbers are zero and byte strings are empty.
@@ -43,6 +44,27 @@ impl<'a> Bytes<'a> {
     pub(super) fn short(&mut self) -> &'a [u8] {
         let len = self.u8();
         self.take(len.into())
+    }
+
+    /// Reads a length of two bytes and returns that many bytes.
+    pub(super) fn long(&mut self) -> &'a [u8] {
+        let len = self.u16();
+        self.take(len.into())
+    }
+
+    /// Like [`short`](Self::short), but for text. It is empty if the bytes are not UTF-8.
+    pub(super) fn text(&mut self) -> &'a str {
+        core::str::from_utf8(self.short()).unwrap_or_default()
+    }
+
+    /// Reads a flag and, if that is set, a value.
+    pub(super) fn option<T>(&mut self, read: impl FnOnce(&mut Self) -> T) -> Option<T> {
+        self.flag().then(|| read(self))
+    }
+
+    /// Reads a count below 8, and that many values.
+    pub(super) fn list<T>(&mut self, mut read: impl FnMut(&mut Self) -> T) -> Vec<T> {
+        (0..self.u8() % 8).map(|_| read(self)).collect()
     }
 
     /// Reads an IP address from the input: `None`, an IPv4 address, an IPv4-mapped IPv6 address, or any IPv6 address.

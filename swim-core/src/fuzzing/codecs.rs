@@ -1,14 +1,20 @@
 //! Fuzzes the two codecs: what one of them decodes, the other must be able to encode.
 
+use alloc::vec::Vec;
+
 use super::bytes::Bytes;
-use super::restate::Form;
+use super::restate::{Form, native};
 use crate::wire::codec::Codec;
 
 /// Converts a message from one codec to the other, and back.
 ///
-/// The first byte selects how to decode the rest. Its low seven bits, modulo 9, select the type: datagram message,
+/// The first byte selects how to decode the rest. Its low seven bits, modulo 23, select the type: datagram message,
 /// stream message, Serf message, filter, name conflict response, key request, key response, coordinate, or tags. Its
 /// highest bit selects Serf's codec instead of the native one.
+///
+/// The types from 9 on exist only in the native format, and are converted to it: news, compare, push/pull with its
+/// extensions, greeting, records of a tunnel, digest of an ack, digest of a probe, values, values wanted, header of an
+/// event, events wanted, events found, query confirmation, and zone.
 ///
 /// # Panics
 ///
@@ -17,7 +23,15 @@ use crate::wire::codec::Codec;
 pub fn run(bytes: &[u8]) {
     let mut input = Bytes(bytes);
     let Some(first) = input.byte() else { return };
-    let form = Form::ALL[usize::from(first & 0x7f) % Form::ALL.len()];
+    let index = usize::from(first & 0x7f) % (Form::ALL.len() + native::FORMS.len());
+    let Some(&form) = Form::ALL.get(index) else {
+        let (form, restate) = native::FORMS[index - Form::ALL.len()];
+        let (mut said, mut again) = (Vec::new(), Vec::new());
+        if restate(input.0, &mut said).is_some() {
+            assert!(restate(&said, &mut again).is_some() && again == said, "{form}, said twice: {:02x?}", input.0);
+        }
+        return;
+    };
     let (here, there) = if first & 0x80 == 0 { (Codec::Native, Codec::Serf) } else { (Codec::Serf, Codec::Native) };
     let heard = input.0;
     let Some(said) = form.restate(here, here, heard) else { return };

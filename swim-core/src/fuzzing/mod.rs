@@ -1,7 +1,7 @@
 //! The bodies of the fuzz targets. They are part of the crate so that ordinary test runs compile them and replay their
 //! corpus.
 //!
-//! One file per target. `node.rs` runs a whole node: read it first. `datagram.rs` and `stream.rs` decode received bytes
+//! One file per target. `node.rs` runs whole nodes: read it first. `datagram.rs` and `stream.rs` decode received bytes
 //! as a node would. `round_trip.rs` and `codecs.rs` test the two codecs. `decompression.rs` and `lzw.rs` test
 //! compression. `keyring.rs` tests keys and the label. `snapshot.rs` tests snapshot files, and `replay.rs` trace files.
 //! `bytes.rs`, `wrapping.rs` and `restate.rs` are shared by several targets.

@@ -1,29 +1,26 @@
 //! Fuzzes one node with arbitrary network traffic, application commands and timing.
+//!
+//! This file reads the steps. `host.rs` has the commands and the invariants of a node, `network.rs` drives the nodes,
+//! `damage.rs` changes their messages, and `setting.rs` has their configurations.
 
-use alloc::collections::VecDeque;
+mod damage;
+mod host;
+mod network;
+mod setting;
+
 use alloc::vec::Vec;
-use core::net::{Ipv4Addr, SocketAddr};
 use core::time::Duration;
 
+use self::network::Network;
+pub(super) use self::setting::keys;
+use self::setting::{Setting, peer};
 use super::bytes::Bytes;
 use super::wrapping::NONCE;
-use crate::ids::{KeyringChange, QueryId, StreamId};
-use crate::node::input::{StreamAction, StreamFailure, StreamInput};
-use crate::node::trace::{Replay, Traced};
-use crate::serf::direct::Delivery;
-use crate::serf::member::Status;
-use crate::serf::query::Query;
-use crate::serf::snapshot::Record;
-use crate::serf::tags::Tags;
-use crate::serf::user_event::UserEvent;
+use crate::node::input::{StreamFailure, StreamInput};
+use crate::node::trace::Replay;
 use crate::stats::Stats;
-use crate::wire;
-use crate::wire::codec::Codec;
-use crate::wire::envelope::Envelope;
-use crate::wire::framing::{Side, frame_with_nonce};
-use crate::wire::keyring::Key;
-use crate::wire::message::{Ack, Message, Nack};
-use crate::{Config, Event, Instant};
+use crate::wire::framing::frame_with_nonce;
+use crate::wire::tunnel::Record;
 
 /// Sends datagrams, streams and commands to one node, and lets time pass. After each step, checks the invariants that
 /// must hold whatever the network sends.
@@ -37,7 +34,19 @@ use crate::{Config, Event, Instant};
 /// bit 3   the run is recorded; at the end, the recording is replayed and must give the same outputs
 /// bit 4   the node writes records for a snapshot file
 /// bit 5   the node answers requests to change keys only when a step reports that the keys are stored
+/// bit 6   three other nodes run, `b`, `c` and `d`, as the peers 2 to 4; a second byte follows, with the bits 8 to 15
+/// bit 7   the other nodes do not join the node when they start
+/// bit 8   the node's transport is TCP
+/// bit 9   the nodes are in two zones
+/// bit 10  the nodes start with values
+/// bit 11  the node starts with the native wire format, and adopts that of the others
+/// bit 12  a label, short datagrams, and little room for user events
+/// bit 13  the node hands off messages about members, as memberlist does
+/// bit 14  `d` runs memberlist's protocol, as 0.1.0 does
+/// bit 15  the transport of the other nodes is TCP
 /// ```
+///
+/// The other nodes are real ones, so they send every kind of message when it is due, by datagram, stream and tunnel.
 ///
 /// The rest is a sequence of steps. The low four bits of a step's first byte select what happens. The high four bits
 /// select a peer, an open stream or a variant. The arguments follow. Names, payloads, values and errors are strings. A
@@ -47,7 +56,31 @@ use crate::{Config, Event, Instant};
 /// +--------+---------+------------------------+----------------------------------------------------------------------+
 /// | low    | high    | arguments              | what happens                                                         |
 /// +--------+---------+------------------------+----------------------------------------------------------------------+
-/// | 0 to 7 | peer    | long string            | The peer sends the string to the node as a datagram.                 |
+/// | 0 to 3 | peer    | long string            | The peer sends the string to the node as a datagram.                 |
+/// | 4      | peer    | long string            | The same, but the string is the content, and is always wrapped.      |
+/// | 5      | other   | step                   | One of the other nodes takes the step, if that is a command: 7, or   |
+/// |        |         |                        | 12 to 15.                                                            |
+/// | 6      | 0       | n(u8)                  | Between nodes, datagrams of 8n bytes or more are lost from now on.   |
+/// |        |         |                        | With 255, none are.                                                  |
+/// | 6      | 1       | n(u8)                  | The next n mod 32 datagrams between nodes are lost.                  |
+/// | 6      | 2       | sides(u8)              | Only nodes whose bits are equal reach each other from now on.        |
+/// | 6      | 3       | refuse(u8)             | If it is odd, dials between nodes are refused from now on.           |
+/// | 6      | 4       | other(u8)              | The process of one of the other nodes ends.                          |
+/// | 6      | 5       | other(u8), peer(u8)    | It starts again, at the address of the peer.                         |
+/// | 6      | 6       | kind, n, at(u8), bytes | After n more messages of this kind from the other nodes to the node, |
+/// |        |         |                        | the next has these bytes at this offset. If there are no bytes, it   |
+/// |        |         |                        | ends there.                                                          |
+/// | 6      | 7       | stream(u8), long str.  | The string arrives in a frame on this open stream.                   |
+/// | 6      | 8 to 15 | stream(u8), long str.  | It arrives as a tunnel's record of the kind high - 8. If that is a   |
+/// |        |         |                        | datagram, the string is its content.                                 |
+/// | 7      | 0, 8    | peer(u8), peer(u8)     | The node joins the peers as seeds; with 8, it wants old events.      |
+/// | 7      | 1, 9    | name                   | The node checks the path to the member with this name.               |
+/// | 7      | 2, 10   | peer(u8)               | The node advertises the address of the peer.                         |
+/// | 7      | 3, 11   |                        | The application asks to be told when all have answered its query.    |
+/// | 7      | 4, 12   |                        | Messages about members have to wait (4), or are handled (12).        |
+/// | 7      | 5, 13   | name, n(u8)            | The node publishes a value of 32n bytes under this name.             |
+/// | 7      | 6, 14   | n(u8)                  | The application sends n mod 64 user events.                          |
+/// | 7      | 7, 15   |                        | The node drains (7), or announces that it leaves (15).               |
 /// | 8      | p       | n(u8)                  | 2^(n mod 20) milliseconds pass. Meanwhile, the peers with numbers    |
 /// |        |         |                        | below p answer pings. They answer indirect pings, too: with an ack   |
 /// |        |         |                        | if the target is one of them, otherwise with a nack.                 |
@@ -61,7 +94,8 @@ use crate::{Config, Event, Instant};
 /// | 15     | 0       | name, payload          | The application sends a user event.                                  |
 /// | 15     | 1       | name, payload, how(u8) | The application sends a query. Bit 0 of `how` asks for acks, and     |
 /// |        |         |                        | bits 1 and 2 are the relay factor. If bit 3 is set, another string   |
-/// |        |         |                        | follows: the name of the only member that should answer.             |
+/// |        |         |                        | follows: the name of the only member that should answer. If bit 4 is |
+/// |        |         |                        | set, an expression for the tag follows.                              |
 /// | 15     | 2       | payload                | The application answers the oldest query that is still open.         |
 /// | 15     | 3       | name, prune(u8)        | The application marks the member as left and, if `prune` is odd, has |
 /// |        |         |                        | it removed from the list of members.                                 |
@@ -85,31 +119,31 @@ use crate::{Config, Event, Instant};
 ///
 /// # Panics
 ///
-/// If an invariant does not hold.
+/// If an invariant does not hold, or if a node finds a message malformed although the input has forged none.
 pub fn run(bytes: &[u8]) {
     play(bytes);
 }
 
-/// Runs a node with this input. Returns `None` if the input is empty.
-pub(super) fn play(bytes: &[u8]) -> Option<End> {
+/// Runs a node with this input.
+pub(super) fn play(bytes: &[u8]) -> End {
     let mut input = Bytes(bytes);
-    let setting = Setting(input.byte()?);
-    Some(steps(setting, &mut input).finish())
+    steps(Setting::take(&mut input), &mut input).finish()
 }
 
 /// Runs a node with this input, but without encryption, and returns the trace.
 pub(super) fn record(bytes: &[u8]) -> Vec<u8> {
     let mut input = Bytes(bytes);
-    let setting = Setting(input.u8() & !Setting::SEALED | Setting::RECORDED);
-    steps(setting, &mut input).node.into_sink().unwrap_or_default()
+    let mut run = steps(Setting::take(&mut input).recorded(), &mut input);
+    run.network.hosts.swap_remove(0).node.into_sink().unwrap_or_default()
 }
 
 fn steps(setting: Setting, input: &mut Bytes<'_>) -> Run {
-    let mut run = Run::new(setting);
+    let mut run = Run { network: Network::new(setting), has_forged: false };
+    run.check();
     for _ in 0..STEPS_MAX {
         let Some(op) = input.byte() else { break };
         run.step(op & 0x0f, op >> 4, input);
-        run.drain();
+        run.network.drain(0);
         run.check();
     }
     run
@@ -122,392 +156,94 @@ pub(super) struct End {
     pub(super) stats: Stats,
 }
 
-/// The first byte of the input, which selects the configuration of the run.
-#[derive(Clone, Copy, Debug)]
-struct Setting(u8);
-
-impl Setting {
-    const SEALED: u8 = 2;
-    const RECORDED: u8 = 8;
-
-    fn codec(self) -> Codec {
-        if self.0 & 1 == 0 { Codec::Native } else { Codec::Serf }
-    }
-
-    fn is_sealed(self) -> bool {
-        cfg!(feature = "encryption") && self.0 & Self::SEALED != 0
-    }
-
-    fn is_slow(self) -> bool {
-        self.0 & 4 != 0
-    }
-
-    fn is_recorded(self) -> bool {
-        self.0 & Self::RECORDED != 0
-    }
-
-    fn config(self) -> Config {
-        let mut config = Config::lan("fuzzed", peer(LOCAL));
-        config.wire = match self.codec() {
-            Codec::Native => wire::Config::native(),
-            Codec::Serf => wire::Config::serf(),
-        };
-        if self.is_sealed() {
-            config.wire.keyring.add(key(0)).expect("there is room for the first");
-        }
-        config.serf.snapshot = self.0 & 16 != 0;
-        config.serf.keyring_stored = self.0 & 32 != 0;
-        // These limits are low, so that short inputs reach them.
-        config.swim.members_max = MEMBERS_MAX;
-        config.streams_max = STREAMS_MAX;
-        if self.is_slow() {
-            config.serf.event_queue_max = 8;
-        }
-        config
-    }
-}
-
 struct Run {
-    setting: Setting,
-    node: Traced<Option<Vec<u8>>>,
-    /// Packs and unpacks datagrams for the peers, with the node's key if the run uses one.
-    peers: Envelope,
-    /// Only the peers whose numbers are lower than `answering` reply to pings.
-    answering: u8,
-    now: Instant,
-    /// Open streams, oldest first. The flag is true if the peer opened the stream, and false if the node did.
-    streams: VecDeque<(StreamId, bool)>,
-    /// Streams on which the node has written data, and for which `Sent` has not been reported yet.
-    writing: Vec<StreamId>,
-    /// Queries reported to the application and not yet answered, oldest first.
-    queries: VecDeque<QueryId>,
-    datagram: Vec<u8>,
-    leave_asked: bool,
-    /// The local incarnation and the three Lamport clocks after the last step. They must never decrease.
-    before: (u32, [u64; 3]),
+    network: Network,
+    /// Whether the input has made up or changed any bytes that a node has received.
+    has_forged: bool,
 }
 
 impl Run {
-    fn new(setting: Setting) -> Self {
-        let now = Instant::after_origin(Duration::from_secs(1));
-        let sink = setting.is_recorded().then(Vec::new);
-        let node = Traced::new(setting.config(), SEED, now, sink).expect("it is a preset with smaller bounds");
-        let peers = Envelope::new(setting.config().wire).expect("the node has taken it");
-        let mut run = Self {
-            setting,
-            node,
-            peers,
-            answering: 0,
-            now,
-            streams: VecDeque::new(),
-            writing: Vec::new(),
-            queries: VecDeque::new(),
-            datagram: Vec::new(),
-            leave_asked: false,
-            before: (0, [0; 3]),
-        };
-        run.drain();
-        run.check();
-        run
-    }
-
     fn step(&mut self, what: u8, which: u8, input: &mut Bytes<'_>) {
-        let now = self.now;
+        self.has_forged |= matches!((what, which), (0..=4 | 10, _) | (6, 6..));
+        let network = &mut self.network;
+        let (now, is_sealed) = (network.now, network.setting.is_sealed());
         match what {
-            0..=7 => {
-                let len = input.u16();
-                let bytes = input.take(len.into());
-                if self.setting.is_sealed() {
-                    let mut packet = self.peers.begin(&mut self.datagram, false);
-                    packet.push_bytes(bytes);
-                    packet.finish_with_nonce(&NONCE);
-                } else {
-                    self.datagram.clear();
-                    self.datagram.extend_from_slice(bytes);
-                }
-                // The node counts rejected datagrams; the result does not matter here.
-                let _ = self.node.handle_datagram(now, peer(which), &mut self.datagram);
+            0..=4 => {
+                let bytes = input.long();
+                let mut datagram = if is_sealed || what == 4 { network.wrap(bytes) } else { bytes.to_vec() };
+                let _counted = network.hosts[0].node.handle_datagram(now, peer(which), &mut datagram);
             }
-            8 => {
-                self.answering = which;
-                self.elapse(Duration::from_millis(1 << (input.byte().unwrap_or(0) % 20)));
-                self.answering = 0;
-            }
-            9 => {
-                if let Some(id) = self.node.accept_stream(now, peer(which)) {
-                    self.streams.push_back((id, true));
+            5 => {
+                let op = input.u8();
+                if let Some(index) = self.other(which) {
+                    self.network.hosts[index].command(now, op & 0x0f, op >> 4, input);
                 }
             }
-            10 => {
-                let len = input.u16();
-                let data = input.take(len.into());
-                if let Some((id, is_accepted)) = self.stream(which) {
-                    if self.setting.is_sealed() {
-                        let side = if is_accepted { Side::Dialler } else { Side::Acceptor };
-                        let frame = frame_with_nonce(&self.peers, side, data.to_vec(), &NONCE);
-                        self.node.handle_stream(now, id, StreamInput::Data(&frame));
-                    } else {
-                        self.node.handle_stream(now, id, StreamInput::Data(data));
-                    }
-                }
-            }
+            6 => self.disturb(which, input),
+            8 => network.elapse(Duration::from_millis(1 << (input.u8() % 20)), which),
+            9 => _ = network.accept(0, peer(which), None),
+            10 => self.write(which, input.long(), is_sealed),
             11 => {
-                if let Some((id, _)) = self.stream(which) {
-                    let event = match which % 5 {
-                        0 => StreamInput::Finished,
-                        1 => StreamInput::Opened,
-                        2 => StreamInput::Sent,
-                        3 => StreamInput::Failed(StreamFailure::Reset),
-                        _ => StreamInput::Failed(StreamFailure::Refused),
-                    };
-                    self.node.handle_stream(now, id, event);
-                    if let StreamInput::Failed(_) = event {
-                        self.forget(id);
-                    }
+                let event = match which % 5 {
+                    0 => StreamInput::Finished,
+                    1 => StreamInput::Opened,
+                    2 => StreamInput::Sent,
+                    3 => StreamInput::Failed(StreamFailure::Reset),
+                    _ => StreamInput::Failed(StreamFailure::Refused),
+                };
+                if let Some(stream) = network.stream(which) {
+                    network.report(stream.end, event);
                 }
             }
-            12 => {
-                self.node.join(now, &[peer(which)], which & 1 == 0);
-            }
-            13 => {
-                let len = input.byte().unwrap_or(0);
-                let value = input.take(len.into());
-                let mut tags = Tags::default();
-                if let Ok(value) = core::str::from_utf8(value) {
-                    tags.insert("tag", value);
-                }
-                // Tags that are too large may be refused.
-                let _ = self.node.set_tags(now, &tags);
-            }
-            14 => {
-                let len = input.byte().unwrap_or(0);
-                self.node.ping(now, input.take(len.into()));
-            }
-            15 => self.say(which, input),
-            _ => {}
+            _ => network.hosts[0].command(now, what, which, input),
         }
     }
 
-    fn say(&mut self, which: u8, input: &mut Bytes<'_>) {
-        let now = self.now;
-        // Commands may be refused, so their errors are ignored. The checks after each step cover the node's state.
+    fn disturb(&mut self, which: u8, input: &mut Bytes<'_>) {
+        let faults = &mut self.network.faults;
         match which {
-            0 => {
-                let (name, payload) = (input.short(), input.short());
-                let coalesce = name.len() % 2 == 1;
-                let _ = self.node.user_event(now, UserEvent { name, payload: Some(payload), coalesce });
-            }
-            1 => {
-                let (name, payload, how) = (input.short(), input.short(), input.u8());
-                let only = if how & 8 == 0 { None } else { Some(input.short()) };
-                let query = Query {
-                    name,
-                    payload: Some(payload),
-                    filter_nodes: only.as_slice(),
-                    request_ack: how & 1 != 0,
-                    relay_factor: how >> 1 & 3,
-                    ..Query::default()
-                };
-                let _ = self.node.query(now, query);
-            }
-            2 => {
-                let payload = input.short();
-                if let Some(to) = self.queries.pop_front() {
-                    let _ = self.node.respond(now, to, payload);
+            0 => faults.too_long = Some(input.u8()).filter(|len| *len < u8::MAX).map(|len| 8 * usize::from(len)),
+            1 => faults.losses = input.u8() % 32,
+            2 => faults.sides = input.u8(),
+            3 => faults.refuses_streams = input.flag(),
+            4 => self.other(input.u8()).into_iter().for_each(|index| self.network.stop(index)),
+            5 => {
+                if let (Some(index), address) = (self.other(input.u8()), peer(input.u8())) {
+                    self.network.start(index, address);
                 }
             }
-            3 => {
-                let name = input.short();
-                self.node.force_leave(now, name, input.flag());
-            }
-            4 => drop(self.node.install_key(now, key(input.u8()).as_bytes())),
-            5 => drop(self.node.use_key(now, key(input.u8()).as_bytes())),
-            6 => drop(self.node.remove_key(now, key(input.u8()).as_bytes())),
-            7 => drop(self.node.list_keys(now)),
-            8 => {
-                let lines = input.short().split(|byte| *byte == b'\n');
-                let records: Vec<_> = lines.filter_map(|line| Record::parse_line(line).ok()?).collect();
-                self.node.restore(now, &records);
-            }
-            9 => {
-                for _ in 0..16 {
-                    self.take_event();
-                }
-            }
-            12 => {
-                let (change, why) = (KeyringChange(input.u8().into()), input.short());
-                let why = core::str::from_utf8(why).unwrap_or("?");
-                self.node.keyring_stored(now, change, if why.is_empty() { Ok(()) } else { Err(why) });
-            }
-            10 => self.node.set_seeds(now, &[peer(0), peer(1)]),
-            11 => {
-                let value = input.short();
-                let key = if value.len() < 16 { "short" } else { "long" };
-                let lifetime = (value.len() % 4 == 1).then_some(Duration::from_millis(100));
-                let _ = match value {
-                    [] => self.node.remove_value(now, key),
-                    _ => self.node.set_value(now, key, value, lifetime),
-                };
-            }
-            13 | 14 => {
-                let said = input.short();
-                let by = if which == 13 { Delivery::Datagram } else { Delivery::Stream };
-                let _ = self.node.send(now, said, said, by);
-            }
-            // Only one value of a step's first byte makes the node leave, because a node that has left does little that
-            // is worth testing.
+            6 => faults.damages.add(input),
+            7 => self.write(input.u8(), input.long(), true),
             _ => {
-                self.leave_asked = true;
-                self.node.leave(now);
+                let (stream, bytes, mut data) = (input.u8(), input.long(), Vec::new());
+                let Ok(Some((record, _))) = Record::read(&mut &mut [which - 8, 0, 0][..]) else { return };
+                let is_packet = matches!(record, Record::Packet | Record::PacketBlocked | Record::PacketByChoice);
+                record.write(&if is_packet { self.network.wrap(bytes) } else { bytes.to_vec() }, &mut data);
+                self.write(stream, &data, false);
             }
         }
     }
 
-    fn take_event(&mut self) -> bool {
-        let event = self.node.poll_event();
-        if let Some(Event::Query { id, .. }) = event {
-            self.queries.push_back(id);
-        }
-        event.is_some()
-    }
-
-    /// Lets time pass as a driver would, calling the node at each of its deadlines. The number of calls is limited,
-    /// because hours of probing would test nothing new.
-    fn elapse(&mut self, duration: Duration) {
-        let end = self.now + duration;
-        for _ in 0..WAKES_MAX {
-            let Some(deadline) = self.node.poll_timeout().filter(|deadline| *deadline <= end) else { break };
-            self.now = self.now.max(deadline);
-            self.wake();
-            self.drain();
-        }
-        self.now = end;
-        self.wake();
-    }
-
-    fn wake(&mut self) {
-        self.node.handle_timeout(self.now);
-        // If the next deadline were in the past, a driver would call the node again and again without waiting.
-        let deadline = self.node.poll_timeout();
-        assert!(deadline.is_none_or(|deadline| deadline >= self.now), "due {deadline:?}, it is {:?}", self.now);
-    }
-
-    /// Takes all outputs of the node, and acts as a peer that accepts every stream and reads everything immediately.
-    fn drain(&mut self) {
-        for _ in 0..OUTPUTS_MAX {
-            let before = self.streams.len() + self.writing.len();
-            let mut dry = true;
-            while let Some(transmit) = self.node.poll_transmit(self.now, &mut self.datagram) {
-                assert!(!self.datagram.is_empty(), "an empty datagram");
-                assert!(self.datagram.len() <= DATAGRAM_MAX, "a datagram of {} bytes", self.datagram.len());
-                self.answer(transmit.destination);
-                dry = false;
-            }
-            while let Some(action) = self.node.poll_stream() {
-                dry = false;
-                match action {
-                    StreamAction::Open { id, .. } => {
-                        self.streams.push_back((id, false));
-                        self.node.handle_stream(self.now, id, StreamInput::Opened);
-                    }
-                    StreamAction::Send { id, .. } => {
-                        assert!(
-                            !self.writing.contains(&id),
-                            "a second write on stream {id:?} before the first is done"
-                        );
-                        self.writing.push(id);
-                    }
-                    StreamAction::Finish { id } | StreamAction::Abort { id } => {
-                        self.forget(id);
-                    }
-                }
-            }
-            for id in core::mem::take(&mut self.writing) {
-                self.node.handle_stream(self.now, id, StreamInput::Sent);
-            }
-            while self.node.poll_reply().is_some() {
-                dry = false;
-            }
-            while self.node.poll_record().is_some() {
-                dry = false;
-            }
-            while !self.setting.is_slow() && self.take_event() {
-                dry = false;
-            }
-            self.node.poll_resolve();
-            if dry && self.streams.len() + self.writing.len() == before {
-                return;
-            }
-        }
-        panic!("the node never runs dry");
-    }
-
-    /// Answers the pings in the datagram that the node has just sent, if the peer at `destination` answers pings.
-    fn answer(&mut self, destination: SocketAddr) {
-        let is_answering = |address| (0..self.answering).any(|which| peer(which) == address);
-        if !is_answering(destination) {
-            return;
-        }
-        let codec = self.setting.codec();
-        let mut answers = Vec::new();
-        let opened = self.peers.open(&mut self.datagram, &mut |part| {
-            let (kind, body) = part.expect("the node sends what can be read");
-            let mut answer = Vec::new();
-            match codec.decode(kind, body) {
-                Ok(Message::Ping(ping)) => codec.encode_ack(&Ack { seq: ping.seq, payload: None }, &mut answer),
-                Ok(Message::IndirectPing(ping)) if is_answering(SocketAddr::new(ping.target, ping.port)) => {
-                    codec.encode_ack(&Ack { seq: ping.seq, payload: None }, &mut answer);
-                }
-                Ok(Message::IndirectPing(ping)) if ping.nack => codec.encode_nack(Nack { seq: ping.seq }, &mut answer),
-                _ => return,
-            }
-            answers.push(answer);
-        });
-        opened.expect("the node sends what can be opened");
-        for answer in answers {
-            let mut packet = self.peers.begin(&mut self.datagram, false);
-            packet.push_bytes(&answer);
-            packet.finish_with_nonce(&NONCE);
-            // As with all other datagrams, the node may reject this one.
-            let _ = self.node.handle_datagram(self.now, destination, &mut self.datagram);
-        }
-    }
-
-    fn forget(&mut self, id: StreamId) {
-        self.streams.retain(|(open, _)| *open != id);
-        self.writing.retain(|open| *open != id);
+    fn write(&mut self, which: u8, data: &[u8], in_frame: bool) {
+        let Some(stream) = self.network.stream(which) else { return };
+        let frame = in_frame.then(|| frame_with_nonce(&self.network.peers, stream.peer_side, data.to_vec(), &NONCE));
+        self.network.report(stream.end, StreamInput::Data(frame.as_deref().unwrap_or(data)));
     }
 
     fn check(&mut self) {
-        let node = self.node.node();
-        if !self.leave_asked {
-            let local = node.local();
-            assert_eq!(local.status(), Status::Alive, "somebody talked the local member out of being alive");
+        self.network.check();
+        for stats in self.network.hosts.iter().map(|host| host.node.node().stats()).filter(|_| !self.has_forged) {
+            let malformed = (stats.datagrams_malformed, stats.datagrams_bad_checksum, stats.messages_malformed);
+            assert_eq!(malformed, (0, 0, 0), "one node cannot read what another has sent");
         }
-        node.check();
-        let summary = node.summary();
-        let (members, updates) = (node.members().count(), summary.update_queue);
-        assert!(members <= MEMBERS_MAX, "{members} members, {MEMBERS_MAX} are allowed");
-        assert!(updates <= MEMBERS_MAX, "{updates} updates wait, {MEMBERS_MAX} members are allowed");
-        // Other nodes can open as many streams as they like, so the node must limit how many it accepts. As many
-        // again may wait for the budget.
-        let accepted = self.streams.iter().filter(|(_, is_accepted)| *is_accepted).count();
-        assert!(accepted <= 2 * STREAMS_MAX, "{accepted} streams of others are open");
-        let times = [summary.member_time.0, summary.event_time.0, summary.query_time.0];
-        let (incarnation, before) = (node.local().incarnation().0, self.before);
-        assert!(incarnation >= before.0, "the incarnation was {}, and is {incarnation}", before.0);
-        for (before, time) in before.1.iter().zip(times) {
-            assert!(time >= *before, "a clock showed {before}, and shows {time}");
-        }
-        self.before = (incarnation, times);
     }
 
     /// Replays the trace, if the run was recorded, and checks that the node ends in the same state.
-    fn finish(self) -> End {
-        let Self { setting, node, .. } = self;
+    fn finish(mut self) -> End {
+        let node = self.network.hosts.swap_remove(0).node;
         let end = End { members: node.node().members().count(), stats: node.node().stats().clone() };
         if let Some(trace) = node.into_sink() {
-            let keyring = setting.config().wire.keyring;
+            let keyring = self.network.setting.config(0, peer(1)).wire.keyring;
             let mut replay = Replay::new(&trace, keyring, None).expect("it has just been recorded").with_keys(keys());
             replay.run().expect("what was recorded can be replayed");
             assert_eq!(replay.rest(), 0, "the replay ends with the recording");
@@ -517,34 +253,10 @@ impl Run {
         end
     }
 
-    fn stream(&self, which: u8) -> Option<(StreamId, bool)> {
-        let count = self.streams.len();
-        self.streams.get(usize::from(which).checked_rem(count)?).copied()
+    /// The index of one of the other nodes, if there are any.
+    fn other(&self, which: u8) -> Option<usize> {
+        Some(1 + usize::from(which).checked_rem(self.network.hosts.len() - 1)?)
     }
 }
 
-/// The address of one of sixteen possible peers. One of these addresses is the node's own, because an attacker may
-/// spoof it.
-fn peer(which: u8) -> SocketAddr {
-    SocketAddr::from((Ipv4Addr::new(10, 0, 0, which % 16), 7946))
-}
-
-/// One of four keys. Encrypted runs start with the first of them.
-fn key(which: u8) -> Key {
-    Key::new(&[9 + which % KEYS.len() as u8; 32]).expect("32 bytes are a key")
-}
-
-/// All keys that a run may use. A replay needs them, because a trace contains only the ids of keys.
-pub(super) fn keys() -> [Key; KEYS.len()] {
-    KEYS.map(key)
-}
-
-const KEYS: [u8; 4] = [0, 1, 2, 3];
-const SEED: [u8; 32] = [7; 32];
-const LOCAL: u8 = 1;
-const MEMBERS_MAX: usize = 24;
-const STREAMS_MAX: usize = 8;
 const STEPS_MAX: usize = 512;
-const WAKES_MAX: usize = 200;
-const OUTPUTS_MAX: usize = 1_000;
-const DATAGRAM_MAX: usize = 65_507;

@@ -1,5 +1,7 @@
 //! Re-encoding: decodes bytes with one codec and encodes the result with another.
 
+pub(super) mod native;
+
 use alloc::vec::Vec;
 
 use crate::wire::codec::Codec;

@@ -1,5 +1,7 @@
 //! Encodes and decodes every type of message, with the native codec and with Serf's.
 
+mod native;
+
 use alloc::vec::Vec;
 
 use super::bytes::Bytes;
@@ -14,35 +16,50 @@ use crate::wire::serf::{
     Clocks, DIMENSIONS, Destination, DirectAnswer, DirectMessage, Filter, Join, KeyResponse, Leave, MemberView, Query,
     QueryResponse, Refusal, Relay, SerfMessage, UserEvent, WireCoordinate, decode_tags, encode_tags,
 };
+use crate::wire::zone;
 
 /// Builds messages from the input, encodes them with both codecs, and decodes them again.
 ///
-/// The input is a sequence of messages. Each begins with a byte that, modulo 27, selects the type of the message. The
+/// The input is a sequence of messages. Each begins with a byte that, modulo 40, selects the type of the message. The
 /// fields follow in the order of their declaration. Numbers are little endian; data of variable length begins with its
-/// length in one byte. Missing input counts as zero or empty.
+/// length in one byte. Missing input counts as zero or empty. The types from 28 on exist only in the native format.
 ///
 /// # Panics
 ///
 /// If a decoded message differs from the original, if a truncated message is accepted, or if the decoder finds the end
 /// of a stream message in the wrong place.
 pub fn run(bytes: &[u8]) {
-    let mut input = Bytes(bytes);
-    for _ in 0..MESSAGES_MAX {
-        let Some(which) = input.byte() else { return };
-        let mut twin = input;
-        message(which, Codec::Native, &mut input);
-        message(which, Codec::Serf, &mut twin);
-    }
+    kinds(bytes);
 }
 
-fn message(which: u8, codec: Codec, input: &mut Bytes<'_>) {
-    match which % 27 {
+/// Like [`run`]. Returns the kinds of the native messages, so that a test can tell whether one is missing.
+pub(super) fn kinds(bytes: &[u8]) -> Vec<Kind> {
+    let (mut input, mut kinds) = (Bytes(bytes), Vec::new());
+    for _ in 0..MESSAGES_MAX {
+        let Some(which) = input.byte() else { break };
+        message(which, Codec::Serf, &mut { input });
+        kinds.push(message(which, Codec::Native, &mut input));
+    }
+    kinds
+}
+
+/// The first byte of an encoded message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Swim(u8),
+    Serf(u8),
+    /// It is a part of a message.
+    None,
+}
+
+fn message(which: u8, codec: Codec, input: &mut Bytes<'_>) -> Kind {
+    match which % 40 {
         0 => datagram(codec, &Message::Ping(ping(input))),
         1 => {
             let (seq, target, port) = (SequenceNumber(input.u32()), input.ip(), input.u16());
             let target = target.unwrap_or([127, 0, 0, 1].into());
             let (node, nack, source) = (input.short(), input.flag(), source(input));
-            datagram(codec, &Message::IndirectPing(IndirectPing { seq, target, port, node, nack, source }));
+            datagram(codec, &Message::IndirectPing(IndirectPing { seq, target, port, node, nack, source }))
         }
         2 => datagram(codec, &Message::Ack(ack(input))),
         3 => datagram(codec, &Message::Nack(Nack { seq: SequenceNumber(input.u32()) })),
@@ -51,59 +68,77 @@ fn message(which: u8, codec: Codec, input: &mut Bytes<'_>) {
         6 => {
             let (incarnation, node, ip, port) = (Incarnation(input.u32()), input.short(), input.ip(), input.u16());
             let (meta, versions) = (payload(input), versions(codec, input));
-            datagram(codec, &Message::Alive(Alive { incarnation, node, ip, port, meta, versions }));
+            datagram(codec, &Message::Alive(Alive { incarnation, node, ip, port, meta, versions }))
         }
         7 => datagram(codec, &Message::User(input.short())),
         8 => {
             let ping = ping(input);
-            stream(codec, &StreamMessage::Ping(ping), |out| codec.encode_stream_ping(&ping, out));
+            stream(codec, &StreamMessage::Ping(ping), |out| codec.encode_stream_ping(&ping, out))
         }
         9 => {
             let ack = ack(input);
-            stream(codec, &StreamMessage::Ack(ack.clone()), |out| codec.encode_stream_ack(&ack, out));
+            stream(codec, &StreamMessage::Ack(ack.clone()), |out| codec.encode_stream_ack(&ack, out))
         }
         10 => {
             let said = input.short();
-            stream(codec, &StreamMessage::User(said), |out| codec.encode_stream_user(said, out));
+            stream(codec, &StreamMessage::User(said), |out| codec.encode_stream_user(said, out))
         }
         11 => {
             let text = core::str::from_utf8(input.short()).unwrap_or("it was no text");
-            stream(codec, &StreamMessage::Error(text.as_bytes()), |out| codec.encode_stream_error(text, out));
+            stream(codec, &StreamMessage::Error(text.as_bytes()), |out| codec.encode_stream_error(text, out))
         }
         12 => push_pull(codec, input),
         13 => {
             let leave = Leave { ltime: LamportTime(input.u64()), node: input.short(), prune: input.flag() };
-            let back = serf(codec, |out| codec.encode_serf_leave(&leave, out));
-            back(&|back| matches!(back, SerfMessage::Leave(back) if *back == leave));
+            serf(
+                codec,
+                |out| codec.encode_serf_leave(&leave, out),
+                |back| matches!(back, SerfMessage::Leave(back) if *back == leave),
+            )
         }
         14 => {
             let join = Join { ltime: LamportTime(input.u64()), node: input.short() };
-            let back = serf(codec, |out| codec.encode_serf_join(&join, out));
-            back(&|back| matches!(back, SerfMessage::Join(back) if *back == join));
+            serf(
+                codec,
+                |out| codec.encode_serf_join(&join, out),
+                |back| matches!(back, SerfMessage::Join(back) if *back == join),
+            )
         }
         15 => {
             let (ltime, name) = (LamportTime(input.u64()), input.short());
             let event = UserEvent { ltime, name, payload: payload(input), coalesce: input.flag() };
-            let back = serf(codec, |out| codec.encode_serf_user_event(&event, out));
-            back(&|back| matches!(back, SerfMessage::UserEvent(back) if *back == event));
+            serf(
+                codec,
+                |out| codec.encode_serf_user_event(&event, out),
+                |back| matches!(back, SerfMessage::UserEvent(back) if *back == event),
+            )
         }
         16 => query(codec, input),
         17 => {
             let (ltime, id, from) = (LamportTime(input.u64()), input.u32(), input.short());
             let response = QueryResponse { ltime, id, from, flags: input.u32(), payload: payload(input) };
-            let back = serf(codec, |out| codec.encode_serf_query_response(&response, out));
-            back(&|back| matches!(back, SerfMessage::QueryResponse(back) if *back == response));
+            serf(
+                codec,
+                |out| codec.encode_serf_query_response(&response, out),
+                |back| matches!(back, SerfMessage::QueryResponse(back) if *back == response),
+            )
         }
         18 => {
             let destination = Destination { ip: input.ip(), port: input.u16(), zone: input.short() };
             let relay = Relay { destination, name: input.short(), inner: input.short() };
-            let back = serf(codec, |out| codec.encode_serf_relay(&relay, out));
-            back(&|back| matches!(back, SerfMessage::Relay(back) if *back == relay));
+            serf(
+                codec,
+                |out| codec.encode_serf_relay(&relay, out),
+                |back| matches!(back, SerfMessage::Relay(back) if *back == relay),
+            )
         }
         19 => {
             let direct = DirectMessage { to: input.short(), from: input.short(), payload: input.short() };
-            let back = serf(Codec::Native, |out| direct.encode(out));
-            back(&|back| matches!(back, SerfMessage::Direct(back) if *back == direct));
+            serf(
+                Codec::Native,
+                |out| direct.encode(out),
+                |back| matches!(back, SerfMessage::Direct(back) if *back == direct),
+            )
         }
         20 => {
             let refusal = match input.u8() % 6 {
@@ -115,8 +150,11 @@ fn message(which: u8, codec: Codec, input: &mut Bytes<'_>) {
                 _ => Some(Refusal::Other),
             };
             let answer = DirectAnswer { refusal };
-            let back = serf(Codec::Native, |out| answer.encode(out));
-            back(&|back| matches!(back, SerfMessage::DirectAnswer(back) if *back == answer));
+            serf(
+                Codec::Native,
+                |out| answer.encode(out),
+                |back| matches!(back, SerfMessage::DirectAnswer(back) if *back == answer),
+            )
         }
         21 => state(codec, input),
         22 => {
@@ -125,6 +163,7 @@ fn message(which: u8, codec: Codec, input: &mut Bytes<'_>) {
             codec.encode_node_filter(&names, &mut out);
             let Ok(Filter::Nodes(back)) = codec.decode_filter(&out) else { panic!("{codec:?} {out:02x?}") };
             assert_eq!(back.collect::<Vec<_>>(), names, "{codec:?}");
+            Kind::None
         }
         23 => {
             let (wanted_tag, wanted_expr) = (input.short(), input.short());
@@ -132,10 +171,19 @@ fn message(which: u8, codec: Codec, input: &mut Bytes<'_>) {
             codec.encode_tag_filter(wanted_tag, wanted_expr, &mut out);
             let Ok(Filter::Tag { tag, expr }) = codec.decode_filter(&out) else { panic!("{codec:?} {out:02x?}") };
             assert_eq!((tag, expr), (wanted_tag, wanted_expr), "{codec:?}");
+            Kind::None
         }
-        24 => keys(codec, input),
+        24 => key_response(codec, input),
         25 => conflict(codec, input),
-        _ => coordinate(codec, input),
+        26 => coordinate(codec, input),
+        27 => {
+            let (key, mut out) = (input.short(), Vec::new());
+            codec.encode_key_request(key, &mut out);
+            assert!(codec.decode_key_request(&out).is_ok_and(|request| *request.key == *key), "{codec:?}");
+            Kind::Serf(out[0])
+        }
+        which if codec == Codec::Native => native::message(which - 28, input),
+        _ => Kind::None,
     }
 }
 
@@ -182,21 +230,22 @@ fn entry<'a>(codec: Codec, input: &mut Bytes<'a>) -> Entry<'a> {
     }
 }
 
-fn datagram(codec: Codec, message: &Message<'_>) {
+fn datagram(codec: Codec, message: &Message<'_>) -> Kind {
     let mut out = Vec::new();
     codec.encode(message, &mut out);
     let (kind, body) = out.split_first().expect("the kind comes first");
     assert_eq!(codec.decode(*kind, body).as_ref(), Ok(message), "{codec:?} {out:02x?}");
     if matches!(message, Message::User(_)) {
-        return; // The content is opaque, so a truncated message is valid, too.
+        return Kind::Swim(*kind); // The content is opaque, so a truncated message is valid, too.
     }
     for len in 0..body.len() {
         let cut = codec.decode(*kind, &body[..len]);
         assert_eq!(cut, Err(MessageError::Truncated), "{len} bytes of {body:02x?} as {codec:?}");
     }
+    Kind::Swim(*kind)
 }
 
-fn stream(codec: Codec, message: &StreamMessage<'_>, encode: impl FnOnce(&mut Vec<u8>)) {
+fn stream(codec: Codec, message: &StreamMessage<'_>, encode: impl FnOnce(&mut Vec<u8>)) -> Kind {
     let mut out = Vec::new();
     encode(&mut out);
     assert_eq!(codec.decode_stream(&out).as_ref(), Ok(message), "{codec:?} {out:02x?}");
@@ -207,9 +256,10 @@ fn stream(codec: Codec, message: &StreamMessage<'_>, encode: impl FnOnce(&mut Ve
         let expected = (len >= whole).then_some(whole);
         assert_eq!(codec.scan_stream(&mut scan, &out[..len]), Ok(expected), "{len} bytes of {out:02x?} as {codec:?}");
     }
+    Kind::Swim(out[0])
 }
 
-fn push_pull(codec: Codec, input: &mut Bytes<'_>) {
+fn push_pull(codec: Codec, input: &mut Bytes<'_>) -> Kind {
     let (join, len) = (input.flag(), input.u8() % 6);
     let entries: Vec<_> = (0..len).map(|_| entry(codec, input)).collect();
     let user_state = input.short();
@@ -221,38 +271,36 @@ fn push_pull(codec: Codec, input: &mut Bytes<'_>) {
             codec.push_pull_entry(entry, out);
         }
         out.extend_from_slice(user_state);
-    });
+    })
 }
 
-/// Encodes a message of Serf's layer. Returns a function that decodes the message and checks it with a given
-/// comparison.
-fn serf(codec: Codec, encode: impl FnOnce(&mut Vec<u8>)) -> impl Fn(&dyn Fn(&SerfMessage<'_>) -> bool) {
+/// Encodes a message of Serf's layer, decodes it, and checks the result with `is_same`.
+fn serf(codec: Codec, encode: impl FnOnce(&mut Vec<u8>), is_same: impl FnOnce(&SerfMessage<'_>) -> bool) -> Kind {
     let mut out = Vec::new();
     encode(&mut out);
-    move |is_same| {
-        let back = codec.decode_serf(&out);
-        assert!(back.as_ref().is_ok_and(is_same), "{codec:?} {out:02x?} came back as {back:?}");
-    }
+    let back = codec.decode_serf(&out);
+    assert!(back.as_ref().is_ok_and(is_same), "{codec:?} {out:02x?} came back as {back:?}");
+    Kind::Serf(out[0])
 }
 
-fn query(codec: Codec, input: &mut Bytes<'_>) {
+fn query(codec: Codec, input: &mut Bytes<'_>) -> Kind {
     let (ltime, id, ip, port) = (LamportTime(input.u64()), input.u32(), input.ip(), input.u16());
     let source_node = input.short();
     let filters: Vec<_> = (0..input.u8() % 8).map(|_| input.short()).collect();
     let (flags, relay_factor, timeout) = (input.u32(), input.u8(), input.u64().cast_signed());
     let (name, payload) = (input.short(), payload(input));
     let query = Query { ltime, id, ip, port, source_node, filters, flags, relay_factor, timeout, name, payload };
-    let back = serf(codec, |out| codec.encode_serf_query(&query, out));
-    back(&|back| {
+    let encode = |out: &mut _| codec.encode_serf_query(&query, out);
+    serf(codec, encode, |back| {
         let SerfMessage::Query(back) = back else { return false };
         let filters: Vec<_> = back.filters.clone().collect();
         let filters = filters.iter().map(|filter| &**filter).collect();
         let Query { ltime, id, ip, port, source_node, flags, relay_factor, timeout, name, payload, .. } = back.clone();
         query == Query { ltime, id, ip, port, source_node, filters, flags, relay_factor, timeout, name, payload }
-    });
+    })
 }
 
-fn state(codec: Codec, input: &mut Bytes<'_>) {
+fn state(codec: Codec, input: &mut Bytes<'_>) -> Kind {
     let [member, event, query] = [(); 3].map(|()| LamportTime(input.u64()));
     let clocks = Clocks { member, event, query };
     let statuses: Vec<_> = (0..input.u8() % 6).map(|_| (input.short(), LamportTime(input.u64()))).collect();
@@ -278,10 +326,10 @@ fn state(codec: Codec, input: &mut Bytes<'_>) {
             Some((*ltime, events.iter().copied()))
         })
     };
-    let back = serf(codec, |out| {
+    let encode = |out: &mut _| {
         codec.encode_serf_push_pull(&clocks, statuses.iter().copied(), left.iter().copied(), events(), out);
-    });
-    back(&|back| {
+    };
+    serf(codec, encode, |back| {
         let SerfMessage::PushPull(back) = back else { return false };
         let heard = back.events.clone().map(|slot| {
             let events = slot.events.map(|event| (event.name, event.payload.as_deref().map(<[u8]>::to_vec)));
@@ -295,15 +343,11 @@ fn state(codec: Codec, input: &mut Bytes<'_>) {
             && back.statuses.clone().eq(statuses.iter().copied())
             && back.left.clone().eq(left.iter().copied())
             && heard.eq(said)
-    });
+    })
 }
 
-fn keys(codec: Codec, input: &mut Bytes<'_>) {
+fn key_response(codec: Codec, input: &mut Bytes<'_>) -> Kind {
     let mut out = Vec::new();
-    let key = input.short();
-    codec.encode_key_request(key, &mut out);
-    assert_eq!(codec.decode_key_request(&out).map(|request| request.key.to_vec()), Ok(key.to_vec()), "{codec:?}");
-    out.clear();
     let (result, message) = (input.flag(), input.short());
     let keys: Vec<_> = (0..input.u8() % 8).map(|_| input.short()).collect();
     let response = KeyResponse { result, message, keys, primary: input.short() };
@@ -316,9 +360,10 @@ fn keys(codec: Codec, input: &mut Bytes<'_>) {
     });
     // If the assertion fails, it does not print the response, because the response contains keys.
     assert!(back.is_ok_and(|back| back == response), "{codec:?}: another answer came back");
+    Kind::Serf(out[0])
 }
 
-fn conflict(codec: Codec, input: &mut Bytes<'_>) {
+fn conflict(codec: Codec, input: &mut Bytes<'_>) -> Kind {
     let known = input.flag();
     let member = known.then(|| MemberView {
         name: input.short(),
@@ -337,13 +382,15 @@ fn conflict(codec: Codec, input: &mut Bytes<'_>) {
         })
     });
     assert_eq!(back, Ok(member), "{codec:?} {out:02x?}");
-    out.clear();
-    let tags: Vec<_> = (0..input.u8() % 6).map(|_| (input.short(), input.short())).collect();
-    encode_tags(tags.iter().copied(), &mut out);
-    assert_eq!(decode_tags(&out).collect::<Result<Vec<_>, _>>(), Ok(tags), "{out:02x?}");
+    let (tags, mut meta) = (input.list(|input| (input.short(), input.short())), Vec::new());
+    encode_tags(tags.iter().copied(), &mut meta);
+    let name = Some(input.text()).filter(|name| zone::is_valid(name.as_bytes()));
+    zone::write(name, &mut meta);
+    assert_eq!((decode_tags(&meta).collect::<Result<Vec<_>, _>>(), zone::read(&meta)), (Ok(tags), name), "{meta:02x?}");
+    Kind::Serf(out[0])
 }
 
-fn coordinate(codec: Codec, input: &mut Bytes<'_>) {
+fn coordinate(codec: Codec, input: &mut Bytes<'_>) -> Kind {
     let mut float = || f64::from_bits(input.u64());
     let vec = [(); DIMENSIONS].map(|()| float());
     let coordinate = WireCoordinate { vec, error: float(), adjustment: float(), height: float() };
@@ -355,6 +402,13 @@ fn coordinate(codec: Codec, input: &mut Bytes<'_>) {
     };
     let back = codec.decode_coordinate(&out);
     assert_eq!(back.map(|back| back.as_ref().map(bits)), Ok(Some(bits(&coordinate))), "{codec:?} {out:02x?}");
+    out.clear();
+    coordinate.write_rounded(&mut out);
+    let Ok(Some(back)) = Codec::Native.decode_coordinate(&out) else { panic!("{out:02x?}") };
+    let numbers = |of: &WireCoordinate| of.vec.into_iter().chain([of.error, of.adjustment, of.height]);
+    let is_rounded = |(back, exact): (f64, f64)| back == f64::from(exact as f32) || back.is_nan() && exact.is_nan();
+    assert!(numbers(&back).zip(numbers(&coordinate)).all(is_rounded), "{coordinate:?} came back as {back:?}");
+    Kind::None
 }
 
 const MESSAGES_MAX: usize = 64;

@@ -94,7 +94,7 @@ fn nodes_sealed_slow_recorded_and_with_a_snapshot() {
     for (name, bytes) in corpus("node") {
         let Some((first, rest)) = bytes.split_first() else { continue };
         for setting in [0b00_1000, 0b00_1010, 0b01_1100, 0b10_1110] {
-            let bytes = [&[first & 1 | setting], rest].concat();
+            let bytes = [&[first & 0b1100_0001 | setting], rest].concat();
             attack(&format!("{name}, setting {setting:06b}"), node::run, &bytes);
         }
     }
@@ -122,7 +122,7 @@ fn the_node_corpus_means_something() {
     if files.is_empty() {
         return;
     }
-    let ends: Vec<_> = files.into_iter().filter_map(|(name, bytes)| Some((name, node::play(&bytes)?))).collect();
+    let ends: Vec<_> = files.into_iter().map(|(name, bytes)| (name, node::play(&bytes))).collect();
     let end = |wanted: &str| &ends.iter().find(|(name, _)| name == wanted).expect("the file is there").1;
     for name in ["native_dials_exchange", "native_is_dialled_exchange", "serf_dials_exchange", "serf_all_datagrams"] {
         assert!(end(name).members >= 3, "{name}");
@@ -149,6 +149,70 @@ fn the_node_corpus_means_something() {
     // on the third.
     let changes = &end("native_changes_keys").stats;
     assert_eq!((changes.queries, changes.query_responses), if cfg!(feature = "encryption") { (3, 2) } else { (3, 3) });
+}
+
+/// The other nodes of the corpus make the node under test use every mechanism of the native protocol.
+#[test]
+fn the_node_corpus_reaches_the_native_protocol() {
+    let files = corpus("node").into_iter().filter(|(name, _)| name.starts_with("others_"));
+    let ends: Vec<_> = files.map(|(_, bytes)| node::play(&bytes).stats).collect();
+    macro_rules! reached {
+        ($($counter:ident)*) => {
+            $(assert!(ends.is_empty() || ends.iter().any(|stats| stats.$counter > 0), stringify!($counter));)*
+        };
+    }
+    reached!(news_packets news_repeats compares_started compares_mended user_events_fetched values_received);
+    reached!(values_requests tunnels_opened tunnel_packets_received paths_blocked paths_narrow crashes_detected);
+    reached!(member_restarts member_failures member_leaves query_responses messages_direct_received messages_malformed);
+}
+
+#[test]
+fn the_node_corpus_has_every_input() {
+    use serde::Deserialize as _;
+    use serde::de::value::{Error, StrDeserializer};
+
+    use crate::node::input::Input;
+    use crate::node::trace::{Replay, Step};
+    use crate::wire::keyring::Keyring;
+
+    // The error lists all variants: "unknown variant `?`, expected one of `Datagram`, `Timeout`, …".
+    let error = format!("{}", Input::deserialize(StrDeserializer::<Error>::new("?")).unwrap_err());
+    let mut missing: Vec<_> = error.split('`').skip(3).step_by(2).collect();
+    assert!(missing.contains(&"Timeout"), "{error}");
+    let files = corpus("node");
+    for (_, bytes) in &files {
+        let trace = node::record(bytes);
+        let mut replay = Replay::new(&trace, Keyring::new(), None).unwrap().with_keys(node::keys());
+        while replay.step(|_| ()).unwrap() != Step::End {
+            if let Some((_, input)) = replay.peek() {
+                let text = format!("{input:?}");
+                missing.retain(|name| text.split(' ').next() != Some(name));
+            }
+        }
+    }
+    assert!(files.is_empty() || missing.is_empty(), "no step of the target `node` gives {missing:?}");
+}
+
+/// Reads the kinds from the source, so that a new one fails here until `round_trip` and its corpus have it.
+#[test]
+fn the_round_trip_corpus_has_every_kind() {
+    use round_trip::Kind;
+
+    // `datagram` and `stream` check the wrappers. The last is a list of `VALUES`, which `node` reads.
+    let wrappers = ["COMPOUND", "COMPRESS", "ENCRYPT", "CHECKSUM", "LABEL", "VALUES_FOUND"];
+    let reached: Vec<_> = corpus("round_trip").iter().flat_map(|(_, bytes)| round_trip::kinds(bytes)).collect();
+    let swim: fn(u8) -> Kind = Kind::Swim;
+    for (source, kind) in
+        [(include_str!("../wire/message/mod.rs"), swim), (include_str!("../wire/serf.rs"), Kind::Serf)]
+    {
+        let module = source.split_once("pub mod kind {").unwrap().1.split_once("\n}").unwrap().0;
+        let kinds =
+            module.lines().filter_map(|line| line.split_once("const ")?.1.strip_suffix(';')?.split_once(": u8 = "));
+        assert!(kinds.clone().count() > 16);
+        for (name, number) in kinds.filter(|(name, _)| !reached.is_empty() && !wrappers.contains(name)) {
+            assert!(reached.contains(&kind(number.parse().unwrap())), "`round_trip` lacks {name}");
+        }
+    }
 }
 
 fn mutate(bytes: &mut Vec<u8>, rng: &mut Rng) {

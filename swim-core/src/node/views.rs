@@ -305,6 +305,8 @@ impl Node {
         self.core.serf.queries().check(&self.core.timers);
         self.core.streams.check(&self.core.timers);
         self.core.tunnels.check(&self.core.timers);
+        self.core.fetches.check();
+        self.core.paths.check_bounds();
         for (id, record) in self.core.serf.records().iter() {
             assert!(record.status.is_some(), "{id:?} has a status");
             assert_eq!(self.core.roster.find(self.core.roster.slot(id).name.as_bytes()), Some(id));

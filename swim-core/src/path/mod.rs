@@ -317,6 +317,13 @@ impl Paths {
         }
     }
 
+    /// Panics if one of the tables has outgrown its limit.
+    pub(crate) fn check_bounds(&self) {
+        assert!(self.searches.len() <= SEARCHES_MAX, "{} searches", self.searches.len());
+        assert!(self.asked.len() <= ASKED_MAX, "{} questions", self.asked.len());
+        assert!(self.advertised.len() <= SOURCES_MAX, "{} sources", self.advertised.len());
+    }
+
     pub(crate) fn get(&self, to: SocketAddr) -> Option<&Search> {
         self.searches.get(&to)
     }

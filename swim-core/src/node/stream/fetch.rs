@@ -166,6 +166,12 @@ impl Core {
 }
 
 impl Fetches {
+    pub(crate) fn check(&self) {
+        assert!(self.open.len() <= FETCHES_MAX, "{} requests for values", self.open.len());
+        assert!(self.open.values().all(|wants| wants.len() <= WANTS_MAX), "a request for too many values");
+        assert!(self.held.len() <= HELD_MAX, "{} announcements are held", self.held.len());
+    }
+
     fn is_open(&self, owner: MemberId) -> bool {
         self.open.values().flatten().any(|(id, _)| *id == owner)
     }

@@ -154,6 +154,7 @@ impl Tunnels {
         assert_eq!(self.queued, self.open.values().map(|tunnel| tunnel.queue.len()).sum::<usize>());
         assert!(self.usable.len() <= USABLE_MAX && self.open.len() <= OPEN_MAX, "{} tunnels", self.open.len());
         assert!(self.usable.values().all(|id| self.open.contains_key(id)), "a usable tunnel is open");
+        assert!(self.unavailable.len() <= UNAVAILABLE_MAX, "{} peers are avoided", self.unavailable.len());
         assert!(self.open.keys().all(|id| timers.deadline(Timer::Stream(*id)).is_some()), "every tunnel has its timer");
     }
 }

@@ -1,0 +1,184 @@
+//! One node of a run, and the application that gives it commands.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use super::setting::{MEMBERS_MAX, key, peer};
+use crate::fuzzing::bytes::Bytes;
+use crate::ids::{CommandId, KeyringChange, QueryId};
+use crate::node::trace::Traced;
+use crate::serf::direct::Delivery;
+use crate::serf::member::Status;
+use crate::serf::query::Query;
+use crate::serf::snapshot::Record;
+use crate::serf::tags::Tags;
+use crate::serf::user_event::UserEvent;
+use crate::{Config, Event, Instant};
+
+pub(super) struct Host {
+    pub(super) node: Traced<Option<Vec<u8>>>,
+    pub(super) is_running: bool,
+    /// Queries reported to the application and not yet answered, oldest first.
+    queries: VecDeque<QueryId>,
+    last_query: CommandId,
+    leave_asked: bool,
+    /// The local incarnation and the three Lamport clocks at the last check. They must never decrease.
+    before: (u32, [u64; 3]),
+}
+
+impl Host {
+    pub(super) fn new(config: Config, seed: u8, now: Instant, is_recorded: bool) -> Self {
+        let node = Traced::new(config, [seed; 32], now, is_recorded.then(Vec::new)).expect("every setting is valid");
+        let (queries, before) = Default::default();
+        Self { node, is_running: true, queries, last_query: CommandId(0), leave_asked: false, before }
+    }
+
+    /// Takes a step that is a command, and ignores any other. Commands may be refused, so their errors are ignored.
+    pub(super) fn command(&mut self, now: Instant, what: u8, which: u8, input: &mut Bytes<'_>) {
+        match what {
+            7 => self.operate(now, which, input),
+            12 => _ = self.node.join(now, &[peer(which)], which & 1 == 0),
+            13 => {
+                let tags: Tags = core::str::from_utf8(input.short()).iter().map(|value| ("tag", *value)).collect();
+                let _ = self.node.set_tags(now, &tags);
+            }
+            14 => _ = self.node.ping(now, input.short()),
+            15 => self.say(now, which, input),
+            _ => {}
+        }
+    }
+
+    pub(super) fn take_event(&mut self) -> bool {
+        let event = self.node.poll_event();
+        if let Some(Event::Query { id, .. }) = event {
+            self.queries.push_back(id);
+        }
+        event.is_some()
+    }
+
+    /// Checks the invariants that must hold whatever the network sends.
+    pub(super) fn check(&mut self) {
+        let node = self.node.node();
+        if !self.leave_asked {
+            let local = node.local();
+            assert_eq!(local.status(), Status::Alive, "somebody talked the local member out of being alive");
+        }
+        node.check();
+        let summary = node.summary();
+        let (members, updates) = (node.members().count(), summary.update_queue);
+        assert!(members <= MEMBERS_MAX, "{members} members, {MEMBERS_MAX} are allowed");
+        assert!(updates <= MEMBERS_MAX, "{updates} updates wait, {MEMBERS_MAX} members are allowed");
+        let times = [summary.member_time.0, summary.event_time.0, summary.query_time.0];
+        let (incarnation, before) = (node.local().incarnation().0, self.before);
+        assert!(incarnation >= before.0, "the incarnation was {}, and is {incarnation}", before.0);
+        for (before, time) in before.1.iter().zip(times) {
+            assert!(time >= *before, "a clock showed {before}, and shows {time}");
+        }
+        self.before = (incarnation, times);
+    }
+
+    pub(super) fn address(&self) -> SocketAddr {
+        self.node.node().local().address()
+    }
+
+    fn operate(&mut self, now: Instant, which: u8, input: &mut Bytes<'_>) {
+        match which % 8 {
+            0 => _ = self.node.join_seeds(now, &[peer(input.u8()), peer(input.u8())], which >= 8),
+            1 => _ = self.node.check_path(now, input.short()),
+            2 => _ = self.node.set_advertise(now, peer(input.u8())),
+            3 => self.node.track_answers(now, self.last_query),
+            4 => self.node.hold_handed_off(now, which < 8),
+            5 => {
+                let (key, len) = (input.text(), input.u8());
+                let _ = self.node.set_value(now, key, &alloc::vec![len; 32 * usize::from(len)], None);
+            }
+            6 => {
+                for number in 0..input.u8() % 64 {
+                    let event = UserEvent { name: b"burst", payload: Some(&[number; 200]), coalesce: false };
+                    let _ = self.node.user_event(now, event);
+                }
+            }
+            _ if which < 8 => self.node.drain(now),
+            _ => {
+                self.leave_asked = true;
+                self.node.announce_leave(now);
+            }
+        }
+    }
+
+    fn say(&mut self, now: Instant, which: u8, input: &mut Bytes<'_>) {
+        match which {
+            0 => {
+                let (name, payload) = (input.short(), input.short());
+                let coalesce = name.len() % 2 == 1;
+                let _ = self.node.user_event(now, UserEvent { name, payload: Some(payload), coalesce });
+            }
+            1 => {
+                let (name, payload, how) = (input.short(), input.short(), input.u8());
+                let only = if how & 8 == 0 { None } else { Some(input.short()) };
+                let tag = (how & 16 != 0).then(|| ("tag", input.text()));
+                let query = Query {
+                    name,
+                    payload: Some(payload),
+                    filter_nodes: only.as_slice(),
+                    filter_tags: tag.as_slice(),
+                    request_ack: how & 1 != 0,
+                    relay_factor: how >> 1 & 3,
+                    ..Query::default()
+                };
+                self.last_query = self.node.query(now, query).unwrap_or(self.last_query);
+            }
+            2 => {
+                let payload = input.short();
+                if let Some(to) = self.queries.pop_front() {
+                    let _ = self.node.respond(now, to, payload);
+                }
+            }
+            3 => {
+                let name = input.short();
+                self.node.force_leave(now, name, input.flag());
+            }
+            4 => drop(self.node.install_key(now, key(input.u8()).as_bytes())),
+            5 => drop(self.node.use_key(now, key(input.u8()).as_bytes())),
+            6 => drop(self.node.remove_key(now, key(input.u8()).as_bytes())),
+            7 => drop(self.node.list_keys(now)),
+            8 => {
+                let lines = input.short().split(|byte| *byte == b'\n');
+                let records: Vec<_> = lines.filter_map(|line| Record::parse_line(line).ok()?).collect();
+                self.node.restore(now, &records);
+            }
+            9 => {
+                for _ in 0..16 {
+                    self.take_event();
+                }
+            }
+            12 => {
+                let (change, why) = (KeyringChange(input.u8().into()), input.short());
+                let why = core::str::from_utf8(why).unwrap_or("?");
+                self.node.keyring_stored(now, change, if why.is_empty() { Ok(()) } else { Err(why) });
+            }
+            10 => self.node.set_seeds(now, &[peer(0), peer(1)]),
+            11 => {
+                let value = input.short();
+                let key = if value.len() < 16 { "short" } else { "long" };
+                let lifetime = (value.len() % 4 == 1).then_some(Duration::from_millis(100));
+                let _ = match value {
+                    [] => self.node.remove_value(now, key),
+                    _ => self.node.set_value(now, key, value, lifetime),
+                };
+            }
+            13 | 14 => {
+                let said = input.short();
+                let by = if which == 13 { Delivery::Datagram } else { Delivery::Stream };
+                let _ = self.node.send(now, said, said, by);
+            }
+            // Few values of a step's first byte make the node leave, because it does little afterwards.
+            _ => {
+                self.leave_asked = true;
+                self.node.leave(now);
+            }
+        }
+    }
+}
