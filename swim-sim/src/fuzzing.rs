@@ -4,7 +4,7 @@
 use core::time::Duration;
 
 use crate::network::Latency;
-use crate::plan::{Act, Failure, Memory, Plan, Preset, Setting, Step};
+use crate::plan::{Act, Failure, Memory, NetworkPlan, Outcome, Plan, Preset, Setting, Step};
 use crate::world::First;
 
 /// The body of a fuzz target. It tests a property of the code with the given input, and panics if the property does not
@@ -19,7 +19,7 @@ pub const TARGETS: &[(&str, Body)] = &[("cluster", cluster)];
 /// throughout.
 ///
 /// ```text
-/// input:    nodes(u8) setting(u8) latency(u8) seed(u16, little endian) step*
+/// input:    nodes(u8) setting(u8) latency(u8) seed(u16, little endian) [network] step*
 /// step:     what(u8) when(u8) how long(u8) who(u8) how(u8)
 ///
 /// nodes:    the number of nodes is 2 + nodes % 4
@@ -28,8 +28,10 @@ pub const TARGETS: &[(&str, Body)] = &[("cluster", cluster)];
 ///           bit 2: the first three nodes are seed nodes of the others
 ///           bit 3: some nodes have other versions and settings than the rest
 ///           bit 4: Preset::Local
+///           bit 5: the network has faults, too; there are at least three nodes
 ///           bit 7: the plan is run twice
 /// latency:  latency % 4 selects it: 0 the default, 1 exactly 1 ms, 2 from 10 to 60 ms, 3 about 5 ms
+/// network:  32 bytes, only with bit 5: the choices that a seed makes in `NetworkPlan::generate_for`, one byte each
 /// what:     the kind of fault
 /// when:     time since the beginning of the previous step, in half seconds
 /// how long: the fault lasts 50 ms × (2^a + b), where a is the low three bits, and b the high five
@@ -48,21 +50,35 @@ pub const TARGETS: &[(&str, Body)] = &[("cluster", cluster)];
 /// swim_sim::fuzzing::cluster(b"\x01\x04\x00\x07\x00\x00\x04\x00\x01\x00\x01\x60\x00\x01\x04");
 /// ```
 pub fn cluster(bytes: &[u8]) {
-    let plan = plan(bytes);
-    let outcome = if bytes.get(1).is_some_and(|setting| setting & 0x80 != 0) { plan.run_twice() } else { plan.run() };
-    match outcome {
-        Ok(_) => {}
-        Err(Failure::Rule(violation)) => panic!("{violation}\n{}", plan.to_json()),
-        Err(Failure::Plan(error)) => panic!("no plan: {error}\n{}", plan.to_json()),
+    let (plan, network) = plan(bytes);
+    let is_twice = bytes.get(1).is_some_and(|setting| setting & 0x80 != 0);
+    if let Some(choices) = network {
+        let mut choices = choices.into_iter().map(u64::from);
+        let mut below = |bound: u64| choices.next().unwrap_or(0) * (bound / 256).max(1) % bound;
+        let plan = NetworkPlan::draw(plan, &mut below);
+        judge(if is_twice { plan.run_twice() } else { plan.run() }, || plan.to_json());
+    } else {
+        judge(if is_twice { plan.run_twice() } else { plan.run() }, || plan.to_json());
     }
 }
 
-fn plan(bytes: &[u8]) -> Plan {
+fn judge(outcome: Result<Outcome, Failure>, json: impl FnOnce() -> String) {
+    match outcome {
+        Ok(_) => {}
+        Err(Failure::Rule(violation)) => panic!("{violation}\n{}", json()),
+        Err(Failure::Plan(error)) => panic!("no plan: {error}\n{}", json()),
+    }
+}
+
+/// The plan, and the choices for the faults of its network.
+fn plan(bytes: &[u8]) -> (Plan, Option<[u8; 32]>) {
     let mut input = Bytes(bytes);
     let nodes = 2 + u32::from(input.u8() % 4);
     let (flags, latency) = (input.u8(), input.u8());
     let seed = u64::from(input.u8()) | u64::from(input.u8()) << 8;
     let has = |bit: u8| flags & 1 << bit != 0;
+    let network = has(5).then(|| [(); 32].map(|()| input.u8()));
+    let nodes = if has(5) { nodes.max(3) } else { nodes };
     let ms = Duration::from_millis;
     let preset = if has(4) { Preset::Local } else { Preset::Lan };
     let latency = match latency % 4 {
@@ -83,7 +99,7 @@ fn plan(bytes: &[u8]) -> Plan {
         let (what, lasts) = act(what, lasts, [node(who & 0x0f), node(who >> 4)], how, nodes, setting.sealed);
         steps.push(Step { at, lasts, what });
     }
-    Plan { seed, nodes, setting, steps, seconds: 0 }
+    (Plan { seed, nodes, setting, steps, seconds: 0 }, network)
 }
 
 /// The fault and its duration in milliseconds, which is 0 for instantaneous faults, such as a crash.
@@ -127,7 +143,8 @@ fn act(what: u8, lasts: u64, [node, other]: [u32; 2], how: u8, nodes: u32, seale
         19 => once(Act::UserEvent { node, bytes: usize::from(how) }),
         20 => once(Act::Query { node }),
         21 if how & 1 == 0 => once(Act::SetTag { node, value: number as u32 }),
-        21 => once(Act::SetValue { node, key: u32::from(how % 4), bytes: number as usize % 2000 }),
+        // From 0 bytes, which removes the value, to many times as much as fits into a datagram.
+        21 => once(Act::SetValue { node, key: u32::from(how >> 1 & 3), bytes: usize::from(how >> 3).pow(2) * 16 }),
         22 if how & 2 == 0 => once(Act::Send { node, to: other, by_stream: how & 1 == 1 }),
         22 => once(Act::Join { node, via: other }),
         _ if how & 1 == 0 => once(Act::Leave { node }),
@@ -216,7 +233,7 @@ mod tests {
         for _ in 0..10_000 {
             let len = rng.below(100);
             let bytes: Vec<u8> = (0..len).map(|_| rng.below(256) as u8).collect();
-            assert_eq!(plan(&bytes).check(), Ok(()), "{}", bytes.escape_ascii());
+            assert_eq!(plan(&bytes).0.check(), Ok(()), "{}", bytes.escape_ascii());
         }
     }
 

@@ -17,21 +17,25 @@ impl NetworkPlan {
     /// A quarter of the plans add one to three faults of the network to the seed's ordinary plan. The others use the
     /// native wire format and keep only the commands and crashes of that plan, so that more rules apply.
     pub fn generate_for(seed: u64, nodes: u32) -> Self {
-        let mut plan = Plan::generate_for(seed, nodes);
         let mut rng = Rng::new(seed ^ DOMAIN);
-        if rng.below(4) > 0 {
+        Self::draw(Plan::generate_for(seed, nodes), &mut |bound| rng.below(bound))
+    }
+
+    /// Adds faults of the network to `plan`. Each call of `below` makes a choice: a number below its argument.
+    pub(crate) fn draw(mut plan: Plan, below: &mut dyn FnMut(u64) -> u64) -> Self {
+        if below(4) > 0 {
             (plan.setting.serf_wire, plan.setting.mixed) = (false, false);
             let is_kept =
                 |act: &Act| matches!(act, Act::Crash { .. }) || !(act.harms() || matches!(act, Act::Tenant { .. }));
             plan.steps.retain(|step| is_kept(&step.what));
         }
         let slowness = if plan.setting.preset == Preset::Wan { 5 } else { 1 };
-        let mut draw = Draw { rng, nodes, steps: Vec::new() };
-        for _ in 0..=draw.rng.below(3) {
-            let (at, lasts) = (draw.rng.below(120_000), slowness * (20_000 + draw.rng.below(100_000)));
+        let mut draw = Draw { below, nodes: plan.nodes, steps: Vec::new() };
+        for _ in 0..=draw.below(3) {
+            let (at, lasts) = (draw.below(120_000), slowness * (20_000 + draw.below(100_000)));
             draw.fault(at, lasts);
         }
-        if draw.rng.below(3) == 0 {
+        if draw.below(3) == 0 {
             draw.interference();
         }
         if plan.setting.serf_wire {
@@ -43,56 +47,61 @@ impl NetworkPlan {
     }
 }
 
-struct Draw {
-    rng: Rng,
+struct Draw<'a> {
+    below: &'a mut dyn FnMut(u64) -> u64,
     nodes: u32,
     steps: Vec<NetworkStep>,
 }
 
-impl Draw {
+impl Draw<'_> {
+    fn below(&mut self, bound: u64) -> u64 {
+        (self.below)(bound)
+    }
+
     fn fault(&mut self, at: u64, lasts: u64) {
         let (on, node) = (self.scope(), self.node());
-        let what = match self.rng.below(16) {
+        let what = match self.below(16) {
             0..4 => NetworkAct::UdpBlocked { on },
             4 => {
                 self.steps.push(NetworkStep { at, lasts, what: NetworkAct::Sidecars });
                 NetworkAct::UdpBlocked { on: Scope::All }
             }
-            5..8 => NetworkAct::Mtu { on, bytes: [576, 1000, 1200, 1280][self.rng.below(4) as usize] },
+            5..8 => NetworkAct::Mtu { on, bytes: [576, 1000, 1200, 1280][self.below(4) as usize] },
             8 | 9 => NetworkAct::TcpBlocked { on },
             10 | 11 => NetworkAct::OtherSource { node },
             12 => NetworkAct::BehindNat { node },
             13 | 14 => {
-                let on = if self.rng.below(2) == 0 { Scope::OutOf(node) } else { Scope::Towards(node) };
-                NetworkAct::PacketRate { on, per_second: 25 << self.rng.below(3) }
+                let on = if self.below(2) == 0 { Scope::OutOf(node) } else { Scope::Towards(node) };
+                NetworkAct::PacketRate { on, per_second: 25 << self.below(3) }
             }
             _ => {
-                let group = (1..=self.nodes).filter(|_| self.rng.below(2) == 0).collect();
-                let rate = 16_000 << self.rng.below(4);
+                let group = (1..=self.nodes).filter(|_| self.below(2) == 0).collect();
+                let rate = 16_000 << self.below(4);
                 NetworkAct::Border { group, rate, queue: (rate / 10).max(3000) }
             }
         };
         let is_limit = matches!(what, NetworkAct::PacketRate { .. } | NetworkAct::Border { .. });
         self.steps.push(NetworkStep { at, lasts, what });
-        if is_limit || self.rng.below(3) == 0 {
-            let node = if self.rng.below(2) == 0 { node } else { self.node() };
-            let what = NetworkAct::Flood { node, per_second: 10 << self.rng.below(4) };
-            self.steps.push(NetworkStep { at: at + self.rng.below(5000), lasts: 2000 + self.rng.below(13_000), what });
+        if is_limit || self.below(3) == 0 {
+            let node = if self.below(2) == 0 { node } else { self.node() };
+            let what = NetworkAct::Flood { node, per_second: 10 << self.below(4) };
+            let (at, lasts) = (at + self.below(5000), 2000 + self.below(13_000));
+            self.steps.push(NetworkStep { at, lasts, what });
         }
     }
 
     /// What looks like a crash on a connection.
     fn interference(&mut self) {
-        let (at, lasts, node) = (self.rng.below(120_000), 100 + self.rng.below(20_000), self.node());
-        if self.rng.below(2) == 0 {
+        let (at, lasts, node) = (self.below(120_000), 100 + self.below(20_000), self.node());
+        if self.below(2) == 0 {
             self.steps.push(NetworkStep { at, lasts, what: NetworkAct::TcpRejected { on: Scope::Towards(node) } });
         }
-        let how = [Interruption::Reset, Interruption::Close, Interruption::Forget][self.rng.below(3) as usize];
+        let how = [Interruption::Reset, Interruption::Close, Interruption::Forget][self.below(3) as usize];
         self.steps.push(NetworkStep { at, lasts, what: NetworkAct::Interrupt { node, how } });
     }
 
     fn scope(&mut self) -> Scope {
-        match self.rng.below(7) {
+        match self.below(7) {
             0..3 => Scope::All,
             3 => Scope::Node(self.node()),
             4 => Scope::OutOf(self.node()),
@@ -102,7 +111,7 @@ impl Draw {
     }
 
     fn node(&mut self) -> u32 {
-        1 + self.rng.below(self.nodes.into()) as u32
+        1 + self.below(self.nodes.into()) as u32
     }
 }
 
