@@ -395,7 +395,7 @@ pub(crate) async fn look_up<R: Runtime>(
 
 /// Splits `[name/]host[:port]` into the host and the port, as memberlist does (`memberlist.go`, resolveAddr; `util.go`,
 /// hasPort). The name is ignored, because members are joined by address.
-fn parse(text: &str, default_port: u16) -> Result<(&str, u16), &'static str> {
+pub(crate) fn parse(text: &str, default_port: u16) -> Result<(&str, u16), &'static str> {
     let rest = match text.split_once('/') {
         Some(("", _)) => return Err("empty node name before the slash"),
         Some((_, rest)) => rest,

@@ -34,7 +34,11 @@ pub(crate) fn read(path: &Path) -> io::Result<Option<Keyring>> {
     if File::open(path)?.take(LEN_MAX as u64 + 1).read_to_end(&mut bytes)? > LEN_MAX {
         return Err(invalid(format!("not a keyring: longer than {LEN_MAX} bytes")));
     }
-    let json = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+    decode(&bytes).map(Some)
+}
+
+pub(crate) fn decode(bytes: &[u8]) -> io::Result<Keyring> {
+    let json = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
     let texts: Vec<String> = serde_json::from_slice(json).map_err(|error| {
         invalid(format!(
             "not a keyring: expected a JSON list of keys at line {} column {}",
@@ -48,7 +52,7 @@ pub(crate) fn read(path: &Path) -> io::Result<Option<Keyring>> {
         let key = text.key().ok_or_else(|| invalid(format!("key {number} is not 16, 24 or 32 bytes in base64")))?;
         keyring.add(key).map_err(|error| invalid(format!("key {number}: {error}")))?;
     }
-    if keyring.is_empty() { Err(invalid("it contains no keys")) } else { Ok(Some(keyring)) }
+    if keyring.is_empty() { Err(invalid("it contains no keys")) } else { Ok(keyring) }
 }
 
 /// Replaces the file atomically with one that only its owner can read. Fails if another kind of file is there.

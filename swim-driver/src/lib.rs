@@ -110,6 +110,8 @@ mod drive;
 mod election;
 mod errors;
 mod events;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
 mod host_address;
 mod join;
 mod keyring_file;

@@ -5,7 +5,7 @@
 //! The node decides what the file contains ([`swim_core::serf::snapshot`]). This module decides when the bytes reach
 //! the disk, and handles errors, which are logged and never stop the node.
 
-mod recognition;
+pub(crate) mod recognition;
 
 use core::time::Duration;
 use std::fs::{self, File, OpenOptions};
@@ -448,7 +448,7 @@ fn compaction_path(path: &Path) -> PathBuf {
     if is_taken { suffixed(path, "swim-compact") } else { usual }
 }
 
-fn parse(text: &[u8]) -> Vec<Record<'static>> {
+pub(crate) fn parse(text: &[u8]) -> Vec<Record<'static>> {
     let (mut records, mut bad) = (Vec::new(), 0);
     for line in text.split(|byte| *byte == b'\n') {
         match Record::parse_line(line) {

@@ -30,7 +30,7 @@ mod rtt;
 mod set;
 mod tags;
 #[cfg(feature = "tls")]
-mod tls;
+pub(crate) mod tls;
 #[cfg(feature = "top")]
 mod top;
 mod version;

@@ -53,7 +53,7 @@ impl fmt::Display for List {
     }
 }
 
-fn parse(text: &[u8]) -> Result<String, String> {
+pub(crate) fn parse(text: &[u8]) -> Result<String, String> {
     let text = String::from_utf8_lossy(text);
     let mut addresses = Vec::new();
     for (n, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {

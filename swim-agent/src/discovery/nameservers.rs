@@ -11,7 +11,7 @@ use crate::platform;
 /// The nameservers to query, and how to complete names that are not fully qualified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Nameservers {
-    pub(super) servers: Vec<SocketAddr>,
+    pub(crate) servers: Vec<SocketAddr>,
     /// The search domains, which are appended to names.
     pub(super) search: Vec<String>,
     /// The setting `ndots`. Names with fewer dots than this are first tried in the search domains, and then as they
@@ -20,9 +20,9 @@ pub(crate) struct Nameservers {
     /// Whether to use only TCP (`use-vc`).
     pub(super) only_tcp: bool,
     /// Time limit for one reply, over UDP or TCP.
-    pub(super) patience: Duration,
+    pub(crate) patience: Duration,
     /// How many times each nameserver is tried.
-    pub(super) attempts: usize,
+    pub(crate) attempts: usize,
 }
 
 impl Default for Nameservers {
@@ -51,7 +51,7 @@ impl Nameservers {
     /// Reads the text of `resolv.conf`. `host` is the name of this host, whose domain is the default search domain.
     /// `domains` and `options` come from the environment: `domains` replaces the search domains of the file, and each
     /// option in `options` overrides only the same option of the file. Like other resolvers, skips what it cannot read.
-    fn configured(text: &[u8], host: &str, domains: Option<&str>, options: Option<&str>) -> Self {
+    pub(crate) fn configured(text: &[u8], host: &str, domains: Option<&str>, options: Option<&str>) -> Self {
         let mut this = Self::default();
         this.search.extend(host.split_once('.').map(|(_, domain)| domain.to_owned()));
         for line in text.split(|byte| *byte == b'\n') {
@@ -89,7 +89,7 @@ impl Nameservers {
     }
 
     /// The full names that `name` may stand for, in the order in which they are tried.
-    pub(super) fn candidates(&self, name: &str) -> Vec<String> {
+    pub(crate) fn candidates(&self, name: &str) -> Vec<String> {
         if let Some(full) = name.strip_suffix('.') {
             return vec![full.to_owned()];
         }

@@ -1,11 +1,11 @@
-use core::net::Ipv4Addr;
+use core::net::{IpAddr, Ipv4Addr};
 use core::str;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use swim_tokio::Options;
-use swim_tokio::swim_core::{Instant, Node};
+use swim_tokio::swim_core::{Instant, Network, Node};
 
 use crate::agent::plan::{configure, correct};
 use crate::config::duration::parse_duration;
@@ -16,7 +16,7 @@ use crate::events::handlers::Handler;
 use crate::log::{Format, Level};
 
 /// Parses the input as a configuration file, and as each kind of text that such a file may contain: a duration, a key,
-/// a tag and an event filter.
+/// a tag, an event filter, a handler and a network.
 ///
 /// # Panics
 ///
@@ -40,6 +40,7 @@ pub fn config(bytes: &[u8]) {
         merged.start_join.clear();
         merged.retry_join.clear();
         merged.dns_servers.clear();
+        merged.allowed_networks.clear();
     }
     assert_eq!(once, twice, "merged twice");
     if let Some(louder) = in_capitals(bytes) {
@@ -83,4 +84,11 @@ fn texts(text: &str) {
         assert!(!key.is_empty() && format!("{key}={value}") == text, "{text:?}");
     }
     let _ = Filter::parse_list(text);
+    for Handler { script, .. } in Handler::parse(text).unwrap_or_default() {
+        assert!(text == script || text.ends_with(&format!("={script}")), "{script:?} of {text:?}");
+    }
+    if let Ok(network) = text.parse::<Network>() {
+        let address: IpAddr = text.split('/').next().and_then(|ip| ip.parse().ok()).expect("it begins with an address");
+        assert!(network.contains(address) || address != address.to_canonical(), "{text:?}");
+    }
 }

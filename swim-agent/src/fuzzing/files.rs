@@ -1,33 +1,72 @@
+use core::str;
+use core::time::Duration;
 use std::collections::BTreeMap;
 
+use swim_driver::fuzzing as driver;
 use swim_tokio::swim_core::serf::tags::Tags;
 
+use crate::discovery::list;
+use crate::discovery::nameservers::{Nameservers, SERVERS_MAX};
 use crate::handle::files::{keyring_text, parse_keyring, parse_tags, tags_text};
 use crate::handle::values;
 
-/// If the first byte of the input is even, parses the rest as a tags file and as a values file, otherwise as a
-/// keyring file.
+/// Parses a small file of the agent or of the driver. The first byte, modulo 6, selects what the rest is: tags or
+/// values, a keyring, a list of seeds, `resolv.conf`, the driver's options as JSON, or a snapshot.
 ///
 /// # Panics
 ///
-/// If the decoded contents change when they are encoded and decoded again.
+/// If the decoded contents change when they are encoded and decoded again; if the agent and the driver find different
+/// keys in a keyring; if a limit is exceeded; and as the functions of [`swim_driver::fuzzing`].
 pub fn files(bytes: &[u8]) {
     let Some((first, text)) = bytes.split_first() else { return };
-    if first & 1 == 0 {
-        if let Ok(kept) = values::decode(text) {
-            assert_eq!(values::decode(&values::encode(&kept).expect("keys are text")), Ok(kept));
-        }
-        let Ok(read) = parse_tags(text) else { return };
-        let tags: Tags = read.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-        let written = tags_text(&tags).expect("tags are text");
-        let again: BTreeMap<String, String> = parse_tags(&written).expect("it has just been written");
-        assert_eq!(again, read);
-    } else {
-        let Ok(ring) = parse_keyring(text) else { return };
-        assert!(!ring.is_empty(), "a keyring without keys");
-        let written = keyring_text(&ring).expect("keys are text");
-        let again = parse_keyring(&written).expect("it has just been written");
-        // Use `assert!`, because `assert_eq!` would print the keys.
-        assert!(again.keys().eq(ring.keys()), "other keys, or in another order");
+    match first % 6 {
+        0 => tags_and_values(text),
+        1 => keyring(text),
+        2 => seeds(text),
+        3 => resolver(text),
+        4 => driver::options(text),
+        _ => driver::snapshot(text),
     }
+}
+
+fn tags_and_values(text: &[u8]) {
+    if let Ok(kept) = values::decode(text) {
+        assert_eq!(values::decode(&values::encode(&kept).expect("keys are text")), Ok(kept));
+    }
+    let Ok(read) = parse_tags(text) else { return };
+    let tags: Tags = read.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+    let written = tags_text(&tags).expect("tags are text");
+    let again: BTreeMap<String, String> = parse_tags(&written).expect("it has just been written");
+    assert_eq!(again, read);
+}
+
+fn keyring(text: &[u8]) {
+    let of_driver = driver::keyring(text);
+    let Ok(ring) = parse_keyring(text) else { return };
+    assert!(!ring.is_empty(), "a keyring without keys");
+    let written = keyring_text(&ring).expect("keys are text");
+    let again =
+        [parse_keyring(&written).ok(), driver::keyring(&written)].map(|ring| ring.expect("it was just written"));
+    // Use `assert!`, because `assert_eq!` would print the keys.
+    assert!(again.iter().chain(&of_driver).all(|other| other.keys().eq(ring.keys())), "other keys, or another order");
+}
+
+fn seeds(text: &[u8]) {
+    str::from_utf8(text).into_iter().for_each(driver::seed);
+    let Ok(seeds) = list::parse(text) else { return };
+    assert!(seeds.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/'), "{seeds:?}");
+    seeds.split(',').for_each(driver::seed);
+    assert_eq!(list::parse(seeds.as_bytes()), Ok(seeds));
+}
+
+fn resolver(text: &[u8]) {
+    if text.contains(&b'%') {
+        return; // The system's resolver would be asked for the name of an interface.
+    }
+    let found = Nameservers::configured(text, "host.example", None, None);
+    assert!((1..=SERVERS_MAX).contains(&found.servers.len()), "{found:?}");
+    let wait = found.patience * found.attempts as u32;
+    assert!((Duration::from_secs(1)..=Duration::from_secs(150)).contains(&wait), "{found:?}");
+    let names = found.candidates("seed");
+    assert!(names.iter().any(|name| name == "seed") && names.iter().all(|name| name.starts_with("seed")), "{names:?}");
 }

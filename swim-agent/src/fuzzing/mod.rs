@@ -1,9 +1,10 @@
 //! The functions that the agent's fuzz targets run. They are part of the crate so that ordinary tests compile them and
 //! run them on their corpus.
 //!
-//! `msgpack.rs` decodes the values of an RPC connection, and `rpc.rs` runs a whole RPC session with an agent. `http.rs`
-//! sends requests for metrics and members. `config.rs` parses configuration files, `files.rs` parses tags files and
-//! keyring files, and `discovery.rs` parses replies of nameservers and mDNS messages.
+//! `msgpack.rs` decodes the values of an RPC connection, also as a client, and `rpc.rs` runs a whole RPC session with
+//! an agent. `http.rs` sends requests for metrics and members. `config.rs` parses configuration files, `tls.rs` the
+//! files of TLS, `files.rs` all other files, and `discovery.rs` replies of nameservers and mDNS messages. What needs
+//! private items of the driver is in `swim_driver::fuzzing`.
 
 mod config;
 mod discovery;
@@ -11,6 +12,8 @@ mod files;
 mod http;
 mod msgpack;
 mod rpc;
+#[cfg(feature = "tls")]
+mod tls;
 
 #[cfg(test)]
 mod tests;
@@ -21,6 +24,9 @@ pub use files::files;
 pub use http::http;
 pub use msgpack::msgpack;
 pub use rpc::rpc;
+pub use swim_driver::fuzzing::election;
+#[cfg(feature = "tls")]
+pub use tls::tls;
 
 /// The function that a fuzz target runs on each input. See [`TARGETS`].
 pub type Body = fn(&[u8]);
@@ -30,8 +36,11 @@ pub type Body = fn(&[u8]);
 pub const TARGETS: &[(&str, Body)] = &[
     ("config", config),
     ("discovery", discovery),
+    ("election", election),
     ("files", files),
     ("http", http),
     ("msgpack", msgpack),
     ("rpc", rpc),
+    #[cfg(feature = "tls")]
+    ("tls", tls),
 ];

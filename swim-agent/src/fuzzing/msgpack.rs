@@ -1,8 +1,13 @@
-use crate::rpc::messages::{KeyReply, Member, RequestHeader, ResponseHeader};
+use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
+
+use crate::rpc::client::{Client, ClientError, Question};
+use crate::rpc::messages::{Event, KeyReply, Member, RequestHeader, ResponseHeader};
 use crate::rpc::msgpack::{Framer, Malformed, Value};
 
 /// Parses the input as the values that arrive on an RPC connection. The first byte sets the size of the pieces in which
-/// they arrive.
+/// they arrive. Modulo 8, it also selects a command to which a client takes them as the answer: `members-filtered`,
+/// `stats`, `get-values`, `check-paths`, `list-keys`, `get-coordinate`, `query` or `stream`.
 ///
 /// # Panics
 ///
@@ -11,6 +16,7 @@ use crate::rpc::msgpack::{Framer, Malformed, Value};
 pub fn msgpack(bytes: &[u8]) {
     let Some((cut, mut rest)) = bytes.split_first() else { return };
     let step = 1 + usize::from(*cut);
+    assert_eq!(ask(*cut, rest, step), ask(*cut, rest, usize::MAX), "of {rest:02x?}");
     let mut framer = Framer::new(LEN_MAX);
     while !rest.is_empty() {
         let whole = framer.advance(rest);
@@ -24,6 +30,50 @@ pub fn msgpack(bytes: &[u8]) {
             // The framer does not check how deeply values are nested, so decoding may still fail with this error.
             Err(error) => assert_eq!(error, Malformed::TooDeep, "framed as {frame:02x?}"),
         }
+    }
+}
+
+/// What a client makes of `answer`, which arrives in pieces of `step` bytes.
+fn ask(command: u8, answer: &[u8], step: usize) -> Result<String, ClientError> {
+    let mut client = Client::new(Answering { answer, step });
+    Ok(match command % 8 {
+        0 => format!("{:?}", client.members_filtered(&BTreeMap::new(), "", "")?),
+        1 => format!("{:?}", client.stats()?),
+        2 => format!("{:?}", client.values("")?),
+        3 => format!("{:?}", client.check_paths([].iter())?),
+        4 => format!("{:?}", client.keys("list-keys", None)?),
+        5 => format!("{:?}", client.coordinate("")?),
+        6 => {
+            client.query(&Question::default())?;
+            format!("{:?}", Vec::from_iter(core::iter::from_fn(|| client.progress().ok())))
+        }
+        _ => {
+            client.stream("*")?;
+            format!("{:?}", Vec::from_iter(core::iter::from_fn(|| Some(Event::decode(client.record().ok()?.1)))))
+        }
+    })
+}
+
+/// A connection to an agent that ignores what it gets.
+struct Answering<'a> {
+    answer: &'a [u8],
+    step: usize,
+}
+
+impl Read for Answering<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let len = buffer.len().min(self.step);
+        self.answer.read(&mut buffer[..len])
+    }
+}
+
+impl Write for Answering<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -50,6 +50,16 @@ fn corpora_and_mutations() {
     }
 }
 
+/// If the certificates of the corpus had expired, or its format had changed, the target would stop at the first check.
+#[test]
+#[cfg(feature = "tls")]
+fn the_tls_corpus_means_something() {
+    for (name, bytes) in corpus("tls") {
+        let is_good = Path::new(&name).file_name().unwrap().to_string_lossy().starts_with("good_");
+        assert_eq!(super::tls::load(&bytes), is_good, "{name}");
+    }
+}
+
 /// Runs each fuzz target for ten seconds, two of them at a time, with a seed that changes every day.
 #[test]
 #[ignore = "it takes ten seconds for two targets"]

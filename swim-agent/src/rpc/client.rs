@@ -117,7 +117,7 @@ impl<S: Stream> Client<S> {
 }
 
 impl<S: Read + Write> Client<S> {
-    fn new(stream: S) -> Self {
+    pub(crate) fn new(stream: S) -> Self {
         Self {
             stream,
             input: Vec::new(),

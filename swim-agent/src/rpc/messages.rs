@@ -247,7 +247,7 @@ impl Member {
 }
 
 /// A record of an event stream, as a client decodes it.
-#[cfg(feature = "top")]
+#[cfg(any(test, feature = "top", feature = "fuzzing"))]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
     /// A membership change. `kind` is `member-join`, `member-leave` and so on.
@@ -272,7 +272,7 @@ pub(crate) enum Event {
     },
 }
 
-#[cfg(feature = "top")]
+#[cfg(any(test, feature = "top", feature = "fuzzing"))]
 impl Event {
     pub(crate) fn decode(value: Value) -> Result<Self, DecodeError> {
         let mut fields = Fields::new(value, &["Event", "LTime", "Name", "Payload", "Coalesce", "Members"])?;

@@ -4,6 +4,8 @@
 //! compares their settings with ours. `wire.rs` encodes the messages. `task.rs` sends and receives them, and has the
 //! handle that applications use.
 
+#[cfg(feature = "fuzzing")]
+pub(crate) mod fuzzing;
 pub(crate) mod participants;
 mod rules;
 pub(crate) mod task;

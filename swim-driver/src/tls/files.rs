@@ -42,6 +42,11 @@ impl Files {
 }
 
 impl File {
+    #[cfg(all(feature = "fuzzing", feature = "tls"))]
+    pub(super) fn in_memory(what: &'static str, content: Vec<u8>) -> Self {
+        Self { what, path: "in memory".into(), content: Ok(Arc::new(content.into())) }
+    }
+
     fn read(what: &'static str, path: &Path) -> Self {
         Self { what, path: path.into(), content: read(path).map(Arc::new).map_err(|error| error.to_string()) }
     }

@@ -13,6 +13,8 @@
 mod credentials;
 mod explain;
 mod files;
+#[cfg(all(feature = "fuzzing", feature = "tls"))]
+pub(crate) mod fuzzing;
 mod handshakes;
 mod options;
 pub(crate) mod reload;

@@ -1,12 +1,4 @@
-//! A certificate authority in a directory.
-//!
-//! `index.txt` is its memory. It only grows, by one line for each step:
-//!
-//! ```text
-//! swim-tls 1 CLUSTER-NAME
-//! issued SERIAL MEMBER
-//! revoked SERIAL SECONDS-SINCE-1970
-//! ```
+//! A certificate authority in a directory. Its memory is the [`Index`].
 
 use core::fmt::Display;
 use core::time::Duration;
@@ -25,6 +17,7 @@ use swim_tokio::rustls::pki_types::pem::PemObject as _;
 use swim_tokio::rustls::pki_types::{CertificateDer, DnsName};
 use zeroize::Zeroizing;
 
+use super::index::Index;
 use crate::io_text::io_text;
 use crate::platform::NewVersion;
 use crate::whole_file;
@@ -80,28 +73,15 @@ impl Authority {
         let certificate = parameters_of_ca(&self.key)?.self_signed(&self.key).map_err(|error| error.to_string())?;
         self.write(CA_KEY, &Zeroizing::new(self.key.serialize_pem()))?;
         self.write(CA, &certificate.pem())?;
-        self.write(INDEX, &format!("swim-tls 1 {}\n", self.cluster))?;
+        self.write(INDEX, &Index::first_line(&self.cluster))?;
         self.write_list()
     }
 
     fn read_index(&mut self, cluster: Option<&str>) -> Result<(), String> {
         let path = self.directory.join(INDEX);
-        let text = read(&path)?;
-        for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').trim_end().split('\n')) {
-            let serial = |text| u128::from_str_radix(text, 16).ok();
-            let understood = match (number, line.split_whitespace().collect::<Vec<_>>().as_slice()) {
-                (1, ["swim-tls", "1", first]) => {
-                    self.cluster = cluster.unwrap_or(first).into();
-                    Some(())
-                }
-                (2.., ["issued", hex, member]) => serial(hex).map(|it| _ = self.issued.insert(it, (*member).into())),
-                (2.., ["revoked", hex, time]) => {
-                    serial(hex).zip(time.parse::<u32>().ok()).map(|(it, time)| _ = self.revoked.insert(it, time.into()))
-                }
-                _ => None,
-            };
-            understood.ok_or_else(|| about(&path, format!("line {number} is damaged")))?;
-        }
+        let index = Index::parse(&read(&path)?).map_err(|line| about(&path, format!("line {line} is damaged")))?;
+        self.cluster = cluster.map_or(index.cluster, String::from);
+        (self.issued, self.revoked) = (index.issued, index.revoked);
         Ok(())
     }
 
@@ -131,7 +111,7 @@ impl Authority {
             let certificate = parameters.signed_by(&key, &Issuer::from_params(&ca, &self.key));
             let certificate = certificate.map_err(|error| error.to_string())?;
             // The index comes first: a certificate that it lacks could not be revoked.
-            self.append(&format!("issued {serial:x} {member}\n"))?;
+            self.append(&Index::issued_line(serial, member))?;
             let [key_file, certificate_file] = files(member);
             self.write(&key_file, &Zeroizing::new(key.serialize_pem()))?;
             self.write(&certificate_file, &certificate.pem())?;
@@ -147,7 +127,7 @@ impl Authority {
         let serials = members.iter().flat_map(|member| self.serials(member));
         let serials: BTreeSet<_> = serials.filter(|serial| !self.revoked.contains_key(serial)).collect();
         let now = now().as_secs();
-        self.append(&serials.iter().map(|serial| format!("revoked {serial:x} {now}\n")).collect::<String>())?;
+        self.append(&serials.iter().map(|serial| Index::revoked_line(*serial, now)).collect::<String>())?;
         self.revoked.extend(serials.into_iter().map(|serial| (serial, now)));
         self.write_list()
     }

@@ -1,6 +1,7 @@
 //! The command `tls`.
 
 mod authority;
+pub(crate) mod index;
 
 use std::path::Path;
 use std::process::ExitCode;

@@ -1,0 +1,149 @@
+//! Fuzzes the messages and the rules of an election.
+
+use core::time::Duration;
+use std::time::Instant;
+
+use swim_core::ids::Name;
+
+use super::rules::{Election, Send};
+use super::wire::{MARK, decode, encode};
+
+/// Runs an election of three members, with a lease of 1 s, on a network that does what the input says.
+///
+/// The low three bits of a step's first byte select what happens, and the high five are its argument, n.
+///
+/// ```text
+/// 0     n² milliseconds pass
+/// 1     the same, in steps of 20 ms; after each, all messages arrive
+/// 2     the nth message that is under way arrives
+/// 3     it arrives, and remains under way
+/// 4     it is lost
+/// 5     the member n mod 3 restarts if n is below 16, and otherwise gives up its candidacy
+/// 6     only members whose bits in n are equal reach each other from now on
+/// 7     a length (u8) and that many bytes follow, which n mod 3 gets from n / 3 mod 3 after the mark of elections
+/// ```
+///
+/// # Panics
+///
+/// If a message changes when it is encoded and decoded again, or a member's next deadline is not in the future. Unless
+/// the input has made up a message: if two members lead at once, or a leader's token is not above all earlier ones.
+pub fn election(bytes: &[u8]) {
+    let mut run = Run::new();
+    let mut input = bytes.iter().copied();
+    for _ in 0..STEPS_MAX {
+        let Some(step) = input.next() else { return };
+        let n = usize::from(step >> 3);
+        match step & 7 {
+            0 => run.elapse(n * n),
+            1 => {
+                for _ in 0..=n * n / 20 {
+                    run.elapse(20);
+                    run.deliver_all();
+                }
+            }
+            what @ 2..=4 => {
+                let Some(at) = n.checked_rem(run.letters.len()) else { continue };
+                let letter = if what == 3 { run.letters[at].clone() } else { run.letters.remove(at) };
+                if what != 4 {
+                    run.deliver(&letter);
+                }
+            }
+            5 if n < 16 => run.restart(n % 3),
+            5 => run.call(n % 3, |election, now, _, send| election.give_up(now, send)),
+            6 => run.sides = n,
+            _ => {
+                let len = input.next().unwrap_or(0);
+                let payload = MARK.into_iter().chain(input.by_ref().take(len.into())).collect();
+                run.has_forged = true;
+                run.deliver(&Letter { from: n / 3 % 3, to: n % 3, payload });
+            }
+        }
+    }
+}
+
+struct Run {
+    names: [Name; 3],
+    members: [Election; 3],
+    origin: Instant,
+    now: Instant,
+    letters: Vec<Letter>,
+    sides: usize,
+    restarts: u32,
+    has_forged: bool,
+    /// The highest token so far, and the member that has led with it.
+    latest: (u64, usize),
+}
+
+#[derive(Clone)]
+struct Letter {
+    from: usize,
+    to: usize,
+    payload: Vec<u8>,
+}
+
+impl Run {
+    fn new() -> Self {
+        // Only differences of times matter, so the run is the same whatever the clock shows.
+        let (names, now) = (["a", "b", "c"].map(Name::from), Instant::now());
+        let members = [0, 1, 2].map(|index| Election::new(names[index].clone(), index as u32, LEASE, 3, now));
+        let (letters, sides, restarts, has_forged, latest) = Default::default();
+        Self { names, members, origin: now, now, letters, sides, restarts, has_forged, latest }
+    }
+
+    fn restart(&mut self, index: usize) {
+        self.restarts += 1;
+        self.members[index] = Election::new(self.names[index].clone(), 3 + self.restarts, LEASE, 3, self.now);
+    }
+
+    fn elapse(&mut self, millis: usize) {
+        self.now += Duration::from_millis(millis as u64);
+        (0..3).for_each(|index| self.tick(index));
+    }
+
+    fn tick(&mut self, index: usize) {
+        let time_of_day = (self.now - self.origin).as_micros() as u64;
+        self.call(index, |election, now, peers, send| {
+            assert!(election.tick(now, time_of_day, peers, send) > now, "the task would never sleep");
+        });
+    }
+
+    /// Delivers the messages that are under way, but not their answers.
+    fn deliver_all(&mut self) {
+        core::mem::take(&mut self.letters).iter().for_each(|letter| self.deliver(letter));
+    }
+
+    fn deliver(&mut self, Letter { from, to, payload }: &Letter) {
+        let Some((name, message)) = decode(payload) else { return };
+        assert_eq!(decode(&encode(name, message)), Some((name, message)));
+        if from != to && (self.sides >> from ^ self.sides >> to) & 1 == 0 {
+            let from = self.names[*from].clone();
+            self.call(*to, |election, now, peers, send| election.handle(now, &from, message, peers, send));
+            self.tick(*to);
+        }
+    }
+
+    fn call(&mut self, from: usize, act: impl FnOnce(&mut Election, Instant, &[Name], &mut Send<'_>)) {
+        let Self { names, members, now, letters, .. } = self;
+        let peers: Vec<_> = names.iter().filter(|name| **name != names[from]).cloned().collect();
+        act(&mut members[from], *now, &peers, &mut |to, message| {
+            let payload = encode(b"job", message);
+            assert_eq!(decode(&payload), Some((&b"job"[..], message)));
+            let to = names.iter().position(|name| name == to).expect("it writes only to members");
+            letters.extend((letters.len() < LETTERS_MAX).then_some(Letter { from, to, payload }));
+        });
+        let leaders = members.iter().enumerate().filter_map(|(index, member)| Some((member.leads(*now)?.0, index)));
+        match leaders.collect::<Vec<_>>()[..] {
+            _ if self.has_forged => {}
+            [] => {}
+            [leader] => {
+                assert!(leader == self.latest || leader.0 > self.latest.0, "{leader:?} after {:?}", self.latest);
+                self.latest = leader;
+            }
+            ref leaders => panic!("several leaders: {leaders:?}"),
+        }
+    }
+}
+
+const LEASE: Duration = Duration::from_secs(1);
+const STEPS_MAX: usize = 256;
+const LETTERS_MAX: usize = 64;

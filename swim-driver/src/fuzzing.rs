@@ -1,0 +1,66 @@
+//! The parts of the fuzz targets that need this crate's private items. `swim_agent::fuzzing` lists the targets, and
+//! runs them in its tests.
+
+use swim_core::{Instant, Keyring, Node};
+
+pub use crate::election::fuzzing::election;
+use crate::snapshot::recognition::is_snapshot;
+#[cfg(feature = "tls")]
+pub use crate::tls::fuzzing::credentials;
+use crate::{Options, join, keyring_file, settings, snapshot};
+
+/// The keys that [`Options::keyring_file`] finds in a file with these bytes.
+pub fn keyring(bytes: &[u8]) -> Option<Keyring> {
+    keyring_file::decode(bytes).ok()
+}
+
+/// Parses [`Options`] from JSON, and runs a node with them for its first deadlines.
+///
+/// # Panics
+///
+/// If a node refuses settings that are valid, or has a deadline in the past.
+pub fn options(bytes: &[u8]) {
+    let Ok(Options { mut config, .. }) = serde_json::from_slice(bytes) else { return };
+    config.advertise = ([10, 0, 0, 1], 7946).into();
+    if config.validate().is_err() || settings::check(&config).is_err() {
+        return;
+    }
+    let mut now = Instant::ZERO;
+    let mut node = Node::new(config, [7; 32], now).expect("a node accepts valid settings");
+    for _ in 0..20 {
+        let Some(deadline) = node.poll_timeout() else { break };
+        assert!(deadline >= now, "due {deadline:?}, it is {now:?}");
+        now = deadline;
+        node.handle_timeout(now);
+        node.check();
+    }
+}
+
+/// Parses a seed.
+///
+/// # Panics
+///
+/// If the host or the port changes when it is written and parsed again.
+pub fn seed(text: &str) {
+    let Ok((host, port)) = join::parse(text, 7946) else { return };
+    assert!(!host.is_empty() && port != 0 && text.contains(host), "{text:?}");
+    assert_eq!(join::parse(&format!("[{host}]:{port}"), 1), Ok((host, port)), "{text:?}");
+}
+
+/// Decides whether a file is a snapshot, and reads it.
+///
+/// # Panics
+///
+/// If a file with the records that were read, cut off anywhere as by a crash, is not recognized as a snapshot.
+pub fn snapshot(bytes: &[u8]) {
+    assert!(is_snapshot(bytes, true) || !is_snapshot(bytes, false), "a snapshot only if more follows");
+    let mut written = Vec::new();
+    snapshot::parse(bytes).iter().for_each(|record| record.write_line(&mut written));
+    if written.contains(&0) || written.windows(2).any(|pair| pair[0].is_ascii_whitespace() && pair[1] == b'\n') {
+        return; // Lines with such names count as damage.
+    }
+    let torn = &written[..bytes.len() % (written.len() + 1)];
+    for file in [&written[..], torn] {
+        assert!(is_snapshot(file, true), "our own file is refused: {}", file.escape_ascii());
+    }
+}
