@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Runs each fuzz target for the given number of seconds, and adds the numbers to results.tsv.
+# Runs each fuzz target for the given number of seconds. As soon as a target ends, adds its executions and the CPU
+# seconds that it has really got to its line in results.tsv. Remove that file to count from zero.
 #
 #   fuzz/run.sh [-j jobs] [-n] [-a] seconds [target ...]
 #
@@ -47,54 +48,45 @@ for target in "$@"; do
 done
 RUSTFLAGS=$flags cargo build --quiet --release --target "$host" --target-dir "$built" "${bins[@]}"
 
+# Prints the numbers of the run, as a line for results.tsv.
 fuzz() { # target
-    local log=working/$1.log
+    local log=working/$1.log TIMEFORMAT='cpu: %U %S' LC_ALL=C
     mkdir -p "working/$1" "artifacts/$1"
     # libFuzzer reads both folders, but writes only to the first one, so the committed corpus does not change.
-    "$built/$host/release/$1" "working/$1" "corpus/$1" -max_total_time="$seconds" -print_final_stats=1 \
-        -dict=dictionary.txt -timeout=20 -rss_limit_mb=1024 -max_len=4096 -artifact_prefix="artifacts/$1/" \
-        >"$log" 2>&1 || echo crashed >"working/$1.crashed"
+    { time "$built/$host/release/$1" "working/$1" "corpus/$1" -max_total_time="$seconds" -print_final_stats=1 \
+        -dict=dictionary.txt -timeout=20 -rss_limit_mb=1024 -max_len=4096 -artifact_prefix="artifacts/$1/"; } \
+        >"$log" 2>&1 || touch "working/$1.crashed"
+    awk -v target="$1" '
+        $3 == "cov:" { edges = $4 }
+        $1 == "stat::number_of_executed_units:" { executions = $2 }
+        $1 == "stat::peak_rss_mb:" { peak = $2 }
+        $1 == "cpu:" { cpu = $2 + $3 }
+        END { printf "%s\t%.0f\t%.0f\t%d\t%d\n", target, executions, cpu, edges, peak }' "$log"
 }
 
-# Prints the numbers of one target in this run, as a line for results.tsv.
-account() { # target
-    local log=working/$1.log executions rate spent=$seconds coverage features peak
-    executions=$(sed -n 's/^stat::number_of_executed_units: *//p' "$log")
-    if [[ -f working/$1.crashed ]]; then
-        rate=$(sed -n 's/^stat::average_exec_per_sec: *//p' "$log")
-        spent=$((${executions:-0} / (${rate:-0} > 0 ? rate : 1)))
-    fi
-    peak=$(sed -n 's/^stat::peak_rss_mb: *//p' "$log")
-    coverage=$(sed -n 's/.* cov: \([0-9]*\).*/\1/p' "$log" | tail -1)
-    features=$(sed -n 's/.* ft: \([0-9]*\).*/\1/p' "$log" | tail -1)
-    printf '%s\t%s\t%s\t%s\t%s\t%s\n' "$1" "${executions:-0}" "$spent" "${coverage:-0}" "${features:-0}" "${peak:-0}"
+# Edges depend on the build, so they are those of the last run. Of the memory, the maximum is kept.
+record() { # line
+    touch results.tsv
+    {
+        echo "$head"
+        { tail -n +2 results.tsv; echo "$1"; } | awk '
+            { executions[$1] += $2; cpu[$1] += $3; edges[$1] = $4; if ($NF > peak[$1]) peak[$1] = $NF }
+            END { for (t in cpu) printf "%s\t%.0f\t%d\t%d\t%d\n", t, executions[t], cpu[t], edges[t], peak[t] }' | sort
+    } >working/results.tsv
+    mv working/results.tsv results.tsv
 }
 
-rm -f working/*.crashed
+head=$'target\texecutions\tCPU seconds\tedges reached\tpeak MiB'
 mkdir -p working
-for target in "$@"; do
-    while [[ $(jobs -rp | wc -l) -ge $jobs ]]; do
-        wait -n || true
-    done
-    fuzz "$target" &
+rm -f working/*.crashed
+echo "$head"
+# Only this one reader writes results.tsv, so targets that end together do not disturb each other.
+export -f fuzz
+export built host seconds
+printf '%s\n' "$@" | xargs -n 1 -P "$jobs" bash -c 'fuzz "$0"' | while read -r line; do
+    echo "$line"
+    $keep || record "$line"
 done
-wait
-
-head='target\texecutions\tseconds\tcoverage\tfeatures\tpeak MiB'
-[[ -f results.tsv ]] || printf "$head\n" >results.tsv
-for target in "$@"; do
-    account "$target"
-done | awk -F'\t' -v OFS='\t' '
-    FNR == NR { if (FNR > 1) { executions[$1] = $2; seconds[$1] = $3; coverage[$1] = $4; features[$1] = $5; peak[$1] = $6 } next }
-    { executions[$1] += $2; seconds[$1] += $3
-      # Coverage depends on the build, so keep that of the last run. Of the memory, keep the maximum.
-      coverage[$1] = $4; features[$1] = $5; if ($6 > peak[$1]) peak[$1] = $6 }
-    END { for (target in executions)
-        print target, executions[target], seconds[target], coverage[target], features[target], peak[target] | "sort" }
-' results.tsv - >working/results
-{ printf "$head\n"; cat working/results; } >working/results.tsv
-column -t -s $'\t' working/results.tsv
-$keep || mv working/results.tsv results.tsv
 
 if compgen -G 'working/*.crashed' >/dev/null; then
     for crashed in working/*.crashed; do

@@ -131,7 +131,7 @@ fn run(arguments: &Arguments, material: &Material) -> ExitCode {
 }
 
 fn arguments(mut given: impl Iterator<Item = String>) -> Option<Arguments> {
-    let state = concat!(env!("CARGO_MANIFEST_DIR"), "/loop.txt").to_owned();
+    let state = concat!(env!("CARGO_MANIFEST_DIR"), "/working/loop.txt").to_owned();
     let mut arguments =
         Arguments { inputs: u64::MAX, seconds: 10, threads: 2, state, seed: SEED, repeat: None, bodies: None };
     while let Some(name) = given.next() {
@@ -201,6 +201,7 @@ impl State {
         writeln!(text, "{:<12}{peak_kib}", "peak KiB").expect("a string takes everything");
         // Replace the file atomically: if the process is killed while writing, the old state remains.
         let new = format!("{path}.new");
+        fs::create_dir_all(Path::new(path).parent().unwrap_or(Path::new(""))).expect("the folder can be made");
         fs::write(&new, text).and_then(|()| fs::rename(&new, path)).expect("the state can be written");
     }
 }
