@@ -183,10 +183,13 @@ fn the_node_corpus_has_every_input() {
     for (_, bytes) in &files {
         let trace = node::record(bytes);
         let mut replay = Replay::new(&trace, Keyring::new(), None).unwrap().with_keys(node::keys());
-        while replay.step(|_| ()).unwrap() != Step::End {
+        loop {
             if let Some((_, input)) = replay.peek() {
                 let text = format!("{input:?}");
                 missing.retain(|name| text.split(' ').next() != Some(name));
+            }
+            if replay.step(|_| ()).unwrap() == Step::End {
+                break;
             }
         }
     }

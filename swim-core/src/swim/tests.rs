@@ -270,7 +270,7 @@ fn suspicions_end_in_death_or_refutation() {
     assert!(fires(&mut parts, due));
     swim.on_suspicion_timeout(&mut parts.cx(), b);
     assert_eq!(swim.state(b), Some(D));
-    assert_eq!(swim.poll_change(), Some(Change::Departed(b, "a".into())));
+    assert_eq!(swim.poll_change(), Some(Change::Departed(b, "me".into())));
 
     let mut parts = Parts::new();
     let (mut swim, b) = knowing_b(&mut parts, gossip_only(), S);

@@ -177,6 +177,7 @@ fn the_healthy_are_not_blamed() {
         let scene = Scene::start(sim, &directory, |_| {}).await;
         for name in &NAMES[2..] {
             scene.member(name).leave().await.unwrap();
+            scene.member(name).shutdown().await;
         }
         scene.deafen("b");
         sim.sleep(secs(15)).await;

@@ -32,7 +32,7 @@ impl Host {
     pub(super) fn new(config: Config, seed: u8, now: Instant, is_recorded: bool) -> Self {
         let mut node =
             Traced::new(config, [seed; 32], now, is_recorded.then(Vec::new)).expect("every setting is valid");
-        node.note_time_of_day(now, core::time::Duration::from_secs(seed.into()));
+        node.note_time_of_day(now, Duration::from_secs(seed.into()));
         let (queries, before) = Default::default();
         Self { node, is_running: true, queries, last_query: CommandId(0), leave_asked: false, before }
     }

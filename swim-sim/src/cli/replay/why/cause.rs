@@ -150,7 +150,7 @@ fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
     let acks = later().filter(|entry| entry.find("ack").is_some());
     let answering: BTreeSet<_> = acks.filter_map(|entry| Some(entry.ends()?.0)).collect();
     let is_answered = !answering.is_empty();
-    let mut peers = sent.iter().chain(&received).filter_map(|entry| entry.packet()?.peer.as_deref());
+    let mut peers = received.iter().filter_map(|entry| entry.packet()?.peer.as_deref());
     let is_pair = evidence.has_accuser && asked.is_empty() && peers.all(|peer| peer == evidence.accuser);
     let heard: BTreeSet<_> = later().filter_map(|entry| Some(entry.ends()?.0)).collect();
     let is_split = !heard.is_empty() && heard.is_disjoint(&judges);
