@@ -58,8 +58,8 @@ impl<'a> Page<'a> {
         let Survey { clock, lanes, remarks, .. } = self.survey;
         if self.count > ENTRIES_MAX {
             return Err(format!(
-                "{} entries are too many for a page, which takes {ENTRIES_MAX}: choose some with --from, --to, --member \
-                 or --kind",
+                "{} entries are too many for a page, which takes {ENTRIES_MAX}: choose some with --from, --to, \
+                 --member or --kind",
                 self.count
             ));
         }
