@@ -204,17 +204,18 @@ impl Timers {
     /// Removes and returns the earliest timer if it is due at `now`. Timers with equal deadlines are returned in the
     /// order in which [`Timer`] declares them.
     pub(crate) fn pop_due(&mut self, now: Instant) -> Option<Timer> {
-        let &Entry { at, timer, .. } = self.heap.first()?;
-        if now < at {
+        if now < self.next()? {
             return None;
         }
+        let timer = self.heap[0].timer;
         self.remove(0);
         Some(timer)
     }
 
-    /// The earliest deadline of all timers.
+    /// The earliest deadline of all timers. A deadline that has saturated never comes: a periodic timer would be due
+    /// again at once, and so without end.
     pub(crate) fn next(&self) -> Option<Instant> {
-        self.heap.first().map(|entry| entry.at)
+        self.heap.first().map(|entry| entry.at).filter(|at| at.as_nanos() < u64::MAX)
     }
 
     /// When `timer` will fire, or `None` if it is not armed.
@@ -322,6 +323,15 @@ mod tests {
                 Timer::GossipTick
             ]
         );
+    }
+
+    #[test]
+    fn the_end_of_time_never_comes() {
+        let mut timers = Timers::new(1);
+        timers.arm(Timer::ProbeTick, at(u64::MAX));
+        timers.arm(Timer::GossipTick, at(u64::MAX - 1));
+        assert_eq!(timers.pop_due(at(u64::MAX)), Some(Timer::GossipTick));
+        assert_eq!((timers.next(), timers.pop_due(at(u64::MAX))), (None, None));
     }
 
     #[test]
