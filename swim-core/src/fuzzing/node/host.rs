@@ -15,6 +15,7 @@ use crate::serf::query::Query;
 use crate::serf::snapshot::Record;
 use crate::serf::tags::Tags;
 use crate::serf::user_event::UserEvent;
+use crate::swim::dissemination::FALLBACKS_MAX;
 use crate::{Config, Event, Instant};
 
 pub(super) struct Host {
@@ -71,7 +72,10 @@ impl Host {
         let summary = node.summary();
         let (members, updates) = (node.members().count(), summary.update_queue);
         assert!(members <= MEMBERS_MAX, "{members} members, {MEMBERS_MAX} are allowed");
-        assert!(updates <= MEMBERS_MAX, "{updates} updates wait, {MEMBERS_MAX} members are allowed");
+        assert!(
+            updates <= 2 * MEMBERS_MAX + FALLBACKS_MAX,
+            "{updates} updates wait, {MEMBERS_MAX} members are allowed"
+        );
         let times = [summary.member_time.0, summary.event_time.0, summary.query_time.0];
         let (incarnation, before) = (node.local().incarnation().0, self.before);
         assert!(incarnation >= before.0, "the incarnation was {}, and is {incarnation}", before.0);

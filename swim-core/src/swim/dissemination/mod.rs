@@ -302,7 +302,12 @@ impl Dissemination {
             tree.include(cx, table, member);
         } else if let Some(undelivered) = tree.exclude(cx, table, member) {
             for delivery in undelivered.deliveries {
-                self.queue.insert_encoded(None, None, &delivery.message);
+                // Nothing replaces these, unlike updates, of which there is at most one for each member.
+                if self.queue.len() < table.len() + FALLBACKS_MAX {
+                    self.queue.insert_encoded(None, None, &delivery.message);
+                } else {
+                    cx.stats.broadcasts_over_limit += 1;
+                }
             }
             self.gossip.arm(cx, table, config);
         }
@@ -389,6 +394,9 @@ impl Dissemination {
     }
 }
 
+/// By how many entries the queue of updates may be longer than the table, because of messages that fall back from the
+/// tree to gossip. It is the default length of Serf's queues.
+pub(crate) const FALLBACKS_MAX: usize = 4096;
 /// Limits of the part of [`Dissemination::settling_time`] that depends on round-trip times. The minimum applies on fast
 /// networks.
 pub(crate) const SETTLING_MIN: Duration = Duration::from_millis(50);

@@ -234,6 +234,20 @@ fn peer_that_never_acknowledges_falls_back_to_gossip() {
 }
 
 #[test]
+fn what_falls_back_to_gossip_is_bounded() {
+    let mut scene = Scene::new(3);
+    let member = scene.parts.roster.find(b"m2").unwrap();
+    for round in 0..6_u8 {
+        scene.swim.set_gossip_only(&mut scene.parts.cx(), member, false);
+        (0..1000_u16).for_each(|n| _ = scene.broadcast(&[round, n as u8, (n >> 8) as u8], Path::Local));
+        scene.swim.set_gossip_only(&mut scene.parts.cx(), member, true);
+    }
+    let (queued, dropped) = (scene.swim.dissemination.queue.len(), scene.parts.stats.broadcasts_over_limit);
+    let room = crate::swim::dissemination::FALLBACKS_MAX;
+    assert!((room..room + 10).contains(&queued) && dropped > 1000, "{queued} wait, {dropped} were dropped");
+}
+
+#[test]
 fn new_member_gets_recent_messages_that_nobody_else_brings() {
     // The ms until it joins; whether it is in a range that another member covers; whether we send it the message.
     for (millis, is_covered, is_sent) in [(1000, false, true), (1001, false, false), (0, true, false)] {
