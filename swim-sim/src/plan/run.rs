@@ -323,6 +323,10 @@ impl<'a> Stage<'a> {
 
     /// Lets time pass without faults, and checks that the nodes send little.
     fn be_quiet(&mut self) -> Result<u64, Violation> {
+        if self.cluster().len() == 1 {
+            // Nobody takes a last survivor's gossip, so it goes on telling the dead, until it gives them up.
+            self.run_to(self.world.now() + self.scaled(GOSSIP_TO_THE_DEAD))?;
+        }
         let (began, sent) = (self.world.now(), self.cluster().bytes_sent());
         let end = (self.began + Duration::from_secs(self.plan.seconds.into())).max(began + self.scaled(QUIET_MIN));
         self.run_to(began + self.scaled(QUIET_MIN) / 2)?;
@@ -534,6 +538,8 @@ const MEETING_MAX: Duration = Duration::from_secs(120);
 /// Maximum time from the end of the last fault until all nodes know each other again. The comment on `SOON` in
 /// `tests/it/healing.rs` explains the value.
 const SETTLING_MAX: Duration = Duration::from_secs(3 * 9 * 60);
+/// `gossip_to_the_dead_time` of the LAN preset.
+const GOSSIP_TO_THE_DEAD: Duration = Duration::from_secs(30);
 /// Minimum time over which the traffic of quiet nodes is measured.
 const QUIET_MIN: Duration = Duration::from_secs(30);
 /// How long after the end of a fault a member may still be suspected or declared failed because of it.
