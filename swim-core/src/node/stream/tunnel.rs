@@ -280,13 +280,36 @@ impl Core {
     /// Must be called before a question is sent to `peer`. If earlier ones had no answer, replaces the tunnel, because
     /// the connection may be broken in a way that TCP would take minutes to notice.
     pub(crate) fn before_question(&mut self, now: Instant, peer: SocketAddr) {
+        let patience = self.tunnel_patience();
         if let Some(id) = self.tunnels.choose(peer)
             && let Some(tunnel) = self.tunnels.open.get_mut(&id)
-            && now - *tunnel.asked.get_or_insert(now) >= STALE_AFTER + self.swim.dissemination.rto() * 4
+            && now - *tunnel.asked.get_or_insert(now) >= patience
         {
             self.end_tunnel(now, id, End::Aborted);
         }
         self.tunnels.unavailable.remove(&peer);
+    }
+
+    /// Checks our own tunnel to a peer that has dialled us. Unless both have dialled at once, the peer has given ours
+    /// up, and our answers to it would be lost there.
+    fn doubt_own_tunnel(&mut self, now: Instant, peer: SocketAddr) {
+        let own = self.tunnels.usable.get(&(peer, true)).copied();
+        if let Some(id) = own.filter(|id| self.tunnels.open[id].state == State::Open) {
+            let asked = self.send_keepalive(now, id);
+            self.timers.arm(Timer::Stream(id), now.max(asked + self.tunnel_patience()));
+        }
+    }
+
+    /// Asks the peer to answer in this tunnel. Returns since when we have been waiting for that.
+    fn send_keepalive(&mut self, now: Instant, id: StreamId) -> Instant {
+        let asked = self.tunnels.open.get_mut(&id).map_or(now, |tunnel| *tunnel.asked.get_or_insert(now));
+        self.tunnels.push(id, Record::Keepalive, &[1]);
+        self.write_tunnel(id);
+        asked
+    }
+
+    fn tunnel_patience(&self) -> Duration {
+        STALE_AFTER + self.swim.dissemination.rto() * 4
     }
 
     /// Handles a greeting on an accepted stream. An encrypted one counts only if it repeats our challenge. Until then
@@ -334,14 +357,18 @@ impl Core {
         Record::Accepted.write(&own, &mut tunnel.queue);
         self.add_tunnel(id, tunnel, now + IDLE_MAX);
         self.write_tunnel(id);
+        self.doubt_own_tunnel(now, from);
         true
     }
 
     pub(super) fn on_tunnel_timeout(&mut self, now: Instant, id: StreamId) {
-        let Some(tunnel) = self.tunnels.open.get_mut(&id) else { return };
+        let Some(tunnel) = self.tunnels.open.get(&id) else { return };
+        let has_other = tunnel.is_ours && self.tunnels.usable.contains_key(&(tunnel.peer, false));
+        let is_replaced = has_other && tunnel.asked.is_some_and(|asked| now - asked >= STALE_AFTER);
+        let idle_at = tunnel.used + IDLE_MAX;
         match tunnel.state {
             State::Waiting => self.dial_tunnel(now, id),
-            State::Open if now < tunnel.used + IDLE_MAX => self.timers.arm(Timer::Stream(id), tunnel.used + IDLE_MAX),
+            State::Open if now < idle_at && !is_replaced => self.timers.arm(Timer::Stream(id), idle_at),
             State::Open => self.close_tunnel(now, id, State::Closing),
             State::Dialling | State::Knocked | State::Greeted | State::Closing | State::Draining => {
                 self.end_tunnel(now, id, End::Aborted);

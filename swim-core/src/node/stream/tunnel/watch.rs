@@ -76,9 +76,8 @@ impl Core {
             return false;
         }
         if now + time - tunnel.used >= KEEPALIVE {
-            (tunnel.used, tunnel.asked) = (now, tunnel.asked.or(Some(now)));
-            self.tunnels.push(id, Record::Keepalive, &[1]);
-            self.write_tunnel(id);
+            tunnel.used = now;
+            self.send_keepalive(now, id);
         }
         true
     }
