@@ -341,7 +341,7 @@ impl Core {
 
     /// Maximum length of a single message that we can send to a member that lacks it ([`Step::Items`]).
     fn room_for_item(&self) -> usize {
-        self.swim.dissemination.packet_len_max().saturating_sub(OVERHEAD_MAX + ITEM_OVERHEAD)
+        self.room_for_step().saturating_sub(ITEM_OVERHEAD)
     }
 
     /// How many fingerprints fit into a packet.

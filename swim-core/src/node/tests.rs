@@ -42,6 +42,8 @@ struct Net {
     /// node has given to the stream.
     streams: BTreeMap<(SocketAddr, StreamId), (SocketAddr, StreamId)>,
     sent: Vec<(SocketAddr, SocketAddr, Vec<u8>)>,
+    /// If set, all dials are refused, and counted here.
+    refused: Option<usize>,
 }
 
 fn address(n: u8) -> SocketAddr {
@@ -60,7 +62,7 @@ impl Net {
             seed[0] = n as u8 + 1;
             (address, TestNode::new(config, seed, Instant::ZERO, Vec::new()).unwrap())
         });
-        Self { now: Instant::ZERO, nodes: nodes.collect(), streams: BTreeMap::new(), sent: Vec::new() }
+        Self { now: Instant::ZERO, nodes: nodes.collect(), streams: BTreeMap::new(), sent: Vec::new(), refused: None }
     }
 
     fn of(count: u8, wire: &wire::Config) -> Self {
@@ -101,7 +103,9 @@ impl Net {
         let now = self.now;
         match action {
             StreamAction::Open { id, peer } => {
-                let accepted = self.nodes.get_mut(&peer).and_then(|node| node.accept_stream(now, from));
+                self.refused = self.refused.map(|count| count + 1);
+                let listener = self.nodes.get_mut(&peer).filter(|_| self.refused.is_none());
+                let accepted = listener.and_then(|node| node.accept_stream(now, from));
                 let input = match accepted {
                     Some(other) => {
                         self.streams.insert((from, id), (peer, other));

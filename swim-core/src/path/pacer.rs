@@ -203,7 +203,7 @@ mod tests {
     /// Offers `demand` packets a second for ten seconds. The network passes `capacity` a second, and of those
     /// `percent`. Returns how many were sent in the last five.
     fn sent(pacer: &mut Pacer, demand: u32, capacity: u32, percent: u32) -> u32 {
-        let (mut now, mut tokens, mut sent, mut passed) = (Instant::ZERO, 0, 0, 0);
+        let (mut now, mut tokens, mut sent, mut passed) = (pacer.epoch.last, 0, 0, 0);
         for step in 0..10 * demand {
             now += Duration::from_secs(1) / demand;
             tokens = (tokens + capacity).min(5 * demand);
@@ -219,6 +219,7 @@ mod tests {
                 false => pacer.on_loss(now, 1, true),
             }
             pacer.review(now, || Duration::from_millis(5));
+            assert!(pacer.usual <= 100, "the usual share is {} %", pacer.usual);
         }
         sent / 5
     }
@@ -240,6 +241,14 @@ mod tests {
             assert!(expected.contains(&sent), "{sent} of {demand} a second, if {capacity} and {percent} % pass");
             assert_eq!(pacer.is_loss_random(), percent < 100);
         }
+    }
+
+    #[test]
+    fn recognises_congestion_after_random_loss_has_ended() {
+        let mut pacer = Pacer::new();
+        sent(&mut pacer, 400, 10_000, 50);
+        assert_eq!((sent(&mut pacer, 400, 10_000, 100), pacer.usual), (400, 100));
+        assert!((45..=65).contains(&sent(&mut pacer, 400, 50, 100)));
     }
 
     #[test]

@@ -70,6 +70,8 @@ fn each_fault_is_found_reported_once_and_forgotten_when_it_ends() {
         assert_eq!(search(&mut paths, network, 1), [], "{network:?}");
         assert_eq!(paths.len_max(at(1000), address(2)), len_max, "{network:?}");
         assert_eq!(search(&mut paths, network, 1000), faults, "{network:?}");
+        let is_silent = paths.get(address(2)).is_some_and(Search::is_silent);
+        assert_eq!(is_silent, matches!(faults, [Blocked | Cut | Advertise]), "{network:?}");
         assert_eq!(search(&mut paths, Network(FULL, true, true), 1121), []);
         assert_eq!((paths.iter().count(), paths.len_max(at(1_121_000), address(2))), (0, UNLIMITED), "{network:?}");
     }
@@ -113,6 +115,41 @@ fn a_peer_without_datagrams_is_not_followed_just_after_one_has_passed() {
     for (millis, len_max) in [(5999, UNLIMITED), (6000, 0)] {
         paths.on_peer_without_datagrams(at(millis), address(2), false);
         assert_eq!(paths.len_max(at(millis), address(2)), len_max, "at {millis} ms");
+    }
+}
+
+#[test]
+fn a_peer_without_datagrams_is_followed_at_once_if_the_path_was_never_blocked() {
+    let mut paths = in_doubt(1);
+    search(&mut paths, Network(FULL, true, true), 1);
+    paths.on_peer_without_datagrams(at(1000), address(2), false);
+    assert_eq!(paths.len_max(at(1000), address(2)), 0);
+}
+
+#[test]
+fn a_node_without_datagrams_does_not_miss_them() {
+    let mut paths = Paths::new(Transport::Tcp, FULL, true);
+    paths.doubt(at(0), address(2), FULL, at(0));
+    assert_eq!(search(&mut paths, Network(0, true, true), 60), []);
+    assert_eq!(paths.iter().count(), 0);
+}
+
+#[test]
+fn checking_a_good_path_takes_one_question() {
+    let mut paths = Paths::new(Transport::Udp, FULL, true);
+    paths.check(at(0), address(2), &[0; 1000], false, Duration::ZERO);
+    let round = |search: &mut Search| search.next_round(at(0), address(2), FULL, Duration::from_millis(50));
+    assert_eq!(paths.change(at(0), address(2), at(0), round), Some([Some(Question::Datagram(1000)), None, None]));
+}
+
+#[test]
+fn only_the_first_narrow_path_brings_the_next_check_forward() {
+    // The longest datagram that passes the checked path; whether another path is checked a second later.
+    for (len, is_checked) in [(FULL, false), (0, false), (1252, true)] {
+        let mut paths = Paths::new(Transport::Udp, FULL, true);
+        paths.check(at(0), address(2), &[0; FULL], false, Duration::ZERO);
+        search(&mut paths, Network(len, true, true), 1);
+        assert_eq!(paths.wants_check(at(1000), address(3), FULL), is_checked, "{len} bytes");
     }
 }
 

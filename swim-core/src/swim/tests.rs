@@ -6,6 +6,7 @@ use core::time::Duration;
 
 use super::members::updates::Origin;
 use super::*;
+use crate::outbox::Outgoing;
 use crate::stats::Stats;
 use crate::testing::{Parts, accusation, address, alive, gossip_only, heard};
 use crate::time::Instant;
@@ -84,7 +85,7 @@ fn new_address_waits_for_a_probe_of_the_old_one() {
         let mut parts = Parts::new();
         let (mut swim, b) = knowing_b(&mut parts, Config::lan(), A);
         swim.handle_alive(&mut parts.cx(), &alive("b", 1, address(7), b""), heard());
-        let Some(crate::outbox::Outgoing::Probe { seq }) = parts.outbox.pop() else { panic!("a probe") };
+        let Some(Outgoing::Probe { seq }) = parts.outbox.pop() else { panic!("a probe") };
         swim.ping_sent(&mut parts.cx(), seq);
         assert_eq!((swim.poll_change(), swim.has_address_results()), (None, false));
         if let Some(millis) = answers_after {
@@ -340,7 +341,7 @@ fn a_blocked_socket_accuses_nobody() {
     let mut parts = Parts::new();
     let (mut swim, b) = knowing_b(&mut parts, baseline(config::Baseline::default()), A);
     swim.on_probe_tick(&mut parts.cx());
-    let Some(crate::outbox::Outgoing::Probe { seq }) = parts.outbox.pop() else { panic!("a probe") };
+    let Some(Outgoing::Probe { seq }) = parts.outbox.pop() else { panic!("a probe") };
     parts.now += Duration::from_millis(500);
     swim.on_probe_timeout(&mut parts.cx(), Timer::ProbeDirect);
     assert!(swim.detector.target(seq).is_none(), "pointless now, and not sent");
@@ -357,7 +358,7 @@ fn a_late_ack_is_late_by_the_clock() {
     let (mut swim, _) = knowing_b(&mut parts, baseline(config::Baseline::default()), A);
     for (delay, direct) in [(500, true), (501, false)] {
         swim.on_probe_tick(&mut parts.cx());
-        let Some(crate::outbox::Outgoing::Probe { seq }) = parts.outbox.pop() else { panic!("a probe") };
+        let Some(Outgoing::Probe { seq }) = parts.outbox.pop() else { panic!("a probe") };
         swim.ping_sent(&mut parts.cx(), seq);
         parts.now += Duration::from_millis(delay);
         assert_eq!(swim.handle_ack(&mut parts.cx(), seq, false).is_some(), direct, "after {delay} ms");
@@ -385,7 +386,7 @@ fn stale_probes_accuse_on_release() {
     let target = loop {
         parts.outbox = crate::outbox::Outbox::default();
         swim.on_probe_tick(&mut parts.cx());
-        let Some(crate::outbox::Outgoing::Probe { seq }) = parts.outbox.pop() else { panic!("a probe") };
+        let Some(Outgoing::Probe { seq }) = parts.outbox.pop() else { panic!("a probe") };
         let target = swim.detector.target(seq).expect("it runs");
         if target == b {
             break seq;
@@ -404,7 +405,7 @@ fn stale_probes_accuse_on_release() {
     assert!(swim.handle_ack(&mut parts.cx(), target, false).is_none());
     for asked in 0..3 {
         assert_eq!(swim.state(b), Some(A), "{asked} of 3 relays asked");
-        let Some(crate::outbox::Outgoing::Indirect { seq, .. }) = parts.outbox.pop() else { panic!("three relays") };
+        let Some(Outgoing::Indirect { seq, .. }) = parts.outbox.pop() else { panic!("three relays") };
         swim.indirect_sent(&mut parts.cx(), seq);
     }
     assert_eq!((swim.state(b), swim.health_score()), (Some(S), 3), "all nacks are missing");
@@ -418,7 +419,7 @@ fn a_late_ping_may_still_be_answered() {
     let stale = config::Baseline { stale_probe_on_release: true, ..config::Baseline::default() };
     let (mut swim, b) = knowing_b(&mut parts, baseline(stale), A);
     swim.on_probe_tick(&mut parts.cx());
-    let Some(crate::outbox::Outgoing::Probe { seq }) = parts.outbox.pop() else { panic!("a probe") };
+    let Some(Outgoing::Probe { seq }) = parts.outbox.pop() else { panic!("a probe") };
     let end = parts.timers.deadline(Timer::ProbeEnd);
     parts.now += Duration::from_millis(700);
     swim.ping_sent(&mut parts.cx(), seq);
@@ -436,7 +437,7 @@ fn a_buffered_tick_probes_at_once() {
         let kept = config::Baseline { buffered_ticks, ..config::Baseline::default() };
         let (mut swim, _) = knowing_b(&mut parts, baseline(kept), A);
         swim.on_probe_tick(&mut parts.cx());
-        let Some(crate::outbox::Outgoing::Probe { seq }) = parts.outbox.pop() else { panic!("a probe") };
+        let Some(Outgoing::Probe { seq }) = parts.outbox.pop() else { panic!("a probe") };
         swim.ping_sent(&mut parts.cx(), seq);
         for _ in 0..3 {
             swim.on_probe_tick(&mut parts.cx());
@@ -445,7 +446,7 @@ fn a_buffered_tick_probes_at_once() {
         swim.handle_ack(&mut parts.cx(), seq, false);
         let next = parts.outbox.pop();
         assert_eq!(next.is_some(), buffered_ticks, "{next:?}");
-        if let Some(crate::outbox::Outgoing::Probe { seq }) = next {
+        if let Some(Outgoing::Probe { seq }) = next {
             swim.ping_sent(&mut parts.cx(), seq);
             swim.handle_ack(&mut parts.cx(), seq, false);
             assert_eq!(parts.outbox.pop(), None, "one, however many came");
@@ -487,11 +488,11 @@ fn an_early_nack() {
             source: Source::default(),
         };
         swim.handle_indirect_ping(&mut parts.cx(), address(9), &request, false);
-        let Some(crate::outbox::Outgoing::RelayPing { seq }) = parts.outbox.pop() else { panic!("a relayed ping") };
+        let Some(Outgoing::RelayPing { seq }) = parts.outbox.pop() else { panic!("a relayed ping") };
         assert_eq!(parts.timers.deadline(Timer::Relay(seq)), Some(parts.now + Duration::from_millis(millis)));
         parts.now += Duration::from_millis(millis);
         swim.on_relay_timeout(&mut parts.cx(), seq);
-        let nack = crate::outbox::Outgoing::Nack { to: address(9), seq: SequenceNumber(9) };
+        let nack = Outgoing::Nack { to: address(9), seq: SequenceNumber(9) };
         assert_eq!((parts.outbox.pop(), parts.outbox.pop()), (Some(nack), None));
         swim.handle_ack(&mut parts.cx(), seq, false);
         let passed_on = parts.outbox.pop().is_some();
@@ -739,4 +740,14 @@ fn long_names_are_refused_in_accusations_and_relays() {
     swim.handle_suspect(&mut parts.cx(), &accusation("b", 6, &"n".repeat(129)), Path::Gossip);
     assert_eq!((swim.state(b), swim.dissemination.queue.len()), (Some(A), 0));
     assert_eq!(parts.stats.refused_names, 4);
+}
+
+#[test]
+fn probe_tick_is_skipped_while_a_probe_waits_for_the_socket() {
+    let mut parts = Parts::new();
+    let mut swim = parts.swim(gossip_only());
+    parts.meet(&mut swim, 2);
+    parts.outbox.push(Outgoing::Probe { seq: SequenceNumber(77) });
+    swim.on_probe_tick(&mut parts.cx());
+    assert_eq!((parts.stats.probes, parts.stats.probe_ticks_skipped), (0, 1));
 }

@@ -51,6 +51,7 @@ fn comparisons_are_answered_within_bounds() {
     for stranger in ["nobody", "n1", ""] {
         assert_eq!(net.answers(request(stranger)), [], "{stranger:?}");
     }
+    assert_eq!(net.node(1).node().stats().messages_unknown, 3);
     for _ in 0..2 {
         net.run(Duration::from_secs(1));
         let before = net.node(1).node().stats().compares_over_limit;

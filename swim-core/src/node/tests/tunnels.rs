@@ -90,6 +90,59 @@ fn an_unused_tunnel_is_closed_on_both_sides() {
 }
 
 #[test]
+fn a_refused_watch_connection_is_dialled_ever_more_rarely() {
+    let mut net = Net::of(2, &wire::Config::native());
+    net.join(2, 1);
+    net.refused = Some(0);
+    net.run(Duration::from_secs(300));
+    assert!((10..100).contains(&net.refused.unwrap()), "{:?} dials", net.refused);
+    assert_eq!(net.status(1, 2), Some(Status::Alive));
+}
+
+#[test]
+fn without_stream_probes_only_the_transport_tcp_opens_tunnels() {
+    for (transport, stream) in [(Transport::Udp, None), (Transport::Tcp, Some(true))] {
+        let mut net = Net::new((1..=2).map(|n| {
+            let mut config = Config { transport, ..config(n, wire::Config::native()) };
+            config.swim.stream_probes = false;
+            config
+        }));
+        net.join(2, 1);
+        let now = net.now;
+        let id = net.node(1).check_path(now, b"n2");
+        net.run(Duration::from_secs(10));
+        let replies = net.replies(1, id);
+        assert!(matches!(&replies[0], Reply::Path(report) if report.stream == stream), "{transport:?}: {replies:?}");
+        assert_eq!(net.node(1).node().summary().tunnels > 0, stream.is_some(), "{transport:?}");
+    }
+}
+
+#[test]
+fn own_tunnel_gives_way_to_a_new_one_only_if_it_is_dead() {
+    for is_dead in [false, true] {
+        let mut net = Net::of(2, &wire::Config::native());
+        net.join(2, 1);
+        let now = net.now;
+        net.node(1).check_path(now, b"n2");
+        net.run(Duration::from_secs(5));
+        let (now, mut message) = (net.now, Vec::new());
+        let node = net.node(1);
+        from_port(7946).write(&mut message);
+        let greeting = frame_with_nonce(&node.node().envelope, Side::Dialler, message, &[0; 24]);
+        let new = node.accept_stream(now, address(2)).unwrap();
+        node.handle_stream(now, new, StreamInput::Data(&greeting));
+        let actions: Vec<_> = core::iter::from_fn(|| node.poll_stream()).collect();
+        let [_accepted, keepalive @ StreamAction::Send { id: own, .. }] = &actions[..] else { panic!("{actions:?}") };
+        match is_dead {
+            true => node.handle_stream(now, *own, StreamInput::Sent),
+            false => net.stream(address(1), keepalive.clone()),
+        }
+        net.run(Duration::from_secs(3));
+        assert_eq!(net.node(1).node().core.tunnels.contains(*own), !is_dead);
+    }
+}
+
+#[test]
 fn bad_greetings_and_records_end_the_tunnel() {
     let mut garbage = Vec::new();
     tunnel::Record::Packet.write(b"GET / HTTP/1.1", &mut garbage);
@@ -107,6 +160,14 @@ fn bad_greetings_and_records_end_the_tunnel() {
         assert_eq!(greet(&mut node, greeting, more), is_kept, "{greeting:?} {more:?}");
         assert_eq!(node.summary().tunnels, usize::from(is_kept));
     }
+}
+
+#[test]
+fn full_buffers_leave_room_for_a_short_record() {
+    let (mut node, long) = (lone(), [&b"\x02\xff\xff"[..], &[0; 60_000]].concat());
+    (1..=100).for_each(|port| _ = greet(&mut node, from_port(port), &long));
+    assert!(!greet(&mut node, from_port(101), &long[..3000]));
+    assert!(greet(&mut node, from_port(102), &long[..1500]));
 }
 
 #[test]

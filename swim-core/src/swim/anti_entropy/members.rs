@@ -171,3 +171,16 @@ fn fingerprint_of(slot: &Slot) -> u32 {
     address[len..len + 2].copy_from_slice(&slot.port.to_le_bytes());
     fingerprint(&[slot.name.as_bytes(), &address[..len + 2], &slot.meta])
 }
+
+#[cfg(test)]
+mod tests {
+    use alloc::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn each_bit_of_a_generation_changes_its_fingerprint() {
+        let generations = (0..32).flat_map(|bit| [Generation::new(1 << bit, 0), Generation::new(3, 1 << bit)]);
+        assert_eq!(generations.map(fingerprint_of_generation).collect::<BTreeSet<_>>().len(), 64);
+    }
+}

@@ -169,3 +169,19 @@ const EXCHANGE_INTERVAL: Duration = Duration::from_secs(3600);
 /// states at every interval. If not, its periodic exchanges with members of the native protocol take place at most once
 /// per `EXCHANGE_INTERVAL`.
 const PRESET_MIN: Duration = Duration::from_secs(15);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_same_difference_leads_to_an_exchange() {
+        let (mut reconciler, now) = (Reconciler::default(), Instant::after_origin(Duration::from_secs(1000)));
+        for _ in 0..TRIES_FREE {
+            assert_eq!(reconciler.repair(now, (1, 2)), Some(Repair::Compare));
+        }
+        assert_eq!(reconciler.repair(now, (1, 3)), Some(Repair::Compare));
+        assert_eq!(reconciler.repair(now, (1, 2)), None);
+        assert_eq!(reconciler.repair(now + REPAIR_BACKOFF.pause(0), (1, 2)), Some(Repair::Exchange));
+    }
+}

@@ -113,3 +113,23 @@ impl Pings {
         self.running.get(&seq).is_some_and(|ping| ping.sent.is_none())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Parts, address};
+
+    #[test]
+    fn only_a_name_check_takes_an_ack_after_its_timeout() {
+        let (command, seq) = (CommandId(1), SequenceNumber(1));
+        for purpose in [PingPurpose::Command(command), PingPurpose::Return(address(2)), PingPurpose::NameCheck] {
+            let (mut parts, mut pings) = (Parts::new(), Pings::default());
+            pings.start(&mut parts.cx(), seq, Ping::new(purpose, address(2), b"m2"));
+            assert_eq!(pings.on_timeout(seq), purpose);
+            let late = pings.on_ack(&mut parts.cx(), seq, Duration::MAX);
+            assert_eq!(late, (purpose == PingPurpose::NameCheck).then_some(purpose));
+            let outcomes = core::iter::from_fn(|| pings.poll_outcome()).count();
+            assert_eq!(outcomes, usize::from(purpose == PingPurpose::Command(command)), "{purpose:?}");
+        }
+    }
+}

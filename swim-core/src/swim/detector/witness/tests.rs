@@ -211,6 +211,52 @@ fn isolated_node_reports_it_once_and_then_loses_everybody() {
 }
 
 #[test]
+fn paused_node_pings_again_before_it_reports_isolation() {
+    let mut scene = Scene { hears_others: false, ..Scene::new(10) };
+    scene.transmit();
+    scene.parts.now += Duration::from_secs(10);
+    for pings in 1..=PINGS_QUICK {
+        scene.swim.on_probe_timeout(&mut scene.parts.cx(), Timer::ProbeRetry);
+        assert_eq!(scene.swim.is_isolated(), pings == PINGS_QUICK, "after {pings} pings");
+        scene.transmit();
+        scene.parts.now = scene.parts.timers.deadline(Timer::ProbeRetry).unwrap();
+    }
+}
+
+#[test]
+fn search_for_the_presumed_dead_ends_unless_the_node_is_alone() {
+    let mut isolation = isolation::Isolation::new(Instant::ZERO);
+    isolation.set_searching(Instant::ZERO, true);
+    for (seconds, is_alone, is_searching) in [(29, false, true), (31, false, false), (31, true, true)] {
+        let now = Instant::after_origin(Duration::from_secs(seconds));
+        assert_eq!(isolation.is_searching(now, is_alone), is_searching, "after {seconds} s, alone: {is_alone}");
+    }
+}
+
+#[test]
+fn many_probes_at_once_ping_less_often() {
+    for (probes, pings) in [(1, 11), (7, 11), (8, 7)] {
+        let mut parts = Parts::new();
+        let (mut swim, end) = (parts.cluster(10), parts.now + Duration::from_secs(3));
+        for id in swim.table.iter_others(false).take(probes).collect::<Vec<_>>() {
+            swim.detect(|detector, env| detector.witness().unwrap().probe_now(&mut parts.cx(), env, id));
+        }
+        let mut sent = 0;
+        while parts.now < end {
+            swim.on_probe_timeout(&mut parts.cx(), Timer::ProbeRetry);
+            while let Some(outgoing) = parts.outbox.pop() {
+                if let Outgoing::Probe { seq } = outgoing {
+                    swim.ping_sent(&mut parts.cx(), seq);
+                    sent += 1;
+                }
+            }
+            parts.now = parts.timers.deadline(Timer::ProbeRetry).unwrap();
+        }
+        assert_eq!(sent, probes * pings, "{probes} probes");
+    }
+}
+
+#[test]
 fn blocked_socket_accuses_nobody() {
     for sent in [false, true] {
         let mut scene = Scene::new(1);

@@ -222,3 +222,25 @@ fn queue_of_a_peer_is_bounded() {
         assert_eq!((returned, scene.reliable.queued_bytes, scene.parts.timers.next()), (count.min(fitting), 0, None));
     }
 }
+
+#[test]
+fn congestion_is_reported_once_beside_other_acks() {
+    let (mut scene, id) = (Scene::new(), PacketId { number: 7, copy: 1 });
+    scene.reliable.on_congestion(&mut scene.parts.cx(), 2);
+    scene.reliable.on_packet(&mut scene.parts.cx(), address(2), Some(id));
+    (0..2).for_each(|_| scene.reliable.report_congestion(address(2)));
+    scene.run(0);
+    assert_eq!(scene.sent[0].1.acks, [id, PacketId { number: 0, copy: 1 }]);
+}
+
+#[test]
+fn idle_peers_make_room_for_new_ones() {
+    let mut scene = Scene::new();
+    for port in 1..=PEERS_MAX as u16 + 10 {
+        let peer = SocketAddr::new(address(2).ip(), port);
+        scene.reliable.on_packet(&mut scene.parts.cx(), peer, Some(PacketId { number: 1, copy: 1 }));
+        let receivers: Vec<_> = scene.parts.transmit(&mut scene.reliable).iter().map(|packet| packet.to).collect();
+        assert_eq!(receivers, [peer], "each packet is acknowledged");
+    }
+    assert_eq!(scene.reliable.peers.len(), PEERS_MAX);
+}

@@ -9,7 +9,7 @@ use crate::testing::{Parts, Transmitted, accusation, address, alive, gossip_only
 use crate::timers::Timer;
 use crate::versions::Versions;
 use crate::wire::message::Alive;
-use crate::wire::message::tree::ZoneRange;
+use crate::wire::message::tree::{Item, ZoneRange};
 
 struct Scene {
     parts: Parts,
@@ -231,6 +231,44 @@ fn peer_that_never_acknowledges_falls_back_to_gossip() {
     crate::wire::message::tree::write(None, 0, &[], [].into_iter(), &mut bytes);
     scene.swim.on_tree_packet(&mut scene.parts.cx(), address(2), &TreePacket::read(&bytes[1..]).unwrap());
     assert_eq!(scene.swim.reach_of(Path::Tree), Reach::All, "a packet shows that it understands the tree after all");
+}
+
+#[test]
+fn stopping_member_refuses_what_it_would_have_to_forward() {
+    let mut scene = Scene::new(3);
+    let own = Range::place(ring_hash(b"me"));
+    for (is_stopping, range, is_refused) in [(false, Range::ALL, false), (true, Range::ALL, true), (true, own, false)] {
+        if is_stopping {
+            scene.swim.drain(&mut scene.parts.cx(), 0);
+        }
+        let mut bytes = Vec::new();
+        crate::wire::message::tree::write(None, 0, &[], [Item { range, message: b"hello" }].into_iter(), &mut bytes);
+        let packet = TreePacket::read(&bytes[1..]).unwrap();
+        assert_eq!(scene.swim.refuses_tree_packet(&mut scene.parts.cx(), address(2), &packet), is_refused, "{range:?}");
+    }
+}
+
+#[test]
+fn timeout_follows_the_round_trips_of_pings() {
+    let mut scene = Scene::new(3);
+    let (member, rtt) = (scene.parts.roster.find(b"m2").unwrap(), Duration::from_millis(800));
+    (0..50).for_each(|_| scene.swim.dissemination.note_rtt(member, rtt));
+    let rto = scene.swim.dissemination.rto();
+    assert!((rtt..rtt * 2).contains(&rto), "{rto:?}");
+}
+
+#[test]
+fn probe_tick_drops_old_messages_from_the_backlog() {
+    let mut scene = Scene::new(0);
+    let sent = scene.parts.now;
+    let tree = scene.swim.dissemination.tree.as_mut().unwrap();
+    tree.backlog.add(sent, b"hello", Urgency::Immediate, Range::ALL);
+    for (seconds, kept) in [(0, 1), (2, 0)] {
+        scene.parts.now += Duration::from_secs(seconds);
+        scene.swim.on_probe_tick(&mut scene.parts.cx());
+        let tree = scene.swim.dissemination.tree.as_mut().unwrap();
+        assert_eq!(tree.backlog.missed(sent, ZoneId::NONE, 0).count(), kept, "after {seconds} s");
+    }
 }
 
 #[test]
