@@ -245,6 +245,7 @@ impl<'a> Stage<'a> {
         let settled_in = self.recover()?;
         self.deliver_floods()?;
         self.tell_all()?;
+        self.until_paths_recover()?;
         let quiet_rate = self.be_quiet()?;
         let mut digest = crate::digest::Digest::default();
         digest.add_word(self.world.digest());

@@ -4,7 +4,7 @@
 //!
 //! The last test is different: it generates plans from a few other seeds.
 
-use swim_sim::plan::Plan;
+use swim_sim::plan::{NetworkPlan, Plan};
 
 /// A member left and returned at another address. A second member, which had never known the first one, heard of the
 /// leave before it heard of the join. Both intents had the same Lamport time, so the second member ignored the join,
@@ -308,6 +308,24 @@ fn clusters_stay_apart_seed_8626() {
         {"at":81403,"what":{"Restart":{"node":5,"memory":"OldSnapshot","moved":false}}},
         {"at":81403,"what":{"Crash":{"node":1}}},
         {"at":82589,"lasts":1510,"what":{"Tenant":{"node":1}}}
+    ] }"#
+        .parse()
+        .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+/// A NAT dropped the connections of a member. It opened a new tunnel to a peer, but the peer sent all answers into its
+/// own, dead one. So the member reported that TCP does not pass, for as long as the peer's kernel kept that connection.
+#[test]
+fn paths_recover_seed_99() {
+    let plan: NetworkPlan = r#"{ "plan": { "seed": 99, "nodes": 5, "setting": {"latency":{"Constant":{"secs":0,"nanos":1000000}},"seeds":true}, "steps": [
+        {"at":2276,"lasts":4712,"what":{"Deaf":{"node":3}}},
+        {"at":11154,"lasts":7131,"what":{"Loss":{"rate":0.15}}}
+    ] }, "network": [
+        {"at":10737,"lasts":108274,"what":{"UdpBlocked":{"on":"All"}}},
+        {"at":54443,"lasts":78285,"what":{"UdpBlocked":{"on":{"Node":5}}}},
+        {"at":66564,"lasts":10757,"what":{"TcpRejected":{"on":{"Towards":4}}}},
+        {"at":66564,"lasts":10757,"what":{"Interrupt":{"node":4,"how":"Forget"}}}
     ] }"#
         .parse()
         .expect("a plan");

@@ -8,6 +8,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use swim_core::Node;
 use swim_core::serf::query::Query;
 
 use super::nodes::PORT;
@@ -171,6 +172,23 @@ impl Stage<'_> {
         self.until_told(&hosts, &names)
     }
 
+    /// Waits until no node reports a degraded path. The last round of a search sends long datagrams, so the cluster is
+    /// not quiet before.
+    pub(super) fn until_paths_recover(&mut self) -> Result<(), Violation> {
+        let end = self.world.now() + RECOVERY_MAX;
+        loop {
+            let is_degraded = |node: &&Node| node.summary().paths_degraded > 0;
+            let Some(node) = self.hosts().into_iter().filter_map(|host| self.world.node(host)).find(is_degraded) else {
+                return Ok(());
+            };
+            if self.world.now() >= end {
+                let what = format!("{} still has a degraded path", node.config().name);
+                return self.fail("paths_recover", what);
+            }
+            self.run_for(1000)?;
+        }
+    }
+
     fn send_test(&mut self, index: usize) {
         let hosts = self.hosts();
         let queries = hosts.iter().map(|host| (*host, self.queries(*host))).collect();
@@ -244,5 +262,7 @@ const DELIVERY_MAX: Duration = Duration::from_secs(5);
 /// Milliseconds that nodes get for changing between datagrams and streams. If one kind is blocked sooner than this
 /// after the other, they count as blocked together.
 const SWITCHING: u64 = 30_000;
+/// A narrow path is searched every two minutes.
+const RECOVERY_MAX: Duration = Duration::from_secs(130);
 const SPEAKERS: usize = 3;
 const QUERY_BYTES: usize = 800;
