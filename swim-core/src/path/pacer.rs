@@ -6,6 +6,7 @@
 
 use core::time::Duration;
 
+use crate::path::search::BASE_LEN;
 use crate::time::Instant;
 
 #[derive(Debug)]
@@ -27,6 +28,9 @@ struct Epoch {
     lost: u32,
     /// Number of acks and losses of packets with a backlog.
     delayed: u32,
+    /// The length of the longest packet that was acknowledged, and how many longer ones were lost since.
+    passed: usize,
+    lost_longer: u32,
     /// Whether a packet had to wait for the pacer.
     has_waited: bool,
 }
@@ -85,15 +89,21 @@ impl Pacer {
 
     /// Counts an ack. If it `is_late`, its packet has been counted as lost.
     #[inline]
-    pub(crate) fn on_ack(&mut self, now: Instant, is_late: bool, has_backlog: bool) {
+    pub(crate) fn on_ack(&mut self, now: Instant, len: usize, is_late: bool, has_backlog: bool) {
         self.begin(now);
+        if len > self.epoch.passed.max(BASE_LEN) {
+            (self.epoch.passed, self.epoch.lost_longer) = (len, 0);
+        }
         self.epoch.acked += 1;
         self.epoch.lost = self.epoch.lost.saturating_sub(is_late.into());
         self.epoch.delayed += u32::from(has_backlog);
     }
 
-    pub(crate) fn on_loss(&mut self, now: Instant, copies: u32, has_backlog: bool) {
+    pub(crate) fn on_loss(&mut self, now: Instant, len: usize, copies: u32, has_backlog: bool) {
         self.begin(now);
+        if len > self.epoch.passed.max(BASE_LEN) {
+            self.epoch.lost_longer += copies;
+        }
         self.epoch.lost += copies;
         self.epoch.delayed += u32::from(has_backlog);
     }
@@ -109,8 +119,10 @@ impl Pacer {
         }
         let was_on = self.is_on();
         let epoch = core::mem::replace(&mut self.epoch, Epoch { since: now, last: now, ..Epoch::default() });
-        // If nothing at all is acknowledged, we are cut off, which says nothing about the rate.
-        if acked > 0 {
+        // If nothing at all is acknowledged, we are cut off, and if only short packets are, the MTU is small. Neither
+        // says anything about the rate, and the pacer would slow the searches that find a way around it.
+        let is_narrow = !was_on && epoch.lost_longer > lost / 2;
+        if acked > 0 && !is_narrow {
             self.set_rate(now, epoch, span);
         }
         self.is_on() && !was_on
@@ -215,8 +227,8 @@ mod tests {
             tokens -= if has_token { demand } else { 0 };
             passed = passed % 100 + if has_token { percent } else { 0 };
             match passed >= 100 {
-                true => pacer.on_ack(now, false, true),
-                false => pacer.on_loss(now, 1, true),
+                true => pacer.on_ack(now, 1400, false, true),
+                false => pacer.on_loss(now, 1400, 1, true),
             }
             pacer.review(now, || Duration::from_millis(5));
             assert!(pacer.usual <= 100, "the usual share is {} %", pacer.usual);
@@ -249,6 +261,21 @@ mod tests {
         sent(&mut pacer, 400, 10_000, 50);
         assert_eq!((sent(&mut pacer, 400, 10_000, 100), pacer.usual), (400, 100));
         assert!((45..=65).contains(&sent(&mut pacer, 400, 50, 100)));
+    }
+
+    #[test]
+    fn a_small_mtu_is_no_congestion() {
+        // The length of the packets that pass, and of the three times as many that are lost.
+        for (acked, lost, is_on) in [(100, 900, false), (1100, 1400, false), (1400, 900, true), (100, 500, true)] {
+            let mut pacer = Pacer::new();
+            for millis in 0..200 {
+                let now = Instant::ZERO + Duration::from_millis(millis);
+                pacer.on_ack(now, acked, false, true);
+                pacer.on_loss(now, lost, 3, true);
+                pacer.review(now, || Duration::from_millis(5));
+            }
+            assert_eq!(pacer.is_on(), is_on, "{acked} bytes pass, {lost} do not");
+        }
     }
 
     #[test]

@@ -332,6 +332,17 @@ fn paths_recover_seed_99() {
     plan.run().unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+/// The loss of all long packets looked like congestion. The pacer turned on, and slowed the searches that find the MTU.
+#[test]
+fn news_despite_fault_seed_20259() {
+    let plan: NetworkPlan = r#"{ "plan": { "seed": 20259, "nodes": 16, "setting": {"latency":{"LogNormal":{"median":{"secs":0,"nanos":5000000},"sigma":0.8}}}, "steps": [] }, "network": [
+        {"at":103997,"lasts":68608,"what":{"Mtu":{"on":"All","bytes":576}}}
+    ] }"#
+        .parse()
+        .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 /// A small version of `swim-sim swarm`, with small clusters and random faults. Each plan runs twice, and both runs must
 /// give the same result.
 #[test]

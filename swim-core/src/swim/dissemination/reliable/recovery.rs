@@ -50,10 +50,11 @@ impl Reliable {
         peer.window.on_ack(cx.now, !peer.waiting.is_empty());
         self.queued_bytes -= len;
         if sent.departure == Departure::Datagram {
+            let wire_len = len + cx.paths.full().saturating_sub(self.payload_len_max);
             if core::mem::take(&mut peer.is_doubted) {
-                cx.paths.on_acked(peer.address, len + cx.paths.full().saturating_sub(self.payload_len_max));
+                cx.paths.on_acked(peer.address, wire_len);
             }
-            self.pacer.on_ack(cx.now, is_late, has_backlog);
+            self.pacer.on_ack(cx.now, wire_len, is_late, has_backlog);
             self.review_pace(cx);
         }
         self.mark_responsive(cx, sent.to);
@@ -70,7 +71,7 @@ impl Reliable {
         let Some(id) = self.by_address.get(&from).copied() else { return };
         let peer = &mut self.peers[id as usize];
         peer.last_ack = cx.now;
-        self.pacer.on_ack(cx.now, true, false);
+        self.pacer.on_ack(cx.now, 0, true, false);
         let Some(index) = peer.given_up.iter().position(|(number, _)| *number == packet_id.number) else { return };
         if packet_id.copy == 1
             && let (_, at) = peer.given_up.remove(index)
@@ -110,6 +111,7 @@ impl Reliable {
         let is_congested = is_datagram && (self.pacer.is_on() || has_backlog && !self.pacer.is_loss_random());
         let (sent, peer) = (self.sent.get_mut(&number)?, &mut self.peers[id as usize]);
         let position = peer.position?;
+        let wire_len = sent.len() + cx.paths.full().saturating_sub(self.payload_len_max);
         sent.timeouts += 1;
         self.unresponsive.on_timeout(cx.now, peer, rto, sent.times[0], peers);
         let given_up = peer.is_unresponsive();
@@ -117,7 +119,7 @@ impl Reliable {
             if sent.timeouts == 1 {
                 self.loss.note(true, Rounding::Down);
             }
-            self.pacer.on_loss(cx.now, (sent.copies - sent.copies_lost).into(), has_backlog);
+            self.pacer.on_loss(cx.now, wire_len, (sent.copies - sent.copies_lost).into(), has_backlog);
             sent.copies_lost = sent.copies;
         }
         let mut undelivered = Undelivered { receiver: position, deliveries: Vec::new(), is_abandoned: false };
@@ -133,7 +135,6 @@ impl Reliable {
         let (first, len) = (sent.deliveries.first()?, sent.len());
         let is_slow = first.attempts.losses >= 2 && cx.now - first.since >= DOUBT_SLOW && !self.pacer.is_on();
         if given_up || is_slow || first.attempts.losses >= DOUBT_AFTER_LOSSES {
-            let wire_len = len + cx.paths.full().saturating_sub(self.payload_len_max);
             cx.paths.doubt(cx.now, peer.address, wire_len, cx.now.max(first.since + DOUBT_AFTER));
             peer.is_doubted = true;
         }
