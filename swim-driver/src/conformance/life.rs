@@ -201,8 +201,10 @@ pub(super) async fn only_a_panic_counts_as_a_crash<H: Harness>() {
         };
         let (a, b) = (start_with::<H::Runtime>(patient("a")).await, start_with::<H::Runtime>(patient("b")).await);
         meet(&a, &b).await;
-        let probes = a.stats().probes;
-        eventually("a watches b", || a.summary().tunnels > 0 && a.stats().probes >= probes + 3).await;
+        // End just after an ack. One that is still on its way would end the crash check, as a sign of life.
+        let acked = || a.stats().probes_acked_directly + a.stats().probes_acked_late;
+        let before = acked();
+        eventually("a watches b", || a.summary().tunnels > 0 && acked() >= before + 3).await;
         match end {
             "shutdown" => within("shutdown", b.shutdown()).await,
             "drop" => drop(b),
