@@ -218,6 +218,11 @@ impl Paths {
         }
     }
 
+    /// Whether a datagram has lately passed a path that seemed to pass none, as happens all the time under heavy loss.
+    pub(crate) fn has_just_restored(&self, now: Instant) -> bool {
+        self.restored.values().any(|at| now - *at < LOSSY_FOR)
+    }
+
     /// Reports that datagrams reach our advertised address again, so that many paths may be good again.
     pub(crate) fn on_reachable(&mut self, now: Instant) {
         self.searches.values_mut().for_each(|search| search.due = search.due.min(now));
@@ -356,6 +361,8 @@ const DATAGRAMS_MISSED_AFTER: Duration = Duration::from_millis(1500);
 /// For this long, one good path keeps us from assuming that unknown paths are narrow.
 const FULL_FORGOTTEN_AFTER: Duration = Duration::from_secs(300);
 const RESTORED_FOR: Duration = Duration::from_secs(5);
+/// Several rounds of a search without datagrams.
+const LOSSY_FOR: Duration = Duration::from_secs(30);
 /// Minimum time between two checks, while no path is narrow and while some are.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL_NARROW: Duration = Duration::from_millis(100);

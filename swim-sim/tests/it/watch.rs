@@ -260,6 +260,21 @@ fn a_member_that_is_hardly_heard_is_degraded() {
     assert_eq!(net.deaths(), []);
 }
 
+/// The loss drives paths into tunnels, where no ping has to be repeated.
+#[test]
+fn tunnels_do_not_make_a_degraded_member_look_well() {
+    for seed in [35, 46, 51, 52, 53, 57] {
+        let mut net = TestNet::lan(10, seed).converged();
+        for other in net.names().iter().filter(|name| *name != "n3") {
+            let (from, to) = (net.address("n3"), net.address(other));
+            net.world_mut().network_mut().link_mut(from, to).loss = 0.8;
+        }
+        net.run_for(secs(180));
+        let changes = net.events("n3").iter().filter(|(_, event)| matches!(event, Event::Condition { .. })).count();
+        assert_eq!(changes, 1, "seed {seed}");
+    }
+}
+
 /// When a member has failed, all members learn how long it had been silent.
 #[test]
 fn a_failure_tells_how_long_the_member_was_silent() {

@@ -332,10 +332,12 @@ impl Core {
         // In a tunnel, a repeated ping means that the tunnel was being opened, and not that our answer was lost.
         let is_repeat = form == AckForm::Bare && is_datagram;
         let earlier = if is_repeat { EarlierPings::read(more) } else { digest.map(|_| EarlierPings(0)) };
-        swim.note_ping(
-            &mut cx,
-            ReceivedPing { from, seq: ping.seq, is_repeat, earlier: earlier.filter(|_| is_datagram) },
-        );
+        // If loss has driven the ping or its ack into a tunnel, TCP hides that loss, and we would seem to be well.
+        let is_hidden = (!is_datagram || cx.paths.len_max(now, to) == 0) && cx.paths.has_just_restored(now);
+        if !is_hidden {
+            let earlier = earlier.filter(|_| is_datagram);
+            swim.note_ping(&mut cx, ReceivedPing { from, seq: ping.seq, is_repeat, earlier });
+        }
         // If the ping does not say where to answer, either of its sender's addresses may be the one that works.
         let other = Some(from).filter(|from| advertised.is_none() && *from != source);
         for to in core::iter::once(to).chain(other) {
