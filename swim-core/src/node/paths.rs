@@ -182,7 +182,7 @@ impl Core {
     pub(super) fn on_path_changed(&mut self, now: Instant, to: SocketAddr) {
         let (mut cx, swim, _) = self.parts(now);
         if let Some(reliable) = swim.dissemination.reliable() {
-            reliable.on_peer_activity(&mut cx, to);
+            reliable.on_path_changed(&mut cx, to);
         }
     }
 

@@ -343,6 +343,19 @@ fn news_despite_fault_seed_20259() {
     plan.run().unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+/// Long packets were lost on all paths at once, which used up the budget for retransmissions. The searches found the MTU
+/// within a second, but the packets waited for their timeouts, which had doubled to more than 5 s.
+#[test]
+fn news_despite_fault_seed_501() {
+    let plan: NetworkPlan = r#"{ "plan": { "seed": 501, "nodes": 50, "setting": {"latency":{"LogNormal":{"median":{"secs":0,"nanos":5000000},"sigma":0.8}}}, "steps": [] }, "network": [
+        {"at":3000,"lasts":40000,"what":{"Mtu":{"on":"All","bytes":576}}},
+        {"at":200000,"lasts":20000,"what":{"Mtu":{"on":"All","bytes":576}}}
+    ] }"#
+        .parse()
+        .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 /// A small version of `swim-sim swarm`, with small clusters and random faults. Each plan runs twice, and both runs must
 /// give the same result.
 #[test]

@@ -5,6 +5,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::cx::Cx;
+use crate::outbox::Outgoing;
 use crate::rate::{Backoff, Rounding};
 use crate::swim::dissemination::reliable::peer::{Delivery, Undelivered};
 use crate::swim::dissemination::reliable::{Departure, PeerId, Reliable, Sent, WAITING_MAX};
@@ -20,6 +21,22 @@ impl Reliable {
         cx.timers.arm(Timer::Retransmit(number), cx.now + self.timeout_of(to, departure));
     }
 
+    /// Handles news about the path to `address`. Packets that were lost because they do not pass it as datagrams are
+    /// sent again now: if many paths have changed at once, the budget is used up, and their timeouts have grown long.
+    pub(crate) fn on_path_changed(&mut self, cx: &mut Cx<'_>, address: SocketAddr) {
+        self.on_peer_activity(cx, address);
+        let Some(&id) = self.by_address.get(&address).filter(|id| self.peers[**id as usize].in_flight > 0) else {
+            return;
+        };
+        let (len_max, overhead) = (cx.paths.len_max(cx.now, address), self.overhead(cx));
+        for (&number, sent) in &self.sent {
+            let is_lost = sent.to == id && sent.departure == Departure::Datagram && sent.timeouts > 0;
+            if is_lost && sent.len() + overhead > len_max {
+                cx.outbox.push(Outgoing::Tree { peer: id, number });
+            }
+        }
+    }
+
     /// Handles the ack for one of our packets.
     pub(in crate::swim::dissemination) fn on_ack(&mut self, cx: &mut Cx<'_>, from: SocketAddr, packet_id: PacketId) {
         let Some(sent) = self.sent.remove(&packet_id.number) else {
@@ -31,6 +48,7 @@ impl Reliable {
         let has_backlog = self.has_backlog(cx.now, &sent);
         // An ack that seems to come much later than its timer was due has waited while our process stood still.
         let rtt_max = (self.timeout_of(sent.to, sent.departure) * 4).max(LATE_MAX * sent.timeouts.min(1));
+        let (len, overhead) = (sent.len(), self.overhead(cx));
         let peer = &mut self.peers[sent.to as usize];
         let first = usize::from(packet_id.copy).checked_sub(1);
         if let Some(at) = first.and_then(|copy| sent.times.get(copy)).filter(|_| packet_id.copy <= sent.copies) {
@@ -45,12 +63,11 @@ impl Reliable {
             self.loss.retract();
         }
         self.retransmit_budget = (self.retransmit_budget + BUDGET_PER_ACK).min(BUDGET_MAX);
-        let len = sent.len();
         (peer.in_flight, peer.last_ack) = (peer.in_flight - 1, cx.now);
         peer.window.on_ack(cx.now, !peer.waiting.is_empty());
         self.queued_bytes -= len;
         if sent.departure == Departure::Datagram {
-            let wire_len = len + cx.paths.full().saturating_sub(self.payload_len_max);
+            let wire_len = len + overhead;
             if core::mem::take(&mut peer.is_doubted) {
                 cx.paths.on_acked(peer.address, wire_len);
             }
@@ -109,9 +126,9 @@ impl Reliable {
         let is_answering = sent.deliveries.first().is_some_and(|first| self.peers[id as usize].last_ack > first.since);
         let has_backlog = is_answering && self.has_backlog(cx.now, sent);
         let is_congested = is_datagram && (self.pacer.is_on() || has_backlog && !self.pacer.is_loss_random());
+        let wire_len = sent.len() + self.overhead(cx);
         let (sent, peer) = (self.sent.get_mut(&number)?, &mut self.peers[id as usize]);
         let position = peer.position?;
-        let wire_len = sent.len() + cx.paths.full().saturating_sub(self.payload_len_max);
         sent.timeouts += 1;
         self.unresponsive.on_timeout(cx.now, peer, rto, sent.times[0], peers);
         let given_up = peer.is_unresponsive();
@@ -193,6 +210,11 @@ impl Reliable {
             deliveries: sent.deliveries,
             is_abandoned: true,
         })
+    }
+
+    /// By how many bytes a datagram is longer than its messages.
+    fn overhead(&self, cx: &Cx<'_>) -> usize {
+        cx.paths.full().saturating_sub(self.payload_len_max)
     }
 
     /// How long to wait for the ack of a packet.
