@@ -100,7 +100,10 @@ impl Core {
                 reliable.note_departure(&mut cx, *number, Departure::TooLong);
             }
         }
-        !is_tunnelled && self.paths.has_datagrams()
+        // Either way may recover first, and the next round of the search may be seconds away.
+        let takes_both =
+            matches!(outgoing, Outgoing::Tree { .. }) && self.paths.get(to).is_some_and(Search::is_unknown);
+        (!is_tunnelled || takes_both) && self.paths.has_datagrams()
     }
 
     /// Runs the rounds that are due.

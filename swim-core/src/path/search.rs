@@ -204,7 +204,8 @@ impl Search {
         self.passed >= self.wanted && !self.lacks_stream()
     }
 
-    /// Begins a round, and returns its questions. A question is lost if it has no answer after the `timeout`.
+    /// Begins a round, and returns its questions. A question is lost if it has no answer after the `timeout`, or after
+    /// [`PAUSE_MAX`]: a tunnel that has stalled under loss leaves an estimate of many seconds, and late answers count.
     pub(crate) fn next_round(
         &mut self,
         now: Instant,
@@ -220,7 +221,7 @@ impl Search {
             self.len_max = 0;
         }
         let pause = match round {
-            ..REPORT_ROUND => Backoff::doubling(timeout, timeout.max(PAUSE_MAX)).pause(round.saturating_sub(3)),
+            ..REPORT_ROUND => Backoff::doubling(timeout.min(PAUSE_MAX), PAUSE_MAX).pause(round.saturating_sub(3)),
             _ if self.passed == 0 => PAUSE_SILENT,
             _ if self.lacks_stream() => PAUSE_NO_STREAMS,
             _ => PAUSE_NARROW,
@@ -258,6 +259,11 @@ impl Search {
     /// Whether the peer answers, but a packet longer than [`len_max`](Self::len_max) can reach it in no way.
     pub(crate) const fn has_no_way(&self) -> bool {
         self.passed > 0 && !self.has_stream && self.round > NO_WAY_ROUND
+    }
+
+    /// Whether neither a datagram nor a stream is known to pass.
+    pub(crate) const fn is_unknown(&self) -> bool {
+        self.passed == 0 && !self.has_stream
     }
 
     /// Whether we can open streams to the peer, but its packets reach us in no way.
@@ -314,7 +320,7 @@ impl Search {
     }
 
     const fn is_cut(&self) -> bool {
-        self.passed == 0 && !self.has_stream && self.source_answers == 0
+        self.is_unknown() && self.source_answers == 0
     }
 
     const fn has_tried_stream(&self) -> bool {

@@ -143,6 +143,14 @@ fn checking_a_good_path_takes_one_question() {
 }
 
 #[test]
+fn a_long_timeout_does_not_hold_up_a_search() {
+    let mut paths = in_doubt(1);
+    let to = paths.due(at(0))[0];
+    paths.change(at(0), to, at(0), |search| search.next_round(at(0), to, FULL, Duration::from_secs(15)));
+    assert_eq!(paths.next_due(), Some(at(1000)));
+}
+
+#[test]
 fn only_the_first_narrow_path_brings_the_next_check_forward() {
     // The longest datagram that passes the checked path; whether another path is checked a second later.
     for (len, is_checked) in [(FULL, false), (0, false), (1252, true)] {

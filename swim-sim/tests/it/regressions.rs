@@ -356,6 +356,23 @@ fn news_despite_fault_seed_501() {
     plan.run().unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+/// A path that had been in a tunnel was cut. When it was whole again, events went only into the dead tunnel until the
+/// next round of the search, up to 8 s later.
+#[test]
+fn news_at_once_seed_208134915() {
+    let plan: Plan = r#"{ "seed": 208134915, "nodes": 6, "setting": {"seeds":true}, "steps": [
+        {"at":16232,"lasts":94461,"what":{"Loss":{"rate":0.34}}},
+        {"at":30088,"lasts":2334,"what":{"Bandwidth":{"rate":64000,"queue":8000}}},
+        {"at":41674,"lasts":43354,"what":{"Reordering":{"rate":0.29,"by":3200}}},
+        {"at":57147,"what":{"UserEvent":{"node":6,"bytes":94}}},
+        {"at":62221,"lasts":38823,"what":{"Drift":{"node":1,"ppm":-5321}}},
+        {"at":67834,"lasts":97058,"what":{"Cut":{"from":1,"to":2,"both":true}}}
+    ] }"#
+        .parse()
+        .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 /// A small version of `swim-sim swarm`, with small clusters and random faults. Each plan runs twice, and both runs must
 /// give the same result.
 #[test]
