@@ -47,6 +47,11 @@ impl SharedQueue {
         self.backlog_until - now
     }
 
+    /// When everything that is queued has been sent.
+    pub(super) fn drained_at(&self) -> Instant {
+        self.free_at.max(self.backlog_until)
+    }
+
     fn has_room(&self, now: Instant, sending: Duration, bandwidth: Bandwidth) -> bool {
         self.free_at.saturating_duration_since(now) + sending <= sending_time(bandwidth.queue, bandwidth)
     }

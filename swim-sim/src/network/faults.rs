@@ -110,6 +110,11 @@ impl Network {
         self.faults.imposed.iter().find(|imposed| imposed.id == id).map(|imposed| imposed.usage)
     }
 
+    /// When the queue of a shared link is empty. What waits there is delayed even if the fault is lifted.
+    pub(crate) fn drained_at(&self, id: FaultId) -> Option<Instant> {
+        self.faults.imposed.iter().find(|imposed| imposed.id == id).map(|imposed| imposed.queue.drained_at())
+    }
+
     /// Takes a datagram through the faults on its route. Returns how long it waits there, or `None` if it is dropped.
     pub(crate) fn pass_datagram(
         &mut self,

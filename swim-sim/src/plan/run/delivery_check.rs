@@ -1,5 +1,5 @@
 //! Checks at the end of a run that user events reach every node. With the native wire format, queries and new tags must
-//! reach every node, too, and everything must arrive within `AT_ONCE`.
+//! reach every node, too, and everything must arrive within `AT_ONCE`, or `DELIVERY_MAX` just after a network step.
 
 use core::time::Duration;
 
@@ -7,6 +7,7 @@ use swim_core::serf::query::Query;
 use swim_core::serf::tags::Tags;
 
 use super::Stage;
+use super::network_steps::DELIVERY_MAX;
 use crate::checks::Violation;
 use crate::world::HostId;
 
@@ -14,6 +15,7 @@ impl Stage<'_> {
     /// Makes some nodes send user events, and with the native wire format also queries and new tags. Checks that every
     /// node receives them in time.
     pub(super) fn tell_all(&mut self) -> Result<(), Violation> {
+        let limit = if self.until_unpaced()? { DELIVERY_MAX } else { AT_ONCE };
         let hosts = self.hosts();
         let speakers = &hosts[..hosts.len().min(3)];
         self.until_of_one_time(&hosts, speakers)?;
@@ -30,7 +32,7 @@ impl Stage<'_> {
             }
         }
         if is_native {
-            self.run_for(self.scaled(AT_ONCE).as_millis() as u64)?;
+            self.run_for(self.scaled(limit).as_millis() as u64)?;
             let missing = self.missing_event(&hosts, &names);
             let missing = missing.or_else(|| self.missing_query(&hosts, &queries, speakers.len() as u64));
             if let Some(what) = missing.or_else(|| self.missing_tags(&hosts, speakers, &names)) {

@@ -8,8 +8,8 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use swim_core::Node;
 use swim_core::serf::query::Query;
+use swim_core::{Instant, Node};
 
 use super::nodes::PORT;
 use super::{EVENT_BYTES_MAX, GRACE, Stage};
@@ -30,6 +30,8 @@ pub(super) struct NetworkSteps<'a> {
     tests: BTreeMap<usize, Test>,
     /// The events of floods that were accepted, with their senders.
     accepted: Vec<(HostId, String)>,
+    /// When the last rate limit has ended, or the queue of the last narrow link has drained.
+    limited_until: Option<Instant>,
 }
 
 /// What happens for a network step at some moment.
@@ -154,6 +156,10 @@ impl Stage<'_> {
             Phase::Check => return self.check_test(index),
             Phase::End => {
                 for fault in self.network.imposed.remove(&index).unwrap_or_default() {
+                    if let NetworkAct::PacketRate { .. } | NetworkAct::Border { .. } = step.what {
+                        let end = self.world.network_mut().drained_at(fault).max(Some(self.world.now()));
+                        self.network.limited_until = self.network.limited_until.max(end);
+                    }
                     self.world.network_mut().lift(fault);
                 }
             }
@@ -170,6 +176,16 @@ impl Stage<'_> {
         let accepted = self.network.accepted.iter().filter(|(sender, _)| hosts.contains(sender));
         let names: Vec<String> = accepted.map(|(_, name)| name.clone()).collect();
         self.until_told(&hosts, &names)
+    }
+
+    /// Waits until rate limits and narrow links have no more effect, and the pacers are off. Returns whether another
+    /// step has just ended, so that nodes may still send into tunnels that TCP has stalled.
+    pub(super) fn until_unpaced(&mut self) -> Result<bool, Violation> {
+        if let Some(end) = self.network.limited_until {
+            self.run_to(end + Duration::from_millis(SWITCHING))?;
+        }
+        let end = |step: &NetworkStep| self.began + Duration::from_millis(step.at + step.lasts + SWITCHING);
+        Ok(self.network.steps.iter().any(|step| self.world.now() < end(step)))
     }
 
     /// Waits until no node reports a degraded path. The last round of a search sends long datagrams, so the cluster is
@@ -258,7 +274,7 @@ impl Stage<'_> {
 }
 
 /// Maximum time until an event or a query has reached all nodes during a fault that leaves a way around it.
-const DELIVERY_MAX: Duration = Duration::from_secs(5);
+pub(super) const DELIVERY_MAX: Duration = Duration::from_secs(5);
 /// Milliseconds that nodes get for changing between datagrams and streams. If one kind is blocked sooner than this
 /// after the other, they count as blocked together.
 const SWITCHING: u64 = 30_000;
