@@ -74,7 +74,8 @@ scratch=$(cd "$scratch" && pwd)
 rm -rf "$scratch/tree"
 mkdir "$scratch/tree"
 tar -C "$root" --exclude=./.git --exclude=target -cf - . | tar -C "$scratch/tree" -xf -
-export CARGO_TARGET_DIR=$scratch/target CARGO_INCREMENTAL=0 GIT_CEILING_DIRECTORIES=$scratch
+# Each build differs from the last one by a few lines.
+export CARGO_TARGET_DIR=$scratch/target CARGO_INCREMENTAL=1 GIT_CEILING_DIRECTORIES=$scratch
 cd "$scratch/tree"
 
 # Whether the swarm passes. If not, `found` says which seed breaks which rule.
