@@ -177,6 +177,19 @@ fn who_hears_nobody_says_so() {
     assert_eq!(isolated(&net), 2);
 }
 
+/// A member that hears somebody just before it would give up on all others does not blame them for its own outage
+/// (docs/protocol/watch.md 3).
+#[test]
+fn after_an_isolation_the_others_get_time_to_answer() {
+    let (mut net, _, others) = silent_member(4);
+    others.iter().for_each(Puppet::mute);
+    net.run_for(TOLERANCE * 5 - ms(500));
+    net.tell(&others[0], "n1", others[0].alive(1));
+    net.run_for(TOLERANCE - ms(100));
+    assert_eq!(net.deaths().len(), 0);
+    net.run_until(|net| !net.deaths().is_empty(), secs(1));
+}
+
 /// A member that answers pings over a stream is not declared dead, even if its datagrams are lost
 /// (docs/protocol/watch.md 1).
 #[test]

@@ -14,6 +14,8 @@ pub(crate) struct Isolation {
     answered: Instant,
     /// If we have reported that we are isolated, since when.
     isolated: Option<Instant>,
+    /// When we last received something again after an isolation in which nothing had arrived.
+    resumed: Option<Instant>,
     /// When we were cut off, or last found a member again after that. `None` if no member is presumed dead.
     cut_off: Option<Instant>,
     /// When we last asked a member that we presumed dead for its state.
@@ -27,6 +29,7 @@ pub(crate) struct Isolation {
 pub(super) struct Evidence {
     /// The silence after which we stop waiting for witnesses.
     pub(super) limit: Duration,
+    pub(super) tolerance: Duration,
     /// Number of members that could be witnesses.
     pub(super) others: usize,
     /// Whether at least one witness has confirmed the silence.
@@ -43,17 +46,29 @@ pub(super) enum Unconfirmed {
 
 impl Isolation {
     pub(crate) const fn new(now: Instant) -> Self {
-        Self { heard: now, answered: now, isolated: None, cut_off: None, returned: None, unconfirmed: None }
+        Self {
+            heard: now,
+            answered: now,
+            isolated: None,
+            resumed: None,
+            cut_off: None,
+            returned: None,
+            unconfirmed: None,
+        }
     }
 
     /// Records that another member has sent us something.
     pub(crate) fn on_any_message(&mut self, now: Instant) {
+        if self.isolated.is_some_and(|since| now - self.heard >= (now - since) / 2) {
+            self.resumed = Some(now);
+        }
         self.heard = now;
     }
 
     /// Records that another member has answered us. If we were isolated, returns for how long.
     pub(crate) fn on_answer(&mut self, now: Instant) -> Option<Duration> {
-        (self.heard, self.answered) = (now, now);
+        self.on_any_message(now);
+        self.answered = now;
         self.isolated.take().map(|since| now - since)
     }
 
@@ -91,12 +106,15 @@ impl Isolation {
         is_due
     }
 
-    pub(super) fn decide(&mut self, now: Instant, Evidence { limit, others, has_witness }: Evidence) -> Unconfirmed {
+    pub(super) fn decide(&mut self, now: Instant, evidence: Evidence) -> Unconfirmed {
+        let Evidence { limit, tolerance, others, has_witness } = evidence;
         if now - self.heard >= limit {
             // Declaring the members dead one after the other would take a long time, and many would still count as
             // alive in the meantime. We would then seem to be in the larger part of a split cluster, although we are
             // alone.
             Unconfirmed::Everybody
+        } else if self.resumed.is_some_and(|at| now - at < tolerance) {
+            Unconfirmed::Nobody // The silence so far was our own.
         } else if others == 0 {
             Unconfirmed::Target
         } else if has_witness {

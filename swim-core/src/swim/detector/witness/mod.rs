@@ -500,7 +500,8 @@ impl WitnessDetector {
         let others = self.possible_witnesses(env.table);
         // Members of earlier versions cannot be witnesses if no datagrams reach them.
         let has_witness = probe.confirmations() > 0 || cx.paths.iter().any(Search::is_beyond_packets);
-        match env.observer.isolation.decide(cx.now, Evidence { limit, others, has_witness }) {
+        let evidence = Evidence { limit, tolerance: env.stall_tolerance(), others, has_witness };
+        match env.observer.isolation.decide(cx.now, evidence) {
             Unconfirmed::Nobody => None,
             Unconfirmed::Target => {
                 self.declare_dead(cx, env, probe.target, probe.incarnation, false).map(Verdict::Dead)
