@@ -22,7 +22,7 @@ seeds=0..48
 check='' quick='' scratch=''
 names=()
 # A run that does not end does not count as caught, because it names no broken rule.
-swarm_seconds=600
+swarm_seconds=120
 test_seconds=900
 
 refuse() {
