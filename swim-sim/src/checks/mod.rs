@@ -56,7 +56,7 @@ pub const RULES: &[(&str, &str)] = &[
     ("memory_lasts",            "a member that has failed or left is remembered for a day"),
     ("event_at_most_once",      "no application receives a user event twice"),
     ("event_at_least_once",     "a user event reaches all connected nodes"),
-    ("news_at_once",            "on the native wire, events, queries and new tags reach all nodes within a second"),
+    ("news_at_once",            "on the native wire, events, queries and new tags reach all nodes within a second on a LAN"),
     ("news_despite_fault",      "on the native wire, events and queries get around a firewall or a small MTU"),
     ("paths_recover",           "no node reports a degraded path for long after the fault has ended"),
     ("repairs_end",             "nodes with the same state stop comparing it"),

@@ -15,7 +15,9 @@ impl Stage<'_> {
     /// Makes some nodes send user events, and with the native wire format also queries and new tags. Checks that every
     /// node receives them in time.
     pub(super) fn tell_all(&mut self) -> Result<(), Violation> {
-        let limit = if self.until_unpaced()? { DELIVERY_MAX } else { AT_ONCE };
+        // An event may wait for an earlier one of its sender, and fetching that takes several timeouts.
+        let at_once = if self.plan.setting.latency.is_some() { AT_ONCE * 2 } else { AT_ONCE };
+        let limit = if self.until_unpaced()? { DELIVERY_MAX } else { at_once };
         let hosts = self.hosts();
         let speakers = &hosts[..hosts.len().min(3)];
         self.until_of_one_time(&hosts, speakers)?;
@@ -117,7 +119,7 @@ impl Stage<'_> {
     }
 }
 
-/// Maximum time until events, queries and new tags have reached all nodes with the native wire format.
+/// Maximum time until events, queries and new tags have reached all nodes with the native wire format, on a LAN.
 const AT_ONCE: Duration = Duration::from_secs(1);
 /// Maximum time until user events have reached all nodes by gossip and full state exchanges.
 const TELLING_MAX: Duration = Duration::from_secs(300);
