@@ -72,6 +72,11 @@ fn a_member_that_was_cut_off_is_back_at_once_and_nobody_else_refutes() {
 }
 
 #[test]
+fn a_member_that_restarts_again_and_again_is_found_as_soon_each_time() {
+    holds(2, &five(&vec![Step::Restart(4..5, Stop::PowerOff, secs(10), Back::Same); 4]));
+}
+
+#[test]
 fn a_member_that_moves_is_alive_only_in_its_new_cluster() {
     for (stop, down) in [(Stop::Crash, 0), (Stop::Crash, 10), (Stop::Leave, 0)] {
         holds(2, &five(&[Step::Move(4, stop, secs(down))]));

@@ -385,15 +385,16 @@ impl Swim {
         }
         self.end_suspicion(cx, id);
         self.end_probe(cx, id);
+        let is_restart = self.is_restart(cx.roster, id, announcement);
         if before == State::Dead {
             self.silences.forget(id);
-            if let Some(witness) = self.detector.witness().filter(|_| !record.is_presumed_dead) {
+            // After a restart, the verdict was right, and the next one must not take longer.
+            if let Some(witness) = self.detector.witness().filter(|_| !record.is_presumed_dead && !is_restart) {
                 witness.flaps.record_flap(cx.now, id);
             }
         }
         let updated = *cx.roster.slot(id).meta != *alive.meta.as_deref().unwrap_or_default();
         let features = cx.roster.versions(id).features;
-        let is_restart = self.is_restart(cx.roster, id, announcement);
         self.table.set(id, State::Alive, alive.incarnation, cx.now, cx.targets);
         self.store_alive(cx, id, ip, announcement);
         if let Some(former) = moved_from {
