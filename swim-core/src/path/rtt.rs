@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-/// Estimate of a round-trip time: a smoothed mean and its variation, as in RFC 6298, except that both rise quickly and
-/// fall slowly.
+/// Estimate of a round-trip time: a smoothed mean and its variation, as in RFC 6298, except that both rise quickly and,
+/// once the timeout is below [`QUICK_FALL_ABOVE`], fall slowly.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RttEstimator {
     /// The smoothed mean in nanoseconds, or 0 before the first measurement.
@@ -13,7 +13,7 @@ pub(crate) struct RttEstimator {
 
 impl RttEstimator {
     pub(crate) fn note(&mut self, rtt: Duration) {
-        let rtt = (rtt.as_nanos() as u64).max(1);
+        let rtt = (rtt.min(RTO_MAX).as_nanos() as u64).max(1);
         if self.smoothed == 0 {
             (self.smoothed, self.variation) = (rtt, rtt / 2);
             return;
@@ -21,25 +21,30 @@ impl RttEstimator {
         // The mean and the variation rise quickly and fall slowly. So a packet that is only delayed in a queue is not
         // considered lost.
         let off = rtt.abs_diff(self.smoothed);
-        approach(&mut self.smoothed, rtt);
-        approach(&mut self.variation, off);
+        let fall = if self.rto() > Some(QUICK_FALL_ABOVE) { 4 } else { 64 };
+        approach(&mut self.smoothed, rtt, fall);
+        approach(&mut self.variation, off, fall);
         self.smoothed = self.smoothed.max(1);
     }
 
     /// The retransmission timeout. `None` before the first measurement.
     pub(crate) fn rto(&self) -> Option<Duration> {
-        (self.smoothed > 0)
-            .then(|| Duration::from_nanos(self.smoothed.saturating_add(self.variation.saturating_mul(4))))
+        (self.smoothed > 0).then(|| Duration::from_nanos(self.smoothed + self.variation * 4).min(RTO_MAX))
     }
 }
 
-fn approach(value: &mut u64, target: u64) {
+fn approach(value: &mut u64, target: u64, fall: u64) {
     if target > *value {
         *value += (target - *value) / 4;
     } else {
-        *value -= (*value - target) / 64;
+        *value -= (*value - target) / fall;
     }
 }
+
+/// An answer that takes longer has waited in a stalled process or connection, which says nothing about the next one.
+const RTO_MAX: Duration = Duration::from_secs(3);
+/// A quiet member measures one round trip a second, and would keep a longer timeout for minutes after its cause.
+const QUICK_FALL_ABOVE: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
@@ -63,5 +68,14 @@ mod tests {
         assert!(rtt.rto().unwrap() > millis(200), "it grows at once");
         rtt.note(millis(10));
         assert!(rtt.rto().unwrap() > millis(190), "and does not fall at once");
+    }
+
+    #[test]
+    fn a_stall_is_soon_forgotten() {
+        let mut rtt = RttEstimator::default();
+        (0..10).for_each(|_| rtt.note(Duration::from_secs(60)));
+        assert_eq!(rtt.rto(), Some(Duration::from_secs(3)));
+        (0..15).for_each(|_| rtt.note(Duration::from_millis(1)));
+        assert!(rtt.rto() <= Some(Duration::from_secs(1)), "{:?}", rtt.rto());
     }
 }

@@ -373,6 +373,26 @@ fn news_at_once_seed_208134915() {
     plan.run().unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+/// Delays and a blocked socket had made the timeouts grow to most of a minute. Long after them, a lost packet still held
+/// up all others for its receiver.
+#[test]
+fn news_at_once_seed_208141066() {
+    let plan: NetworkPlan = r#"{ "plan": { "seed": 208141066, "nodes": 7, "steps": [
+        {"at":3368,"what":{"SetValue":{"node":2,"key":0,"bytes":135}}},
+        {"at":9460,"lasts":38312,"what":{"Delay":{"latency":{"LogNormal":{"median":{"secs":0,"nanos":640000000},"sigma":0.7}}}}},
+        {"at":33414,"what":{"SetValue":{"node":4,"key":3,"bytes":221}}},
+        {"at":59046,"lasts":42825,"what":{"BlockSending":{"node":2}}},
+        {"at":128784,"lasts":7552,"what":{"Freeze":{"node":2,"first":"Timers"}}}
+    ] }, "network": [
+        {"at":30150,"lasts":3185,"what":{"TcpRejected":{"on":{"Towards":5}}}},
+        {"at":49044,"lasts":107877,"what":{"PacketRate":{"on":{"OutOf":5},"per_second":50}}},
+        {"at":87955,"lasts":7214,"what":{"Flood":{"node":3,"per_second":10}}}
+    ] }"#
+        .parse()
+        .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 /// A small version of `swim-sim swarm`, with small clusters and random faults. Each plan runs twice, and both runs must
 /// give the same result.
 #[test]
