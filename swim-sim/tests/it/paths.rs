@@ -5,6 +5,7 @@ use swim_sim::experiments::baselines::Mode;
 use swim_sim::experiments::networks::ROWS;
 use swim_sim::network::{Fault, Route};
 use swim_sim::plan::NetworkPlan;
+use swim_sim::world::Interruption;
 use swim_sim::{TestNet, ms, secs};
 
 const SEED: u64 = 40;
@@ -320,6 +321,21 @@ fn earlier_versions_without_udp() {
 #[test]
 fn the_transport_tcp() {
     works_with(40, |config| config.transport = Transport::Tcp);
+}
+
+/// The receiver's own packets keep it responsive, and nothing else repairs a query.
+#[test]
+fn a_packet_that_is_lost_with_its_tunnel_is_sent_again() {
+    let mut net = TestNet::tuned(2, SEED, |config| config.transport = Transport::Tcp).converged();
+    net.run_for(secs(5));
+    let host = net.host("n1");
+    net.query("n1", Query { name: b"lost", ..Query::default() });
+    net.world_mut().interrupt_streams(host, Interruption::Reset);
+    for count in 0..200 {
+        net.user_event("n2", &format!("e{count}"), "");
+        net.run_for(ms(20));
+    }
+    assert_eq!(net.stats("n2").queries, 1);
 }
 
 #[test]

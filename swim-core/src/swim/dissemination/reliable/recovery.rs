@@ -7,7 +7,7 @@ use core::time::Duration;
 use crate::cx::Cx;
 use crate::outbox::Outgoing;
 use crate::rate::{Backoff, Rounding};
-use crate::swim::dissemination::reliable::peer::{Delivery, Undelivered};
+use crate::swim::dissemination::reliable::peer::{Delivery, UNRESPONSIVE_AFTER, Undelivered};
 use crate::swim::dissemination::reliable::{Departure, PeerId, Reliable, Sent, WAITING_MAX};
 use crate::timers::Timer;
 use crate::wire::message::tree::PacketId;
@@ -159,7 +159,9 @@ impl Reliable {
             peer.window.on_congestion(cx.now, sent.times[0], rto, peer.timeouts);
         }
         let room = self.payload_len_max.saturating_sub(cx.paths.shortfall(cx.now, peer.address));
-        if given_up || is_congested || len > room && sent.deliveries.len() > 1 {
+        // Its tunnel may have broken, while the peer's own packets keep the peer from becoming unresponsive.
+        let is_overdue = !is_datagram && sent.timeouts >= UNRESPONSIVE_AFTER && cx.now - sent.times[0] >= LATE_MAX;
+        if given_up || is_overdue || is_congested || len > room && sent.deliveries.len() > 1 {
             self.requeue(cx, number);
         } else if !is_datagram {
             cx.timers.arm(Timer::Retransmit(number), cx.now + rto); // TCP does the retransmission.
