@@ -203,6 +203,8 @@ def story(first: Agent, second: Agent, windows: WindowsAgent) -> None:
     top(windows, second.name)
 
     print("restarts from its snapshot, after a crash")
+    # Wine can hang if the thread for an event of the console is created while the agent starts a handler.
+    flags.remove("-config-file=agent.json")
     until("the snapshot lists the others", lambda: first.bind in windows.read("snapshot"))
     windows.kill()
     seen("failed")
