@@ -34,16 +34,16 @@ pub(crate) fn run(args: &Args) -> ExitCode {
     let took = began.elapsed().as_secs_f64();
     let node_seconds = f64::from(args.nodes) * args.seconds as f64;
     let datagrams = net.world().datagrams_sent() - sent;
-    println!("{} nodes were quiet after {met:.1?} ({virtual_time:?} virtual)", args.nodes);
-    println!("{} virtual seconds in {took:.3} s: {:.0} node-seconds per second", args.seconds, node_seconds / took);
-    println!(
+    say!("{} nodes were quiet after {met:.1?} ({virtual_time:?} virtual)", args.nodes);
+    say!("{} virtual seconds in {took:.3} s: {:.0} node-seconds per second", args.seconds, node_seconds / took);
+    say!(
         "{:.2} datagrams per node-second, {:.0} ns each; digest {:016x}",
         datagrams as f64 / node_seconds,
         took * 1e9 / datagrams as f64,
         net.world().digest()
     );
     if let Some(peak) = peak_memory() {
-        println!("peak memory: {peak}");
+        say!("peak memory: {peak}");
     }
     ExitCode::SUCCESS
 }

@@ -39,17 +39,17 @@ impl Case {
 
     /// Prints a violation, shortens the plan in at most `runs_max` runs, and prints the result as a test.
     pub(super) fn tell(&self, violation: &Violation, runs_max: u32) {
-        println!("{violation}");
+        say!("{violation}");
         match self {
             Self::Plain(plan) => {
                 let shrunk = plan.shrink(violation, runs_max);
                 let (left, steps) = (shrunk.plan.steps.len(), plan.steps.len());
-                println!("shrinking took {} runs and left {left} of {steps} steps:\n", shrunk.runs);
-                println!("{}", shrunk.plan.to_test(&shrunk.violation));
+                say!("shrinking took {} runs and left {left} of {steps} steps:\n", shrunk.runs);
+                say!("{}", shrunk.plan.to_test(&shrunk.violation));
             }
             Self::Network(plan) => {
                 let (plan, violation) = plan.shrink(violation, runs_max);
-                println!("\n{}", plan.to_test(&violation));
+                say!("\n{}", plan.to_test(&violation));
             }
         }
     }

@@ -3,6 +3,11 @@
 //! gossip reaches all members, and `bench.rs` measures the simulator's speed. `networks.rs` runs chosen rows of
 //! the experiment of that name.
 
+/// Like `println!`, but does not panic if the output has been closed, as by `head`.
+macro_rules! say {
+    ($($text:tt)*) => { crate::cli::write_line(format_args!($($text)*)) };
+}
+
 mod bench;
 mod case;
 mod convergence;
@@ -13,7 +18,7 @@ mod report;
 mod run;
 mod swarm;
 
-use std::io;
+use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -53,6 +58,15 @@ pub(crate) fn run() -> ExitCode {
         eprintln!("swim-sim: {failure}");
         ExitCode::FAILURE
     })
+}
+
+fn write_line(text: core::fmt::Arguments<'_>) {
+    if let Err(error) = writeln!(io::stdout(), "{text}")
+        && error.kind() != io::ErrorKind::BrokenPipe
+    {
+        eprintln!("swim-sim: cannot write: {error}");
+        std::process::exit(2);
+    }
 }
 
 /// The reason why a command failed.

@@ -25,7 +25,7 @@ pub(super) fn run(args: &Args) -> ExitCode {
         while let Some(seed) = next() {
             let script = Script::generate(seed);
             if args.show {
-                println!("{script:?}");
+                say!("{script:?}");
             }
             if let Err(broken) = script.run() {
                 let failure = if args.shrink > 0 { script.shrink(broken) } else { (script, broken) };
@@ -39,15 +39,15 @@ pub(super) fn run(args: &Args) -> ExitCode {
             scope.spawn(work);
         }
     });
-    println!("{} seeds in {:.1?}", done.into_inner(), began.elapsed());
+    say!("{} seeds in {:.1?}", done.into_inner(), began.elapsed());
     let failures = failures.into_inner().unwrap_or_else(PoisonError::into_inner);
     if failures.is_empty() {
-        println!("all rules hold");
+        say!("all rules hold");
         return ExitCode::SUCCESS;
     }
     for (seed, (script, broken)) in failures {
-        println!("\nseed {seed} breaks a rule; `swim-sim swarm --operations --seed {seed}` repeats it");
-        println!("{broken}\n{script:?}");
+        say!("\nseed {seed} breaks a rule; `swim-sim swarm --operations --seed {seed}` repeats it");
+        say!("{broken}\n{script:?}");
     }
     ExitCode::FAILURE
 }

@@ -33,7 +33,7 @@ impl Report {
             all.push(results.map_err(|error| format!("{}: not results of an experiment: {error}", path.display()))?);
         }
         at(&self.output, fs::write(&self.output, report::html(&all)))?;
-        println!("{}", self.output.display());
+        say!("{}", self.output.display());
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -70,7 +70,7 @@ impl Run {
     pub(super) fn run(self) -> Result<ExitCode, Failure> {
         if self.name == "list" {
             for experiment in EXPERIMENTS {
-                println!("{:20} {}", experiment.name, experiment.about);
+                say!("{:20} {}", experiment.name, experiment.about);
             }
             return Ok(ExitCode::SUCCESS);
         }
@@ -92,7 +92,7 @@ impl Amount {
 impl Output {
     /// Prints the results and writes the requested files.
     pub(super) fn put(&self, results: &Results) -> Result<ExitCode, Failure> {
-        print!("{results}");
+        say!("{}", results.to_string().trim_end_matches('\n'));
         if let Some(path) = &self.csv {
             at(path, fs::write(path, results.to_csv()))?;
         }

@@ -95,12 +95,12 @@ fn refuse(why: &str) -> ExitCode {
 /// Runs a single plan twice and prints the result in detail.
 fn alone(args: &Args, plan: &Case) -> ExitCode {
     if args.show {
-        println!("{}", plan.to_json());
+        say!("{}", plan.to_json());
     }
     let began = Instant::now();
     match plan.run_twice() {
         Ok(outcome) => {
-            println!("seed {}: all rules hold, twice, in {:.2?}; {outcome:?}", plan.seed(), began.elapsed());
+            say!("seed {}: all rules hold, twice, in {:.2?}; {outcome:?}", plan.seed(), began.elapsed());
             ExitCode::SUCCESS
         }
         Err(Failure::Plan(error)) => refuse(&error.to_string()),
@@ -129,7 +129,7 @@ fn swarm(args: &Args) -> ExitCode {
     let _default = std::panic::take_hook();
     let tally = swarm.tally.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
     let took = swarm.began.elapsed();
-    println!(
+    say!(
         "{} seeds in {took:.1?}, {} virtual hours, {} datagrams; the slowest was seed {} with {:.1?}",
         tally.done,
         tally.virtual_time.as_secs() / 3600,
@@ -137,10 +137,10 @@ fn swarm(args: &Args) -> ExitCode {
         tally.slowest.1,
         tally.slowest.0
     );
-    println!("the longest recovery took {:?} (seed {})", tally.settled.0, tally.settled.1);
-    println!("a quiet node sent at most {} bytes a second (seed {})", tally.quiet.0, tally.quiet.1);
+    say!("the longest recovery took {:?} (seed {})", tally.settled.0, tally.settled.1);
+    say!("a quiet node sent at most {} bytes a second (seed {})", tally.quiet.0, tally.quiet.1);
     if tally.failures.is_empty() {
-        println!("all rules hold");
+        say!("all rules hold");
         return ExitCode::SUCCESS;
     }
     let mut failures = tally.failures;
@@ -148,7 +148,7 @@ fn swarm(args: &Args) -> ExitCode {
     for (seed, violation) in &failures {
         let nodes = args.nodes.map_or_else(String::new, |nodes| format!(" --nodes {nodes}"));
         let networks = if args.networks { " --networks" } else { "" };
-        println!("\nseed {seed} breaks a rule; `swim-sim swarm{networks} --seed {seed}{nodes}` repeats it");
+        say!("\nseed {seed} breaks a rule; `swim-sim swarm{networks} --seed {seed}{nodes}` repeats it");
         std::panic::set_hook(Box::new(|_| {}));
         args.plan_of(*seed).tell(violation, args.shrink);
     }
@@ -182,7 +182,7 @@ impl Swarm {
             }
             let plan = args.plan_of(seed);
             if args.show {
-                println!("{}", plan.to_json());
+                say!("{}", plan.to_json());
             }
             let began = Instant::now();
             let result = if seed.is_multiple_of(TWICE_EVERY) { plan.run_twice() } else { plan.run() };

@@ -224,3 +224,12 @@ fn the_program_keeps_what_it_found() {
     }
     fs::remove_dir_all(&folder).expect("removed");
 }
+
+#[test]
+fn a_closed_output_is_no_failure() {
+    let (reader, writer) = std::io::pipe().expect("a pipe");
+    drop(reader);
+    let mut swarm = Command::new(env!("CARGO_BIN_EXE_swim-sim"));
+    let done = swarm.args(["swarm", "--seeds", "0..1", "--nodes", "3"]).stdout(writer).output().expect("it starts");
+    assert_eq!((done.status.code(), &*String::from_utf8_lossy(&done.stderr)), (Some(0), ""));
+}
