@@ -132,8 +132,8 @@ fn patiently<T>(operation: impl Fn() -> io::Result<T>) -> io::Result<T> {
         let result = operation();
         let patience = match result.as_ref().err().and_then(io::Error::raw_os_error) {
             Some(ERROR_SHARING_VIOLATION) => Duration::from_secs(10),
-            // A file that is being deleted or replaced causes this error too, but usually it is meant literally.
-            Some(ERROR_ACCESS_DENIED) => Duration::from_millis(500),
+            // A file that is being deleted or replaced causes these errors too, but usually they are meant literally.
+            Some(ERROR_ACCESS_DENIED | ERROR_FILE_EXISTS) => Duration::from_millis(500),
             _ => return result,
         };
         if start.elapsed() >= patience {
@@ -169,6 +169,7 @@ const ERROR_INVALID_FUNCTION: i32 = 1;
 const ERROR_ACCESS_DENIED: i32 = 5;
 const ERROR_SHARING_VIOLATION: i32 = 32;
 const ERROR_NOT_SUPPORTED: i32 = 50;
+const ERROR_FILE_EXISTS: i32 = 80;
 const FILE_FLAG_DELETE_ON_CLOSE: u32 = 0x400_0000;
 const FILE_SHARE_READ: u32 = 0x1;
 const GENERIC_WRITE: u32 = 0x4000_0000;
