@@ -224,7 +224,8 @@ fn all_targets_are_joined() {
 
 #[test]
 fn pairs_that_met_while_the_records_were_incomplete_unite() {
-    let members = [1, 2, 3, 4].map(|host| SocketAddr::from(([127, 0, 40, host], 17_946)));
+    // Under Wine, two UDP sockets at such addresses cannot have the same port.
+    let members = [1, 2, 3, 4].map(|host| SocketAddr::from(([127, 0, 40, host], 17_945 + u16::from(host))));
     let nameserver = Nameserver::start(Manner::IsEmpty);
     let (join, mut agents) = (format!("-retry-join={NAME}"), Vec::new());
     for pair in members.chunks(2) {
