@@ -16,10 +16,10 @@ use swim_driver::conformance::support::*;
 use swim_tokio::rustls::pki_types::pem::PemObject as _;
 use swim_tokio::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use swim_tokio::rustls::server::WebPkiClientVerifier;
-use swim_tokio::rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig};
+use swim_tokio::rustls::{ClientConfig, RootCertStore, ServerConfig};
 use swim_tokio::{Cluster, Options, SeedError, StartError, Status, Tls, TlsMode};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 
 struct Ca(CertifiedIssuer<'static, KeyPair>);
 
@@ -312,7 +312,7 @@ async fn swapped_links_are_followed_without_a_call() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn strangers_lock_nobody_out() {
     async fn occupy(seed: core::net::SocketAddr, first: &[u8]) -> std::io::Result<TcpStream> {
-        let socket = TcpSocket::new_v4()?;
+        let socket = tokio::net::TcpSocket::new_v4()?;
         socket.bind(([127, 0, 0, 99], 0).into())?;
         let mut stream = socket.connect(seed).await?;
         stream.write_all(first).await?;
@@ -322,7 +322,8 @@ async fn strangers_lock_nobody_out() {
     let files = Files::new("strangers", &ca, &ca.issue(1));
     let (seed, mut hello) = (member("seed", files.tls()).await, Vec::new());
     let client = Arc::new(ca.rustls(&ca.issue(2), false).0);
-    ClientConnection::new(client, "swim".try_into().unwrap()).unwrap().write_tls(&mut hello).unwrap();
+    let connection = swim_tokio::rustls::ClientConnection::new(client, "swim".try_into().unwrap());
+    connection.unwrap().write_tls(&mut hello).unwrap();
     let mut flood = tokio::task::JoinSet::new();
     for n in 0..280 {
         let (address, first) = (seed.bound_address(), if n % 2 == 0 { hello.clone() } else { Vec::new() });
