@@ -41,13 +41,13 @@ impl Stage<'_> {
                 return self.fail("news_at_once", what);
             }
         }
-        self.until_told(&hosts, &names)
+        self.until_told(|stage| stage.missing_event(&hosts, &names))
     }
 
-    /// Waits until all `hosts` have received the user events with these names.
-    pub(super) fn until_told(&mut self, hosts: &[HostId], names: &[String]) -> Result<(), Violation> {
+    /// Waits until no user event is `missing` any more.
+    pub(super) fn until_told(&mut self, missing: impl Fn(&Self) -> Option<String>) -> Result<(), Violation> {
         let until = self.world.now() + self.scaled(TELLING_MAX);
-        while let Some(what) = self.missing_event(hosts, names) {
+        while let Some(what) = missing(self) {
             if self.world.now() >= until {
                 return self.fail("event_at_least_once", what);
             }
@@ -61,6 +61,16 @@ impl Stage<'_> {
         names.iter().find_map(|name| {
             let deaf = hosts.iter().find(|host| !checks.was_told(**host, name.as_bytes()))?;
             Some(format!("{} was not told {name}", self.name_of(*deaf)))
+        })
+    }
+
+    /// Describes a host that lacks more of these events than it has reported as missed.
+    pub(super) fn unreported_event(&self, hosts: &[HostId], names: &[String]) -> Option<String> {
+        let checks = self.checks.borrow();
+        hosts.iter().find_map(|host| {
+            let lacks = names.iter().filter(|name| !checks.was_told(*host, name.as_bytes())).count() as u64;
+            let missed = self.world.node(*host)?.stats().user_events_missed;
+            (lacks > missed).then(|| format!("{} lacks {lacks} events, but reported {missed}", self.name_of(*host)))
         })
     }
 

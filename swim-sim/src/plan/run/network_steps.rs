@@ -2,7 +2,7 @@
 //!
 //! A plan is *strict* if it uses the native wire format and its only harmful ordinary steps are crashes. In a strict
 //! plan, no running member may be declared failed, and events and queries must arrive, even while a fault lasts that
-//! leaves a way around it. Limits on rates and bandwidth may cause failures, but must not lose an accepted event.
+//! leaves a way around it. Limits on rates and bandwidth may cause failures, but no silent loss of an event.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -175,7 +175,9 @@ impl Stage<'_> {
         let hosts = self.hosts();
         let accepted = self.network.accepted.iter().filter(|(sender, _)| hosts.contains(sender));
         let names: Vec<String> = accepted.map(|(_, name)| name.clone()).collect();
-        self.until_told(&hosts, &names)
+        // A limit can hold up a gap for more than 30 s, after which it is given up.
+        let missing = if self.network.limited_until.is_some() { Self::unreported_event } else { Self::missing_event };
+        self.until_told(|stage| missing(stage, &hosts, &names))
     }
 
     /// Waits until rate limits and narrow links have no more effect, and the pacers are off. Returns whether another
