@@ -102,7 +102,8 @@ impl Host {
             }
             6 => {
                 for number in 0..input.u8() % 64 {
-                    let event = UserEvent { name: b"burst", payload: Some(&[number; 200]), coalesce: false };
+                    let payload = [number; 200];
+                    let event = UserEvent { name: b"burst", payload: Some(&payload), coalesce: false };
                     let _ = self.node.user_event(now, event);
                 }
             }
