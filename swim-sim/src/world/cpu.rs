@@ -2,6 +2,8 @@
 
 use core::time::Duration;
 
+use swim_core::Instant;
+
 use super::host::Arrival;
 use super::{HostId, Scheduled, World};
 
@@ -11,6 +13,11 @@ impl World {
     /// buffer.
     pub fn set_service_time(&mut self, id: HostId, service: Duration) {
         self.host_mut(id).service = service;
+    }
+
+    /// When a slow host has handled what waits in its inbox. That keeps its time even if the host is fast again.
+    pub(crate) fn busy_until(&self, id: HostId) -> Instant {
+        self.host(id).busy_until
     }
 
     /// Queues a message behind those that the host still has to handle.

@@ -15,6 +15,8 @@ impl Stage<'_> {
     /// Makes some nodes send user events, and with the native wire format also queries and new tags. Checks that every
     /// node receives them in time.
     pub(super) fn tell_all(&mut self) -> Result<(), Violation> {
+        let busy = self.hosts().into_iter().map(|host| self.world.busy_until(host)).max();
+        self.run_to(busy.unwrap_or(self.world.now()))?;
         // An event may wait for an earlier one of its sender, and fetching that takes several timeouts.
         let at_once = if self.plan.setting.latency.is_some() { AT_ONCE * 2 } else { AT_ONCE };
         let limit = if self.until_unpaced()? { DELIVERY_MAX } else { at_once };
