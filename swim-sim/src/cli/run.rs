@@ -92,7 +92,9 @@ impl Amount {
 impl Output {
     /// Prints the results and writes the requested files.
     pub(super) fn put(&self, results: &Results) -> Result<ExitCode, Failure> {
-        say!("{}", results.to_string().trim_end_matches('\n'));
+        for line in results.to_string().lines() {
+            say!("{line}");
+        }
         if let Some(path) = &self.csv {
             at(path, fs::write(path, results.to_csv()))?;
         }
