@@ -45,7 +45,7 @@ impl Window {
         if sent >= self.reduced {
             (self.packets, self.acks, self.reduced) = ((self.packets / 2).max(1), 0, now);
         }
-        self.not_before = now + rto * ((1 << timeouts.saturating_sub(1).min(BACKOFFS_MAX)) - 1);
+        self.not_before = now + (rto * ((1 << timeouts.saturating_sub(1).min(BACKOFFS_MAX)) - 1)).min(PAUSE_MAX);
     }
 }
 
@@ -53,6 +53,8 @@ const PACKETS_MAX: u8 = 16;
 const CAUTIOUS_FOR: Duration = Duration::from_secs(10);
 /// How often the time between two attempts doubles.
 const BACKOFFS_MAX: u32 = 3;
+/// Only an ack ends a pause, and none comes while nothing is sent. So a longer one would outlast the congestion.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
@@ -81,5 +83,7 @@ mod tests {
         assert_eq!((window.packets(), window.not_before), (4, Instant::ZERO));
         (0..100).for_each(|_| window.on_ack(at(20_000), false));
         assert_eq!(window.packets(), 16);
+        window.on_congestion(at(33_000), at(30_000), Duration::from_secs(3), 5);
+        assert_eq!(window.not_before, at(34_000));
     }
 }

@@ -393,6 +393,22 @@ fn news_at_once_seed_208141066() {
     plan.run().unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+/// Loss and delays had stalled a tunnel. The packet in it filled the congestion window long after datagrams passed
+/// again, and the query behind it was too late.
+#[test]
+fn news_at_once_seed_208149341() {
+    let plan: Plan = r#"{ "seed": 208149341, "nodes": 6, "setting": {"latency":{"Constant":{"secs":0,"nanos":1000000}},"seeds":true}, "steps": [
+        {"at":34101,"lasts":4787,"what":{"Deaf":{"node":3}}},
+        {"at":45457,"what":{"SetTag":{"node":1,"value":986}}},
+        {"at":126544,"lasts":17746,"what":{"Delay":{"latency":{"LogNormal":{"median":{"secs":0,"nanos":160000000},"sigma":0.7}}}}},
+        {"at":127944,"lasts":15967,"what":{"Loss":{"rate":0.49}}},
+        {"at":130099,"lasts":48,"what":{"Partition":{"group":[1,2,4,6]}}}
+    ] }"#
+        .parse()
+        .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 /// A small version of `swim-sim swarm`, with small clusters and random faults. Each plan runs twice, and both runs must
 /// give the same result.
 #[test]

@@ -21,17 +21,20 @@ impl Reliable {
         cx.timers.arm(Timer::Retransmit(number), cx.now + self.timeout_of(to, departure));
     }
 
-    /// Handles news about the path to `address`. Packets that were lost because they do not pass it as datagrams are
-    /// sent again now: if many paths have changed at once, the budget is used up, and their timeouts have grown long.
+    /// Handles news about the path to `address`. Packets that took a way which they would not take now are sent again
+    /// at once, because their timeouts may be long: those in a tunnel that has stalled, and those of lost datagrams if
+    /// many paths have changed together and the budget is used up.
     pub(crate) fn on_path_changed(&mut self, cx: &mut Cx<'_>, address: SocketAddr) {
         self.on_peer_activity(cx, address);
         let Some(&id) = self.by_address.get(&address).filter(|id| self.peers[**id as usize].in_flight > 0) else {
             return;
         };
         let (len_max, overhead) = (cx.paths.len_max(cx.now, address), self.overhead(cx));
-        for (&number, sent) in &self.sent {
-            let is_lost = sent.to == id && sent.departure == Departure::Datagram && sent.timeouts > 0;
-            if is_lost && sent.len() + overhead > len_max {
+        for (&number, sent) in self.sent.iter().filter(|(_, sent)| sent.to == id) {
+            let passes = sent.len() + overhead <= len_max;
+            let is_misrouted =
+                if sent.departure == Departure::Datagram { !passes && sent.timeouts > 0 } else { passes };
+            if is_misrouted {
                 cx.outbox.push(Outgoing::Tree { peer: id, number });
             }
         }
