@@ -183,7 +183,10 @@ impl Stage<'_> {
     /// Waits until rate limits and narrow links have no more effect, and the pacers are off. Returns whether another
     /// step has just ended, so that nodes may still send into tunnels that TCP has stalled.
     pub(super) fn until_unpaced(&mut self) -> Result<bool, Violation> {
-        if let Some(end) = self.network.limited_until {
+        // Long and heavy loss turns pacers on, too.
+        let was_paced = |host: &HostId| self.world.node(*host).is_some_and(|node| node.stats().news_congestions > 0);
+        let paced_until = self.hosts().iter().any(was_paced).then(|| self.world.now());
+        if let Some(end) = self.network.limited_until.max(paced_until) {
             self.run_to(end + Duration::from_millis(SWITCHING))?;
         }
         let end = |step: &NetworkStep| self.began + Duration::from_millis(step.at + step.lasts + SWITCHING);
