@@ -76,7 +76,9 @@ fn a_directory_that_keeps_its_tags() {
         fs::read_to_string(directory.path().join("tags")).unwrap(),
         "{\n  \"dc\": \"west\",\n  \"role\": \"web\"\n}"
     );
-    assert!(agent.swim("members", &[]).stdout.ends_with("dc=west,role=web\n"));
+    // Agents of other tests have the same key, and may reconnect to this port.
+    let listed = agent.swim("members", &["-name=kept"]);
+    assert!(listed.stdout.ends_with("dc=west,role=web\n"), "{}{}", listed.stdout, listed.stderr);
 }
 
 /// The limits and switches in a configuration file take effect.
