@@ -117,7 +117,9 @@ impl Sender {
                 break;
             }
         }
-        if len < 2 {
+        // A virtual link passes or drops a batch as a whole. A search for the path MTU sends a long datagram and a
+        // shorter one, and the second must not be lost with the first.
+        if len < 2 || batch[1].len() < stride {
             return false;
         }
         let is_sent = offload.send(&batch[..len], for_socket(to, bound)).is_ok();
@@ -284,10 +286,11 @@ mod tests {
     #[cfg(target_os = "linux")]
     fn long_datagrams_for_one_destination_leave_together() {
         let from = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-        let table: [&[&[usize]]; 5] = [
+        let table: [&[&[usize]]; 6] = [
             &[&[900, 900, 800], &[800, 800]],
             &[&[800], &[900, 900]],
-            &[&[900], &[BATCHED_LEN_MIN - 1], &[BATCHED_LEN_MIN - 1], &[900, BATCHED_LEN_MIN]],
+            &[&[900], &[BATCHED_LEN_MIN - 1], &[BATCHED_LEN_MIN - 1], &[900, 900, BATCHED_LEN_MIN]],
+            &[&[1400], &[1172]],
             &[&[500; BATCH_MAX], &[500]],
             &[&[30_000; 2], &[30_000]],
         ];
