@@ -409,6 +409,21 @@ fn news_at_once_seed_208149341() {
     plan.run().unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+/// After a short outage, all peers of a node were still unresponsive. It found no relay into the other zone, and sent
+/// its query to one member there without the range of the rest.
+#[test]
+fn news_at_once_without_a_relay() {
+    let plan: Plan = r#"{ "seed": 31, "nodes": 4, "setting": {"latency":{"Constant":{"secs":0,"nanos":1000000}},"seeds":true,"mixed":true}, "steps": [
+        {"at":7000,"lasts":100,"what":{"Freeze":{"node":4,"first":"Timers"}}},
+        {"at":12000,"lasts":100,"what":{"Delay":{"latency":{"LogNormal":{"median":{"secs":0,"nanos":80000000},"sigma":0.7}}}}},
+        {"at":94000,"lasts":2200,"what":{"Deaf":{"node":2}}},
+        {"at":94500,"what":{"Query":{"node":2}}}
+    ] }"#
+        .parse()
+        .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 /// A small version of `swim-sim swarm`, with small clusters and random faults. Each plan runs twice, and both runs must
 /// give the same result.
 #[test]

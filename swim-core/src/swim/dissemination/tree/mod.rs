@@ -324,7 +324,11 @@ impl Tree {
         for Subrange { to, mut range } in subranges.drain(..) {
             let needs_relay = may_relay
                 && self.reliable.is_unresponsive(cx.roster.address(to.member))
-                && (self.is_detour(to, range) || !self.has_others(range, to));
+                && match self.is_detour(to, range) {
+                    // Without a relay, the receiver keeps its range, or nobody would cover the rest of its zone.
+                    true => table.iter_others(false).any(|id| self.can_relay(cx.roster, table, id)),
+                    false => !self.has_others(range, to),
+                };
             if needs_relay && self.is_detour(to, range) {
                 unreachable.push((to, core::mem::replace(&mut range, Range::place(to.hash))));
             } else if needs_relay {
@@ -347,6 +351,11 @@ impl Tree {
         range.is_limited() && self.is_abroad(receiver.member)
     }
 
+    fn can_relay(&self, roster: &Roster, table: &Table, id: MemberId) -> bool {
+        let is_good = table.state(id) == Some(State::Alive) && !self.reliable.is_unresponsive(roster.address(id));
+        is_good && roster.capabilities(id).native
+    }
+
     /// Asks another member to cover the `range` of a `receiver` that does not answer, because perhaps only our
     /// connection to it is broken.
     fn send_via_relay(
@@ -359,10 +368,7 @@ impl Tree {
         range: Range,
     ) {
         let roster = &*cx.roster;
-        let is_fit = |id| {
-            let is_good = table.state(id) == Some(State::Alive) && !self.reliable.is_unresponsive(roster.address(id));
-            id != receiver.member && is_good && roster.capabilities(id).native
-        };
+        let is_fit = |id| id != receiver.member && self.can_relay(roster, table, id);
         // At home, stay at home. For another zone, a third one has the best chance of a working route.
         let is_placed_well = |id| match self.is_abroad(receiver.member) {
             true => self.is_abroad(id) && self.zones.of(id) != self.zones.of(receiver.member),
