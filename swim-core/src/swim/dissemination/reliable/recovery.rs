@@ -172,7 +172,7 @@ impl Reliable {
             self.retransmit_budget -= 1;
             self.queue_packet(cx, id, number, true);
         } else {
-            let pause = Backoff::doubling(rto, rto * 256).pause(sent.timeouts);
+            let pause = Backoff::doubling(rto, BUDGET_PAUSE_MAX).pause(sent.timeouts);
             cx.timers.arm(Timer::Retransmit(number), cx.now + pause);
         }
         self.review_pace(cx);
@@ -238,6 +238,8 @@ const GIVEN_UP_MAX: usize = 32;
 pub(super) const BUDGET_INITIAL: u32 = 64;
 const BUDGET_PER_ACK: u32 = 2;
 const BUDGET_MAX: u32 = 256;
+/// A lost packet that waits for the budget keeps its place in the window, so it may hold up all others for this long.
+const BUDGET_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The path is searched when a message has been lost so many times, and has waited for so long.
 const DOUBT_AFTER_LOSSES: u8 = 4;
 const DOUBT_AFTER: Duration = Duration::from_millis(150);
