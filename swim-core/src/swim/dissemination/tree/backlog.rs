@@ -8,6 +8,7 @@ use alloc::sync::Arc;
 use core::time::Duration;
 
 use crate::swim::dissemination::Urgency;
+use crate::swim::dissemination::reliable::peer::Undelivered;
 use crate::time::Instant;
 use crate::wire::message::tree::{Range, ZoneId};
 
@@ -32,6 +33,14 @@ impl Backlog {
         self.make_room(now, 1, message.len());
         self.bytes.extend(message);
         self.entries.push_back(BacklogEntry { since: now, len: message.len(), urgency, range });
+    }
+
+    /// Keeps the recent messages for a member that was declared dead before it acknowledged them. It may refute that at
+    /// once, and anti-entropy would not bring it the queries among them.
+    pub(super) fn keep_undelivered(&mut self, now: Instant, undelivered: &Undelivered) {
+        for delivery in undelivered.deliveries.iter().filter(|delivery| now - delivery.since <= KEPT_FOR) {
+            self.add(now, &delivery.message, delivery.urgency, Range::place(undelivered.receiver.hash));
+        }
     }
 
     /// Drops old messages, and frees the memory when none are left.

@@ -165,6 +165,9 @@ impl Tree {
         } else if self.ring.remove(position) {
             self.update_zone(cx.roster, position);
             if let Some(undelivered) = self.reliable.forget(cx, cx.roster.address(id)) {
+                if table.state(id) == Some(State::Dead) {
+                    self.backlog.keep_undelivered(cx.now, &undelivered);
+                }
                 self.reassign(cx, table, undelivered);
             }
         }
