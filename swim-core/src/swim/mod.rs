@@ -122,6 +122,8 @@ pub(crate) enum Change {
 pub(crate) enum Exchange {
     /// A ping over a stream, because the target of a probe has not answered datagrams.
     Probe { seq: SequenceNumber, target: MemberId },
+    /// A ping with our own name over a stream, because no node with that name has answered a datagram at `peer`.
+    NameCheck { seq: SequenceNumber, peer: SocketAddr },
     /// A dial that only finds out whether the port refuses, for the probe or the witness's ping with this number.
     PortCheck { seq: SequenceNumber, peer: SocketAddr },
     /// A full state exchange. If `join` is set, the peer may have forgotten us. In this case, we first check that the

@@ -85,9 +85,17 @@ impl Swim {
         }
     }
 
+    /// The member whose name a ping over a stream carries. `None` if nothing waits for its answer any more.
+    pub(crate) fn stream_ping_target(&self, seq: SequenceNumber) -> Option<MemberId> {
+        if self.address_changes.is_seeking(seq) { Some(self.local) } else { self.detector.target(seq) }
+    }
+
     pub(crate) fn handle_stream_ack(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber) {
         self.on_answer(cx.now);
-        if let Some(verdict) = self.detector.on_stream_ack(cx, seq) {
+        if self.address_changes.is_seeking(seq) {
+            cx.timers.disarm(Timer::Ping(seq));
+            self.on_name_check(cx, true);
+        } else if let Some(verdict) = self.detector.on_stream_ack(cx, seq) {
             self.apply(cx, verdict);
         }
     }
@@ -186,6 +194,9 @@ impl Swim {
     pub(crate) fn on_ping_timeout(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber) {
         if self.pings.on_timeout(seq) == PingPurpose::NameCheck {
             self.on_name_check(cx, false);
+            if let Some(peer) = self.address_changes.take_dial().filter(|_| self.config.stream_probes) {
+                self.exchanges.push_back(Exchange::NameCheck { seq, peer });
+            }
         }
     }
 

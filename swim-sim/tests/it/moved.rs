@@ -5,6 +5,7 @@ use core::time::Duration;
 use swim_core::Event;
 use swim_core::node::input::{CommandError, ExchangeError, Reply};
 use swim_core::serf::member::Status;
+use swim_sim::network::{Fault, Route};
 use swim_sim::{Latency, TestNet, ms, secs};
 
 const SEED: u64 = 1;
@@ -85,6 +86,21 @@ fn a_distant_clone_is_refused() {
     net.start("n1");
     let join = net.join("n1", "n2");
     net.run_for(secs(10));
+    let replies = net.replies("n1", join);
+    assert!(
+        matches!(replies[..], [(_, Reply::SeedFailed(_, ExchangeError::NameTaken(at))), _] if at == original),
+        "{replies:?}"
+    );
+}
+
+#[test]
+fn a_clone_is_refused_where_no_datagrams_pass() {
+    let mut net = TestNet::lan(3, SEED).converged();
+    net.impose(Route::all(), Fault::UdpBlocked);
+    let original = net.address("n1");
+    net.start("n1");
+    let join = net.join("n1", "n2");
+    net.run_for(secs(1));
     let replies = net.replies("n1", join);
     assert!(
         matches!(replies[..], [(_, Reply::SeedFailed(_, ExchangeError::NameTaken(at))), _] if at == original),

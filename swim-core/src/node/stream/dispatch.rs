@@ -35,7 +35,7 @@ impl Core {
                 return;
             }
             Role::Probe(seq) => {
-                let Some(target) = self.swim.detector.target(seq) else {
+                let Some(target) = self.swim.stream_ping_target(seq) else {
                     self.abort(now, id, ExchangeError::TimedOut);
                     return;
                 };

@@ -73,6 +73,7 @@ struct NameHolder {
     seq: SequenceNumber,
     /// When the search ends. If nobody has answered by then, we assume that no node at this address has our name.
     until: Instant,
+    is_dialled: bool,
 }
 
 /// The result of a search for a name holder: whether a node with our name `lives` at this address.
@@ -180,9 +181,21 @@ impl AddressChanges {
             }
             return; // Only one search at a time. Other members will repeat their claims.
         }
-        let holder = NameHolder { address, incarnation, seq: search.sequence.next(), until: cx.now + search.tolerance };
+        let (seq, until) = (search.sequence.next(), cx.now + search.tolerance);
+        let holder = NameHolder { address, incarnation, seq, until, is_dialled: false };
         self.name_holder = Some(holder);
         holder.ping(cx, search);
+    }
+
+    /// Whether the pings of the running search have this number.
+    pub(in crate::swim) fn is_seeking(&self, seq: SequenceNumber) -> bool {
+        self.name_holder.is_some_and(|holder| holder.seq == seq)
+    }
+
+    /// Once in each search, returns the address to ping over a stream, in case datagrams do not pass.
+    pub(in crate::swim) fn take_dial(&mut self) -> Option<SocketAddr> {
+        let holder = self.name_holder.as_mut()?;
+        (!core::mem::replace(&mut holder.is_dialled, true)).then_some(holder.address)
     }
 
     /// Called when the name holder has `answered`, and when the pause after a ping to it is over. If the address turns
