@@ -167,8 +167,7 @@ impl<'a> Lane<'a> {
             }
             command => {
                 self.summary.has_stopped |= *command == Input::Drain;
-                // Recordings contain the ids of keys, and not the keys themselves.
-                let text: String = format!("{command:?}").chars().take(COMMAND_LEN_MAX).collect();
+                let text: String = command_text(command).chars().take(COMMAND_LEN_MAX).collect();
                 self.note(Note::new(Class::Command, "command", text));
             }
         }
@@ -260,6 +259,43 @@ fn without_label(packet: &[u8]) -> &[u8] {
     if let [kind::LABEL, len, rest @ ..] = packet { rest.get(usize::from(*len)..).unwrap_or(rest) } else { packet }
 }
 
+/// Shows names and payloads as text, where `Debug` would list their bytes.
+#[expect(clippy::wildcard_enum_match_arm, reason = "`Debug` is good enough for the rest")]
+fn command_text(command: &Input<'_>) -> String {
+    let text = String::from_utf8_lossy;
+    match command {
+        Input::UserEvent { event } => {
+            format!("UserEvent {:?} payload={:?}", text(event.name), text(event.payload.unwrap_or_default()))
+        }
+        Input::Query { name, payload, .. } => {
+            format!("Query {:?} payload={:?}", text(name), text(payload.map_or(&[], |payload| payload)))
+        }
+        Input::Respond { to, payload } => format!("Respond {to:?} payload={:?}", text(payload)),
+        Input::Send { to, payload, by } => format!("Send {:?} by={by:?} payload={:?}", text(to), text(payload)),
+        Input::SetValue { key, value, lifetime } => {
+            format!("SetValue {key:?} lifetime={lifetime:?} value={:?}", text(value))
+        }
+        Input::ForceLeave { name, prune } => format!("ForceLeave {:?} prune={prune}", text(name)),
+        Input::Ping { name } => format!("Ping {:?}", text(name)),
+        Input::CheckPath { name } => format!("CheckPath {:?}", text(name)),
+        // Recordings contain the ids of keys, and not the keys themselves.
+        _ => format!("{command:?}"),
+    }
+}
+
 /// Shorter delays are usual on a busy machine.
 const STALL_MIN: Time = SECOND / 5;
 const COMMAND_LEN_MAX: usize = 200;
+
+#[cfg(test)]
+mod tests {
+    use swim_core::serf::user_event::UserEvent;
+
+    use super::*;
+
+    #[test]
+    fn commands_show_their_text_escaped() {
+        let event = UserEvent { name: b"deploy", payload: Some(b"v2\x1b\n"), coalesce: false };
+        assert_eq!(command_text(&Input::UserEvent { event }), r#"UserEvent "deploy" payload="v2\u{1b}\n""#);
+    }
+}

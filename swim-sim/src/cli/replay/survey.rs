@@ -129,11 +129,7 @@ impl Survey {
                 samples.entry((sent.lane, received.lane)).or_default().push(received.time - sent.time);
             }
         }
-        let median = |(route, mut all): (_, Vec<Time>)| {
-            let middle = all.len() / 2;
-            (route, *all.select_nth_unstable(middle).1)
-        };
-        let delays: BTreeMap<(usize, usize), Time> = samples.into_iter().map(median).collect();
+        samples.values_mut().for_each(|delays| delays.sort_unstable());
         let mut order: Vec<_> = (0..self.lanes.len()).collect();
         order.sort_by_key(|lane| !self.lanes[*lane].has_time_of_day);
         let (mut is_seen, mut is_placed) = (vec![false; order.len()], vec![true; order.len()]);
@@ -149,14 +145,16 @@ impl Survey {
             let mut aligned = vec![root];
             while let Some(known) = aligned.pop() {
                 for lane in 0..order.len() {
-                    // The delays in both directions, with the clock of `known` corrected.
-                    let there = delays.get(&(known, lane)).map(|delay| delay - self.shifts[known]);
-                    let back = delays.get(&(lane, known)).map(|delay| delay + self.shifts[known]);
-                    let Some(ahead) = there.zip(back).map(|(there, back)| (there - back) / 2) else { continue };
+                    let Some((there, back)) = samples.get(&(known, lane)).zip(samples.get(&(lane, known))) else {
+                        continue;
+                    };
                     if core::mem::replace(&mut is_seen[lane], true) {
                         continue;
                     }
-                    if !self.lanes[lane].has_time_of_day || there.min(back) < Some(0) {
+                    let (there, back) = symmetric_delays(there, back);
+                    let (there, back) = (there - self.shifts[known], back + self.shifts[known]);
+                    let ahead = (there - back) / 2;
+                    if !self.lanes[lane].has_time_of_day || there.min(back) < 0 {
                         self.shifts[lane] = -ahead;
                     }
                     if self.lanes[lane].has_time_of_day && self.shifts[lane].abs() > SKEW_MENTIONED {
@@ -218,7 +216,33 @@ impl Survey {
     }
 }
 
+/// From the sorted delays of both directions, picks two that differ only because the clocks do. The medians may include
+/// a queue in one direction, and the shortest may be from before a clock was set. So takes the quantile with whose
+/// offset the fewest packets arrive before they are sent.
+fn symmetric_delays(there: &[Time], back: &[Time]) -> (Time, Time) {
+    let too_early = |(a, b): &(Time, Time)| {
+        let ahead = (a - b) / 2;
+        there.partition_point(|delay| *delay < ahead) + back.partition_point(|delay| *delay < -ahead)
+    };
+    let quantiles =
+        [50, 25, 10, 1, 0].map(|percent| (there[there.len() * percent / 100], back[back.len() * percent / 100]));
+    quantiles.into_iter().min_by_key(too_early).expect("there are five")
+}
+
 /// Smaller corrections are not worth a remark.
 const SKEW_MENTIONED: Time = SECOND / 100;
 /// Fewer packets without a sender may be accidents.
 const UNSENT_MIN: usize = 3;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neither_queues_nor_outliers_count_as_an_offset() {
+        // The second clock is 100 ahead, and a packet takes 1.
+        for there in [[101; 5], [101, 500, 600, 700, 800], [-9000, 101, 101, 101, 101]] {
+            assert_eq!(symmetric_delays(&there, &[-99; 5]), (101, -99), "{there:?}");
+        }
+    }
+}
