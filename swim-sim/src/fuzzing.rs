@@ -39,7 +39,8 @@ pub const TARGETS: &[(&str, Body)] = &[("cluster", cluster)];
 /// how:      the parameters of the fault
 /// ```
 ///
-/// A fault can be any [`Act`] except [`Act::Drift`] and [`Act::Tenant`]. `swim-sim swarm` tests those two.
+/// A fault can be any [`Act`] except [`Act::Drift`] and [`Act::Tenant`]. `swim-sim swarm` tests those two. In a
+/// plan with more than two nodes, all impostors take the same name.
 ///
 /// # Panics
 ///
@@ -90,13 +91,19 @@ fn plan(bytes: &[u8]) -> (Plan, Option<[u8; 32]>) {
     // `Preset::Local` keeps the default latency, because its timeouts are too short for higher latencies.
     let latency = latency.filter(|_| preset == Preset::Lan);
     let setting = Setting { latency, preset, serf_wire: has(0), sealed: has(1), seeds: has(2), mixed: has(3) };
-    let (mut steps, mut at) = (Vec::new(), 0);
+    let (mut steps, mut at, mut disputed) = (Vec::new(), 0, None);
     while steps.len() < STEPS_MAX && !input.0.is_empty() {
         let [what, when, long, who, how] = [(); 5].map(|()| input.u8());
         at += u64::from(when) * 500;
         let lasts = (50 << (long & 7)) + u64::from(long >> 3) * 50;
         let node = |number: u8| 1 + u32::from(number) % nodes;
-        let (what, lasts) = act(what, lasts, [node(who & 0x0f), node(who >> 4)], how, nodes, setting.sealed);
+        let (mut what, lasts) = act(what, lasts, [node(who & 0x0f), node(who >> 4)], how, nodes, setting.sealed);
+        if nodes > 2
+            && let Act::Impostor { node } = &mut what
+        {
+            // Two pairs with two names can confirm each other, and then all keep them (docs/protocol/serf.md 10.5).
+            *node = *disputed.get_or_insert(*node);
+        }
         steps.push(Step { at, lasts, what });
     }
     (Plan { seed, nodes, setting, steps, seconds: 0 }, network)
@@ -199,6 +206,23 @@ mod tests {
             let bytes: Vec<u8> = (0..len).map(|_| rng.below(256) as u8).collect();
             println!("round {round}: b\"{}\"", bytes.escape_ascii());
             cluster(&bytes);
+        }
+    }
+
+    /// In random bytes, steps are a minute apart on average. Here they follow so closely that their faults overlap.
+    #[test]
+    #[ignore = "it takes two minutes"]
+    fn overlapping_faults() {
+        let mut rng = Rng::new(std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap()));
+        for round in 0..3000 {
+            let mut bytes: Vec<u8> = (0..37).map(|_| rng.below(256) as u8).collect();
+            bytes[1] &= 0x7f;
+            bytes.truncate(if bytes[1] & 1 << 5 == 0 { 5 } else { 37 });
+            let gap = [2, 8, 32][round % 3];
+            for _ in 0..=rng.below(STEPS_MAX as u64) {
+                bytes.extend([256, gap, 256, 256, 256].map(|bound| rng.below(bound) as u8));
+            }
+            assert!(std::panic::catch_unwind(|| cluster(&bytes)).is_ok(), "b\"{}\"", bytes.escape_ascii());
         }
     }
 

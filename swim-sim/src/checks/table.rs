@@ -107,6 +107,8 @@ impl Checks {
         memory.gone_since = gone.then(|| before.gone_since.unwrap_or(local));
         memory.present = true;
         memory.is_excused &= gone;
+        // After a forced leave, the event for such a verdict is `Leave`, and only the state shows what it is.
+        memory.is_excused |= host.is_isolated && before.gone_since.is_none() && seen.state == Some(State::Dead);
         let Memory { told, suspect_since, .. } = *memory;
         if seen.incarnation > owner {
             self.report("owner_raises", at, || {

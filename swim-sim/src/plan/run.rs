@@ -327,6 +327,8 @@ impl<'a> Stage<'a> {
         if self.cluster().len() == 1 {
             // Nobody takes a last survivor's gossip, so it goes on telling the dead, until it gives them up.
             self.run_to(self.world.now() + self.scaled(GOSSIP_TO_THE_DEAD))?;
+        } else {
+            self.until_gossip_ends()?;
         }
         let (began, sent) = (self.world.now(), self.cluster().bytes_sent());
         let end = (self.began + Duration::from_secs(self.plan.seconds.into())).max(began + self.scaled(QUIET_MIN));

@@ -424,6 +424,90 @@ fn news_at_once_without_a_relay() {
     plan.run().unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+/// A node was declared dead just as its outage ended, and refuted that within a millisecond. The query that waited for
+/// it had been dropped by then.
+#[test]
+fn news_at_once_after_a_refutation() {
+    let plan: Plan = r#"{ "seed": 32856, "nodes": 4, "setting": {"preset":"Local","seeds":true}, "steps": [
+        {"at":111000,"what":{"Jump":{"node":4,"by":6400}}},
+        {"at":204000,"lasts":1600,"what":{"Deaf":{"node":3}}}
+    ] }"#
+        .parse()
+        .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+/// Late acks had raised the timeout, and the budget for retransmissions was used up. A lost packet then waited for
+/// twice that timeout, and filled the congestion window meanwhile.
+#[test]
+fn news_at_once_without_a_budget() {
+    let plan: Plan = r#"{ "seed": 30867, "nodes": 4, "setting": {"latency":{"Constant":{"secs":0,"nanos":1000000}},"seeds":true,"mixed":true}, "steps": [
+        {"at":500,"lasts":900,"what":{"Delay":{"latency":{"LogNormal":{"median":{"secs":0,"nanos":640000000},"sigma":0.7}}}}},
+        {"at":500,"what":{"Query":{"node":3}}},
+        {"at":875,"lasts":950,"what":{"Mute":{"node":3}}}
+    ] }"#
+        .parse()
+        .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+/// An impostor asked for the holder of its name only by datagram, and took the silence for proof that there was none.
+#[test]
+fn one_name_one_node_without_datagrams() {
+    let plan: NetworkPlan =
+        r#"{ "plan": { "seed": 1180, "nodes": 3, "setting": {"serf_wire":true,"seeds":true}, "steps": [
+        {"at":6500,"what":{"Impostor":{"node":3}}},
+        {"at":6500,"what":{"Crash":{"node":2}}},
+        {"at":13000,"what":{"Leave":{"node":1}}}
+    ] }, "network": [
+        {"at":7020,"lasts":64070,"what":{"UdpBlocked":{"on":"All"}}}
+    ] }"#
+            .parse()
+            .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+/// An isolated node only presumes others dead. The checker did not see that if a forced leave had changed the event.
+#[test]
+fn return_is_newer_after_a_forced_leave() {
+    let plan: Plan = r#"{ "seed": 49891, "nodes": 2, "steps": [
+        {"at":0,"lasts":3725,"what":{"Deaf":{"node":1}}},
+        {"at":0,"what":{"ForceLeave":{"node":1,"member":2}}}
+    ] }"#
+        .parse()
+        .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+/// In the simulator, a node with a snapshot went on running after its join had been refused because of its name.
+#[test]
+fn nobody_stays_dead_after_a_refused_join() {
+    let plan: Plan = r#"{ "seed": 44501, "nodes": 3, "setting": {"sealed":true}, "steps": [
+        {"at":0,"what":{"Leave":{"node":3}}},
+        {"at":2312,"what":{"Restart":{"node":3,"memory":"Snapshot","moved":true}}},
+        {"at":12000,"lasts":4200,"what":{"Partition":{"group":[1]}}},
+        {"at":12750,"lasts":3700,"what":{"Delay":{"latency":{"LogNormal":{"median":{"secs":0,"nanos":640000000},"sigma":0.7}}}}},
+        {"at":15500,"what":{"Impostor":{"node":3}}},
+        {"at":15750,"lasts":2200,"what":{"Mute":{"node":2}}}
+    ] }"#
+        .parse()
+        .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+/// The checker expected nodes without `stream_probes` to find a way around blocked UDP.
+#[test]
+fn no_death_without_cause_without_tunnels() {
+    let plan: NetworkPlan = r#"{ "plan": { "seed": 45450, "nodes": 3, "setting": {"mixed":true}, "steps": [
+        {"at":0,"what":{"Crash":{"node":3}}}
+    ] }, "network": [
+        {"at":5148,"lasts":43010,"what":{"UdpBlocked":{"on":{"Pair":[1,2]}}}}
+    ] }"#
+        .parse()
+        .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 /// A small version of `swim-sim swarm`, with small clusters and random faults. Each plan runs twice, and both runs must
 /// give the same result.
 #[test]

@@ -1,8 +1,9 @@
 //! Carries out the network steps of a `NetworkPlan`, and checks what must hold during and after them.
 //!
-//! A plan is *strict* if it uses the native wire format and its only harmful ordinary steps are crashes. In a strict
-//! plan, no running member may be declared failed, and events and queries must arrive, even while a fault lasts that
-//! leaves a way around it. Limits on rates and bandwidth may cause failures, but no silent loss of an event.
+//! A plan is *strict* if it uses the native wire format, all nodes may open tunnels, and its only harmful ordinary
+//! steps are crashes. In a strict plan, no running member may be declared failed, and events and queries must arrive,
+//! even while a fault lasts that leaves a way around it. Limits on rates and bandwidth may cause failures, but no
+//! silent loss of an event.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -67,7 +68,10 @@ struct Test {
 impl<'a> NetworkSteps<'a> {
     pub(super) fn new(plan: &Plan, steps: &'a [NetworkStep]) -> Self {
         let is_mild = |act: &Act| !act.harms() || matches!(act, Act::Crash { .. });
-        let is_strict = !plan.setting.serf_wire && plan.steps.iter().all(|step| is_mild(&step.what));
+        let has_tunnels = |node| plan.config(node, SocketAddr::from(([10, 0, 0, 1], PORT))).swim.stream_probes;
+        let is_strict = !plan.setting.serf_wire
+            && (1..=plan.nodes).all(has_tunnels)
+            && plan.steps.iter().all(|step| is_mild(&step.what));
         Self { steps, is_strict, ..Self::default() }
     }
 
@@ -210,6 +214,19 @@ impl Stage<'_> {
         }
     }
 
+    /// Waits, for a limited time, until the events of floods have left the gossip queues. A node that was alone has
+    /// kept them there, and sends only a packet of them to each member in each interval.
+    pub(super) fn until_gossip_ends(&mut self) -> Result<(), Violation> {
+        let end = self.world.now() + self.scaled(GOSSIP_PER_EVENT) * self.network.accepted.len() as u32;
+        let has_events = |node: &Node| node.summary().event_queue > 0;
+        while self.world.now() < end
+            && self.hosts().into_iter().filter_map(|host| self.world.node(host)).any(has_events)
+        {
+            self.run_for(1000)?;
+        }
+        Ok(())
+    }
+
     fn send_test(&mut self, index: usize) {
         let hosts = self.hosts();
         let queries = hosts.iter().map(|host| (*host, self.queries(*host))).collect();
@@ -285,5 +302,7 @@ pub(super) const DELIVERY_MAX: Duration = Duration::from_secs(5);
 const SWITCHING: u64 = 30_000;
 /// A narrow path is searched every two minutes.
 const RECOVERY_MAX: Duration = Duration::from_secs(130);
+/// An event is gossiped four times, and at least four share the packet of an interval.
+const GOSSIP_PER_EVENT: Duration = Duration::from_millis(200);
 const SPEAKERS: usize = 3;
 const QUERY_BYTES: usize = 800;

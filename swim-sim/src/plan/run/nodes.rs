@@ -33,7 +33,9 @@ impl Stage<'_> {
         let doors = doors.take(DOORS).collect();
         if self.plan.setting.seeds {
             self.look_up_seeds();
-        } else if memory.is_empty() {
+        } else {
+            // A node with a snapshot finds the cluster by itself, but must also stop if a later join is refused.
+            let doors = if memory.is_empty() { doors } else { Vec::new() };
             self.world.run_application(host, Newcomer { doors });
         }
     }
