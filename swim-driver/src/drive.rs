@@ -207,9 +207,14 @@ impl Receiver<'_> {
                 Ok(received) => {
                     self.backoff.reset();
                     let (from, datagrams) = (from_socket(received.from), received.datagrams(buffer));
-                    // Errors can be ignored, because the node itself counts and logs invalid datagrams.
-                    last =
-                        shared.with(|node, now| datagrams.map(|bytes| node.handle_datagram(now, from, bytes)).count());
+                    last = 0;
+                    shared.with(|node, now| {
+                        for bytes in datagrams {
+                            last += 1 + bytes.len() / DATAGRAM_USUAL;
+                            // The node itself counts and logs invalid datagrams.
+                            let _result = node.handle_datagram(now, from, bytes);
+                        }
+                    });
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return false,
                 // The call was interrupted, or the error concerns a datagram that this member has sent earlier. The
@@ -242,6 +247,8 @@ impl Receiver<'_> {
 const DATAGRAM_MAX: usize = 65_535;
 /// Maximum number of datagrams to read before handling timers that are due.
 const DATAGRAMS_PER_WAKE: usize = 64;
+/// A datagram counts once more for each so many bytes, because it may hold more than a thousand messages.
+const DATAGRAM_USUAL: usize = 1500;
 /// For how many events a thread keeps room.
 const EVENTS_KEPT: usize = 512;
 /// How often a shutdown checks whether the node is drained, which may happen without any input.
@@ -295,6 +302,14 @@ mod tests {
         assert!(receiver.receive(&shared, &socket), "there is more");
         assert_eq!(lock(&socket.received).len(), 1);
         assert!(!receiver.receive(&shared, &socket));
+    }
+
+    #[test]
+    fn a_long_datagram_counts_as_several() {
+        let (shared, socket) = (shared(), ScriptedUdp::default());
+        lock(&socket.received).extend((0..10).map(|_| Ok((vec![0xff; 30_000], peer(2)))));
+        assert!(Receiver::default().receive(&shared, &socket), "there is more");
+        assert_eq!(lock(&socket.received).len(), 7);
     }
 
     #[test]

@@ -13,8 +13,10 @@ mod script;
 pub(crate) mod values;
 
 use core::future::ready;
+use core::time::Duration;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Instant;
 
 use swim_tokio::swim_core::ids::{LamportTime, Name, QueryId};
 use swim_tokio::swim_core::serf::event::MemberEvent;
@@ -110,13 +112,15 @@ pub(crate) struct Events<S = swim_tokio::Events> {
     /// Events that were taken from `events`, but are not handled yet. In a burst, events arrive faster than they are
     /// handled. If they stayed in `events`, the cluster member would drop some of them.
     ready: VecDeque<(Event, Option<EventOrigin>)>,
-    /// Number of calls to [`give_way`](Self::give_way) since other tasks last had a chance to run.
+    /// Number of calls to [`give_way`](Self::give_way) until other tasks get a chance to run.
     turn: usize,
+    /// When `ready` was first full, or the cluster member first dropped events, since `ready` was last empty.
+    overflowed: Option<Instant>,
 }
 
 impl<S: Source> Events<S> {
     pub(crate) fn new(events: S) -> Self {
-        Self { events, ready: VecDeque::new(), turn: 0 }
+        Self { events, ready: VecDeque::new(), turn: TURN, overflowed: None }
     }
 
     /// Waits for the next item. Returns `None` when the cluster member has stopped.
@@ -157,13 +161,20 @@ impl<S: Source> Events<S> {
         })
     }
 
-    /// Must be called for each event that is passed on. Lets other tasks run after every [`TURN`] calls.
+    /// Must be called for each event that is passed on. Lets other tasks run after every [`TURN`] calls. If the
+    /// queue still overflows after [`BURST_MAX`], all of it is passed on first, or a failure would wait in it until the
+    /// flood ends.
     pub(crate) async fn give_way(&mut self) {
-        self.turn += 1;
-        if self.turn == TURN {
-            self.turn = 0;
+        self.turn = self.turn.saturating_sub(1);
+        if self.turn == 0 {
             yield_now().await;
+            let earlier = self.ready.len();
             self.take_waiting().await;
+            let has_lost = self.ready.range(earlier..).any(|item| matches!(item, (Event::Missed { .. }, None)));
+            self.overflowed = self.overflowed.filter(|_| earlier > 0);
+            let is_flood = (has_lost || self.ready.len() >= READY_MAX)
+                && self.overflowed.get_or_insert_with(Instant::now).elapsed() >= BURST_MAX;
+            self.turn = if is_flood { self.ready.len() } else { TURN };
         }
     }
 
@@ -192,6 +203,8 @@ const READY_MAX: usize = 1 << 16;
 /// events or log lines. If more of them arrived between two turns, this task would fall behind in a burst, and lose
 /// some.
 const TURN: usize = 16;
+/// For how long the queue may overflow before RPC clients lose events instead.
+const BURST_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of members in one list. Serf has no limit. This limit keeps the RPC message that contains the list
 /// far below the length that clients accept.
 const MEMBERS_MAX: usize = 1024;
@@ -228,6 +241,25 @@ mod tests {
         };
         let expected = r"user-event: x\n2024/01/01 00:00:00 [INFO] agent: all is well\u{1b}[2J\xff";
         assert_eq!(user.describe(), expected);
+    }
+
+    #[tokio::test]
+    async fn only_a_lasting_flood_lengthens_the_turn() {
+        let other = Event::IsolationOver { after: Duration::ZERO };
+        for (event, count, has_lasted, turn) in [
+            (Event::Missed { count: 1 }, 100, false, TURN),
+            (Event::Missed { count: 1 }, 100, true, 101),
+            (other.clone(), 100, true, TURN),
+            (other.clone(), READY_MAX, false, TURN),
+            (other.clone(), READY_MAX, true, READY_MAX),
+        ] {
+            let mut events = Events::new(Listed(vec![event; count].into()));
+            events.ready.push_back((other.clone(), None));
+            (events.turn, events.overflowed) =
+                (1, std::time::Instant::now().checked_sub(BURST_MAX).filter(|_| has_lasted));
+            events.give_way().await;
+            assert_eq!(events.turn, turn, "{count} events, lasting: {has_lasted}");
+        }
     }
 
     /// A list that would exceed the maximum number of members is split.
