@@ -551,6 +551,8 @@ impl Core {
     }
 
     /// Passes changes, requests and results between the layers until none are left.
+    ///
+    /// This follows every input. If rare work is inlined, every call pays for setting up its operands.
     fn settle(&mut self, now: Instant) {
         loop {
             let (mut cx, swim, serf) = self.parts(now);

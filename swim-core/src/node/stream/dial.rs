@@ -66,6 +66,7 @@ impl Core {
         self.open_stream(dial.peer, Role::PushPull { dial, purpose, alone }, now + self.streams.timeout);
     }
 
+    #[inline(never)] // see `Core::settle`
     pub(crate) fn start_heal(&mut self, now: Instant, peer: SocketAddr) {
         if !core::mem::replace(&mut self.dials.has_healed, true) {
             self.commands.skip_id();

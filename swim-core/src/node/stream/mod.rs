@@ -237,6 +237,7 @@ impl Core {
     }
 
     /// Opens a stream that the SWIM layer has requested.
+    #[inline(never)] // see `Core::settle`
     pub(super) fn start_exchange(&mut self, now: Instant, exchange: Exchange) {
         match exchange {
             Exchange::Probe { seq, target } => {

@@ -124,6 +124,7 @@ impl Core {
     }
 
     /// Handles the result of the check whether another live node has our name.
+    #[inline(never)] // see `Core::settle`
     pub(crate) fn on_name_checked(&mut self, now: Instant, Found { address, lives }: Found) {
         let waiting = core::mem::take(&mut self.dials.awaiting_name_check);
         let is_joining = waiting.iter().any(|dial| matches!(dial.initiator, Initiator::Join(_)));

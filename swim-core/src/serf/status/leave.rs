@@ -92,6 +92,7 @@ impl Serf {
 
     /// Called when a broadcast has been sent as often as necessary. If it belongs to the current step of the leave, the
     /// next step starts.
+    #[inline(never)] // see `Core::settle`
     pub(crate) fn on_leave_broadcast(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, notify: Notify) {
         match (notify, self.leaving) {
             (Notify::LeaveIntent, Leaving::Intent) | (Notify::Leave, Leaving::Announcement) => {

@@ -489,6 +489,7 @@ impl Swim {
     }
 
     /// Accepts the new address of a member that has been declared dead at its old one.
+    #[inline(never)] // see `Core::settle`
     pub(crate) fn readmit(&mut self, cx: &mut Cx<'_>) {
         let Some(pending) = self.address_changes.take_free(&self.table) else { return };
         let node = cx.roster.slot(pending.member).name.clone();
