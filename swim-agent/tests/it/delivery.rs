@@ -31,6 +31,8 @@ fn senders_and_lost_events_are_reported() {
     c.signal("STOP");
     [&a, &b].iter().for_each(|agent| _ = agent.members_until(|members| members.contains("failed")));
     (2..=EVENTS).for_each(|number| send(number, "more"));
+    // For a second, the tree keeps messages for members that come back, whatever the retention.
+    std::thread::sleep(core::time::Duration::from_millis(1100));
     c.signal("CONT");
     let (_, missed) = listener.record();
     let count = missed["Count"].as_u64().expect("the oldest events are lost");
