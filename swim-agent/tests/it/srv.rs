@@ -283,12 +283,11 @@ fn is_told_and_tried_again(manner: Manner, said: &str) {
 /// else answers yet, and joins the others when they are there.
 #[test]
 fn the_first_member_of_a_service_starts_alone() {
-    // The records need the ports of the agents before the agents start, so choose free ports now. Only this test uses
-    // these IP addresses, so that no other program takes the ports in the meantime.
-    let free = |ip: &str| UdpSocket::bind((ip, 0)).unwrap().local_addr().unwrap();
-    let (own, later) = (free("127.0.0.106"), free("127.0.0.107"));
-    let bind = format!("-bind={own}");
-    for members in [vec![own], vec![own, later]] {
+    // The records need the ports before the agents start. Under Wine, a UDP port is shared by all loopback addresses,
+    // and a socket can outlive a killed process. So each agent has its own port, below those that the system hands out.
+    for (listed, port) in [(1, 17_950), (2, 17_952)] {
+        let [own, later] = [port, port + 1].map(|port| SocketAddr::from(([127, 0, 0, 106], port)));
+        let (bind, members) = (format!("-bind={own}"), [own, later][..listed].to_vec());
         let nameserver = Nameserver::start(Manner::Tells { members, addresses: true });
         let join = format!("-join={NAME}");
         let flags = [&*bind, &join, "-retry-interval=1s", "-retry-max=1", &nameserver.flag()];

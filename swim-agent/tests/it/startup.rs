@@ -190,10 +190,8 @@ fn dev_helps_with_ports_in_use() {
 /// If a start fails after the agent has opened ports, the agent closes them.
 #[test]
 fn a_failed_start_leaves_no_port_open() {
-    // The port is on an IP address that only this test uses, so that no other program takes it meanwhile.
-    let user = UdpSocket::bind("127.0.0.94:0").unwrap();
-    let free = user.local_addr().unwrap();
-    drop(user);
+    // The port is below those that the system hands out, so that no other test takes it meanwhile.
+    let free = "127.0.0.94:17954";
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let rpc = taken.local_addr().unwrap();
     assert_eq!(swim(&["agent", &format!("-bind={free}"), &format!("-rpc-addr={rpc}")]).code, Some(1));
