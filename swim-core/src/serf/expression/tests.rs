@@ -100,6 +100,7 @@ fn expressions_mean_what_they_mean_in_re2() {
         (r"^\%\-\_$",       "%-_",        Some(true)),
         (r"^\0\12\1012$",   "\0\nA2",    Some(true)),   // at most three digits
         (r"^\x{0000041}\n$", "A\n",      Some(true)),
+        (r"^\a\f\r\t\v$",   "\x07\x0c\r\t\x0b", Some(true)),
         (r"\x{}",           "",           None),
         (r"\x{110000}",     "",           None),
         (r"\x4",            "",           None),

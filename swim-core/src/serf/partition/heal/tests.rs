@@ -596,3 +596,14 @@ fn one_seed_among_many_remembered() {
     let seed = tried.iter().filter(|peer| **peer == address(5)).count();
     assert!((tried.len(), (450..=550).contains(&seed)) == (1000, true), "{seed} of {}", tried.len());
 }
+
+/// No other member may know this seed yet, so it cannot be left to them.
+#[test]
+fn a_seed_is_tried_at_each_tick_while_the_cluster_forms() {
+    let mut scene = scene(steady());
+    (2..40).for_each(|n| scene.there(n, 1));
+    scene.seeds(&[address(2), address(50)]);
+    for tick in 0..3 {
+        assert_eq!(scene.in_vain(), [address(50)], "tick {tick}");
+    }
+}

@@ -244,3 +244,28 @@ fn idle_peers_make_room_for_new_ones() {
     }
     assert_eq!(scene.reliable.peers.len(), PEERS_MAX);
 }
+
+#[test]
+fn only_misrouted_packets_are_sent_again_when_a_path_changes() {
+    #[rustfmt::skip]
+    let table = [
+        // how the packet left; ms since then; whether datagrams pass now; whether it is sent again at once
+        (Departure::Datagram, 0,  true,  false),
+        (Departure::Datagram, 0,  false, false), // it is not yet known to be lost
+        (Departure::Datagram, 15, true,  false),
+        (Departure::Datagram, 15, false, true),
+        (Departure::Tunnel,   0,  true,  true),
+        (Departure::Tunnel,   0,  false, false),
+    ];
+    for row @ (departure, millis, passes, is_resent) in table {
+        let mut scene = Scene::new();
+        scene.enqueue(2, scene.delivery(10));
+        scene.run(millis);
+        scene.reliable.note_departure(&mut scene.parts.cx(), scene.sent[0].1.id.unwrap().number, departure);
+        if !passes {
+            scene.parts.paths.on_peer_without_datagrams(scene.parts.now, address(2), false);
+        }
+        scene.reliable.on_path_changed(&mut scene.parts.cx(), address(2));
+        assert_eq!(scene.parts.transmit(&mut scene.reliable).len(), usize::from(is_resent), "{row:?}");
+    }
+}

@@ -9,7 +9,7 @@ use crate::testing::{Parts, Transmitted, accusation, address, alive, gossip_only
 use crate::timers::Timer;
 use crate::versions::Versions;
 use crate::wire::message::Alive;
-use crate::wire::message::tree::{Item, ZoneRange};
+use crate::wire::message::tree::{Item, PacketId, ZoneRange};
 
 struct Scene {
     parts: Parts,
@@ -298,5 +298,22 @@ fn new_member_gets_recent_messages_that_nobody_else_brings() {
         scene.parts.meet(&mut scene.swim, n);
         let receivers: Vec<_> = scene.transmit().iter().map(|packet| packet.to).collect();
         assert_eq!(receivers, Vec::from_iter(is_sent.then_some(address(n))), "after {millis} ms");
+    }
+}
+
+/// A message for us alone adds nothing to our queues, so its sender need not slow down.
+#[test]
+fn congestion_is_reported_only_to_those_whose_messages_we_forward() {
+    for is_forwarded in [false, true] {
+        let (mut scene, id, mut bytes) = (Scene::new(3), PacketId { number: 7, copy: 1 }, Vec::new());
+        scene.broadcast(b"hello", Path::Local);
+        scene.run_without(address(0), Duration::from_millis(20));
+        let tree = scene.swim.dissemination.tree.as_mut().unwrap();
+        tree.reliable.on_ack(&mut scene.parts.cx(), address(3), PacketId { number: 0, copy: 2 });
+        let range = if is_forwarded { Range::ALL } else { Range::place(tree.ours.hash) };
+        crate::wire::message::tree::write(Some(id), 0, &[], [Item { range, message: b"more" }].into_iter(), &mut bytes);
+        scene.swim.on_tree_packet(&mut scene.parts.cx(), address(2), &TreePacket::read(&bytes[1..]).unwrap());
+        let acks: Vec<_> = scene.transmit().iter().flat_map(|packet| &packet.acks).map(|ack| ack.number).collect();
+        assert_eq!(acks, if is_forwarded { vec![0, 7] } else { vec![7] });
     }
 }
