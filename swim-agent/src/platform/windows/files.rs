@@ -56,7 +56,11 @@ impl NewVersion {
             if found.is_dir() {
                 return Err(io::Error::new(ErrorKind::AlreadyExists, "file exists"));
             }
-            patiently(|| fs::remove_file(path))?;
+            // A file that another agent has removed stays until its last reader closes it, which may be just now.
+            match patiently(|| fs::remove_file(path)) {
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                removed => removed?,
+            }
         }
         // The file starts with the access rights of its directory, but nobody else can open it before it is closed.
         alone.create_new(true).access_mode(GENERIC_WRITE | READ_CONTROL | WRITE_DAC);
