@@ -52,7 +52,7 @@ impl Window {
 /// right. That is usually the latest event of each member, and none if nothing has changed, as when a known member
 /// fails and rejoins within one window. Unlike in HashiCorp's Serf:
 ///
-/// - a join that is followed by an update is reported as a join, with the new tags;
+/// - a join that is followed by an update is reported too, with the new tags;
 /// - a member that is forgotten, or is back at another address, is first reported as gone at its old address;
 /// - a member that is back with other tags is reported;
 /// - each update is reported only once.
@@ -94,16 +94,16 @@ impl Reported {
 }
 
 impl Held {
-    /// The events to report: an earlier departure, and the latest event.
-    fn into_events(self) -> [Option<(MemberEvent, MemberInfo)>; 2] {
+    /// The events to report: an earlier departure, the join that an update has replaced, and the latest event.
+    fn into_events(self) -> [Option<(MemberEvent, MemberInfo)>; 3] {
         let Self { kind, member, departure, last, .. } = self;
         let was_there = last.is_some_and(|last| last.kind == MemberEvent::Join);
         let departure =
             departure.filter(|(_, old)| was_there && (kind == MemberEvent::Reap || old.address != member.address));
         let is_listed = was_there && departure.is_none();
-        let kind = if kind == MemberEvent::Update && !is_listed { MemberEvent::Join } else { kind };
+        let join = (kind == MemberEvent::Update && !is_listed).then(|| (MemberEvent::Join, member.clone()));
         let is_new = kind == MemberEvent::Update || last != Some(Reported::new(kind, &member));
-        [departure, is_new.then_some((kind, member))]
+        [departure, join, is_new.then_some((kind, member))]
     }
 }
 
@@ -172,9 +172,9 @@ impl MemberCoalescer {
                 }
                 self.last[id.index()] = Some(Reported::new(kind, &held.member));
             }
-            let [departure, event] = held.into_events();
+            let [departure, join, event] = held.into_events();
             earlier.extend(departure);
-            latest.extend(event);
+            latest.extend(join.into_iter().chain(event));
         }
         for list in [&mut earlier, &mut latest] {
             // The sort is stable, so it keeps the order by name.
@@ -417,8 +417,8 @@ mod tests {
             (&["up", "flush", "down", "new tags"],    &["member-join b", "member-join b"]),
             (&["up", "flush", "moves"],               &["member-join b", "member-leave b", "member-join b"]),
             (&["up", "moves"],                        &["member-join b"]),
-            (&["up", "new tags"],                     &["member-join b"]),
-            (&["up", "flush", "down", "flush", "up again", "new tags"], &["member-join b", "member-failed b", "member-join b"]),
+            (&["up", "new tags"],                     &["member-join b", "member-update b"]),
+            (&["up", "flush", "down", "flush", "up again", "new tags"], &["member-join b", "member-failed b", "member-join b", "member-update b"]),
             (&["up", "flush", "down", "prune"],       &["member-join b", "member-failed b", "member-reap b"]),
             (&["up", "flush", "new tags"],            &["member-join b", "member-update b"]),
             (&["up", "flush", "new tags", "flush", "new tags"], &["member-join b", "member-update b", "member-update b"]),
