@@ -1,7 +1,10 @@
-//! HTTP requests: the request line (RFC 9112, section 3), the header lines (section 5), and the parameters in the
-//! target, which are encoded like HTML forms.
+//! HTTP requests: the request line (RFC 9112, section 3), and the parameters in the target, which are encoded like HTML
+//! forms.
 
-/// The parts of a request on which the answer depends. Valid headers and the body make no difference.
+/// The parts of a request on which the answer depends.
+///
+/// Headers are not even checked, although RFC 9112 demands it: health checks in shell scripts often lack `Host`. Each
+/// connection carries one request, so a malformed header cannot smuggle in another.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Request {
     method: String,
@@ -11,20 +14,19 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// Reads a request up to the empty line that ends its headers.
-    pub(super) fn parse(head: &[u8]) -> Result<Self, Refusal> {
-        let mut lines = head.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
-        let line = core::str::from_utf8(lines.next().unwrap_or_default()).map_err(|_| bad(""))?;
-        let [method, target, version] = *line.split(' ').collect::<Vec<_>>() else { return Err(bad("")) };
+    /// Reads the first line of a request. The error is the status with which to answer.
+    pub(super) fn parse(head: &[u8]) -> Result<Self, &'static str> {
+        let line = head.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        let line = core::str::from_utf8(line).map_err(|_| BAD_REQUEST)?;
+        let [method, target, version] = *line.split(' ').collect::<Vec<_>>() else { return Err(BAD_REQUEST) };
         if !is_token(method.as_bytes()) || target.is_empty() || target.contains(|c: char| c.is_ascii_control()) {
-            return Err(bad(""));
+            return Err(BAD_REQUEST);
         }
-        let needs_host = match version.strip_prefix("HTTP/").map(str::as_bytes) {
-            Some([b'1', b'.', minor @ b'0'..=b'9']) => *minor > b'0',
-            Some([b'0' | b'2'..=b'9', ..]) => return Err(Refusal("505 HTTP Version Not Supported", "")),
-            _ => return Err(bad("")),
-        };
-        check_headers(lines.take_while(|line| !line.is_empty()), needs_host)?;
+        match version.strip_prefix("HTTP/").map(str::as_bytes) {
+            Some([b'1', b'.', b'0'..=b'9', ..]) => {}
+            Some([b'0' | b'2'..=b'9', ..]) => return Err("505 HTTP Version Not Supported"),
+            _ => return Err(BAD_REQUEST),
+        }
         let (path, query) = split(target);
         Ok(Self {
             method: method.to_owned(),
@@ -63,53 +65,9 @@ impl Request {
     }
 }
 
-/// The status with which a malformed request is answered, and an explanation, which may be empty.
-#[derive(Debug)]
-pub(super) struct Refusal(pub(super) &'static str, pub(super) &'static str);
-
-const fn bad(reason: &'static str) -> Refusal {
-    Refusal("400 Bad Request", reason)
-}
-
-/// Refuses the header lines that a server must refuse (RFC 9112, sections 2.2, 3.2, 5 and 6.3).
-fn check_headers<'a>(lines: impl Iterator<Item = &'a [u8]>, needs_host: bool) -> Result<(), Refusal> {
-    let mut has_host = false;
-    for line in lines {
-        let (name, value) = line.split_at(line.iter().position(|byte| *byte == b':').unwrap_or(0));
-        if !is_token(name) || value.iter().any(|byte| matches!(byte, b'\r' | 0)) {
-            return Err(bad("a header line is malformed"));
-        }
-        let value = value[1..].trim_ascii();
-        if name.eq_ignore_ascii_case(b"host") && (core::mem::replace(&mut has_host, true) || !is_host(value)) {
-            return Err(bad("the header Host is not valid, or is there twice"));
-        }
-        if name.eq_ignore_ascii_case(b"content-length") && (value.is_empty() || !value.iter().all(u8::is_ascii_digit)) {
-            return Err(bad("the header Content-Length is not a number"));
-        }
-    }
-    if needs_host && !has_host { Err(bad("HTTP/1.1 needs the header Host")) } else { Ok(()) }
-}
-
-/// Whether `text` can be a method or the name of a header (RFC 9110, section 5.6.2).
+/// Whether `text` can be a method (RFC 9110, section 5.6.2).
 fn is_token(text: &[u8]) -> bool {
     !text.is_empty() && text.iter().all(|byte| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(byte))
-}
-
-/// Whether `text` is a host, which may be empty, with or without a port (RFC 3986, section 3.2.2).
-fn is_host(text: &[u8]) -> bool {
-    let is_in_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~%!$&'()*+,;=".contains(byte);
-    let port = match text {
-        [b'[', rest @ ..] => {
-            let len = rest.iter().take_while(|byte| is_in_name(byte) || **byte == b':').count();
-            rest[len..].strip_prefix(b"]")
-        }
-        _ => Some(&text[text.iter().take_while(|byte| is_in_name(byte)).count()..]),
-    };
-    match port {
-        Some([]) => true,
-        Some([b':', digits @ ..]) => digits.iter().all(u8::is_ascii_digit),
-        _ => false,
-    }
 }
 
 /// The decoded parameters, in the order in which the request has them.
@@ -157,6 +115,8 @@ fn percent_decoded(text: &str) -> Option<String> {
     }
     String::from_utf8(decoded).ok()
 }
+
+const BAD_REQUEST: &str = "400 Bad Request";
 
 #[cfg(test)]
 mod tests {

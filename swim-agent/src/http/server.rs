@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tracing::error;
 
-use crate::http::request::{Refusal, Request};
+use crate::http::request::Request;
 use crate::write_timeout::write_all;
 
 /// Serves the responses that `answer` returns, until this future is dropped.
@@ -61,7 +61,7 @@ pub(crate) async fn exchange<F: Future<Output = Response>>(
                 turn = turns.acquire().await.ok();
                 answer(request).await
             }
-            Err(Refusal(status, reason)) => Response::error(status, reason),
+            Err(status) => Response::error(status, ""),
         },
         Ok(Ok(false)) if !head.contains(&b'\n') => Response::error("414 URI Too Long", ""),
         Ok(Ok(false)) => Response::error("431 Request Header Fields Too Large", ""),
@@ -215,15 +215,11 @@ mod tests {
             (b"GET /metrics\r\n\r\n", "400 Bad Request"),
             (b"GET /met\rrics HTTP/1.0\r\n\r\n", "400 Bad Request"),
             (b"\xff\xff\r\n\r\n", "400 Bad Request"),
-            (b"GET /metrics HTTP/1.1\r\n\r\n", "400 Bad Request"),
-            (b"GET /metrics HTTP/1.0\r\nHost: x\r\nHOST: x\r\n\r\n", "400 Bad Request"),
-            (b"GET /metrics HTTP/1.1\r\nHost: x y\r\n\r\n", "400 Bad Request"),
-            (b"GET /metrics HTTP/1.1\r\nHost: u@x\r\n\r\n", "400 Bad Request"),
-            (b"GET /metrics HTTP/1.1\r\nHost: x:y\r\n\r\n", "400 Bad Request"),
-            (b"GET /metrics HTTP/1.0\r\nHost : x\r\n\r\n", "400 Bad Request"),
-            (b"GET /metrics HTTP/1.0\r\nx: y\r\n z: folded\r\n\r\n", "400 Bad Request"),
-            (b"GET /metrics HTTP/1.0\r\nx: y\rz\r\n\r\n", "400 Bad Request"),
-            (b"GET /metrics HTTP/1.0\r\nContent-Length: -1\r\n\r\n", "400 Bad Request"),
+            // As written by hand.
+            (b"GET /metrics HTTP/1.1\r\n\r\n", "200 OK"),
+            (b"GET /metrics HTTP/1.1\r\nHost: x\r\nHOST: x\r\n\r\n", "200 OK"),
+            (b"GET /metrics HTTP/1.1\r\nHost: http://x/\r\n\r\n", "200 OK"),
+            (b"GET /metrics HTTP/1.1\r\n Host : x\r\nContent-Length:\r\n\r\n", "200 OK"),
             (b"\r\n\r\n", "408 Request Timeout"),
             (too_long.as_bytes(), "431 Request Header Fields Too Large"),
             (long_target.as_bytes(), "414 URI Too Long"),
