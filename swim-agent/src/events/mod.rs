@@ -114,20 +114,22 @@ pub(crate) struct Events<S = swim_tokio::Events> {
     ready: VecDeque<(Event, Option<EventOrigin>)>,
     /// Number of calls to [`give_way`](Self::give_way) until other tasks get a chance to run.
     turn: usize,
-    /// When `ready` was first full, or the cluster member first dropped events, since `ready` was last empty.
+    /// Number of changes of members in `ready`.
+    changes: usize,
+    /// When `ready` first overflowed since it was last empty.
     overflowed: Option<Instant>,
 }
 
 impl<S: Source> Events<S> {
     pub(crate) fn new(events: S) -> Self {
-        Self { events, ready: VecDeque::new(), turn: TURN, overflowed: None }
+        Self { events, ready: VecDeque::new(), turn: TURN, changes: 0, overflowed: None }
     }
 
     /// Waits for the next item. Returns `None` when the cluster member has stopped.
     pub(crate) async fn next(&mut self) -> Option<StreamItem> {
         if self.ready.is_empty() {
             let event = self.events.next().await?;
-            self.ready.push_back(event);
+            self.push(event);
         }
         self.take_waiting().await;
         let (event, origin) = self.ready.pop_front()?;
@@ -140,6 +142,7 @@ impl<S: Source> Events<S> {
                 {
                     members.push(member);
                 }
+                self.changes -= members.len();
                 StreamItem::Event(Arc::new(AgentEvent::Members { kind, members }))
             }
             Event::Restarted { member } => StreamItem::Event(Arc::new(AgentEvent::Restart(Box::new(member)))),
@@ -163,7 +166,7 @@ impl<S: Source> Events<S> {
 
     /// Must be called for each event that is passed on. Lets other tasks run after every [`TURN`] calls. If the
     /// queue still overflows after [`BURST_MAX`], all of it is passed on first, or a failure would wait in it until the
-    /// flood ends.
+    /// flood ends. It overflows if it is full, has lost events, or grows while a change of a member waits in it.
     pub(crate) async fn give_way(&mut self) {
         self.turn = self.turn.saturating_sub(1);
         if self.turn == 0 {
@@ -172,7 +175,8 @@ impl<S: Source> Events<S> {
             self.take_waiting().await;
             let has_lost = self.ready.range(earlier..).any(|item| matches!(item, (Event::Missed { .. }, None)));
             self.overflowed = self.overflowed.filter(|_| earlier > 0);
-            let is_flood = (has_lost || self.ready.len() >= READY_MAX)
+            let holds_up_change = self.changes > 0 && self.ready.len() > earlier + TURN;
+            let is_flood = (has_lost || holds_up_change || self.ready.len() >= READY_MAX)
                 && self.overflowed.get_or_insert_with(Instant::now).elapsed() >= BURST_MAX;
             self.turn = if is_flood { self.ready.len() } else { TURN };
         }
@@ -183,8 +187,13 @@ impl<S: Source> Events<S> {
         while self.ready.len() < READY_MAX
             && let Some(event) = self.waiting().await
         {
-            self.ready.push_back(event);
+            self.push(event);
         }
+    }
+
+    fn push(&mut self, item: (Event, Option<EventOrigin>)) {
+        self.changes += usize::from(matches!(item.0, Event::Member { .. }));
+        self.ready.push_back(item);
     }
 
     /// The next event, if one is already available.
@@ -229,6 +238,12 @@ mod tests {
         }
     }
 
+    fn joined() -> Event {
+        let config = Config::lan("a", ([127, 0, 0, 1], 7946).into());
+        let member = Node::new(config, [7; 32], Instant::ZERO).unwrap().local().to_info();
+        Event::Member { kind: MemberEvent::Join, member }
+    }
+
     #[test]
     fn names_cannot_forge_lines() {
         let name = b"x\n2024/01/01 00:00:00 [INFO] agent: all is well\x1b[2J\xff";
@@ -250,6 +265,9 @@ mod tests {
             (Event::Missed { count: 1 }, 100, false, TURN),
             (Event::Missed { count: 1 }, 100, true, 101),
             (other.clone(), 100, true, TURN),
+            (joined(), 100, false, TURN),
+            (joined(), 100, true, 101),
+            (joined(), TURN, true, TURN),
             (other.clone(), READY_MAX, false, TURN),
             (other.clone(), READY_MAX, true, READY_MAX),
         ] {
@@ -265,17 +283,14 @@ mod tests {
     /// A list that would exceed the maximum number of members is split.
     #[tokio::test]
     async fn lists_of_members_are_bounded() {
-        let config = Config::lan("a", ([127, 0, 0, 1], 7946).into());
-        let member = Node::new(config, [7; 32], Instant::ZERO).unwrap().local().to_info();
-        let joined = Event::Member { kind: MemberEvent::Join, member };
         for (count, expected) in [(1024, &[1024][..]), (1025, &[1024, 1])] {
-            let mut events = Events::new(Listed(vec![joined.clone(); count].into()));
+            let mut events = Events::new(Listed(vec![joined(); count].into()));
             let mut lists = Vec::new();
             while let Some(StreamItem::Event(event)) = events.next().await {
                 let AgentEvent::Members { members, .. } = &*event else { panic!("only members have joined") };
                 lists.push(members.len());
             }
-            assert_eq!(lists, expected);
+            assert_eq!((&*lists, events.changes), (expected, 0));
         }
     }
 }
