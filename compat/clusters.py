@@ -10,12 +10,16 @@ import threading
 import time
 from pathlib import Path
 
+import authority
 from agents import KEYS, Agent, Broken, address, until
 
 KEYED = ["-keyring-file=keyring"]
 CALLED_SERF = "native, called serf"
 WIRES = {"native": [], CALLED_SERF: [], "native with keys": KEYED, "serf with keys": ["-wire=serf", *KEYED]}
 MIXED_WIRES = [wire for wire in WIRES if wire != CALLED_SERF]
+# These need 0.1.2 or later.
+RECENT = {"TLS": authority.flags("../tls", "{name}"), "zones with keys": ["-zone={zone}", *KEYED]}
+WIRES |= RECENT
 NAMES = ["a", "b", "c", "d", "e"]
 
 
@@ -33,7 +37,10 @@ class Cluster:
             *WIRES[wire],
         ]
         self.keyed = KEYED[0] in settings
-        self.agents = [Agent(directory / name, name, address(number, n), settings) for n, name in enumerate(NAMES, 1)]
+        self.agents = [
+            Agent(directory / name, name, address(number, n), [it.format(name=name, zone=f"z{n % 3}") for it in settings])
+            for n, name in enumerate(NAMES, 1)
+        ]
         self.told = 0
         self.away = self.failure = None
         # Locked while an event is sent, and while a member is stopped.
@@ -161,6 +168,8 @@ def roll(number: int, wire: str, stages: list[list[Path]]) -> int:
     with tempfile.TemporaryDirectory() as scratch:
         cluster = Cluster(number, wire, Path(scratch))
         try:
+            if wire == "TLS":
+                authority.tls(stages[0][0], Path(scratch), *NAMES)
             cluster.start(stages[0])
             for programs in stages[1:]:
                 for n, (agent, program) in enumerate(zip(cluster.agents, programs)):

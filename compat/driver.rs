@@ -15,6 +15,9 @@ mod bind {
         Ok(listener)
     }
 }
+mod change {
+    pub(crate) use ::driver::{Change, MemberValue};
+}
 mod cluster {
     pub(crate) use ::driver::Cluster;
 }
@@ -33,6 +36,9 @@ mod join {
 mod keys {
     pub(crate) use ::driver::{KeyReport, KeysError};
 }
+mod latch {
+    pub(crate) use crate::shared::Flag as Latch;
+}
 mod lock {
     pub(crate) use crate::shared::lock;
 }
@@ -42,6 +48,9 @@ mod options {
 mod query {
     pub(crate) use ::driver::QueryAnswer;
 }
+mod run_until {
+    pub(crate) use ::driver::RunError;
+}
 mod runtime {
     pub(crate) use ::driver::{Listener, Runtime, Udp};
 }
@@ -50,6 +59,9 @@ mod serve {
 }
 mod trace {
     pub(crate) use ::driver::TraceOptions;
+}
+mod watch {
+    pub(crate) use ::driver::Watch;
 }
 mod shared {
     use core::sync::atomic::{AtomicBool, Ordering};

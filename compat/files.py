@@ -1,8 +1,9 @@
-"""Checks that one agent can open the files of another one: a snapshot, a keyring, a tags file and a recording.
+"""Checks that one agent can open the files of another one: snapshot, keyring, tags, values and recording.
 
 The expected state of the second agent is derived from the files.
 """
 
+import base64
 import json
 import shutil
 import signal
@@ -12,13 +13,14 @@ from pathlib import Path
 
 from agents import KEYS, Agent, Broken, address, until
 
-FILES = ["snapshot", "keyring", "tags"]
-SETTINGS = [f"-{option}={name}" for option, name in zip(("snapshot", "keyring-file", "tags-file"), FILES)]
+# Each file, with its flag.
+FIRST_FILES = {"snapshot": "-snapshot=snapshot", "keyring": "-keyring-file=keyring", "tags": "-tags-file=tags"}
+FILES = FIRST_FILES | {"values": "-values-file=values"}
 # The addresses in the kept files begin with this. In each run, the actual addresses replace them.
 KEPT = "127.84.0."
 
 
-def write(program, directory):
+def write(program, directory, files):
     """Writes the files of one member of a cluster of four.
 
     The member sees tags, an event, a query and key changes. One of the other members leaves, and one fails.
@@ -30,7 +32,7 @@ def write(program, directory):
         agents = []
         try:
             for n, (name, place) in enumerate(zip("abcd", places), 1):
-                agents.append(Agent(place, name, address(9, n), [*SETTINGS, f"-join={address(9, 1)}"]))
+                agents.append(Agent(place, name, address(9, n), [*files.values(), f"-join={address(9, 1)}"]))
                 (place / "keyring").write_text(json.dumps(KEYS[:1]))
                 agents[-1].start(program, *["-record=recording", "-event-handler=query:load=echo 0.7"][: 2 * (n == 1)])
             a, b, c, d = agents
@@ -50,7 +52,7 @@ def write(program, directory):
         finally:
             for agent in agents:
                 agent.end()
-    for name in FILES:
+    for name in files:
         path = directory / name
         path.write_text(path.read_text().replace(address(9, ""), KEPT))
 
@@ -73,13 +75,13 @@ def expected(lines):
     return alive, clocks
 
 
-def open_all(program, directory, replay=None):
+def open_all(program, directory, files, replay=None):
     """Starts an agent with copies of the files. It is alone, and must try to reach all members in the snapshot."""
     directory = Path(directory)
     alive, clocks = expected((directory / "snapshot").read_text().splitlines())
     with tempfile.TemporaryDirectory() as scratch:
-        agent = Agent(scratch, "a", address(8, 1), SETTINGS)
-        for name in FILES:
+        agent = Agent(scratch, "a", address(8, 1), files.values())
+        for name in files:
             (agent.directory / name).write_text((directory / name).read_text().replace(KEPT, address(8, "")))
         try:
             agent.start(program)
@@ -93,6 +95,11 @@ def open_all(program, directory, replay=None):
             tags = json.loads((directory / "tags").read_text())
             if agent.members()["a"] != ("alive", tags):
                 raise Broken(f"tags file: {agent} has {agent.members()['a'][1]}, not {tags}")
+            if "values" in files:
+                kept = json.loads((directory / "values").read_text())["values"]
+                values = {key: base64.b64decode(value["base64"]).decode() for key, value in kept.items()}
+                if not values or agent.json("get") != values:
+                    raise Broken(f"values file: {agent} has {agent.json('get')}, not {values}")
             keys = json.loads((directory / "keyring").read_text())
             listed = agent.json("keys", "-list")
             if (set(listed["keys"]), list(listed["primary_keys"])) != (set(keys), keys[:1]):

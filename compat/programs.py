@@ -79,8 +79,8 @@ def targets(tree, kind):
         for path in sorted([*directory.glob("*.rs"), *directory.glob("*/main.rs")]):
             if str(path.relative_to(tree)) not in LEFT_OUT:
                 name = path.stem if path.parent == directory else path.parent.name
-                # A test of 0.1.1 starts these examples by their names.
-                yield crate, name if name in ("cache", "singleton") else f"{crate}-{name}", f"../{path.relative_to(tree)}"
+                # A test starts these examples by their names.
+                yield crate, name if name in ("balance", "cache", "singleton") else f"{crate}-{name}", f"../{path.relative_to(tree)}"
 
 
 def prepare(today, tree):
@@ -92,12 +92,13 @@ def prepare(today, tree):
     lines += [f"auto{kind} = false" for kind in ("benches", "bins", "examples", "tests")]
     lines += ["[lib]", 'path = "released.rs"', "test = false"]
     # Some documentation and tests are compiled only with these features.
-    features = ["cli", "compression", "encryption", "top", "turmoil"]
+    features = ["cli", "compression", "encryption", "proptest", "tls", "top", "turmoil"]
     lines += ["[features]", f"default = {toml(features)}", *(f"{feature} = []" for feature in features)]
     lines += ["[lints.rust]", 'unexpected_cfgs = "allow"', "[dependencies]"]
     crates = {name: {"path": f"../../{name}"} for name in CRATES if name not in (HOME, "docs")}
     crates["swim-core"]["features"] = ["tracing"]
-    crates["swim-tokio"]["features"] = ["turmoil"]
+    crates["swim-tokio"]["features"] = ["tls", "turmoil"]
+    crates["swim-sim"]["features"] = ["proptest"]
     crates["swim-driver"] = {"path": "../swim-driver", "package": "released-driver"}
     lines += [f"{name} = {toml(spec)}" for name, spec in (dependencies(today, tree) | crates).items()]
     for kind in ("test", "example"):
