@@ -52,6 +52,20 @@ unpack() { # package that provides a command of the same name
     command -v "$1" >/dev/null
 }
 
+# Whether network namespaces can be made. The hosted workflow allows them, so there a refusal is a failure.
+has_namespaces() {
+    command -v ip >/dev/null || install iproute2
+    command -v nft >/dev/null || install nftables
+    unshare --map-root-user --net nft list tables && return
+    if [[ -n ${GITHUB_ACTIONS-} ]]; then
+        echo 'cannot make a network namespace' >&2
+        failed
+        exit 1
+    fi
+    echo 'SKIPPED: cannot make a network namespace'
+    return 1
+}
+
 as_root() { # command
     if [[ $(id -u) -eq 0 ]]; then
         "$@"

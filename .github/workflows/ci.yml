@@ -19,6 +19,8 @@ jobs:
       - uses: actions/checkout@v4
       # The instruction counts and the lints are those of this compiler.
       - run: rustup toolchain install 1.95.0 --profile default && rustup default 1.95.0
+      # Ubuntu 24.04 forbids the user namespaces that some tests need.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
 
   tests:
@@ -38,9 +40,7 @@ jobs:
       # docs/platforms.md explains what the tests need on macOS.
       - if: runner.os == 'macOS'
         run: |
-          for host in $(seq 2 254); do sudo ifconfig lo0 alias "127.0.0.$host/32"; done
           brew install bash fish
-          ulimit -n 10240
           TMPDIR=/private/tmp cargo test --workspace
 
   full:
@@ -56,4 +56,6 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      # Ubuntu 24.04 forbids the user namespaces that some tests need.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/full

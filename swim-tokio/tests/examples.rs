@@ -112,4 +112,4 @@ fn requests_are_balanced_over_the_servers() {
 }
 
 /// Maximum time to wait until a process does the job. This is much longer than an election takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(120);

@@ -3,7 +3,7 @@
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use crate::support::{Agent, Directory, UNHURRIED, swim};
+use crate::support::{Agent, Directory, UNHURRIED, reserved, swim};
 
 /// Makes agents send each update four times. With the local profile, they send it only twice, and in a cluster of three
 /// members, both copies may go to the same member.
@@ -56,13 +56,12 @@ fn three_on_serfs_wire() {
 #[test]
 fn the_killed_are_failed_and_may_return() {
     let mut a = Agent::start("a", &[]);
-    // `b` has its own IP address, so that no other program takes its port before it is restarted.
-    let b = Agent::start_at("127.0.0.61", "b", &["-join", &a.bind.to_string()]);
+    let b = Agent::start_reserved("b", &["-join", &a.bind.to_string()]);
     let address = format!("-bind={}", b.bind);
     a.members_until(|members| count(members, "alive") == 2);
     drop(b);
     a.members_until(|members| count(members, "failed") == 1);
-    a.wait_for("[INFO] serf: EventMemberFailed: b 127.0.0.61");
+    a.wait_for("[INFO] serf: EventMemberFailed: b 127.0.0.1");
     let b = Agent::start("b", &[&address, "-join", &a.bind.to_string()]);
     a.members_until(|members| count(members, "alive") == 2);
     drop(b);
@@ -95,11 +94,8 @@ fn a_running_cluster_gets_a_key() {
         (&[&encrypt, incoming], "Encrypted: true, BUT PLAIN PACKETS ARE ACCEPTED", "sent: sealed"),
         (&[&encrypt], "Encrypted: true\n", ""),
     ];
-    for (wire, hosts) in [("-wire=native", ["127.0.0.64", "127.0.0.65"]), ("-wire=serf", ["127.0.0.66", "127.0.0.67"])]
-    {
-        let start =
-            |host, name, arguments: &[&str]| Agent::start_at(host, name, &[arguments, &[wire, UNHURRIED]].concat());
-        let mut agents: [Agent; 2] = [start(hosts[0], "a", &[]), start(hosts[1], "b", &[])];
+    for wire in ["-wire=native", "-wire=serf"] {
+        let mut agents = ["a", "b"].map(|name| Agent::start_reserved(name, &[wire, UNHURRIED]));
         for (arguments, banner, warning) in rounds {
             for turn in [0, 1] {
                 let address = agents[turn].bind;
@@ -205,10 +201,7 @@ fn an_agent_called_serf_joins_a_native_cluster() {
 
 #[test]
 fn joining_in_the_background_works_once_somebody_is_there() {
-    // The seed has its own IP address, so that no other program takes its port while it is down.
-    let seed = Agent::start_at("127.0.0.62", "seed", &[]);
-    let address = seed.bind;
-    drop(seed);
+    let address = reserved();
     let mut a = Agent::start("a", &["-retry-join", &address.to_string(), "-retry-interval=1s"]);
     a.wait_for("[WARN] agent: Join failed: ");
     let _seed = Agent::start("seed", &[&format!("-bind={address}")]);

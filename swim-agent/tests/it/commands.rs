@@ -7,7 +7,9 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::support::{Agent, Directory, Finished, PATIENCE, Running, at_once, command, run, swim, vectors};
+use crate::support::{
+    Agent, Directory, Finished, PATIENCE, Running, at_once, command, on_localhost, run, swim, vectors,
+};
 
 /// A captured run of one of Serf's commands: its arguments and its result.
 struct Captured {
@@ -174,20 +176,28 @@ fn outputs_as_captured() {
     const PATIENT: &str = "-stall-tolerance=30s";
     let key = "-encrypt=HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=";
     let upt = "-event-handler=query:upt=echo up-$SERF_SELF_NAME";
-    let node_a =
-        ["-profile=lan", PATIENT, "-tag=role=web", "-tag=dc=east", upt, "-event-handler=user:deploy=/bin/true"];
-    let a = Agent::start_at("127.0.0.31", "node-a", &node_a);
+    // As in Serf, a killed member must stay alive for a while.
+    let directory = Directory::new("captured-commands");
+    let unaware = &*format!("-config-file={}", directory.write("a.json", r#"{"disable_crash_detection": true}"#));
+    let node_a = [
+        "-profile=lan",
+        PATIENT,
+        unaware,
+        "-tag=role=web",
+        "-tag=dc=east",
+        upt,
+        "-event-handler=user:deploy=/bin/true",
+    ];
+    let a = Agent::start("node-a", &node_a);
     let join = format!("-join={}", a.bind);
-    let mut b = Some(Agent::start_at("127.0.0.32", "node-b", &["-profile=lan", PATIENT, "-tag=role=db", upt, &join]));
-    let c = Agent::start_at("127.0.0.33", "c", &["-profile=lan", PATIENT, &join]);
-    let k1 = Agent::start_at("127.0.0.51", "k1", &["-profile=lan", PATIENT, key]);
-    let _k2 = Agent::start_at("127.0.0.52", "k2", &["-profile=lan", PATIENT, key, &format!("-join={}", k1.bind)]);
-    let aa = Agent::start_at("127.0.0.96", "aa", &["-profile=lan", PATIENT, "-tag=x=1"]);
+    let mut b = Some(Agent::start_reserved("node-b", &["-profile=lan", PATIENT, "-tag=role=db", upt, &join]));
+    let c = Agent::start("c", &["-profile=lan", PATIENT, unaware, &join]);
+    let k1 = Agent::start("k1", &["-profile=lan", PATIENT, key]);
+    let _k2 = Agent::start("k2", &["-profile=lan", PATIENT, key, &format!("-join={}", k1.bind)]);
+    let aa = Agent::start("aa", &["-profile=lan", PATIENT, "-tag=x=1"]);
     let join = format!("-join={}", aa.bind);
-    let (bb, cc) = (
-        Agent::start_at("127.0.0.97", "bb", &["-profile=lan", PATIENT, &join]),
-        Agent::start_at("127.0.0.98", "c", &["-profile=lan", PATIENT, &join]),
-    );
+    let (bb, cc) =
+        (Agent::start("bb", &["-profile=lan", PATIENT, &join]), Agent::start("c", &["-profile=lan", PATIENT, &join]));
     for (agent, count) in [(&a, 3), (&k1, 2), (&aa, 3)] {
         agent.members_until(|members| members.matches("alive").count() == count);
     }
@@ -212,7 +222,7 @@ fn outputs_as_captured() {
         let text = text.replace("-timeout=1s", "-timeout=6s");
         let swapped = addresses.iter().fold(text, |text, (captured, ours)| text.replace(captured, ours));
         let port = |bind: core::net::SocketAddr| format!("{bind}\",\n      \"port\": ");
-        [a.bind, b_bind, c.bind].into_iter().fold(swapped, |text, bind| {
+        [a.bind, b_bind, c.bind].into_iter().fold(on_localhost(&swapped), |text, bind| {
             text.replace(&format!("{}17948", port(bind)), &format!("{}{}", port(bind), bind.port()))
         })
     };

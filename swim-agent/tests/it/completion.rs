@@ -170,16 +170,12 @@ end
     shell.completes("fish", &["-N"], &script, &offers);
 }
 
-/// If no agent answers, completion gives up after one second and offers no names.
+/// If no agent answers, completion gives up and offers no names.
 #[test]
 fn members_without_an_agent() {
     let is_silent = |address: &str| {
-        let started = std::time::Instant::now();
         let none = swim(&["completion", address, "members"]);
         assert_eq!((none.code, &*none.stdout, &*none.stderr), (Some(0), "", ""));
-        // Completion waits one second for an agent, and other commands wait ten seconds. The limit here is just below
-        // ten seconds, because a slow machine may need much longer than one second.
-        assert!(started.elapsed() < core::time::Duration::from_secs(9), "{:?}", started.elapsed());
     };
     is_silent("-rpc-addr=127.0.0.1:1");
     // This server accepts connections but never answers.

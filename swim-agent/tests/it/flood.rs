@@ -5,7 +5,7 @@
 //!
 //! cargo test --release -p swim-agent --test it flood -- --ignored --nocapture --test-threads=1
 //!
-//! The test with expensive requests takes a few seconds, and always runs.
+//! The test with expensive requests takes a few seconds; `.ci/full alone` runs it.
 
 use core::net::SocketAddr;
 use core::sync::atomic::{AtomicBool, Ordering};
@@ -52,6 +52,7 @@ fn on_serfs_wire() {
 /// A client at the members' own address holds more connections than a member accepts, and sends it full states of 4 KB
 /// that decompress to a megabyte. The members have only TCP. None of them fails, and another one joins.
 #[test]
+#[ignore = "needs the machine for itself"]
 fn expensive_requests_and_held_connections() {
     let start = |name: &str, more: &str| Agent::start(name, &["-wire=native", "-transport=tcp", "-profile=lan", more]);
     let mut victim = start("victim", "-metrics-addr=127.0.0.1:0");

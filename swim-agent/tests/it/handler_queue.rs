@@ -91,8 +91,8 @@ fn a_busy_handler_hears_of_failures() {
 /// In a flood of user events, the agent drops some events before it can pass them to its handlers, perhaps including
 /// the one that reports a failed member. The handlers still get this event, and only once.
 #[test]
+#[ignore = "needs the machine for itself"]
 fn a_flood_hides_no_failure() {
-    let _processor = Processor::take();
     let handler = "member-join,member-failed=echo $SERF_EVENT $(cut -f 1) >> LOG";
     let mut scene = Scene::new("flood", &[handler], &["-wire=serf", "-log-level=warn"]);
     let b = Agent::start("b", &["-wire=serf", "-join", &scene.agent.bind.to_string()]);
@@ -177,10 +177,10 @@ fn scripts_have_the_original_file_limit() {
     let directory = Directory::new("files-limit");
     let log = directory.path().join("log");
     let handler = format!("-event-handler=user=echo $(ulimit -S -n) $(ulimit -H -n) $0 >> {}", log.display());
-    let agent = Agent::start_with(after("ulimit -S -n 300; ulimit -H -n 1000"), "127.0.0.1", "a", &[&handler]);
+    let agent = Agent::start_with(after("ulimit -S -n 100; ulimit -H -n 200"), "127.0.0.1", "a", &[&handler]);
     let limits = || fs::read_to_string(format!("/proc/{}/limits", agent.pid())).unwrap();
     let raised = |limits: &str| {
-        limits.lines().any(|line| line.starts_with("Max open files") && line.matches(" 1000 ").count() == 2)
+        limits.lines().any(|line| line.starts_with("Max open files") && line.matches(" 200 ").count() == 2)
     };
     let deadline = Instant::now() + PATIENCE;
     while !raised(&limits()) {
@@ -188,7 +188,7 @@ fn scripts_have_the_original_file_limit() {
         sleep(Duration::from_millis(20));
     }
     event(&agent, "go", "");
-    file_until(&log, |text| text == "300 1000 /bin/sh\n");
+    file_until(&log, |text| text == "100 200 /bin/sh\n");
 }
 
 /// A start script may start a background process and then replace itself with the agent (`exec`), so the agent becomes

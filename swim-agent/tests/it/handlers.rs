@@ -11,7 +11,7 @@ use std::time::Instant;
 use serde_json::json;
 
 use crate::client::Client;
-use crate::support::{Agent, Directory, PATIENCE, UNHURRIED, at_once, vectors};
+use crate::support::{Agent, Directory, PATIENCE, UNHURRIED, at_once, on_localhost, vectors};
 
 /// Reads a file repeatedly until `enough` accepts its text, and returns the text.
 pub(crate) fn file_until(path: &Path, enough: impl Fn(&str) -> bool) -> String {
@@ -34,17 +34,16 @@ pub(crate) fn event(agent: &Agent, name: &str, payload: &str) {
 
 /// Sends a query to which at least one of the agent's own handlers should respond. Returns the responses.
 fn answers(agent: &Agent, name: &str) -> Vec<String> {
-    query(agent, name, "-timeout=10s")
+    query(agent, name, &["-until-answered", "-timeout=1h"])
 }
 
-/// Whether nobody responds to a query. This always waits until the query's timeout, so the timeout is shorter than in
-/// [`answers`].
+/// Whether nobody responds to a query.
 fn silence(agent: &Agent, name: &str) -> bool {
-    query(agent, name, "-timeout=3s").is_empty()
+    query(agent, name, &["-timeout=3s"]).is_empty()
 }
 
-fn query(agent: &Agent, name: &str, timeout: &str) -> Vec<String> {
-    let text = agent.swim("query", &[timeout, "-no-ack", name]).stdout;
+fn query(agent: &Agent, name: &str, flags: &[&str]) -> Vec<String> {
+    let text = agent.swim("query", &[flags, &["-no-ack", name]].concat()).stdout;
     text.lines().filter(|line| line.starts_with("Response")).map(str::to_owned).collect()
 }
 
@@ -108,12 +107,8 @@ fn environment_and_input_as_captured() {
     let handler = format!("-event-handler=*={}", DUMP.replace("LOG", log.to_str().unwrap()));
     // The value of the tag `sp` has two lines, of which `grep` in the script prints only the first.
     let tags = [UNHURRIED, "-tag=role=web", "-tag=dc-name=east 1", "-tag=sp=a\tb\nc"];
-    let auth1 = Agent::start_at("127.0.0.41", "auth1", &[&[&*handler][..], &tags].concat());
-    let auth2 = Agent::start_at(
-        "127.0.0.42",
-        "auth2",
-        &[UNHURRIED, "-tag=role=db", "-tag=x=1", "-join", &auth1.bind.to_string()],
-    );
+    let auth1 = Agent::start("auth1", &[&[&*handler][..], &tags].concat());
+    let auth2 = Agent::start("auth2", &[UNHURRIED, "-tag=role=db", "-tag=x=1", "-join", &auth1.bind.to_string()]);
     let ends = |count: usize| move |text: &str| text.matches("--end\n").count() == count;
     // The script runs once for both joins, or twice if the second member joined later.
     let joined = file_until(&log, |text| text.contains("\nauth2\t") && text.ends_with("--end\n"));
@@ -150,7 +145,7 @@ fn environment_and_input_as_captured() {
         joins.dedup();
         (joins, others)
     };
-    assert_eq!(split(&found), split(vectors("event-handler.json")["text"].as_str().unwrap()));
+    assert_eq!(split(&found), split(&on_localhost(vectors("event-handler.json")["text"].as_str().unwrap())));
 }
 
 /// A line that describes a member, with its tags sorted.
@@ -224,15 +219,15 @@ fn answers_to_queries() {
     let mut scene = Scene::new("answers", &handlers, &[]);
     let agent = &mut scene.agent;
     let asked = &*agent;
-    // Each query lasts as long as its timeout, so ask all at once.
+    // A query without an answer lasts as long as its timeout, so ask all at once.
     at_once(["fails", "none", "missing", "killed", "large", "both", "twice", "echo"], |name| match name {
         "both" => assert_eq!(answers(asked, name), ["Response from 'a': out"]),
         "twice" => assert_eq!(answers(asked, name), ["Response from 'a': one"]),
         "echo" => {
-            let text = asked.swim("query", &["-timeout=10s", "-format=json", name, "payload"]).stdout;
+            let text = asked.swim("query", &["-until-answered", "-timeout=1h", "-format=json", name, "payload"]).stdout;
             assert!(text.contains("\"a\": \"payload\\n\""), "{text}");
         }
-        _ => assert_eq!(answers(asked, name), [""; 0], "{name}"),
+        _ => assert!(silence(asked, name), "{name}"),
     });
     agent.wait_for("[ERR] agent: Error invoking script 'echo no; exit 3': exit status 3\n");
     agent.wait_for("[DEBUG] agent: Event 'query' script output: out\nerr\n");

@@ -1,18 +1,12 @@
 //! Tests joins that reach no other member, and reloads that change the list of members to join.
 
-use std::net::{Shutdown, TcpListener, TcpStream, UdpSocket};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::{io, thread};
 
-use crate::support::{Agent, Directory, swim};
+use crate::support::{Agent, Directory, reserved, swim};
 
 fn alive(agent: &Agent, count: usize) {
     agent.members_until(|members| members.matches(" alive").count() == count);
-}
-
-/// An address at which nothing listens. Each test has an IP address of its own, so that no other program takes the
-/// port.
-fn free(ip: &str) -> String {
-    UdpSocket::bind((ip, 0)).unwrap().local_addr().unwrap().to_string()
 }
 
 /// If an agent reaches only itself, the join fails. If this counted as a success, the agent would not try again, and
@@ -37,7 +31,7 @@ fn the_agent_itself_is_no_cluster() {
 #[test]
 fn the_agent_itself_behind_another_address() {
     let a = Agent::start("a", &[]);
-    let listener = TcpListener::bind("127.0.0.105:0").unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (balancer, member) = (listener.local_addr().unwrap().to_string(), a.bind);
     thread::spawn(move || {
         for near in listener.incoming() {
@@ -52,7 +46,7 @@ fn the_agent_itself_behind_another_address() {
     });
     let joined = a.swim("join", &[&balancer]);
     assert_eq!(joined.code, Some(1));
-    let said = "Failed to join 127.0.0.105: no other member answers there";
+    let said = "Failed to join 127.0.0.1: no other member answers there";
     assert!(joined.stdout.contains(said), "{}", joined.stdout);
     let b = Agent::start("b", &[]);
     let joined = b.swim("join", &[&balancer]);
@@ -62,7 +56,7 @@ fn the_agent_itself_behind_another_address() {
 /// All members may have the same list of members to join, although it contains their own addresses.
 #[test]
 fn one_list_for_all_members() {
-    let (first, second) = (free("127.0.0.101"), free("127.0.0.102"));
+    let (first, second) = (reserved().to_string(), reserved().to_string());
     for flag in ["-join", "-retry-join"] {
         let [one, two] = [&first, &second].map(|address| format!("{flag}={address}"));
         let start = |name: &str, bind: &str| {
@@ -83,7 +77,7 @@ fn one_list_for_all_members() {
 /// stops trying once others have joined it.
 #[test]
 fn one_member_for_all_members() {
-    let first = free("127.0.0.106");
+    let first = reserved().to_string();
     let seed = format!("-retry-join={first}");
     let mut a = Agent::start("a", &["-retry-interval=1s", &seed, &format!("-bind={first}")]);
     a.wait_for("[WARN] agent: Join failed: ");
@@ -98,7 +92,7 @@ fn corrected_members_to_join() {
     let directory = Directory::new("corrected");
     let a = Agent::start("a", &[]);
     let config = |seed: &str| directory.write("a.json", &format!("{{\"retry_join\": [\"{seed}\"]}}"));
-    for first in [free("127.0.0.103"), String::new()] {
+    for first in [reserved().to_string(), String::new()] {
         let file = if first.is_empty() { directory.write("a.json", "{}") } else { config(&first) };
         // The interval is so long that the join succeeds in time only if the reload causes an immediate attempt.
         let mut b = Agent::start("b", &["-config-file", &file, "-retry-interval=10m"]);
@@ -111,7 +105,7 @@ fn corrected_members_to_join() {
         alive(&b, 2);
         // If an agent already belongs to a cluster, a reload with another address to join does not make it join that
         // address.
-        config(&free("127.0.0.104"));
+        config(&reserved().to_string());
         b.forget();
         b.signal("HUP");
         b.wait_for("Reloading configuration...");
@@ -128,7 +122,7 @@ fn corrected_members_to_join() {
 fn both_address_families() {
     let a = Agent::start("a", &["-bind=:0", "-rpc-addr=:0", "-advertise=127.0.0.1:1"]);
     let (rpc, port) = (a.rpc.rsplit(':').next().unwrap(), a.bind.port());
-    let hosts: &[&str] = if a.bind.is_ipv6() { &["127.0.0.1", "[::1]"] } else { &["127.0.0.1"] };
+    let hosts: &[&str] = if TcpListener::bind("[::1]:0").is_ok() { &["127.0.0.1", "[::1]"] } else { &["127.0.0.1"] };
     for host in hosts {
         let members = swim(&["members", &format!("-rpc-addr={host}:{rpc}")]);
         assert_eq!(members.code, Some(0), "{host}: {}", members.stdout);

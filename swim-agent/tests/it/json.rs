@@ -28,7 +28,7 @@ fn every_command_has_a_document() {
     );
     assert_eq!(ask("members", &["-name=alpha"])["members"][0]["tags"]["role"], "web");
     assert_eq!(ask("info", &[])["agent"]["name"], "alpha");
-    assert_eq!(ask("query", &["-timeout=8s", "up"])["Responses"]["alpha"], "yes\n");
+    assert_eq!(ask("query", &["-until-answered", "-timeout=1h", "up"])["Responses"]["alpha"], "yes\n");
 
     a.rtt_known("bravo");
     let rtt = ask("rtt", &["bravo"]);
@@ -151,11 +151,11 @@ fn unknown_formats_change_nothing() {
 /// If a member does not answer, the JSON output of `reachability` names that member, and the exit code is 1.
 #[test]
 fn who_is_not_reached_is_in_the_document() {
-    let a = Agent::start("alpha", &[UNHURRIED, "-stall-tolerance=60s"]);
+    let a = Agent::start("alpha", &[UNHURRIED, "-stall-tolerance=10m"]);
     let b = Agent::start("bravo", &[UNHURRIED, &format!("-join={}", a.bind)]);
     a.members_until(|members| members.matches("alive").count() == 2);
-    // Kill `b` just before the command, so that the agent still considers it alive.
-    drop(b);
+    // A killed member would be declared failed at once.
+    b.signal("STOP");
     let found = document(&a.swim("reachability", &["-format=json"]), 1);
     assert_eq!((&found["reached"], &found["missing"]), (&json!(false), &json!(["bravo"])), "{found}");
     assert_eq!(found["paths"]["findings"][0]["fault"], "cut", "{found}");

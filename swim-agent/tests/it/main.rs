@@ -51,7 +51,7 @@ mod paths;
 mod printable;
 #[cfg(unix)]
 mod record;
-#[cfg(target_os = "linux")] // All of 127.0.0.0/8 can be used only there.
+#[cfg(unix)]
 mod restarts;
 #[cfg(unix)]
 mod rotation;

@@ -7,9 +7,7 @@ use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::thread;
 use std::time::Instant;
 
-use crate::support::{Agent, Directory, UNHURRIED, after};
-
-const PATIENCE: Duration = Duration::from_secs(30);
+use crate::support::{Agent, Directory, PATIENCE, UNHURRIED, after};
 
 /// Sends an HTTP request and returns the whole response.
 pub(crate) fn ask(address: SocketAddr, request: &str) -> String {

@@ -8,9 +8,9 @@ use crate::support::{Agent, UNHURRIED};
 
 #[test]
 fn agents_without_udp_find_nothing_wrong() {
-    let a = Agent::start_at("127.0.40.1", "a", &[UNHURRIED, "-transport=tcp"]);
+    let a = Agent::start_reserved("a", &[UNHURRIED, "-transport=tcp"]);
     let _held = UdpSocket::bind(a.bind).expect("the agent has not bound its UDP port");
-    let _b = Agent::start_at("127.0.40.2", "b", &[UNHURRIED, "-transport=tcp", &format!("-join={}", a.bind)]);
+    let _b = Agent::start("b", &[UNHURRIED, "-transport=tcp", &format!("-join={}", a.bind)]);
     a.members_until(|members| members.matches("alive").count() == 2);
     assert!(a.swim("info", &[]).stdout.contains("\ttransport = tcp\n"));
     let reached = a.swim("reachability", &[]);

@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 
-use crate::support::{Agent, Directory};
+use crate::support::{Agent, Directory, reserved};
 
 const QUICK: [&str; 2] = ["-retry-interval=1s", "-heal-interval=1s"];
 
@@ -15,14 +15,11 @@ fn start_at(address: SocketAddr, name: &str, arguments: &[&str]) -> Agent {
     Agent::start(name, &[&[&*format!("-bind={address}")], &QUICK[..], arguments].concat())
 }
 
-fn address(host: u8) -> SocketAddr {
-    ([127, 0, 39, host], 17_946).into()
-}
-
 #[test]
 fn seeds_that_restart_empty_or_are_replaced_are_found() {
-    let seeds = [1, 2].map(|host| format!("-retry-join={}", address(host)));
-    let start = |host, name| start_at(address(host), name, &[&seeds[0], &seeds[1]]);
+    let addresses = [(); 3].map(|()| reserved());
+    let seeds = addresses.map(|address| format!("-retry-join={address}"));
+    let start = |host: usize, name| start_at(addresses[host - 1], name, &[&seeds[0], &seeds[1]]);
     let (a, b, c) = (start(1, "a"), start(2, "b"), start(3, "c"));
     alive(&c, 3);
     c.signal("STOP");
@@ -36,11 +33,12 @@ fn seeds_that_restart_empty_or_are_replaced_are_found() {
 
 #[test]
 fn a_stranger_at_the_address_of_a_seed_stays_apart_until_it_is_joined() {
-    let seed = start_at(address(4), "seed", &[]);
-    let mut b = start_at(address(5), "b", &[&format!("-join={}", seed.bind)]);
+    let address = reserved();
+    let seed = start_at(address, "seed", &[]);
+    let mut b = start_at(reserved(), "b", &[&format!("-join={}", seed.bind)]);
     seed.swim("leave", &[]);
     drop(seed);
-    let stranger = start_at(address(4), "stranger", &[]);
+    let stranger = start_at(address, "stranger", &[]);
     b.wait_for(&format!("To unite the two, run 'swim join {}'", stranger.bind));
     alive(&stranger, 1);
     b.swim("join", &[&stranger.bind.to_string()]);
@@ -49,30 +47,32 @@ fn a_stranger_at_the_address_of_a_seed_stays_apart_until_it_is_joined() {
 
 #[test]
 fn the_first_retries_are_quick_and_a_lone_agent_warns() {
-    let mut early = Agent::start("early", &[&format!("-retry-join={}", address(6))]);
+    let address = reserved();
+    let mut early = Agent::start("early", &[&format!("-retry-join={address}")]);
     early.wait_for("retrying in 1s");
     early.wait_for("retrying in 2s");
-    let mut warned = Agent::start("warned", &[&format!("-retry-join={}", address(7)), "-heal-interval=1s"]);
-    let _late = start_at(address(6), "late", &[]);
+    let mut warned = Agent::start("warned", &[&format!("-retry-join={}", reserved()), "-heal-interval=1s"]);
+    let _late = start_at(address, "late", &[]);
     warned.wait_for("None of the seeds answers");
     alive(&early, 2);
 }
 
-/// A join that is followed by an update is a join, and only a handler that asks for restarts gets them.
+/// A join that is followed by an update gives both, and only a handler that asks for restarts gets them.
 #[test]
 fn handlers_learn_of_joins_and_restarts() {
     let directory = Directory::new("restarts");
     let seen = directory.write("seen", "");
     let script = format!("while read name rest; do echo \"$name $SERF_EVENT\" >> {seen}; done");
     let handlers = [format!("-event-handler={script}"), format!("-event-handler=member-restart={script}")];
-    let mut a = Agent::start("a", &[&handlers[0], &handlers[1], "-stall-tolerance=60s"]);
+    let mut a = Agent::start("a", &[&handlers[0], &handlers[1], "-stall-tolerance=10m"]);
     let join = format!("-join={}", a.bind);
     let events = || std::fs::read_to_string(&seen).unwrap();
-    let b = start_at(address(8), "b", &[&join]);
+    let mut b = start_at(reserved(), "b", &[&join]);
     b.swim("tags", &["-set=ready=yes"]);
-    a.members_until(|_| events().contains("b member-join"));
-    drop(b);
-    let _b = start_at(address(8), "b", &[&join, "-tag=ready=yes"]);
+    a.members_until(|_| events().contains("b member-join") && events().contains("b member-update"));
+    b.signal("TERM");
+    b.ended();
+    let _b = start_at(b.bind, "b", &[&join, "-tag=ready=yes"]);
     a.wait_for("EventMemberRestart: b");
     a.members_until(|_| events().contains("b member-restart"));
     assert!(events().matches("b member-restart").count() == 1 && !events().contains("failed"), "{}", events());

@@ -6,7 +6,7 @@ use core::time::Duration;
 use serde_json::{Value, json};
 
 use crate::client::{Client, Message, pack, request};
-use crate::support::{Agent, Directory, Raw, UNHURRIED, decode, from_hex, vectors};
+use crate::support::{Agent, Directory, Raw, UNHURRIED, decode, from_hex, on_localhost, vectors};
 
 /// Intended differences between our agent and the captured one. The columns are the captured session, the number of the
 /// step in this session, what our agent does instead, and why.
@@ -118,7 +118,7 @@ impl<'a> Replay<'a> {
         let mut bytes = from_hex(&hex);
         if let Some(seed) = step["body"]["Existing"][0].as_str().filter(|_| self.agents.len() > 1) {
             // Our agents have other ports than the captured agents, so replace the address.
-            let seed = if seed.ends_with(":1") { seed.to_owned() } else { self.agents[1].bind.to_string() };
+            let seed = if seed.ends_with(":1") { on_localhost(seed) } else { self.agents[1].bind.to_string() };
             bytes = request(command, seq);
             pack(&json!({ "Existing": [seed], "Replay": false }), &mut bytes);
         }
@@ -207,16 +207,13 @@ impl<'a> Replay<'a> {
         assert_eq!(found, expected, "{}, up to step {}", self.session, self.at + steps);
     }
 
-    /// Replaces the ports in a captured message with those of our agents.
+    /// Replaces the addresses in a captured message with those of our agents.
     fn adapted(&self, body: Value) -> Value {
         let mut body = in_order(body);
         for member in body.get_mut("Members").and_then(Value::as_array_mut).into_iter().flatten() {
             let agent = self.agents.iter().find(|agent| member["Name"] == agent.name).expect("an agent of each name");
             member["Port"] = agent.bind.port().into();
-            if self.session.starts_with("tolerance") {
-                // In these sessions, our agent always has the address 127.0.0.1.
-                member["Addr"] = json!({ "hex": "7f000001" });
-            }
+            member["Addr"] = json!({ "hex": "7f000001" });
         }
         body
     }
@@ -226,7 +223,10 @@ impl<'a> Replay<'a> {
 fn captured(step: &Value) -> Message {
     let hex = from_hex(step["hex"].as_str().unwrap_or_default());
     let mut bytes = hex.as_slice();
-    let header = decode(&mut bytes).unwrap_or_default();
+    let mut header = decode(&mut bytes).unwrap_or_default();
+    if let Some(Value::String(error)) = header.get_mut("Error") {
+        *error = on_localhost(error);
+    }
     let body = (!bytes.is_empty()).then(|| decode(&mut bytes).unwrap());
     Message { header, body, is_record: false }
 }
@@ -259,9 +259,9 @@ const TIME_LEN: usize = 20;
 #[cfg(unix)] // The captured answer comes from `/bin/sh`.
 fn two_agents_as_captured() {
     let arguments = ["-wire=serf", UNHURRIED, "-event-handler=query:upt=echo hi; echo err >&2"];
-    let rpcb = Agent::start_at("127.0.0.22", "rpcb", &arguments);
+    let rpcb = Agent::start("rpcb", &arguments);
     let arguments = ["-wire=serf", UNHURRIED, "-tag", "role=web", "-event-handler=user:deploy=true"];
-    let mut rpca = Agent::start_at("127.0.0.21", "rpca", &arguments);
+    let mut rpca = Agent::start("rpca", &arguments);
     assert_eq!(rpca.swim("join", &[&rpcb.bind.to_string()]).code, Some(0));
     for agent in [&rpca, &rpcb] {
         agent.members_until(|members| members.matches("alive").count() == 2);

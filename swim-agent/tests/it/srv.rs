@@ -13,7 +13,7 @@ use std::thread::{self, JoinHandle};
 use simple_dns::rdata::{A, RData, SRV};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 
-use crate::support::{Agent, PATIENCE, UNHURRIED, at_once, swim};
+use crate::support::{Agent, PATIENCE, UNHURRIED, at_once, reserved, swim};
 #[cfg(target_os = "linux")]
 use crate::support::{Directory, run};
 
@@ -144,9 +144,8 @@ impl Manner {
         let question = query.questions[0].clone();
         let mut reply = Packet::new_reply(query.id());
         reply.questions.push(question.clone());
-        let host = |member: &SocketAddr| format!("host-{}.example.org", u32::from(ipv4(member)));
-        let named: Vec<_> = self.members().iter().map(|member| (host(member), *member)).collect();
-        let names: Vec<_> = named.iter().map(|(name, member)| (Name::new(name).unwrap(), member)).collect();
+        let host = |number: usize| Name::new(&format!("{number}.example.org")).unwrap().into_owned();
+        let names = || self.members().iter().enumerate().map(|(number, member)| (host(number), member));
         let a = |name: &Name<'_>, member| {
             let rdata = RData::A(A::from(ipv4(member)));
             ResourceRecord::new(name.clone().into_owned(), CLASS::IN, 5, rdata)
@@ -154,19 +153,18 @@ impl Manner {
         let mut bytes = Vec::new();
         match self {
             Self::Tells { .. } | Self::TellsByTcp { .. } if question.qtype == QTYPE::TYPE(TYPE::A) => {
-                reply.answers.extend(
-                    names.iter().filter(|(name, _)| *name == question.qname).map(|(name, member)| a(name, member)),
-                );
+                let number: usize = question.qname.to_string().split('.').next().unwrap().parse().unwrap();
+                reply.answers.extend(self.members().get(number).map(|member| a(&question.qname, member)));
             }
             Self::TellsByTcp { .. } | Self::StopsHalfway if !tcp => reply.set_flags(PacketFlag::TRUNCATION),
             Self::Tells { .. } | Self::TellsByTcp { .. } if question.qtype == QTYPE::TYPE(TYPE::SRV) => {
                 assert_eq!(question.qname, Name::new(NAME).unwrap());
-                for (name, member) in &names {
-                    let srv = SRV { priority: 0, weight: 1, port: member.port(), target: name.clone() };
+                for (name, member) in names() {
+                    let srv = SRV { priority: 0, weight: 1, port: member.port(), target: name };
                     reply.answers.push(ResourceRecord::new(question.qname.clone(), CLASS::IN, 5, RData::SRV(srv)));
                 }
                 if matches!(self, Self::Tells { addresses: true, .. }) {
-                    reply.additional_records.extend(names.iter().map(|(name, member)| a(name, member)));
+                    reply.additional_records.extend(names().map(|(name, member)| a(&name, member)));
                 }
             }
             Self::Denies => {
@@ -204,35 +202,34 @@ fn alive(agent: &Agent, count: usize) {
 
 #[test]
 fn all_targets_are_joined() {
-    let (a, b) = (Agent::start_at("127.0.0.81", "a", &[]), Agent::start_at("127.0.0.82", "b", &[]));
+    let (a, b) = (Agent::start("a", &[]), Agent::start("b", &[]));
     let members = vec![a.bind, b.bind];
     let nameserver = Nameserver::start(Manner::Tells { members: members.clone(), addresses: true });
     let join = format!("-join={NAME}");
-    let c = Agent::start_at("127.0.0.83", "c", &[&join, &nameserver.flag()]);
+    let c = Agent::start("c", &[&join, &nameserver.flag()]);
     assert!(c.output.contains("Join completed. Synced with 2 initial agents"), "{}", c.output);
     alive(&c, 3);
     // From now on, the answers lack the IP addresses of the members, so the agent asks the same nameserver for them.
     nameserver.change(Manner::Tells { members: members.clone(), addresses: false });
-    let d = Agent::start_at("127.0.0.84", "d", &[&join, &nameserver.flag()]);
+    let d = Agent::start("d", &[&join, &nameserver.flag()]);
     assert!(d.output.contains("Join completed. Synced with 2 initial agents"), "{}", d.output);
     // From now on, answers over UDP are truncated, so the agent must ask again over TCP.
     nameserver.change(Manner::TellsByTcp { members });
-    let e = Agent::start_at("127.0.0.85", "e", &[&join, &nameserver.flag()]);
+    let e = Agent::start("e", &[&join, &nameserver.flag()]);
     assert!(e.output.contains("Join completed. Synced with 2 initial agents"), "{}", e.output);
     alive(&a, 5);
 }
 
 #[test]
 fn pairs_that_met_while_the_records_were_incomplete_unite() {
-    // Under Wine, two UDP sockets at such addresses cannot have the same port.
-    let members = [1, 2, 3, 4].map(|host| SocketAddr::from(([127, 0, 40, host], 17_945 + u16::from(host))));
+    let members = [(); 4].map(|()| reserved());
     let nameserver = Nameserver::start(Manner::IsEmpty);
     let (join, mut agents) = (format!("-retry-join={NAME}"), Vec::new());
     for pair in members.chunks(2) {
         nameserver.change(Manner::Tells { members: pair.to_vec(), addresses: true });
         for member in pair {
             let flags = [&*format!("-bind={member}"), &join, &nameserver.flag(), "-heal-interval=1s"].map(String::from);
-            agents.push(Agent::start(&member.ip().to_string(), &flags.each_ref().map(String::as_str)));
+            agents.push(Agent::start(&member.port().to_string(), &flags.each_ref().map(String::as_str)));
         }
         agents.last().unwrap().members_until(|members| members.matches(" alive").count() >= 2);
     }
@@ -261,10 +258,10 @@ fn what_goes_wrong_is_told_and_tried_again() {
 /// While the nameserver fails in this `manner`, an agent logs `said` again and again. It joins when the answer is
 /// right.
 fn is_told_and_tried_again(manner: Manner, said: &str) {
-    let a = Agent::start_at("127.0.0.86", "a", &[UNHURRIED]);
+    let a = Agent::start("a", &[UNHURRIED]);
     let nameserver = Nameserver::start(manner);
     let retry = format!("-retry-join={NAME}");
-    let mut b = Agent::start_at("127.0.0.87", "b", &[UNHURRIED, &retry, "-retry-interval=1s", &nameserver.flag()]);
+    let mut b = Agent::start("b", &[UNHURRIED, &retry, "-retry-interval=1s", &nameserver.flag()]);
     let line = format!("[WARN] agent: Failed to resolve {NAME}: lookup {NAME} on {}: {said}", nameserver.address);
     b.wait_for_several(2, &line);
     alive(&b, 1);
@@ -283,10 +280,8 @@ fn is_told_and_tried_again(manner: Manner, said: &str) {
 /// else answers yet, and joins the others when they are there.
 #[test]
 fn the_first_member_of_a_service_starts_alone() {
-    // The records need the ports before the agents start. Under Wine, a UDP port is shared by all loopback addresses,
-    // and a socket can outlive a killed process. So each agent has its own port, below those that the system hands out.
-    for (listed, port) in [(1, 17_950), (2, 17_952)] {
-        let [own, later] = [port, port + 1].map(|port| SocketAddr::from(([127, 0, 0, 106], port)));
+    for listed in [1, 2] {
+        let [own, later] = [reserved(), reserved()];
         let (bind, members) = (format!("-bind={own}"), [own, later][..listed].to_vec());
         let nameserver = Nameserver::start(Manner::Tells { members, addresses: true });
         let join = format!("-join={NAME}");
@@ -306,9 +301,7 @@ fn the_first_member_of_a_service_starts_alone() {
 #[test]
 #[cfg(unix)] // Wine does not report the closed port.
 fn one_attempt_is_all_that_a_start_has() {
-    // No program listens on this port. The port is on an IP address that only this test uses, so that no other program
-    // takes it.
-    let nobody = UdpSocket::bind("127.0.0.90:0").unwrap().local_addr().unwrap();
+    let nobody = reserved();
     let server = format!("-dns-server={nobody}");
     let found = swim(&["agent", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", "-join=_serf._tcp.example.org", &server]);
     assert_eq!(found.code, Some(1));
@@ -322,15 +315,15 @@ fn one_attempt_is_all_that_a_start_has() {
 /// if one of them is reached.
 #[test]
 fn a_running_agent_looks_names_up_as_well() {
-    let a = Agent::start_at("127.0.0.88", "a", &[]);
+    let a = Agent::start("a", &[]);
     let nameserver = Nameserver::start(Manner::Tells { members: vec![a.bind], addresses: true });
-    let mut b = Agent::start_at("127.0.0.89", "b", &[&nameserver.flag()]);
-    let joined = b.swim("join", &[NAME, "127.0.0.89:1"]);
+    let mut b = Agent::start("b", &[&nameserver.flag()]);
+    let joined = b.swim("join", &[NAME, "127.0.0.1:1"]);
     assert_eq!(joined.stdout, "Successfully joined cluster by contacting 1 nodes.\n");
     nameserver.change(Manner::IsEmpty);
     assert_eq!(b.swim("join", &[NAME, &a.bind.to_string()]).code, Some(0));
     b.wait_for("the name has no such record");
-    let failed = b.swim("join", &[NAME, "127.0.0.89:1"]);
+    let failed = b.swim("join", &[NAME, "127.0.0.1:1"]);
     assert!(failed.stdout.contains("2 errors occurred:"), "{}", failed.stdout);
     assert!(failed.stdout.contains(&format!("* Failed to resolve {NAME}: ")), "{}", failed.stdout);
 }
@@ -338,12 +331,12 @@ fn a_running_agent_looks_names_up_as_well() {
 /// The service has 250 targets, whose addresses must be looked up one by one. The join succeeds, although only the last
 /// target is a running member.
 #[test]
-#[cfg(target_os = "linux")] // Needs all of 127.0.0.0/8, and connections that are refused at once.
+#[cfg(unix)] // Needs connections that are refused at once.
 fn a_service_with_many_targets() {
-    let a = Agent::start_at("127.0.0.91", "a", &[]);
-    let nobody = (0..249).map(|n| SocketAddr::from(([127, 9, n, 1], 1)));
+    let a = Agent::start("a", &[]);
+    let nobody = (0..249).map(|_| reserved());
     let nameserver = Nameserver::start(Manner::TellsByTcp { members: nobody.chain([a.bind]).collect() });
-    let b = Agent::start_at("127.0.0.92", "b", &[&format!("-join={NAME}"), &nameserver.flag()]);
+    let b = Agent::start("b", &[&format!("-join={NAME}"), &nameserver.flag()]);
     assert!(b.output.contains("Join completed. Synced with 1 initial agents"), "{}", b.output);
     alive(&a, 2);
 }

@@ -2,7 +2,7 @@
 
 use std::net::{TcpListener, UdpSocket};
 
-use crate::support::{Agent, Directory, Finished, swim, vectors};
+use crate::support::{Agent, Directory, Finished, on_localhost, reserved, swim, vectors};
 
 /// The files that Serf's agent read in the captured runs (`agent-start-errors.json`), without the parts that do not
 /// matter here.
@@ -42,12 +42,12 @@ fn messages_as_captured() {
         let bind = if name == "addr_in_use" { bind_user.local_addr().unwrap() } else { "127.0.0.1:0".parse().unwrap() };
         let rpc = if name == "rpc_in_use" { rpc_user.local_addr().unwrap() } else { "127.0.0.1:0".parse().unwrap() };
         let swap = |text: &str, bind: &str, rpc: &str| {
-            text.replace("127.0.0.79:17952", bind)
+            let text = text
+                .replace("127.0.0.79:17952", bind)
                 .replace("127.0.0.78:17951", bind)
                 .replace("127.0.0.79:17399", rpc)
-                .replace("port 17952", &format!("port {}", bind.rsplit(':').next().unwrap()))
-                .replace("127.0.0.79", "127.0.0.1")
-                .replace("/etc/serf/", &files)
+                .replace("port 17952", &format!("port {}", bind.rsplit(':').next().unwrap()));
+            on_localhost(&text).replace("/etc/serf/", &files)
         };
         let (bind, rpc) = (bind.to_string(), rpc.to_string());
         let mut arguments: Vec<_> =
@@ -190,8 +190,7 @@ fn dev_helps_with_ports_in_use() {
 /// If a start fails after the agent has opened ports, the agent closes them.
 #[test]
 fn a_failed_start_leaves_no_port_open() {
-    // The port is below those that the system hands out, so that no other test takes it meanwhile.
-    let free = "127.0.0.94:17954";
+    let free = reserved();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let rpc = taken.local_addr().unwrap();
     assert_eq!(swim(&["agent", &format!("-bind={free}"), &format!("-rpc-addr={rpc}")]).code, Some(1));

@@ -2,25 +2,26 @@
 
 use core::net::SocketAddr;
 use core::ops::{Deref, DerefMut};
-use core::sync::atomic::{AtomicUsize, Ordering};
+use core::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 use core::time::Duration;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 #[cfg(unix)]
 use std::os::unix::net::UnixStream;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
-use std::sync::{Condvar, Mutex};
+use std::sync::{Condvar, LazyLock, Mutex};
 use std::thread;
 use std::time::Instant;
 
+use regex::Regex;
 use serde_json::{Map, Value};
 use socket2::Socket;
 
-/// The time limit of every wait. It is longer than anything in the tests takes, even on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+/// The time limit of every wait. Only a hang reaches it, even on a slow and busy machine.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// How long to wait for the effect of a request before the request is repeated.
 const ASK_AGAIN: Duration = Duration::from_secs(3);
@@ -60,6 +61,39 @@ impl Drop for Processor {
         *taken.lock().unwrap() -= 1;
         freed.notify_one();
     }
+}
+
+/// An address on 127.0.0.1 that only the caller uses, even while nothing listens there. Its port is below those that
+/// the system hands out.
+pub(crate) fn reserved() -> SocketAddr {
+    const BLOCK_LEN: u16 = 400;
+    // Each process claims a block of ports by listening on the first.
+    static BLOCK: LazyLock<TcpListener> =
+        LazyLock::new(|| (51..80).find_map(|block| TcpListener::bind(("127.0.0.1", block * BLOCK_LEN)).ok()).unwrap());
+    static NEXT: AtomicU16 = AtomicU16::new(1);
+    let (first, next) = (BLOCK.local_addr().unwrap(), NEXT.fetch_add(1, Ordering::Relaxed));
+    assert!(next < BLOCK_LEN, "the block of ports is used up");
+    (first.ip(), first.port() + next).into()
+}
+
+/// Replaces the loopback addresses in a captured text with 127.0.0.1, the only one that every system has.
+pub(crate) fn on_localhost(text: &str) -> String {
+    static LOOPBACK: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"127\.0\.0\.[0-9]+").unwrap());
+    LOOPBACK.replace_all(text, "127.0.0.1").into_owned()
+}
+
+/// Runs the calling test in a new process, and returns true. In that process, returns false. This is for tests that
+/// hold many sockets: all others together may have only 256 open files.
+pub(crate) fn ran_in_its_own_process() -> bool {
+    const MARK: &str = "SWIM_TEST_IN_ITS_OWN_PROCESS";
+    if std::env::var_os(MARK).is_some() {
+        return false;
+    }
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(["--exact", thread::current().name().unwrap()]).env(MARK, "1");
+    let Finished { code, stdout, stderr } = run(command);
+    assert!(code == Some(0) && stdout.contains("1 passed"), "{stdout}{stderr}");
+    true
 }
 
 /// The result of a finished program.
@@ -121,17 +155,12 @@ impl Running {
     }
 
     pub(crate) fn spawn(mut command: Command) -> Self {
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().unwrap();
+        let (pipe, output) = std::io::pipe().unwrap();
+        let child = command.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap();
         let (sender, lines) = channel();
-        for pipe in
-            [Box::new(child.stdout.take().unwrap()) as Box<dyn Read + Send>, Box::new(child.stderr.take().unwrap())]
-        {
-            let sender = sender.clone();
-            thread::spawn(move || {
-                BufReader::new(pipe).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
-            });
-        }
+        thread::spawn(move || {
+            BufReader::new(pipe).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
+        });
         Self { child, lines: Mutex::new(lines), output: String::new() }
     }
 
@@ -271,7 +300,12 @@ impl Agent {
         Self::start_at("127.0.0.1", name, arguments)
     }
 
-    /// Like [`Agent::start`], but on the loopback address `ip`.
+    /// Like [`Agent::start`], but at a [`reserved`] address, where it can be started again.
+    pub(crate) fn start_reserved(name: &str, arguments: &[&str]) -> Self {
+        Self::start(name, &[&[&*format!("-bind={}", reserved())], arguments].concat())
+    }
+
+    /// Like [`Agent::start`], but at `ip`. Only for ignored tests, because a system may have no address but 127.0.0.1.
     pub(crate) fn start_at(ip: &str, name: &str, arguments: &[&str]) -> Self {
         Self::start_with(|_| {}, ip, name, arguments)
     }
@@ -515,7 +549,11 @@ fn bytes(from: &mut impl Read, len: usize) -> Option<Vec<u8>> {
 }
 
 fn binary(from: &mut impl Read, len: usize) -> Option<Value> {
-    let hex: String = bytes(from, len)?.iter().map(|byte| format!("{byte:02x}")).collect();
+    let mut hex = String::with_capacity(2 * len);
+    for byte in bytes(from, len)? {
+        hex.push(b"0123456789abcdef"[byte as usize >> 4] as char);
+        hex.push(b"0123456789abcdef"[byte as usize & 15] as char);
+    }
     Some(serde_json::json!({ "hex": hex }))
 }
 

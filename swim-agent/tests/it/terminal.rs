@@ -125,4 +125,5 @@ fn lock(output: &Mutex<Vec<u8>>) -> MutexGuard<'_, Vec<u8>> {
     output.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Only a hang reaches this time limit.
+const PATIENCE: Duration = Duration::from_secs(120);

@@ -1,6 +1,6 @@
 //! Tests the command `swim top` on a pseudo-terminal.
 
-use crate::support::{Agent, command};
+use crate::support::{Agent, command, reserved};
 use crate::terminal::OnTerminal;
 
 fn top(rpc: &str) -> OnTerminal {
@@ -26,8 +26,7 @@ fn without_an_agent_it_fails_like_any_command() {
 /// `top` shows new members and events, notices when the agent stops and returns, and restores the terminal at the end.
 #[test]
 fn what_happens_is_seen() {
-    // The agent has its own IP address, so that no other program takes its RPC port before it is restarted.
-    let mut a = Agent::start_at("127.0.0.63", "alpha", &["-tag=role=web"]);
+    let mut a = Agent::start("alpha", &["-tag=role=web", &format!("-rpc-addr={}", reserved())]);
     let mut top = top(&a.rpc);
     for word in ["alpha", "role=web", "alive", "self"] {
         top.wait_for(word);

@@ -1,5 +1,5 @@
 //! Runs the commands in docs/getting-started.md and docs/values.md, as a new user would type them.
-#![cfg(target_os = "linux")] // Needs all of 127.0.0.0/8.
+#![cfg(unix)]
 
 use core::time::Duration;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::process::Command;
 use std::thread;
 use std::time::Instant;
 
-use crate::support::{Directory, PATIENCE, Running, run};
+use crate::support::{Directory, PATIENCE, Running, reserved, run};
 
 /// A command, and the output that it should print.
 struct Step {
@@ -46,43 +46,42 @@ fn comparable(text: &str) -> Vec<String> {
 
 #[test]
 fn getting_started() {
-    follow("getting-started.md", 10, 128);
+    follow("getting-started.md", 10);
 }
 
 #[test]
 fn values() {
-    follow("values.md", 8, 192);
+    follow("values.md", 8);
 }
 
-/// Runs the commands of a page, and checks that there are at least `least` of them. The second byte of the agents' IP
-/// addresses is between `block` and `block` + 63.
-fn follow(page: &str, least: usize, block: u8) {
+/// Runs the commands of a page, and checks that there are at least `least` of them.
+fn follow(page: &str, least: usize) {
     let directory = Directory::new("tour");
-    // The IP addresses depend on the process id, because other runs of this test may use the network at the same time.
-    let [.., a, b] = std::process::id().to_be_bytes();
-    let net = format!("127.{}.{b}.", block + a % 64);
+    // The usual ports may be in use.
+    let addresses = [7373, 7374, 7946, 7947].map(|port| (format!("127.0.0.1:{port}"), reserved().to_string()));
+    let swap = |text: &str| addresses.iter().fold(text.to_owned(), |text, (usual, ours)| text.replace(usual, ours));
     let program = Path::new(env!("CARGO_BIN_EXE_swim")).parent().unwrap();
     let shell = |script: &str| {
         let mut command = Command::new("bash");
         let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap_or_default());
         command.args(["-c", script]).current_dir(directory.path()).env("PATH", path);
-        command.env("SERF_RPC_ADDR", format!("{net}1:7373")).env_remove("SERF_RPC_AUTH");
+        command.env("SERF_RPC_ADDR", swap("127.0.0.1:7373")).env_remove("SERF_RPC_AUTH");
         command
     };
     let (mut agents, steps) = (Vec::new(), steps(page));
     assert!(steps.len() >= least, "{page} has only {} commands", steps.len());
     for Step { command, prints } in steps {
-        let script = command.replace("127.0.0.", &net);
+        let script = swap(&command);
         if let Some(agent) = script.strip_suffix(" &") {
-            let agent = agent.replace("swim agent -node=one", &format!("swim agent -rpc-addr={net}1:7373 -node=one"));
+            let agent = agent.replace("swim agent -node=one", &swap("swim agent -rpc-addr=127.0.0.1:7373 -node=one"));
             agents.push(Running::spawn(shell(&format!("exec {agent}"))));
             continue;
         }
         let deadline = Instant::now() + PATIENCE;
         loop {
             let finished = run(shell(&script));
-            let found = finished.stdout.replace(&net, "127.0.0.");
-            if comparable(&found) == comparable(&prints) && finished.stderr.is_empty() {
+            let found = finished.stdout;
+            if comparable(&found) == comparable(&swap(&prints)) && finished.stderr.is_empty() {
                 break;
             }
             // Try again, because the agent may still be starting: unlike a user, this test does not need time to type

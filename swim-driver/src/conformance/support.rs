@@ -10,7 +10,7 @@ use core::sync::atomic::{AtomicU32, Ordering};
 use core::task::Poll;
 use core::time::Duration;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Instant;
 
 use futures_lite::future::or;
@@ -28,8 +28,8 @@ use crate::lock::lock;
 use crate::options::Options;
 use crate::runtime::Runtime;
 
-/// Maximum time of each wait. A test fails if a wait takes longer. Waits should normally be much shorter.
-pub const DEADLINE: Duration = Duration::from_secs(30);
+/// Maximum time of each wait. A test fails if a wait takes longer. Only a hang does, even on a busy machine.
+pub const DEADLINE: Duration = Duration::from_secs(120);
 
 /// A member on the runtime under test.
 pub type ClusterOn<H> = Cluster<<H as Harness>::Runtime>;
@@ -120,10 +120,12 @@ pub fn options(name: &str) -> Options {
 
 /// Returns a loopback address with port 0, which stands for any free port. On Linux, nearly every call returns a
 /// different IP address, because members may still send gossip to a port that an earlier test has released. On other
-/// systems, the address is always 127.0.0.1.
+/// systems, and on a Linux without such addresses, it is always 127.0.0.1.
 pub fn loopback() -> SocketAddr {
     static USED: AtomicU32 = AtomicU32::new(0);
-    if !cfg!(target_os = "linux") {
+    static HAS_MANY: LazyLock<bool> =
+        LazyLock::new(|| cfg!(target_os = "linux") && std::net::UdpSocket::bind("127.1.2.3:0").is_ok());
+    if !*HAS_MANY {
         return LOCALHOST;
     }
     // An address in 127.0.0.0/8 has 24 free bits. Fill them with the low 14 bits of the process id and a counter of 10

@@ -310,6 +310,7 @@ async fn swapped_links_are_followed_without_a_call() {
 /// half in a handshake, and replaces each one that is closed.
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the machine for itself, 127.0.0.99, and 600 open files"]
 async fn strangers_lock_nobody_out() {
     async fn occupy(seed: core::net::SocketAddr, first: &[u8]) -> std::io::Result<TcpStream> {
         let socket = tokio::net::TcpSocket::new_v4()?;

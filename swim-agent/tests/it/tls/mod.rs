@@ -96,7 +96,7 @@ fn life(count: usize) {
         }
     };
     works(&mut agents, "joined");
-    let answers = agents[2].swim("query", &["-timeout=3s", "who"]).stdout;
+    let answers = agents[2].swim("query", &["-until-answered", "-timeout=1h", "who"]).stdout;
     assert!(names.iter().all(|name| answers.contains(&format!("Response from '{name}': {name}"))), "{answers}");
     assert!(agents[0].output.contains("Encrypted: true") && metric(&agents[0], "swim_encrypted") == 1.0);
     assert!(agents[0].swim("info", &[]).stdout.contains("encrypted = true"));

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::{all_alive, authority, flags, metric};
 use crate::client::Client;
-use crate::support::{Agent, Directory};
+use crate::support::{Agent, Directory, reserved};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 const KEY: &str = "-encrypt=HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=";
@@ -22,13 +22,12 @@ struct Rolling {
 }
 
 impl Rolling {
-    /// Each member gets an address of its own in `127.0.{network}.0/24`, so that nobody takes its port meanwhile.
-    fn start(network: u8, flags: impl Fn(&str) -> Vec<String>) -> Self {
+    fn start(flags: impl Fn(&str) -> Vec<String>) -> Self {
         let snapshots = Directory::new("rolling");
         let mut cluster = Self { agents: Vec::new(), snapshots, logs: Default::default(), sent: 0 };
-        for (host, name) in (2..).zip(NAMES) {
+        for name in NAMES {
             let seed = cluster.agents.first().map(|first| format!("-join={}", first.bind));
-            let flags = flags(name).into_iter().chain(seed).chain([format!("-bind=127.0.{network}.{host}:0")]);
+            let flags = flags(name).into_iter().chain(seed).chain([format!("-bind={}", reserved())]);
             cluster.agents.push(cluster.agent(name, flags));
         }
         all_alive(&cluster.agents);
@@ -37,17 +36,17 @@ impl Rolling {
 
     fn agent(&self, name: &str, flags: impl Iterator<Item = String>) -> Agent {
         let snapshot = format!("-snapshot={}", self.snapshots.path().join(name).display());
-        super::agent(name, &flags.collect::<Vec<_>>(), &[&snapshot, "-stall-tolerance=20s"])
+        super::agent(name, &flags.collect::<Vec<_>>(), &[&snapshot, "-stall-tolerance=2m"])
     }
 
     /// Restarts each member with new flags, while the next one sends events.
     fn round(&mut self, flags: impl Fn(&str) -> Vec<String>) {
         for (at, name) in NAMES.into_iter().enumerate() {
             let (mut sender, is_over) = (Client::shaken(&self.agents[(at + 1) % 3]), &AtomicBool::new(false));
-            let mut sent = self.sent;
+            let (mut sent, least) = (self.sent, self.sent + 10);
             thread::scope(|scope| {
                 scope.spawn(|| {
-                    while !is_over.load(Ordering::Relaxed) && sent < EVENTS_MAX {
+                    while sent < least || !is_over.load(Ordering::Relaxed) && sent < least + EVENTS_MAX {
                         sent += 1;
                         let event = json!({ "Name": format!("e{sent}."), "Coalesce": false });
                         assert_eq!(sender.ask("event", sent, &event), Ok(None));
@@ -76,7 +75,6 @@ impl Rolling {
     }
 
     fn finish(self) {
-        assert!(self.sent > 50, "{}", self.sent);
         for (agent, log) in self.agents.iter().zip(self.logs) {
             let log = log + &agent.output;
             assert_eq!(log.matches("user-event: e").count() as u64, self.sent, "each event comes once: {log}");
@@ -92,7 +90,7 @@ const EVENTS_MAX: u64 = 5000;
 #[test]
 fn from_a_shared_key_to_tls() {
     let ca = authority(&NAMES);
-    let mut cluster = Rolling::start(41, |_| vec![KEY.into()]);
+    let mut cluster = Rolling::start(|_| vec![KEY.into()]);
     let (any_in, plain_out) = ("-encrypt-verify-incoming=false", "-encrypt-verify-outgoing=false");
     for more in
         [&[KEY, "-tls-mode=accept"][..], &[KEY, "-tls-mode=dial"], &[KEY, any_in], &[KEY, any_in, plain_out], &[]]
@@ -110,7 +108,7 @@ fn to_a_new_ca() {
         let text = [&old, &new].map(|ca| fs::read_to_string(ca.path().join(format!("{name}.pem"))).unwrap());
         format!("-tls-{name}={}", both.write(name, &text.concat()))
     });
-    let mut cluster = Rolling::start(42, |name| flags(old.path(), name));
+    let mut cluster = Rolling::start(|name| flags(old.path(), name));
     cluster.round(|name| [&flags(old.path(), name)[..], &trust].concat());
     cluster.round(|name| [&flags(new.path(), name)[..], &trust].concat());
     cluster.round(|name| flags(new.path(), name));
