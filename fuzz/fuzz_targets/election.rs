@@ -1,4 +1,4 @@
-//! A libFuzzer target. The documentation of `swim_agent::fuzzing::election` says what it checks.
+//! A libFuzzer target. The documentation of `swim_core::fuzzing::election::run` says what it checks.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| swim_agent::fuzzing::election(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| swim_core::fuzzing::election::run(bytes));

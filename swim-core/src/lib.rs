@@ -72,6 +72,7 @@ extern crate alloc;
 extern crate std;
 
 mod cx;
+mod election;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 pub mod ids;
@@ -80,6 +81,7 @@ pub mod node;
 mod outbox;
 mod path;
 mod rate;
+mod ring;
 mod rng;
 mod roster;
 pub mod serf;
@@ -93,12 +95,15 @@ pub mod versions;
 pub mod wire;
 
 // What most programs need, re-exported at the crate root. The modules export these items as well.
+pub use crate::election::Leadership;
+pub use crate::election::participants::ElectionProblem;
 pub use crate::ids::{CommandId, Generation, KeyringChange, LamportTime, Name, QueryId, StreamId};
 pub use crate::node::config::{Config, ConfigError};
 pub use crate::node::input::{CommandError, ExchangeError, Reply, StreamAction, StreamFailure, StreamInput, Transmit};
 pub use crate::node::{Node, Summary};
 pub use crate::path::Transport;
 pub use crate::path::search::PathReport;
+pub use crate::ring::{Ring, WEIGHT_MAX};
 // For the driver and the agent only, and not covered by semantic versioning.
 #[doc(hidden)]
 pub use crate::rate::Backoff;

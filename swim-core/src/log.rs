@@ -97,6 +97,10 @@
 //! | `leave_intent_refuted` | DEBUG | `time` | we refuted a claim that we are leaving |
 //! | `reconnecting` | INFO | `member`, `peer` | we try to reach a failed member |
 //! | `message_refused` | DEBUG | `member`, `error` | we refused a message from this member to our application |
+//! | `leader_elected` | INFO | `election`, `member` | the member, which may be us, leads |
+//! | `leader_lost` | INFO | `election`, `member` | the member has ceased to lead, as far as we can tell |
+//! | `election_problem` | WARN | `election`, `problem` | election is set up wrongly |
+//! | `election_impossible` | ERROR | `election`, `error` | nobody can be elected |
 //! | `healing` | INFO | `peer` | we try to reach a seed or a former member |
 //! | `healed` | INFO | `peer` | we found new members through this address |
 //! | `foreign_cluster` | INFO | `peer` | a node at a known address is in another cluster, so we leave it alone |

@@ -38,8 +38,8 @@ pub(crate) enum Outgoing {
     /// A message from the Serf layer to one receiver, such as the answer to a query. Its body waits in `Outbox::users`.
     User { to: SocketAddr },
     /// An application message for one member. Its body waits in `Outbox::directs`. When the message has been sent, the
-    /// application's `command` is complete.
-    Direct { to: SocketAddr, command: CommandId },
+    /// application's `command` is complete. The messages of elections have none.
+    Direct { to: SocketAddr, command: Option<CommandId> },
     /// A step of a reconciliation with one member. Its body waits in `Outbox::compares`.
     Compare { to: SocketAddr },
     /// Gossip to one of the members chosen in a gossip round. If `is_named` is set, the packet contains a hash of our
@@ -97,9 +97,9 @@ struct Bodies {
 }
 
 impl Bodies {
-    /// Appends a body. Returns `false`, and drops the body, if there is no room.
-    fn push(&mut self, body: Vec<u8>) -> bool {
-        if self.waiting.len() >= BODIES_MAX || self.len + body.len() > BODY_BYTES_MAX {
+    /// Appends a body. Returns `false`, and drops the body, if the limits times `room` are reached.
+    fn push(&mut self, body: Vec<u8>, room: usize) -> bool {
+        if self.waiting.len() >= BODIES_MAX * room || self.len + body.len() > BODY_BYTES_MAX * room {
             return false;
         }
         self.len += body.len();
@@ -137,7 +137,7 @@ impl Outbox {
 
     /// Queues a message from the Serf layer to one receiver. Returns `false` if too many such messages are waiting.
     pub(crate) fn push_user(&mut self, to: SocketAddr, message: Vec<u8>) -> bool {
-        let fits = self.users.push(message);
+        let fits = self.users.push(message, 1);
         if fits {
             self.push(Outgoing::User { to });
         }
@@ -151,7 +151,7 @@ impl Outbox {
 
     /// Queues a step of a reconciliation with another member. Returns `false` if too many such messages are waiting.
     pub(crate) fn push_compare(&mut self, to: SocketAddr, message: Vec<u8>) -> bool {
-        let fits = self.compares.push(message);
+        let fits = self.compares.push(message, 1);
         if fits {
             self.push(Outgoing::Compare { to });
         }
@@ -164,8 +164,9 @@ impl Outbox {
     }
 
     /// Queues an application message for one member. Returns `false` if too many such messages are waiting.
-    pub(crate) fn push_direct(&mut self, to: SocketAddr, command: CommandId, message: Vec<u8>) -> bool {
-        let fits = self.directs.push(message);
+    pub(crate) fn push_direct(&mut self, to: SocketAddr, command: Option<CommandId>, message: Vec<u8>) -> bool {
+        // A busy application must not cost a leader its lease.
+        let fits = self.directs.push(message, if command.is_some() { 1 } else { ELECTION_ROOM });
         if fits {
             self.push(Outgoing::Direct { to, command });
         }
@@ -227,6 +228,8 @@ impl Outbox {
 const ANSWERS_MAX: usize = 8192;
 /// Maximum number of waiting bodies for each kind of message. The total length of these bodies is limited as well.
 const BODIES_MAX: usize = 1024;
+/// The factor by which the messages of elections may exceed the limits for bodies.
+const ELECTION_ROOM: usize = 6;
 const BODY_BYTES_MAX: usize = 1 << 20;
 
 #[cfg(test)]
@@ -266,12 +269,12 @@ mod tests {
     fn messages_do_not_silence_answers() {
         let (mut outbox, to) = (Outbox::default(), ([127, 0, 0, 1], 1).into());
         for n in 0..BODIES_MAX {
-            assert!(outbox.push_direct(to, CommandId(n as u64), alloc::vec![n as u8]));
+            assert!(outbox.push_direct(to, Some(CommandId(n as u64)), alloc::vec![n as u8]));
         }
-        assert!(!outbox.push_direct(to, CommandId(0), Vec::new()));
+        assert!(!outbox.push_direct(to, Some(CommandId(0)), Vec::new()));
         assert!(outbox.push_user(to, alloc::vec![77]));
         for n in 0..BODIES_MAX {
-            assert_eq!(outbox.pop(), Some(Outgoing::Direct { to, command: CommandId(n as u64) }));
+            assert_eq!(outbox.pop(), Some(Outgoing::Direct { to, command: Some(CommandId(n as u64)) }));
             assert_eq!(outbox.take_direct(), Some(alloc::vec![n as u8]));
         }
         assert_eq!((outbox.pop(), outbox.take_user()), (Some(Outgoing::User { to }), Some(alloc::vec![77])));

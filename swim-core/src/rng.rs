@@ -29,6 +29,8 @@ pub(crate) enum Stream {
     /// The identity that we choose for a cluster if we are its first member (`swim/members/cluster_id.rs`), and the
     /// random part of our generation.
     Identity = 8,
+    /// The numbers that tell the candidacies of a member apart.
+    Elections = 9,
 }
 
 impl Rng {

@@ -214,6 +214,8 @@ pub struct Stats {
     /// Number of times that we received nothing from other members for longer than the
     /// [stall tolerance](crate::swim::config::Config::stall_tolerance).
     pub isolations: u64,
+    /// Number of times that a member began to lead in an election in which we take part.
+    pub leader_changes: u64,
     /// Accusations against us that we refuted.
     pub refutations: u64,
     /// Announcements in which a node at another address claims the name of a known member, or our own name.

@@ -82,6 +82,8 @@ pub(crate) enum Timer {
     Dial,
     /// A request that waits on an accepted stream has its turn.
     Budget,
+    /// Something is due in an election.
+    Elections,
     /// Time for the next probe.
     ProbeTick,
     /// Time for a full state exchange.
@@ -108,6 +110,7 @@ impl Timer {
             | Self::RetryPeer
             | Self::EventLogs
             | Self::Budget
+            | Self::Elections
             | Self::Pace
             | Self::Congestion
             | Self::Paths => None,

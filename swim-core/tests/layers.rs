@@ -1,5 +1,5 @@
 //! Checks that every source file of this crate imports only from its own layer and from lower ones. From the bottom up,
-//! the layers are leaves (basic modules such as `time`), wire, swim, serf and node. Also checks that only tests use
+//! the layers are leaves (basic modules such as `time`), wire, swim, serf, election and node. Also checks that only tests use
 //! `std`, whatever features are enabled.
 //!
 //! The checks read the source files as text and do not parse them. They look for paths that begin with `crate::`,
@@ -16,6 +16,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("wire", &["wire"]),
     ("swim", &["swim"]),
     ("serf", &["serf"]),
+    ("election", &["election", "ring"]),
     ("node", &["node"]),
 ];
 

@@ -1,9 +1,11 @@
 //! The node's clock.
 
 use core::time::Duration;
-use std::time::Instant as StdInstant;
+use std::time::{Instant as StdInstant, UNIX_EPOCH};
 
 use swim_core::Instant;
+
+use crate::runtime::Runtime;
 
 /// Converts between the runtime's clock and the node's time.
 #[derive(Clone, Copy, Debug)]
@@ -25,4 +27,8 @@ impl Clock {
     pub(crate) fn when(self, at: Instant) -> Option<StdInstant> {
         self.0.checked_add(Duration::from_nanos(at.as_nanos()))
     }
+}
+
+pub(crate) fn since_epoch(runtime: &impl Runtime) -> Duration {
+    runtime.time_of_day().duration_since(UNIX_EPOCH).unwrap_or_default()
 }

@@ -6,13 +6,13 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use futures_lite::future::or;
+use swim_core::PathReport;
 use swim_core::ids::LamportTime;
 use swim_core::node::input::{CommandError, Reply};
 use swim_core::node::trace::Traced;
 use swim_core::serf::direct::Delivery;
 use swim_core::serf::tags::Tags;
 use swim_core::serf::user_event::UserEvent;
-use swim_core::{Instant, PathReport};
 
 use crate::errors::{LeaveError, MessageError, PingError, SetTagsError, UserEventError};
 use crate::events::Events;
@@ -23,7 +23,6 @@ use crate::runtime::Runtime;
 use crate::seeds::refresh;
 use crate::shared::{CommandFailure, Shared};
 use crate::start::start;
-use crate::trace::TraceSink;
 
 /// A running member of a cluster.
 ///
@@ -531,12 +530,7 @@ impl<R: Runtime> Cluster<R> {
     /// # }
     /// ```
     pub async fn leave(&self) -> Result<(), LeaveError> {
-        let resign = self.resign();
-        let leave = |node: &mut Traced<Option<TraceSink>>, now| {
-            resign(node, now);
-            Ok::<_, Infallible>(node.leave(now))
-        };
-        let outcome = match self.shared().run(leave).await {
+        let outcome = match self.shared().run(|node, now| Ok::<_, Infallible>(node.leave(now))).await {
             Ok(outcome) => outcome,
             Err(CommandFailure::Stopped) => return Err(LeaveError::Stopped),
         };
@@ -575,22 +569,7 @@ impl<R: Runtime> Cluster<R> {
     /// # }
     /// ```
     pub fn announce_leave(&self) {
-        let resign = self.resign();
-        self.shared().call(|node, now| {
-            resign(node, now);
-            node.announce_leave(now);
-        });
-    }
-
-    /// Ceases to lead. The result tells each member that may have voted for this one that it can vote anew.
-    fn resign(&self) -> impl FnOnce(&mut Traced<Option<TraceSink>>, Instant) {
-        let votes = self.shared().elections.resign(|| self.shared().runtime.now());
-        |node, now| {
-            for (to, message) in votes {
-                // Errors can be ignored, because the vote expires anyway.
-                let _ = node.send(now, to.as_bytes(), &message, Delivery::Datagram);
-            }
-        }
+        self.shared().call(Traced::announce_leave);
     }
 
     /// Sends what the member has accepted, for at most a second, and then stops it without leaving the cluster. The

@@ -13,6 +13,7 @@ use tracing::{error, info, warn};
 
 use crate::backoff::Backoff;
 use crate::bind::from_socket;
+use crate::clock::since_epoch;
 use crate::member_version::Changes;
 use crate::offload::{Offload, Received};
 use crate::runtime::{Runtime, Udp};
@@ -93,7 +94,8 @@ fn may_stop<R: Runtime>(shared: &Shared<R>, sender: &Sender, deadline: StdInstan
 /// for pending calls, and resolves the names of the seeds if the node requests it.
 fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
     let (mut dials, mut events, mut wakers) = (Vec::new(), EVENTS.take(), Vec::new());
-    let (resolve, counted, has_lost_name) = shared.with_all(|guarded, _| {
+    let (resolve, counted, has_lost_name) = shared.with_all(|guarded, now| {
+        guarded.node.note_time_of_day(now, since_epoch(&shared.runtime));
         while let Some(action) = guarded.node.poll_stream() {
             dials.extend(guarded.mailboxes.dispatch(action));
         }
@@ -106,7 +108,7 @@ fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
         if let Some(trace) = &shared.trace {
             // With coalescing, the event about a change comes later than the change.
             let has_reported = events.iter().any(|(event, _)| matches!(event, Event::Member { .. }));
-            trace.follow(&mut guarded.node, shared.now(), shared.runtime.time_of_day(), has_reported);
+            trace.follow(guarded.node.node(), has_reported);
         }
         while let Some((id, reply)) = guarded.node.poll_reply() {
             wakers.extend(guarded.waiters.receive(id, reply));
@@ -121,7 +123,6 @@ fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
     for dial in dials {
         streams::dial(shared, dial);
     }
-    events.retain(|(event, _)| !shared.elections.take(event));
     let is_change = events.iter().any(|(event, _)| Changes::is_change(event));
     let is_name_lost = is_name_lost(events.iter().map(|(event, _)| event), has_lost_name);
     if events.iter().any(|(event, _)| matches!(event, Event::KeyringChanged { .. } | Event::Missed { .. })) {

@@ -3,7 +3,6 @@
 
 use swim_core::{Instant, Keyring, Node};
 
-pub use crate::election::fuzzing::election;
 use crate::snapshot::recognition::is_snapshot;
 #[cfg(feature = "tls")]
 pub use crate::tls::fuzzing::credentials;

@@ -107,7 +107,6 @@ mod cluster;
 pub mod conformance;
 mod connection;
 mod drive;
-mod election;
 mod errors;
 mod events;
 #[cfg(feature = "fuzzing")]
@@ -117,6 +116,8 @@ mod join;
 mod keyring_file;
 mod keys;
 mod latch;
+mod leader;
+mod leaderships;
 mod lock;
 mod mailbox;
 mod member_version;
@@ -132,7 +133,6 @@ mod overflow;
 mod platform;
 mod query;
 mod refusal;
-mod ring;
 mod run_until;
 mod runtime;
 mod seeds;
@@ -157,17 +157,15 @@ mod watch;
 
 pub use crate::change::{Change, MemberValue};
 pub use crate::cluster::Cluster;
-pub use crate::election::participants::ElectionProblem;
-pub use crate::election::task::Leader;
 pub use crate::errors::{
     AnswerError, AskError, LeaveError, MessageError, PingError, SetTagsError, SetValueError, UserEventError,
 };
 pub use crate::events::{EVENTS_MAX, Events, MESSAGE_BYTES_MAX};
 pub use crate::join::{JoinError, JoinErrorKind, Joined, SeedError, SeedFailure};
 pub use crate::keys::{KeyReport, Keys, KeysError};
+pub use crate::leader::Leader;
 pub use crate::options::{Options, StartError};
 pub use crate::query::{Answers, QueryAnswer};
-pub use crate::ring::{Ring, WEIGHT_MAX};
 pub use crate::run_until::RunError;
 pub use crate::runtime::{Listener, Runtime, Udp};
 pub use crate::shared::IoStats;
@@ -181,7 +179,7 @@ pub use rustls;
 pub use swim_core;
 // The types that occur in the API of `Cluster`. All other types are in `swim_core`.
 pub use swim_core::{
-    CommandError, Config, Coordinate, Delivery, Event, EventOrigin, ExchangeError, Generation, Key, KeyText,
-    LamportTime, Life, MemberEvent, MemberInfo as Member, Name, PathReport, Query, QueryId, Stats, Status, Summary,
-    Tags, Transport, UserEvent, ValueError, Values,
+    CommandError, Config, Coordinate, Delivery, ElectionProblem, Event, EventOrigin, ExchangeError, Generation, Key,
+    KeyText, LamportTime, Life, MemberEvent, MemberInfo as Member, Name, PathReport, Query, QueryId, Ring, Stats,
+    Status, Summary, Tags, Transport, UserEvent, ValueError, Values, WEIGHT_MAX,
 };

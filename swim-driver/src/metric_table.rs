@@ -350,6 +350,11 @@ pub const COUNTERS: &[Family] = &[
         counters: &[stat!(members_degraded)],
     },
     Family {
+        name: "swim_leader_changes_total",
+        help: "Times that a member began to lead, in the elections in which this one takes part.",
+        counters: &[stat!(leader_changes)],
+    },
+    Family {
         name: "swim_isolations_total",
         help: "Times that this member heard nobody for longer than the stall tolerance.",
         counters: &[stat!(isolations)],

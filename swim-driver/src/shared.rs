@@ -17,9 +17,9 @@ use swim_core::{Instant, Node};
 
 use crate::bind::OwnAddresses;
 use crate::clock::Clock;
-use crate::election::task::Elections;
 use crate::events::Consumers;
 use crate::latch::Latch;
+use crate::leaderships::Leaderships;
 use crate::lock::{lock, lock_node};
 use crate::mailbox::Mailboxes;
 use crate::member_version::Changes;
@@ -43,7 +43,7 @@ pub(crate) struct Shared<R> {
     pub(crate) changes: Changes,
     /// Notified when the keys may have changed.
     pub(crate) keyring_changed: Signal,
-    pub(crate) elections: Elections,
+    pub(crate) leaderships: Leaderships,
     /// Raised when another member has taken over this member's name.
     pub(crate) name_lost: Latch,
     /// Raised when the member takes no more commands: when a shutdown begins, or when the member stops.
@@ -109,7 +109,7 @@ impl<R: Runtime> Shared<R> {
             backlog: Signal::new(),
             changes: Changes::default(),
             keyring_changed: Signal::new(),
-            elections: Elections::default(),
+            leaderships: Leaderships::default(),
             name_lost: Latch::default(),
             closed: Latch::default(),
             stopping: Latch::default(),
@@ -157,7 +157,17 @@ impl<R: Runtime> Shared<R> {
     pub(crate) fn with_all<T>(&self, call: impl FnOnce(&mut Guarded, Instant) -> T) -> T {
         let mut guarded = lock_node(&self.guarded);
         let now = self.now();
-        call(&mut guarded, now)
+        for name in self.leaderships.take_abandoned().iter().filter(|_| !self.has_panicked()) {
+            guarded.node.resign(now, name);
+        }
+        let result = call(&mut guarded, now);
+        if guarded.node.poll_elections() {
+            self.leaderships.copy(guarded.node.node());
+            // An executor may run a woken task at once, and that may lock the node.
+            drop(guarded);
+            self.leaderships.changed.notify(usize::MAX);
+        }
+        result
     }
 
     /// The current time on the node's clock.

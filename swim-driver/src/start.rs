@@ -11,7 +11,7 @@ use swim_core::serf::snapshot::Record;
 
 use crate::advertise_host;
 use crate::bind::{self, Bound};
-use crate::clock::Clock;
+use crate::clock::{Clock, since_epoch};
 use crate::cluster::Cluster;
 use crate::drive::drive;
 use crate::host_address;
@@ -94,9 +94,7 @@ pub(crate) async fn start<R: Runtime>(options: Options) -> Result<Cluster<R>, St
     let started = runtime.now();
     let clock = Clock::start(started);
     let mut node = Traced::new(config, seed, clock.at(started), trace.clone().map(TraceSink))?;
-    if let Some(trace) = &trace {
-        trace.follow(&mut node, clock.at(runtime.now()), runtime.time_of_day(), false);
-    }
+    node.note_time_of_day(clock.at(runtime.now()), since_epoch(&runtime));
     if !records.is_empty() {
         node.restore(clock.at(runtime.now()), &records);
         drop(records);

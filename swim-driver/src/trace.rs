@@ -7,12 +7,11 @@ use std::fs::{File, Metadata};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
-use std::time::SystemTime;
 
 use event_listener::{Event as Signal, listener};
 use futures_lite::future::or;
-use swim_core::Instant;
-use swim_core::node::trace::{Sink, Traced};
+use swim_core::Node;
+use swim_core::node::trace::Sink;
 use tracing::{error, warn};
 
 use crate::lock::lock;
@@ -226,8 +225,6 @@ struct Waiting {
     is_urgent: bool,
     /// The node's count of status changes at the last [`Trace::follow`].
     status_changes: u64,
-    /// The last time of day in the trace, and the node's time at that moment.
-    time_of_day: Option<(Duration, Instant)>,
 }
 
 impl Waiting {
@@ -264,25 +261,14 @@ impl Trace {
         self.wake_writer();
     }
 
-    /// Must be called at the start, and whenever the node has worked. Records the time of day unless it follows from
-    /// the last one, which it does not after the clock was set or the machine suspended. Writes the trace at once if
-    /// the status of a member has changed, or if the node `has_reported` that.
-    pub(crate) fn follow<S: Sink>(&self, node: &mut Traced<S>, now: Instant, clock: SystemTime, has_reported: bool) {
-        let since_epoch = clock.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let status_changes = node.node().status_changes() + node.node().stats().isolations;
+    /// Must be called whenever the node has worked. Writes the trace at once if the status of a member has changed, or
+    /// if the node `has_reported` that.
+    pub(crate) fn follow(&self, node: &Node, has_reported: bool) {
+        let status_changes = node.status_changes() + node.stats().isolations + node.stats().leader_changes;
         let mut waiting = lock(&self.waiting);
-        let expected = waiting.time_of_day.map(|(noted, at)| noted + (now - at));
-        let has_jumped = expected.is_none_or(|expected| expected.abs_diff(since_epoch) > CLOCK_JUMP_MIN);
-        if has_jumped {
-            waiting.time_of_day = Some((since_epoch, now));
-        }
-        let has_changed = core::mem::replace(&mut waiting.status_changes, status_changes) != status_changes;
-        drop(waiting);
-        if has_jumped {
-            node.note_time_of_day(now, since_epoch);
-        }
-        if has_changed || has_reported {
-            lock(&self.waiting).is_urgent = true;
+        if core::mem::replace(&mut waiting.status_changes, status_changes) != status_changes || has_reported {
+            waiting.is_urgent = true;
+            drop(waiting);
             self.wake_writer();
         }
     }
@@ -364,8 +350,6 @@ const MAGIC: &[u8] = b"swimtrc";
 const TRACE_WAITING_MAX: usize = 64 << 20;
 const TRACE_GATHERED_MAX: usize = 64 << 10;
 const TRACE_GATHERING: Duration = Duration::from_secs(5);
-/// A smaller difference between the clocks may only mean that they were not read at the same moment.
-const CLOCK_JUMP_MIN: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
 mod tests {

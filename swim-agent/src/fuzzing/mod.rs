@@ -24,7 +24,6 @@ pub use files::files;
 pub use http::http;
 pub use msgpack::msgpack;
 pub use rpc::rpc;
-pub use swim_driver::fuzzing::election;
 #[cfg(feature = "tls")]
 pub use tls::tls;
 
@@ -36,7 +35,6 @@ pub type Body = fn(&[u8]);
 pub const TARGETS: &[(&str, Body)] = &[
     ("config", config),
     ("discovery", discovery),
-    ("election", election),
     ("files", files),
     ("http", http),
     ("msgpack", msgpack),

@@ -15,6 +15,7 @@ pub mod codecs;
 pub mod datagram;
 #[cfg(feature = "compression")]
 pub mod decompression;
+pub mod election;
 pub mod keyring;
 #[cfg(feature = "compression")]
 pub mod lzw;
@@ -43,6 +44,7 @@ pub const TARGETS: &[(&str, Body)] = &[
     ("datagram", datagram::run),
     #[cfg(feature = "compression")]
     ("decompression", decompression::run),
+    ("election", election::run),
     ("keyring", keyring::run),
     #[cfg(feature = "compression")]
     ("lzw", lzw::run),

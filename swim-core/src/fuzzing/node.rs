@@ -90,7 +90,9 @@ use crate::wire::tunnel::Record;
 /// |        |         |                        | modulo 5, also select which of these happens.                        |
 /// | 12     | peer    |                        | The node joins the peer.                                             |
 /// | 13     |         | string                 | The string becomes the value of the node's only tag.                 |
-/// | 14     |         | name                   | The node pings the member with this name.                            |
+/// | 14     | 0 to 13 | name                   | The node pings the member with this name.                            |
+/// | 14     | 14      | name, size(u8)         | The node takes part in this election.                                |
+/// | 14     | 15      | name                   | The node resigns from it.                                            |
 /// | 15     | 0       | name, payload          | The application sends a user event.                                  |
 /// | 15     | 1       | name, payload, how(u8) | The application sends a query. Bit 0 of `how` asks for acks, and     |
 /// |        |         |                        | bits 1 and 2 are the relay factor. If bit 3 is set, another string   |

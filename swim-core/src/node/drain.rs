@@ -47,6 +47,7 @@ impl Node {
     pub fn drain(&mut self, now: Instant) {
         let input = || Input::Drain;
         self.enter(now, input, |core| {
+            core.elections.stop();
             core.say_farewell();
             let has_long_event = now < core::mem::take(&mut core.drain.long_event_until);
             core.drain.is_exchanging |= has_long_event;

@@ -212,10 +212,22 @@ pub enum Input<'a> {
     Drain,
     /// A call to [`Node::announce_leave`](crate::Node::announce_leave).
     AnnounceLeave,
-    /// See [`Traced::note_time_of_day`](crate::node::trace::Traced::note_time_of_day).
+    /// A call to [`Node::note_time_of_day`](crate::Node::note_time_of_day).
     TimeOfDay {
         /// The time since 1970.
         since_epoch: Duration,
+    },
+    /// A call to [`Node::elect`](crate::Node::elect).
+    Elect {
+        /// The name of the election.
+        name: &'a str,
+        /// The number of members that take part.
+        size: u64,
+    },
+    /// A call to [`Node::resign`](crate::Node::resign).
+    Resign {
+        /// The name of the election.
+        name: &'a str,
     },
 }
 

@@ -1,4 +1,4 @@
-//! The public state machine, [`Node`]. Only this module uses all layers: `wire`, `swim` and `serf`.
+//! The public state machine, [`Node`]. Only this module uses all layers: `wire`, `swim`, `serf` and `election`.
 //!
 //! [`Node`] takes received datagrams, input from streams and the application's commands, each with the current time. It
 //! returns datagrams, stream actions, replies, events and the next deadline. Read this file first: every call that can
@@ -39,6 +39,7 @@ use core::net::SocketAddr;
 
 pub use self::views::Summary;
 use crate::cx::{Cx, Packet, Via};
+use crate::election::Elections;
 use crate::ids::StreamId;
 use crate::log::{Lines, log};
 use crate::node::catch_up::CatchUp;
@@ -117,6 +118,7 @@ impl fmt::Debug for Node {
 struct Core {
     swim: Swim,
     serf: Serf,
+    elections: Elections,
     streams: Streams,
     tunnels: Tunnels,
     watch: Watch,
@@ -238,6 +240,7 @@ impl Node {
         let mut core = Core {
             swim,
             serf,
+            elections: Elections::new(seed),
             streams: Streams::new(config.streams_max, config.stream_bytes_max, config.swim.stream_timeout),
             tunnels: Tunnels::default(),
             watch: Watch::default(),
@@ -429,6 +432,10 @@ impl Node {
                     Timer::ValuesFetch => core.fetch_values(now),
                     Timer::ValuesExpire => serf.on_values_expired(cx, swim),
                     Timer::EventLogs => core.on_event_logs_timer(now),
+                    Timer::Elections => {
+                        let (mut cx, layers, elections) = core.election_parts(now);
+                        elections.on_timeout(&mut cx, layers);
+                    }
                     Timer::Dial => core.dial_again(now),
                     Timer::Budget => node.on_budget_timer(now),
                     Timer::ProbeTick => {
@@ -542,12 +549,23 @@ impl Node {
     }
 }
 
+/// The [`Cx`] of a core. A method would borrow all of the core, and not only the shared parts.
+macro_rules! cx {
+    ($core:ident, $now:ident) => {{
+        let Core { timers, outbox, paths, stats, roster, lines, packet, targets, jitter, .. } = $core;
+        Cx { now: $now, targets, jitter, timers, outbox, paths, stats, roster, lines, packet }
+    }};
+}
+
 impl Core {
     /// Splits the core into the SWIM layer, the Serf layer, and the shared parts that the methods of both layers may
     /// use.
     fn parts(&mut self, now: Instant) -> (Cx<'_>, &mut Swim, &mut Serf) {
-        let Self { swim, serf, timers, outbox, paths, stats, roster, lines, packet, targets, jitter, .. } = self;
-        (Cx { now, targets, jitter, timers, outbox, paths, stats, roster, lines, packet }, swim, serf)
+        (cx!(self, now), &mut self.swim, &mut self.serf)
+    }
+
+    fn election_parts(&mut self, now: Instant) -> (Cx<'_>, (&Swim, &Serf), &mut Elections) {
+        (cx!(self, now), (&self.swim, &self.serf), &mut self.elections)
     }
 
     /// Passes changes, requests and results between the layers until none are left.
@@ -577,6 +595,9 @@ impl Core {
                 }
             } else if let Some((id, answer)) = serf.poll_answer() {
                 self.commands.answered(id, answer);
+            } else if let Some(input) = serf.election_inputs.pop_front() {
+                let (mut cx, layers, elections) = self.election_parts(now);
+                elections.handle(&mut cx, layers, input);
             } else if serf.has_new_wants() {
                 self.fetch_values(now);
             } else if !serf.resolve_conflict(cx, swim) {

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Later builds can read the traces of earlier ones: the configuration only gains named fields, the variants of
-//! [`Input`] never change, and new variants are added at the end. The `3` in the header is
+//! [`Input`](super::input::Input) never change, and new variants are added at the end. The `3` in the header is
 //! the format version. Version 2, whose header is bincode like an input, can still be read.
 //!
 //! A trace contains the seed, from which every nonce follows, and everything that the node received: keep it
@@ -38,7 +38,7 @@ pub use self::replay::{Output, Replay, Step};
 use crate::ids::{CommandId, KeyringChange, LamportTime, QueryId, StreamId};
 use crate::node::Node;
 use crate::node::config::{Config, ConfigError};
-use crate::node::input::{Input, Reply, StreamAction, StreamInput, Transmit};
+use crate::node::input::{Reply, StreamAction, StreamInput, Transmit};
 use crate::node::trace::recorder::Recorder;
 use crate::serf::direct::{Delivery, SendError};
 use crate::serf::event::{Event, EventOrigin};
@@ -167,15 +167,6 @@ impl<S: Sink> Traced<S> {
         self.flush();
     }
 
-    /// Writes the time of day to the trace, as the time since 1970, so that a replay can show it. Call this method at
-    /// the start, and again if the system's clock has jumped. It has no effect on the node.
-    pub fn note_time_of_day(&mut self, now: Instant, since_epoch: Duration) {
-        if let Some(recorder) = &mut self.node.recorder {
-            recorder.input(now, &Input::TimeOfDay { since_epoch });
-        }
-        self.flush();
-    }
-
     /// Ends the trace with a checkpoint and returns its sink.
     pub fn into_sink(mut self) -> S {
         self.checkpoint();
@@ -256,6 +247,10 @@ forward! {
     keyring_stored(now: Instant, change: KeyringChange, result: Result<(), &str>);
     set_value(now: Instant, key: &str, value: &[u8], lifetime: Option<Duration>) -> Result<(), ValueError>;
     remove_value(now: Instant, key: &str) -> Result<(), ValueError>;
+    note_time_of_day(now: Instant, since_epoch: Duration);
+    elect(now: Instant, name: &str, size: usize);
+    resign(now: Instant, name: &str);
+    poll_elections() -> bool;
     poll_transmit(now: Instant, buf: &mut Vec<u8>) -> Option<Transmit>;
     poll_stream() -> Option<StreamAction>;
     poll_reply() -> Option<(CommandId, Reply)>;

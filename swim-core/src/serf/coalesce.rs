@@ -63,6 +63,8 @@ pub(crate) struct MemberCoalescer {
     /// The last event that was reported for each member, indexed by `MemberId`. While another event for the member is
     /// delayed, the entry is `None`, and the last reported event is in [`Held::last`].
     last: Vec<Option<Reported>>,
+    /// Set in the replay of a recording of 0.1.2, whose program got no update right after a join.
+    pub(crate) join_replaces_update: bool,
     max: usize,
 }
 
@@ -112,7 +114,7 @@ impl MemberCoalescer {
     /// closes, and all delayed events are reported.
     pub(super) fn new(period: Duration, quiescence: Duration, max: usize) -> Self {
         let window = Window { period, quiescence, end: None };
-        Self { window, held: BTreeMap::new(), last: Vec::new(), max }
+        Self { window, held: BTreeMap::new(), last: Vec::new(), join_replaces_update: false, max }
     }
 
     pub(super) fn is_on(&self) -> bool {
@@ -173,6 +175,7 @@ impl MemberCoalescer {
                 self.last[id.index()] = Some(Reported::new(kind, &held.member));
             }
             let [departure, join, event] = held.into_events();
+            let event = event.filter(|_| join.is_none() || !self.join_replaces_update);
             earlier.extend(departure);
             latest.extend(join.into_iter().chain(event));
         }

@@ -17,8 +17,20 @@ use crate::serf::event::Event;
 use crate::stats::Stats;
 use crate::swim::Swim;
 use crate::wire::codec::Codec;
+use crate::wire::election::MARK;
 use crate::wire::message::State;
 use crate::wire::serf::{DirectMessage, Refusal};
+
+/// What the Serf layer passes up to the elections.
+#[derive(Debug)]
+pub(crate) enum ElectionInput {
+    Message {
+        from: Name,
+        payload: Vec<u8>,
+    },
+    /// A member that is not listed any more is gone for good, and not just cut off.
+    Removed(Name),
+}
 
 impl Serf {
     /// Encodes an application message to the member called `to`. Also returns the id of that member.
@@ -77,10 +89,10 @@ impl Serf {
         told
     }
 
-    /// Queues a message for the application. Returns whether there was room.
+    /// Queues a message for the application, unless it belongs to an election. Returns whether there was room.
     pub(crate) fn queue_direct(&mut self, stats: &mut Stats, from: &Name, payload: &[u8], by: Delivery) -> bool {
         let event = || Event::Message { from: from.clone(), payload: payload.into(), by };
-        self.events.push_sized(stats, payload.len(), event)
+        payload.starts_with(&MARK) || self.events.push_sized(stats, payload.len(), event)
     }
 
     fn tell_direct(&mut self, cx: &mut Cx<'_>, message: &DirectMessage<'_>, by: Delivery) -> Result<(), Refusal> {
@@ -94,6 +106,10 @@ impl Serf {
         let sender = cx.roster.find(from).filter(known).ok_or(Refusal::Stranger)?;
         if payload.len() > self.config.message_size_limit {
             return Err(Refusal::TooLong);
+        }
+        // Elections send only datagrams.
+        if by == Delivery::Datagram && payload.starts_with(&MARK) {
+            self.election_inputs.push_back(ElectionInput::Message { from: from.into(), payload: payload.into() });
         }
         let queued = self.queue_direct(cx.stats, &cx.roster.slot(sender).name, payload, by);
         if queued { Ok(()) } else { Err(Refusal::Full) }

@@ -31,6 +31,7 @@ mod tests;
 pub mod user_event;
 pub mod values;
 
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 pub(crate) use self::partition::evidence;
@@ -43,7 +44,7 @@ use crate::roster::Roster;
 use crate::serf::coalesce::{MemberCoalescer, UserCoalescer};
 use crate::serf::config::Config;
 use crate::serf::coordinate::Coordinates;
-use crate::serf::direct::Delivery;
+use crate::serf::direct::{Delivery, ElectionInput};
 use crate::serf::event::{Event, EventOrigin, EventQueue};
 use crate::serf::lamport::LamportClock;
 use crate::serf::partition::heal::Heal;
@@ -91,9 +92,11 @@ pub(crate) struct Serf {
     keys: Keys,
     name_conflict: NameConflict,
     leaving: Leaving,
-    member_coalescer: MemberCoalescer,
+    pub(crate) member_coalescer: MemberCoalescer,
     user_coalescer: UserCoalescer,
     events: EventQueue,
+    /// The node empties this after each input.
+    pub(crate) election_inputs: VecDeque<ElectionInput>,
     pub(crate) coordinates: Option<Coordinates>,
     coordinate_rng: Rng,
     /// Maximum length in bytes of a message that fits into a packet.
@@ -137,6 +140,7 @@ impl Serf {
             ),
             events: EventQueue::new(config.event_queue_max, config.message_bytes_max),
             coordinates: config.coordinates.then(|| Coordinates::new(swim.local())),
+            election_inputs: VecDeque::new(),
             coordinate_rng: Rng::new(seed, Stream::Coordinates),
             message_len_max: usize::MAX,
             snapshot: SnapshotLog::new(config.snapshot).rejoining(config.rejoin_after_leave),

@@ -114,6 +114,7 @@ impl Scene {
                 | Timer::ValuesFetch
                 | Timer::EventLogs
                 | Timer::Budget
+                | Timer::Elections
                 | Timer::Dial
                 | Timer::Bootstrap
                 | Timer::ProbeTick

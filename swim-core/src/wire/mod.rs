@@ -19,6 +19,7 @@ pub mod cipher;
 pub mod codec;
 pub mod compound;
 pub(crate) mod compress;
+pub(crate) mod election;
 pub mod envelope;
 mod errors;
 pub mod framing;

@@ -157,3 +157,37 @@ fn the_token_grows_even_if_all_members_restart() {
         }
     });
 }
+
+#[test]
+fn a_second_call_changes_the_size() {
+    stories(5, async |all, rng| {
+        all.start(&NAMES[..3], rng, |_| {}).await;
+        let leaders = elect(all, &NAMES[..3], 5);
+        let first = watch(all, &leaders, secs(10)).await.expect("one leads");
+        elect(all, &NAMES[..3], 3);
+        all.sim.sleep(secs(1)).await;
+        all.sim.crash(NAMES[(first.0 + 1) % 3]);
+        assert_eq!(watch(all, &leaders, secs(10)).await, Some(first), "two of three are enough");
+        assert_eq!(leaders[first.0].problem(), None);
+        all.at(NAMES[first.0]).elect("job", 5);
+        assert_eq!(leading(&leaders), None, "two of five are not");
+    });
+}
+
+#[test]
+fn the_size_of_a_reaped_member_counts_until_it_is_forced_to_leave() {
+    stories(3, async |all, rng| {
+        all.start(&NAMES, rng, |options| options.config.serf.reconnect_timeout = secs(30)).await;
+        let mut leaders = elect(all, &NAMES[..2], 3);
+        leaders.extend(elect(all, &NAMES[2..], 5));
+        all.sim.sleep(secs(10)).await;
+        all.sim.partition(&[&["a", "b"]]);
+        assert!(watch(all, &leaders, secs(100)).await.is_some_and(|(leader, _)| leader >= 2));
+        assert_eq!(all.at("a").members().len(), 2);
+        for name in &NAMES[2..] {
+            all.sim.crash(name);
+            all.at("a").force_leave(name.as_bytes(), false).await.expect("a runs");
+        }
+        assert!(watch(all, &leaders, secs(15)).await.is_some_and(|(leader, _)| leader < 2));
+    });
+}

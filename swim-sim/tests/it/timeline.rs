@@ -403,3 +403,23 @@ fn the_growth_of_a_recording() {
         });
     }
 }
+
+#[test]
+fn an_election_shows_in_the_timeline_and_not_among_the_messages() {
+    let directory = Directory::new("election");
+    let leader = run(1, async |sim| {
+        let scene = Scene::start(sim, &directory, |_| {}).await;
+        let leaders = ["a", "b", "c"].map(|name| scene.member(name).elect("job", 3));
+        scene.member("a").send(b"c", b"hello", Delivery::Stream).await.unwrap();
+        sim.sleep(secs(20)).await;
+        scene.member("c").shutdown().await;
+        leaders[0].name().unwrap()
+    });
+    let events = Recording::open(directory.0.join("c")).unwrap().events().unwrap();
+    assert_eq!(events.iter().filter(|(_, event)| matches!(event, Event::Message { .. })).count(), 1);
+    let entries = objects(&directory, &["c"], &[]);
+    let elected = entries.iter().find(|entry| entry["kind"] == "leader_elected").unwrap();
+    assert_eq!(elected["fields"]["member"], leader.to_string());
+    let mut messages = entries.iter().filter_map(|entry| entry["messages"].as_array()).flatten();
+    assert!(messages.any(|message| message["kind"] == "vote" && message["election"] == "job"));
+}

@@ -47,6 +47,8 @@ impl Host {
                 let tags: Tags = core::str::from_utf8(input.short()).iter().map(|value| ("tag", *value)).collect();
                 let _ = self.node.set_tags(now, &tags);
             }
+            14 if which == 14 => self.node.elect(now, input.text(), input.u8().into()),
+            14 if which == 15 => self.node.resign(now, input.text()),
             14 => _ = self.node.ping(now, input.short()),
             15 => self.say(now, which, input),
             _ => {}

@@ -65,7 +65,7 @@ impl Node {
             }
             let peer = core.roster.address(receiver);
             let taken = match by {
-                Delivery::Datagram => core.outbox.push_direct(peer, id, message),
+                Delivery::Datagram => core.outbox.push_direct(peer, Some(id), message),
                 Delivery::Stream => core.start_message(now, peer, id, message),
             };
             if taken { Ok(id) } else { Err(SendError::Busy) }

@@ -2,6 +2,7 @@
 //! those for keys in `keys.rs`, those for values in `values.rs`, and those for messages to one member in `direct.rs`.
 
 pub(super) mod direct;
+mod election;
 mod join;
 mod keys;
 mod values;
@@ -149,6 +150,8 @@ impl Node {
     pub fn leave(&mut self, now: Instant) -> CommandId {
         let input = || Input::Leave;
         self.enter(now, input, |core| {
+            let (mut cx, layers, elections) = core.election_parts(now);
+            elections.resign(&mut cx, layers, None);
             let id = core.commands.start();
             match core.serf.life() {
                 Life::Alive | Life::Leaving if core.serf.is_serving() => {
@@ -184,6 +187,8 @@ impl Node {
     pub fn announce_leave(&mut self, now: Instant) {
         let input = || Input::AnnounceLeave;
         self.enter(now, input, |core| {
+            let (mut cx, layers, elections) = core.election_parts(now);
+            elections.resign(&mut cx, layers, None);
             if core.serf.life() == Life::Alive {
                 let (mut cx, swim, serf) = core.parts(now);
                 serf.keep_draining(&mut cx, swim);

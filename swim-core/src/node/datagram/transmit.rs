@@ -164,7 +164,7 @@ impl Core {
                     buf.extend_from_slice(&message);
                 });
                 self.stats.messages_direct_sent += 1;
-                self.commands.done(command, Ok(()));
+                command.into_iter().for_each(|command| self.commands.done(command, Ok(())));
                 Some((to, false))
             }
             Outgoing::Compare { to } => {

@@ -135,7 +135,9 @@ impl Node {
             Input::SetAdvertise { address } => {
                 let _unchanged = self.set_advertise(now, address);
             }
-            Input::TimeOfDay { .. } => {}
+            Input::TimeOfDay { since_epoch } => self.note_time_of_day(now, since_epoch),
+            Input::Elect { name, size } => self.elect(now, name, size.try_into().unwrap_or(usize::MAX)),
+            Input::Resign { name } => self.resign(now, name),
             Input::Drain => self.drain(now),
             Input::SetSeeds { seeds } => self.set_seeds(now, &seeds),
             Input::HoldHandedOff { waits } => self.hold_handed_off(now, waits),

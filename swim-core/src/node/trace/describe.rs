@@ -15,6 +15,7 @@ use crate::node::Node;
 use crate::node::trace::tap::{Content, Traffic};
 use crate::swim::members::silences;
 use crate::wire::codec::{Codec, MessageError};
+use crate::wire::election;
 use crate::wire::envelope::Envelope;
 use crate::wire::message::anti_entropy::{Compare, Set, Step};
 use crate::wire::message::tree::TreePacket;
@@ -38,7 +39,8 @@ pub const KINDS: &[&str] = &[
     "ping", "indirect_ping", "ack", "nack", "alive", "suspect", "dead", "left", "news", "compare", "full_state",
     "greeting", "error", "join_intent", "leave_intent", "user_event", "query", "query_ack", "query_answer",
     "query_confirmation", "relay", "direct", "direct_answer", "values", "values_wanted", "values_found",
-    "events_wanted", "events_found", "connection_closed", "connection_failed", "unreadable",
+    "events_wanted", "events_found", "connection_closed", "connection_failed", "unreadable", "vote_request", "vote",
+    "vote_refusal", "vote_release", "participant_query", "participant",
 ];
 
 /// Opens the packets of one node.
@@ -127,6 +129,20 @@ impl List {
         let at = self.found.len();
         self.found.push(Description { kind, fields: Vec::new() });
         &mut self.found[at]
+    }
+
+    fn election(&mut self, name: &[u8], message: election::Message<'_>) -> &mut Description {
+        let (kind, terms, holder): (_, _, &[u8]) = match message {
+            election::Message::Ask { terms, .. } => ("vote_request", terms, b""),
+            election::Message::Vote { terms, .. } => ("vote", terms, b""),
+            election::Message::Refuse { holder } => ("vote_refusal", None, holder),
+            election::Message::Release { .. } => ("vote_release", None, b""),
+            election::Message::Seek(terms) => ("participant_query", terms, b""),
+            election::Message::Here(terms) => ("participant", terms, b""),
+        };
+        let described = self.add(kind).text("election", name).text("member", holder);
+        let Some(terms) = terms else { return described };
+        described.number("size", terms.size).number("token", terms.token).flag("majority", terms.has_majority)
     }
 
     fn add_unreadable(&mut self, error: impl Display) {
@@ -301,7 +317,10 @@ impl List {
                     .number("len", response.payload.as_deref().map_or(0, <[u8]>::len))
             }
             SerfMessage::Relay(relay) => self.add("relay").text("member", relay.name).number("len", relay.inner.len()),
-            SerfMessage::Direct(direct) => self.add("direct").payload(direct.payload),
+            SerfMessage::Direct(direct) => match election::decode(direct.payload) {
+                Some((name, message)) => self.election(name, message),
+                None => self.add("direct").payload(direct.payload),
+            },
             SerfMessage::DirectAnswer(answer) => match answer.refusal {
                 Some(refusal) => self.add("direct_answer").shown("error", refusal),
                 None => self.add("direct_answer"),

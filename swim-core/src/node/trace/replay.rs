@@ -109,7 +109,8 @@ impl<'t> Replay<'t> {
         let mut config = header.config;
         config.wire.keyring = keyring;
         config.admission = admission;
-        let node = Node::new(config, header.seed, header.start).map_err(ReplayError::Config)?;
+        let mut node = Node::new(config, header.seed, header.start).map_err(ReplayError::Config)?;
+        node.core.serf.member_coalescer.join_replaces_update = header.build == "0.1.2";
         Ok(Self {
             node,
             keys: Vec::new(),

@@ -9,6 +9,7 @@ use crate::cx::Cx;
 use crate::ids::{LamportTime, MemberId, Name};
 use crate::log::log_some;
 use crate::roster::Roster;
+use crate::serf::direct::ElectionInput;
 use crate::serf::event::MemberEvent;
 use crate::serf::member::Status;
 use crate::serf::status::leave::Leaving;
@@ -134,6 +135,7 @@ impl Serf {
             let is_new = self.recent_intents.upsert(cx, leave.node, (Intent::Leave, leave.ltime), listed, max);
             if is_new {
                 self.heal_forget(leave.node);
+                self.election_inputs.push_back(ElectionInput::Removed(leave.node.into()));
             }
             return is_new;
         };

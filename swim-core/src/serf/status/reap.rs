@@ -8,6 +8,7 @@ use crate::cx::Cx;
 use crate::ids::MemberId;
 use crate::roster::Holder;
 use crate::serf::Serf;
+use crate::serf::direct::ElectionInput;
 use crate::serf::event::MemberEvent;
 use crate::serf::member::Status;
 use crate::swim::Swim;
@@ -73,6 +74,9 @@ impl Serf {
     }
 
     fn erase(&mut self, cx: &mut Cx<'_>, id: MemberId) {
+        if self.records.get(id).status != Some(Status::Failed) {
+            self.election_inputs.push_back(ElectionInput::Removed(cx.roster.slot(id).name.clone()));
+        }
         self.records.remove(id);
         self.stop_awaiting(id);
         if let Some(coordinates) = &mut self.coordinates {

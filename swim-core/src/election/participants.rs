@@ -5,18 +5,19 @@
 //! because earlier messages may have been lost.
 //!
 //! If the participants disagree, each goes by the largest size and the shortest lease that it knows. A participant that
-//! has failed still counts for this, because it may only be cut off.
+//! has failed still counts for this, even after it has been reaped, because it may only be cut off.
 
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
 
-use swim_core::ids::Name;
+use crate::ids::Name;
+use crate::serf::member::Status;
+use crate::time::Instant;
+use crate::wire::election::Terms;
 
-use crate::election::wire::Terms;
-
-/// A mistake in how an election is set up. See [`Leader::problem`](crate::Leader::problem).
+/// A mistake in how an election is set up. See [`Leadership::problem`](crate::Leadership::problem).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ElectionProblem {
@@ -88,10 +89,30 @@ impl Participants {
         Self { size, lease, known: BTreeMap::new(), met: now, greeted: BTreeSet::new(), searched: 0, seeks_at: now }
     }
 
+    /// Changes our own settings, and greets the known participants again to tell them.
+    pub(super) fn resize(&mut self, now: Instant, lease: Duration, size: usize) {
+        if (self.lease, self.size) != (lease, size) {
+            (self.lease, self.size, self.seeks_at) = (lease, size, now);
+            self.greeted.retain(|name| !self.known.contains_key(name));
+        }
+    }
+
+    /// Forgets the participants that have left, and those that have been reaped unless their settings are stricter
+    /// than ours.
+    pub(super) fn forget_departed(&mut self, status: impl Fn(&Name) -> Option<Status>) {
+        self.known.retain(|name, participant| match status(name) {
+            Some(status) => status != Status::Left,
+            None => participant.terms.is_some_and(|terms| terms.size > self.size || terms.lease < self.lease),
+        });
+    }
+
     /// Records a message from a member. Only participants send messages.
     pub(super) fn hear(&mut self, now: Instant, from: &Name, peers: &[Name]) -> &mut Participant {
         if self.known.len() > peers.len() + FORMER_MAX {
-            self.known.retain(|name, _| peers.binary_search(name).is_ok());
+            let largest = self.terms().max_by_key(|(_, terms)| terms.size);
+            let shortest = self.terms().min_by_key(|(_, terms)| terms.lease);
+            let strictest: Vec<_> = largest.into_iter().chain(shortest).map(|(name, _)| name.clone()).collect();
+            self.known.retain(|name, _| peers.binary_search(name).is_ok() || strictest.contains(name));
         }
         let participant = self.known.entry(from.clone()).or_default();
         if participant.heard.replace(now).is_none_or(|last| now >= last + self.lease) {

@@ -1,12 +1,13 @@
 //! The messages of an election as bytes (`docs/wire-format.md`).
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
 /// A message of the election. `run` identifies the candidate's `Election`. `number` is the time at which the candidate
 /// asked for the vote or, in a `Release`, gave it back. Members of 0.1.1 send no [`Terms`], and ignore an `Ask` or a
 /// `Vote` that has them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Message<'a> {
+pub(crate) enum Message<'a> {
     /// Asks for a vote.
     Ask {
         run: u64,
@@ -35,36 +36,36 @@ pub(super) enum Message<'a> {
 
 /// The settings and the state of the sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Terms {
+pub(crate) struct Terms {
     /// At most [`SIZE_MAX`].
-    pub(super) size: usize,
+    pub(crate) size: usize,
     /// Whole milliseconds: see [`round_lease`].
-    pub(super) lease: Duration,
+    pub(crate) lease: Duration,
     /// The highest fencing token that the sender knows.
-    pub(super) token: u64,
+    pub(crate) token: u64,
     /// Whether the sender has the votes of a majority.
-    pub(super) has_majority: bool,
+    pub(crate) has_majority: bool,
 }
 
-pub(super) const SIZE_MAX: usize = u32::MAX as usize;
+pub(crate) const SIZE_MAX: usize = u32::MAX as usize;
 
 /// The upper half of `run` for all members that understand [`Terms`]. Drawn at random.
-pub(super) const RUN_MARK: u64 = 0x9d3b_61c5;
+pub(crate) const RUN_MARK: u64 = 0x9d3b_61c5;
 
 /// The shortest stall tolerance that a node can have.
 const LEASE_MIN: Duration = Duration::from_millis(50);
 
 /// The lease that a message can carry.
-pub(super) fn round_lease(lease: Duration) -> Duration {
+pub(crate) fn round_lease(lease: Duration) -> Duration {
     Duration::from_millis(u32::try_from(lease.as_millis()).unwrap_or(u32::MAX).into()).max(LEASE_MIN)
 }
 
 /// Distinguishes the messages of elections from those of applications. Drawn at random.
-pub(super) const MARK: [u8; 16] = *b"\x00\xf1\x8e\x52\xb4\x0d\xc7\x39\x6a\x95\x1b\xe0\x7d\x2c\xa8\x43";
+pub(crate) const MARK: [u8; 16] = *b"\x00\xf1\x8e\x52\xb4\x0d\xc7\x39\x6a\x95\x1b\xe0\x7d\x2c\xa8\x43";
 
 /// Encodes a message: [`MARK`], the kind, the length of the election's name, and the name. After that come `run` and
 /// `number` and the terms if the message has them, or, in a refusal, the name of the member that holds the vote.
-pub(super) fn encode(election: &[u8], message: Message<'_>) -> Vec<u8> {
+pub(crate) fn encode(election: &[u8], message: Message<'_>) -> Vec<u8> {
     let numbers = |run: u64, number: u64| [run.to_be_bytes(), number.to_be_bytes()].concat();
     let (kind, mut rest, terms) = match message {
         Message::Ask { run, number, terms } => (0, numbers(run, number), terms),
@@ -84,7 +85,7 @@ pub(super) fn encode(election: &[u8], message: Message<'_>) -> Vec<u8> {
     [&MARK[..], &[kind], &len, election, &rest].concat()
 }
 
-pub(super) fn decode(payload: &[u8]) -> Option<(&[u8], Message<'_>)> {
+pub(crate) fn decode(payload: &[u8]) -> Option<(&[u8], Message<'_>)> {
     let (kind, rest) = payload.strip_prefix(&MARK)?.split_first()?;
     let (len, rest) = rest.split_first_chunk()?;
     let (election, rest) = rest.split_at_checked(u32::from_be_bytes(*len) as usize)?;
@@ -121,6 +122,8 @@ fn decode_terms(bytes: &[u8]) -> Option<Terms> {
 
 #[cfg(test)]
 mod tests {
+    use alloc::format;
+
     use super::*;
 
     const TERMS: Option<Terms> = Some(Terms { size: 3, lease: Duration::from_secs(3), token: 9, has_majority: true });
@@ -157,7 +160,7 @@ mod tests {
             let encoded = encode(b"backup", message);
             assert_eq!(decode(&encoded), Some((&b"backup"[..], message)));
             for len in 0..MARK.len() + 11 {
-                assert_eq!(decode(&encoded[..len]), None, "{message:?}, {len} bytes");
+                assert_eq!(decode(encoded.split_at(len).0), None, "{message:?}, {len} bytes");
             }
         }
         assert_eq!(decode(b"are you well?"), None);

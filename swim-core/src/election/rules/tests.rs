@@ -1,3 +1,6 @@
+use alloc::format;
+use alloc::string::String;
+
 use super::*;
 
 const LEASE: Duration = Duration::from_secs(3);
@@ -40,7 +43,7 @@ struct Candidate {
 
 impl Candidate {
     fn new(others: Option<Terms>) -> Self {
-        let now = Instant::now();
+        let now = Instant::ZERO;
         let mut this = Self { election: Election::new("b".into(), 7, LEASE, 3, now), now, number: 0 };
         assert_eq!(this.tick(Duration::ZERO, 0), ["a: seek", "c: seek"]);
         this.handle("a", Message::Here(others));
@@ -76,7 +79,7 @@ impl Candidate {
 
 #[test]
 fn one_vote_a_lease() {
-    let start = Instant::now();
+    let start = Instant::ZERO;
     let [a, b, c] = names(["a", "b", "c"]);
     let peers = [a.clone(), b.clone()];
     let mut voter = Election::new(c.clone(), 1, LEASE, 3, start);
@@ -161,7 +164,7 @@ fn a_candidate_yields_to_an_earlier_name_and_to_a_majority() {
     for (from, message, choice) in table {
         let mut b = Candidate::new(terms(0));
         b.handle(from, message);
-        assert_eq!(b.election.choice(b.now), choice.map(Name::from).as_ref(), "{from}: {message:?}");
+        assert_eq!(b.election.choice(b.now).unzip().0, choice.map(Name::from).as_ref(), "{from}: {message:?}");
     }
 }
 

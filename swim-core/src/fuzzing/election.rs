@@ -1,12 +1,12 @@
 //! Fuzzes the messages and the rules of an election.
 
+use alloc::vec::Vec;
 use core::time::Duration;
-use std::time::Instant;
 
-use swim_core::ids::Name;
-
-use super::rules::{Election, Send};
-use super::wire::{MARK, decode, encode};
+use crate::election::rules::{Election, Send};
+use crate::ids::Name;
+use crate::time::Instant;
+use crate::wire::election::{MARK, decode, encode};
 
 /// Runs an election of three members, with a lease of 1 s, on a network that does what the input says.
 ///
@@ -27,7 +27,7 @@ use super::wire::{MARK, decode, encode};
 ///
 /// If a message changes when it is encoded and decoded again, or a member's next deadline is not in the future. Unless
 /// the input has made up a message: if two members lead at once, or a leader's token is not above all earlier ones.
-pub fn election(bytes: &[u8]) {
+pub fn run(bytes: &[u8]) {
     let mut run = Run::new();
     let mut input = bytes.iter().copied();
     for _ in 0..STEPS_MAX {
@@ -64,7 +64,6 @@ pub fn election(bytes: &[u8]) {
 struct Run {
     names: [Name; 3],
     members: [Election; 3],
-    origin: Instant,
     now: Instant,
     letters: Vec<Letter>,
     sides: usize,
@@ -83,11 +82,10 @@ struct Letter {
 
 impl Run {
     fn new() -> Self {
-        // Only differences of times matter, so the run is the same whatever the clock shows.
-        let (names, now) = (["a", "b", "c"].map(Name::from), Instant::now());
+        let (names, now) = (["a", "b", "c"].map(Name::from), Instant::ZERO);
         let members = [0, 1, 2].map(|index| Election::new(names[index].clone(), index as u32, LEASE, 3, now));
         let (letters, sides, restarts, has_forged, latest) = Default::default();
-        Self { names, members, origin: now, now, letters, sides, restarts, has_forged, latest }
+        Self { names, members, now, letters, sides, restarts, has_forged, latest }
     }
 
     fn restart(&mut self, index: usize) {
@@ -101,9 +99,9 @@ impl Run {
     }
 
     fn tick(&mut self, index: usize) {
-        let time_of_day = (self.now - self.origin).as_micros() as u64;
+        let time_of_day = self.now.as_nanos() / 1000;
         self.call(index, |election, now, peers, send| {
-            assert!(election.tick(now, time_of_day, peers, send) > now, "the task would never sleep");
+            assert!(election.tick(now, time_of_day, peers, send) > now, "the node would never sleep");
         });
     }
 

@@ -1,5 +1,4 @@
-//! The rules by which members elect a leader. This is a pure state machine: `task.rs` tells it the time, and sends
-//! and receives its messages.
+//! The rules by which members elect a leader.
 //!
 //! Each member has one vote, which it gives to one candidate for the length of a *lease*. The candidate that holds the
 //! votes of a majority leads, and renews them several times during each lease. Any two majorities have a member in
@@ -18,18 +17,18 @@
 //!   majority has answered a request with the token. So the majority of the next leader includes a member that knows
 //!   it.
 
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 use core::time::Duration;
-use std::collections::BTreeMap;
-use std::time::Instant;
 
-use swim_core::ids::Name;
-
-use crate::election::participants::{ElectionProblem, Participants};
-use crate::election::wire::{Message, RUN_MARK, SIZE_MAX, Terms, round_lease};
+use crate::election::participants::Participants;
+use crate::ids::Name;
+use crate::time::Instant;
+use crate::wire::election::{Message, RUN_MARK, SIZE_MAX, Terms, round_lease};
 
 /// One member's part in an election. In all methods, `peers` are the other live members, in the order of their names.
 #[derive(Debug)]
-pub(super) struct Election {
+pub(crate) struct Election {
     own: Name,
     /// A random number that distinguishes this `Election` from earlier ones of the same member, such as one before a
     /// restart.
@@ -46,7 +45,7 @@ pub(super) struct Election {
     stands_at: Instant,
     /// After giving up a candidacy, this member does not become a candidate again before this time.
     rests_until: Instant,
-    participants: Participants,
+    pub(super) participants: Participants,
     /// How many other members have to vote for this one. Changed only by [`review`](Self::review).
     votes_needed: usize,
     /// The highest fencing token that this member knows.
@@ -89,10 +88,10 @@ struct Granted {
 }
 
 /// Sends a message to the member with this name.
-pub(super) type Send<'a> = dyn FnMut(&Name, Message<'_>) + 'a;
+pub(crate) type Send<'a> = dyn FnMut(&Name, Message<'_>) + 'a;
 
 impl Election {
-    pub(super) fn new(own: Name, random: u32, lease: Duration, size: usize, now: Instant) -> Self {
+    pub(crate) fn new(own: Name, random: u32, lease: Duration, size: usize, now: Instant) -> Self {
         let (lease, size) = (round_lease(lease), size.min(SIZE_MAX));
         Self {
             own,
@@ -111,29 +110,35 @@ impl Election {
         }
     }
 
+    /// Goes on with other settings. The votes and the token stay, and so does what we know of the others' settings.
+    pub(super) fn resize(&mut self, now: Instant, lease: Duration, size: usize) {
+        (self.lease, self.size) = (round_lease(lease), size.min(SIZE_MAX));
+        self.abstains_until = self.abstains_until.max(self.origin + self.lease);
+        self.participants.resize(now, self.lease, self.size);
+    }
+
     /// This member's fencing token, and the time until which it leads. `None` if it does not lead.
-    pub(super) fn leads(&self, now: Instant) -> Option<(u64, Instant)> {
+    pub(crate) fn leads(&self, now: Instant) -> Option<(u64, Instant)> {
         let (token, chosen) = self.candidacy.as_ref()?.token?;
         Some((token, self.majority_until(now, chosen)?))
     }
 
-    /// The member that has this member's vote, which may be this member itself.
-    pub(super) fn choice(&self, now: Instant) -> Option<&Name> {
-        self.vote.as_ref().filter(|vote| now < vote.until).map(|vote| &vote.holder)
+    /// The member that has this member's vote, which may be this member itself, and until when.
+    pub(super) fn choice(&self, now: Instant) -> Option<(&Name, Instant)> {
+        self.vote.as_ref().filter(|vote| now < vote.until).map(|vote| (&vote.holder, vote.until))
     }
 
-    pub(super) fn problem(&self, now: Instant) -> Option<ElectionProblem> {
-        self.participants.problem(now)
-    }
-
-    /// Forgets the participants that are gone for good, and with them their settings.
-    pub(super) fn forget(&mut self, is_gone: impl Fn(&Name) -> bool) {
-        self.participants.known.retain(|name, _| !is_gone(name));
+    /// The member that leads, as far as this one can tell. A member of 0.1.1 does not say whether it has a majority.
+    pub(super) fn leader(&self, now: Instant) -> Option<&Name> {
+        self.choice(now).map(|(holder, _)| holder).filter(|holder| match self.participants.known.get(*holder) {
+            Some(other) => other.terms.is_none_or(|terms| terms.has_majority),
+            None => self.leads(now).is_some(),
+        })
     }
 
     /// Asks for votes, and searches for participants, if either is due. `time_of_day` is the lowest fencing token that
     /// this member may choose. Returns when to call again.
-    pub(super) fn tick(&mut self, now: Instant, time_of_day: u64, peers: &[Name], send: &mut Send<'_>) -> Instant {
+    pub(crate) fn tick(&mut self, now: Instant, time_of_day: u64, peers: &[Name], send: &mut Send<'_>) -> Instant {
         self.review(now);
         let next = self.stand(now, time_of_day, peers, send);
         let (sought, seeks_at) = self.participants.seek(now, peers);
@@ -143,7 +148,7 @@ impl Election {
     }
 
     /// Ends this member's candidacy and gives all votes back. After a pause, the member may become a candidate again.
-    pub(super) fn give_up(&mut self, now: Instant, send: &mut Send<'_>) {
+    pub(crate) fn give_up(&mut self, now: Instant, send: &mut Send<'_>) {
         let Some(Candidacy { votes, .. }) = self.candidacy.take() else { return };
         self.vote.take_if(|vote| vote.holder == self.own);
         self.rests_until = now + self.lease / 3 + self.lease / 96 * (self.run % 64) as u32;
@@ -156,7 +161,7 @@ impl Election {
         votes.keys().chain(others).chain(copies).for_each(|peer| send(peer, Message::Release { run, number }));
     }
 
-    pub(super) fn handle(
+    pub(crate) fn handle(
         &mut self,
         now: Instant,
         from: &Name,
@@ -326,8 +331,10 @@ impl Election {
             return send(voter, Message::Release { run: self.run, number: self.number(now) });
         };
         // Ignore a vote that was requested in an earlier candidacy, because this member has already given it back.
-        let asked = self.origin.checked_add(Duration::from_nanos(number));
-        let Some(asked) = asked.filter(|asked| (candidacy.began..=now + TICK).contains(asked)) else { return };
+        let asked = self.origin + Duration::from_nanos(number);
+        if !(candidacy.began..=now + TICK).contains(&asked) {
+            return;
+        }
         // A tenth of the lease is a safety margin for clocks that run at different speeds.
         let until = asked + self.participants.lease_min() * 9 / 10;
         let last = candidacy.votes.entry(voter.clone()).or_insert(Granted { asked, until });

@@ -1,9 +1,10 @@
 //! Divides keys among the members, so that all of them agree on who is responsible for which key.
 
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 use core::fmt;
-use std::collections::BTreeMap;
 
-use swim_core::serf::member::MemberInfo;
+use crate::serf::member::MemberInfo;
 
 /// Assigns each key to one of the members, by rendezvous hashing: the owner of a key is the member whose name, hashed
 /// together with the key, gives the highest number.
@@ -13,23 +14,17 @@ use swim_core::serf::member::MemberInfo;
 /// spreads through the cluster, members may disagree for a moment. The assignment stays the same in all versions of
 /// this crate.
 ///
-/// To follow the members, build a new ring after each change that [`Cluster::watch`](crate::Cluster::watch) reports.
+/// To follow the members, build a new ring after each change that an adapter's `Cluster::watch` reports.
 ///
 /// ```
-/// use swim_tokio::{Cluster, Options, Ring};
-///
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let cluster = Cluster::start(Options::local("cache-1", "127.0.0.1:0".parse()?)).await?;
-/// let mut alive = cluster.watch();
-/// while alive.changed().await {
-///     let ring = Ring::new(alive.members());
-///     let owner = ring.owner("user:42").expect("this member is alive");
-///     println!("{} at {} has it", owner.name, owner.address);
-///     # cluster.shutdown().await;
-/// }
-/// # Ok(())
-/// # }
+/// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
+/// # use pair::*;
+/// # let (mut now, mut a, mut b) = two();
+/// # use swim_core::{Member, Ring};
+/// # let members: Vec<_> = a.members().map(Member::to_info).collect();
+/// let ring = Ring::new(&members);
+/// let owner = ring.owner("user:42").expect("there are members");
+/// println!("{} at {} has it", owner.name, owner.address);
 /// ```
 #[derive(Clone, Default)]
 pub struct Ring {
@@ -52,18 +47,15 @@ impl Ring {
     /// The time to find an owner grows with the sum of all weights.
     ///
     /// ```
-    /// # use swim_tokio::{Cluster, Options, Ring};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
-    /// let mut alive = cluster.watch();
-    /// alive.changed().await;
-    /// let ring = Ring::weighted(alive.members(), |member| {
+    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
+    /// # use pair::*;
+    /// # let (mut now, mut a, mut b) = two();
+    /// # use swim_core::{Member, Ring};
+    /// # let members: Vec<_> = a.members().map(Member::to_info).collect();
+    /// let ring = Ring::weighted(&members, |member| {
     ///     member.tag("disks").and_then(|disks| disks.parse().ok()).unwrap_or(1)
     /// });
     /// # assert!(ring.owner("key").is_some());
-    /// # Ok(())
-    /// # }
     /// ```
     pub fn weighted(members: &[MemberInfo], weight: impl Fn(&MemberInfo) -> u32) -> Self {
         let hashes = members.iter().map(|member| {
@@ -165,9 +157,11 @@ pub const WEIGHT_MAX: u32 = 1024;
 
 #[cfg(test)]
 mod tests {
-    use swim_core::{Config, Instant, Node};
+    use alloc::format;
+    use alloc::string::{String, ToString as _};
 
     use super::*;
+    use crate::{Config, Instant, Node};
 
     fn members(names: &[&str]) -> Vec<MemberInfo> {
         let member = |name: &&str| {

@@ -1,0 +1,238 @@
+//! Elects one member as the leader. The messages travel as direct messages, which applications do not see.
+//!
+//! Read `rules.rs` first. `participants.rs` finds the other members that take part, and compares their settings with
+//! ours. This file holds the elections of one node, and connects them to its members, timers and outbox.
+
+pub(crate) mod participants;
+pub(crate) mod rules;
+#[cfg(test)]
+mod tests;
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use crate::cx::Cx;
+use crate::election::participants::ElectionProblem;
+use crate::election::rules::{Election, Send};
+use crate::ids::Name;
+use crate::log::{Escaped, log};
+use crate::rng::{Rng, Stream};
+use crate::serf::Serf;
+use crate::serf::config::Life;
+use crate::serf::direct::{Delivery, ElectionInput, SendError};
+use crate::serf::member::Status;
+use crate::swim::Swim;
+use crate::time::Instant;
+use crate::timers::Timer;
+use crate::wire::election::{Message, decode, encode};
+
+/// Where a node stands in an election. See [`Node::elect`](crate::Node::elect).
+///
+/// The methods take the time, so a lease ends on time even if the node is not being driven. A copy is safe to use until
+/// [`Node::poll_elections`](crate::Node::poll_elections) returns true: replace it before you send any further packet.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Leadership {
+    lease: Option<(u64, Instant)>,
+    vote: Option<(Name, Instant)>,
+    problem: Option<ElectionProblem>,
+}
+
+impl Leadership {
+    /// If this node leads: its fencing token, and when its lease ends unless it is renewed.
+    pub fn lease(&self, now: Instant) -> Option<(u64, Instant)> {
+        self.lease.filter(|(_, until)| now < *until)
+    }
+
+    /// The member that has this node's vote. Usually that member leads or soon will, but a node that is cut off votes
+    /// for itself in vain.
+    pub fn vote(&self, now: Instant) -> Option<&Name> {
+        self.vote.as_ref().filter(|(_, until)| now < *until).map(|(name, _)| name)
+    }
+
+    /// What is wrong with the setup of the election, as far as this node knows. The election goes on.
+    pub fn problem(&self) -> Option<&ElectionProblem> {
+        self.problem.as_ref()
+    }
+}
+
+/// The elections in which a node takes part.
+#[derive(Debug)]
+pub(crate) struct Elections {
+    by_name: BTreeMap<Box<[u8]>, Participation>,
+    /// The other live members in the order of their names, and the count of status changes at which that was true.
+    peers: (Vec<Name>, u64),
+    rng: Rng,
+    /// The time since 1970 at some moment, if the driver has told it.
+    pub(crate) time_of_day: Option<(Duration, Instant)>,
+    /// Whether a [`Leadership`] has changed or ended since the driver last asked.
+    pub(crate) has_changed: bool,
+}
+
+#[derive(Debug)]
+struct Participation {
+    election: Election,
+    due: Instant,
+    leadership: Leadership,
+    /// What has been logged: the leader, when the last problem, and whether that no message can be sent.
+    leader: Option<Name>,
+    warned: Option<Instant>,
+    has_complained: bool,
+}
+
+/// The layers that know the members, and encode direct messages.
+type Layers<'a> = (&'a Swim, &'a Serf);
+
+impl Elections {
+    pub(crate) fn new(seed: [u8; 32]) -> Self {
+        let rng = Rng::new(seed, Stream::Elections);
+        Self { by_name: BTreeMap::new(), peers: (Vec::new(), 0), rng, time_of_day: None, has_changed: false }
+    }
+
+    /// Begins to take part in an election, or changes its size.
+    pub(crate) fn enter(&mut self, cx: &mut Cx<'_>, layers @ (swim, serf): Layers<'_>, name: &[u8], size: usize) {
+        if serf.life() != Life::Alive {
+            return;
+        }
+        let (now, own, lease) = (cx.now, &cx.roster.slot(swim.local()).name, swim.config().detection_min(size));
+        self.by_name.entry(name.into()).or_insert_with(|| Participation {
+            election: Election::new(own.clone(), self.rng.next_u64() as u32, lease, size, now),
+            due: now,
+            leadership: Leadership::default(),
+            leader: None,
+            warned: None,
+            has_complained: false,
+        });
+        self.has_changed = true;
+        self.step(cx, layers, name, |election, _, _| election.resize(now, lease, size));
+    }
+
+    /// Ceases to take part in an election, or in all, and gives the votes back.
+    pub(crate) fn resign(&mut self, cx: &mut Cx<'_>, layers: Layers<'_>, only: Option<&[u8]>) {
+        self.has_changed = true;
+        self.by_name.retain(|name, participation| {
+            let stays = only.is_some_and(|only| *only != **name);
+            if !stays {
+                participation.election.give_up(cx.now, &mut |to, message| _ = send(cx, layers, to, name, message));
+                participation.log_leader(cx, name);
+            }
+            stays
+        });
+    }
+
+    /// Ceases to take part in all elections, and lets the votes expire.
+    pub(crate) fn stop(&mut self) {
+        self.by_name.clear();
+        self.has_changed = true;
+    }
+
+    #[inline(never)] // see `Core::settle`
+    pub(crate) fn handle(&mut self, cx: &mut Cx<'_>, layers: Layers<'_>, input: ElectionInput) {
+        match input {
+            ElectionInput::Message { from, payload } => {
+                let (now, Some((name, message))) = (cx.now, decode(&payload)) else { return };
+                self.step(cx, layers, name, |election, peers, send| election.handle(now, &from, message, peers, send));
+            }
+            ElectionInput::Removed(member) => {
+                self.by_name.values_mut().for_each(|it| _ = it.election.participants.known.remove(&member));
+            }
+        }
+    }
+
+    /// Handles [`Timer::Elections`].
+    pub(crate) fn on_timeout(&mut self, cx: &mut Cx<'_>, layers: Layers<'_>) {
+        let due = self.by_name.iter().filter(|(_, it)| it.due <= cx.now).map(|(name, _)| name.clone());
+        for name in due.collect::<Vec<_>>() {
+            self.step(cx, layers, &name, |_, _, _| {});
+        }
+        self.by_name.values().map(|it| it.due).min().into_iter().for_each(|due| wake_by(cx, due));
+    }
+
+    pub(crate) fn leadership(&self, name: &[u8]) -> Option<&Leadership> {
+        self.by_name.get(name).map(|participation| &participation.leadership)
+    }
+
+    pub(crate) fn time_of_day(&self, now: Instant) -> Option<Duration> {
+        self.time_of_day.map(|(noted, at)| noted.saturating_add(now - at))
+    }
+
+    /// Applies `act` to an election, does what is due in it, and reports what has changed.
+    fn step(
+        &mut self,
+        cx: &mut Cx<'_>,
+        layers @ (swim, serf): Layers<'_>,
+        name: &[u8],
+        act: impl FnOnce(&mut Election, &[Name], &mut Send<'_>),
+    ) {
+        let (now, records) = (cx.now, serf.records());
+        let token_min = self.time_of_day(now).map_or(0, |time| time.as_micros() as u64);
+        let Some(it) = self.by_name.get_mut(name) else { return };
+        let (peers, seen) = &mut self.peers;
+        if core::mem::replace(seen, records.changes) != records.changes {
+            let live = records.iter().filter(|(id, it)| *id != swim.local() && it.status.is_some_and(Status::is_there));
+            *peers = live.map(|(id, _)| cx.roster.slot(id).name.clone()).collect();
+            peers.sort_unstable();
+        }
+        it.election.participants.forget_departed(|member| records.get(cx.roster.find(member.as_bytes())?).status);
+        let mut send = |to: &Name, message: Message<'_>| {
+            if let Err(error @ (SendError::SerfWire | SendError::TooLong { .. })) = send(cx, layers, to, name, message)
+                && !core::mem::replace(&mut it.has_complained, true)
+            {
+                log!(ERROR, "election_impossible", election = Escaped(name), error = error);
+            }
+        };
+        act(&mut it.election, peers, &mut send);
+        it.due = it.election.tick(now, token_min, peers, &mut send);
+        let leadership = Leadership {
+            lease: it.election.leads(now),
+            vote: it.election.choice(now).map(|(holder, until)| (holder.clone(), until)),
+            problem: it.election.participants.problem(now),
+        };
+        if let Some(problem) = leadership.problem().filter(|_| it.warned.is_none_or(|at| now >= at + QUIET)) {
+            it.warned = Some(now);
+            log!(WARN, "election_problem", election = Escaped(name), problem = problem);
+        }
+        it.due = leadership.lease.map_or(it.due, |(_, until)| until.min(it.due));
+        self.has_changed |= it.leadership != leadership;
+        it.leadership = leadership;
+        it.log_leader(cx, name);
+        wake_by(cx, it.due);
+    }
+}
+
+impl Participation {
+    fn log_leader(&mut self, cx: &mut Cx<'_>, name: &[u8]) {
+        let leader = self.election.leader(cx.now);
+        match (&self.leader, leader) {
+            (old, Some(new)) if old.as_ref() != Some(new) => {
+                cx.stats.leader_changes += 1;
+                log!(INFO, "leader_elected", election = Escaped(name), member = new);
+            }
+            (Some(old), None) => log!(INFO, "leader_lost", election = Escaped(name), member = old),
+            _ => return,
+        }
+        self.leader = leader.cloned();
+    }
+}
+
+fn send(
+    cx: &mut Cx<'_>,
+    (swim, serf): Layers<'_>,
+    to: &Name,
+    name: &[u8],
+    message: Message<'_>,
+) -> Result<(), SendError> {
+    let (id, bytes) = serf.encode_direct(cx.roster, swim, to.as_bytes(), &encode(name, message), Delivery::Datagram)?;
+    if cx.outbox.push_direct(cx.roster.address(id), None, bytes) { Ok(()) } else { Err(SendError::Busy) }
+}
+
+/// Makes the timer fire no later than `due`.
+fn wake_by(cx: &mut Cx<'_>, due: Instant) {
+    if cx.timers.deadline(Timer::Elections).is_none_or(|at| due < at) {
+        cx.timers.arm(Timer::Elections, due);
+    }
+}
+
+/// Minimum time between two warnings about an election.
+const QUIET: Duration = Duration::from_secs(60);

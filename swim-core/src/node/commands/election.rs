@@ -1,0 +1,73 @@
+//! The commands and views of elections.
+
+use core::time::Duration;
+
+use crate::election::Leadership;
+use crate::node::Node;
+use crate::node::input::Input;
+use crate::time::Instant;
+
+impl Node {
+    /// Takes part in the election of a leader, with all members that use the same `name`. `size` is their number when
+    /// none is missing, and the member that has the votes of a majority leads. A second call changes the size.
+    ///
+    /// There are never two leaders at the same time, as long as no more than `size` members take part, those whose size
+    /// or stall tolerance differ have heard from each other, and their clocks run at about the same speed. The first
+    /// election takes a little more than the stall tolerance. It needs the native wire format.
+    ///
+    /// Call [`note_time_of_day`](Self::note_time_of_day) first, or fencing tokens begin anew when all members restart.
+    /// The node takes part until it [resigns](Self::resign), begins to leave, or [drains](Self::drain).
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
+    /// # use pair::*;
+    /// # let (mut now, mut a, mut b) = two();
+    /// a.elect(now, "backup", 2);
+    /// b.elect(now, "backup", 2);
+    /// # run(&mut now, [&mut a, &mut b], 10);
+    /// // Some seconds later:
+    /// let leases = [&a, &b].map(|node| node.leadership("backup")?.lease(now));
+    /// assert_eq!(leases.iter().flatten().count(), 1);
+    /// ```
+    pub fn elect(&mut self, now: Instant, name: &str, size: usize) {
+        let input = || Input::Elect { name, size: size as u64 };
+        self.enter(now, input, |core| {
+            let (mut cx, layers, elections) = core.election_parts(now);
+            elections.enter(&mut cx, layers, name.as_bytes(), size);
+        });
+    }
+
+    /// Ceases to take part in an election. If this node leads, it gives its votes back, so that the next leader need
+    /// not wait until they expire.
+    pub fn resign(&mut self, now: Instant, name: &str) {
+        let input = || Input::Resign { name };
+        self.enter(now, input, |core| {
+            let (mut cx, layers, elections) = core.election_parts(now);
+            elections.resign(&mut cx, layers, Some(name.as_bytes()));
+        });
+    }
+
+    /// Tells the node the time since 1970. It is the lower limit of a new fencing token, and a replay shows it. Call
+    /// this at the start, and again as often as you like: it has an effect only if the system's clock has jumped.
+    pub fn note_time_of_day(&mut self, now: Instant, since_epoch: Duration) {
+        if self.core.elections.time_of_day(now).is_none_or(|expected| expected.abs_diff(since_epoch) > CLOCK_JUMP_MIN) {
+            let input = || Input::TimeOfDay { since_epoch };
+            self.enter(now, input, |core| core.elections.time_of_day = Some((since_epoch, now)));
+        }
+    }
+
+    /// Whether a [`leadership`](Self::leadership) may have changed since the last call.
+    pub fn poll_elections(&mut self) -> bool {
+        core::mem::take(&mut self.core.elections.has_changed)
+    }
+
+    /// Where this node stands in an election. `None` if it does not take part.
+    pub fn leadership(&self, name: &str) -> Option<&Leadership> {
+        self.core.elections.leadership(name.as_bytes())
+    }
+}
+
+/// A smaller difference between the clocks may only mean that they were not read at the same moment.
+const CLOCK_JUMP_MIN: Duration = Duration::from_millis(50);
