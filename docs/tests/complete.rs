@@ -29,7 +29,7 @@ fn assert_named(guide: &str, names: &[String], least: usize) {
 fn every_counter_is_explained() {
     assert_named("metrics.md", &fields(&read("../swim-core/src/stats.rs"), "Stats"), 60);
     assert_named("metrics.md", &fields(&read("../swim-core/src/node/views.rs"), "Summary"), 10);
-    assert_named("metrics.md", &fields(&read("../swim-driver/src/shared.rs"), "IoStats"), 4);
+    assert_named("metrics.md", &fields(&read("../swim-driver/src/state/shared.rs"), "IoStats"), 4);
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn every_log_event_is_listed() {
 
 #[test]
 fn every_field_of_the_configuration_is_in_a_table() {
-    assert_named("configuration.md", &fields(&read("../swim-driver/src/options.rs"), "Options"), 8);
+    assert_named("configuration.md", &fields(&read("../swim-driver/src/options/mod.rs"), "Options"), 8);
     assert_named("configuration.md", &fields(&read("../swim-core/src/node/config.rs"), "Config"), 10);
     assert_named("configuration.md", &fields(&read("../swim-core/src/wire/mod.rs"), "Config"), 9);
     assert_named("configuration.md", &fields(&read("../swim-core/src/swim/config.rs"), "Config"), 15);

@@ -3,10 +3,14 @@
 
 use swim_core::{Instant, Keyring, Node};
 
-use crate::snapshot::recognition::is_snapshot;
+use crate::Options;
+use crate::files::snapshot;
+use crate::files::snapshot::recognition::is_snapshot;
+use crate::net::seed;
 #[cfg(feature = "tls")]
-pub use crate::tls::fuzzing::credentials;
-use crate::{Options, join, keyring_file, settings, snapshot};
+pub use crate::net::tls::fuzzing::credentials;
+use crate::options::settings;
+use crate::tasks::keyring_file;
 
 /// The keys that [`Options::keyring_file`] finds in a file with these bytes.
 pub fn keyring(bytes: &[u8]) -> Option<Keyring> {
@@ -41,9 +45,9 @@ pub fn options(bytes: &[u8]) {
 ///
 /// If the host or the port changes when it is written and parsed again.
 pub fn seed(text: &str) {
-    let Ok((host, port)) = join::parse(text, 7946) else { return };
+    let Ok((host, port)) = seed::parse(text, 7946) else { return };
     assert!(!host.is_empty() && port != 0 && text.contains(host), "{text:?}");
-    assert_eq!(join::parse(&format!("[{host}]:{port}"), 1), Ok((host, port)), "{text:?}");
+    assert_eq!(seed::parse(&format!("[{host}]:{port}"), 1), Ok((host, port)), "{text:?}");
 }
 
 /// Decides whether a file is a snapshot, and reads it.

@@ -38,38 +38,6 @@
 //! Failure detection never waits for the application: events go to bounded queues, one for each [`Events`], and a
 //! reader that is too slow learns how many events it has missed.
 //!
-//! # The files
-//!
-//! ```text
-//! cluster, views     the handle: what an application can do, and what it can look at
-//! watch, serve       the handle: waiting for changes of the members, and for the end
-//! synced, change     waiting until a join is complete; the differences between two lists of members
-//! values             publishing values about this member
-//! ring               divides keys among the members
-//! leader, election   elects one member that leads
-//! start              sockets, files, the node, then the tasks
-//! settings           refuses settings that cannot work
-//! keyring_file       reads the keys, and writes them when they change
-//! advertise_host     resolves the host name to advertise
-//! tasks              counts tasks and threads, so that a cluster knows when it has ended
-//!
-//! drive              the loop: sends, waits (readable, due, called), receives, then handles due timers
-//! streams            accepts; one task per stream carries bytes between a connection and the node
-//! tls, refusal       mutual TLS around each connection, and why one has failed
-//! heal               resolves the names of the seeds whenever the node asks for it
-//!
-//! shared             the node behind its lock, and how handles and tasks call it
-//! waiters            the replies that calls wait for
-//! mailbox            the node's instructions for each stream
-//! names              the seeds' names and their last addresses
-//! events             one bounded queue per consumer
-//! changes            wakes those who watch the members
-//! snapshot, trace    the files, each written by its own thread
-//! ```
-//!
-//! `shared` owns the state that is defined in the files listed below it. Those files do not use `shared`, but the files
-//! listed above it do, except `ring` and `election`.
-//!
 //! # Logs
 //!
 //! The protocol logs `tracing` events with the target `swim`. Each has a stable name, fields, and a message that ends
@@ -96,84 +64,44 @@
 //! different clusters, their counters are added up, and their gauges overwrite each other. Install the recorder of the
 //! crate `metrics` before starting members, or their first counts are lost.
 
-mod advertise_host;
-mod backoff;
-mod bind;
-mod cancel;
-mod change;
-mod clock;
-mod cluster;
+// Each folder uses only those below it in `tests/layers.rs`. Log events name their targets, which filters rely on.
 #[cfg(feature = "conformance")]
 pub mod conformance;
-mod connection;
-mod drive;
-mod errors;
-mod events;
+mod files;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
-mod host_address;
-mod join;
-mod keyring_file;
-mod keys;
-mod latch;
-mod leader;
-mod leaderships;
-mod lock;
-mod mailbox;
-mod member_version;
-// For the agent only, and not covered by semantic versioning.
-#[doc(hidden)]
-pub mod metric_table;
-#[cfg(feature = "metrics")]
-mod metrics;
-mod offload;
+mod handle;
+mod net;
 mod options;
-mod options_file;
-mod overflow;
-mod platform;
-mod query;
-mod refusal;
-mod run_until;
 mod runtime;
-mod seeds;
-mod sender;
-mod settings;
-mod shared;
-mod snapshot;
-mod start;
-mod streams;
-mod synced;
+mod state;
+mod sync;
 mod tasks;
 #[cfg(test)]
 mod testing;
-#[cfg(feature = "tls-no-provider")]
-mod tls;
-mod tls_stats;
-mod trace;
-mod values;
-mod views;
-mod waiters;
-mod watch;
 
-pub use crate::change::{Change, MemberValue};
-pub use crate::cluster::Cluster;
-pub use crate::errors::{
+// For the agent only, and not covered by semantic versioning.
+pub use crate::files::trace::TraceOptions;
+pub use crate::handle::change::{Change, MemberValue};
+pub use crate::handle::cluster::Cluster;
+pub use crate::handle::errors::{
     AnswerError, AskError, LeaveError, MessageError, PingError, SetTagsError, SetValueError, UserEventError,
 };
-pub use crate::events::{EVENTS_MAX, Events, MESSAGE_BYTES_MAX};
-pub use crate::join::{JoinError, JoinErrorKind, Joined, SeedError, SeedFailure};
-pub use crate::keys::{KeyReport, Keys, KeysError};
-pub use crate::leader::Leader;
-pub use crate::options::{Options, StartError};
-pub use crate::query::{Answers, QueryAnswer};
-pub use crate::run_until::RunError;
-pub use crate::runtime::{Listener, Runtime, Udp};
-pub use crate::shared::IoStats;
+pub use crate::handle::keys::{KeyReport, Keys, KeysError};
+pub use crate::handle::leader::Leader;
+#[doc(hidden)]
+pub use crate::handle::metric_table;
+pub use crate::handle::query::{Answers, QueryAnswer};
+pub use crate::handle::run_until::RunError;
+pub use crate::handle::watch::Watch;
 #[cfg(feature = "tls-no-provider")]
-pub use crate::tls::{Tls, TlsError};
-pub use crate::tls_stats::{TlsMode, TlsStats};
-pub use crate::trace::TraceOptions;
-pub use crate::watch::Watch;
+pub use crate::net::tls::{Tls, TlsError};
+pub use crate::net::tls_stats::{TlsMode, TlsStats};
+pub use crate::options::{Options, StartError};
+pub use crate::runtime::{Listener, Runtime, Udp};
+pub use crate::state::events::{EVENTS_MAX, Events, MESSAGE_BYTES_MAX};
+pub use crate::state::shared::IoStats;
+pub use crate::tasks::join::{JoinError, JoinErrorKind, Joined, SeedError, SeedFailure};
 #[cfg(feature = "tls-no-provider")]
 pub use rustls;
 pub use swim_core;

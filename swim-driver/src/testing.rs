@@ -12,10 +12,10 @@ use futures_lite::io::Cursor;
 use swim_core::Config;
 use swim_core::node::trace::Traced;
 
-use crate::clock::Clock;
-use crate::lock::lock;
 use crate::runtime::{Listener, Runtime, Udp};
-use crate::shared::Shared;
+use crate::state::clock::Clock;
+use crate::state::shared::Shared;
+use crate::sync::lock::lock;
 
 /// A runtime that does not run tasks. Tests poll the futures themselves.
 #[derive(Debug, Default)]

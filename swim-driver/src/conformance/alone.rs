@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use swim_core::serf::member::Status;
 
-use crate::cluster::Cluster;
 use crate::conformance::Harness;
 use crate::conformance::plain::Plain;
 use crate::conformance::support::*;
 use crate::conformance::watched::{Watch, Watched, watch};
+use crate::files::trace::TraceOptions;
+use crate::handle::cluster::Cluster;
 use crate::options::Options;
 use crate::runtime::Runtime;
-use crate::trace::TraceOptions;
 
 /// Starts the program of the tests again, to run only the test with this `path`, in which this function calls `case`.
 ///

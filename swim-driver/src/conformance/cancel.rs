@@ -9,7 +9,7 @@ use swim_core::serf::query::Query;
 
 use crate::conformance::Harness;
 use crate::conformance::support::*;
-use crate::trace::TraceOptions;
+use crate::files::trace::TraceOptions;
 
 /// Checks that calls still work after the futures of earlier calls have been dropped.
 pub(super) async fn giving_up_is_safe<H: Harness>() {

@@ -7,11 +7,11 @@ use swim_core::serf::direct::{Delivery, SendError};
 use swim_core::wire;
 use swim_core::wire::keyring::Key;
 
-use crate::errors::MessageError;
+use crate::handle::errors::MessageError;
 
 use crate::conformance::Harness;
 use crate::conformance::support::*;
-use crate::events::Events;
+use crate::state::events::Events;
 
 /// Waits for the next direct message. Returns the name of its sender, its payload, and whether it came by datagram or
 /// by stream.

@@ -9,8 +9,8 @@ use swim_core::node::input::ExchangeError;
 use crate::conformance::Harness;
 use crate::conformance::plain::PlainListener;
 use crate::conformance::support::*;
-use crate::join::SeedError;
 use crate::runtime::Listener as _;
+use crate::tasks::join::SeedError;
 
 /// Number of user events that a member started by `talkative` sends.
 const EVENTS: usize = 500;

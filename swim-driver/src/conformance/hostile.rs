@@ -12,8 +12,8 @@ use swim_core::serf::member::Status;
 use crate::conformance::Harness;
 use crate::conformance::plain::{Plain, PlainListener, PlainStream};
 use crate::conformance::support::*;
-use crate::join::SeedError;
 use crate::runtime::{Listener as _, Runtime as _};
+use crate::tasks::join::SeedError;
 
 /// Returns random bytes that often begin like a valid message.
 fn deceptive(noise: &mut Noise, len: usize) -> Vec<u8> {

@@ -10,13 +10,13 @@ use swim_core::wire;
 use swim_core::wire::key_text::KeyText;
 use swim_core::wire::keyring::{Key, KeyId};
 
-use crate::cluster::Cluster;
+use crate::handle::cluster::Cluster;
 
 use crate::conformance::Harness;
 use crate::conformance::support::*;
-use crate::events::Events;
-use crate::keys::{KeyReport, KeysError};
+use crate::handle::keys::{KeyReport, KeysError};
 use crate::options::Options;
+use crate::state::events::Events;
 
 const OLD: [u8; 32] = [1; 32];
 const NEW: [u8; 32] = [2; 32];

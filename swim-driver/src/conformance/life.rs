@@ -14,11 +14,11 @@ use swim_core::serf::tags::Tags;
 use crate::conformance::Harness;
 use crate::conformance::plain::PlainListener;
 use crate::conformance::support::*;
-use crate::errors::{LeaveError, PingError, SetTagsError};
-use crate::events::EVENTS_MAX;
-use crate::join::{JoinErrorKind, SeedError};
+use crate::handle::errors::{LeaveError, PingError, SetTagsError};
 use crate::options::StartError;
 use crate::runtime::Listener as _;
+use crate::state::events::EVENTS_MAX;
+use crate::tasks::join::{JoinErrorKind, SeedError};
 
 pub(super) async fn a_port_in_use_is_named<H: Harness>() {
     let tcp = TcpListener::bind(loopback()).expect("a free port");

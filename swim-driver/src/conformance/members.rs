@@ -9,11 +9,11 @@ use swim_core::serf::event::MemberEvent;
 use swim_core::serf::member::Status;
 use swim_core::serf::tags::Tags;
 
-use crate::cluster::Cluster;
 use crate::conformance::Harness;
 use crate::conformance::support::*;
-use crate::errors::{PingError, SetTagsError};
-use crate::join::{JoinErrorKind, SeedError};
+use crate::handle::cluster::Cluster;
+use crate::handle::errors::{PingError, SetTagsError};
+use crate::tasks::join::{JoinErrorKind, SeedError};
 
 /// Checks that three members agree on all addresses and tags after two of them have joined the third.
 pub(super) async fn three_agree<H: Harness>() {

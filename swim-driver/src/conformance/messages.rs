@@ -8,8 +8,8 @@ use swim_core::serf::query::Query;
 
 use crate::conformance::Harness;
 use crate::conformance::support::*;
-use crate::errors::{AnswerError, AskError, UserEventError};
-use crate::query::QueryAnswer;
+use crate::handle::errors::{AnswerError, AskError, UserEventError};
+use crate::handle::query::QueryAnswer;
 
 pub(super) async fn user_events_are_heard_by_all<H: Harness>() {
     let (a, b) = pair::<H>().await;

@@ -17,8 +17,8 @@ use std::time::Instant;
 
 use futures_io::{AsyncRead, AsyncWrite};
 
-use crate::lock::lock;
 use crate::runtime::{Listener, Runtime, Udp};
+use crate::sync::lock::lock;
 
 /// A runtime with one thread per task and sockets that are polled every millisecond.
 #[derive(Clone, Copy, Debug)]

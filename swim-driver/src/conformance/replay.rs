@@ -12,12 +12,12 @@ use swim_core::serf::query::Query;
 use swim_core::wire::keyring::{Key, Keyring};
 use swim_core::{Event, Member};
 
-use crate::cluster::Cluster;
 use crate::conformance::Harness;
 use crate::conformance::support::*;
 use crate::conformance::watched::{Watched, Written, watch};
+use crate::files::trace::TraceOptions;
+use crate::handle::cluster::Cluster;
 use crate::options::StartError;
-use crate::trace::TraceOptions;
 
 pub(super) async fn a_trace_is_written_and_can_be_replayed<H: Harness>() {
     let file = Scratch::new::<H>("trace");

@@ -6,11 +6,11 @@ use futures_lite::future::zip;
 use swim_core::node::input::{ExchangeError, StreamFailure};
 use swim_core::serf::member::Status;
 
-use crate::cluster::Cluster;
 use crate::conformance::Harness;
 use crate::conformance::support::*;
 use crate::conformance::watched::{HANGS, Watched};
-use crate::join::{JoinErrorKind, SeedError};
+use crate::handle::cluster::Cluster;
+use crate::tasks::join::{JoinErrorKind, SeedError};
 
 /// Checks that a member can join through a host name. The name `localhost` may also have the address `::1`, on which
 /// nothing listens, but it is enough that one address answers.

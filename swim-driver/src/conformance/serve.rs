@@ -8,7 +8,7 @@ use swim_core::serf::member::Status;
 
 use crate::conformance::Harness;
 use crate::conformance::support::*;
-use crate::run_until::RunError;
+use crate::handle::run_until::RunError;
 
 /// Checks that a watch reports when a member that passes its filter joins, changes or leaves, and reports nothing about
 /// other members. The watch must not depend on the member events, which are delayed by an hour here.

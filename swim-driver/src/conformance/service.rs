@@ -5,11 +5,11 @@ use std::sync::OnceLock;
 use swim_core::{Admission, Delivery, Status, wire};
 
 use crate::Runtime;
-use crate::change::{Change, MemberValue};
 use crate::conformance::Harness;
 use crate::conformance::support::*;
+use crate::handle::change::{Change, MemberValue};
+use crate::handle::watch::Watch;
 use crate::options::{Options, StartError};
-use crate::watch::Watch;
 
 fn with_values(name: &str, values: &[(&str, &str)]) -> Options {
     let mut options = options(name);

@@ -3,9 +3,9 @@
 
 use swim_core::serf::member::Status;
 
-use crate::cluster::Cluster;
 use crate::conformance::Harness;
 use crate::conformance::support::*;
+use crate::handle::cluster::Cluster;
 use crate::options::{Options, StartError};
 use crate::runtime::Runtime;
 

@@ -5,10 +5,10 @@ use std::io::ErrorKind;
 
 use swim_core::serf::member::Status;
 
-use crate::cluster::Cluster;
 use crate::conformance::Harness;
 use crate::conformance::support::*;
 use crate::conformance::watched::{Trouble, Watched, watch};
+use crate::handle::cluster::Cluster;
 
 /// Starts two members that know each other. The test can make the sockets of the first one fail. The suspicion timeout
 /// is so long that neither member declares the other one failed during the test.

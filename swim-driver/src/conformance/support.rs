@@ -18,15 +18,15 @@ use futures_lite::io::AsyncReadExt as _;
 use swim_core::node::input::CommandError;
 use swim_core::serf::member::Status;
 
-use crate::cluster::Cluster;
 use crate::conformance::Harness;
 use crate::conformance::plain::{PlainStream, Sleep};
-use crate::errors::PingError;
-use crate::events::Events;
-use crate::latch::Latch;
-use crate::lock::lock;
+use crate::handle::cluster::Cluster;
+use crate::handle::errors::PingError;
 use crate::options::Options;
 use crate::runtime::Runtime;
+use crate::state::events::Events;
+use crate::sync::latch::Latch;
+use crate::sync::lock::lock;
 
 /// Maximum time of each wait. A test fails if a wait takes longer. Only a hang does, even on a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(120);

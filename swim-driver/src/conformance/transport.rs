@@ -6,9 +6,9 @@ use swim_core::{Codec, CommandError, ConfigError, Event, Transport};
 
 use crate::conformance::Harness;
 use crate::conformance::support::*;
-use crate::errors::PingError;
+use crate::handle::errors::PingError;
+use crate::handle::query::QueryAnswer;
 use crate::options::{Options, StartError};
-use crate::query::QueryAnswer;
 use crate::runtime::Runtime;
 
 fn over_tcp(name: &str) -> Options {

@@ -12,10 +12,10 @@ use std::time::Instant;
 
 use futures_io::{AsyncRead, AsyncWrite};
 
-use crate::bind;
-use crate::cluster::Cluster;
-use crate::lock::lock;
+use crate::handle::cluster::Cluster;
+use crate::runtime::sockets;
 use crate::runtime::{Listener, Runtime, Udp};
+use crate::sync::lock::lock;
 
 /// A host name whose lookup never ends.
 pub(super) const HANGS: &str = "hangs.invalid";
@@ -182,7 +182,7 @@ impl<R: Runtime> Runtime for Watched<R> {
     async fn listen(&self, address: SocketAddr) -> io::Result<(Self::Listener, SocketAddr)> {
         if self.inner.has_threads() {
             // Create the socket here and not in `inner`, so that `Watch` can keep a second handle to it.
-            let listener = bind::listen(address)?;
+            let listener = sockets::listen(address)?;
             let bound = listener.local_addr()?;
             return Ok((self.listener(listener)?, bound));
         }

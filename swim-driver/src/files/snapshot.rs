@@ -1,0 +1,500 @@
+//! The snapshot file, in which a member keeps a list of the other members for its next start. The file is read when the
+//! member starts. A thread then appends to the file, and rewrites it when it has grown too large. On runtimes without
+//! threads, a task does this.
+//!
+//! The node decides what the file contains ([`swim_core::serf::snapshot`]). This module decides when the bytes reach
+//! the disk, and handles errors, which are logged and never stop the node.
+
+pub(crate) mod recognition;
+
+use core::time::Duration;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::Instant;
+
+use event_listener::{Event as Signal, listener};
+use swim_core::node::trace::{Sink, Traced};
+use swim_core::serf::snapshot::{Record, Step};
+use tracing::{debug, error, info, warn};
+
+use crate::files::platform::{self, options_for_append};
+use crate::files::trace::suffixed;
+use crate::sync::lock::lock;
+
+/// An opened snapshot file.
+pub(crate) struct Opened {
+    /// Takes the node's records and passes them to the writer.
+    pub(crate) file: Arc<SnapshotFile>,
+    /// Writes the file.
+    pub(crate) writer: Writer,
+    /// The records that the file contained when it was opened. The node restores its state from them.
+    pub(crate) records: Vec<Record<'static>>,
+}
+
+/// Holds the lines that the node wants to append to the file, until the writer thread takes them. Only
+/// [`sync`](Self::sync) waits for the disk.
+///
+/// If more than [`LINES_WAITING_MAX`] bytes are waiting because the disk is too slow, they are dropped. The next
+/// compaction makes up for them, because it replaces the contents of the file with all current records.
+#[derive(Debug, Default)]
+pub(crate) struct SnapshotFile {
+    waiting: Mutex<Waiting>,
+    /// Wakes the writer if it runs on its own thread.
+    changed: Condvar,
+    /// Wakes the writer if it runs as a task.
+    asked: Signal,
+    synced: Signal,
+}
+
+#[derive(Debug, Default)]
+struct Waiting {
+    /// Lines to append to the file.
+    lines: Vec<u8>,
+    /// If a compaction has been requested, the new contents of the file, to be written before `lines`.
+    rewrite: Option<Vec<u8>>,
+    /// Whether the writer is replacing the file at the moment.
+    rewriting: bool,
+    /// Whether records are missing from the file. The next compaction adds them.
+    stale: bool,
+    /// When the last compaction was requested.
+    attempted: Option<Instant>,
+    /// Size of the file in bytes.
+    len: u64,
+    /// Size of the file after the last compaction.
+    len_compacted: u64,
+    syncs_asked: u64,
+    syncs_done: u64,
+    /// Whether [`SnapshotFile::close`] has been called. After that, no more lines are accepted.
+    closed: bool,
+    /// Whether the writer has ended.
+    ended: bool,
+}
+
+impl SnapshotFile {
+    /// Opens or creates the file, reads it and drops an incomplete last line. Unreadable lines are logged and skipped;
+    /// the next compaction removes them. A file that is not a snapshot is an error, and stays as it is.
+    pub(crate) fn open(path: &Path) -> io::Result<Opened> {
+        match recognition::check(path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Ok(()) | Err(_) => {}
+        }
+        let mut file = options_for_append().create(true).open(path)?;
+        // Resolve links, because a compaction must replace the file itself and not a link to it.
+        let path = fs::canonicalize(path)?;
+        let mut text = Vec::new();
+        file.read_to_end(&mut text)?;
+        let complete = text.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+        if complete < text.len() {
+            warn!(target: "swim_driver::snapshot", path = %path.display(), "the last line of the snapshot is torn, dropped");
+            // Remove the incomplete line. It might be read as a valid one, with half a number or half an address. If
+            // the next line were appended to it, the two together might be read as a valid line, too.
+            truncate(&path, complete as u64)?;
+            text.truncate(complete);
+        }
+        let records = parse(&text);
+        let waiting = Waiting { len: complete as u64, ..Waiting::default() };
+        let shared = Arc::new(Self { waiting: Mutex::new(waiting), ..Self::default() });
+        let len = complete as u64;
+        let writer = Writer { shared: shared.clone(), file, path, len, torn: false, failing: false };
+        Ok(Opened { file: shared, writer, records })
+    }
+
+    /// Appends the node's new records to the file, and starts a compaction if one is needed. Call this often, while
+    /// holding the node's lock.
+    pub(crate) fn follow<S: Sink>(&self, node: &mut Traced<S>) {
+        let (mut lines, mut rewrite, mut left) = (Vec::new(), false, false);
+        while let Some(step) = node.poll_record() {
+            match step {
+                Step::Append(record) => {
+                    left |= record == Record::Leave;
+                    record.write_line(&mut lines);
+                }
+                Step::Rewrite => rewrite = true,
+            }
+        }
+        self.append(&lines);
+        let summary = node.node().summary();
+        if rewrite || self.wants_compaction(summary.members - summary.failed - summary.left) {
+            lines.clear();
+            node.node().records().for_each(|record| record.write_line(&mut lines));
+            self.compact(lines);
+        }
+        if left {
+            self.ask_sync();
+        }
+    }
+
+    /// Appends complete lines. The writer passes them to the operating system within [`FLUSH_INTERVAL`], and the system
+    /// decides when to write them to the disk.
+    pub(crate) fn append(&self, lines: &[u8]) {
+        if lines.is_empty() {
+            return;
+        }
+        let mut waiting = lock(&self.waiting);
+        if waiting.closed || waiting.ended {
+            return;
+        }
+        if waiting.lines.len() + lines.len() > LINES_WAITING_MAX {
+            if !waiting.stale {
+                error!(target: "swim_driver::snapshot", "the snapshot cannot be written as fast as the node works");
+            }
+            waiting.lines.clear();
+            waiting.stale = true;
+            return;
+        }
+        let first = waiting.lines.is_empty();
+        waiting.lines.extend_from_slice(lines);
+        if first {
+            self.wake_writer();
+        }
+    }
+
+    /// Whether [`compact`](Self::compact) should be called: the file is too large for `alive` members, or it is
+    /// incomplete and no compaction has been requested in the last [`RECOVERY_INTERVAL`].
+    pub(crate) fn wants_compaction(&self, alive: usize) -> bool {
+        self.wants_compaction_at(Instant::now(), alive)
+    }
+
+    fn wants_compaction_at(&self, now: Instant, alive: usize) -> bool {
+        let waiting = lock(&self.waiting);
+        if waiting.rewrite.is_some() || waiting.rewriting || waiting.closed || waiting.ended {
+            return false;
+        }
+        if waiting.stale {
+            return waiting.attempted.is_none_or(|at| now.saturating_duration_since(at) >= RECOVERY_INTERVAL);
+        }
+        let by_members = (alive as u64).saturating_mul(2 * BYTES_PER_MEMBER);
+        // If the members have long names, the file may exceed `by_members` even right after a compaction. It must then
+        // double in size before the next compaction, so that it is not compacted again immediately.
+        let max = by_members.max(COMPACT_MIN).max(waiting.len_compacted.saturating_mul(2));
+        waiting.len > max
+    }
+
+    /// Replaces the contents of the file with `lines`, which must be all current records. The old records stay until
+    /// the new ones are complete.
+    pub(crate) fn compact(&self, lines: Vec<u8>) {
+        self.compact_at(Instant::now(), lines);
+    }
+
+    fn compact_at(&self, now: Instant, lines: Vec<u8>) {
+        let mut waiting = lock(&self.waiting);
+        if waiting.closed || waiting.ended {
+            return;
+        }
+        if waiting.stale {
+            info!(target: "swim_driver::snapshot", "compacting the snapshot to recover from an error");
+        }
+        waiting.stale = false;
+        waiting.attempted = Some(now);
+        // The waiting lines are kept in case the rewrite fails. If it succeeds, they are appended to the new file,
+        // which contains their changes already. That is harmless: repeating the latest changes gives the same state.
+        waiting.rewrite = Some(lines);
+        self.wake_writer();
+    }
+
+    /// Requests that all lines appended so far be written to the disk, and returns immediately. The result is the
+    /// number of this request, which [`sync`](Self::sync) uses to wait until the request is done.
+    pub(crate) fn ask_sync(&self) -> u64 {
+        let mut waiting = lock(&self.waiting);
+        waiting.syncs_asked += 1;
+        self.wake_writer();
+        waiting.syncs_asked
+    }
+
+    /// Resolves when all lines appended so far are on the disk, or when writing them has failed. Failures are logged.
+    ///
+    /// Cancel-safe: after the first poll, the lines are written even if the future is dropped.
+    pub(crate) async fn sync(&self) {
+        let asked = self.ask_sync();
+        loop {
+            listener!(self.synced => synced);
+            {
+                let waiting = lock(&self.waiting);
+                if waiting.syncs_done >= asked || waiting.ended {
+                    return;
+                }
+            }
+            synced.await;
+        }
+    }
+
+    fn wake_writer(&self) {
+        self.changed.notify_one();
+        self.asked.notify(usize::MAX);
+    }
+
+    /// Makes the writer end after it has written all remaining lines to the disk.
+    pub(crate) fn close(&self) {
+        lock(&self.waiting).closed = true;
+        self.wake_writer();
+    }
+}
+
+/// Writes the lines of a [`SnapshotFile`] to the disk.
+#[derive(Debug)]
+pub(crate) struct Writer {
+    shared: Arc<SnapshotFile>,
+    file: File,
+    path: PathBuf,
+    /// Total size of the complete lines in the file, in bytes.
+    len: u64,
+    /// Whether the file may end with a partial line, which must be removed before the next append.
+    torn: bool,
+    /// Whether the last append failed. Used to log only the first error of a series.
+    failing: bool,
+}
+
+/// What the writer has to do next, besides appending lines.
+struct Work {
+    rewrite: Option<Vec<u8>>,
+    sync: Option<u64>,
+    closed: bool,
+}
+
+impl Work {
+    fn is_urgent(&self) -> bool {
+        self.closed || self.rewrite.is_some() || self.sync.is_some()
+    }
+}
+
+impl Writer {
+    /// Writes to the file until [`SnapshotFile::close`] is called. Blocks its thread, so it needs a thread of its own.
+    pub(crate) fn run(mut self) {
+        let mut lines = Vec::new();
+        let mut flushed = None;
+        loop {
+            let work = self.wait(flushed, &mut lines);
+            self.work(&work, &lines);
+            flushed = Some(Instant::now());
+            if work.closed {
+                return;
+            }
+        }
+    }
+
+    /// Like [`run`](Self::run), but as a task. It blocks the runtime while it waits for the disk, so it is only for
+    /// runtimes without threads.
+    pub(crate) async fn run_as_task(mut self) {
+        let (shared, mut lines) = (self.shared.clone(), Vec::new());
+        loop {
+            listener!(shared.asked => asked);
+            let work = lock(&shared.waiting).take(&mut lines);
+            if !lines.is_empty() || work.is_urgent() {
+                self.work(&work, &lines);
+            }
+            if work.closed {
+                return;
+            }
+            asked.await;
+        }
+    }
+
+    /// Waits until there is something to do, and returns it. Replaces the contents of `lines` with the lines to append.
+    fn wait(&self, flushed: Option<Instant>, lines: &mut Vec<u8>) -> Work {
+        let mut waiting = lock(&self.shared.waiting);
+        loop {
+            let urgent = waiting.closed || waiting.rewrite.is_some() || waiting.syncs_asked > waiting.syncs_done;
+            if urgent {
+                break;
+            }
+            waiting = if waiting.lines.is_empty() {
+                self.shared.changed.wait(waiting).unwrap_or_else(PoisonError::into_inner)
+            } else {
+                let early = flushed.map_or(Duration::ZERO, |at| FLUSH_INTERVAL.saturating_sub(at.elapsed()));
+                if early.is_zero() {
+                    break;
+                }
+                self.shared.changed.wait_timeout(waiting, early).unwrap_or_else(PoisonError::into_inner).0
+            };
+        }
+        waiting.take(lines)
+    }
+
+    fn work(&mut self, work: &Work, lines: &[u8]) {
+        let rewritten = match &work.rewrite {
+            Some(rewrite) => self.rewrite(rewrite).map(Some),
+            None => Ok(None),
+        };
+        if let Err(error) = &rewritten {
+            error!(target: "swim_driver::snapshot", path = %self.path.display(), %error, "the snapshot cannot be compacted, later again");
+        }
+        let appended = self.append(lines);
+        if let Err(error) = &appended
+            && !self.failing
+        {
+            error!(target: "swim_driver::snapshot", path = %self.path.display(), %error, "cannot write the snapshot");
+        }
+        self.failing = appended.is_err();
+        let synced =
+            if work.sync.is_some() || work.closed { platform::sync(&self.file, File::sync_data) } else { Ok(()) };
+        if let Err(error) = &synced {
+            error!(target: "swim_driver::snapshot", path = %self.path.display(), %error, "the snapshot may not be on the disk");
+        }
+
+        let mut waiting = lock(&self.shared.waiting);
+        waiting.len = self.len;
+        waiting.rewriting = false;
+        // After a failed sync, the system may have discarded lines that it had accepted earlier. A later sync would
+        // succeed without them, so only a compaction helps.
+        waiting.stale |= rewritten.is_err() || appended.is_err() || synced.is_err();
+        if let Ok(Some(len)) = rewritten {
+            waiting.len_compacted = len;
+        }
+        if let Some(sync) = work.sync {
+            waiting.syncs_done = sync;
+            self.shared.synced.notify(usize::MAX);
+        }
+    }
+
+    fn append(&mut self, lines: &[u8]) -> io::Result<()> {
+        if self.torn {
+            truncate(&self.path, self.len)?;
+            self.torn = false;
+        }
+        if lines.is_empty() {
+            return Ok(());
+        }
+        let written = self.file.write_all(lines);
+        match &written {
+            Ok(()) => self.len += lines.len() as u64,
+            // Some of the lines may have been written. Remove them, so that the next line is not appended to a partial
+            // one.
+            Err(_) => self.torn = truncate(&self.path, self.len).is_err(),
+        }
+        written
+    }
+
+    /// Replaces the contents of the file, and returns the new size.
+    fn rewrite(&mut self, lines: &[u8]) -> io::Result<u64> {
+        let started = Instant::now();
+        self.replace(lines)
+            .or_else(|error| if may_write_over(&error) { self.write_over(lines) } else { Err(error) })?;
+        debug!(target: "swim_driver::snapshot", len = self.len, elapsed = ?started.elapsed(), "snapshot compacted");
+        Ok(self.len)
+    }
+
+    /// Replaces the file atomically: after a crash, there is either the complete old file or the complete new one.
+    /// HashiCorp's Serf, in contrast, deletes the old file first.
+    fn replace(&mut self, lines: &[u8]) -> io::Result<()> {
+        let beside = compaction_path(&self.path);
+        // Delete what is at this path. It may be a file that a crash has left behind. It may also be a link that
+        // another user has created, and whose target must not be overwritten.
+        let _ = fs::remove_file(&beside);
+        let mut file = options_for_append().create_new(true).open(&beside)?;
+        let written = platform::copy_access(&self.file, &file, &beside)
+            .and_then(|()| file.write_all(lines))
+            .and_then(|()| platform::sync(&file, File::sync_all))
+            .and_then(|()| platform::replace_open(&mut self.file, file, &beside, &self.path));
+        if let Err(error) = written {
+            // Delete the partial file. It is useless, and takes up space on a disk that may be full.
+            let _ = fs::remove_file(&beside);
+            return Err(error);
+        }
+        (self.len, self.torn) = (lines.len() as u64, false);
+        Ok(())
+    }
+
+    /// Overwrites the file in place. This is for files that cannot be replaced ([`may_write_over`]).
+    ///
+    /// Appends the new lines first, and only then copies them to the start of the file and cuts off the rest. So a
+    /// crash loses no record. It may leave old lines in front of the new ones, or a line that consists of parts of two
+    /// others. The next start may then try to reach members that are gone, which is harmless.
+    fn write_over(&mut self, lines: &[u8]) -> io::Result<()> {
+        let mut file = OpenOptions::new().write(true).open(&self.path)?;
+        // If the new lines need more space than the old ones, add empty lines, so that the copy at the start does not
+        // reach into the appended lines.
+        let missing = lines.len().saturating_sub(usize::try_from(self.len).unwrap_or(usize::MAX));
+        self.append(&b"\n".repeat(missing))?;
+        self.append(lines)?;
+        platform::sync(&self.file, File::sync_data)?;
+        file.write_all(lines)?;
+        platform::sync(&file, File::sync_data)?;
+        file.set_len(lines.len() as u64)?;
+        self.len = lines.len() as u64;
+        Ok(())
+    }
+}
+
+impl Drop for Writer {
+    /// Wakes the tasks that wait in [`SnapshotFile::sync`]. The destructor does this, so that it happens even if the
+    /// writer panics.
+    fn drop(&mut self) {
+        lock(&self.shared.waiting).ended = true;
+        self.shared.synced.notify(usize::MAX);
+    }
+}
+
+impl Waiting {
+    /// Takes everything that the writer has to do. Swaps the buffer `lines` with the lines to append, so that both
+    /// buffers keep their capacity.
+    fn take(&mut self, lines: &mut Vec<u8>) -> Work {
+        lines.clear();
+        core::mem::swap(lines, &mut self.lines);
+        let rewrite = self.rewrite.take();
+        self.rewriting = rewrite.is_some();
+        let sync = (self.syncs_asked > self.syncs_done).then_some(self.syncs_asked);
+        Work { rewrite, sync, closed: self.closed }
+    }
+}
+
+/// Where a compaction of the snapshot at `path` creates the new file: at Serf's path for it, unless that holds a file
+/// that no compaction has left there.
+fn compaction_path(path: &Path) -> PathBuf {
+    let usual = suffixed(path, "compact");
+    let is_taken = fs::symlink_metadata(&usual)
+        .is_ok_and(|found| !found.is_dir() && (!found.is_file() || recognition::check(&usual).is_err()));
+    if is_taken { suffixed(path, "swim-compact") } else { usual }
+}
+
+pub(crate) fn parse(text: &[u8]) -> Vec<Record<'static>> {
+    let (mut records, mut bad) = (Vec::new(), 0);
+    for line in text.split(|byte| *byte == b'\n') {
+        match Record::parse_line(line) {
+            Ok(record) => records.extend(record.map(Record::into_owned)),
+            Err(error) => {
+                bad += 1;
+                if bad <= WARNINGS_MAX {
+                    warn!(target: "swim_driver::snapshot", "{error}");
+                }
+            }
+        }
+    }
+    if bad > WARNINGS_MAX {
+        warn!(target: "swim_driver::snapshot", lines = bad, "most of the bad lines in the snapshot are not shown");
+    }
+    records
+}
+
+/// Whether a file that could not be replaced because of `error` may still be overwritten in place. This is possible if
+/// the file is writable but its directory is not, or if the file alone is mounted into a container.
+fn may_write_over(error: &io::Error) -> bool {
+    use io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem, ResourceBusy};
+    matches!(error.kind(), ResourceBusy | PermissionDenied | ReadOnlyFilesystem)
+}
+
+/// Shortens the file to `len` bytes. Opens the file again for this, because Windows cannot shorten a file through a
+/// handle that was opened for appending.
+fn truncate(path: &Path, len: u64) -> io::Result<()> {
+    OpenOptions::new().write(true).open(path)?.set_len(len)
+}
+
+/// Minimum time between two writes, unless a compaction or a sync has been requested or the member stops (Serf:
+/// flushInterval).
+const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
+/// Minimum time after a compaction before missing records can cause another one (Serf: snapshotErrorRecoveryInterval).
+const RECOVERY_INTERVAL: Duration = Duration::from_secs(30);
+/// Up to this size, in bytes, the file never counts as too large, however few members there are (as in HashiCorp's
+/// Serf).
+const COMPACT_MIN: u64 = 128 << 10;
+/// Generous estimate of the size of one member's records, in bytes (Serf: snapshotBytesPerNode). The file may grow to
+/// twice the estimate for all live members before it is compacted.
+const BYTES_PER_MEMBER: u64 = 128;
+/// Maximum size of the lines that wait to be written, in bytes. This is enough for the joins of some 50 000 members.
+const LINES_WAITING_MAX: usize = 4 << 20;
+/// Maximum number of unreadable lines that are logged individually.
+const WARNINGS_MAX: usize = 20;
+
+#[cfg(test)]
+mod tests;

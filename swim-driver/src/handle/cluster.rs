@@ -1,0 +1,648 @@
+//! The handle through which an application controls its member.
+
+use core::convert::Infallible;
+use core::fmt;
+use core::time::Duration;
+use std::sync::Arc;
+
+use futures_lite::future::or;
+use swim_core::PathReport;
+use swim_core::ids::LamportTime;
+use swim_core::node::input::{CommandError, Reply};
+use swim_core::node::trace::Traced;
+use swim_core::serf::direct::Delivery;
+use swim_core::serf::tags::Tags;
+use swim_core::serf::user_event::UserEvent;
+
+use crate::handle::errors::{LeaveError, MessageError, PingError, SetTagsError, UserEventError};
+use crate::handle::keys::Keys;
+use crate::handle::start::start;
+use crate::options::{Options, StartError};
+use crate::runtime::Runtime;
+use crate::state::events::Events;
+use crate::state::shared::{CommandFailure, Shared};
+use crate::tasks::join::{JoinError, JoinErrorKind, Joined, Seeds};
+use crate::tasks::refresh;
+
+/// A running member of a cluster.
+///
+/// All clones of a `Cluster` refer to the same member. When the last clone is dropped, the member stops immediately,
+/// unless a [`shutdown`](Self::shutdown) has begun. What it has not sent yet is lost. Its tasks end and its sockets
+/// close soon afterwards. To the other members, this looks like a crash. Call [`leave`](Self::leave) first to leave the
+/// cluster properly, and `shutdown` to send what is left and to wait until the port is free again. A subscription to
+/// [`Events`] does not keep the member running.
+///
+/// All methods are cancel-safe. Their documentation describes what happens if the returned future is dropped before it
+/// resolves. Getters such as `members` and `stats` also work after the member has stopped, and then return its last
+/// state.
+///
+/// ```
+/// use swim_tokio::{Cluster, Options};
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let a = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+/// let b = Cluster::start(Options::local("b", "127.0.0.1:0".parse()?)).await?;
+/// b.join(&[a.bound_address().to_string()]).await?;
+/// assert_eq!(b.members().len(), 2);
+///
+/// b.leave().await?;
+/// b.shutdown().await;
+/// # Ok(())
+/// # }
+/// ```
+#[must_use = "the member stops when its last handle is dropped"]
+pub struct Cluster<R: Runtime> {
+    handle: Arc<Handle<R>>,
+}
+
+impl<R: Runtime> Cluster<R> {
+    /// Binds the sockets and starts a node that knows no other member. Call [`join`](Self::join) or set
+    /// [`Options::seeds`] to join a cluster.
+    ///
+    /// Call this method on the runtime that should run the member's tasks. The method is cancel-safe. It waits only to
+    /// resolve [`Options::advertise_host`].
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`]. After an error, nothing keeps running, but an empty trace or snapshot file may be left.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use swim_tokio::{Cluster, Options, StartError};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut options = Options::lan("web-1", "127.0.0.1:0".parse()?);
+    /// options.config.tags.insert("role", "web");
+    /// let cluster = Cluster::start(options).await?;
+    ///
+    /// // The port is taken now.
+    /// let error = Cluster::start(Options::lan("web-2", cluster.bound_address())).await.unwrap_err();
+    /// match error {
+    ///     StartError::Bind { address, source, .. } => println!("{address}: {source}"),
+    ///     error => return Err(error.into()),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn start(options: Options) -> Result<Self, StartError> {
+        Self::start_on(R::current().map_err(StartError::Runtime)?, options).await
+    }
+
+    /// Like [`start`](Self::start), but on this `runtime`, and without a call of [`Runtime::current`]. So a runtime of
+    /// your own can bring state for one member, such as a listener that it shares with your service.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`start`](Self::start).
+    pub async fn start_on(runtime: R, options: Options) -> Result<Self, StartError> {
+        // On the heap, because the future is large, and unoptimised builds copy it in each caller.
+        Box::pin(start(runtime, options)).await
+    }
+
+    /// Joins a cluster through seeds, which are known members of this cluster. Exchanges the full state with each seed.
+    ///
+    /// A seed is `host`, `host:port`, `ip`, `ip:port`, `[ipv6]:port` or a bare `ipv6`, optionally with `name/` in
+    /// front, as in Serf. The default port is the one in [`Options::bind`], or 7946 if that is 0. Up to 64 names are
+    /// looked up in parallel, and the lookup of a host name takes at most `swim.stream_timeout`. If a host name has
+    /// many addresses, four are tried first, and further ones only if none of these answers. A string with several
+    /// addresses or names, separated by commas, is treated like one host name with all of their addresses.
+    ///
+    /// The join succeeds if another member is reached; this member itself does not count. User events from before the
+    /// join are not replayed.
+    ///
+    /// If a seed was reached but is later no longer a member, for example after a long partition, this member tries to
+    /// reach it again, as it does with [`Options::seeds`]. This applies only to the 16 seeds that were reached most
+    /// recently.
+    ///
+    /// This method is cancel-safe. If the future is dropped before the host names are resolved, nothing happens. If it
+    /// is dropped later, the state exchanges continue, and only their result is lost.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if no seed was reached, with the reason for each seed. The member keeps running, and the call
+    /// can be repeated.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// use swim_tokio::{JoinErrorKind, SeedError};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let a = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// # let b = Cluster::start(Options::local("b", "127.0.0.1:0".parse()?)).await?;
+    /// let joined = b.join(&[a.bound_address().to_string()]).await?;
+    /// assert_eq!((joined.reached, joined.failed.len()), (1, 0));
+    ///
+    /// let error = b.join(&["127.0.0.1:1", "10.0.0.1:http"]).await.unwrap_err();
+    /// assert_eq!(error.kind, JoinErrorKind::NoSeed);
+    /// for failure in &error.failed {
+    ///     match &failure.error {
+    ///         SeedError::Exchange(error) => println!("{:?}: {error}", failure.address),
+    ///         SeedError::Syntax(what) => println!("{:?}: {what}", failure.seed),
+    ///         error => println!("{error}"),
+    ///     }
+    /// }
+    /// # assert!(matches!(error.failed[0].error, SeedError::Exchange(_)), "{error}");
+    /// # assert!(matches!(error.failed[1].error, SeedError::Syntax(_)), "{error}");
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn join<S: AsRef<str>>(&self, seeds: &[S]) -> Result<Joined, JoinError> {
+        self.join_with(seeds, false).await
+    }
+
+    /// Like [`join`](Self::join). If `replay` is true, this member also receives user events from before the join, if
+    /// the seeds still have them.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`join`](Self::join).
+    pub async fn join_with<S: AsRef<str>>(&self, seeds: &[S], replay: bool) -> Result<Joined, JoinError> {
+        self.join_as(seeds, replay, false).await
+    }
+
+    /// Like [`join_with`](Self::join_with), for seeds from the configuration: those in [`Options::seeds`] or
+    /// [`set_seeds`](Self::set_seeds). Use it to wait for the first join, or to retry at a pace of your own.
+    ///
+    /// A configured address may belong to another cluster by now. `join` unites the two clusters. This method applies
+    /// the same rules as the attempts in the background, and reports
+    /// [`ExchangeError::Foreign`](crate::ExchangeError::Foreign) for such a seed.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`join`](Self::join).
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let a = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// # let b = Cluster::start(Options::local("b", "127.0.0.1:0".parse()?)).await?;
+    /// let seeds = [a.bound_address().to_string()];
+    /// b.set_seeds(&seeds);
+    /// assert_eq!(b.join_seeds(&seeds, false).await?.reached, 1);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn join_seeds<S: AsRef<str>>(&self, seeds: &[S], replay: bool) -> Result<Joined, JoinError> {
+        self.join_as(seeds, replay, true).await
+    }
+
+    /// Replaces [`Options::seeds`], for programs that find their seeds themselves. New ones are tried within about two
+    /// seconds. An empty string stands for seeds that have not been found yet. See the example of
+    /// [`join_seeds`](Self::join_seeds).
+    pub fn set_seeds<S: AsRef<str>>(&self, seeds: &[S]) {
+        let shared = self.shared();
+        shared.names.replace(seeds.iter().map(|seed| seed.as_ref().to_owned()).collect());
+        refresh::publish(shared, None);
+        refresh::resolve_new(shared);
+    }
+
+    async fn join_as<S: AsRef<str>>(
+        &self,
+        seeds: &[S],
+        replay: bool,
+        are_configured: bool,
+    ) -> Result<Joined, JoinError> {
+        let shared = self.shared();
+        if seeds.is_empty() {
+            return Ok(Joined::default());
+        }
+        let resolving = async { Some(Seeds::resolve(shared, seeds).await) };
+        let stopped = async {
+            shared.stopping.wait().await;
+            None
+        };
+        let Some(mut seeds) = or(stopped, resolving).await else {
+            return Err(Seeds::stopped(seeds));
+        };
+        if are_configured {
+            refresh::publish(shared, Some(&seeds));
+        }
+        for round in 0.. {
+            let addresses = seeds.next(round);
+            if addresses.is_empty() {
+                break;
+            }
+            let began = shared.runtime.now();
+            let join = if are_configured { Traced::join_seeds } else { Traced::join };
+            let outcome = match shared.run(|node, now| Ok::<_, Infallible>(join(node, now, &addresses, replay))).await {
+                Ok(outcome) => outcome,
+                Err(CommandFailure::Stopped) => return Err(seeds.failed_for(JoinErrorKind::Stopped)),
+            };
+            seeds.enter(outcome.replies);
+            seeds.explain(|address| shared.refusals.of(address, began));
+            match outcome.done {
+                Ok(()) => {}
+                Err(CommandError::NotAlive) => return Err(seeds.failed_for(JoinErrorKind::NotAlive)),
+                // The node has reached no other member. If an address has answered nevertheless, it leads back to this
+                // member, for example through a load balancer.
+                Err(_) => seeds.met_itself(&addresses),
+            }
+        }
+        if !are_configured {
+            shared.names.keep(seeds.reached());
+        }
+        if seeds.is_joined() { Ok(seeds.joined()) } else { Err(seeds.failed_for(JoinErrorKind::NoSeed)) }
+    }
+
+    /// Subscribes to the events that occur from now on. Each subscription has its own queue.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// use swim_tokio::Event;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// let mut events = cluster.events();
+    /// let told = cluster.user_event(b"deploy", None, false)?;
+    /// # tokio::time::timeout(std::time::Duration::from_secs(30), async {
+    /// while let Some(event) = events.next().await {
+    ///     match event {
+    ///         Event::Member { kind, member } => println!("{}: {}", kind.as_str(), member.name),
+    ///         Event::User { ltime, name, .. } if ltime == told => {
+    ///             assert_eq!(*name, *b"deploy");
+    ///             break;
+    ///         }
+    ///         Event::Missed { count } => println!("{count} missed, now {:?}", cluster.members()),
+    ///         _ => {}
+    ///     }
+    /// }
+    /// # }).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn events(&self) -> Events {
+        // Add the queue while the node is locked, so that the member cannot stop in the meantime. If it stops later,
+        // `stop` closes the queue. If it has already stopped, the queue is closed here.
+        self.shared().with_all(|guarded, _| {
+            let events = self.shared().consumers.add();
+            if guarded.stopped {
+                self.shared().consumers.close();
+            }
+            events
+        })
+    }
+
+    /// Replaces the tags of this member, and gossips the new tags. The encoded tags may take up at most 512 bytes. The
+    /// future resolves when the new tags have been sent.
+    ///
+    /// This method is cancel-safe. The tags are replaced when the future is polled for the first time, and are gossiped
+    /// even if the future is dropped after that.
+    ///
+    /// # Errors
+    ///
+    /// [`SetTagsError::TooLarge`] means that the tags were not changed. [`CommandError::TimedOut`] means that the tags
+    /// were changed, but may not have reached the other members. [`CommandError::NotAlive`] means that this member is
+    /// leaving the cluster or has left it, and that the tags were not changed.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// use swim_tokio::SetTagsError;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// cluster.set_tags([("role", "web"), ("zone", "a")].into_iter().collect()).await?;
+    /// assert_eq!(cluster.tags().get("zone"), Some("a"));
+    ///
+    /// let long = [("role", "x".repeat(600))].into_iter().collect();
+    /// match cluster.set_tags(long).await {
+    ///     Err(SetTagsError::TooLarge(error)) => println!("{error}"),
+    ///     other => panic!("{other:?}"),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn set_tags(&self, tags: Tags) -> Result<(), SetTagsError> {
+        match self.shared().run(|node, now| node.set_tags(now, &tags)).await {
+            Ok(outcome) => outcome.done.map_err(SetTagsError::Command),
+            Err(CommandFailure::Refused(error)) => Err(SetTagsError::TooLarge(error)),
+            Err(CommandFailure::Stopped) => Err(SetTagsError::Stopped),
+        }
+    }
+
+    /// Pings a member once and returns the round-trip time.
+    ///
+    /// This method is cancel-safe. If the future is dropped, the ping continues, and its answer is ignored.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`CommandError::NoMember`] if there is no member with this name, and [`CommandError::TimedOut`] if the
+    /// member has not answered within the probe timeout.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// use swim_tokio::{CommandError, PingError};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let a = Cluster::start(Options::wan("a", "127.0.0.1:0".parse()?)).await?;
+    /// # let b = Cluster::start(Options::wan("b", "127.0.0.1:0".parse()?)).await?;
+    /// b.join(&[a.bound_address().to_string()]).await?;
+    /// println!("a is {:?} away", b.ping(b"a").await?);
+    /// match b.ping(b"nobody").await {
+    ///     Err(PingError::Command(CommandError::NoMember)) => {}
+    ///     other => panic!("{other:?}"),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn ping(&self, name: &[u8]) -> Result<Duration, PingError> {
+        let outcome = match self.shared().run(|node, now| Ok::<_, Infallible>(node.ping(now, name))).await {
+            Ok(outcome) => outcome,
+            Err(CommandFailure::Stopped) => return Err(PingError::Stopped),
+        };
+        outcome.done.map_err(PingError::Command)?;
+        let pong = outcome.replies.into_iter().find_map(|reply| match reply {
+            Reply::Pong(rtt) => Some(rtt),
+            Reply::SeedReached(_) | Reply::SeedFailed(..) | Reply::Done(_) | _ => None,
+        });
+        pong.ok_or(PingError::Command(CommandError::TimedOut))
+    }
+
+    /// Finds out what passes between this member and another: datagrams of which length, TCP connections, and the other
+    /// member's datagrams to our advertised address. Takes a few round trips if the path is good, and about two seconds
+    /// otherwise. A member that does not answer is not an error: the report then says that nothing has passed.
+    ///
+    /// This method is cancel-safe. If the future is dropped, the check continues, and its result is ignored.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`CommandError::NoMember`] unless another live member has this name and the cluster uses the native wire
+    /// format, and [`CommandError::TimedOut`] if too many checks are running.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let a = Cluster::start(Options::wan("a", "127.0.0.1:0".parse()?)).await?;
+    /// # let b = Cluster::start(Options::wan("b", "127.0.0.1:0".parse()?)).await?;
+    /// b.join(&[a.bound_address().to_string()]).await?;
+    /// let path = b.check_path(b"a").await?;
+    /// assert_eq!((path.datagram_len, path.stream), (1400, Some(true)));
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn check_path(&self, name: &[u8]) -> Result<PathReport, PingError> {
+        let outcome = match self.shared().run(|node, now| Ok::<_, Infallible>(node.check_path(now, name))).await {
+            Ok(outcome) => outcome,
+            Err(CommandFailure::Stopped) => return Err(PingError::Stopped),
+        };
+        outcome.done.map_err(PingError::Command)?;
+        let report = outcome
+            .replies
+            .into_iter()
+            .find_map(|reply| if let Reply::Path(report) = reply { Some(report) } else { None });
+        report.ok_or(PingError::Command(CommandError::TimedOut))
+    }
+
+    /// Sends a user event to all members, and returns the event's Lamport time. Each member, including this one, gets
+    /// the event once, as [`Event::User`](swim_core::Event::User). If `coalesce` is true, members may drop all but the
+    /// latest of several events that have the same name and arrive close together.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`UserEventError::TooLarge`] if name and payload exceed the configured limit, which is 512 bytes by
+    /// default, and [`UserEventError::TooFast`] if too many events are still waiting to be sent. In both cases, the
+    /// event is not sent.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// use swim_tokio::UserEventError;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// let first = cluster.user_event(b"deploy", Some(b"v7"), false)?;
+    /// let second = cluster.user_event(b"reload", None, true)?;
+    /// assert!(first < second);
+    ///
+    /// match cluster.user_event(b"deploy", Some(&[0; 1000]), false) {
+    ///     Err(UserEventError::TooLarge(error)) => println!("{error}"),
+    ///     other => panic!("{other:?}"),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn user_event(
+        &self,
+        name: &[u8],
+        payload: Option<&[u8]>,
+        coalesce: bool,
+    ) -> Result<LamportTime, UserEventError> {
+        let sent = self.shared().call(|node, now| {
+            if node.node().is_congested() {
+                return Err(UserEventError::TooFast);
+            }
+            node.user_event(now, UserEvent { name, payload, coalesce }).map_err(UserEventError::TooLarge)
+        });
+        sent.ok_or(UserEventError::Stopped)?
+    }
+
+    /// Sends a message to one member, which gets it as [`Event::Message`](swim_core::Event::Message). Works only
+    /// between members that use the native wire format.
+    ///
+    /// If `by` is [`Delivery::Datagram`], the message must fit into one packet. The future resolves when this member
+    /// has tried to send the message, whether or not it arrives.
+    ///
+    /// If `by` is [`Delivery::Stream`], the message may have up to `serf.message_size_limit` bytes, which is 1 MiB by
+    /// default. The future resolves when the receiver has confirmed that the message is in the event queue of its node.
+    /// The application there can still miss the message if it reads no [`Events`], reads them too slowly, or exits. See
+    /// [`Node::send`](swim_core::Node::send).
+    ///
+    /// This method is cancel-safe. Nothing happens before the future is polled for the first time. After that, the
+    /// message is sent even if the future is dropped, and only the outcome is lost.
+    ///
+    /// # Errors
+    ///
+    /// [`MessageError::Send`] means that nothing was sent. [`MessageError::Command`] occurs only if the message is sent
+    /// over a stream. If it contains [`CommandError::Refused`], the receiver has not accepted the message. If it
+    /// contains any other error, the receiver may have accepted the message.
+    pub async fn send(&self, to: &[u8], payload: &[u8], by: Delivery) -> Result<(), MessageError> {
+        match self.shared().run(|node, now| node.send(now, to, payload, by)).await {
+            Ok(outcome) => outcome.done.map_err(MessageError::Command),
+            Err(CommandFailure::Refused(error)) => Err(MessageError::Send(error)),
+            Err(CommandFailure::Stopped) => Err(MessageError::Stopped),
+        }
+    }
+
+    /// Marks a failed member as left. If `prune` is true, all members also remove it from their lists. An unknown name
+    /// is not an error.
+    ///
+    /// If the member is in fact alive, it refutes the claim that it has left. If `prune` is true, the refutation has no
+    /// effect: the other members have removed the member from their lists, although they still probe it. They list it
+    /// again only after it has left or failed and has then come back.
+    ///
+    /// This method is cancel-safe. It takes effect when the future is polled for the first time.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`LeaveError::Stopped`] if this member stopped before or during the call.
+    pub async fn force_leave(&self, name: &[u8], prune: bool) -> Result<(), LeaveError> {
+        match self.shared().run(|node, now| Ok::<_, Infallible>(node.force_leave(now, name, prune))).await {
+            Ok(outcome) => outcome.done.map_err(LeaveError::Command),
+            Err(CommandFailure::Stopped) => Err(LeaveError::Stopped),
+        }
+    }
+
+    /// Returns a handle that can list the encryption keys of the cluster, and change them at all members. See [`Keys`]
+    /// for an example.
+    pub fn keys(&self) -> Keys<'_, R> {
+        Keys::new(self.shared())
+    }
+
+    /// Leaves the cluster, so that the other members list this one as left and not as failed. The future resolves some
+    /// seconds later, when the announcement of the leave has had time to spread. If the announcement cannot be sent,
+    /// this member leaves without it, after twice the configured `broadcast_timeout`. After the leave, the member still
+    /// answers the others until [`shutdown`](Self::shutdown) is called, but it cannot join again.
+    ///
+    /// This method is cancel-safe. Once the future has been polled, the member leaves even if the future is dropped.
+    /// Further calls wait for the same leave to complete.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`LeaveError::Stopped`] if this member stopped before or during the call.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// use swim_tokio::{LeaveError, Life};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// match cluster.leave().await {
+    ///     Ok(()) => assert_eq!(cluster.life(), Life::Left),
+    ///     Err(LeaveError::Stopped) => println!("stopped already"),
+    ///     Err(error) => println!("{error}"),
+    /// }
+    /// cluster.shutdown().await;
+    /// # assert_eq!(cluster.leave().await, Err(LeaveError::Stopped));
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn leave(&self) -> Result<(), LeaveError> {
+        let outcome = match self.shared().run(|node, now| Ok::<_, Infallible>(node.leave(now))).await {
+            Ok(outcome) => outcome,
+            Err(CommandFailure::Stopped) => return Err(LeaveError::Stopped),
+        };
+        if let Some(snapshot) = &self.shared().snapshot {
+            // Wait until the snapshot file says that the node has left, because the process may exit right after this
+            // call.
+            snapshot.sync().await;
+        }
+        outcome.done.map_err(LeaveError::Command)
+    }
+
+    /// Tells the others that this member is about to leave, so that it can drain: finish its work, and get no new work.
+    /// It stays in the cluster until you call [`leave`](Self::leave). This cannot be undone.
+    ///
+    /// The others list the member as [`Leaving`](crate::Status::Leaving), and [`Watch::without_leaving`] leaves it out.
+    /// Events, queries, messages and values work as before. The member ceases to take part in elections, and cannot
+    /// join or change its tags. If it fails now, it counts as left.
+    ///
+    /// [`Watch::without_leaving`]: crate::Watch::without_leaving
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// # let (signal, requests_finished) = (async {}, async {});
+    /// let drained = async {
+    ///     signal.await;
+    ///     cluster.announce_leave();
+    ///     requests_finished.await;
+    /// };
+    /// cluster.run_until(drained).await?; // then leaves and shuts down
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn announce_leave(&self) {
+        self.shared().call(Traced::announce_leave);
+    }
+
+    /// Sends what the member has accepted, for at most a second, and then stops it without leaving the cluster. The
+    /// others do not take that for a crash: they declare it failed only after the stall tolerance, unless it is back.
+    ///
+    /// The member waits for its user events, values, tags, messages, queries and answers, for a leave that has begun,
+    /// and for what it has to forward for others. That takes no time if nothing is waiting, usually a few round trips,
+    /// and the whole second if a receiver does not answer. Datagram messages are sent once, as always. New calls, such
+    /// as [`user_event`](Self::user_event), fail with `Stopped` from the start, and the member ceases to lead.
+    ///
+    /// The future resolves when the member's tasks have ended, its sockets are closed, and its trace and snapshot are
+    /// written. Commands that are still pending end with an error, and [`Events`] end after the queued events have been
+    /// read.
+    ///
+    /// This method is cancel-safe. The member stops once the future has been polled, in the same way even if the future
+    /// and all handles are dropped.
+    pub async fn shutdown(&self) {
+        self.shared().close();
+        self.stopped().await;
+    }
+
+    /// Waits until the member has stopped for any reason: a call to [`shutdown`](Self::shutdown), the end of the
+    /// runtime, or a bug in the node. While this method waits, it keeps the handle alive, and with it the member. The
+    /// method is cancel-safe.
+    pub async fn stopped(&self) {
+        self.shared().ended.wait().await;
+    }
+
+    pub(crate) fn new(shared: Arc<Shared<R>>) -> Self {
+        Self { handle: Arc::new(Handle { shared }) }
+    }
+
+    pub(crate) fn shared(&self) -> &Arc<Shared<R>> {
+        &self.handle.shared
+    }
+}
+
+impl<R: Runtime> Clone for Cluster<R> {
+    fn clone(&self) -> Self {
+        Self { handle: self.handle.clone() }
+    }
+}
+
+impl<R: Runtime> fmt::Debug for Cluster<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Do not print the state of the node. Reading it requires a lock that the caller may already hold.
+        f.debug_struct("Cluster")
+            .field("bound", &self.shared().bound)
+            .field("advertised", &self.shared().advertised())
+            .finish_non_exhaustive()
+    }
+}
+
+/// Stops the member when it is dropped, unless a shutdown has begun. All clones of a [`Cluster`] share one `Handle`.
+/// The member's tasks hold [`Shared`] but no `Handle`, so the `Handle` is dropped together with the last clone.
+struct Handle<R: Runtime> {
+    shared: Arc<Shared<R>>,
+}
+
+impl<R: Runtime> Drop for Handle<R> {
+    fn drop(&mut self) {
+        if !self.shared.closed.is_raised() {
+            self.shared.stop();
+        }
+    }
+}

@@ -1,0 +1,559 @@
+//! Changing and listing the encryption keys of the whole cluster.
+
+use core::fmt;
+use std::collections::{BTreeMap, BTreeSet};
+
+use swim_core::Instant;
+use swim_core::ids::{CommandId, KeyringChange, Name};
+use swim_core::node::input::{CommandError, Reply};
+use swim_core::node::trace::Traced;
+use swim_core::serf::query::QueryError;
+use swim_core::wire::codec::Codec;
+use swim_core::wire::key_text::KeyText;
+use swim_core::wire::keyring::{Key, KeyId};
+
+use crate::files::trace::TraceSink;
+use crate::handle::errors::STOPPED;
+use crate::runtime::Runtime;
+use crate::state::shared::{CommandFailure, Shared};
+
+/// Changes and lists the encryption keys of the whole cluster. Returned by [`Cluster::keys`](crate::Cluster::keys).
+///
+/// All members have the same keys. Each member encrypts with its primary key, and can decrypt with any of its keys.
+/// Replace a key in three steps: [`install`](Self::install) the new one, make it the primary one with
+/// [`use_key`](Self::use_key), and [`remove`](Self::remove) the old one. Begin a step only when the report of the
+/// previous step [`is_complete`](KeyReport::is_complete): a member without the new key cannot read what the others
+/// encrypt with it, and loses contact with them. An incomplete step can be repeated; members that have already made the
+/// change report success. With Serf's wire format and the preset [`Options::local`](crate::Options::local), a step may
+/// well be incomplete: in a small cluster, each member gossips a query only twice, so the query may miss a member.
+///
+/// Each method that returns a [`KeyReport`] sends a query to all members, including this one. The report is ready when
+/// all members have answered or the query has timed out, by default after a few seconds. Changes requested on this
+/// member run one after the other. They are not coordinated with changes requested on other members.
+///
+/// All methods are cancel-safe. Nothing happens before the first poll. After the first poll, the query has been sent, or
+/// waits until earlier changes have ended. Dropping the future then only loses the report.
+///
+/// ```
+/// use swim_tokio::{Cluster, Key, Options};
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let (old, new) = ([1; 32], [2; 32]); // use random keys in production
+/// let mut options = Options::lan("a", "127.0.0.1:0".parse()?);
+/// options.config.wire.keyring.add(Key::new(&old)?)?;
+/// let cluster = Cluster::start(options).await?;
+///
+/// let keys = cluster.keys();
+/// let report = keys.install(&new).await?;
+/// assert!(report.is_complete(), "{report}: {:?}", report.messages);
+/// let report = keys.use_key(&new).await?;
+/// assert!(report.is_complete(), "{report}: {:?}", report.messages);
+/// let report = keys.remove(&old).await?;
+/// assert!(report.is_complete(), "{report}: {:?}", report.messages);
+/// assert_eq!(keys.keyring(), [Key::new(&new)?.id()]);
+/// # Ok(())
+/// # }
+/// ```
+pub struct Keys<'a, R: Runtime> {
+    shared: &'a Shared<R>,
+    /// Whether this member checks a request itself before it sends the request to all members.
+    checked: bool,
+}
+
+impl<'a, R: Runtime> Keys<'a, R> {
+    pub(crate) fn new(shared: &'a Shared<R>) -> Self {
+        Self { shared, checked: true }
+    }
+
+    /// Turns off the checks that this member makes before it sends a request. Methods that would return
+    /// [`KeysError::Length`] or [`KeysError::NotEncrypted`] then return a report with the refusal of each member. This
+    /// is meant for tools that show the members' messages, as Serf's tools do.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::lan("a", "127.0.0.1:0".parse()?)).await?;
+    /// let report = cluster.keys().unchecked().list().await?;
+    /// assert_eq!(report.messages[&b"a"[..]], "Keyring is empty (encryption not enabled)");
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn unchecked(self) -> Self {
+        Self { checked: false, ..self }
+    }
+
+    /// Installs a key on every member, as the last one of its keyring. Members that already have the key change
+    /// nothing.
+    ///
+    /// # Errors
+    ///
+    /// See [`KeysError`]. Refusals and missing answers of members are in the report and are not an error.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// use swim_tokio::KeysError;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::lan("a", "127.0.0.1:0".parse()?)).await?;
+    /// match cluster.keys().install(&[2; 32]).await {
+    ///     Ok(report) if report.is_complete() => println!("all members have it"),
+    ///     Ok(report) => println!("{report}: {:?}", report.messages),
+    ///     Err(KeysError::Length { len, .. }) => println!("{len} bytes are no key"),
+    ///     Err(KeysError::NotEncrypted) => println!("start the members with a key first"),
+    ///     Err(error) => println!("{error}"),
+    /// }
+    /// # assert_eq!(cluster.keys().install(&[2; 32]).await, Err(KeysError::NotEncrypted));
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn install(self, key: &[u8]) -> Result<KeyReport, KeysError> {
+        self.ask(Some(key), |node, now| node.install_key(now, key)).await
+    }
+
+    /// Makes an installed key the primary key of every member. Members encrypt with their primary key.
+    ///
+    /// # Errors
+    ///
+    /// As for [`install`](Self::install). Members without this key are listed in the report.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Key, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let mut options = Options::lan("a", "127.0.0.1:0".parse()?);
+    /// # options.config.wire.keyring.add(Key::new(&[1; 32])?)?;
+    /// # let cluster = Cluster::start(options).await?;
+    /// let report = cluster.keys().use_key(&[9; 32]).await?;
+    /// assert_eq!(report.to_string(), "1/1 nodes reported failure");
+    /// assert_eq!(report.messages[&b"a"[..]], "Requested key is not in the keyring");
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn use_key(self, key: &[u8]) -> Result<KeyReport, KeysError> {
+        self.ask(Some(key), |node, now| node.use_key(now, key)).await
+    }
+
+    /// Removes a key from every member. A member without the key reports success; a member that uses the key as its
+    /// primary key refuses.
+    ///
+    /// # Errors
+    ///
+    /// As for [`install`](Self::install).
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Key, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let mut options = Options::lan("a", "127.0.0.1:0".parse()?);
+    /// # options.config.wire.keyring.add(Key::new(&[1; 32])?)?;
+    /// # let cluster = Cluster::start(options).await?;
+    /// let report = cluster.keys().remove(&[1; 32]).await?;
+    /// assert_eq!(report.errors, 1);
+    /// assert_eq!(report.messages[&b"a"[..]], "Removing the primary key is not allowed");
+    /// assert!(cluster.keys().remove(&[9; 32]).await?.is_complete());
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn remove(self, key: &[u8]) -> Result<KeyReport, KeysError> {
+        self.ask(Some(key), |node, now| node.remove_key(now, key)).await
+    }
+
+    /// Lists the keys of every member. Unlike a change, a listing does not wait until earlier requests have ended.
+    ///
+    /// The answers contain the keys themselves, so keys are listed only if the cluster is encrypted.
+    ///
+    /// # Errors
+    ///
+    /// As for [`install`](Self::install), except [`KeysError::Length`].
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Key, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let mut options = Options::lan("a", "127.0.0.1:0".parse()?);
+    /// # options.config.wire.keyring.add(Key::new(&[1; 32])?)?;
+    /// # let cluster = Cluster::start(options).await?;
+    /// let report = cluster.keys().list().await?;
+    /// for (key, nodes) in &report.keys {
+    ///     let primary_of = report.primaries.get(key).unwrap_or(&0);
+    ///     println!("{key:?} is at {nodes} of {} members, the primary of {primary_of}", report.nodes);
+    /// }
+    /// assert_eq!(report.keys.get("AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE="), Some(&1));
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn list(self) -> Result<KeyReport, KeysError> {
+        self.ask(None, |node, now| node.list_keys(now)).await
+    }
+
+    /// The ids of the keys that this member has, with the primary key first. Empty if this member does not use
+    /// encryption. Does not ask other members.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// use swim_tokio::Key;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let key = Key::new(&[1; 32])?;
+    /// let mut options = Options::lan("a", "127.0.0.1:0".parse()?);
+    /// options.config.wire.keyring.add(key.clone())?;
+    /// let cluster = Cluster::start(options).await?;
+    /// assert_eq!(cluster.keys().keyring(), [key.id()]);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn keyring(self) -> Vec<KeyId> {
+        self.shared.read(|node| node.keyring().keys().map(Key::id).collect())
+    }
+
+    /// The number of the latest change to this member's keys. An [`Event::Missed`](swim_core::Event::Missed) may mean
+    /// that the event about this change was lost. So store the keys after such an event, too, and pass this number to
+    /// [`stored`](Self::stored). Call this method before you read the keys, so that the keys are at least as new as the
+    /// change.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// use swim_tokio::swim_core::KeyringChange;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::lan("a", "127.0.0.1:0".parse()?)).await?;
+    /// assert_eq!(cluster.keys().last_change(), KeyringChange(0)); // no change yet
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn last_change(self) -> KeyringChange {
+        self.shared.read(|node| node.last_keyring_change())
+    }
+
+    /// Reports that the application has stored this member's keys as they were after `change`, or why it could not
+    /// store them. If `config.serf.keyring_stored` is set, this member answers a request to change its keys only after
+    /// this report, even if the request was made on this member. Without the report, the request times out. In this
+    /// way, whoever requested the change learns that a member could not store its keys. After a restart, such a member
+    /// would have only the old keys and could not communicate with the others. See
+    /// [`Node::keyring_stored`](swim_core::Node::keyring_stored).
+    ///
+    /// This is for keys that are kept elsewhere than in [`Options::keyring_file`](crate::Options::keyring_file).
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use swim_tokio::swim_core::Keyring;
+    /// use swim_tokio::{Cluster, Event, Key, Options};
+    /// # fn write(_: &Keyring) -> Result<(), String> { Err("no space left on device".to_owned()) }
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut options = Options::lan("a", "127.0.0.1:0".parse()?);
+    /// options.config.serf.keyring_stored = true;
+    /// options.config.wire.keyring.add(Key::new(&[1; 32])?)?;
+    /// let cluster = Cluster::start(options).await?;
+    ///
+    /// let (mut events, keeper) = (cluster.events(), cluster.clone());
+    /// tokio::spawn(async move {
+    ///     while let Some(event) = events.next().await {
+    ///         if let Event::KeyringChanged { .. } | Event::Missed { .. } = event {
+    ///             let change = keeper.keys().last_change();
+    ///             let written = write(&keeper.keyring());
+    ///             keeper.keys().stored(change, written.as_ref().copied().map_err(String::as_str));
+    ///         }
+    ///     }
+    /// });
+    /// let report = cluster.keys().install(&[2; 32]).await?;
+    /// assert_eq!(report.messages[&b"a"[..]], "no space left on device");
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn stored(self, change: KeyringChange, result: Result<(), &str>) {
+        self.shared.call(|node, now| node.keyring_stored(now, change, result));
+    }
+
+    /// Sends a request to the members and collects their answers. `key` is the key to install, use or remove; `None`
+    /// for a listing.
+    async fn ask(
+        self,
+        key: Option<&[u8]>,
+        call: impl FnOnce(&mut Traced<Option<TraceSink>>, Instant) -> Result<CommandId, QueryError>,
+    ) -> Result<KeyReport, KeysError> {
+        let outcome = self.shared.run(|traced, now| {
+            let node = traced.node();
+            // Every member would refuse a key of this length, so do not send it.
+            let fitting = fitting_lens(node.config().wire.codec);
+            if let Some(len) = key.map(<[u8]>::len).filter(|len| self.checked && !fitting.contains(len)) {
+                return Err(KeysError::Length { len, fitting });
+            }
+            // An unencrypted cluster has no keys to change, and sending a new key in plain text would disclose it.
+            if self.checked && node.keyring().is_empty() {
+                return Err(KeysError::NotEncrypted);
+            }
+            call(traced, now).map_err(KeysError::Query)
+        });
+        let outcome = outcome.await.map_err(|failure| match failure {
+            CommandFailure::Refused(error) => error,
+            CommandFailure::Stopped => KeysError::Stopped,
+        })?;
+        outcome.done.map_err(KeysError::Command)?;
+        KeyReport::gather(outcome.replies).ok_or(KeysError::NotAsked)
+    }
+}
+
+impl<R: Runtime> Clone for Keys<'_, R> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<R: Runtime> Copy for Keys<'_, R> {}
+
+impl<R: Runtime> fmt::Debug for Keys<'_, R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Keys").field("bound", &self.shared.bound).finish_non_exhaustive()
+    }
+}
+
+/// The members' answers to a request to change or list keys (Serf: `serf/keymanager.go`, KeyResponse).
+///
+/// The methods of [`Keys`] return this report as `Ok` even if members refused or did not answer, because other members
+/// may have made the change. Check [`is_complete`](Self::is_complete) before the next step. `Display` gives a summary
+/// in Serf's words; `Debug` does not show keys. See the examples of [`Keys`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+#[must_use = "members that refused or did not answer are in the report, they are no `Err`"]
+pub struct KeyReport {
+    /// Number of members that were asked: all those that seemed to be alive, including this one.
+    pub nodes: usize,
+    /// Number of members that answered in time.
+    pub responses: usize,
+    /// Number of members that refused the request, could not carry it out, or sent an unreadable answer.
+    pub errors: usize,
+    /// Errors and warnings, by member name. Has an entry for each member counted in `errors`.
+    pub messages: BTreeMap<Name, String>,
+    /// For a listing, the number of members that have each key.
+    pub keys: BTreeMap<KeyText, usize>,
+    /// For a listing, the number of members that use each key as their primary key. Members that run an old version of
+    /// Serf do not report their primary key.
+    pub primaries: BTreeMap<KeyText, usize>,
+}
+
+impl KeyReport {
+    /// Whether every member that was asked has reported success. Members that had already failed were not asked, and
+    /// neither were new members that this one did not know yet. So also compare [`nodes`](Self::nodes) with the number
+    /// of members that you expect.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Key, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let mut options = Options::lan("a", "127.0.0.1:0".parse()?);
+    /// # options.config.wire.keyring.add(Key::new(&[1; 32])?)?;
+    /// # let cluster = Cluster::start(options).await?;
+    /// let report = cluster.keys().install(&[2; 32]).await?;
+    /// if !report.is_complete() {
+    ///     return Err(format!("{} said nothing, {} refused", report.nodes - report.responses, report.errors).into());
+    /// }
+    /// # assert_eq!(report.to_string(), "1/1 nodes reported success");
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn is_complete(&self) -> bool {
+        self.errors == 0 && self.responses == self.nodes
+    }
+
+    /// Adds up the members' answers. `None` if the members were not asked.
+    fn gather(replies: Vec<Reply>) -> Option<Self> {
+        let (mut asked, mut report) = (None, Self::default());
+        for reply in replies {
+            match reply {
+                Reply::Members(nodes) => asked = Some(nodes),
+                Reply::Key { from, result, message, keys, primary } => {
+                    report.responses += 1;
+                    report.errors += usize::from(!result);
+                    if !result || !message.is_empty() {
+                        report.messages.insert(from, message);
+                    }
+                    // Collect the keys in a set first, because a member may list the same key twice.
+                    for key in keys.into_iter().collect::<BTreeSet<_>>() {
+                        *report.keys.entry(key).or_default() += 1;
+                    }
+                    if let Some(primary) = primary {
+                        *report.primaries.entry(primary).or_default() += 1;
+                    }
+                }
+                Reply::Done(_) | _ => {}
+            }
+        }
+        report.nodes = asked?;
+        Some(report)
+    }
+}
+
+impl fmt::Display for KeyReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.errors {
+            0 => write!(f, "{}/{} nodes reported success", self.responses, self.nodes),
+            errors => write!(f, "{errors}/{} nodes reported failure", self.nodes),
+        }
+    }
+}
+
+/// Why a request about keys was not sent, or why its result is unknown. The example of [`Keys::install`] shows how to
+/// distinguish the errors.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum KeysError {
+    /// A key of this length is invalid, or not supported by the wire format. Nothing was sent.
+    Length {
+        /// The length given, in bytes.
+        len: usize,
+        /// The allowed lengths, in bytes.
+        fitting: &'static [usize],
+    },
+    /// This member has no key, so the cluster is not encrypted. Nothing was sent. To encrypt a cluster, start its
+    /// members with a key.
+    NotEncrypted,
+    /// This member's node refused to send the query, with this error.
+    Query(QueryError),
+    /// The request waited for another change and could not be sent afterwards.
+    NotAsked,
+    /// The node accepted the request, but the request failed.
+    Command(CommandError),
+    /// This member stopped before or during the request.
+    Stopped,
+}
+
+impl fmt::Display for KeysError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            // Use Serf's message for an error, if Serf has one.
+            Self::Length { fitting: [one], .. } => write!(f, "key size must be {one} bytes"),
+            Self::Length { .. } => f.write_str("key size must be 16, 24 or 32 bytes"),
+            Self::NotEncrypted => f.write_str("No keyring to modify (encryption not enabled)"),
+            Self::Query(error) => error.fmt(f),
+            Self::NotAsked => f.write_str("the query about keys could not be sent"),
+            Self::Command(error) => error.fmt(f),
+            Self::Stopped => f.write_str(STOPPED),
+        }
+    }
+}
+
+impl core::error::Error for KeysError {}
+
+fn fitting_lens(codec: Codec) -> &'static [usize] {
+    match codec {
+        Codec::Native => &[32],
+        Codec::Serf => &[16, 24, 32],
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may fail")]
+mod tests {
+    use futures_lite::future::{block_on, poll_once};
+
+    use super::*;
+    use crate::testing::shared;
+
+    const ONE: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
+    const TWO: &str = "AgICAgICAgICAgICAgICAg==";
+
+    fn said(from: &str, result: bool, message: &str, keys: &[&str], primary: &str) -> Reply {
+        let key = |text: &str| KeyText::from(text.to_owned());
+        let (keys, primary) = (keys.iter().copied().map(key).collect(), Some(primary).filter(|text| !text.is_empty()));
+        Reply::Key { from: from.into(), result, message: message.into(), keys, primary: primary.map(key) }
+    }
+
+    /// Checks that the answers to a key query are counted as described under "Keys, asking" in `docs/protocol/serf.md`,
+    /// section 10.5.
+    #[test]
+    fn answers_are_added_up() {
+        #[rustfmt::skip]
+        let table = [
+            // Each row contains the number of members that were asked and their answers, and then the expected number
+            // of errors, whether the report is complete, and the summary.
+            (2, vec![said("a", true, "", &[], ""), said("b", true, "", &[], "")],                0, true,  "2/2 nodes reported success"),
+            (3, vec![said("a", true, "", &[], ""), said("b", true, "", &[], "")],                0, false, "2/3 nodes reported success"),
+            (2, vec![said("a", true, "", &[], ""), said("b", false, "no", &[], "")],             1, false, "1/2 nodes reported failure"),
+            (3, vec![said("a", true, "", &[], ""), said("b", false, "", &[], "")],               1, false, "1/3 nodes reported failure"),
+            (1, vec![said("a", true, "showing first 1 of 2", &[], "")],                          0, true,  "1/1 nodes reported success"),
+            (2, vec![],                                                                          0, false, "0/2 nodes reported success"),
+        ];
+        for (nodes, answers, errors, complete, words) in table {
+            let responses = answers.len();
+            let replies = [Reply::Members(nodes)].into_iter().chain(answers).collect();
+            let report = KeyReport::gather(replies).unwrap();
+            assert_eq!((report.nodes, report.responses, report.errors), (nodes, responses, errors), "{words}");
+            assert_eq!((report.is_complete(), &*report.to_string()), (complete, words));
+            assert!(report.messages.len() >= errors, "{words}: every error has its message");
+        }
+        assert_eq!(KeyReport::gather(vec![]), None, "a change that had waited and was not sent");
+    }
+
+    #[test]
+    fn messages_are_by_name() {
+        let report = KeyReport::gather(vec![
+            Reply::Members(4),
+            said("d", false, "", &[], ""),
+            said("b", true, "cut", &[], ""),
+            said("c", true, "", &[], ""),
+            said("a", false, "no", &[], ""),
+        ]);
+        let messages: Vec<_> = report.unwrap().messages.into_iter().collect();
+        assert_eq!(messages, [("a", "no"), ("b", "cut"), ("d", "")].map(|(name, text)| (name.into(), text.into())));
+    }
+
+    #[test]
+    fn keys_are_counted_once_for_each_member() {
+        let report = KeyReport::gather(vec![
+            Reply::Members(3),
+            said("a", true, "", &[TWO, ONE], TWO),
+            said("b", true, "", &[ONE, ONE, "no key"], ONE),
+            said("c", true, "", &[ONE], ""),
+        ])
+        .unwrap();
+        let counts =
+            |of: &BTreeMap<KeyText, usize>| of.iter().map(|(key, n)| (key.as_str().to_owned(), *n)).collect::<Vec<_>>();
+        assert_eq!(counts(&report.keys), [(ONE.into(), 3), (TWO.into(), 1), ("no key".into(), 1)]);
+        assert_eq!(counts(&report.primaries), [(ONE.into(), 1), (TWO.into(), 1)], "one member reports no primary key");
+        assert_eq!(report.keys.get(ONE), Some(&3));
+
+        let shown = format!("{report:?}");
+        assert!(!shown.contains("AQEB") && !shown.contains("AgIC") && !shown.contains("1, 1, 1"), "{shown}");
+        assert!(shown.contains(&Key::new(&[1; 32]).unwrap().id().to_string()), "{shown}");
+    }
+
+    /// Requests that cannot succeed are refused before a query is sent.
+    #[test]
+    fn nothing_is_asked_in_vain() {
+        let shared = shared();
+        let keys = Keys::new(&shared);
+        let before = shared.read(|node| node.summary());
+        let refused = |len: usize| block_on(poll_once(keys.install(&vec![7; len]))).unwrap();
+        for len in [0, 16, 24, 31, 33] {
+            assert_eq!(refused(len), Err(KeysError::Length { len, fitting: &[32] }));
+            assert_eq!(refused(len).unwrap_err().to_string(), "key size must be 32 bytes");
+        }
+        assert_eq!(refused(32), Err(KeysError::NotEncrypted));
+        assert_eq!(block_on(poll_once(keys.list())), Some(Err(KeysError::NotEncrypted)));
+        assert_eq!(keys.keyring(), []);
+        assert_eq!(shared.read(|node| node.summary()), before);
+        let short = KeysError::Length { len: 3, fitting: fitting_lens(Codec::Serf) };
+        assert_eq!(short.to_string(), "key size must be 16, 24 or 32 bytes");
+
+        shared.stop();
+        assert_eq!(refused(32), Err(KeysError::Stopped));
+    }
+}

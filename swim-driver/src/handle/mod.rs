@@ -1,0 +1,22 @@
+//! What a program calls: [`Cluster`](cluster::Cluster), and the handles that it gives out.
+//!
+//! `start.rs` puts a member together. `cluster.rs` has the commands, and `views.rs` what can be read. Each of the other
+//! files adds one subject to `Cluster`.
+
+pub(crate) mod change;
+pub(crate) mod cluster;
+pub(crate) mod errors;
+pub(crate) mod keys;
+pub(crate) mod leader;
+#[doc(hidden)]
+pub mod metric_table;
+#[cfg(feature = "metrics")]
+pub(crate) mod metrics;
+pub(crate) mod query;
+pub(crate) mod run_until;
+pub(crate) mod start;
+pub(crate) mod synced;
+pub(crate) mod tls;
+pub(crate) mod values;
+pub(crate) mod views;
+pub(crate) mod watch;

@@ -1,0 +1,84 @@
+//! Runs a member until a signal, and then leaves the cluster.
+
+use core::fmt;
+
+use futures_lite::future::or;
+use swim_core::node::input::CommandError;
+
+use crate::handle::cluster::Cluster;
+use crate::handle::errors::{LeaveError, STOPPED};
+use crate::runtime::Runtime;
+
+/// Why [`Cluster::run_until`] has ended before its signal, or without a complete leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RunError {
+    /// Another member has the name of this one, and keeps it. This member has stopped without leaving the cluster. A
+    /// leave is announced by name, so the cluster would have taken the other member for the one that left.
+    NameLost,
+    /// The member has left, but the others may not know it yet.
+    Leave(CommandError),
+    /// The member has stopped before the signal.
+    Stopped,
+}
+
+impl<R: Runtime> Cluster<R> {
+    /// Stays in the cluster until `signal` completes, then leaves and shuts down.
+    ///
+    /// If the future is dropped, the member keeps running.
+    ///
+    /// # Errors
+    ///
+    /// See [`RunError`]. If this member loses its name to another member, it shuts down immediately. The program should
+    /// then exit, because the cluster ignores this member from then on.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use swim_tokio::{Cluster, Options};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// # let signal = async {};
+    /// // For example `tokio::signal::ctrl_c()`.
+    /// cluster.run_until(signal).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn run_until(&self, signal: impl Future) -> Result<(), RunError> {
+        let signalled = async {
+            signal.await;
+            Ok(())
+        };
+        let stopped = async {
+            self.shared().stopping.wait().await;
+            Err(RunError::Stopped)
+        };
+        let name_lost = async {
+            self.shared().name_lost.wait().await;
+            Err(RunError::NameLost)
+        };
+        let mut outcome = or(signalled, or(name_lost, stopped)).await;
+        if outcome.is_ok() {
+            outcome = self.leave().await.map_err(|error| match error {
+                LeaveError::Command(error) => RunError::Leave(error),
+                LeaveError::Stopped => RunError::Stopped,
+            });
+        }
+        self.shutdown().await;
+        outcome
+    }
+}
+
+impl fmt::Display for RunError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NameLost => f.write_str("another member has the name of this one"),
+            Self::Leave(error) => write!(f, "the others may not know of the leave: {error}"),
+            Self::Stopped => f.write_str(STOPPED),
+        }
+    }
+}
+
+impl core::error::Error for RunError {}

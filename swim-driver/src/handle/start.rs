@@ -1,0 +1,231 @@
+//! Starts a member: binds the sockets, opens the files, creates the node, and then starts the tasks.
+
+use core::time::Duration;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use swim_core::Config;
+use swim_core::node::trace::Traced;
+use swim_core::serf::snapshot::Record;
+
+use crate::files::snapshot::{Opened, SnapshotFile};
+use crate::files::trace::{Files, Trace, TraceSink};
+use crate::handle::cluster::Cluster;
+use crate::net::bind::{self, BindError, Bound};
+use crate::options::settings;
+use crate::options::{Options, PORT, StartError};
+use crate::runtime::Runtime;
+use crate::state::clock::{Clock, since_epoch};
+use crate::state::shared::{FOREVER, Shared};
+use crate::tasks::advertise_host;
+use crate::tasks::drive::drive;
+use crate::tasks::host_address;
+use crate::tasks::join::Seeds;
+use crate::tasks::keyring_file;
+use crate::tasks::overflow;
+use crate::tasks::refresh;
+use crate::tasks::streams::accept;
+use crate::tasks::{StopGuard, TaskGuard};
+
+/// See [`Cluster::start`].
+pub(crate) async fn start<R: Runtime>(runtime: R, options: Options) -> Result<Cluster<R>, StartError> {
+    let Options {
+        mut config,
+        bind,
+        mut advertise,
+        advertise_host,
+        seeds,
+        seed,
+        trace,
+        snapshot,
+        keyring_file,
+        rejoin_after_leave,
+        ..
+    } = options;
+    #[cfg(feature = "tls-no-provider")]
+    let tls =
+        options.tls.map(|tls| crate::net::tls::Endpoint::new(tls, &mut config)).transpose().map_err(StartError::Tls)?;
+    // With port 0, this member gets any free port, but its seeds probably listen on the usual one.
+    let default_port = if bind.port() == 0 { PORT } else { bind.port() };
+    let Bound { udp: socket, tcp: listener, address } = bind::bind(&runtime, bind, config.transport)
+        .await
+        .map_err(|BindError { transport, address, source }| StartError::Bind { transport, address, source })?;
+    if let Some(name) = &advertise_host {
+        // A timeout of zero is refused below, with a better message.
+        let patience = config.swim.stream_timeout.clamp(Duration::from_secs(1), FOREVER);
+        let found = advertise_host::resolve(&runtime, name, address, patience).await;
+        advertise = Some(found.map_err(|error| StartError::AdvertiseHost(name.clone(), error))?[0]);
+    }
+    let host = (advertise.is_none() && address.ip().is_unspecified()).then(|| runtime.host_addresses());
+    config.advertise =
+        bind::advertise(advertise, address, || host.clone().unwrap_or_default()).ok_or(StartError::Advertise)?;
+    config.serf.snapshot = snapshot.is_some();
+    config.serf.rejoin_after_leave = rejoin_after_leave;
+    config.validate()?;
+    settings::check(&config)?;
+    if let Some(path) = &keyring_file {
+        take_keyring_file(&mut config, path, snapshot.as_deref())
+            .map_err(|error| StartError::KeyringFile(path.clone(), error))?;
+    }
+    let seed = match seed {
+        Some(seed) => seed,
+        None => fresh_seed(&runtime)?,
+    };
+    let (snapshot, writer, records) = match snapshot {
+        Some(path) => {
+            let opened = SnapshotFile::open(&path).map_err(|error| StartError::Snapshot(path.clone(), error))?;
+            let Opened { file, writer, records } = opened;
+            (Some(file), Some((path, writer)), records)
+        }
+        None => (None, None, Vec::new()),
+    };
+    let (trace, files) = match trace {
+        Some(options) => {
+            let path = options.path.clone();
+            let files = Files::create(options).map_err(|error| StartError::Trace(path.clone(), error))?;
+            (Some(Arc::new(Trace::default())), Some((path, files)))
+        }
+        None => (None, None),
+    };
+
+    if config.adopt_wire {
+        take_remembered_wire(&mut config, &records);
+    }
+    Seeds::warn_of_malformed(&seeds, default_port);
+    let started = runtime.now();
+    let clock = Clock::start(started);
+    let mut node = Traced::new(config, seed, clock.at(started), trace.clone().map(TraceSink))?;
+    node.note_time_of_day(clock.at(runtime.now()), since_epoch(&runtime));
+    if !records.is_empty() {
+        node.restore(clock.at(runtime.now()), &records);
+        drop(records);
+    }
+    let has_seeds = !seeds.is_empty();
+    let shared = Shared::new(runtime, clock, node, trace, snapshot, address, (seeds, default_port));
+    #[cfg(feature = "tls-no-provider")]
+    let shared = shared.with_tls(tls);
+    let shared = Arc::new(shared);
+    if has_seeds {
+        refresh::publish(&shared, None); // Before any other node can ask for them.
+    }
+    // If an error follows, this handle is dropped, which stops everything that has been started.
+    let cluster = Cluster::new(shared.clone());
+    let guard = StopGuard(shared.clone());
+    // On a full disk, a writer thread may end before the tasks below have started. Count this function as a task, so
+    // that the member does not seem to have ended in that case.
+    let _starting = TaskGuard::new(shared.clone());
+    if let (Some(trace), Some((path, files))) = (shared.trace.clone(), files) {
+        if shared.runtime.has_threads() {
+            let spawned = shared.spawn_thread("swim-trace", move || trace.write_to(files));
+            spawned.map_err(|error| StartError::Trace(path, error))?;
+        } else {
+            shared.spawn(|shared| async move { trace.write_as_task(&shared.runtime, files).await });
+        }
+    }
+    if let Some((path, writer)) = writer {
+        if shared.runtime.has_threads() {
+            let spawned = shared.spawn_thread("swim-snapshot", move || writer.run());
+            spawned.map_err(|error| StartError::Snapshot(path, error))?;
+        } else {
+            shared.spawn(|_| writer.run_as_task());
+        }
+    }
+    if socket.is_some() {
+        overflow::start(&shared);
+    }
+    if let Some(path) = keyring_file {
+        shared.spawn(|shared| keyring_file::keep(shared, path));
+    }
+    if let Some(name) = advertise_host {
+        shared.spawn(|shared| advertise_host::follow(shared, name));
+    }
+    if let Some(host) = host {
+        shared.spawn(|shared| host_address::follow(shared, host));
+    }
+    shared.spawn(|shared| async move {
+        let _guard = guard;
+        drive(shared, socket).await;
+    });
+    shared.spawn(|shared| {
+        let guard = StopGuard(shared.clone());
+        async move {
+            let _guard = guard;
+            accept(shared, listener).await;
+        }
+    });
+    #[cfg(feature = "tls-no-provider")]
+    if shared.tls.is_some() {
+        shared.spawn(crate::tasks::tls_reload::follow);
+    }
+    #[cfg(feature = "metrics")]
+    shared.spawn(crate::handle::metrics::publish_until_stopped);
+    Ok(cluster)
+}
+
+/// Takes the keys from the file, or creates it with those of `config`.
+fn take_keyring_file(config: &mut Config, path: &Path, snapshot: Option<&Path>) -> io::Result<()> {
+    match keyring_file::read(path)? {
+        Some(keyring) => config.wire.keyring = keyring,
+        None => keyring_file::write(path, &config.wire.keyring)?,
+    }
+    if snapshot.and_then(|snapshot| snapshot.canonicalize().ok()) == Some(path.canonicalize()?) {
+        return Err(io::Error::other("it is also the snapshot file"));
+    }
+    config.serf.keyring_stored = true;
+    config.validate().map_err(io::Error::other)
+}
+
+/// Uses the last wire format that the snapshot names, if there is one, and turns `adopt_wire` off. Without this, if all
+/// members of a cluster restarted at the same time, the first two to meet would use the configured format instead of
+/// the cluster's. Has no effect if other parts of the configuration, such as the keys or the transport, do not fit the
+/// format.
+fn take_remembered_wire(config: &mut Config, records: &[Record<'_>]) {
+    let named =
+        records.iter().rev().find_map(|record| if let Record::Wire(codec) = record { Some(*codec) } else { None });
+    let Some(codec) = named else { return };
+    let mut remembered = Config { adopt_wire: false, ..config.clone() };
+    remembered.wire.codec = codec;
+    if remembered.validate().is_ok() {
+        *config = remembered;
+    }
+}
+
+fn fresh_seed(runtime: &impl Runtime) -> Result<[u8; 32], StartError> {
+    let mut seed = [0; 32];
+    runtime.fill_random(&mut seed).map_err(|error| {
+        tracing::error!(target: "swim_driver::start", %error, "no random numbers");
+        StartError::Random
+    })?;
+    Ok(seed)
+}
+
+#[cfg(test)]
+mod tests {
+    use core::net::SocketAddr;
+
+    use swim_core::wire::codec::Codec::{self, Native, Serf};
+    use swim_core::wire::keyring::Key;
+
+    use super::*;
+
+    #[test]
+    fn the_wire_format_of_the_last_run() {
+        let table: [(&[Codec], usize, Codec, bool); 5] = [
+            (&[], 32, Native, true),
+            (&[Serf], 32, Serf, false),
+            (&[Serf, Native], 32, Native, false),
+            (&[Native], 16, Serf, true),
+            (&[Serf], 16, Serf, false),
+        ];
+        for (named, key_len, codec, adopts) in table {
+            let mut config = Config::lan("a", SocketAddr::from(([127, 0, 0, 1], 7946)));
+            config.adopt_wire = true;
+            config.wire.codec = if key_len == 32 { Native } else { Serf };
+            config.wire.keyring.add(Key::new(&vec![1; key_len]).unwrap()).unwrap();
+            let records: Vec<_> = named.iter().map(|codec| Record::Wire(*codec)).collect();
+            take_remembered_wire(&mut config, &records);
+            assert_eq!((config.wire.codec, config.adopt_wire), (codec, adopts), "{named:?}, {key_len} bytes");
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Waits until a member has caught up with its cluster.
+
+use core::time::Duration;
+
+use event_listener::listener;
+use futures_lite::future::or;
+use swim_core::{Backoff, Node};
+
+use crate::handle::cluster::Cluster;
+use crate::runtime::Runtime;
+
+impl<R: Runtime> Cluster<R> {
+    /// Waits until this member has joined a cluster, and has its live members and their values. Use it to decide when a
+    /// service is ready. Returns false if the member stops before that. Once it has returned true, it always does so
+    /// immediately.
+    ///
+    /// It does not matter how the member joins: by [`join`](Self::join), seeds or a snapshot, or because another one
+    /// joins it. **A member that is alone keeps waiting**, because it cannot know whether it is the first or is cut
+    /// off. If your service may run alone, limit the time.
+    ///
+    /// This method is cancel-safe.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let a = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// # let b = Cluster::start(Options::local("b", "127.0.0.1:0".parse()?)).await?;
+    /// a.set("shards", "1-9")?;
+    /// b.join(&[a.bound_address().to_string()]).await?;
+    /// assert!(b.synced().await);
+    /// assert_eq!(b.member(b"a").expect("b has joined it").value("shards"), Some(&b"1-9"[..]));
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn synced(&self) -> bool {
+        let shared = self.shared();
+        let mut pings = 0_u32;
+        loop {
+            listener!(shared.changes.signal => changed);
+            let (is_synced, peer) =
+                shared.read(|node| (node.is_synced(), node.oldest_peer().map(|peer| peer.name().clone())));
+            if is_synced || shared.closed.is_raised() {
+                return is_synced;
+            }
+            let pause = |pause| or(shared.closed.wait(), shared.runtime.sleep_until(shared.after(pause)));
+            let Some(peer) = peer else {
+                or(changed, pause(PAUSE_ALONE)).await;
+                continue;
+            };
+            // The node reads the digest in the ack. Without an ack, it has to wait for the acks to its probes.
+            if self.ping(peer.as_bytes()).await.is_err() || !shared.read(Node::is_synced) {
+                pause(PAUSES.pause(pings)).await;
+                pings = pings.saturating_add(1);
+            }
+        }
+    }
+}
+
+/// The pauses between pings. Many members may be joining through the same seed.
+const PAUSES: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::from_millis(160));
+/// On Serf's wire, the full state that completes a join may bring no new member, and so wake no task.
+const PAUSE_ALONE: Duration = Duration::from_secs(1);

@@ -1,0 +1,198 @@
+//! The getters of [`Cluster`]. They also work after the member has stopped.
+
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use swim_core::node::Summary;
+use swim_core::serf::config::Life;
+use swim_core::serf::coordinate::Coordinate;
+use swim_core::serf::member::{Member, MemberInfo};
+use swim_core::serf::tags::Tags;
+use swim_core::stats::Stats;
+use swim_core::wire::keyring::Keyring;
+use swim_core::{Config, Instant};
+
+use crate::handle::cluster::Cluster;
+use crate::runtime::Runtime;
+use crate::state::shared::IoStats;
+
+impl<R: Runtime> Cluster<R> {
+    /// All known members, including this one: alive, leaving, left or failed. Members keep their order from one call to
+    /// the next.
+    ///
+    /// Copies the whole list, which blocks the node for that time. With thousands of members, follow
+    /// [`events`](Self::events) instead of calling this often.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// for member in cluster.members() {
+    ///     println!("{} at {} is {}", member.name, member.address, member.status);
+    /// }
+    /// # assert_eq!(cluster.members().len(), 1);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn members(&self) -> Vec<MemberInfo> {
+        self.shared().read(|node| node.members().map(|member| member.to_info()).collect())
+    }
+
+    /// The live members that do not answer at the moment, and those that are degraded, which means that most of their
+    /// packets get lost or arrive late. Copies only these members and not the whole list.
+    ///
+    /// See [`Member::is_silent`](swim_core::serf::member::Member::is_silent) and
+    /// [`Member::is_degraded`](swim_core::serf::member::Member::is_degraded).
+    pub fn unhealthy_members(&self) -> Vec<MemberInfo> {
+        let is_unhealthy = |member: &Member<'_>| member.is_silent() || member.is_degraded();
+        self.shared().read(|node| node.members().filter(is_unhealthy).map(|member| member.to_info()).collect())
+    }
+
+    /// The member called `name`, if it is known.
+    pub fn member(&self, name: &[u8]) -> Option<MemberInfo> {
+        self.shared().read(|node| node.member(name).map(|member| member.to_info()))
+    }
+
+    /// This member itself.
+    pub fn local(&self) -> MemberInfo {
+        self.shared().read(|node| node.local().to_info())
+    }
+
+    /// This member's tags.
+    pub fn tags(&self) -> Tags {
+        self.shared().read(|node| node.tags().clone())
+    }
+
+    /// The current time on this member's clock. The deadline in [`Event::Query`](swim_core::Event::Query) is a time on
+    /// the same clock.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options, Query};
+    /// use core::time::Duration;
+    /// use swim_tokio::Event;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// let mut events = cluster.events();
+    /// # let answers = cluster.query(Query { name: b"load", ..Query::default() })?;
+    /// while let Some(event) = events.next().await {
+    ///     if let Event::Query { deadline, .. } = event {
+    ///         let left: Duration = deadline - cluster.now(); // zero after the deadline
+    ///         println!("{left:?} for an answer");
+    /// #       assert!(left < Duration::from_secs(2));
+    /// #       break;
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn now(&self) -> Instant {
+        self.shared().now()
+    }
+
+    /// The node's counters since its start.
+    pub fn stats(&self) -> Stats {
+        self.shared().read(|node| node.stats().clone())
+    }
+
+    /// Socket errors since the member started.
+    pub fn io_stats(&self) -> IoStats {
+        self.shared().io_stats()
+    }
+
+    /// The current number of members, the lengths of the queues, and similar values.
+    pub fn summary(&self) -> Summary {
+        self.shared().read(|node| node.summary())
+    }
+
+    /// The network coordinate of the member called `name`, which may be this member or one that it has probed. `None`
+    /// for all other members, and always if coordinates are switched off.
+    pub fn coordinate(&self, name: &[u8]) -> Option<Coordinate> {
+        self.shared().read(|node| node.coordinate(name))
+    }
+
+    /// The round-trip time between two members, estimated from their coordinates without sending anything. One of them
+    /// may be this member. `None` if the [`coordinate`](Self::coordinate) of either is unknown.
+    pub fn rtt(&self, a: &[u8], b: &[u8]) -> Option<Duration> {
+        self.shared().read(|node| node.rtt(a, b))
+    }
+
+    /// Whether this member is alive, leaving, or has left.
+    pub fn life(&self) -> Life {
+        self.shared().read(|node| node.life())
+    }
+
+    /// Whether this member has lost its name to another member, or could not join because another live member has this
+    /// name. Call this method after [`Event::Missed`](swim_core::Event::Missed), because
+    /// [`Event::NameLost`](swim_core::Event::NameLost) may be among the events that were dropped.
+    /// [`run_until`](Self::run_until) notices the loss on its own.
+    pub fn has_lost_name(&self) -> bool {
+        self.shared().read(|node| node.has_lost_name())
+    }
+
+    /// The current encryption keys of this member, including those that other members have installed by a query. Use
+    /// this method to save the keys to a file.
+    pub fn keyring(&self) -> Keyring {
+        self.shared().read(|node| node.keyring().clone())
+    }
+
+    /// The configuration with which this member was started, but with the address that it advertises now.
+    pub fn config(&self) -> Config {
+        self.shared().read(|node| node.config().clone())
+    }
+
+    /// The runtime on which this member was started.
+    pub fn runtime(&self) -> &R {
+        &self.shared().runtime
+    }
+
+    /// The address on which this member listens, with the actual port.
+    pub fn bound_address(&self) -> SocketAddr {
+        self.shared().bound
+    }
+
+    /// The address at which other members reach this one. It can change with the host's address: see
+    /// [`Options::advertise`](crate::Options::advertise).
+    ///
+    /// ```
+    /// use swim_tokio::{Cluster, Options};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut options = Options::local("a", "127.0.0.1:0".parse()?);
+    /// options.advertise = Some("192.0.2.7:7946".parse()?); // for example, the public address of a router
+    /// let cluster = Cluster::start(options).await?;
+    /// assert_eq!(cluster.advertised_address(), "192.0.2.7:7946".parse()?);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn advertised_address(&self) -> SocketAddr {
+        self.shared().advertised()
+    }
+
+    /// Removes the addresses that lead to this member itself: the advertised one and the bound one. If the member
+    /// listens on all interfaces, as with `0.0.0.0`, the addresses of all interfaces are removed.
+    ///
+    /// ```
+    /// use swim_tokio::{Cluster, Options};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut options = Options::local("a", "127.0.0.1:0".parse()?);
+    /// options.advertise = Some("192.0.2.7:7946".parse()?);
+    /// let cluster = Cluster::start(options).await?;
+    ///
+    /// let other = "192.0.2.8:7946".parse()?;
+    /// let mut found = vec![cluster.bound_address(), other, cluster.advertised_address()];
+    /// cluster.drop_own_addresses(&mut found);
+    /// assert_eq!(found, [other]);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn drop_own_addresses(&self, addresses: &mut Vec<SocketAddr>) {
+        let own = self.shared().own_addresses();
+        addresses.retain(|address| !own.contains(*address));
+    }
+}

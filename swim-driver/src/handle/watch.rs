@@ -1,0 +1,302 @@
+//! The live members, and a way to wait until they change.
+
+use core::fmt;
+use core::time::Duration;
+use std::sync::Arc;
+use std::time::Instant;
+
+use event_listener::listener;
+use futures_lite::future::or;
+use swim_core::serf::member::{Member, MemberInfo, Status};
+
+use crate::handle::change::{self, Change, MemberValue, is_same};
+use crate::handle::cluster::Cluster;
+use crate::runtime::Runtime;
+use crate::state::shared::Shared;
+
+impl<R: Runtime> Cluster<R> {
+    /// Watches which members are alive. Use this instead of [`events`](Self::events) if you need the current members
+    /// or values, or want to keep something in step with them.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// # let rebuild = |members: &[swim_tokio::Member]| assert_eq!(members.len(), 1);
+    /// let mut alive = cluster.watch();
+    /// # cluster.shutdown().await;
+    /// while alive.changed().await {
+    ///     rebuild(alive.members());
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn watch(&self) -> Watch<R> {
+        Watch::new(self.shared().clone())
+    }
+
+    /// Waits until `count` members are alive, including this one. Returns false if this member stops before that.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let a = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// # let b = Cluster::start(Options::local("b", "127.0.0.1:0".parse()?)).await?;
+    /// b.join(&[a.bound_address().to_string()]).await?;
+    /// tokio::time::timeout(std::time::Duration::from_secs(5), a.wait_for(2)).await?;
+    /// assert_eq!(a.members().len(), 2);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn wait_for(&self, count: usize) -> bool {
+        let mut watch = self.watch();
+        while watch.changed().await {
+            if watch.members().len() >= count {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+/// The live members of the cluster, for code that needs the current list and not each event. See
+/// [`Cluster::watch`](crate::Cluster::watch).
+///
+/// There is no queue that could fill up. A slow reader skips intermediate lists, but always gets the latest one. In a
+/// large cluster that changes all the time, a fast reader skips some lists as well, because copying a list blocks the
+/// member for a moment. The next list then arrives up to a second late. A `Watch` does not keep the member running.
+///
+/// A member that starts with [values](swim_core::Config::values) is listed only when these have arrived.
+///
+/// [`changed`](Self::changed), [`changes`](Self::changes) and [`value_changes`](Self::value_changes) all advance the
+/// same list, so use one `Watch` for each.
+pub struct Watch<R: Runtime> {
+    shared: Arc<Shared<R>>,
+    is_wanted: Box<dyn Fn(&MemberInfo) -> bool + Send + Sync>,
+    with_leaving: bool,
+    members: Vec<MemberInfo>,
+    /// The version of the member list that `members` was taken from; `None` before the first call to `changed`.
+    seen: Option<u64>,
+    /// The list is not copied again before this time.
+    next: Instant,
+}
+
+/// The outcome of [`Watch::refresh`].
+pub(crate) enum Refreshed {
+    /// The list has changed.
+    New { old: Vec<MemberInfo> },
+    /// The list is the same as before.
+    Same,
+    /// The list may have changed, but will not be copied before this time.
+    NotBefore(Instant),
+}
+
+impl<R: Runtime> Watch<R> {
+    pub(crate) fn new(shared: Arc<Shared<R>>) -> Self {
+        let next = shared.runtime.now();
+        Self { shared, is_wanted: Box::new(|_| true), with_leaving: true, members: Vec::new(), seen: None, next }
+    }
+
+    /// Leaves out the members that have [announced their leave](Cluster::announce_leave), so that they get no new work.
+    /// Otherwise they are listed until they have left.
+    #[must_use]
+    pub fn without_leaving(mut self) -> Self {
+        self.with_leaving = false;
+        self
+    }
+
+    /// Watches only those members for which `is_wanted` returns true.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let mut options = Options::local("a", "127.0.0.1:0".parse()?);
+    /// # options.config.tags.insert("role", "web");
+    /// # let cluster = Cluster::start(options).await?;
+    /// let mut web = cluster.watch().filter(|member| member.tag("role").as_deref() == Some("web"));
+    /// # assert!(web.changed().await);
+    /// # assert_eq!(web.members().len(), 1);
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn filter(mut self, is_wanted: impl Fn(&MemberInfo) -> bool + Send + Sync + 'static) -> Self {
+        self.is_wanted = Box::new(is_wanted);
+        self
+    }
+
+    /// Waits until the list of [`members`](Self::members) has changed since the last call: a member has come or gone,
+    /// or has a new address, new tags or new values. The first call returns immediately. Returns false if this member
+    /// has stopped.
+    ///
+    /// Cancel-safe: a change that was not reported is reported by the next call.
+    pub async fn changed(&mut self) -> bool {
+        self.advance().await.is_some()
+    }
+
+    /// Like [`changed`](Self::changed), but returns what has changed, or `None` if this member has stopped.
+    ///
+    /// The first call returns a snapshot immediately, in which every member is [`Added`](Change::Added). Each later one
+    /// returns the differences from the call before. So if you apply them all, you always have the current members,
+    /// however slowly you read. Changes that are undone between two calls are not reported.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// use swim_tokio::Change;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// let mut peers = cluster.watch().without_leaving();
+    /// # cluster.shutdown().await;
+    /// while let Some(changes) = peers.changes().await {
+    ///     for change in changes {
+    ///         match change {
+    ///             Change::Added(member) => println!("connect to {}", member.address),
+    ///             Change::Changed { old, new } => println!("was at {}, is at {}", old.address, new.address),
+    ///             Change::Removed(member) => println!("disconnect from {}", member.address),
+    ///         }
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn changes(&mut self) -> Option<Vec<Change<MemberInfo>>> {
+        self.differences(change::of_members).await
+    }
+
+    /// Like [`changes`](Self::changes), for the values of the watched members whose keys begin with `prefix`. Pass the
+    /// same prefix each time. When a member is gone, its values are [`Removed`](Change::Removed).
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// use swim_tokio::Change;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// cluster.set("shard/1", "open")?;
+    /// let mut shards = cluster.watch();
+    /// let snapshot = shards.value_changes("shard/").await.expect("the member runs");
+    /// assert!(matches!(&snapshot[..], [Change::Added(shard)] if shard.key == "shard/1"));
+    ///
+    /// cluster.set("shard/1", "closed")?;
+    /// let changes = shards.value_changes("shard/").await.expect("the member runs");
+    /// assert!(matches!(&changes[..], [Change::Changed { new, .. }] if new.value == b"closed"));
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn value_changes(&mut self, prefix: &str) -> Option<Vec<Change<MemberValue>>> {
+        self.differences(|old, new| change::of_values(old, new, prefix)).await
+    }
+
+    /// Waits until `compare` finds differences between an old and a new list. The first call does not wait.
+    async fn differences<T>(&mut self, compare: impl Fn(&[MemberInfo], &[MemberInfo]) -> Vec<T>) -> Option<Vec<T>> {
+        let is_first = self.seen.is_none();
+        loop {
+            let old = self.advance().await?;
+            let found = compare(&old, &self.members);
+            if is_first || !found.is_empty() {
+                return Some(found);
+            }
+        }
+    }
+
+    /// Waits for a new list, and returns the one that it replaces.
+    async fn advance(&mut self) -> Option<Vec<MemberInfo>> {
+        let shared = self.shared.clone();
+        loop {
+            listener!(shared.changes.signal => changed);
+            match self.refresh() {
+                Refreshed::New { old } => return Some(old),
+                Refreshed::Same if shared.stopping.is_raised() => return None,
+                Refreshed::Same => or(shared.stopping.wait(), changed).await,
+                Refreshed::NotBefore(next) => or(shared.stopping.wait(), shared.runtime.sleep_until(next)).await,
+            }
+        }
+    }
+
+    /// Takes the current list, without waiting. Then keeps this list for ten times as long as it took to copy it,
+    /// because copying blocks the node, and in a large cluster, something changes all the time.
+    pub(crate) fn refresh(&mut self) -> Refreshed {
+        let version = self.shared.changes.version();
+        if self.seen == Some(version) {
+            return Refreshed::Same;
+        }
+        let started = self.shared.runtime.now();
+        if started < self.next && !self.shared.stopping.is_raised() {
+            return Refreshed::NotBefore(self.next);
+        }
+        let is_listed = |member: &Member<'_>| {
+            (member.status() == Status::Alive || self.with_leaving && member.status() == Status::Leaving)
+                && !member.awaits_values()
+        };
+        let mut members: Vec<_> =
+            self.shared.read(|node| node.members().filter(is_listed).map(Member::to_info).collect());
+        members.retain(|member| (self.is_wanted)(member));
+        let is_first = self.seen.replace(version).is_none();
+        let is_new = is_first
+            || members.len() != self.members.len()
+            || !self.members.iter().zip(&members).all(|(old, new)| is_same(old, new));
+        let old = is_new.then(|| core::mem::replace(&mut self.members, members));
+        let took = self.shared.runtime.now() - started;
+        self.next = self.shared.after((took * 10).min(PAUSE_MAX));
+        old.map_or(Refreshed::Same, |old| Refreshed::New { old })
+    }
+
+    /// The live members, including this one, as of the last call to [`changed`](Self::changed). Empty before the first
+    /// call.
+    pub fn members(&self) -> &[MemberInfo] {
+        &self.members
+    }
+}
+
+impl<R: Runtime> fmt::Debug for Watch<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Watch").field("members", &self.members).finish_non_exhaustive()
+    }
+}
+
+/// The longest time for which a list is kept although the members have changed. Without this limit, a member that was
+/// suspended while it copied the list would keep it for a very long time.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use futures_lite::future::block_on;
+
+    use super::*;
+    use crate::testing::shared;
+
+    /// Checks that a list that took long to copy is not copied again immediately, but that the last change is always
+    /// reported.
+    #[test]
+    fn copying_takes_a_small_part_of_the_time() {
+        let shared = shared();
+        let change = || shared.changes.note(shared.changes.version() + 1, false);
+        let work = Duration::from_millis(2);
+        let mut watch = Watch::new(shared.clone()).filter(move |_| {
+            std::thread::sleep(work);
+            true
+        });
+        let start = Instant::now();
+        assert!(block_on(watch.changed()));
+        assert!(watch.next >= start + work * 11, "ten times as long as the work");
+
+        watch.next = start + Duration::from_secs(3600);
+        shared.with(|node, now| node.set_tags(now, &[("role", "web")].into_iter().collect())).unwrap();
+        change();
+        assert!(matches!(watch.refresh(), Refreshed::NotBefore(next) if next == watch.next));
+        watch.next = Instant::now() + work;
+        assert!(block_on(watch.changed()));
+        assert_eq!(watch.members()[0].tag("role").as_deref(), Some("web"));
+
+        watch.next = start + Duration::from_secs(3600);
+        change();
+        shared.stop();
+        assert!(!block_on(watch.changed()), "a member that has stopped does not wait");
+    }
+}

@@ -1,0 +1,10 @@
+//! Addresses, sockets, connections and TLS. Nothing here knows the node.
+
+pub(crate) mod bind;
+pub(crate) mod connection;
+pub(crate) mod offload;
+pub(crate) mod refusal;
+pub(crate) mod seed;
+#[cfg(feature = "tls-no-provider")]
+pub(crate) mod tls;
+pub(crate) mod tls_stats;

@@ -1,0 +1,96 @@
+//! Mutual TLS around every connection (docs/tls.md). The node knows nothing of it.
+//!
+//! ```text
+//! options      the settings
+//! files        reads the PEM files
+//! credentials  checks them, and builds the configurations of rustls
+//! handshakes   bounds the handshakes of peers that have proved nothing yet
+//! explain      the errors of rustls in plain words
+//! ```
+
+pub(crate) mod credentials;
+pub(crate) mod explain;
+pub(crate) mod files;
+#[cfg(all(feature = "fuzzing", feature = "tls"))]
+pub(crate) mod fuzzing;
+pub(crate) mod handshakes;
+pub(crate) mod options;
+
+use core::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use event_listener::Event as Signal;
+use rustls::pki_types::ServerName;
+use swim_core::{Codec, Config, Transport};
+use tracing::warn;
+
+use self::credentials::Credentials;
+use self::handshakes::Handshakes;
+pub use self::options::{Tls, TlsError};
+use crate::net::tls_stats::{TlsMode, TlsStats};
+use crate::sync::lock::lock;
+
+/// The TLS state of one member.
+pub(crate) struct Endpoint {
+    pub(crate) settings: Tls,
+    pub(crate) name: ServerName<'static>,
+    pub(crate) credentials: Mutex<Arc<Credentials>>,
+    /// Held while the files are read.
+    pub(crate) reloading: async_lock::Mutex<()>,
+    /// Makes all open connections check their peer's certificate.
+    pub(crate) recheck: Signal,
+    /// The first expiry that an open connection waits for, in seconds since 1970.
+    pub(crate) first_expiry: AtomicU64,
+    pub(crate) pending: Handshakes,
+    pub(crate) handshakes: AtomicU64,
+    pub(crate) handshakes_dropped: AtomicU64,
+    pub(crate) plain_connections: AtomicU64,
+    pub(crate) reload_errors: AtomicU64,
+}
+
+impl Endpoint {
+    /// Reads and checks the files, and fits the node's `config` to the mode.
+    pub(crate) fn new(settings: Tls, config: &mut Config) -> Result<Self, TlsError> {
+        if config.wire.codec != Codec::Native {
+            return Err(TlsError("it needs the native wire format".into()));
+        }
+        config.adopt_wire = false;
+        if settings.mode != TlsMode::Accept {
+            config.transport = Transport::Tcp;
+        }
+        if settings.mode != TlsMode::Only {
+            warn!(target: "swim_driver::tls", "TLS is not enforced yet: this member also accepts traffic without it");
+        }
+        let name = settings.server_name()?;
+        Ok(Self {
+            credentials: Mutex::new(Arc::new(Credentials::first(&settings, &name)?)),
+            settings,
+            name,
+            reloading: async_lock::Mutex::new(()),
+            recheck: Signal::new(),
+            first_expiry: AtomicU64::new(u64::MAX),
+            pending: Handshakes::default(),
+            handshakes: AtomicU64::new(0),
+            handshakes_dropped: AtomicU64::new(0),
+            plain_connections: AtomicU64::new(0),
+            reload_errors: AtomicU64::new(0),
+        })
+    }
+
+    pub(crate) fn stats(&self, refusals: u64) -> TlsStats {
+        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        TlsStats {
+            mode: self.settings.mode,
+            expires: self.credentials().expires(),
+            handshakes: read(&self.handshakes),
+            handshakes_dropped: read(&self.handshakes_dropped),
+            refusals,
+            plain_connections: read(&self.plain_connections),
+            reload_errors: read(&self.reload_errors),
+        }
+    }
+
+    pub(crate) fn credentials(&self) -> Arc<Credentials> {
+        lock(&self.credentials).clone()
+    }
+}

@@ -1,0 +1,280 @@
+//! Reads [`Options`] from a file, in any format that serde supports.
+
+use core::fmt::Display;
+use core::net::SocketAddr;
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use serde::de::{DeserializeOwned, Error};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Map, Value};
+use swim_core::swim::config::Network;
+use swim_core::wire::label::Label;
+use swim_core::{KeyText, Transport};
+
+use crate::files::trace::TraceOptions;
+use crate::options::{Options, PORT};
+
+/// What a file may contain. The names are those of [`Options`] and of its `config`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    name: String,
+    #[serde(default)]
+    preset: Preset,
+    bind: Option<SocketAddr>,
+    /// An address, or a host name as in `advertise_host`.
+    advertise: Option<String>,
+    advertise_host: Option<String>,
+    #[serde(default)]
+    seeds: Vec<String>,
+    snapshot: Option<PathBuf>,
+    keyring_file: Option<PathBuf>,
+    #[serde(default)]
+    rejoin_after_leave: bool,
+    trace: Option<PathBuf>,
+    #[serde(default)]
+    tags: BTreeMap<String, String>,
+    #[serde(default)]
+    values: BTreeMap<String, String>,
+    #[serde(default)]
+    keys: Keys,
+    zone: Option<String>,
+    adopt_wire: Option<bool>,
+    transport: Option<Transport>,
+    #[cfg(feature = "tls-no-provider")]
+    tls: Option<crate::net::tls::Tls>,
+    streams_max: Option<usize>,
+    stream_bytes_max: Option<usize>,
+    #[serde(default)]
+    wire: Map<String, Value>,
+    #[serde(default)]
+    swim: Map<String, Value>,
+    #[serde(default)]
+    serf: Map<String, Value>,
+}
+
+/// One key or a list of keys. If only a list were allowed, serde would reject a single key as a value of the wrong
+/// type, and quote the secret key in its error.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Keys {
+    One(String),
+    Many(Vec<String>),
+}
+
+impl Default for Keys {
+    fn default() -> Self {
+        Self::Many(Vec::new())
+    }
+}
+
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Preset {
+    #[default]
+    Lan,
+    Wan,
+    Local,
+}
+
+impl<'de> Deserialize<'de> for Options {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        File::deserialize(deserializer)?.options().map_err(D::Error::custom)
+    }
+}
+
+impl File {
+    fn options(self) -> Result<Options, String> {
+        let preset = match self.preset {
+            Preset::Lan => Options::lan,
+            Preset::Wan => Options::wan,
+            Preset::Local => Options::local,
+        };
+        let mut options = preset(self.name, self.bind.unwrap_or(SocketAddr::from(([0; 4], PORT))));
+        options.advertise = self.advertise.as_ref().and_then(|text| text.parse().ok());
+        options.advertise_host = self.advertise_host.or(self.advertise.filter(|_| options.advertise.is_none()));
+        options.seeds = self.seeds;
+        options.snapshot = self.snapshot;
+        options.keyring_file = self.keyring_file;
+        options.rejoin_after_leave = self.rejoin_after_leave;
+        // A service restarts with the same configuration file, so the trace of its previous run must not prevent the
+        // start.
+        options.trace = self.trace.map(|path| TraceOptions { move_old: true, ..TraceOptions::new(path) });
+        #[cfg(feature = "tls-no-provider")]
+        options.tls.clone_from(&self.tls);
+        let config = &mut options.config;
+        config.tags = self.tags.into_iter().collect();
+        config.values = self.values.into_iter().map(|(key, value)| (key, value.into())).collect();
+        config.zone = self.zone;
+        config.adopt_wire = self.adopt_wire.unwrap_or(config.adopt_wire);
+        config.transport = self.transport.unwrap_or(config.transport);
+        config.streams_max = self.streams_max.unwrap_or(config.streams_max);
+        config.stream_bytes_max = self.stream_bytes_max.unwrap_or(config.stream_bytes_max);
+        config.wire = changed(&config.wire, self.wire, "wire")?;
+        config.swim = changed(&config.swim, self.swim, "swim")?;
+        config.serf = changed(&config.serf, self.serf, "serf")?;
+        let keys = match self.keys {
+            Keys::One(key) => vec![key],
+            Keys::Many(keys) => keys,
+        };
+        for (number, text) in (1..).zip(keys) {
+            // Leave the key out of the error, because it is secret.
+            let key = KeyText::from(text).key();
+            let key = key.ok_or_else(|| format!("keys: key {number} is not 16, 24 or 32 bytes in base64"))?;
+            config.wire.keyring.add(key).map_err(|error| format!("keys: key {number}: {error}"))?;
+        }
+        Ok(options)
+    }
+}
+
+/// Returns a copy of the settings `from`, with the changes that one section of the file makes.
+fn changed<T: Serialize + DeserializeOwned>(from: &T, section: Map<String, Value>, name: &str) -> Result<T, String> {
+    let mut all = serde_json::to_value(from).map_err(|error| format!("{name}: {error}"))?;
+    for (key, new) in section {
+        let place = format!("{name}.{key}");
+        change(&mut all, &key, new, &place)?;
+        // Read the settings after each change, because serde's errors do not say which setting is wrong.
+        T::deserialize(&all).map_err(|error| format!("{place}: {error}"))?;
+    }
+    serde_json::from_value(all).map_err(|error| format!("{name}: {error}"))
+}
+
+/// Changes the setting `key`. Errors call it `place`.
+fn change(settings: &mut Value, key: &str, new: Value, place: &str) -> Result<(), String> {
+    let Some(old) = settings.get_mut(key) else { return Err(format!("there is no setting {place}")) };
+    let is_duration = old.get("nanos").is_some() || (old.is_null() && key != "allowed_networks");
+    let failed = |error: &dyn Display| format!("{place}: {error}");
+    *old = match (key, new) {
+        ("label", Value::String(label)) => encoded(&Label::from(&*label)),
+        ("codec" | "seal_version", Value::String(choice)) => Value::String(capitalized(&choice)),
+        ("allowed_networks", Value::Array(networks)) => {
+            let networks = networks.iter().map(|network| network.as_str().unwrap_or_default().parse::<Network>());
+            encoded(&networks.collect::<Result<Vec<_>, _>>().map_err(|error| failed(&error))?)
+        }
+        (_, Value::String(text)) if is_duration => {
+            encoded(&text.parse::<humantime::Duration>().map(Duration::from).map_err(|error| failed(&error))?)
+        }
+        (_, new @ (Value::Number(_) | Value::Bool(_))) if is_duration => {
+            return Err(format!("{place}: a duration is text such as \"10s\", not {new}"));
+        }
+        (_, Value::Object(inner)) if old.is_object() && !is_duration => {
+            for (key, new) in inner {
+                change(old, &key, new, &format!("{place}.{key}"))?;
+            }
+            return Ok(());
+        }
+        (_, new) => new,
+    };
+    Ok(())
+}
+
+fn encoded(value: &impl Serialize) -> Value {
+    serde_json::to_value(value).unwrap_or_default()
+}
+
+/// Makes the first letter upper case, as in the names of enum variants. In a file, these names may be in lower case.
+fn capitalized(text: &str) -> String {
+    let mut chars = text.chars();
+    chars.next().map(|first| first.to_uppercase().chain(chars).collect()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use swim_core::Key;
+    use swim_core::wire::codec::Codec;
+
+    use super::*;
+
+    fn read(file: Value) -> Result<Options, String> {
+        serde_json::from_value(file).map_err(|error: serde_json::Error| error.to_string())
+    }
+
+    #[test]
+    fn a_name_is_enough() {
+        let options = read(json!({ "name": "web-1" })).unwrap();
+        let same = Options::lan("web-1", "0.0.0.0:7946".parse().unwrap());
+        assert_eq!(format!("{options:?}"), format!("{same:?}"));
+    }
+
+    #[test]
+    fn a_section_changes_the_preset() {
+        let file = json!({
+            "name": "web-1",
+            "preset": "wan",
+            "bind": "10.0.0.7:7000",
+            "seeds": ["seed-1"],
+            "transport": "tcp",
+            "tags": { "role": "web" },
+            "zone": "eu-1",
+            "keys": ["AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE="],
+            "wire": { "codec": "native", "label": "blue", "compression": false },
+            "swim": { "stall_tolerance": "4s", "gossip_interval": "250ms", "allowed_networks": ["10.0.0.0/8"] },
+            "serf": { "reconnect_timeout": "2h 30m", "user_event_size_limit": 1000 },
+        });
+        let options = read(file).unwrap();
+        let mut same = Options::wan("web-1", "10.0.0.7:7000".parse().unwrap());
+        same.seeds = vec!["seed-1".into()];
+        let config = &mut same.config;
+        config.tags.insert("role", "web");
+        config.zone = Some("eu-1".into());
+        config.transport = Transport::Tcp;
+        config.wire.keyring.add(Key::new(&[1; 32]).unwrap()).unwrap();
+        (config.wire.codec, config.wire.compression, config.wire.label) = (Codec::Native, false, Label::from("blue"));
+        config.swim.stall_tolerance = Some(Duration::from_secs(4));
+        config.swim.gossip_interval = Duration::from_millis(250);
+        config.swim.allowed_networks = Some(vec!["10.0.0.0/8".parse().unwrap()]);
+        config.serf.reconnect_timeout = Duration::from_secs(9000);
+        config.serf.user_event_size_limit = 1000;
+        assert_eq!(format!("{options:?}"), format!("{same:?}"));
+    }
+
+    #[test]
+    fn values_a_keyring_file_and_a_host_name() {
+        let file = json!({ "name": "a", "advertise": "a.example:7", "keyring_file": "keys", "values": { "k": "v" } });
+        let options = read(file).unwrap();
+        assert_eq!((options.advertise, options.advertise_host.as_deref()), (None, Some("a.example:7")));
+        assert_eq!((options.keyring_file, &*options.config.values["k"]), (Some("keys".into()), &b"v"[..]));
+        let options = read(json!({ "name": "a", "advertise": "10.0.0.7:0" })).unwrap();
+        assert_eq!((options.advertise, options.advertise_host), ("10.0.0.7:0".parse().ok(), None));
+    }
+
+    #[test]
+    fn what_is_wrong_is_named() {
+        let table = [
+            (json!({ "bind": "0.0.0.0:1" }), "missing field `name`"),
+            (json!({ "name": "a", "seed": 1 }), "unknown field `seed`"),
+            (json!({ "name": "a", "preset": "moon" }), "unknown variant `moon`"),
+            (json!({ "name": "a", "transport": "quic" }), "unknown variant `quic`, expected `udp` or `tcp`"),
+            (json!({ "name": "a", "swim": { "probe_intervall": "1s" } }), "there is no setting swim.probe_intervall"),
+            (
+                json!({ "name": "a", "swim": { "probe_interval": "1 parsec" } }),
+                "swim.probe_interval: unknown time unit",
+            ),
+            (
+                json!({ "name": "a", "swim": { "stall_tolerance": 10 } }),
+                "swim.stall_tolerance: a duration is text such as \"10s\", not 10",
+            ),
+            (json!({ "name": "a", "swim": { "probe_interval": 1 } }), "swim.probe_interval: a duration is text"),
+            (json!({ "name": "a", "swim": { "gossip_nodes": "3" } }), "swim.gossip_nodes: invalid type: string"),
+            (json!({ "name": "a", "swim": { "gossip_nodes": -3 } }), "swim.gossip_nodes: invalid value"),
+            (json!({ "name": "a", "swim": { "allowed_networks": ["10"] } }), "swim.allowed_networks: not a network"),
+            (
+                json!({ "name": "a", "swim": { "allowed_networks": "10" } }),
+                "swim.allowed_networks: invalid type: string",
+            ),
+            (json!({ "name": "a", "wire": { "codec": "morse" } }), "wire.codec: unknown variant"),
+            (json!({ "name": "a", "keys": ["c2VjcmV0"] }), "keys: key 1 is not 16, 24 or 32 bytes in base64"),
+            (json!({ "name": "a", "keys": ["secret!"] }), "keys: key 1 is not"),
+            (json!({ "name": "a", "keys": "secret!" }), "keys: key 1 is not"),
+            (json!({ "name": "a", "keys": { "secret": "secret" } }), "did not match any variant"),
+        ];
+        for (file, expected) in table {
+            let error = read(file.clone()).unwrap_err();
+            assert!(error.contains(expected), "{file}: {error}");
+            assert!(!error.contains("secret") && !error.contains("c2V"), "{error}");
+        }
+    }
+}

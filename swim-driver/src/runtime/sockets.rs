@@ -1,0 +1,80 @@
+//! The sockets and addresses of the operating system, which a runtime uses unless it has its own.
+
+use core::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::io;
+use std::net::{TcpListener, UdpSocket};
+
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
+use tracing::debug;
+
+/// A non-blocking listening socket.
+pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    // Without `SO_REUSEADDR`, a restarted node could not bind the port while connections of its previous run are in the
+    // state TIME_WAIT. On Windows, the option has another meaning: it would let a second program take over the port.
+    #[cfg(unix)]
+    socket.set_reuse_address(true)?;
+    accept_both_families(&socket, address)?;
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    socket.set_nonblocking(true)?;
+    Ok(socket.into())
+}
+
+/// A non-blocking datagram socket with large buffers.
+pub(crate) fn bind_udp(address: SocketAddr) -> io::Result<UdpSocket> {
+    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
+    accept_both_families(&socket, address)?;
+    socket.bind(&address.into())?;
+    socket.set_nonblocking(true)?;
+    // The receive buffer must have room for a burst of datagrams until the driver reads them.
+    let received = ask_buffer(BUFFER, |size| SockRef::from(&socket).set_recv_buffer_size(size));
+    // The send buffer must be large, too. Datagrams to an absent host on the local network stay in it for some seconds,
+    // while the system asks for the host's hardware address. If they fill the buffer, no other datagram can be sent.
+    let sent = ask_buffer(BUFFER, |size| SockRef::from(&socket).set_send_buffer_size(size));
+    debug!(target: "swim_driver::bind", received, sent, "udp buffers");
+    Ok(socket.into())
+}
+
+/// Makes a socket that is bound to `[::]` accept both IPv4 and IPv6, whatever the system's default is.
+fn accept_both_families(socket: &Socket, address: SocketAddr) -> io::Result<()> {
+    match address.ip() {
+        IpAddr::V6(ip) if ip.is_unspecified() => socket.set_only_v6(false),
+        IpAddr::V4(_) | IpAddr::V6(_) => Ok(()),
+    }
+}
+
+/// Asks the system for a socket buffer of `size` bytes. As long as the system refuses, halves the size and asks again,
+/// but never for less than `BUFFER_LEAST`. Returns the accepted size, or a size below `BUFFER_LEAST` if the system
+/// accepts none. The system may accept a size and then silently use a smaller buffer.
+fn ask_buffer(mut size: usize, ask: impl Fn(usize) -> io::Result<()>) -> usize {
+    while size >= BUFFER_LEAST && ask(size).is_err() {
+        size /= 2;
+    }
+    size
+}
+
+/// The addresses of this host. If it has a default route, the source address of that route comes first.
+pub(crate) fn host_addresses() -> Vec<IpAddr> {
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_else(|error| {
+        debug!(target: "swim_driver::bind", %error, "cannot list the network interfaces");
+        Vec::new()
+    });
+    default_route_source().into_iter().chain(interfaces.iter().map(if_addrs::Interface::ip)).collect()
+}
+
+/// The source address of the default route. To find it, connects a datagram socket to a distant address. This sends
+/// nothing, but makes the system choose a source address.
+fn default_route_source() -> Option<IpAddr> {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
+    socket.connect((DOCUMENTATION_ADDRESS, 9)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+/// Maximum number of TCP connections that wait to be accepted.
+const BACKLOG: i32 = 1024;
+/// Requested size of each UDP socket buffer, in bytes (memberlist: `net_transport.go`, udpRecvBufSize).
+const BUFFER: usize = 2 << 20;
+const BUFFER_LEAST: usize = 64 << 10;
+/// An address that is reserved for documentation (RFC 5737). No host has it, so packets to it take the default route.
+const DOCUMENTATION_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);

@@ -1,0 +1,333 @@
+//! Event queues between a member and its application, one per consumer.
+
+use core::fmt;
+use core::pin::Pin;
+use core::task::{Context, Poll, Waker};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, Weak};
+
+use futures_core::Stream;
+use swim_core::{Event, EventOrigin};
+
+use crate::sync::lock::lock;
+
+/// Maximum number of events queued for one consumer. Further events are dropped and counted.
+///
+/// See the example of [`Events`].
+pub const EVENTS_MAX: usize = 4096;
+
+/// Maximum total size, in bytes, of the direct messages ([`Event::Message`]) queued for one consumer. A single message
+/// that exceeds this limit is accepted if no other message is queued.
+pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
+
+/// The cluster's events since the call to [`Cluster::events`](crate::Cluster::events), in order.
+///
+/// The queue holds at most [`EVENTS_MAX`] events, with at most [`MESSAGE_BYTES_MAX`] bytes of direct messages. When it
+/// is full, new events are dropped and an [`Event::Missed`] takes their place; the consumer should then read
+/// [`Cluster::members`](crate::Cluster::members) again. The member never waits for a consumer.
+///
+/// Once the member has stopped, the stream ends after the last queued event. The stream does not keep the member
+/// running. Each consumer has its own queue and gets every event.
+///
+/// ```
+/// use swim_tokio::{Cluster, EVENTS_MAX, Event, Options};
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+/// let mut events = cluster.events();
+/// # let consumer =
+/// tokio::spawn(async move {
+///     let mut stale = false;
+///     while let Some(event) = events.next().await {
+///         match event {
+///             Event::Member { kind, member } => println!("{}: {}", kind.as_str(), member.name),
+///             // More than EVENTS_MAX events behind.
+///             Event::Missed { .. } => stale = true,
+///             _ => {}
+///         }
+///     }
+///     println!("the cluster has stopped");
+/// #   assert!(!stale && EVENTS_MAX > 0);
+/// });
+/// cluster.shutdown().await;
+/// # consumer.await?;
+/// # Ok(())
+/// # }
+/// ```
+pub struct Events {
+    queue: Arc<Queue>,
+}
+
+impl Events {
+    /// Waits for the next event; `None` once the member has stopped and the queue is empty.
+    ///
+    /// Cancel-safe: an event leaves the queue only when it is returned.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// let mut events = cluster.events();
+    /// cluster.shutdown().await;
+    /// // There is no event for the end of the cluster itself.
+    /// while let Some(event) = events.next().await {
+    ///     println!("{event:?}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn next(&mut self) -> Option<Event> {
+        self.next_with_origin().await.map(|(event, _)| event)
+    }
+
+    /// Like [`next`](Self::next), but also says who has sent an [`Event::User`], or whose user events an
+    /// [`Event::Missed`] stands for.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Event, Options};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// let mut events = cluster.events();
+    /// cluster.user_event(b"deploy", None, false)?;
+    /// while let Some((event, origin)) = events.next_with_origin().await {
+    ///     if let (Event::User { .. }, Some(origin)) = (event, origin) {
+    ///         assert_eq!((origin.member, origin.number), ("a".into(), 1));
+    ///         break;
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn next_with_origin(&mut self) -> Option<(Event, Option<EventOrigin>)> {
+        core::future::poll_fn(|cx| self.queue.poll_next(cx)).await
+    }
+}
+
+impl Stream for Events {
+    type Item = Event;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
+        self.queue.poll_next(cx).map(|next| next.map(|(event, _)| event))
+    }
+}
+
+impl fmt::Debug for Events {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Events").field("waiting", &lock(&self.queue.0).events.len()).finish_non_exhaustive()
+    }
+}
+
+/// The queues of all consumers.
+#[derive(Debug, Default)]
+pub(crate) struct Consumers(Mutex<Vec<Weak<Queue>>>);
+
+impl Consumers {
+    /// Adds a consumer. Its queue is freed when the returned `Events` is dropped.
+    pub(crate) fn add(&self) -> Events {
+        let queue = Arc::new(Queue::default());
+        let mut consumers = lock(&self.0);
+        consumers.retain(|queue| queue.strong_count() > 0);
+        consumers.push(Arc::downgrade(&queue));
+        Events { queue }
+    }
+
+    /// Empties `events` into the queue of every consumer. All but the last consumer get copies.
+    pub(crate) fn publish(&self, events: &mut Vec<(Event, Option<EventOrigin>)>) {
+        if events.is_empty() {
+            return;
+        }
+        let mut wakers = Vec::new();
+        let mut consumers = lock(&self.0);
+        let mut left = consumers.len();
+        consumers.retain(|queue| {
+            left -= 1;
+            let Some(queue) = queue.upgrade() else { return false };
+            wakers.extend(if left == 0 { queue.push(events.drain(..)) } else { queue.push(events.iter().cloned()) });
+            true
+        });
+        drop(consumers);
+        events.clear();
+        // Wake the tasks only after releasing the lock. Waking may drop a task and, with it, the last handle of the
+        // member. Dropping the last handle closes the queues, which takes the same lock.
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
+    /// Closes all queues. Consumers still get the events that are already in their queues.
+    pub(crate) fn close(&self) {
+        let queues = core::mem::take(&mut *lock(&self.0));
+        let wakers: Vec<_> = queues.iter().filter_map(Weak::upgrade).filter_map(|queue| queue.close()).collect();
+        wakers.into_iter().for_each(Waker::wake);
+    }
+}
+
+#[derive(Debug, Default)]
+struct Queue(Mutex<Waiting>);
+
+#[derive(Debug, Default)]
+struct Waiting {
+    events: VecDeque<(Event, Option<EventOrigin>)>,
+    /// Total size of the direct messages in `events`, in bytes.
+    message_bytes: usize,
+    /// Number of events that have been dropped since the last event was added to `events`.
+    missed: u64,
+    closed: bool,
+    waker: Option<Waker>,
+}
+
+impl Waiting {
+    /// Adds the event to the queue, or counts it as missed if the queue is full.
+    fn push(&mut self, event: Event, origin: Option<EventOrigin>) {
+        // Leave room for `Event::Missed`, which must take the place of the dropped events. If it came before older
+        // events, a consumer would read the member list first and then apply outdated events to it.
+        let needed = 1 + usize::from(self.missed > 0);
+        let len = message_len(&event);
+        let long = self.message_bytes > 0 && self.message_bytes.saturating_add(len) > MESSAGE_BYTES_MAX;
+        if self.events.len() + needed > EVENTS_MAX || (len > 0 && long) {
+            self.missed = self.missed.saturating_add(match event {
+                Event::Missed { count } => count,
+                Event::Member { .. } | Event::Conflict { .. } | Event::Rejected { .. } | _ => 1,
+            });
+            return;
+        }
+        if self.missed > 0 {
+            let count = core::mem::take(&mut self.missed);
+            self.events.push_back((Event::Missed { count }, None));
+        }
+        self.message_bytes += len;
+        self.events.push_back((event, origin));
+    }
+}
+
+impl Queue {
+    /// Returns the waker of the consumer if it is waiting for an event.
+    fn push(&self, events: impl Iterator<Item = (Event, Option<EventOrigin>)>) -> Option<Waker> {
+        let mut waiting = lock(&self.0);
+        if waiting.events.is_empty() {
+            waiting.events.clear(); // Begin again at the start of the ring, which is probably still in the cache.
+        }
+        events.for_each(|(event, origin)| waiting.push(event, origin));
+        waiting.waker.take()
+    }
+
+    fn close(&self) -> Option<Waker> {
+        let mut waiting = lock(&self.0);
+        waiting.closed = true;
+        waiting.waker.take()
+    }
+
+    fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Option<(Event, Option<EventOrigin>)>> {
+        let mut waiting = lock(&self.0);
+        if let Some(event) = waiting.events.pop_front() {
+            waiting.message_bytes -= message_len(&event.0);
+            return Poll::Ready(Some(event));
+        }
+        if waiting.missed > 0 {
+            let count = core::mem::take(&mut waiting.missed);
+            return Poll::Ready(Some((Event::Missed { count }, None)));
+        }
+        if waiting.closed {
+            return Poll::Ready(None);
+        }
+        if !waiting.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
+            waiting.waker = Some(cx.waker().clone());
+        }
+        Poll::Pending
+    }
+}
+
+fn message_len(event: &Event) -> usize {
+    if let Event::Message { payload, .. } = event { payload.len() } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_lite::future::{block_on, poll_once};
+
+    use super::*;
+
+    fn event(number: u64) -> Event {
+        Event::Conflict {
+            name: number.to_string().as_str().into(),
+            existing: ([127, 0, 0, 1], 1).into(),
+            other: ([127, 0, 0, 1], 2).into(),
+        }
+    }
+
+    fn publish(consumers: &Consumers, event: Event) {
+        consumers.publish(&mut vec![(event, None)]);
+    }
+
+    fn drain(events: &mut Events) -> Vec<Event> {
+        core::iter::from_fn(|| block_on(poll_once(events.next())).flatten()).collect()
+    }
+
+    #[test]
+    fn the_notice_stands_where_the_gap_is() {
+        let consumers = Consumers::default();
+        let mut events = consumers.add();
+        let max = EVENTS_MAX as u64;
+        (0..max + 3).for_each(|n| publish(&consumers, event(n)));
+        assert_eq!(block_on(events.next()), Some(event(0)));
+        // There is room for only one more event, but two would have to be added: `Missed` and the event itself.
+        publish(&consumers, event(max + 3));
+        assert_eq!(block_on(events.next()), Some(event(1)));
+        publish(&consumers, event(max + 4));
+        // The node has dropped ten events before they reached this queue. They are reported separately from those that
+        // this queue has dropped.
+        publish(&consumers, Event::Missed { count: 10 });
+
+        let mut expected: Vec<_> = (2..max).map(event).collect();
+        expected.extend([Event::Missed { count: 4 }, event(max + 4), Event::Missed { count: 10 }]);
+        assert_eq!(drain(&mut events), expected);
+        publish(&consumers, event(1));
+        assert_eq!(drain(&mut events), [event(1)]);
+    }
+
+    #[test]
+    fn exactly_full_misses_nothing() {
+        let consumers = Consumers::default();
+        let mut events = consumers.add();
+        (0..EVENTS_MAX as u64).for_each(|n| publish(&consumers, event(n)));
+        assert_eq!(drain(&mut events).len(), EVENTS_MAX);
+    }
+
+    /// The limit in bytes applies only to direct messages. When it is reached, other events are still queued.
+    #[test]
+    fn messages_are_bounded_by_their_bytes() {
+        let consumers = Consumers::default();
+        let mut events = consumers.add();
+        let message = |len| Event::Message {
+            from: "n".into(),
+            payload: vec![0; len].into(),
+            by: swim_core::serf::direct::Delivery::Stream,
+        };
+        let half = message(MESSAGE_BYTES_MAX / 2);
+        for _ in 0..2 {
+            publish(&consumers, half.clone());
+        }
+        publish(&consumers, message(1));
+        publish(&consumers, event(1));
+        assert_eq!(block_on(events.next()), Some(half.clone()));
+        publish(&consumers, message(1));
+        assert_eq!(drain(&mut events), [half, Event::Missed { count: 1 }, event(1), message(1)]);
+        publish(&consumers, message(MESSAGE_BYTES_MAX + 1));
+        assert_eq!(drain(&mut events).len(), 1, "one always fits");
+    }
+
+    #[test]
+    fn each_has_its_own_queue_and_its_end() {
+        let consumers = Consumers::default();
+        let (mut first, mut second) = (consumers.add(), consumers.add());
+        publish(&consumers, event(1));
+        assert_eq!(drain(&mut second), [event(1)]);
+        drop(second);
+        publish(&consumers, event(2));
+        assert_eq!(lock(&consumers.0).len(), 1);
+        consumers.close();
+        assert_eq!(drain(&mut first), [event(1), event(2)]);
+        assert_eq!(block_on(first.next()), None);
+    }
+}

@@ -1,0 +1,61 @@
+//! Copies of where the node stands in its elections. The handles read these and never lock the node, so they also work
+//! in a `tracing` subscriber, and while the node is busy.
+
+use core::sync::atomic::{AtomicBool, Ordering};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use event_listener::Event as Signal;
+use swim_core::{Leadership, Node};
+
+use crate::sync::lock::lock;
+
+#[derive(Debug, Default)]
+pub(crate) struct Leaderships {
+    by_name: Mutex<BTreeMap<Arc<str>, Held>>,
+    has_abandoned: AtomicBool,
+    pub(crate) changed: Signal,
+}
+
+#[derive(Debug, Default)]
+struct Held {
+    handles: usize,
+    /// Whether the last handle has been dropped, and the node has yet to resign.
+    is_abandoned: bool,
+    leadership: Option<Leadership>,
+}
+
+impl Leaderships {
+    pub(crate) fn hold(&self, name: &Arc<str>) {
+        lock(&self.by_name).entry(name.clone()).or_default().handles += 1;
+    }
+
+    pub(crate) fn release(&self, name: &str) {
+        if let Some(held) = lock(&self.by_name).get_mut(name) {
+            held.handles -= 1;
+            held.is_abandoned |= held.handles == 0;
+            self.has_abandoned.fetch_or(held.is_abandoned, Ordering::AcqRel);
+        }
+    }
+
+    /// The elections from which the node has to resign.
+    pub(crate) fn take_abandoned(&self) -> Vec<Arc<str>> {
+        let mut names = Vec::new();
+        if self.has_abandoned.load(Ordering::Acquire) && self.has_abandoned.swap(false, Ordering::AcqRel) {
+            lock(&self.by_name).retain(|name, held| {
+                names.extend(core::mem::take(&mut held.is_abandoned).then(|| name.clone()));
+                held.handles > 0
+            });
+        }
+        names
+    }
+
+    /// Must be called before the node is unlocked: after that, a vote for another member may leave.
+    pub(crate) fn copy(&self, node: &Node) {
+        lock(&self.by_name).iter_mut().for_each(|(name, held)| held.leadership = node.leadership(name).cloned());
+    }
+
+    pub(crate) fn read<T>(&self, name: &str, look: impl FnOnce(&Leadership) -> T) -> Option<T> {
+        lock(&self.by_name).get(name)?.leadership.as_ref().map(look)
+    }
+}

@@ -1,0 +1,396 @@
+//! The state that the tasks and the handles of a member share. It contains the node behind a lock, and the methods that
+//! call the node.
+
+use core::future::poll_fn;
+use core::net::SocketAddr;
+use core::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use core::task::{Context, Poll, Waker};
+use core::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::Instant as StdInstant;
+
+use event_listener::Event as Signal;
+use swim_core::ids::CommandId;
+use swim_core::node::input::Reply;
+use swim_core::node::trace::Traced;
+use swim_core::{Instant, Node};
+
+use crate::files::snapshot::SnapshotFile;
+use crate::files::trace::{Trace, TraceSink};
+use crate::net::bind::OwnAddresses;
+use crate::net::refusal::Refusals;
+use crate::net::tls_stats::TlsStats;
+use crate::runtime::Runtime;
+use crate::state::clock::Clock;
+use crate::state::events::Consumers;
+use crate::state::leaderships::Leaderships;
+use crate::state::mailbox::Mailboxes;
+use crate::state::member_version::Changes;
+use crate::state::seeds::Names;
+use crate::state::waiters::{Outcome, Waiters, Wanted};
+use crate::sync::latch::Latch;
+use crate::sync::lock::{lock, lock_node};
+
+/// State shared by the tasks and handles of one running member.
+pub(crate) struct Shared<R> {
+    pub(crate) runtime: R,
+    pub(crate) clock: Clock,
+    guarded: Mutex<Guarded>,
+    pub(crate) consumers: Consumers,
+    /// Wakes the driver's main loop after other code has called the node, so that the loop takes the node's output.
+    pub(crate) called: Signal,
+    /// Notified when the main loop finds more datagrams in the socket than it reads at once.
+    pub(crate) backlog: Signal,
+    pub(crate) changes: Changes,
+    /// Notified when the keys may have changed.
+    pub(crate) keyring_changed: Signal,
+    pub(crate) leaderships: Leaderships,
+    /// Raised when another member has taken over this member's name.
+    pub(crate) name_lost: Latch,
+    /// Raised when the member takes no more commands: when a shutdown begins, or when the member stops.
+    pub(crate) closed: Latch,
+    pub(crate) stopping: Latch,
+    /// Raised when all tasks have ended and all sockets are closed.
+    pub(crate) ended: Latch,
+    pub(crate) tasks: AtomicUsize,
+    pub(crate) io: IoCounters,
+    pub(crate) refusals: Refusals,
+    #[cfg(feature = "tls-no-provider")]
+    pub(crate) tls: Option<Arc<crate::net::tls::Endpoint>>,
+    pub(crate) trace: Option<Arc<Trace>>,
+    pub(crate) snapshot: Option<Arc<SnapshotFile>>,
+    /// The seeds, such as `host:port`, with the last known addresses of each.
+    pub(crate) names: Names,
+    pub(crate) bound: SocketAddr,
+    /// A copy of the node's advertised address, which can be read while the node is locked.
+    pub(crate) advertised: Mutex<SocketAddr>,
+    /// Maximum time for closing a stream, and for resolving a name.
+    pub(crate) finish_timeout: Duration,
+}
+
+/// Longer than any process runs, but short enough to be added to a clock's time without overflow.
+pub(crate) const FOREVER: Duration = Duration::from_secs(u32::MAX as u64);
+
+/// How long a shutdown may go on sending.
+const DRAIN_MAX: Duration = Duration::from_secs(1);
+
+/// The state that the lock protects. The lock is never held across an await.
+pub(crate) struct Guarded {
+    pub(crate) node: Traced<Option<TraceSink>>,
+    pub(crate) waiters: Waiters,
+    pub(crate) mailboxes: Mailboxes,
+    pub(crate) stopped: bool,
+    /// Set when a shutdown begins: when to stop even if the node still has something to send.
+    pub(crate) stops_at: Option<StdInstant>,
+}
+
+impl Guarded {
+    const fn is_closed(&self) -> bool {
+        self.stopped || self.stops_at.is_some()
+    }
+}
+
+impl<R: Runtime> Shared<R> {
+    pub(crate) fn new(
+        runtime: R,
+        clock: Clock,
+        node: Traced<Option<TraceSink>>,
+        trace: Option<Arc<Trace>>,
+        snapshot: Option<Arc<SnapshotFile>>,
+        bound: SocketAddr,
+        (seeds, default_port): (Vec<String>, u16),
+    ) -> Self {
+        let config = node.node().config();
+        let mailboxes = Mailboxes::new(config.streams_max);
+        Self {
+            runtime,
+            clock,
+            consumers: Consumers::default(),
+            called: Signal::new(),
+            backlog: Signal::new(),
+            changes: Changes::default(),
+            keyring_changed: Signal::new(),
+            leaderships: Leaderships::default(),
+            name_lost: Latch::default(),
+            closed: Latch::default(),
+            stopping: Latch::default(),
+            ended: Latch::default(),
+            tasks: AtomicUsize::new(0),
+            io: IoCounters::default(),
+            refusals: Refusals::default(),
+            #[cfg(feature = "tls-no-provider")]
+            tls: None,
+            trace,
+            snapshot,
+            names: Names::new(seeds, default_port),
+            bound,
+            advertised: Mutex::new(config.advertise),
+            finish_timeout: config.swim.stream_timeout.min(FOREVER),
+            guarded: Mutex::new(Guarded {
+                node,
+                waiters: Waiters::default(),
+                mailboxes,
+                stopped: false,
+                stops_at: None,
+            }),
+        }
+    }
+
+    /// Calls the closure with the node, even after this member has stopped. Does not wake the driver's main loop.
+    pub(crate) fn with<T>(&self, call: impl FnOnce(&mut Traced<Option<TraceSink>>, Instant) -> T) -> T {
+        self.with_all(|guarded, now| call(&mut guarded.node, now))
+    }
+
+    pub(crate) fn read<T>(&self, look: impl FnOnce(&Node) -> T) -> T {
+        look(lock_node(&self.guarded).node.node())
+    }
+
+    /// Calls the closure with the node, and wakes the driver's main loop, which takes the node's output. `None` if this
+    /// member has stopped or is shutting down.
+    pub(crate) fn call<T>(&self, call: impl FnOnce(&mut Traced<Option<TraceSink>>, Instant) -> T) -> Option<T> {
+        let result = self.with_all(|guarded, now| (!guarded.is_closed()).then(|| call(&mut guarded.node, now)));
+        self.called.notify(1);
+        result
+    }
+
+    /// Gives `call` access to the node, the waiters and the mailboxes, all under one lock. Reads the clock under the
+    /// same lock, so that time never goes back between calls.
+    pub(crate) fn with_all<T>(&self, call: impl FnOnce(&mut Guarded, Instant) -> T) -> T {
+        let mut guarded = lock_node(&self.guarded);
+        let now = self.now();
+        for name in self.leaderships.take_abandoned().iter().filter(|_| !self.has_panicked()) {
+            guarded.node.resign(now, name);
+        }
+        let result = call(&mut guarded, now);
+        if guarded.node.poll_elections() {
+            self.leaderships.copy(guarded.node.node());
+            // An executor may run a woken task at once, and that may lock the node.
+            drop(guarded);
+            self.leaderships.changed.notify(usize::MAX);
+        }
+        result
+    }
+
+    /// The current time on the node's clock.
+    pub(crate) fn now(&self) -> Instant {
+        self.clock.at(self.runtime.now())
+    }
+
+    /// The time `pause` from now, on the runtime's clock.
+    pub(crate) fn after(&self, pause: Duration) -> StdInstant {
+        self.runtime.now() + pause
+    }
+
+    pub(crate) fn advertised(&self) -> SocketAddr {
+        *lock(&self.advertised)
+    }
+
+    /// Advertises another address, unless the node refuses it.
+    pub(crate) fn set_advertise(&self, address: SocketAddr) {
+        self.call(|node, now| {
+            if node.set_advertise(now, address).is_ok() {
+                *lock(&self.advertised) = node.node().config().advertise;
+            }
+        });
+    }
+
+    pub(crate) fn own_addresses(&self) -> OwnAddresses {
+        OwnAddresses::new(self.bound, self.advertised(), || self.runtime.host_addresses())
+    }
+
+    pub(crate) fn io_stats(&self) -> IoStats {
+        let counters = self.trace.as_ref().map(|trace| [&trace.full, &trace.failed].map(|n| n.load(Ordering::Relaxed)));
+        let [recordings_full, recordings_failed] = counters.unwrap_or_default();
+        IoStats { recordings_full, recordings_failed, ..self.io.read() }
+    }
+
+    #[cfg(feature = "tls-no-provider")]
+    pub(crate) fn with_tls(mut self, endpoint: Option<crate::net::tls::Endpoint>) -> Self {
+        self.tls = endpoint.map(Arc::new);
+        self
+    }
+
+    pub(crate) fn tls_stats(&self) -> Option<TlsStats> {
+        #[cfg(feature = "tls-no-provider")]
+        if let Some(endpoint) = &self.tls {
+            return Some(endpoint.stats(self.refusals.count()));
+        }
+        None
+    }
+
+    /// Whether a call to the node has panicked.
+    pub(crate) fn has_panicked(&self) -> bool {
+        self.guarded.is_poisoned()
+    }
+
+    /// Gives the node a command and waits for all replies to it.
+    ///
+    /// The node gets the command when the future is first polled. Dropping the future after that only discards the
+    /// replies.
+    pub(crate) async fn run<E>(
+        &self,
+        call: impl FnOnce(&mut Traced<Option<TraceSink>>, Instant) -> Result<CommandId, E>,
+    ) -> Result<Outcome, CommandFailure<E>> {
+        let command = Command { shared: self, id: self.command(Wanted::Outcome, call)? };
+        let outcome = poll_fn(|cx| {
+            let (outcome, _old) = lock_node(&self.guarded).waiters.poll_outcome(command.id, cx);
+            outcome
+        });
+        outcome.await.ok_or(CommandFailure::Stopped)
+    }
+
+    /// Gives the node a command and registers a waiter for the replies, without releasing the lock in between, so that
+    /// the driver's main loop cannot deliver a reply before there is a waiter. Call [`forget`](Self::forget) when no
+    /// more replies are needed.
+    pub(crate) fn command<E>(
+        &self,
+        wanted: Wanted,
+        call: impl FnOnce(&mut Traced<Option<TraceSink>>, Instant) -> Result<CommandId, E>,
+    ) -> Result<CommandId, CommandFailure<E>> {
+        let id = self.with_all(|guarded, now| {
+            if guarded.is_closed() {
+                return Err(CommandFailure::Stopped);
+            }
+            let id = call(&mut guarded.node, now).map_err(CommandFailure::Refused)?;
+            guarded.waiters.add(id, wanted);
+            Ok(id)
+        })?;
+        self.called.notify(1);
+        Ok(id)
+    }
+
+    /// The next reply to a command sent with [`Wanted::EachReply`]; `None` after the last reply.
+    pub(crate) fn poll_reply(&self, id: CommandId, cx: &Context<'_>) -> Poll<Option<Reply>> {
+        let (reply, _old) = lock_node(&self.guarded).waiters.poll_reply(id, cx);
+        reply
+    }
+
+    /// Discards the replies to the command `id`, including those that have not arrived yet.
+    pub(crate) fn forget(&self, id: CommandId) {
+        let _waker = lock_node(&self.guarded).waiters.remove(id);
+    }
+
+    /// Begins a shutdown. The main loop stops this member when the node has sent what it has accepted.
+    pub(crate) fn close(&self) {
+        if self.name_lost.is_raised() || self.has_panicked() {
+            return self.stop();
+        }
+        self.with_all(|guarded, now| {
+            if !guarded.is_closed() {
+                guarded.stops_at = Some(self.after(DRAIN_MAX));
+                guarded.node.drain(now);
+            }
+        });
+        self.closed.raise();
+        self.called.notify(1);
+    }
+
+    /// Stops this member. All its tasks, commands and event queues end soon afterwards.
+    pub(crate) fn stop(&self) {
+        // After a panic, the other members are to see a crash.
+        let is_orderly = !std::thread::panicking() && !self.has_panicked();
+        let (connections, wakers) = self.with_all(|Guarded { node, waiters, mailboxes, stopped, stops_at }, now| {
+            let says_farewell = !core::mem::replace(stopped, true) && is_orderly;
+            if says_farewell && stops_at.is_none() {
+                node.drain(now);
+            }
+            let last = core::iter::from_fn(|| says_farewell.then(|| node.poll_stream()).flatten());
+            (mailboxes.clear(last), waiters.remove_all())
+        });
+        for (connection, data) in connections {
+            data.inspect(|data| connection.write_now(data));
+        }
+        self.closed.raise();
+        self.stopping.raise();
+        self.called.notify(1);
+        self.consumers.close();
+        wakers.into_iter().for_each(Waker::wake);
+    }
+}
+
+/// Why a command has no outcome.
+#[derive(Debug)]
+pub(crate) enum CommandFailure<E> {
+    /// The node refused the command.
+    Refused(E),
+    /// This member stopped before the command was complete.
+    Stopped,
+}
+
+/// When dropped, discards the replies to the command.
+struct Command<'a, R: Runtime> {
+    shared: &'a Shared<R>,
+    id: CommandId,
+}
+
+impl<R: Runtime> Drop for Command<'_, R> {
+    fn drop(&mut self) {
+        self.shared.forget(self.id);
+    }
+}
+
+/// Errors of the sockets and of the recording since the member started. The counters never decrease.
+///
+/// See [`Cluster::io_stats`](crate::Cluster::io_stats).
+#[derive(Clone, Copy, Debug, Default, Eq)]
+#[non_exhaustive]
+pub struct IoStats {
+    /// Datagrams that the operating system refused to send.
+    pub send_errors: u64,
+    /// Datagrams dropped because the socket had no room for them for too long.
+    pub sends_blocked: u64,
+    /// Failed attempts to receive.
+    pub receive_errors: u64,
+    /// Failed attempts to accept a connection.
+    pub accept_errors: u64,
+    /// Datagrams that the operating system dropped before this member could read them, usually because the socket's
+    /// buffer was full. `None` if the system does not tell; only Linux does. The number is updated within a second of
+    /// a burst of datagrams, and otherwise every five minutes.
+    pub receive_drops: Option<u64>,
+    /// 1 if the recording has ended at [`TraceOptions::bytes_max`](crate::TraceOptions::bytes_max).
+    pub recordings_full: u64,
+    /// Above 0 if the recording has ended because its file could not be written, or not fast enough.
+    pub recordings_failed: u64,
+}
+
+/// An unknown number of drops equals zero, so that [`IoStats::default`] stands for "no errors" on every system.
+impl PartialEq for IoStats {
+    fn eq(&self, other: &Self) -> bool {
+        let counts = |stats: &Self| {
+            let Self {
+                send_errors,
+                sends_blocked,
+                receive_errors,
+                accept_errors,
+                receive_drops,
+                recordings_full,
+                recordings_failed,
+            } = *stats;
+            let sockets = [send_errors, sends_blocked, receive_errors, accept_errors, receive_drops.unwrap_or(0)];
+            (sockets, recordings_full, recordings_failed)
+        };
+        counts(self) == counts(other)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct IoCounters {
+    pub(crate) send_errors: AtomicU64,
+    pub(crate) sends_blocked: AtomicU64,
+    pub(crate) receive_errors: AtomicU64,
+    pub(crate) accept_errors: AtomicU64,
+    pub(crate) receive_drops: Mutex<Option<u64>>,
+}
+
+impl IoCounters {
+    pub(crate) fn read(&self) -> IoStats {
+        IoStats {
+            send_errors: self.send_errors.load(Ordering::Relaxed),
+            sends_blocked: self.sends_blocked.load(Ordering::Relaxed),
+            receive_errors: self.receive_errors.load(Ordering::Relaxed),
+            accept_errors: self.accept_errors.load(Ordering::Relaxed),
+            receive_drops: *lock(&self.receive_drops),
+            ..IoStats::default()
+        }
+    }
+}

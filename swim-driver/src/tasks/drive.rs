@@ -1,0 +1,360 @@
+//! The main loop of a member: it sends datagrams, waits, receives datagrams, and calls the node when a timer is due.
+
+use core::cell::Cell;
+use core::time::Duration;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::time::Instant as StdInstant;
+
+use event_listener::listener;
+use futures_lite::future::{or, pending, yield_now};
+use swim_core::{Event, EventOrigin};
+use tracing::{error, info, warn};
+
+use crate::net::bind::from_socket;
+use crate::net::offload::{Offload, Received};
+use crate::runtime::{Runtime, Udp};
+use crate::state::clock::since_epoch;
+use crate::state::member_version::Changes;
+use crate::state::shared::Shared;
+use crate::sync::backoff::Backoff;
+use crate::sync::count;
+use crate::tasks::refresh;
+use crate::tasks::sender::{Sender, drain_into_tunnels};
+use crate::tasks::streams;
+
+/// Runs the main loop until the member stops. A member with the transport tcp has no `socket`.
+pub(crate) async fn drive<R: Runtime>(shared: Arc<Shared<R>>, socket: Option<R::Udp>) {
+    let mut sender = Sender::default();
+    let offload = socket.as_ref().and_then(Udp::system_socket).and_then(Offload::enable);
+    let mut receiver = Receiver { offload, ..Receiver::default() };
+    loop {
+        // Start listening for calls to the node before reading its output, so that a call between the reading and the
+        // wait below still wakes the loop.
+        listener!(shared.called => called);
+        if shared.stopping.is_raised() {
+            return;
+        }
+        if shared.has_panicked() {
+            error!(target: "swim_driver::drive", "the node has panicked, the cluster stops");
+            return;
+        }
+        match &socket {
+            Some(socket) => sender.drain(&shared, socket, offload),
+            None => drain_into_tunnels(&shared),
+        }
+        drain_others(&shared);
+
+        let (due, stops_at) = shared.with_all(|guarded, _| (guarded.node.poll_timeout(), guarded.stops_at));
+        if stops_at.is_some_and(|at| may_stop(&shared, &sender, at)) {
+            return;
+        }
+        let due = due.and_then(|at| shared.clock.when(at));
+        let check = stops_at.map(|at| at.min(shared.after(DRAIN_CHECK)));
+        let deadline = [due, check, sender.patience(), receiver.pause].into_iter().flatten().min();
+        or(
+            or(called, async {
+                match deadline {
+                    Some(at) => shared.runtime.sleep_until(at).await,
+                    None => pending().await,
+                }
+            }),
+            async {
+                match &socket {
+                    Some(socket) => or(receiver.readable(&shared, socket), sender.writable(socket)).await,
+                    None => pending().await,
+                }
+            },
+        )
+        .await;
+
+        // Handle received datagrams before timers that are due. Otherwise a member could be suspected although its ack
+        // is already waiting in the socket.
+        let more = socket.as_ref().is_some_and(|socket| receiver.receive(&shared, socket));
+        shared.with(|node, now| node.handle_timeout(now));
+        if more {
+            shared.backlog.notify(1);
+            // Let other tasks run. On a single-threaded runtime, a flood of datagrams would otherwise keep them
+            // waiting.
+            yield_now().await;
+        }
+    }
+}
+
+/// Whether a shutdown has sent everything, or has reached its `deadline`.
+fn may_stop<R: Runtime>(shared: &Shared<R>, sender: &Sender, deadline: StdInstant) -> bool {
+    let is_drained = sender.patience().is_none() && shared.with(|node, now| node.node().is_drained(now));
+    let is_late = !is_drained && shared.runtime.now() >= deadline;
+    if is_late {
+        info!(target: "swim_driver::drive", "shutting down although some messages are unsent or unacknowledged");
+    }
+    is_drained || is_late
+}
+
+/// Takes all output except datagrams from the node. Passes on the instructions for streams, the events, and the replies
+/// for pending calls, and resolves the names of the seeds if the node requests it.
+fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
+    let (mut dials, mut events, mut wakers) = (Vec::new(), EVENTS.take(), Vec::new());
+    let (resolve, counted, has_lost_name) = shared.with_all(|guarded, now| {
+        guarded.node.note_time_of_day(now, since_epoch(&shared.runtime));
+        while let Some(action) = guarded.node.poll_stream() {
+            dials.extend(guarded.mailboxes.dispatch(action));
+        }
+        if let Some(snapshot) = &shared.snapshot {
+            snapshot.follow(&mut guarded.node);
+        }
+        while let Some(event) = guarded.node.poll_event_with_origin() {
+            events.push(event);
+        }
+        if let Some(trace) = &shared.trace {
+            // With coalescing, the event about a change comes later than the change.
+            let has_reported = events.iter().any(|(event, _)| matches!(event, Event::Member { .. }));
+            trace.follow(guarded.node.node(), has_reported);
+        }
+        while let Some((id, reply)) = guarded.node.poll_reply() {
+            wakers.extend(guarded.waiters.receive(id, reply));
+        }
+        let resolve = guarded.node.poll_resolve();
+        let node = guarded.node.node();
+        (resolve, Changes::count(node.stats()) + node.status_changes(), node.has_lost_name())
+    });
+    if resolve {
+        refresh::resolve(shared);
+    }
+    for dial in dials {
+        streams::dial(shared, dial);
+    }
+    let is_change = events.iter().any(|(event, _)| Changes::is_change(event));
+    let is_name_lost = is_name_lost(events.iter().map(|(event, _)| event), has_lost_name);
+    if events.iter().any(|(event, _)| matches!(event, Event::KeyringChanged { .. } | Event::Missed { .. })) {
+        shared.keyring_changed.notify(1);
+    }
+    // Publish events before waking the calls that wait for replies: when a join returns, the events that it has caused
+    // must already be in the event queues.
+    shared.consumers.publish(&mut events);
+    events.shrink_to(EVENTS_KEPT);
+    EVENTS.set(events);
+    shared.changes.note(counted, is_change);
+    if is_name_lost {
+        shared.name_lost.raise();
+    }
+    for waker in wakers {
+        waker.wake();
+    }
+}
+
+/// Whether this member has lost its name to another member. The event `NameLost` reports this. If events were dropped,
+/// `NameLost` may have been among them, so `has_lost_name`, the state of the node, decides. That state alone is not
+/// enough, because it is also true after a refused join, which may be tried again.
+fn is_name_lost<'a>(events: impl IntoIterator<Item = &'a Event>, has_lost_name: bool) -> bool {
+    let is_sign = |event: &Event| {
+        matches!(event, Event::NameLost { .. }) || has_lost_name && matches!(event, Event::Missed { .. })
+    };
+    events.into_iter().any(is_sign)
+}
+
+/// Reads datagrams from the socket and passes them to the node.
+#[derive(Default)]
+struct Receiver<'a> {
+    offload: Option<Offload<'a>>,
+    backoff: Backoff,
+    /// When to read from the socket again, if the last attempt has failed.
+    pause: Option<StdInstant>,
+}
+
+thread_local! {
+    /// The receive buffer. It is never kept across an await, so all members on a thread can share it. If each member
+    /// had its own buffer, the buffer would take up the largest part of the member's memory.
+    static DATAGRAM: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+    /// Room for the events on their way from a node to its consumers, shared in the same way.
+    static EVENTS: Cell<Vec<(Event, Option<EventOrigin>)>> = const { Cell::new(Vec::new()) };
+}
+
+impl Receiver<'_> {
+    async fn readable<R: Runtime>(&mut self, shared: &Shared<R>, socket: &R::Udp) {
+        if self.pause.is_some() {
+            pending().await
+        } else if let Err(error) = socket.readable().await {
+            self.failed(shared, &error);
+        }
+    }
+
+    /// Reads the datagrams that have arrived and passes them to the node. Returns whether there may be more.
+    fn receive<R: Runtime>(&mut self, shared: &Shared<R>, socket: &R::Udp) -> bool {
+        if self.pause.is_some_and(|at| shared.runtime.now() < at) {
+            return false;
+        }
+        self.pause = None;
+        let mut datagram = DATAGRAM.take();
+        if datagram.is_empty() {
+            // Allocate a new zeroed buffer instead of resizing the empty one, which would write to all of its pages.
+            // The system allocates a page of a zeroed buffer only when the page is first written, and most datagrams
+            // fit into one page.
+            datagram = vec![0; DATAGRAM_MAX];
+        }
+        let more = self.receive_into(&mut datagram, shared, socket);
+        DATAGRAM.set(datagram);
+        more
+    }
+
+    fn receive_into<R: Runtime>(&mut self, buffer: &mut [u8], shared: &Shared<R>, socket: &R::Udp) -> bool {
+        // Stop early if another batch like the last would exceed the limit.
+        let (mut done, mut last) = (0, 1);
+        while done + last <= DATAGRAMS_PER_WAKE {
+            let received = match self.offload {
+                Some(offload) => socket.try_read(|| offload.receive(buffer)),
+                None => socket.try_recv_from(buffer).map(Received::single),
+            };
+            match received {
+                Ok(received) => {
+                    self.backoff.reset();
+                    let (from, datagrams) = (from_socket(received.from), received.datagrams(buffer));
+                    last = 0;
+                    shared.with(|node, now| {
+                        for bytes in datagrams {
+                            last += 1 + bytes.len() / DATAGRAM_USUAL;
+                            // The node itself counts and logs invalid datagrams.
+                            let _result = node.handle_datagram(now, from, bytes);
+                        }
+                    });
+                }
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return false,
+                // The call was interrupted, or the error concerns a datagram that this member has sent earlier. The
+                // socket itself still works.
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::Interrupted | ErrorKind::ConnectionReset | ErrorKind::ConnectionRefused
+                    ) => {}
+                Err(error) => {
+                    self.failed(shared, &error);
+                    return false;
+                }
+            }
+            done += last;
+        }
+        true
+    }
+
+    fn failed<R: Runtime>(&mut self, shared: &Shared<R>, error: &io::Error) {
+        count(&shared.io.receive_errors);
+        if self.backoff.is_fresh() {
+            warn!(target: "swim_driver::drive", %error, "cannot receive");
+        }
+        self.pause = Some(shared.after(self.backoff.pause()));
+    }
+}
+
+/// Length of the longest possible datagram, in bytes.
+const DATAGRAM_MAX: usize = 65_535;
+/// Maximum number of datagrams to read before handling timers that are due.
+const DATAGRAMS_PER_WAKE: usize = 64;
+/// A datagram counts once more for each so many bytes, because it may hold more than a thousand messages.
+const DATAGRAM_USUAL: usize = 1500;
+/// For how many events a thread keeps room.
+const EVENTS_KEPT: usize = 512;
+/// How often a shutdown checks whether the node is drained, which may happen without any input.
+const DRAIN_CHECK: Duration = Duration::from_millis(10);
+
+#[cfg(test)]
+mod tests {
+    use core::net::SocketAddr;
+    use core::sync::atomic::Ordering;
+
+    use super::*;
+    use crate::sync::lock::lock;
+    use crate::testing::{Scripted, ScriptedUdp, shared};
+
+    fn peer(n: u8) -> SocketAddr {
+        ([10, 0, 0, n], 7946).into()
+    }
+
+    fn soon() -> StdInstant {
+        StdInstant::now() + Duration::from_secs(60)
+    }
+
+    #[test]
+    fn receive_errors_pause_and_never_end_it() {
+        let (shared, socket) = (shared(), ScriptedUdp::default());
+        let mut receiver = Receiver::default();
+        for round in 1..=5 {
+            lock(&socket.received).push_back(Err(ErrorKind::Other.into()));
+            assert!(!receiver.receive(&shared, &socket));
+            assert_eq!(shared.io.read().receive_errors, round);
+            let pause = receiver.pause.expect("receiving pauses");
+            lock(&socket.received).push_back(Ok((vec![0xff; 4], peer(2))));
+            // The first pause lasts only a millisecond and could end before the next call, so replace it with a long
+            // one for that call.
+            receiver.pause = Some(soon());
+            assert!(!receiver.receive(&shared, &socket) && !lock(&socket.received).is_empty());
+            receiver.pause = Some(pause);
+            std::thread::sleep(pause.saturating_duration_since(StdInstant::now()));
+            receiver.receive(&shared, &socket);
+            assert!(lock(&socket.received).is_empty() && receiver.backoff.is_fresh());
+        }
+        let received = shared.read(|node| node.stats().datagrams_received);
+        assert_eq!(received, 5);
+    }
+
+    #[test]
+    fn a_flood_does_not_keep_the_deadlines_waiting() {
+        let (shared, socket) = (shared(), ScriptedUdp::default());
+        let mut receiver = Receiver::default();
+        lock(&socket.received).extend((0..DATAGRAMS_PER_WAKE + 1).map(|_| Ok((vec![0xff; 4], peer(2)))));
+        assert!(receiver.receive(&shared, &socket), "there is more");
+        assert_eq!(lock(&socket.received).len(), 1);
+        assert!(!receiver.receive(&shared, &socket));
+    }
+
+    #[test]
+    fn a_long_datagram_counts_as_several() {
+        let (shared, socket) = (shared(), ScriptedUdp::default());
+        lock(&socket.received).extend((0..10).map(|_| Ok((vec![0xff; 30_000], peer(2)))));
+        assert!(Receiver::default().receive(&shared, &socket), "there is more");
+        assert_eq!(lock(&socket.received).len(), 7);
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn each_datagram_of_a_batch_counts() {
+        let [from, to] = [(); 2].map(|()| std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
+        to.set_nonblocking(true).unwrap();
+        let (shared, socket) = (shared(), ScriptedUdp::default());
+        let mut receiver = Receiver { offload: Offload::enable(&to), ..Receiver::default() };
+        let batch = [io::IoSlice::new(&[0xff; 4]); 10];
+        for _ in 0..7 {
+            Offload::enable(&from).unwrap().send(&batch, to.local_addr().unwrap()).unwrap();
+        }
+        let (received, end) = (|| shared.read(|node| node.stats().datagrams_received), soon());
+        while received() < 70 && StdInstant::now() < end {
+            let before = received();
+            receiver.receive(&shared, &socket);
+            assert!(received() - before <= DATAGRAMS_PER_WAKE as u64);
+        }
+        assert_eq!((received(), shared.read(|node| node.stats().bytes_received)), (70, 280));
+    }
+
+    #[test]
+    fn a_lost_name_is_noticed_without_its_event() {
+        let missed = [Event::Missed { count: 1 }];
+        assert!(is_name_lost(&missed, true));
+        assert!(!is_name_lost(&missed, false));
+        assert!(!is_name_lost(&[], true), "a join was refused");
+    }
+
+    #[test]
+    fn a_panic_of_the_node_stops_everything() {
+        let shared = shared();
+        let poisoned = std::panic::catch_unwind(core::panic::AssertUnwindSafe(|| {
+            shared.with(|_, _| panic!("a defect, for once on purpose"));
+        }));
+        assert!(poisoned.is_err());
+        let mut events = shared.consumers.add();
+        let guard = crate::tasks::StopGuard(shared.clone());
+        futures_lite::future::block_on(drive::<Scripted>(shared.clone(), Some(ScriptedUdp::default())));
+        drop(guard);
+        assert!(shared.stopping.is_raised());
+        assert_eq!(futures_lite::future::block_on(events.next()), None);
+        assert_eq!(shared.tasks.load(Ordering::Relaxed), 0);
+    }
+}

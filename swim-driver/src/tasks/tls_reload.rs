@@ -1,0 +1,164 @@
+//! Follows changes of the files, and tells the open connections when to check their certificates again.
+
+use core::sync::atomic::Ordering;
+use core::time::Duration;
+use std::sync::{Arc, OnceLock};
+
+use futures_lite::future::or;
+use rustls::pki_types::UnixTime;
+use tracing::{error, info, warn};
+
+use crate::net::tls::Endpoint;
+use crate::net::tls::credentials::{Credentials, Loaded};
+use crate::net::tls::explain::{date, fault};
+use crate::net::tls::files::Files;
+use crate::net::tls::options::TlsError;
+use crate::runtime::Runtime;
+use crate::state::shared::Shared;
+use crate::sync::cancel::unless;
+use crate::sync::count;
+use crate::sync::latch::Latch;
+use crate::sync::lock::lock;
+
+/// Runs until the member stops.
+pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>) {
+    let Some(endpoint) = &shared.tls else { return };
+    let pause = || shared.runtime.sleep_until(shared.after(INTERVAL));
+    let files = async {
+        let mut warned = None;
+        while endpoint.credentials().loaded.is_some() {
+            pause().await;
+            let (error, now) = (reload(&shared.runtime, endpoint).await.err(), shared.runtime.now());
+            match error {
+                Some(error) if warned.as_ref().is_none_or(|(same, at)| *same != error || now - *at >= REMINDER) => {
+                    warn!(target: "swim_driver::tls::reload", "Cannot reload TLS, its earlier content stays in use: {error}");
+                    warned = Some((error, now));
+                }
+                Some(_) => {}
+                None if warned.take().is_some() => {
+                    info!(target: "swim_driver::tls::reload", "All TLS files can be used again")
+                }
+                None => {}
+            }
+        }
+        core::future::pending().await
+    };
+    // Apart from the files, because a disk that hangs must not keep expired connections open.
+    let time = async {
+        let mut checked = None;
+        loop {
+            let now = UnixTime::now().as_secs();
+            if endpoint.first_expiry.load(Ordering::Acquire) < now {
+                endpoint.first_expiry.store(u64::MAX, Ordering::Release);
+                endpoint.recheck.notify(usize::MAX);
+            }
+            if let Some(loaded) = &endpoint.credentials().loaded {
+                // Each stage is reported when it begins, and then again and again.
+                let Loaded { validity, .. } = loaded;
+                let is_near = validity.not_after.saturating_sub(now) * 10 < validity.not_after - validity.not_before;
+                let stage = Some((is_near, now > validity.not_after, now / REMINDER.as_secs()));
+                if core::mem::replace(&mut checked, stage) != stage {
+                    check_own(loaded, is_near);
+                }
+            }
+            pause().await;
+        }
+    };
+    unless(shared.stopping.wait(), or::<(), _, _>(files, time)).await;
+}
+
+/// Logs if the other members refuse our certificate, or soon will.
+fn check_own(loaded: &Loaded, is_near_expiry: bool) {
+    if let Err(error) = loaded.verifier.verify(&loaded.chain, true) {
+        error!(target: "swim_driver::tls::reload", "Other members refuse this one: its TLS certificate {}", fault(&error));
+    } else if is_near_expiry {
+        warn!(target: "swim_driver::tls::reload", "The TLS certificate expires at {}; renew it", date(loaded.validity.not_after));
+    }
+}
+
+/// See [`Cluster::reload_tls`](crate::Cluster::reload_tls).
+pub(crate) async fn reload<R: Runtime>(runtime: &R, endpoint: &Arc<Endpoint>) -> Result<(), TlsError> {
+    let _turn = endpoint.reloading.lock().await;
+    let old = endpoint.credentials();
+    let (new, result) = if old.loaded.is_none() {
+        (Some(Credentials { client: old.client.clone(), server: old.server.clone(), loaded: None }), Ok(()))
+    } else if runtime.has_threads() {
+        let endpoint = endpoint.clone();
+        let read = on_thread(move || read(&endpoint, SETTLE)).await;
+        read.unwrap_or_else(|| (None, Err(TlsError("no thread can read the files".into()))))
+    } else {
+        read(endpoint, Duration::ZERO)
+    };
+    if let Some(new) = new {
+        if let Some(loaded) = &new.loaded {
+            info!(target: "swim_driver::tls::reload", "Reloaded the TLS files; the certificate expires at {}", date(loaded.validity.not_after));
+            new.warn_of_foreign_list();
+            check_own(loaded, false);
+        }
+        *lock(&endpoint.credentials) = Arc::new(new);
+        endpoint.recheck.notify(usize::MAX);
+    }
+    result.inspect_err(|_| count(&endpoint.reload_errors))
+}
+
+/// Returns new credentials if a file has changed, and what is wrong with the files. A bad file keeps its earlier
+/// content, but does not hold back the others: a broken certificate must not delay a revocation.
+fn read(endpoint: &Endpoint, settle: Duration) -> (Option<Credentials>, Result<(), TlsError>) {
+    let Endpoint { settings, name, .. } = endpoint;
+    let current = endpoint.credentials();
+    let (Some(Loaded { files: old, .. }), Some(mut new)) = (&current.loaded, Files::read(settings)) else {
+        return (None, Ok(()));
+    };
+    if new == *old {
+        return (None, Ok(()));
+    }
+    // Files are written in pieces, and one after the other.
+    for _ in 0..SETTLE_TRIES {
+        std::thread::sleep(settle);
+        match Files::read(settings) {
+            Some(again) if again != new => new = again,
+            _ => break,
+        }
+    }
+    let mut result = Ok(());
+    // The bits say which parts keep their old content: the identity, the revocation lists, the CAs.
+    for kept in [0b000, 0b001, 0b010, 0b100, 0b011, 0b101, 0b110] {
+        let [identity, crl, ca] = [1, 2, 4].map(|bit| if kept & bit == 0 { &new } else { old });
+        let files =
+            Files { cert: identity.cert.clone(), key: identity.key.clone(), crl: crl.crl.clone(), ca: ca.ca.clone() };
+        if files != *old {
+            match Credentials::build(settings, name, files, Some(old)) {
+                Ok(credentials) => return (Some(credentials), result),
+                Err(error) => result = result.and(Err(error)),
+            }
+        }
+    }
+    (None, result)
+}
+
+/// Runs blocking `work` on a thread that nobody waits for at a shutdown. `None` if there is no thread, or it panics.
+async fn on_thread<T: Send + Sync + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    struct RaiseOnDrop(Arc<Latch>);
+    impl Drop for RaiseOnDrop {
+        fn drop(&mut self) {
+            self.0.raise();
+        }
+    }
+    let (done, output) = (Arc::new(Latch::default()), Arc::new(OnceLock::new()));
+    let (guard, slot) = (RaiseOnDrop(done.clone()), output.clone());
+    let thread = std::thread::Builder::new().name("swim-tls".into()).spawn(move || {
+        let _ = slot.set(work());
+        drop((slot, guard));
+    });
+    thread.ok()?;
+    done.wait().await;
+    Arc::into_inner(output)?.into_inner()
+}
+
+/// Time between two looks at the files and the clock.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// Time after which a lasting fault is logged again.
+const REMINDER: Duration = Duration::from_secs(3600);
+/// Changed files are used when they have stayed the same for this long, or after so many tries.
+const SETTLE: Duration = Duration::from_millis(100);
+const SETTLE_TRIES: usize = 10;
