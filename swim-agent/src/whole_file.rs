@@ -5,7 +5,9 @@ use std::fs;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
-use crate::platform::{open_shared, open_stream};
+use swim_driver::files::open_shared;
+
+use crate::platform::open_stream;
 
 /// Reads a regular file.
 pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {

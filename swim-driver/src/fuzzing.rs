@@ -1,7 +1,7 @@
 //! The parts of the fuzz targets that need this crate's private items. `swim_agent::fuzzing` lists the targets, and
 //! runs them in its tests.
 
-use swim_core::{Instant, Keyring, Node};
+use swim_core::{Instant, Node};
 
 use crate::Options;
 use crate::files::snapshot;
@@ -10,12 +10,6 @@ use crate::net::seed;
 #[cfg(feature = "tls")]
 pub use crate::net::tls::fuzzing::credentials;
 use crate::options::settings;
-use crate::tasks::keyring_file;
-
-/// The keys that [`Options::keyring_file`] finds in a file with these bytes.
-pub fn keyring(bytes: &[u8]) -> Option<Keyring> {
-    keyring_file::decode(bytes).ok()
-}
 
 /// Parses [`Options`] from JSON, and runs a node with them for its first deadlines.
 ///

@@ -67,7 +67,8 @@
 // Each folder uses only those below it in `tests/layers.rs`. Log events name their targets, which filters rely on.
 #[cfg(feature = "conformance")]
 pub mod conformance;
-mod files;
+#[doc(hidden)]
+pub mod files;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod handle;

@@ -3,9 +3,10 @@
 
 use std::path::Path;
 
+use swim_driver::files::replace::{followed, suffixed};
+
 use crate::agent::plan::Launch;
 use crate::config::{Settings, file};
-use crate::handle::files::{followed, suffixed};
 use crate::rpc::listener::unix_path;
 
 /// The error text is ready to print.

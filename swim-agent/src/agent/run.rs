@@ -28,7 +28,7 @@ use crate::discovery::seeds::Seeds;
 use crate::events::handlers::{Handlers, Policy};
 use crate::events::values::Told;
 use crate::events::{AgentEvent, Events, STREAM_EVENTS_MAX, Source, StreamItem};
-use crate::handle::keyring::{self, KeyringFile};
+use crate::handle::files::write_keyring;
 use crate::handle::tags::TagsFile;
 use crate::handle::values::ValuesFile;
 use crate::handle::{Agent, Exit, failure};
@@ -152,7 +152,6 @@ impl<'a> Running<'a> {
             seeds: Seeds::of(&settings),
             tags_file: TagsFile::new(&settings.tags_file),
             values_file,
-            keyring_file: (!settings.keyring_file.is_empty()).then(|| KeyringFile::new(&settings.keyring_file)),
             chooses_wire: settings.wire == "auto",
             exits,
         });
@@ -164,7 +163,9 @@ impl<'a> Running<'a> {
         let handlers = Handlers::start(plan.handlers, policy(&settings), agent.cluster.clone(), agent.metrics.clone());
         tokio::spawn(watch_events(events, handlers.clone(), Arc::clone(&agent)));
         tokio::spawn(follow_seeds(Arc::clone(&agent), heal_interval));
-        tokio::spawn(keep_keys(Arc::clone(&agent)));
+        if !settings.keyring_file.is_empty() {
+            agent.cluster.keep_keys(settings.keyring_file.as_ref(), write_keyring);
+        }
         if let Some(multicast) = multicast {
             let found = Arc::clone(&agent);
             multicast.start(&agent.cluster, move |seeds, replay| {
@@ -415,11 +416,6 @@ async fn watch_events(mut events: Events<impl Source>, handlers: Handlers, agent
                         }
                     }
                     Event::NameLost { .. } => agent.exit(Exit::NameLost),
-                    // `Missed` means that events were dropped. One of them may have reported a key change, so write the
-                    // keyring file in this case, too.
-                    Event::KeyringChanged { .. } | Event::Missed { .. } => {
-                        agent.keyring_file.iter().for_each(KeyringFile::changed);
-                    }
                     Event::Conflict { .. } | Event::Rejected { .. } | _ => {}
                 }
             }
@@ -458,13 +454,6 @@ fn tell(agent: &Agent, handlers: &Handlers, event: Arc<AgentEvent>) {
     handlers.handle(&event);
     // An error only means that no RPC client has subscribed to events.
     let _ = agent.events.send(event);
-}
-
-/// Writes the keyring file, if there is one, whenever the keys change.
-async fn keep_keys(agent: Arc<Agent>) {
-    if let Some(file) = &agent.keyring_file {
-        file.keep(&agent.cluster, keyring::AGAIN).await;
-    }
 }
 
 type Exits = mpsc::UnboundedReceiver<Exit>;

@@ -2,12 +2,13 @@ use core::str;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use swim_driver::files::keyring;
 use swim_driver::fuzzing as driver;
 use swim_tokio::swim_core::serf::tags::Tags;
 
 use crate::discovery::list;
 use crate::discovery::nameservers::{Nameservers, SERVERS_MAX};
-use crate::handle::files::{keyring_text, parse_keyring, parse_tags, tags_text};
+use crate::handle::files::{parse_keyring, parse_tags, tags_text};
 use crate::handle::values;
 
 /// Parses a small file of the agent or of the driver. The first byte, modulo 6, selects what the rest is: tags or
@@ -41,12 +42,10 @@ fn tags_and_values(text: &[u8]) {
 }
 
 fn keyring(text: &[u8]) {
-    let of_driver = driver::keyring(text);
-    let Ok(ring) = parse_keyring(text) else { return };
+    let of_driver = keyring::parse(text).ok();
+    let Ok(ring) = parse_keyring("file".as_ref(), text) else { return };
     assert!(!ring.is_empty(), "a keyring without keys");
-    let written = keyring_text(&ring).expect("keys are text");
-    let again =
-        [parse_keyring(&written).ok(), driver::keyring(&written)].map(|ring| ring.expect("it was just written"));
+    let again = [keyring::parse(keyring::text(&ring).as_bytes()).expect("it was just written")];
     // Use `assert!`, because `assert_eq!` would print the keys.
     assert!(again.iter().chain(&of_driver).all(|other| other.keys().eq(ring.keys())), "other keys, or another order");
 }

@@ -5,20 +5,19 @@
 //! file of another kind that has appeared since.
 
 use std::collections::BTreeMap;
-use std::fs::{self, OpenOptions};
-use std::io::{self, ErrorKind, Write};
-use std::path::{Path, PathBuf};
+use std::io::{self, ErrorKind};
+use std::path::Path;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use serde::de::IgnoredAny;
+use swim_driver::files::Claim;
+use swim_driver::files::keyring::{self, Fault};
+use swim_driver::files::replace::{self, Readers};
 use swim_tokio::swim_core::serf::tags::Tags;
-use swim_tokio::swim_core::wire::keyring::{Key, Keyring};
+use swim_tokio::swim_core::wire::keyring::Keyring;
+use tracing::{error, info};
 use zeroize::Zeroizing;
 
 use crate::config::{json, key};
 use crate::io_text::io_text;
-use crate::platform::{Access, NewVersion, open_locked, sync};
 use crate::whole_file;
 
 /// Reads a tags file. Returns `None` if the file does not exist.
@@ -45,7 +44,7 @@ pub(crate) fn parse_tags(bytes: &[u8]) -> Result<BTreeMap<String, String>, Strin
 
 /// Replaces a tags file with one that contains `tags`.
 pub(crate) fn write_tags(path: &Path, tags: &Tags) -> Result<(), String> {
-    let written = tags_text(tags).map_err(io::Error::from).and_then(|text| replace(path, &text));
+    let written = tags_text(tags).map_err(io::Error::from).and_then(|text| replace(path, &text, None));
     written.map_err(|error| format!("Failed to write tags file {}: {}", path.display(), io_text(&error)))
 }
 
@@ -61,108 +60,51 @@ pub(crate) fn read_keyring(path: &Path) -> Result<Keyring, String> {
         let call = if error.kind() == ErrorKind::NotFound { "stat" } else { "open" };
         format!("{call} {shown}: {}", io_text(&error))
     })?;
-    parse_keyring(&bytes).map_err(|error| match error {
-        KeyringFault::Encoding(text) => format!("Failed to decode keyring file {shown}: {text}"),
-        KeyringFault::NoList { line, column, mistake } => {
-            let mistake = mistake.map(|mistake| format!(": {mistake}")).unwrap_or_default();
-            format!(
-                "Failed to decode keyring file {shown}: not a list of texts at line {line} column {column}{mistake}"
-            )
+    parse_keyring(path, &bytes)
+}
+
+/// Decodes the contents of the keyring file at `path`. The error text never contains a key.
+pub(crate) fn parse_keyring(path: &Path, bytes: &[u8]) -> Result<Keyring, String> {
+    let undecodable = |why: String| format!("Failed to decode keyring file {}: {why}", path.display());
+    let text = json::decode(bytes).map_err(undecodable)?;
+    keyring::parse(text.as_bytes()).map_err(|fault| match fault {
+        Fault::NoList(error) => {
+            let mistake = json::mistake(&text, &error).map(|mistake| format!(": {mistake}")).unwrap_or_default();
+            undecodable(format!("not a list of texts at line {} column {}{mistake}", error.line(), error.column()))
         }
-        KeyringFault::Other(text) => text,
+        Fault::Empty => "Keyring file contains no keys".to_owned(),
+        Fault::NoKey(_, text) => {
+            let why = key::decode(text.as_str()).err().unwrap_or("key size must be 16, 24 or 32 bytes".to_owned());
+            format!("Failed to restore keyring: {why}")
+        }
+        Fault::Refused(_, why) => format!("Failed to restore keyring: {why}"),
     })
 }
 
-/// Decodes the contents of a keyring file.
-pub(crate) fn parse_keyring(bytes: &[u8]) -> Result<Keyring, KeyringFault> {
-    let text = json::decode(bytes).map_err(KeyringFault::Encoding)?;
-    let texts: Zeroizing<Vec<String>> = serde_json::from_str(&text).map(Zeroizing::new).map_err(|error| {
-        // Do not use serde_json's error text, because it may quote a key.
-        KeyringFault::NoList { line: error.line(), column: error.column(), mistake: json::mistake(&text, &error) }
-    })?;
-    if texts.is_empty() {
-        return Err(KeyringFault::Other("Keyring file contains no keys".to_owned()));
+/// Replaces a keyring file, and logs how the result differs from the `earlier` failure.
+pub(crate) fn write_keyring(path: &Path, ring: &Keyring, earlier: Option<&str>) -> Result<(), String> {
+    let (written, path) = (replace(path, keyring::text(ring).as_bytes(), None), path.display());
+    let written = written.map_err(|error| format!("Failed to write keyring file {path}: {}", io_text(&error)));
+    match &written {
+        Ok(()) if earlier.is_some() => {
+            info!(target: "agent", "Wrote keyring file {path}, which could not be written before")
+        }
+        Err(failure) if earlier != Some(failure) => error!(target: "agent", "{failure}"),
+        Ok(()) | Err(_) => {}
     }
-    let mut ring = Keyring::default();
-    for text in texts.iter() {
-        let failed = |error: String| KeyringFault::Other(format!("Failed to restore keyring: {error}"));
-        let bytes = key::decode(text).map_err(failed)?;
-        let key = Key::new(&bytes).map_err(|_| failed("key size must be 16, 24 or 32 bytes".to_owned()))?;
-        ring.add(key).map_err(|error| failed(error.to_string()))?;
-    }
-    Ok(ring)
-}
-
-/// Replaces a keyring file with one that contains the keys in `ring`.
-pub(crate) fn write_keyring(path: &Path, ring: &Keyring) -> Result<(), String> {
-    let written = keyring_text(ring).map_err(io::Error::from).and_then(|text| replace(path, &text));
-    written.map_err(|error| format!("Failed to write keyring file {}: {}", path.display(), io_text(&error)))
+    written
 }
 
 /// Checks whether `replace` could write to a file, without changing the file. If not, the error text says why.
 pub(crate) fn check_replaceable(path: &Path) -> Result<(), String> {
-    let target = followed(path);
-    check_is_like(&target, b"[").map_err(|error| io_text(&error))?;
-    let temporary = new_version_of(&target);
-    // Remove the new file while it is locked. Otherwise, it could already be another agent's.
-    match NewVersion::create(&temporary).and_then(|mut new| new.remove()) {
-        Err(error) if !may_write_over(&error) || OpenOptions::new().write(true).open(path).is_err() => {
-            Err(format!("open {}: {}", temporary.display(), io_text(&error)))
-        }
-        Err(_) | Ok(()) => Ok(()),
-    }
+    check_is_like(path, b"[").map_err(|error| io_text(&error))?;
+    replace::check(path).map_err(|(temporary, error)| format!("open {}: {}", temporary.display(), io_text(&error)))
 }
 
-/// Encodes keys as the contents of a keyring file.
-pub(crate) fn keyring_text(ring: &Keyring) -> serde_json::Result<Vec<u8>> {
-    let keys: Vec<_> = ring.keys().map(|key| STANDARD.encode(key.as_bytes())).collect();
-    serde_json::to_vec_pretty(&keys)
-}
-
-/// Why a keyring file could not be decoded. The error never contains a key.
-#[derive(Debug)]
-pub(crate) enum KeyringFault {
-    /// The file is not valid UTF-8 or UTF-16. The text says which encoding it seems to have.
-    Encoding(String),
-    /// The file is not JSON, or is not a list of strings. `line` and `column` are the position of the error.
-    NoList { line: usize, column: usize, mistake: Option<String> },
-    /// An error text that is ready to print.
-    Other(String),
-}
-
-/// Replaces a file atomically, or overwrites it in place if it cannot be replaced. The file keeps its permissions, its
-/// owner and its group. If there was no file, only the owner can read the new one.
-pub(super) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
-    let path = &followed(path);
+/// Replaces a file, unless one of another kind is there. The file keeps its permissions.
+pub(super) fn replace(path: &Path, text: &[u8], claim: Option<&mut Claim>) -> io::Result<()> {
     check_is_like(path, text)?;
-    let temporary = new_version_of(path);
-    let old = Access::of(path);
-    let written = NewVersion::create(&temporary).and_then(|mut new| {
-        let written = new.write(text).and_then(|()| {
-            if let Some(old) = &old {
-                let is_owned = new.copy_owner(old).is_ok();
-                // If the new file cannot get the owner of the old one, overwrite the old file in place, which keeps its
-                // owner.
-                if !is_owned && write_over(path, text).is_ok() {
-                    return new.remove();
-                }
-                new.copy_permissions(old, is_owned)?;
-            }
-            new.rename(path)
-        });
-        if written.is_err() {
-            let _ = new.remove();
-        }
-        written
-    });
-    match written {
-        // If there is no old file to overwrite, return the first error, which says why the new file could not be
-        // created.
-        Err(error) if may_write_over(&error) => {
-            write_over(path, text).map_err(|later| if later.kind() == ErrorKind::NotFound { error } else { later })
-        }
-        written => written,
-    }
+    replace::replace(path, text, Readers::AsBefore, claim)
 }
 
 /// Checks that `path` holds nothing, or a regular file that begins like the JSON in `text`.
@@ -180,73 +122,16 @@ fn check_is_like(path: &Path, text: &[u8]) -> io::Result<()> {
     }
 }
 
-/// The file that `path` leads to through symbolic links, even if it does not exist yet. If the link itself were
-/// replaced, the old keys would remain in the file that it points to.
-pub(crate) fn followed(path: &Path) -> PathBuf {
-    let mut path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    for _ in 0..LINKS_MAX {
-        if let Ok(existing) = fs::canonicalize(&path) {
-            return existing;
-        }
-        let (Some(Ok(directory)), Some(name)) = (path.parent().map(fs::canonicalize), path.file_name()) else { break };
-        match fs::read_link(&path) {
-            Ok(target) => path = directory.join(target),
-            Err(_) => return directory.join(name),
-        }
-    }
-    path
-}
-
-/// The path at which a new version of a file is written before it replaces the file. What is there gets removed. People
-/// call their next keyring `keyring.new`, too, so that path is used only if it holds no more than a torn file.
-fn new_version_of(path: &Path) -> PathBuf {
-    let usual = suffixed(path, ".new");
-    let is_torn = |text: &[u8]| {
-        matches!(text.first(), None | Some(b'{' | b'['))
-            && serde_json::from_slice::<IgnoredAny>(text).is_err_and(|error| error.is_eof())
-    };
-    let is_free = match fs::symlink_metadata(&usual) {
-        Ok(found) if found.is_file() => whole_file::read(&usual).map(Zeroizing::new).is_ok_and(|text| is_torn(&text)),
-        Ok(found) => found.is_dir(), // It cannot be removed by mistake.
-        Err(_) => true,
-    };
-    if is_free { usual } else { suffixed(path, ".swim-new") }
-}
-
-pub(crate) fn suffixed(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(suffix);
-    name.into()
-}
-
-/// Whether a file that could not be replaced because of `error` may still be overwritten in place. For example, a file
-/// that is mounted into a container can be written, but not replaced.
-fn may_write_over(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::ResourceBusy | ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem)
-}
-
-/// Overwrites a file in place. Does not truncate it first: if the disk were then full, both the old text and the new
-/// one would be lost. If the new text is shorter, spaces fill the rest until the file is cut to its new length. JSON
-/// allows spaces at the end.
-fn write_over(path: &Path, text: &[u8]) -> io::Result<()> {
-    // Agents that share the file must not write to it at the same time.
-    let mut file = open_locked(path)?;
-    let old_len = usize::try_from(file.metadata()?.len()).unwrap_or_default();
-    // Wipe this copy from memory after use, because the text may contain keys.
-    let mut padded = Zeroizing::new(vec![b' '; old_len.max(text.len())]);
-    padded[..text.len()].copy_from_slice(text);
-    file.write_all(&padded)?;
-    file.set_len(text.len() as u64)?;
-    sync(&file)
-}
-
-/// Maximum number of symbolic links that are followed in a row, as on Linux.
-const LINKS_MAX: usize = 40;
-
 #[cfg(test)]
 mod tests {
+    use std::fs;
     #[cfg(unix)]
     use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+    use std::path::PathBuf;
+
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
+    use swim_tokio::Key;
 
     use super::*;
 
@@ -287,17 +172,6 @@ mod tests {
         assert_eq!(fs::read_dir(&directory.0).unwrap().count(), 1, "nothing else is left");
     }
 
-    /// If a file is overwritten in place with a shorter text, nothing of the old text remains.
-    #[test]
-    fn written_over() {
-        let directory = Directory::new("over");
-        let path = directory.file("tags.json", "{\"dc\": \"east\", \"role\": \"web\"}");
-        write_over(&path, b"{}").unwrap();
-        assert_eq!(fs::read_to_string(&path).unwrap(), "{}");
-        write_over(&path, b"{\"role\": \"db\"}").unwrap();
-        assert_eq!(fs::read_to_string(&path).unwrap(), "{\"role\": \"db\"}");
-    }
-
     /// Agents may share a keyring file, and one may start while another writes.
     #[test]
     fn a_file_can_be_shared() {
@@ -305,12 +179,12 @@ mod tests {
         let path = directory.file("keys.json", "[]");
         let mut ring = Keyring::default();
         ring.add(Key::new(&[1; 32]).unwrap()).unwrap();
-        write_keyring(&path, &ring).unwrap();
+        write_keyring(&path, &ring, None).unwrap();
         std::thread::scope(|scope| {
             for _ in 0..2 {
                 scope.spawn(|| {
                     for _ in 0..100 {
-                        assert_eq!(write_keyring(&path, &ring), Ok(()));
+                        assert_eq!(write_keyring(&path, &ring, None), Ok(()));
                         assert_eq!(read_keyring(&path).map(|ring| ring.keys().len()), Ok(1));
                     }
                 });
@@ -318,25 +192,6 @@ mod tests {
             scope.spawn(|| (0..100).for_each(|_| assert_eq!(check_replaceable(&path), Ok(()))));
         });
         assert_eq!(fs::read_dir(&directory.0).unwrap().count(), 1, "nothing else is left");
-    }
-
-    /// A shared file may have to be overwritten in place. In this case too, it ends up with the complete text of one
-    /// agent, and not with a mixture.
-    #[test]
-    fn a_shared_file_can_be_written_over() {
-        let directory = Directory::new("shared-over");
-        let path = &directory.file("keys.json", "");
-        let texts = ["[\"a\"]", "[\"a\", \"b\", \"c\"]"];
-        for _ in 0..100 {
-            std::thread::scope(|scope| {
-                for n in 0..4 {
-                    let text = texts[n % 2];
-                    scope.spawn(move || write_over(path, text.as_bytes()).unwrap());
-                }
-            });
-            let text = fs::read_to_string(path).unwrap();
-            assert!(texts.contains(&&*text), "{text}");
-        }
     }
 
     /// What a crash has left beside a file is removed when the file is next written.
@@ -376,7 +231,7 @@ mod tests {
         let old = access(&path);
         let mut ring = Keyring::default();
         ring.add(Key::new(&[1; 32]).unwrap()).unwrap();
-        write_keyring(&path, &ring).unwrap();
+        write_keyring(&path, &ring, None).unwrap();
         assert_eq!((access(&path), read_keyring(&path).unwrap().keys().len()), (old, 1));
         let error = write_tags(&path, &Tags::default()).unwrap_err();
         assert!(error.ends_with("another kind of file is there, and is left alone"), "{error}");
@@ -403,9 +258,9 @@ mod tests {
             assert_eq!(parse_tags(text.as_bytes()), expected, "{text}");
         }
         let key = "\u{feff}[\"T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s=\"]\r\n";
-        assert_eq!(parse_keyring(key.as_bytes()).unwrap().keys().len(), 1);
+        assert_eq!(parse_keyring(Path::new("k"), key.as_bytes()).unwrap().keys().len(), 1);
         let wide: Vec<u8> = key.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        assert_eq!(parse_keyring(&wide).unwrap().keys().len(), 1);
+        assert_eq!(parse_keyring(Path::new("k"), &wide).unwrap().keys().len(), 1);
     }
 
     #[test]
@@ -428,7 +283,7 @@ mod tests {
         assert_eq!(ring.primary().map(|key| STANDARD.encode(key.as_bytes())).as_deref(), Some(first));
         let new = Key::new(&STANDARD.decode(second).unwrap()).unwrap();
         ring.use_key(&new).unwrap();
-        write_keyring(&path, &ring).unwrap();
+        write_keyring(&path, &ring, None).unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), format!("[\n  \"{second}\",\n  \"{first}\"\n]"));
         assert_eq!(read_keyring(&path).unwrap().primary(), Some(&new));
     }
@@ -454,7 +309,7 @@ mod tests {
         let key = "T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s=";
         let texts = ["\"KEY\"", "{\"KEY\": \"KEY\"}", "[\"KEY\", 5]", "[[\"KEY\"]]", "[\"KEY", "[\"KEY!\"]", "KEY"];
         for text in texts.map(|text| text.replace("KEY", key)) {
-            let fault = parse_keyring(text.as_bytes()).unwrap_err();
+            let fault = parse_keyring(Path::new("k"), text.as_bytes()).unwrap_err();
             assert!(!format!("{fault:?}").contains("T9j"), "{fault:?}");
         }
         let directory = Directory::new("bare");

@@ -5,7 +5,6 @@
 
 pub(crate) mod failure;
 pub(crate) mod files;
-pub(crate) mod keyring;
 pub(crate) mod tags;
 pub(crate) mod values;
 
@@ -29,7 +28,6 @@ use crate::events::AgentEvent;
 #[cfg(any(test, feature = "fuzzing"))]
 use crate::events::STREAM_EVENTS_MAX;
 use crate::events::handlers::Handler;
-use crate::handle::keyring::KeyringFile;
 use crate::handle::tags::TagsFile;
 use crate::handle::values::ValuesFile;
 use crate::log::history::History;
@@ -52,7 +50,6 @@ pub(crate) struct Agent {
     pub(crate) seeds: Seeds,
     pub(crate) tags_file: TagsFile,
     pub(crate) values_file: ValuesFile,
-    pub(crate) keyring_file: Option<KeyringFile>,
     /// Whether the agent chooses the wire format itself, because the setting `wire` is `auto` (the default).
     pub(crate) chooses_wire: bool,
     pub(crate) exits: mpsc::UnboundedSender<Exit>,
@@ -100,7 +97,6 @@ impl Agent {
             seeds: Seeds::default(),
             tags_file: TagsFile::default(),
             values_file: ValuesFile::default(),
-            keyring_file: None,
             chooses_wire,
             exits,
         }))

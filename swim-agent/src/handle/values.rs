@@ -10,6 +10,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use swim_driver::files::replace::followed;
+use swim_driver::files::{Claim, create_private};
 use swim_tokio::{Cluster, SetValueError};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
@@ -24,7 +26,13 @@ use crate::whole_file;
 /// The values file, if there is one. The lock is held while a value is changed, so that concurrent changes reach the
 /// file and the cluster in the same order.
 #[derive(Debug, Default)]
-pub(crate) struct ValuesFile(Option<(PathBuf, Arc<Mutex<Kept>>)>);
+pub(crate) struct ValuesFile(Option<(PathBuf, Arc<Mutex<Stored>>)>);
+
+#[derive(Debug)]
+struct Stored {
+    kept: Kept,
+    claim: Claim,
+}
 
 /// The values in the file, by key.
 pub(crate) type Kept = BTreeMap<String, Value>;
@@ -36,28 +44,31 @@ pub(crate) struct Value {
 }
 
 impl ValuesFile {
-    /// Reads the file at `path`, which need not exist. If `path` is empty, values are not stored. The error text is
+    /// Claims and reads the file at `path`. If `path` is empty, values are not stored. The error text is
     /// ready to print.
     pub(crate) fn read(path: &str) -> Result<Self, String> {
         if path.is_empty() {
             return Ok(Self::default());
         }
+        // Only a file that exists can be claimed. If it cannot be created, the first change reports that.
+        _ = create_private(&followed(path.as_ref()));
+        let claim = Claim::take(path.as_ref()).map_err(|error| format!("Failed to use values file {path}: {error}"))?;
         let kept = match whole_file::read(path.as_ref()) {
             Ok(bytes) => decode(&bytes).map_err(|error| format!("Failed to decode values file {path}: {error}"))?,
             Err(error) if error.kind() == ErrorKind::NotFound => Kept::new(),
             Err(error) => return Err(format!("Failed to read values file: open {path}: {}", io_text(&error))),
         };
-        Ok(Self(Some((path.into(), Arc::new(Mutex::new(kept))))))
+        Ok(Self(Some((path.into(), Arc::new(Mutex::new(Stored { kept, claim }))))))
     }
 
     /// Publishes the values in the file. Must be called before the tasks of `cluster` first run, so that no other
     /// member sees this one without them.
     pub(crate) fn restore(&self, cluster: &Cluster) {
-        let Some((path, Ok(kept))) = self.0.as_ref().map(|(path, kept)| (path.display(), kept.try_lock())) else {
+        let Some((path, Ok(stored))) = self.0.as_ref().map(|(path, stored)| (path.display(), stored.try_lock())) else {
             return;
         };
         let (now, mut count) = (Timestamp::now(), 0);
-        for (key, value) in kept.iter().filter(|(_, value)| value.lives_at(now)) {
+        for (key, value) in stored.kept.iter().filter(|(_, value)| value.lives_at(now)) {
             let lifetime = value.expires.map(|expires| now.duration_until(expires).unsigned_abs());
             match publish(cluster, key, Some(&value.bytes), lifetime) {
                 Ok(()) => count += 1,
@@ -84,13 +95,14 @@ impl Agent {
         bytes: Option<Vec<u8>>,
         lifetime: Option<Duration>,
     ) -> Result<(), String> {
-        let Some((path, kept)) = &self.values_file.0 else {
+        let Some((path, stored)) = &self.values_file.0 else {
             return publish(&self.cluster, &key, bytes.as_deref(), lifetime).map_err(|error| error.to_string());
         };
-        let mut kept = Arc::clone(kept).lock_owned().await;
+        let mut stored = Arc::clone(stored).lock_owned().await;
         let (path, cluster) = (path.clone(), self.cluster.clone());
         // Use another thread, because a slow disk must not delay probes. It goes on if this future is dropped.
         let changed = spawn_blocking(move || {
+            let Stored { kept, claim } = &mut *stored;
             let (now, mut changed) = (Timestamp::now(), kept.clone());
             changed.retain(|other, value| *other != key && value.lives_at(now));
             if let Some(bytes) = bytes.clone() {
@@ -98,9 +110,9 @@ impl Agent {
                 changed.insert(key.clone(), Value { bytes, expires });
             }
             // The file comes first, because what others have seen cannot be taken back.
-            write(&path, &changed)?;
+            write(&path, &changed, claim)?;
             if let Err(refusal) = publish(&cluster, &key, bytes.as_deref(), lifetime) {
-                write(&path, &kept).unwrap_or_else(|error| error!(target: "agent", "{error}"));
+                write(&path, kept, claim).unwrap_or_else(|error| error!(target: "agent", "{error}"));
                 return Err(refusal.to_string());
             }
             *kept = changed;
@@ -123,8 +135,8 @@ fn publish(
     }
 }
 
-fn write(path: &Path, kept: &Kept) -> Result<(), String> {
-    let written = encode(kept).map_err(io::Error::from).and_then(|text| files::replace(path, &text));
+fn write(path: &Path, kept: &Kept, claim: &mut Claim) -> Result<(), String> {
+    let written = encode(kept).map_err(io::Error::from).and_then(|text| files::replace(path, &text, Some(claim)));
     written.map_err(|error| format!("Failed to write values file {}: {}", path.display(), io_text(&error)))
 }
 

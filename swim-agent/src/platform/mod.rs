@@ -1,8 +1,8 @@
 //! What differs between operating systems. `unix` and `windows` export the same names, and the rest of the agent uses
 //! only those.
 //!
-//! In both, `signals` watches for requests to stop, `shell` runs the scripts of handlers, `files` writes private files,
-//! and `sockets` has what depends on Unix sockets. On Windows, such features return an error that says so.
+//! In both, `signals` watches for requests to stop, `shell` runs the scripts of handlers, and `sockets` has
+//! what depends on Unix sockets. On Windows, such features return an error that says so.
 
 #[cfg(unix)]
 mod unix;

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::process::Command;
 
-use crate::support::{Agent, Directory, Finished, after, at_once, command, run};
+use crate::support::{Agent, Directory, Finished, after, at_once, command, run, swim};
 
 const KEYRING: &str = "[\"HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=\"]";
 
@@ -125,4 +125,21 @@ fn pipes_with_a_writer_are_read() {
         assert_eq!(run(shell).code, Some(0));
         assert_eq!(agent.swim("get", &["key"]).stdout, expected);
     }
+}
+
+#[test]
+fn the_files_of_a_running_agent_are_refused() {
+    at_once(["-snapshot", "-values-file", "-record"], |flag| {
+        let directory = Directory::new("claimed");
+        let flag = format!("{flag}={}", directory.path().join("file").display());
+        let first = Agent::start("a", &[&flag]);
+        for value in ["before any change", "after one"] {
+            let second = swim(&["agent", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", &flag]);
+            assert!(second.code == Some(1) && second.stdout.contains("another running member writes"), "{second:?}");
+            assert_eq!(first.swim("set", &["key", value]).code, Some(0));
+        }
+        assert_eq!(directory.path().read_dir().unwrap().count(), 1, "nothing is moved or added");
+        drop(first);
+        Agent::start("b", &[&flag]);
+    });
 }

@@ -1,5 +1,12 @@
-//! The files that a member reads and writes.
+//! The files that a member reads and writes. What is public here is for the agent only, and not covered by semantic
+//! versioning.
+//!
+//! `replace.rs` writes the small files, such as that of `keyring.rs`. `snapshot.rs` and `trace.rs` append to theirs.
 
+pub mod keyring;
 pub(crate) mod platform;
+pub mod replace;
 pub(crate) mod snapshot;
 pub(crate) mod trace;
+
+pub use self::platform::{Claim, NewVersion, create_private, open_shared};

@@ -19,8 +19,8 @@ use swim_core::node::trace::{Sink, Traced};
 use swim_core::serf::snapshot::{Record, Step};
 use tracing::{debug, error, info, warn};
 
-use crate::files::platform::{self, options_for_append};
-use crate::files::trace::suffixed;
+use crate::files::platform::{self, Claim, options_for_append};
+use crate::files::replace::{may_write_over, suffixed};
 use crate::sync::lock::lock;
 
 /// An opened snapshot file.
@@ -74,13 +74,17 @@ struct Waiting {
 
 impl SnapshotFile {
     /// Opens or creates the file, reads it and drops an incomplete last line. Unreadable lines are logged and skipped;
-    /// the next compaction removes them. A file that is not a snapshot is an error, and stays as it is.
+    /// the next compaction removes them. A file that is not a snapshot, or that another member has claimed, is an error,
+    /// and stays as it is.
     pub(crate) fn open(path: &Path) -> io::Result<Opened> {
         match recognition::check(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
         }
-        let mut file = options_for_append().create(true).open(path)?;
+        options_for_append().create(true).open(path)?;
+        // Until the file is claimed, another member may still replace it.
+        let claim = Claim::take(path)?;
+        let mut file = options_for_append().open(path)?;
         // Resolve links, because a compaction must replace the file itself and not a link to it.
         let path = fs::canonicalize(path)?;
         let mut text = Vec::new();
@@ -97,7 +101,7 @@ impl SnapshotFile {
         let waiting = Waiting { len: complete as u64, ..Waiting::default() };
         let shared = Arc::new(Self { waiting: Mutex::new(waiting), ..Self::default() });
         let len = complete as u64;
-        let writer = Writer { shared: shared.clone(), file, path, len, torn: false, failing: false };
+        let writer = Writer { shared: shared.clone(), file, claim, path, len, torn: false, failing: false };
         Ok(Opened { file: shared, writer, records })
     }
 
@@ -237,6 +241,7 @@ impl SnapshotFile {
 pub(crate) struct Writer {
     shared: Arc<SnapshotFile>,
     file: File,
+    claim: Claim,
     path: PathBuf,
     /// Total size of the complete lines in the file, in bytes.
     len: u64,
@@ -383,6 +388,7 @@ impl Writer {
         // another user has created, and whose target must not be overwritten.
         let _ = fs::remove_file(&beside);
         let mut file = options_for_append().create_new(true).open(&beside)?;
+        self.claim.extend(&self.path, &file);
         let written = platform::copy_access(&self.file, &file, &beside)
             .and_then(|()| file.write_all(lines))
             .and_then(|()| platform::sync(&file, File::sync_all))
@@ -442,10 +448,10 @@ impl Waiting {
 /// Where a compaction of the snapshot at `path` creates the new file: at Serf's path for it, unless that holds a file
 /// that no compaction has left there.
 fn compaction_path(path: &Path) -> PathBuf {
-    let usual = suffixed(path, "compact");
+    let usual = suffixed(path, ".compact");
     let is_taken = fs::symlink_metadata(&usual)
         .is_ok_and(|found| !found.is_dir() && (!found.is_file() || recognition::check(&usual).is_err()));
-    if is_taken { suffixed(path, "swim-compact") } else { usual }
+    if is_taken { suffixed(path, ".swim-compact") } else { usual }
 }
 
 pub(crate) fn parse(text: &[u8]) -> Vec<Record<'static>> {
@@ -465,13 +471,6 @@ pub(crate) fn parse(text: &[u8]) -> Vec<Record<'static>> {
         warn!(target: "swim_driver::snapshot", lines = bad, "most of the bad lines in the snapshot are not shown");
     }
     records
-}
-
-/// Whether a file that could not be replaced because of `error` may still be overwritten in place. This is possible if
-/// the file is writable but its directory is not, or if the file alone is mounted into a container.
-fn may_write_over(error: &io::Error) -> bool {
-    use io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem, ResourceBusy};
-    matches!(error.kind(), ResourceBusy | PermissionDenied | ReadOnlyFilesystem)
 }
 
 /// Shortens the file to `len` bytes. Opens the file again for this, because Windows cannot shorten a file through a

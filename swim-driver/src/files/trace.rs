@@ -2,7 +2,6 @@
 
 use core::sync::atomic::AtomicU64;
 use core::time::Duration;
-use std::ffi::OsString;
 use std::fs::{File, Metadata};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -14,7 +13,8 @@ use swim_core::Node;
 use swim_core::node::trace::Sink;
 use tracing::{error, warn};
 
-use crate::files::platform::create_private;
+use crate::files::platform::{Claim, create_private};
+use crate::files::replace::suffixed;
 use crate::runtime::Runtime;
 use crate::sync::count;
 use crate::sync::lock::lock;
@@ -77,6 +77,8 @@ impl TraceOptions {
 pub(crate) struct Files {
     options: TraceOptions,
     file: File,
+    /// On the first file.
+    _claim: Claim,
     /// Number of full files.
     full: u32,
     /// Size of the open file, in bytes.
@@ -87,11 +89,14 @@ pub(crate) struct Files {
 impl Files {
     /// Creates the first file. If the options say so, renames the files of an existing trace first.
     pub(crate) fn create(options: TraceOptions) -> io::Result<Self> {
+        let earlier = Claim::take(&options.path)?;
         if options.move_old && options.path.exists() {
             move_old(&options)?;
         }
         let file = create_nth(&options, 0)?;
-        Ok(Self { options, file, full: 0, bytes: 0, bytes_before: 0 })
+        drop(earlier);
+        let _claim = Claim::take(&options.path)?;
+        Ok(Self { options, file, _claim, full: 0, bytes: 0, bytes_before: 0 })
     }
 
     /// Writes `bytes`, which must consist of complete records, all to the same file. Returns false if the trace has
@@ -110,20 +115,13 @@ impl Files {
 
 /// The path of file `n` of the trace at `path`.
 fn nth(path: &Path, n: u32) -> PathBuf {
-    if n == 0 { path.to_owned() } else { suffixed(path, &n.to_string()) }
-}
-
-pub(crate) fn suffixed(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = OsString::from(path);
-    name.push(".");
-    name.push(suffix);
-    name.into()
+    if n == 0 { path.to_owned() } else { suffixed(path, &format!(".{n}")) }
 }
 
 /// Renames the files of the trace at `options.path`. They replace those of the trace that was renamed before.
 fn move_old(options: &TraceOptions) -> io::Result<()> {
     check_is_trace(&options.path)?;
-    let old = suffixed(&options.path, "old");
+    let old = suffixed(&options.path, ".old");
     if old.exists() {
         check_is_trace(&old).map_err(|error| io::Error::new(error.kind(), format!("{} {error}", old.display())))?;
     }
@@ -153,12 +151,12 @@ fn move_old(options: &TraceOptions) -> io::Result<()> {
 
 /// Renames a file that is in the way to `path.old`, or if that exists to `path.old-2`, `path.old-3` and so on.
 fn set_aside(path: &Path) -> io::Result<()> {
-    let mut free = suffixed(path, "old");
+    let mut free = suffixed(path, ".old");
     for n in 2_u64.. {
         if std::fs::symlink_metadata(&free).is_err() {
             break;
         }
-        free = suffixed(path, &format!("old-{n}"));
+        free = suffixed(path, &format!(".old-{n}"));
     }
     std::fs::rename(path, free)
 }
@@ -412,10 +410,10 @@ mod tests {
         assert_eq!(found.concat(), expected);
         // Start a new trace at the same path. The first trace must be renamed, and must replace an older trace, which
         // had more files.
-        let old = suffixed(&path, "old");
+        let old = suffixed(&path, ".old");
         (0..6).for_each(|n| std::fs::write(self::nth(&old, n), MAGIC.repeat(10)).unwrap());
         drop(Files::create(TraceOptions { move_old: true, file_bytes_max: 100, ..TraceOptions::new(&path) }).unwrap());
-        assert!(!suffixed(&self::nth(&old, 1), "old").exists(), "the older trace is deleted");
+        assert!(!suffixed(&self::nth(&old, 1), ".old").exists(), "the older trace is deleted");
         // The path is below a regular file, so there is nothing to rename and the new file cannot be created.
         let nowhere = TraceOptions { move_old: true, ..TraceOptions::new(path.join("trace")) };
         assert!(Files::create(nowhere).is_err());
@@ -451,7 +449,7 @@ mod tests {
         for (text, renamed) in [("", true), ("swim", true), ("swimtrc1...", true), ("swimmers", false), ("[]", false)] {
             std::fs::write(&path, text).unwrap();
             assert_eq!(start().is_ok(), renamed, "{text}");
-            let kept = if renamed { suffixed(&path, "old") } else { path.clone() };
+            let kept = if renamed { suffixed(&path, ".old") } else { path.clone() };
             assert_eq!(std::fs::read_to_string(kept).unwrap(), text);
         }
         #[cfg(unix)]

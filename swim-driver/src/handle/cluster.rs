@@ -3,6 +3,7 @@
 use core::convert::Infallible;
 use core::fmt;
 use core::time::Duration;
+use std::path::Path;
 use std::sync::Arc;
 
 use futures_lite::future::or;
@@ -22,7 +23,7 @@ use crate::runtime::Runtime;
 use crate::state::events::Events;
 use crate::state::shared::{CommandFailure, Shared};
 use crate::tasks::join::{JoinError, JoinErrorKind, Joined, Seeds};
-use crate::tasks::refresh;
+use crate::tasks::{refresh, save_keys};
 
 /// A running member of a cluster.
 ///
@@ -606,6 +607,12 @@ impl<R: Runtime> Cluster<R> {
     /// method is cancel-safe.
     pub async fn stopped(&self) {
         self.shared().ended.wait().await;
+    }
+
+    /// Calls `store` whenever the keys have changed. For the agent only, and not covered by semantic versioning.
+    #[doc(hidden)]
+    pub fn keep_keys(&self, path: &Path, store: save_keys::Store) {
+        self.shared().spawn(|shared| save_keys::keep(shared, path.to_owned(), store));
     }
 
     pub(crate) fn new(shared: Arc<Shared<R>>) -> Self {

@@ -9,6 +9,7 @@ use swim_core::Config;
 use swim_core::node::trace::Traced;
 use swim_core::serf::snapshot::Record;
 
+use crate::files::keyring;
 use crate::files::snapshot::{Opened, SnapshotFile};
 use crate::files::trace::{Files, Trace, TraceSink};
 use crate::handle::cluster::Cluster;
@@ -22,7 +23,6 @@ use crate::tasks::advertise_host;
 use crate::tasks::drive::drive;
 use crate::tasks::host_address;
 use crate::tasks::join::Seeds;
-use crate::tasks::keyring_file;
 use crate::tasks::overflow;
 use crate::tasks::refresh;
 use crate::tasks::streams::accept;
@@ -74,7 +74,9 @@ pub(crate) async fn start<R: Runtime>(runtime: R, options: Options) -> Result<Cl
     };
     let (snapshot, writer, records) = match snapshot {
         Some(path) => {
-            let opened = SnapshotFile::open(&path).map_err(|error| StartError::Snapshot(path.clone(), error))?;
+            let opened = once_free(&runtime, || SnapshotFile::open(&path))
+                .await
+                .map_err(|error| StartError::Snapshot(path.clone(), error))?;
             let Opened { file, writer, records } = opened;
             (Some(file), Some((path, writer)), records)
         }
@@ -83,7 +85,9 @@ pub(crate) async fn start<R: Runtime>(runtime: R, options: Options) -> Result<Cl
     let (trace, files) = match trace {
         Some(options) => {
             let path = options.path.clone();
-            let files = Files::create(options).map_err(|error| StartError::Trace(path.clone(), error))?;
+            let files = once_free(&runtime, || Files::create(options.clone()))
+                .await
+                .map_err(|error| StartError::Trace(path.clone(), error))?;
             (Some(Arc::new(Trace::default())), Some((path, files)))
         }
         None => (None, None),
@@ -135,7 +139,7 @@ pub(crate) async fn start<R: Runtime>(runtime: R, options: Options) -> Result<Cl
         overflow::start(&shared);
     }
     if let Some(path) = keyring_file {
-        shared.spawn(|shared| keyring_file::keep(shared, path));
+        cluster.keep_keys(&path, keyring::store);
     }
     if let Some(name) = advertise_host {
         shared.spawn(|shared| advertise_host::follow(shared, name));
@@ -163,11 +167,23 @@ pub(crate) async fn start<R: Runtime>(runtime: R, options: Options) -> Result<Cl
     Ok(cluster)
 }
 
+/// Opens a file. If another member has claimed it, waits a little: that may be our predecessor, which is just ending.
+async fn once_free<T>(runtime: &impl Runtime, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    for _ in 0..150 {
+        match open() {
+            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {}
+            opened => return opened,
+        }
+        runtime.sleep_until(runtime.now() + Duration::from_millis(20)).await;
+    }
+    open()
+}
+
 /// Takes the keys from the file, or creates it with those of `config`.
 fn take_keyring_file(config: &mut Config, path: &Path, snapshot: Option<&Path>) -> io::Result<()> {
-    match keyring_file::read(path)? {
+    match keyring::read(path)? {
         Some(keyring) => config.wire.keyring = keyring,
-        None => keyring_file::write(path, &config.wire.keyring)?,
+        None => keyring::write(path, &config.wire.keyring)?,
     }
     if snapshot.and_then(|snapshot| snapshot.canonicalize().ok()) == Some(path.canonicalize()?) {
         return Err(io::Error::other("it is also the snapshot file"));

@@ -4,6 +4,7 @@ pub(crate) mod backoff;
 pub(crate) mod cancel;
 pub(crate) mod latch;
 pub(crate) mod lock;
+pub(crate) mod thread;
 
 use core::sync::atomic::{AtomicU64, Ordering};
 

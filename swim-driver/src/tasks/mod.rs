@@ -6,9 +6,9 @@ pub(crate) mod advertise_host;
 pub(crate) mod drive;
 pub(crate) mod host_address;
 pub(crate) mod join;
-pub(crate) mod keyring_file;
 pub(crate) mod overflow;
 pub(crate) mod refresh;
+pub(crate) mod save_keys;
 pub(crate) mod sender;
 pub(crate) mod streams;
 #[cfg(feature = "tls-no-provider")]

@@ -2,7 +2,7 @@
 
 use core::sync::atomic::Ordering;
 use core::time::Duration;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use futures_lite::future::or;
 use rustls::pki_types::UnixTime;
@@ -17,8 +17,8 @@ use crate::runtime::Runtime;
 use crate::state::shared::Shared;
 use crate::sync::cancel::unless;
 use crate::sync::count;
-use crate::sync::latch::Latch;
 use crate::sync::lock::lock;
+use crate::sync::thread::on_thread;
 
 /// Runs until the member stops.
 pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>) {
@@ -84,7 +84,7 @@ pub(crate) async fn reload<R: Runtime>(runtime: &R, endpoint: &Arc<Endpoint>) ->
         (Some(Credentials { client: old.client.clone(), server: old.server.clone(), loaded: None }), Ok(()))
     } else if runtime.has_threads() {
         let endpoint = endpoint.clone();
-        let read = on_thread(move || read(&endpoint, SETTLE)).await;
+        let read = on_thread("swim-tls", move || read(&endpoint, SETTLE)).await;
         read.unwrap_or_else(|| (None, Err(TlsError("no thread can read the files".into()))))
     } else {
         read(endpoint, Duration::ZERO)
@@ -134,25 +134,6 @@ fn read(endpoint: &Endpoint, settle: Duration) -> (Option<Credentials>, Result<(
         }
     }
     (None, result)
-}
-
-/// Runs blocking `work` on a thread that nobody waits for at a shutdown. `None` if there is no thread, or it panics.
-async fn on_thread<T: Send + Sync + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    struct RaiseOnDrop(Arc<Latch>);
-    impl Drop for RaiseOnDrop {
-        fn drop(&mut self) {
-            self.0.raise();
-        }
-    }
-    let (done, output) = (Arc::new(Latch::default()), Arc::new(OnceLock::new()));
-    let (guard, slot) = (RaiseOnDrop(done.clone()), output.clone());
-    let thread = std::thread::Builder::new().name("swim-tls".into()).spawn(move || {
-        let _ = slot.set(work());
-        drop((slot, guard));
-    });
-    thread.ok()?;
-    done.wait().await;
-    Arc::into_inner(output)?.into_inner()
 }
 
 /// Time between two looks at the files and the clock.

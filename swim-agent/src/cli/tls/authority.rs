@@ -13,13 +13,13 @@ use rcgen::{
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber,
     date_time_ymd,
 };
+use swim_driver::files::NewVersion;
 use swim_tokio::rustls::pki_types::pem::PemObject as _;
 use swim_tokio::rustls::pki_types::{CertificateDer, DnsName};
 use zeroize::Zeroizing;
 
 use super::index::Index;
 use crate::io_text::io_text;
-use crate::platform::NewVersion;
 use crate::whole_file;
 
 pub(super) struct Authority {

@@ -1,7 +1,6 @@
 //! Linux, macOS, the BSDs and Android.
 
 mod children;
-mod files;
 mod notify;
 mod open_files;
 mod pipes;
@@ -12,7 +11,6 @@ mod sockets;
 use std::io::stdout;
 
 pub(crate) use children::start_reaper;
-pub(crate) use files::{Access, NewVersion, open_locked, open_shared, sync};
 pub(crate) use notify::{NotifySocket, monotonic_microseconds};
 pub(crate) use open_files::raise as raise_open_files;
 pub(crate) use pipes::open_stream;

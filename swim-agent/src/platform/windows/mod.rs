@@ -1,6 +1,5 @@
 //! Windows.
 
-mod files;
 mod shell;
 mod signals;
 mod sockets;
@@ -10,7 +9,6 @@ use std::io;
 
 use ipconfig::{Adapter, OperStatus};
 
-pub(crate) use files::{Access, NewVersion, open_locked, open_shared, open_stream, sync};
 pub(crate) use shell::{Pipes, Process, Shell, fault, os_string, quoted};
 pub(crate) use signals::{Dumps, Signals};
 pub(crate) use sockets::{
@@ -46,6 +44,11 @@ fn resolv_conf(servers: impl Iterator<Item = IpAddr>, domains: &[String]) -> Str
 /// Does nothing, because processes that have ended leave no zombies.
 pub(crate) fn start_reaper() -> io::Result<()> {
     Ok(())
+}
+
+/// Only Unix has pipes in place of files.
+pub(crate) fn open_stream(_path: &std::path::Path) -> io::Result<Option<Box<dyn io::Read>>> {
+    Ok(None)
 }
 
 /// Returns `None`, because the number of open files is not limited.

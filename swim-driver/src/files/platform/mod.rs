@@ -1,5 +1,5 @@
-//! What differs between operating systems in the handling of files: who can read them, and how they are replaced and
-//! synced. Both modules define the same functions.
+//! What differs between operating systems in the handling of files: who can read them, and how they are locked,
+//! replaced and synced. Both modules define the same functions.
 
 #[cfg(unix)]
 mod unix;
@@ -7,6 +7,11 @@ mod unix;
 mod windows;
 
 #[cfg(unix)]
-pub(crate) use unix::*;
+pub use unix::*;
 #[cfg(windows)]
-pub(crate) use windows::*;
+pub use windows::*;
+
+fn claimed() -> std::io::Error {
+    let text = "another running member writes this file: give each member its own";
+    std::io::Error::new(std::io::ErrorKind::ResourceBusy, text)
+}

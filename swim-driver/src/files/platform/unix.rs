@@ -1,14 +1,110 @@
 //! Files on Linux, macOS, the BSDs and Android.
 
-use std::fs::{self, File, OpenOptions};
-use std::io;
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
-use std::path::Path;
+use std::fs::{self, File, Metadata, OpenOptions, Permissions};
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
+use std::path::{Path, PathBuf};
 
+use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
 use tracing::debug;
 
+/// The owner, the group and the permissions of a file.
+pub(crate) struct Access(Metadata);
+
+impl Access {
+    pub(crate) fn of(path: &Path) -> Option<Self> {
+        fs::metadata(path).ok().map(Self)
+    }
+}
+
+/// A file that is about to replace another one. Other members wait to create theirs until this value is dropped.
+#[derive(Debug)]
+pub struct NewVersion {
+    file: File,
+    path: PathBuf,
+}
+
+impl NewVersion {
+    /// Creates a file that only the owner can read. Removes what a crash has left at `path`.
+    pub fn create(path: &Path) -> io::Result<Self> {
+        Ok(Self { file: create_locked(path)?, path: path.to_owned() })
+    }
+
+    /// Writes `text`, and waits until it is on the disk.
+    pub fn write(&mut self, text: &[u8]) -> io::Result<()> {
+        self.file.write_all(text)?;
+        sync(&self.file, File::sync_all)
+    }
+
+    /// Gives the file the owner and the group of `old`. Only root can give files to another user.
+    pub(crate) fn copy_owner(&mut self, Access(old): &Access) -> io::Result<()> {
+        let new = self.file.metadata()?;
+        if (new.uid(), new.gid()) == (old.uid(), old.gid()) {
+            return Ok(());
+        }
+        fchown(&self.file, Some(old.uid()), Some(old.gid()))
+    }
+
+    /// Gives the file the permissions of `old`. `is_owned` is whether [`copy_owner`](Self::copy_owner) has succeeded.
+    pub(crate) fn copy_permissions(&mut self, Access(old): &Access, is_owned: bool) -> io::Result<()> {
+        let mode = old.mode() & 0o777;
+        // If the new file could not get the old file's owner and group, it belongs to another group. That group gets
+        // only the permissions that everybody has.
+        let mode = if is_owned { mode } else { mode & 0o707 | (mode & 0o007) << 3 };
+        self.file.set_permissions(Permissions::from_mode(mode))
+    }
+
+    pub(crate) fn file(&mut self) -> io::Result<&mut File> {
+        Ok(&mut self.file)
+    }
+
+    /// Puts the file in the place of the one at `to`.
+    pub fn rename(&mut self, to: &Path) -> io::Result<()> {
+        replace(&self.path, to)
+    }
+
+    /// Discards the file.
+    pub fn remove(&mut self) -> io::Result<()> {
+        fs::remove_file(&self.path)
+    }
+}
+
+/// Keeps other members from using a file, until it is dropped or the process ends. It is a lock on the file itself,
+/// which may be all that two containers share.
+#[derive(Debug, Default)]
+pub struct Claim(Vec<File>);
+
+impl Claim {
+    /// Fails only if another member has claimed the file. One that is missing or cannot be locked stays unclaimed.
+    pub fn take(path: &Path) -> io::Result<Self> {
+        // Opening a named pipe would block, and NFS locks only files that are open for writing.
+        let open = || path.is_file().then(|| OpenOptions::new().write(true).open(path).or_else(|_| File::open(path)));
+        let Some(Ok(file)) = open() else { return Ok(Self::default()) };
+        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) if fs::canonicalize(path).is_ok_and(|path| is_at(&file, &path)) => Ok(Self(vec![file])),
+            // Its owner may have replaced the file since we opened it.
+            Ok(()) | Err(Errno::WOULDBLOCK) => Err(super::claimed()),
+            Err(_) => Ok(Self::default()),
+        }
+    }
+
+    /// Also claims the file `new`, which is about to replace the one at `path`.
+    pub(crate) fn extend(&mut self, path: &Path, new: &File) {
+        self.0.retain(|file| is_at(file, path));
+        self.0.extend(new.try_clone().inspect(lock));
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process that is just starting has a copy of the descriptor.
+        self.0.iter().for_each(|file| _ = flock(file, FlockOperation::Unlock));
+    }
+}
+
 /// Creates a file that only its owner can read, and opens it for writing.
-pub(crate) fn create_private(path: &Path) -> io::Result<File> {
+pub fn create_private(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)
 }
 
@@ -30,11 +126,6 @@ pub(crate) fn copy_access(old: &File, new: &File, _new_path: &Path) -> io::Resul
     Ok(())
 }
 
-/// Gives the file `new` the owner and the group of the file at `old`, if there is one and this user may do so.
-pub(crate) fn copy_owner(old: &Path, new: &File) {
-    let _ = fs::metadata(old).and_then(|old| fchown(new, Some(old.uid()), Some(old.gid())));
-}
-
 /// Renames the file `new` from `from` to `to`, where it replaces the file `current`. If this succeeds, `current` is the
 /// new file.
 pub(crate) fn replace_open(current: &mut File, new: File, from: &Path, to: &Path) -> io::Result<()> {
@@ -42,7 +133,7 @@ pub(crate) fn replace_open(current: &mut File, new: File, from: &Path, to: &Path
 }
 
 /// Renames a file, and waits until the new name is on the disk.
-pub(crate) fn replace(from: &Path, to: &Path) -> io::Result<()> {
+fn replace(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     // If the directory cannot be synced, a crash may bring back the old file, which is still valid.
     let directory = to.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -58,12 +149,68 @@ pub(crate) fn sync(file: &File, how: fn(&File) -> io::Result<()>) -> io::Result<
     // On macOS, both use `F_FULLFSYNC`, which some file systems, such as SMB, do not have.
     #[cfg(target_vendor = "apple")]
     if let Err(error) = &synced
-        && let Some(rustix::io::Errno::NOTSUP | rustix::io::Errno::NOTTY | rustix::io::Errno::INVAL) =
-            rustix::io::Errno::from_io_error(error)
+        && let Some(Errno::NOTSUP | Errno::NOTTY | Errno::INVAL) = Errno::from_io_error(error)
     {
         return Ok(rustix::fs::fsync(file)?);
     }
     synced
+}
+
+/// Opens a file for writing, and waits until no other member writes to it.
+pub(crate) fn open_locked(path: &Path) -> io::Result<File> {
+    OpenOptions::new().write(true).open(path).inspect(lock)
+}
+
+/// Opens a file for reading that another member may be replacing.
+pub fn open_shared(path: &Path) -> io::Result<File> {
+    File::open(path)
+}
+
+/// Creates a file that only the owner can read, and locks it. Agents that share a keyring file write their new versions
+/// at the same path, so each waits until the previous one has released the lock. A file that is not locked was left
+/// behind by a crash, and is removed.
+fn create_locked(path: &Path) -> io::Result<File> {
+    loop {
+        match create_private(path) {
+            Ok(file) => {
+                lock(&file);
+                // Another member may have removed the file before it was locked.
+                if is_at(&file, path) {
+                    return Ok(file);
+                }
+            }
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+                // Do not open anything but a regular file: opening a named pipe would block.
+                let found = fs::symlink_metadata(path).and_then(|found| match found.is_file() {
+                    true => OpenOptions::new().write(true).open(path).map(Some),
+                    false => Ok(None),
+                });
+                match found {
+                    Ok(Some(file)) => {
+                        lock(&file);
+                        if is_at(&file, path) {
+                            fs::remove_file(path)?;
+                        }
+                    }
+                    Err(gone) if gone.kind() == ErrorKind::NotFound => {}
+                    // No member writes it: it is no regular file, or belongs to another user.
+                    Ok(None) | Err(_) => fs::remove_file(path).map_err(|_| error)?,
+                }
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Whether `path` still leads to the open file.
+fn is_at(file: &File, path: &Path) -> bool {
+    let identity = |found: Metadata| (found.dev(), found.ino());
+    file.metadata().ok().map(identity) == fs::symlink_metadata(path).ok().map(identity)
+}
+
+fn lock(file: &File) {
+    // Ignore errors, because some file systems have no locks.
+    let _ = flock(file, FlockOperation::LockExclusive);
 }
 
 /// `EMFILE` and `ENFILE`. They are the same on every Unix and have no [`io::ErrorKind`].

@@ -1,10 +1,15 @@
-//! Files on Windows, where access control lists take the place of permissions, and an open file cannot always be
-//! replaced.
+//! Files on Windows, where access control lists take the place of permissions.
+//!
+//! A file that another program has open, such as a virus scanner or another member, often cannot be opened, renamed or
+//! replaced. There is no way to wait for that program, so these operations are repeated for a while.
 
+use core::time::Duration;
 use std::fs::{self, File, OpenOptions};
-use std::io;
+use std::io::{self, ErrorKind, Write as _};
 use std::os::windows::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::thread::sleep;
+use std::time::Instant;
 
 use windows_permissions::constants::SeObjectType::SE_FILE_OBJECT;
 use windows_permissions::constants::SecurityInformation as Part;
@@ -14,8 +19,126 @@ use windows_permissions::wrappers::{
 };
 use windows_permissions::{LocalBox, SecurityDescriptor};
 
+/// The owner and the access control list of a file.
+pub(crate) struct Access(LocalBox<SecurityDescriptor>);
+
+impl Access {
+    pub(crate) fn of(path: &Path) -> Option<Self> {
+        Self::of_open(&patiently(|| OpenOptions::new().access_mode(READ_CONTROL).open(path)).ok()?).ok()
+    }
+
+    fn of_open(file: &File) -> io::Result<Self> {
+        GetSecurityInfo(file, SE_FILE_OBJECT, Part::Owner | Part::Dacl).map(Self)
+    }
+
+    fn list(&self) -> io::Result<String> {
+        Ok(ConvertSecurityDescriptorToStringSecurityDescriptor(&self.0, Part::Dacl)?.to_string_lossy().into_owned())
+    }
+}
+
+/// A file that is about to replace another one. Other members wait to create theirs until this value is dropped.
+#[derive(Debug)]
+pub struct NewVersion {
+    /// `None` once the file has been closed, to rename or remove it.
+    file: Option<File>,
+    path: PathBuf,
+    _lock: File,
+}
+
+impl NewVersion {
+    /// Creates a file that only the owner can read. Removes what a crash has left at `path`.
+    pub fn create(path: &Path) -> io::Result<Self> {
+        let lock = patiently(|| create_lock(&path.with_extension("new-lock")))?;
+        if let Ok(found) = fs::symlink_metadata(path) {
+            if found.is_dir() {
+                return Err(io::Error::new(ErrorKind::AlreadyExists, "file exists"));
+            }
+            // A file that another member has removed stays until its last reader closes it, which may be just now.
+            match patiently(|| fs::remove_file(path)) {
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                removed => removed?,
+            }
+        }
+        // The file starts with the access rights of its directory, but nobody else can open it before it is closed.
+        let mut alone = OpenOptions::new();
+        alone.write(true).share_mode(0).create_new(true).access_mode(GENERIC_WRITE | READ_CONTROL | WRITE_DAC);
+        let mut file = patiently(|| alone.open(path))?;
+        set_access(&mut file, &private()?)?;
+        Ok(Self { file: Some(file), path: path.to_owned(), _lock: lock })
+    }
+
+    /// Writes `text`, and waits until it is on the disk.
+    pub fn write(&mut self, text: &[u8]) -> io::Result<()> {
+        let file = self.file()?;
+        file.write_all(text)?;
+        file.sync_all()
+    }
+
+    /// Gives the file the owner of `old`. As a rule, files cannot be given to another user.
+    pub(crate) fn copy_owner(&mut self, Access(old): &Access) -> io::Result<()> {
+        if Access::of_open(self.file()?)?.0.owner() == old.owner() {
+            return Ok(());
+        }
+        let mut file = OpenOptions::new().access_mode(WRITE_OWNER).open(&self.path)?;
+        SetSecurityInfo(&mut file, SE_FILE_OBJECT, Part::Owner, old.owner(), None, None, None)
+    }
+
+    /// Gives the file the access control list of `old`, which means the same whoever owns the file.
+    pub(crate) fn copy_permissions(&mut self, old: &Access, _is_owned: bool) -> io::Result<()> {
+        set_access(self.file()?, &old.list()?)
+    }
+
+    /// Puts the file in the place of the one at `to`.
+    pub fn rename(&mut self, to: &Path) -> io::Result<()> {
+        self.file = None;
+        // Report a file that stays open in another program as busy, so that the caller overwrites it in place.
+        patiently(|| fs::rename(&self.path, to)).map_err(|error| match error.raw_os_error() {
+            Some(ERROR_SHARING_VIOLATION) => io::Error::new(ErrorKind::ResourceBusy, error),
+            _ => error,
+        })
+    }
+
+    /// Discards the file.
+    pub fn remove(&mut self) -> io::Result<()> {
+        self.file = None;
+        patiently(|| fs::remove_file(&self.path))
+    }
+
+    pub(crate) fn file(&mut self) -> io::Result<&mut File> {
+        self.file.as_mut().ok_or_else(|| io::Error::other("the file is closed"))
+    }
+}
+
+/// Keeps other members from using a file, until it is dropped or the process ends. It is a second file, because a lock
+/// on the file itself would also keep out readers.
+#[derive(Debug, Default)]
+pub struct Claim {
+    _lock: Option<File>,
+}
+
+impl Claim {
+    /// Fails only if another member has claimed the file.
+    pub fn take(path: &Path) -> io::Result<Self> {
+        let mut lock = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned()).into_os_string();
+        lock.push(".swim-lock");
+        match create_lock(lock.as_ref()) {
+            Err(error) if error.raw_os_error() == Some(ERROR_SHARING_VIOLATION) => Err(super::claimed()),
+            created => Ok(Self { _lock: created.ok() }),
+        }
+    }
+
+    /// Does nothing: the claim is on the path, whatever file is there.
+    pub(crate) fn extend(&mut self, _path: &Path, _new: &File) {}
+}
+
+/// A file that only one process can have open. The system deletes it when it is closed, also after a crash.
+fn create_lock(path: &Path) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).share_mode(0).custom_flags(FILE_FLAG_DELETE_ON_CLOSE).open(path)
+}
+
 /// Creates a file that only its owner can read, and opens it for writing.
-pub(crate) fn create_private(path: &Path) -> io::Result<File> {
+pub fn create_private(path: &Path) -> io::Result<File> {
     // The file starts with the access rights of its directory. While this handle is open, nobody can open the file for
     // reading, or put another one in its place.
     let mut options = OpenOptions::new();
@@ -51,17 +174,37 @@ pub(crate) fn replace_open(current: &mut File, new: File, from: &Path, to: &Path
     })
 }
 
-/// Renames a file.
-pub(crate) fn replace(from: &Path, to: &Path) -> io::Result<()> {
-    fs::rename(from, to)
-}
-
-/// Does nothing: a private file belongs to the user that creates it.
-pub(crate) fn copy_owner(_old: &Path, _new: &File) {}
-
 /// Waits until `file` is on the disk. `how` is [`File::sync_all`] or [`File::sync_data`].
 pub(crate) fn sync(file: &File, how: fn(&File) -> io::Result<()>) -> io::Result<()> {
     how(file)
+}
+
+/// Opens a file for writing, and waits until no other member writes to it.
+pub(crate) fn open_locked(path: &Path) -> io::Result<File> {
+    patiently(|| OpenOptions::new().write(true).share_mode(FILE_SHARE_READ).open(path))
+}
+
+/// Opens a file for reading that another member may be replacing.
+pub fn open_shared(path: &Path) -> io::Result<File> {
+    patiently(|| File::open(path))
+}
+
+/// Repeats `operation` while it fails in a way that may mean that another program has the file open.
+fn patiently<T>(operation: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    let start = Instant::now();
+    loop {
+        let result = operation();
+        let patience = match result.as_ref().err().and_then(io::Error::raw_os_error) {
+            Some(ERROR_SHARING_VIOLATION) => Duration::from_secs(10),
+            // A file that is being deleted or replaced causes these errors too, but usually they are meant literally.
+            Some(ERROR_ACCESS_DENIED | ERROR_FILE_EXISTS) => Duration::from_millis(500),
+            _ => return result,
+        };
+        if start.elapsed() >= patience {
+            return result;
+        }
+        sleep(Duration::from_millis(2));
+    }
 }
 
 /// Gives `file` the access control list `list`, which is written in the security descriptor definition language. Does
@@ -90,11 +233,17 @@ fn private() -> io::Result<String> {
 pub(crate) const TOO_MANY_FILES: &[i32] = &[10_024];
 
 const ERROR_INVALID_FUNCTION: i32 = 1;
+const ERROR_ACCESS_DENIED: i32 = 5;
+const ERROR_SHARING_VIOLATION: i32 = 32;
 const ERROR_NOT_SUPPORTED: i32 = 50;
+const ERROR_FILE_EXISTS: i32 = 80;
+const FILE_FLAG_DELETE_ON_CLOSE: u32 = 0x400_0000;
+const FILE_SHARE_READ: u32 = 0x1;
 const FILE_SHARE_WRITE: u32 = 0x2;
 const GENERIC_WRITE: u32 = 0x4000_0000;
 const READ_CONTROL: u32 = 0x2_0000;
 const WRITE_DAC: u32 = 0x4_0000;
+const WRITE_OWNER: u32 = 0x8_0000;
 
 #[cfg(test)]
 mod tests {
@@ -120,5 +269,28 @@ mod tests {
         }
         drop((old, new));
         ["old", "new"].into_iter().for_each(|name| fs::remove_file(path(name)).unwrap());
+    }
+
+    /// A new file has no entry for everybody (`WD`), for all users (`BU`) or for those who have logged in (`AU`),
+    /// unless the file that it replaces has one.
+    #[test]
+    fn a_file_is_private_or_keeps_its_readers() {
+        let path = std::env::temp_dir().join(format!("swim-access-{}", std::process::id()));
+        let write = |old: Option<Access>| {
+            let mut new = NewVersion::create(&path.with_extension("new")).unwrap();
+            old.iter().for_each(|old| new.copy_permissions(old, true).unwrap());
+            new.rename(&path).unwrap();
+            let list = Access::of(&path).unwrap().list().unwrap();
+            // Wine does not keep the flag that stops inheritance.
+            assert!(list.starts_with("D:P") || std::env::var_os("WINEPREFIX").is_some(), "{list}");
+            [";WD)", ";BU)", ";AU)"].map(|others| list.contains(others))
+        };
+        assert_eq!(write(None), [false; 3]);
+        assert_eq!(write(Access::of(&path)), [false; 3]);
+        let mut file = OpenOptions::new().access_mode(READ_CONTROL | WRITE_DAC).open(&path).unwrap();
+        set_access(&mut file, &(private().unwrap() + "(A;;FR;;;WD)")).unwrap();
+        drop(file);
+        assert_eq!(write(Access::of(&path)), [true, false, false]);
+        fs::remove_file(&path).unwrap();
     }
 }

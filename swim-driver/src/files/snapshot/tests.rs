@@ -259,14 +259,16 @@ fn compaction_keeps_what_the_file_says() {
     }
     running.0.append(b"event-clock: 1\nevent-clock: 2\nclock: 9\nquery-clock: 3\n");
     running.sync();
-    let before = directory.open().records;
+    let before = parse(&directory.text());
     let mut after = lines(&all);
     after.extend_from_slice(b"clock: 9\nevent-clock: 2\nquery-clock: 3\n");
     running.0.compact(after.clone());
     running.0.append(b"event-clock: 3\n");
     running.sync();
     assert_eq!(directory.text(), [&after[..], b"event-clock: 3\n"].concat());
-    let records = directory.open().records;
+    let taken = SnapshotFile::open(&directory.file()).map(drop).unwrap_err();
+    assert_eq!(taken.kind(), io::ErrorKind::ResourceBusy, "the new file is claimed, too");
+    let records = parse(&directory.text());
     let (last, records) = records.split_last().unwrap();
     assert!(matches!(last, Record::EventClock(time) if time.0 == 3));
     assert_eq!(replay(records, false), replay(&before, false));

@@ -1,0 +1,184 @@
+//! The keyring file: a JSON list of keys in base64, the primary one first, as in Serf's agent. It is read when the
+//! member starts, and replaced whenever the keys change.
+
+use std::fs;
+use std::io::{self, ErrorKind, Read as _};
+use std::path::Path;
+
+use swim_core::{KeyText, Keyring};
+use tracing::{error, info};
+use zeroize::Zeroizing;
+
+use crate::files::platform::open_shared;
+use crate::files::replace::{Readers, replace};
+
+/// Why a text is not a keyring. Keys are numbered from 1.
+#[derive(Debug)]
+pub enum Fault {
+    /// It is no JSON list of strings. Show only the position of the error, because its text may quote a key.
+    NoList(serde_json::Error),
+    /// The list is empty.
+    Empty,
+    /// This text is not 16, 24 or 32 bytes in base64.
+    NoKey(usize, KeyText),
+    /// The keyring refuses a key, for this reason.
+    Refused(usize, String),
+}
+
+/// Decodes the contents of a file. As in Go, line breaks in a key are ignored, and so is white space around it.
+pub fn parse(bytes: &[u8]) -> Result<Keyring, Fault> {
+    let json = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    let texts: Zeroizing<Vec<String>> = serde_json::from_slice(json).map(Zeroizing::new).map_err(Fault::NoList)?;
+    let mut keyring = Keyring::new();
+    for (number, text) in (1..).zip(texts.iter()) {
+        let mut line = text.trim().to_owned();
+        line.retain(|c| !matches!(c, '\r' | '\n'));
+        let key = KeyText::from(line).key().ok_or_else(|| Fault::NoKey(number, text.clone().into()))?;
+        keyring.add(key).map_err(|error| Fault::Refused(number, error.to_string()))?;
+    }
+    if keyring.is_empty() { Err(Fault::Empty) } else { Ok(keyring) }
+}
+
+/// The contents of a file with these keys.
+pub fn text(keyring: &Keyring) -> Zeroizing<String> {
+    let mut text = Zeroizing::new(String::with_capacity(64 * (keyring.keys().len() + 1)));
+    text.push('[');
+    for (n, key) in keyring.keys().enumerate() {
+        text.extend([if n == 0 { "" } else { "," }, "\n  \"", KeyText::new(key).as_str(), "\""]);
+    }
+    text.push_str("\n]");
+    text
+}
+
+/// Reads the keys. `None` if there is no file. Errors never quote the file, because keys are secret.
+pub(crate) fn read(path: &Path) -> io::Result<Option<Keyring>> {
+    // Look before opening, because opening a FIFO waits for a writer.
+    match fs::metadata(path) {
+        Ok(found) if found.is_file() => {}
+        Ok(_) => return Err(invalid("not a regular file")),
+        Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => return Ok(None),
+        Err(error) => return Err(error),
+    }
+    // With enough capacity, the buffer does not move, which would leave a copy of the keys behind.
+    let mut bytes = Zeroizing::new(Vec::with_capacity(2 * LEN_MAX));
+    if open_shared(path)?.take(LEN_MAX as u64 + 1).read_to_end(&mut bytes)? > LEN_MAX {
+        return Err(invalid(format!("not a keyring: longer than {LEN_MAX} bytes")));
+    }
+    parse(&bytes).map(Some).map_err(|fault| {
+        invalid(match fault {
+            Fault::NoList(error) => {
+                format!(
+                    "not a keyring: expected a JSON list of keys at line {} column {}",
+                    error.line(),
+                    error.column()
+                )
+            }
+            Fault::Empty => "it contains no keys".to_owned(),
+            Fault::NoKey(number, _) => format!("key {number} is not 16, 24 or 32 bytes in base64"),
+            Fault::Refused(number, why) => format!("key {number}: {why}"),
+        })
+    })
+}
+
+/// Replaces the file with one that only its owner can read. Fails if another kind of file is there.
+pub(crate) fn write(path: &Path, keyring: &Keyring) -> io::Result<()> {
+    if keyring.is_empty() {
+        return Err(io::Error::new(ErrorKind::NotFound, "it does not exist, and there is no key to create it with"));
+    }
+    read(path)?;
+    replace(path, text(keyring).as_bytes(), Readers::Owner, None)
+}
+
+/// Like [`write`], and logs the result.
+pub(crate) fn store(path: &Path, keyring: &Keyring, earlier_failure: Option<&str>) -> Result<(), String> {
+    let (written, path) = (write(path, keyring), path.display());
+    if written.is_ok() && earlier_failure.is_some() {
+        info!(target: "swim_driver::keyring_file", %path, "the keyring file is up to date again");
+    }
+    let written = written.map_err(|error| format!("cannot write keyring file {path}: {error}"));
+    written.inspect_err(|failure| error!(target: "swim_driver::keyring_file", "{failure}"))
+}
+
+fn invalid(text: impl Into<String>) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, text.into())
+}
+
+/// Maximum length of the file, in bytes. A full keyring takes less than 4 KiB.
+const LEN_MAX: usize = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use swim_core::Key;
+
+    use super::*;
+
+    fn directory(name: &str) -> PathBuf {
+        let path = std::env::temp_dir().join(format!("swim-keyring-file-{name}-{}", std::process::id()));
+        fs::create_dir_all(&path).unwrap();
+        path
+    }
+
+    fn two_keys() -> Keyring {
+        let mut keyring = Keyring::new();
+        [2, 1].into_iter().for_each(|byte| keyring.add(Key::new(&[byte; 32]).unwrap()).unwrap());
+        keyring
+    }
+
+    #[test]
+    fn the_format_is_that_of_the_agent() {
+        let (directory, agents) = (directory("format"), include_str!("../../../compat/files/2f22d23/keyring"));
+        let path = directory.join("keys");
+        write(&path, &two_keys()).unwrap();
+        assert_eq!(fs::read_to_string(&path).unwrap(), agents);
+        for text in [format!("\u{feff}{agents}"), format!("{agents}{}", " ".repeat(LEN_MAX - agents.len()))] {
+            fs::write(&path, text).unwrap();
+            assert!(read(&path).unwrap().unwrap().keys().eq(two_keys().keys()));
+        }
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 1, "nothing else is left");
+        fs::remove_dir_all(directory).unwrap();
+    }
+
+    #[test]
+    fn other_files_are_left_alone() {
+        let directory = directory("other");
+        let path = directory.join("keys");
+        let long = " ".repeat(LEN_MAX + 1);
+        let table = [
+            ("", "expected a JSON list"),
+            ("alive: secret 10.0.0.8:7946\n", "expected a JSON list"),
+            ("\"secret\"", "expected a JSON list"),
+            ("[]", "no keys"),
+            ("[\"secret\"]", "key 1 is not"),
+            (&long, "longer than 65536 bytes"),
+        ];
+        for (text, expected) in table {
+            fs::write(&path, text).unwrap();
+            for error in [read(&path).unwrap_err(), write(&path, &two_keys()).unwrap_err()].map(|e| e.to_string()) {
+                assert!(error.contains(expected) && !error.contains("secret"), "{error}");
+            }
+            assert_eq!(fs::read_to_string(&path).unwrap(), text);
+        }
+        assert_eq!(read(&directory).unwrap_err().to_string(), "not a regular file");
+        fs::remove_dir_all(directory).unwrap();
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn links_permissions_and_fifos() {
+        use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+        let directory = directory("unix");
+        let [link, target, fifo] = ["link", "target", "fifo"].map(|name| directory.join(name));
+        symlink(&target, &link).unwrap();
+        assert!(write(&link, &two_keys()).is_err(), "the link leads nowhere");
+        fs::write(&target, r#"["AQEBAQEBAQEBAQEBAQEBAQ=="]"#).unwrap();
+        write(&link, &two_keys()).unwrap();
+        assert!(link.is_symlink() && read(&target).unwrap().unwrap().keys().len() == 2);
+        assert_eq!(fs::metadata(&target).unwrap().permissions().mode() & 0o777, 0o600);
+        assert!(std::process::Command::new("mkfifo").arg(&fifo).status().unwrap().success());
+        assert_eq!(write(&fifo, &two_keys()).unwrap_err().to_string(), "not a regular file");
+        fs::remove_dir_all(directory).unwrap();
+    }
+}

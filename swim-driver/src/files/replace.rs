@@ -1,0 +1,209 @@
+//! Replaces a small JSON file as a whole. Several members may share it.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::path::{Path, PathBuf};
+
+use serde::de::IgnoredAny;
+use zeroize::Zeroizing;
+
+use crate::files::platform::{Access, Claim, NewVersion, open_locked, open_shared, sync};
+
+/// Who can read a file that has been replaced. If there was none, only its owner can.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Readers {
+    /// The file keeps its permissions.
+    AsBefore,
+    /// Only the owner, unless the file has to be overwritten in place.
+    Owner,
+}
+
+/// Replaces a file atomically, or overwrites it in place if it cannot be replaced. The file keeps its owner and its
+/// group, and the caller keeps its `claim`.
+pub fn replace(path: &Path, text: &[u8], readers: Readers, claim: Option<&mut Claim>) -> io::Result<()> {
+    let (path, is_claimed) = (&followed(path), claim.is_some());
+    let temporary = new_version_of(path);
+    let old = Access::of(path);
+    let written = NewVersion::create(&temporary).and_then(|mut new| {
+        let written = new.write(text).and_then(|()| {
+            if let Some(old) = &old {
+                let is_owned = new.copy_owner(old).is_ok();
+                // If the new file cannot get the owner of the old one, overwrite the old file in place, which keeps its
+                // owner.
+                if !is_owned && write_over(path, text, is_claimed).is_ok() {
+                    return new.remove();
+                }
+                if readers == Readers::AsBefore {
+                    new.copy_permissions(old, is_owned)?;
+                }
+            }
+            if let Some(claim) = claim {
+                claim.extend(path, new.file()?);
+            }
+            new.rename(path)
+        });
+        if written.is_err() {
+            let _ = new.remove();
+        }
+        written
+    });
+    match written {
+        // If there is no old file to overwrite, return the first error, which says why the new file could not be
+        // created.
+        Err(error) if may_write_over(&error) => write_over(path, text, is_claimed)
+            .map_err(|later| if later.kind() == ErrorKind::NotFound { error } else { later }),
+        written => written,
+    }
+}
+
+/// Checks whether [`replace`] could write a file, without changing it. The error has the path that cannot be created.
+pub fn check(path: &Path) -> Result<(), (PathBuf, io::Error)> {
+    let temporary = new_version_of(&followed(path));
+    // Remove the new file while it is locked. Otherwise, it could already be another member's.
+    match NewVersion::create(&temporary).and_then(|mut new| new.remove()) {
+        Err(error) if !may_write_over(&error) || OpenOptions::new().write(true).open(path).is_err() => {
+            Err((temporary, error))
+        }
+        Err(_) | Ok(()) => Ok(()),
+    }
+}
+
+/// The file that `path` leads to through symbolic links, even if it does not exist yet. If the link itself were
+/// replaced, the old keys would remain in the file that it points to.
+pub fn followed(path: &Path) -> PathBuf {
+    let mut path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    for _ in 0..LINKS_MAX {
+        if let Ok(existing) = fs::canonicalize(&path) {
+            return existing;
+        }
+        let (Some(Ok(directory)), Some(name)) = (path.parent().map(fs::canonicalize), path.file_name()) else { break };
+        match fs::read_link(&path) {
+            Ok(target) => path = directory.join(target),
+            Err(_) => return directory.join(name),
+        }
+    }
+    path
+}
+
+/// The path at which a new version of a file is written before it replaces the file. What is there gets removed. People
+/// call their next keyring `keyring.new`, too, so that path is used only if it holds no more than a torn file.
+fn new_version_of(path: &Path) -> PathBuf {
+    let usual = suffixed(path, ".new");
+    let is_torn = |text: &[u8]| {
+        matches!(text.first(), None | Some(b'{' | b'['))
+            && serde_json::from_slice::<IgnoredAny>(text).is_err_and(|error| error.is_eof())
+    };
+    let is_free = match fs::symlink_metadata(&usual) {
+        Ok(found) if found.is_file() && found.len() <= LEFTOVER_LEN_MAX => {
+            let mut text = Zeroizing::new(Vec::new());
+            open_shared(&usual).and_then(|mut file| file.read_to_end(&mut text)).is_ok() && is_torn(&text)
+        }
+        Ok(found) => found.is_dir(), // It cannot be removed by mistake.
+        Err(_) => true,
+    };
+    if is_free { usual } else { suffixed(path, ".swim-new") }
+}
+
+/// `path` with `suffix` at the end of its name.
+pub fn suffixed(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
+/// Whether a file that could not be replaced because of `error` may still be overwritten in place. For example, a file
+/// that is mounted into a container can be written, but not replaced.
+pub(crate) fn may_write_over(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::ResourceBusy | ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem)
+}
+
+/// Overwrites a file in place. Does not truncate it first: if the disk were then full, both the old text and the new
+/// one would be lost. If the new text is shorter, spaces fill the rest until the file is cut to its new length. JSON
+/// allows spaces at the end.
+fn write_over(path: &Path, text: &[u8], is_claimed: bool) -> io::Result<()> {
+    // Members that share the file must not write to it at the same time.
+    let mut file = if is_claimed { OpenOptions::new().write(true).open(path) } else { open_locked(path) }?;
+    let old_len = usize::try_from(file.metadata()?.len()).unwrap_or_default();
+    // Wipe this copy from memory after use, because the text may contain keys.
+    let mut padded = Zeroizing::new(vec![b' '; old_len.max(text.len())]);
+    padded[..text.len()].copy_from_slice(text);
+    file.write_all(&padded)?;
+    file.set_len(text.len() as u64)?;
+    sync(&file, File::sync_all)
+}
+
+/// Maximum number of symbolic links that are followed in a row, as on Linux.
+const LINKS_MAX: usize = 40;
+/// Maximum length of a leftover that is recognised, in bytes.
+const LEFTOVER_LEN_MAX: u64 = 16 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Directory(PathBuf);
+
+    impl Directory {
+        fn new(name: &str) -> Self {
+            let path = std::env::temp_dir().join(format!("swim-replace-{name}-{}", std::process::id()));
+            fs::create_dir_all(&path).unwrap();
+            Self(path)
+        }
+
+        fn file(&self, name: &str, text: &str) -> PathBuf {
+            let path = self.0.join(name);
+            fs::write(&path, text).unwrap();
+            path
+        }
+    }
+
+    impl Drop for Directory {
+        fn drop(&mut self) {
+            let _ = fs::remove_dir_all(&self.0);
+        }
+    }
+
+    /// If a file is overwritten in place with a shorter text, nothing of the old text remains.
+    #[test]
+    fn written_over() {
+        let directory = Directory::new("over");
+        let path = directory.file("tags.json", "{\"dc\": \"east\", \"role\": \"web\"}");
+        write_over(&path, b"{}", false).unwrap();
+        assert_eq!(fs::read_to_string(&path).unwrap(), "{}");
+        write_over(&path, b"{\"role\": \"db\"}", false).unwrap();
+        assert_eq!(fs::read_to_string(&path).unwrap(), "{\"role\": \"db\"}");
+    }
+
+    /// A shared file may have to be overwritten in place. In this case too, it ends up with the complete text of one
+    /// member, and not with a mixture.
+    #[test]
+    fn a_shared_file_can_be_written_over() {
+        let directory = Directory::new("shared-over");
+        let path = &directory.file("keys.json", "");
+        let texts = ["[\"a\"]", "[\"a\", \"b\", \"c\"]"];
+        for _ in 0..100 {
+            std::thread::scope(|scope| {
+                for n in 0..4 {
+                    let text = texts[n % 2];
+                    scope.spawn(move || write_over(path, text.as_bytes(), false).unwrap());
+                }
+            });
+            let text = fs::read_to_string(path).unwrap();
+            assert!(texts.contains(&&*text), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_claim_outlasts_the_file() {
+        let directory = Directory::new("claim");
+        let path = directory.file("values.json", "");
+        let mut claim = Claim::take(&path).unwrap();
+        for _ in 0..3 {
+            assert_eq!(Claim::take(&path).unwrap_err().kind(), ErrorKind::ResourceBusy);
+            replace(&path, b"{}", Readers::AsBefore, Some(&mut claim)).unwrap();
+            write_over(&path, b"[]", true).unwrap();
+        }
+        drop(claim);
+        assert!(Claim::take(&path).is_ok());
+    }
+}
