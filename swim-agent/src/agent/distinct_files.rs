@@ -1,43 +1,34 @@
 //! Checks that no two settings name the same file. The content cannot show this while the file is missing or empty, and
 //! a configuration file may read like a tags file.
 
-use std::path::Path;
-
 use swim_driver::files::replace::{followed, suffixed};
 
 use crate::agent::plan::Launch;
+use crate::config::table::{Field, Meaning, SETTINGS};
 use crate::config::{Settings, file};
 use crate::rpc::listener::unix_path;
 
 /// The error text is ready to print.
 pub(super) fn check(launch: &Launch, settings: &Settings) -> Result<(), String> {
-    // Each flag with its file, and the endings of the files that the agent creates beside that.
-    let written: &[(&str, &str, &[&str])] = &[
-        ("-keyring-file", &settings.keyring_file, &[".new"]),
-        ("-record", &settings.record_path, &[".1", ".old", ".old.1"]),
-        ("-rpc-addr", unix_path(&settings.rpc_addr).unwrap_or_default(), &[]),
-        ("-snapshot", &settings.snapshot_path, &[".compact"]),
-        ("-tags-file", &settings.tags_file, &[".new"]),
-        ("-values-file", &settings.values_file, &[".new"]),
-    ];
-    let read = [
-        ("-seeds-file", &settings.seeds_file),
-        ("-tls-ca", &settings.tls_ca),
-        ("-tls-cert", &settings.tls_cert),
-        ("-tls-crl", &settings.tls_crl),
-        ("-tls-key", &settings.tls_key),
-    ];
-    let read = read.into_iter().filter(|(_, path)| !path.is_empty());
-    let mut named = Vec::from_iter(read.map(|(flag, path)| (flag, followed(path.as_ref()))));
-    for source in &launch.sources {
-        named.extend(file::files(source)?.iter().map(|path| ("the configuration", followed(path))));
+    // Each flag with its file and, if the agent writes that, the endings of the files that it creates beside it.
+    let (mut named, mut settings) = (Vec::new(), settings.clone());
+    for setting in SETTINGS {
+        let (Some(flag), Field::Text(text)) = (setting.flag, (setting.field)(&mut settings)) else { continue };
+        let (path, endings) = match setting.meaning {
+            Some(Meaning::Read) => (&**text, None),
+            Some(Meaning::Written(endings)) => (&**text, Some(endings)),
+            Some(Meaning::Socket) => (unix_path(text).unwrap_or_default(), Some(&[][..])),
+            Some(Meaning::OneOf(_)) | None => continue,
+        };
+        named.extend((!path.is_empty()).then(|| (format!("-{flag}"), followed(path.as_ref()), endings)));
     }
-    let written = written.iter().filter(|(_, path, _)| !path.is_empty());
-    named.extend(written.clone().map(|(flag, path, _)| (*flag, followed(Path::new(path)))));
-    for (flag, path, endings) in written {
-        let path = followed(Path::new(path));
-        for used in [""].iter().chain(*endings).map(|ending| suffixed(&path, ending)) {
-            if let Some((other, _)) = named.iter().find(|(other, path)| other != flag && *path == used) {
+    for source in &launch.sources {
+        named.extend(file::files(source)?.iter().map(|path| ("the configuration".to_owned(), followed(path), None)));
+    }
+    for (flag, path, endings) in &named {
+        let Some(endings) = endings else { continue };
+        for used in [""].iter().chain(*endings).map(|ending| suffixed(path, ending)) {
+            if let Some((other, ..)) = named.iter().find(|(other, path, _)| other != flag && *path == used) {
                 return Err(format!("{flag} and {other} would both use {}: give each its own file", used.display()));
             }
         }

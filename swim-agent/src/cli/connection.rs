@@ -3,7 +3,7 @@
 use std::env;
 
 use crate::cli::Failure;
-use crate::cli::flags::{Flag, Kind, Parsed};
+use crate::config::flags::{Flag, Kind, Parsed};
 use crate::rpc::client::{Client, Stream};
 
 pub(crate) const RPC_ADDR: Flag = Flag {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
-use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::format::{FORMAT, render, wants_json};
 use crate::cli::{Command, Failure, complain, say};
+use crate::config::flags::{Flag, Kind, Parsed};
 
 pub(crate) const COMMAND: Command = Command {
     name: "force-leave",

@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 
-use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::{Failure, say};
+use crate::config::flags::{Flag, Kind, Parsed};
 use crate::printable::shown_json;
 
 pub(crate) const FORMAT: Flag =

@@ -5,10 +5,10 @@ use std::io::{self, ErrorKind, IsTerminal as _, Write, stdout};
 use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
-use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::format::{FORMAT, report, wants_json};
 use crate::cli::output::say;
 use crate::cli::{Command, Failure, complain};
+use crate::config::flags::{Flag, Kind, Parsed};
 use crate::io_text::io_text;
 use crate::printable::{shown, shown_lines};
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
-use crate::cli::flags::Parsed;
 use crate::cli::format::{FORMAT, render};
 use crate::cli::{Command, Failure, say};
+use crate::config::flags::Parsed;
 use crate::printable::shown_lines;
 
 pub(crate) const COMMAND: Command = Command {

@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
-use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::format::{FORMAT, report, wants_json};
 use crate::cli::{Command, Failure};
+use crate::config::flags::{Flag, Kind, Parsed};
 
 pub(crate) const COMMAND: Command = Command {
     name: "join",

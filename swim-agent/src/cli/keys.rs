@@ -4,9 +4,9 @@ use std::process::ExitCode;
 
 use crate::cli::columns::columns;
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
-use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::format::{FORMAT, report, wants_json};
 use crate::cli::{Command, Failure, say};
+use crate::config::flags::{Flag, Kind, Parsed};
 use crate::printable::shown;
 use crate::rpc::messages::KeyReply;
 

@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use crate::VERSION;
-use crate::cli::flags::Flag;
 use crate::cli::{COMMANDS, Command, say};
+use crate::config::flags::Flag;
 use crate::program;
 
 pub(crate) const COMMAND: Command = Command {

@@ -1,7 +1,7 @@
 //! The command line: the list of commands, and the code that selects and runs one of them. Arguments follow the rules
 //! of Serf, which uses `mitchellh/cli` and Go's `flag`.
 //!
-//! Each command has a module with one `Command`: its texts, its flags and its function. The module `flags` parses
+//! Each command has a module with one `Command`: its texts, its flags and its function. `config::flags` parses
 //! arguments and formats the help of flags. The module `connection` is used by all commands that talk to a running
 //! agent.
 
@@ -10,7 +10,6 @@ mod columns;
 mod completion;
 mod connection;
 mod event;
-mod flags;
 mod force_leave;
 mod format;
 mod get;
@@ -40,7 +39,7 @@ use std::ffi::OsString;
 use std::io::{IsTerminal, Write, stderr};
 use std::process::ExitCode;
 
-use flags::{Flag, Parsed};
+use crate::config::flags::{self, Flag, Parsed};
 use output::say;
 
 use crate::printable::{printable_lines, shown_lines};

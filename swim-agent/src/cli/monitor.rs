@@ -4,10 +4,10 @@ use core::net::IpAddr;
 use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
-use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::format::{FORMAT, wants_json};
 use crate::cli::interrupt::exit_on_interrupt;
 use crate::cli::{Command, Failure, say};
+use crate::config::flags::{Flag, Kind, Parsed};
 use crate::printable::{shown_json, shown_lines};
 use crate::rpc::messages::Fields;
 use crate::rpc::msgpack::Value;

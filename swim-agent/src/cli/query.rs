@@ -7,11 +7,11 @@ use std::process::ExitCode;
 use serde::Serialize;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
-use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::format::{FORMAT, render};
 use crate::cli::interrupt::exit_on_interrupt;
 use crate::cli::output::say_bytes;
 use crate::cli::{Command, Failure, say};
+use crate::config::flags::{Flag, Kind, Parsed};
 use crate::config::parse_tag;
 use crate::printable::{shown, shown_lines};
 use crate::rpc::client::{Progress, Question};

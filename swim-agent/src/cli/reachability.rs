@@ -7,10 +7,10 @@ use std::time::Instant;
 use serde::Serialize;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
-use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::format::{FORMAT, render, wants_json};
 use crate::cli::interrupt::exit_on_interrupt;
 use crate::cli::{Command, Failure, say};
+use crate::config::flags::{Flag, Kind, Parsed};
 use crate::printable::shown;
 use crate::rpc::client::{ClientError, Question};
 use crate::rpc::paths::{ADVERTISE_UNREACHABLE, BLOCKED, CUT, Finding, NARROW, NO_TUNNELS, Paths, WITHOUT_STREAMS};

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 
 use crate::agent::plan::VALUE_LEN_MAX;
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
-use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::format::{FORMAT, report, wants_json};
 use crate::cli::{Command, Failure};
 use crate::config::duration::parse_duration;
+use crate::config::flags::{Flag, Kind, Parsed};
 use crate::whole_file;
 
 pub(crate) const COMMAND: Command = Command {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
-use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::format::{FORMAT, report, wants_json};
 use crate::cli::{Command, Failure};
+use crate::config::flags::{Flag, Kind, Parsed};
 use crate::config::parse_tag;
 
 pub(crate) const COMMAND: Command = Command {

@@ -1,6 +1,5 @@
-//! Configuration files, which are JSON objects. `KEYS` lists the valid keys, which are case-insensitive.
+//! Configuration files, which are JSON objects. Their keys are case-insensitive.
 
-use core::time::Duration;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize as _;
@@ -8,114 +7,10 @@ use serde_json::Value;
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::config::duration::parse_duration;
+use crate::config::table::{Field, SETTINGS};
 use crate::config::{Settings, json};
 use crate::io_text::io_text;
 use crate::whole_file;
-
-/// The type of a key's value, and the field of `Settings` that stores the value.
-enum Key {
-    Text(fn(&mut Settings) -> &mut String),
-    Flag(fn(&mut Settings) -> &mut bool),
-    /// A boolean that is true by default. Its field is an `Option`, because false must differ from "not set".
-    OnFlag(fn(&mut Settings) -> &mut Option<bool>),
-    /// A boolean whose field in `Settings` has the opposite meaning.
-    Not(fn(&mut Settings) -> &mut bool),
-    Number(fn(&mut Settings) -> &mut u64),
-    Duration(fn(&mut Settings) -> &mut Option<Duration>),
-    Texts(fn(&mut Settings) -> &mut Vec<String>),
-    Tags,
-    /// An object that has keys of its own.
-    Group(&'static [(&'static str, Self)]),
-    /// A boolean setting of Serf's agent that has no effect here.
-    Ignored,
-}
-
-#[rustfmt::skip]
-const KEYS: &[(&str, Key)] = &[
-    ("advertise",                 Key::Text(|s| &mut s.advertise)),
-    ("allowed_networks",          Key::Texts(|s| &mut s.allowed_networks)),
-    ("bind",                      Key::Text(|s| &mut s.bind)),
-    ("broadcast_timeout",         Key::Duration(|s| &mut s.broadcast_timeout)),
-    ("datagram_len_max",          Key::Number(|s| &mut s.datagram_len_max)),
-    ("dead_node_reclaim_time",    Key::Duration(|s| &mut s.dead_node_reclaim_time)),
-    ("disable_coordinates",       Key::Flag(|s| &mut s.disable_coordinates)),
-    ("disable_crash_detection",   Key::Flag(|s| &mut s.disable_crash_detection)),
-    ("disable_name_resolution",   Key::Flag(|s| &mut s.disable_name_resolution)),
-    ("discover",                  Key::Text(|s| &mut s.discover)),
-    ("dns_servers",               Key::Texts(|s| &mut s.dns_servers)),
-    ("enable_compression",        Key::Not(|s| &mut s.disable_compression)),
-    ("enable_syslog",             Key::Flag(|s| &mut s.enable_syslog)),
-    ("encrypt_key",               Key::Text(|s| &mut s.encrypt_key)),
-    ("encrypt_verify_incoming",   Key::OnFlag(|s| &mut s.encrypt_verify_incoming)),
-    ("encrypt_verify_outgoing",   Key::OnFlag(|s| &mut s.encrypt_verify_outgoing)),
-    ("event_handlers",            Key::Texts(|s| &mut s.event_handlers)),
-    ("event_retention",           Key::Duration(|s| &mut s.event_retention)),
-    ("event_retention_bytes",     Key::Number(|s| &mut s.event_retention_bytes)),
-    ("handler_queue",             Key::Number(|s| &mut s.handler_queue)),
-    ("handler_skip_busy",         Key::Flag(|s| &mut s.handler_skip_busy)),
-    ("handler_timeout",           Key::Duration(|s| &mut s.handler_timeout)),
-    ("handlers_at_once",          Key::Number(|s| &mut s.handlers_at_once)),
-    ("heal_interval",             Key::Duration(|s| &mut s.heal_interval)),
-    ("interface",                 Key::Text(|s| &mut s.interface)),
-    ("keyring_file",              Key::Text(|s| &mut s.keyring_file)),
-    ("label",                     Key::Text(|s| &mut s.label)),
-    ("leave_on_terminate",        Key::Flag(|s| &mut s.leave_on_terminate)),
-    ("log_format",                Key::Text(|s| &mut s.log_format)),
-    ("log_level",                 Key::Text(|s| &mut s.log_level)),
-    ("mdns",                      Key::Group(MDNS_KEYS)),
-    ("members_max",               Key::Number(|s| &mut s.members_max)),
-    ("metrics_addr",              Key::Text(|s| &mut s.metrics_addr)),
-    // This key changes how Serf encodes times in RPC messages, but no RPC message contains a time.
-    ("msgpackusenewtimeformat",   Key::Ignored),
-    ("node_name",                 Key::Text(|s| &mut s.node_name)),
-    ("profile",                   Key::Text(|s| &mut s.profile)),
-    ("protocol",                  Key::Number(|s| &mut s.protocol)),
-    ("query_response_size_limit", Key::Number(|s| &mut s.query_response_size_limit)),
-    ("query_size_limit",          Key::Number(|s| &mut s.query_size_limit)),
-    ("reconnect_interval",        Key::Duration(|s| &mut s.reconnect_interval)),
-    ("reconnect_timeout",         Key::Duration(|s| &mut s.reconnect_timeout)),
-    ("record_path",               Key::Text(|s| &mut s.record_path)),
-    ("record_size_limit",         Key::Number(|s| &mut s.record_size_limit)),
-    ("rejoin_after_leave",        Key::Flag(|s| &mut s.rejoin_after_leave)),
-    ("replay_on_join",            Key::Flag(|s| &mut s.replay_on_join)),
-    ("retry_interval",            Key::Duration(|s| &mut s.retry_interval)),
-    ("retry_join",                Key::Texts(|s| &mut s.retry_join)),
-    ("retry_max_attempts",        Key::Number(|s| &mut s.retry_max_attempts)),
-    ("role",                      Key::Text(|s| &mut s.role)),
-    ("rpc_addr",                  Key::Text(|s| &mut s.rpc_addr)),
-    ("rpc_auth",                  Key::Text(|s| &mut s.rpc_auth)),
-    ("seeds_command",             Key::Text(|s| &mut s.seeds_command)),
-    ("seeds_file",                Key::Text(|s| &mut s.seeds_file)),
-    ("skip_leave_on_interrupt",   Key::Flag(|s| &mut s.skip_leave_on_interrupt)),
-    ("snapshot_path",             Key::Text(|s| &mut s.snapshot_path)),
-    ("stall_tolerance",           Key::Duration(|s| &mut s.stall_tolerance)),
-    ("start_join",                Key::Texts(|s| &mut s.start_join)),
-    ("statsd_addr",               Key::Text(|s| &mut s.statsd_addr)),
-    ("statsite_addr",             Key::Text(|s| &mut s.statsite_addr)),
-    ("syslog_facility",           Key::Text(|s| &mut s.syslog_facility)),
-    ("tags",                      Key::Tags),
-    ("tags_file",                 Key::Text(|s| &mut s.tags_file)),
-    ("tls_ca",                    Key::Text(|s| &mut s.tls_ca)),
-    ("tls_cert",                  Key::Text(|s| &mut s.tls_cert)),
-    ("tls_crl",                   Key::Text(|s| &mut s.tls_crl)),
-    ("tls_key",                   Key::Text(|s| &mut s.tls_key)),
-    ("tls_mode",                  Key::Text(|s| &mut s.tls_mode)),
-    ("tls_name",                  Key::Text(|s| &mut s.tls_name)),
-    ("tombstone_timeout",         Key::Duration(|s| &mut s.tombstone_timeout)),
-    ("transport",                 Key::Text(|s| &mut s.transport)),
-    ("user_event_size_limit",     Key::Number(|s| &mut s.user_event_size_limit)),
-    ("validate_node_names",       Key::Flag(|s| &mut s.validate_node_names)),
-    ("values_file",               Key::Text(|s| &mut s.values_file)),
-    ("wire",                      Key::Text(|s| &mut s.wire)),
-    ("zone",                      Key::Text(|s| &mut s.zone)),
-];
-
-#[rustfmt::skip]
-const MDNS_KEYS: &[(&str, Key)] = &[
-    ("disable_ipv4",              Key::Flag(|s| &mut s.mdns_disable_ipv4)),
-    ("disable_ipv6",              Key::Flag(|s| &mut s.mdns_disable_ipv6)),
-    ("interface",                 Key::Text(|s| &mut s.mdns_interface)),
-];
 
 /// Reads a configuration file. If `path` is a directory, reads the files in it that [`list`] returns, and merges them
 /// in that order. The error text is ready to print and names the file.
@@ -183,10 +78,10 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Settings, String> {
     let Value::Object(mut entries) = value else { return Err(format!("expected an object, got {}", go_type(&value))) };
     let mut settings = Settings::default();
     let mut faults = Vec::new();
-    let applied = apply_all("", KEYS, &entries, &mut settings, &mut faults);
+    let applied = apply_all("", &entries, &mut settings, &mut faults);
     for (name, value) in &mut entries {
         if let Value::String(text) = value
-            && SECRETS.contains(&&*name.to_lowercase())
+            && is_secret(&name.to_lowercase())
         {
             text.zeroize();
         }
@@ -200,22 +95,22 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Settings, String> {
     Err(format!("{} error(s) decoding:\n\n{}", faults.len(), list.join("\n")))
 }
 
-/// Stores the values of a JSON object, `entries`, in `settings`. `keys` lists the valid keys of the object. `group` is
-/// the key whose value is this object, or empty if the object is the whole file.
+/// Stores the values of a JSON object, `entries`, in `settings`. `group` is the key whose value is this object,
+/// or empty if the object is the whole file.
 fn apply_all(
     group: &str,
-    keys: &[(&str, Key)],
     entries: &serde_json::Map<String, Value>,
     settings: &mut Settings,
     faults: &mut Vec<String>,
 ) -> Result<(), String> {
     for (name, value) in entries {
         let lower = name.to_lowercase();
-        match keys.iter().find(|(known, _)| *known == lower) {
-            Some((known, key)) if group.is_empty() => apply(known, key, value, settings, faults)?,
-            Some((known, key)) => apply(&format!("{group}.{known}"), key, value, settings, faults)?,
+        match keys(group).find(|known| *known == lower) {
+            Some(_) if value.is_null() => {}
+            Some(known) if group.is_empty() => apply(known, value, settings, faults)?,
+            Some(known) => apply(&format!("{group}.{known}"), value, settings, faults)?,
             None => {
-                let near = nearest(&lower, keys).map(|near| format!(" (did you mean '{near}'?)")).unwrap_or_default();
+                let near = nearest(&lower, group).map(|near| format!(" (did you mean '{near}'?)")).unwrap_or_default();
                 faults.push(format!("'{group}' has invalid keys: {name}{near}"));
             }
         }
@@ -225,50 +120,49 @@ fn apply_all(
 
 /// Stores the value of one key. Errors about wrong types are collected in `faults`, so that the user sees all of them
 /// at once.
-fn apply(
-    name: &str,
-    key: &Key,
-    value: &Value,
-    settings: &mut Settings,
-    faults: &mut Vec<String>,
-) -> Result<(), String> {
-    match (key, value) {
-        (_, Value::Null) => {}
-        (Key::Text(field), Value::String(text)) => field(settings).clone_from(text),
-        (Key::Flag(field), Value::Bool(value)) => *field(settings) = *value,
-        (Key::Not(field), Value::Bool(value)) => *field(settings) = !value,
-        (Key::OnFlag(field), Value::Bool(value)) => *field(settings) = Some(*value),
-        (Key::Duration(_), Value::String(text)) if text.is_empty() => {}
-        (Key::Duration(field), Value::String(text)) => *field(settings) = Some(parse_duration(text)?),
-        (Key::Number(field), Value::Number(number)) => {
+fn apply(name: &str, value: &Value, settings: &mut Settings, faults: &mut Vec<String>) -> Result<(), String> {
+    let Some(setting) = SETTINGS.iter().find(|setting| setting.key == name) else {
+        match value.as_object() {
+            Some(entries) => apply_all(name, entries, settings, faults)?,
+            None => faults.push(wrong_type(name, "map", value)),
+        }
+        return Ok(());
+    };
+    match ((setting.field)(settings), value) {
+        (Field::Text(field) | Field::Secret(field), Value::String(text)) => field.clone_from(text),
+        (Field::Flag(field), Value::Bool(value)) => *field = *value,
+        (Field::Not(field), Value::Bool(value)) => *field = !value,
+        (Field::OnFlag(field), Value::Bool(value)) => *field = Some(*value),
+        (Field::Duration(_) | Field::Interval(_), Value::String(text)) if text.is_empty() => {}
+        (Field::Duration(field) | Field::Interval(field), Value::String(text)) => *field = Some(parse_duration(text)?),
+        (Field::Number(field), Value::Number(number)) => {
             // As in Serf, numbers such as `4.9` and `2e3` are accepted, and fractions are cut off. The conversion turns
             // a negative number into zero, which means "not set".
-            *field(settings) = number.as_u64().unwrap_or_else(|| number.as_f64().unwrap_or_default() as u64);
+            *field = number.as_u64().unwrap_or_else(|| number.as_f64().unwrap_or_default() as u64);
         }
-        (Key::Texts(field), Value::Array(items)) => {
+        (Field::Texts(field), Value::Array(items)) => {
             for (index, item) in items.iter().enumerate() {
                 match text_or_null(item) {
-                    Some(text) => field(settings).push(text.to_owned()),
+                    Some(text) => field.push(text.to_owned()),
                     None => faults.push(wrong_type(&format!("{name}[{index}]"), "string", item)),
                 }
             }
         }
-        (Key::Tags, Value::Object(tags)) => {
+        (Field::Tags(field), Value::Object(tags)) => {
             for (tag, value) in tags {
                 match text_or_null(value) {
-                    Some(text) => drop(settings.tags.insert(tag.clone(), text.to_owned())),
+                    Some(text) => drop(field.insert(tag.clone(), text.to_owned())),
                     None => faults.push(wrong_type(&format!("{name}[{tag}]"), "string", value)),
                 }
             }
         }
-        (Key::Group(keys), Value::Object(entries)) => apply_all(name, keys, entries, settings, faults)?,
-        (Key::Text(_) | Key::Duration(_), _) => faults.push(wrong_type(name, "string", value)),
-        (Key::Ignored, Value::Bool(_)) => {}
-        (Key::Flag(_) | Key::Not(_) | Key::OnFlag(_) | Key::Ignored, _) => faults.push(wrong_type(name, "bool", value)),
-        (Key::Number(_), _) => faults.push(wrong_type(name, "int", value)),
-        (Key::Texts(_), _) => faults.push(wrong_type(name, "[]string", value)),
-        (Key::Tags, _) => faults.push(wrong_type(name, "map[string]string", value)),
-        (Key::Group(_), _) => faults.push(wrong_type(name, "map", value)),
+        (Field::Text(_) | Field::Secret(_) | Field::Duration(_) | Field::Interval(_), _) => {
+            faults.push(wrong_type(name, "string", value))
+        }
+        (Field::Flag(_) | Field::Not(_) | Field::OnFlag(_), _) => faults.push(wrong_type(name, "bool", value)),
+        (Field::Number(_), _) => faults.push(wrong_type(name, "int", value)),
+        (Field::Texts(_), _) => faults.push(wrong_type(name, "[]string", value)),
+        (Field::Tags(_), _) => faults.push(wrong_type(name, "map[string]string", value)),
     }
     Ok(())
 }
@@ -280,15 +174,24 @@ fn text_or_null(value: &Value) -> Option<&str> {
 
 fn wrong_type(name: &str, expected: &str, value: &Value) -> String {
     let shown = match value.as_str() {
-        _ if SECRETS.contains(&name) => "(not shown)".to_owned(),
+        _ if is_secret(name) => "(not shown)".to_owned(),
         Some(text) => format!("'{text}'"),
         None => format!("'{value}'"),
     };
     format!("'{name}' expected type '{expected}', got unconvertible type '{}', value: {shown}", go_type(value))
 }
 
-/// Keys whose values must never appear in an error text.
-const SECRETS: [&str; 2] = ["encrypt_key", "rpc_auth"];
+fn is_secret(key: &str) -> bool {
+    SETTINGS.iter().any(|it| it.key == key && matches!((it.field)(&mut Settings::default()), Field::Secret(_)))
+}
+
+/// The valid keys of the object `group`, or of the whole file if that is empty.
+fn keys(group: &str) -> impl Iterator<Item = &'static str> {
+    SETTINGS.iter().filter_map(move |setting| match group {
+        "" => setting.key.split('.').next(),
+        _ => setting.key.strip_prefix(group)?.strip_prefix('.'),
+    })
+}
 
 fn go_type(value: &Value) -> &'static str {
     match value {
@@ -302,10 +205,10 @@ fn go_type(value: &Value) -> &'static str {
 }
 
 /// The valid key that is most similar to `name`, if it is similar enough for `name` to be a typo of it.
-fn nearest<'a>(name: &str, keys: &[(&'a str, Key)]) -> Option<&'a str> {
+fn nearest(name: &str, group: &str) -> Option<&'static str> {
     // The distance takes long to compute for a long name, which is no typo anyway.
-    let keys = keys.iter().filter(|(known, _)| name.len() <= 2 * known.len());
-    let near = keys.map(|(known, _)| (edit_distance(name, known), *known)).min()?;
+    let keys = keys(group).filter(|known| name.len() <= 2 * known.len());
+    let near = keys.map(|known| (edit_distance(name, known), known)).min()?;
     (near.0 <= 1 + near.1.len() / 4).then_some(near.1)
 }
 
@@ -326,6 +229,7 @@ fn edit_distance(a: &str, b: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use core::time::Duration;
     use std::collections::BTreeMap;
 
     use super::*;
@@ -358,6 +262,7 @@ mod tests {
             "transport": "tcp", "zone": "z"
         }"#;
         let expected = Settings {
+            new_time_format: false,
             node_name: "n".into(),
             role: "r".into(),
             tags: BTreeMap::from([("a".into(), "1".into())]),
@@ -492,7 +397,7 @@ mod tests {
             ("{\"protocol\": 4.9}",                       protocol(4)),
             ("{\"protocol\": -1e99}",                     protocol(0)),
             ("{\"retry_join\": [null, \"a\"]}",           Settings { retry_join: vec![String::new(), "a".into()], ..Settings::default() }),
-            ("{\"MsgpackUseNewTimeFormat\": true}",       Settings::default()),
+            ("{\"MsgpackUseNewTimeFormat\": true}",       Settings { new_time_format: true, ..Settings::default() }),
         ];
         for (text, expected) in table {
             assert_eq!(decode(text.as_bytes()), Ok(expected), "{text}");
@@ -503,7 +408,7 @@ mod tests {
     fn the_documentation_has_every_key() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/agent.md");
         let text = std::fs::read_to_string(path).unwrap().to_lowercase();
-        for (key, _) in KEYS.iter().chain(MDNS_KEYS) {
+        for key in keys("").chain(keys("mdns")) {
             assert!(text.contains(&format!("`{key}`")), "docs/agent.md does not have `{key}`");
         }
     }
@@ -520,13 +425,6 @@ mod tests {
                 assert!(read(&path).is_ok(), "{}", path.display());
             }
         }
-        assert_eq!(found, KEYS.iter().map(|(name, _)| (*name).to_owned()).collect());
-    }
-
-    #[test]
-    fn the_table_is_sorted_so_that_people_find_things() {
-        for keys in [KEYS, MDNS_KEYS] {
-            assert!(keys.is_sorted_by(|(a, _), (b, _)| a < b));
-        }
+        assert_eq!(found, keys("").map(str::to_owned).collect());
     }
 }

@@ -1,7 +1,7 @@
 //! The handle through which RPC sessions and background tasks use the running agent: its cluster member, its files and
 //! its metrics.
 //!
-//! `files`, `tags`, `values` and `keyring` store tags, values and keys, and `failure` formats errors as Serf does.
+//! `files`, `tags` and `values` store tags, values and keys, and `failure` formats errors as Serf does.
 
 pub(crate) mod failure;
 pub(crate) mod files;

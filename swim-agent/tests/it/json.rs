@@ -28,7 +28,7 @@ fn every_command_has_a_document() {
     );
     assert_eq!(ask("members", &["-name=alpha"])["members"][0]["tags"]["role"], "web");
     assert_eq!(ask("info", &[])["agent"]["name"], "alpha");
-    assert_eq!(ask("query", &["-until-answered", "-timeout=1h", "up"])["Responses"]["alpha"], "yes\n");
+    assert_eq!(ask("query", &["-until-answered", "-timeout=1h", "-node=alpha", "up"])["Responses"]["alpha"], "yes\n");
 
     a.rtt_known("bravo");
     let rtt = ask("rtt", &["bravo"]);

@@ -404,6 +404,7 @@ mod tests {
                 break;
             }
         }
+        drop(files);
         assert_eq!(expected.len(), 320);
         let found: Vec<_> = (0..4).map(|n| std::fs::read(nth(n)).unwrap()).collect();
         assert!(found.iter().all(|file| file.len() == 80), "two records fit, and none is cut");

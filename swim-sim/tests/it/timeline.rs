@@ -421,5 +421,5 @@ fn an_election_shows_in_the_timeline_and_not_among_the_messages() {
     let elected = entries.iter().find(|entry| entry["kind"] == "leader_elected").unwrap();
     assert_eq!(elected["fields"]["member"], leader.to_string());
     let mut messages = entries.iter().filter_map(|entry| entry["messages"].as_array()).flatten();
-    assert!(messages.any(|message| message["kind"] == "vote" && message["election"] == "job"));
+    assert!(messages.any(|message| message["kind"] == "vote" && message["fields"]["election"] == "job"));
 }

@@ -15,8 +15,9 @@ use std::sync::mpsc::channel;
 use std::thread;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
-use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::{Command, Failure, say};
+use crate::config::flags::{Flag, Kind, Parsed};
+use crate::config::table::{LOG_LEVELS, Meaning, SETTINGS};
 use crate::printable::is_printable;
 use crate::program;
 
@@ -89,18 +90,16 @@ fn flag_values(command: &str, flag: &Flag) -> Option<Values> {
         return None;
     }
     Some(match (command, flag.name) {
-        (_, "format" | "log-format") => Values::Of(&["text", "json"]),
-        (_, "log-level") => Values::Of(&["trace", "debug", "info", "warn", "err"]),
-        (_, "profile") => Values::Of(&["lan", "wan", "local"]),
+        (_, "format") => Values::Of(&["text", "json"]),
+        ("monitor", "log-level") => Values::Of(LOG_LEVELS),
         ("members", "status") => Values::Of(&["alive", "leaving", "left", "failed"]),
-        (_, "wire") => Values::Of(&["auto", "native", "serf"]),
-        (_, "transport") => Values::Of(&["udp", "tcp"]),
-        (_, "config-file" | "keyring-file" | "record" | "seeds-file" | "snapshot" | "tags-file" | "values-file") => {
-            Values::Files
-        }
-        (_, "tls-ca" | "tls-cert" | "tls-crl" | "tls-key") => Values::Files,
-        (_, "tls-mode") => Values::Of(&["accept", "dial", "only"]),
+        (_, "config-file") => Values::Files,
         (_, "config-dir") | ("tls", "dir") => Values::Directories,
+        ("agent", name) => match SETTINGS.iter().find(|it| it.flag == Some(name)).and_then(|it| it.meaning) {
+            Some(Meaning::OneOf(values)) => Values::Of(values),
+            Some(Meaning::Read | Meaning::Written(_)) => Values::Files,
+            Some(Meaning::Socket) | None => Values::Any,
+        },
         ("query", "node") | ("get", "member") => Values::Members,
         _ => Values::Any,
     })

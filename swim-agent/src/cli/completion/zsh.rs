@@ -3,7 +3,7 @@
 
 use crate::cli::COMMANDS;
 use crate::cli::completion::{Values, argument_values, flag_values, flags, function_name, quoted};
-use crate::cli::flags::Flag;
+use crate::config::flags::Flag;
 
 pub(super) fn script(program: &str) -> String {
     let function = function_name(program);

@@ -11,9 +11,9 @@ use serde::Serialize;
 
 use crate::cli::columns::columns;
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
-use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::format::{FORMAT, render};
 use crate::cli::{Command, Failure, complain, say};
+use crate::config::flags::{Flag, Kind, Parsed};
 use crate::config::parse_tag;
 use crate::printable::printable;
 use crate::rpc::messages::Member;

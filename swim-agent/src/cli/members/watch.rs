@@ -5,11 +5,11 @@ use std::io::{IsTerminal, stdout};
 use std::process::ExitCode;
 
 use crate::cli::connection::connect;
-use crate::cli::flags::Parsed;
 use crate::cli::format::{json_line, wants_json};
 use crate::cli::interrupt::exit_on_interrupt;
 use crate::cli::members::{Members, printable_members, text};
 use crate::cli::{Failure, say};
+use crate::config::flags::Parsed;
 use crate::platform::{enable_escapes, reader_is_gone};
 use crate::rpc::client::{Client, ClientError, Stream};
 use crate::rpc::messages::Member;

@@ -7,9 +7,9 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use self::authority::Authority;
-use crate::cli::flags::{Flag, Kind, Parsed};
 use crate::cli::format::{FORMAT, report, wants_json};
 use crate::cli::{Command, Failure};
+use crate::config::flags::{Flag, Kind, Parsed};
 
 pub(crate) const COMMAND: Command = Command {
     name: "tls",

@@ -21,8 +21,8 @@ use source::Source;
 use state::{Flow, News, State};
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, address};
-use crate::cli::flags::Parsed;
 use crate::cli::{Command, Failure};
+use crate::config::flags::Parsed;
 
 pub(crate) const COMMAND: Command = Command {
     name: "top",

@@ -11,9 +11,9 @@ use swim_tokio::swim_core::serf::coordinate::Coordinate;
 
 use crate::cli::Failure;
 use crate::cli::connection::connect;
-use crate::cli::flags::Parsed;
 use crate::cli::top::Input;
 use crate::cli::top::state::{News, Stats};
+use crate::config::flags::Parsed;
 use crate::rpc::client::{Client, ClientError, Stream};
 use crate::rpc::messages::{Event, Member};
 
