@@ -91,6 +91,7 @@ pub mod swim;
 mod testing;
 pub mod time;
 mod timers;
+mod tunnel;
 pub mod versions;
 pub mod wire;
 

@@ -1,5 +1,7 @@
 //! Datagrams that are waiting to be sent and are not yet encoded.
 
+pub(crate) mod streams;
+
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -77,6 +79,7 @@ pub(crate) enum AckForm {
 /// The queue of datagrams, first in, first out.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
+    pub(crate) streams: streams::StreamActions,
     queue: VecDeque<Outgoing>,
     probes: usize,
     gossip: usize,

@@ -1,6 +1,6 @@
 //! Checks that every source file of this crate imports only from its own layer and from lower ones. From the bottom up,
-//! the layers are leaves (basic modules such as `time`), wire, swim, serf, election and node. Also checks that only tests use
-//! `std`, whatever features are enabled.
+//! the layers are leaves (basic modules such as `time`), wire, tunnel, swim, serf, election and node. Also checks that
+//! only tests use `std`, whatever features are enabled.
 //!
 //! The checks read the source files as text and do not parse them. They look for paths that begin with `crate::`,
 //! `super::` or `std::`. Paths in macros count, but paths in comments and strings do not.
@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 const LAYERS: &[(&str, &[&str])] = &[
     ("leaves", &["time", "ids", "rng", "rate", "versions", "stats", "log", "timers", "path", "outbox", "roster", "cx"]),
     ("wire", &["wire"]),
+    ("tunnel", &["tunnel"]),
     ("swim", &["swim"]),
     ("serf", &["serf"]),
     ("election", &["election", "ring"]),
@@ -53,21 +54,33 @@ fn commands_and_streams_import_in_no_circle() {
     assert_eq!(in_a_circle(&made_up), ["node::stream", "node::stream::dial", "node::stream::role"]);
 }
 
-/// Every mechanism of the SWIM layer is a type of its own. Only these files route between them.
-const ROUTERS: &[&str] = &[
-    "swim/mod.rs",
-    "swim/members/accusations.rs",
-    "swim/members/local.rs",
-    "swim/members/updates.rs",
-    "swim/probing.rs",
+/// A mechanism is a type of its own. Only these files have methods of the types that route between the mechanisms. The
+/// lists may shrink, but not grow.
+#[rustfmt::skip]
+const ROUTERS: [(&str, &str, &str); 3] = [
+    ("Swim", "swim", "
+        members/accusations members/local members/updates mod probing"),
+    ("Serf", "serf", "
+        coalesce coordinate direct mod partition/reconnect query query/completion query/filter query/keys
+        query/keys/stored query/repeat query/respond queues status/changes status/intent status/leave
+        status/name_conflict status/push_pull status/reap user_event user_event/digest user_event/numbered
+        values/mod values/store"),
+    ("Core", "node", "
+        anti_entropy catch_up commands/direct commands/join commands/mod datagram/prefetch datagram/receive
+        datagram/transmit drain event_fetch mod paths strays stream/budget stream/crowding stream/dial
+        stream/dispatch stream/fetch stream/mod stream/negotiation stream/push_pull stream/tunnel stream/verify
+        trace/tap"),
 ];
 
 #[test]
-fn only_routers_have_methods_of_swim() {
-    let found: Vec<_> = sources().into_iter().filter(|(_, text)| implements_swim(text)).map(|(path, _)| path).collect();
-    let mut expected: Vec<_> = ROUTERS.iter().map(PathBuf::from).collect();
-    expected.sort();
-    assert_eq!(found, expected);
+fn only_routers_have_methods_of_the_layers() {
+    for (name, folder, files) in ROUTERS {
+        let found = sources().into_iter().filter(|(path, text)| !is_test_file(path) && implements(name, text));
+        let mut expected: Vec<PathBuf> =
+            files.split_whitespace().map(|it| format!("{folder}/{it}.rs").into()).collect();
+        expected.sort();
+        assert_eq!(found.map(|(path, _)| path).collect::<Vec<_>>(), expected);
+    }
     for (text, is_found) in [
         ("impl Swim {}", true),
         ("impl<'a> crate::swim::Swim {}", true),
@@ -75,7 +88,7 @@ fn only_routers_have_methods_of_swim() {
         ("// impl Swim {}", false),
         ("fn f(swim: &Swim) {}", false),
     ] {
-        assert_eq!(implements_swim(text), is_found, "{text}");
+        assert_eq!(implements("Swim", text), is_found, "{text}");
     }
 }
 
@@ -94,10 +107,10 @@ fn swim_does_not_import_the_messages_of_serf() {
     }
 }
 
-fn implements_swim(text: &str) -> bool {
+fn implements(name: &str, text: &str) -> bool {
     let text = without_comments_and_strings(text);
     let mut headers = text.lines().filter(|line| occurrences(line, "impl").any(|(before, _)| before.trim().is_empty()));
-    headers.any(|header| occurrences(header, "Swim").any(|(_, after)| after.trim_start().starts_with('{')))
+    headers.any(|header| occurrences(header, name).any(|(_, after)| after.trim_start().starts_with('{')))
 }
 
 fn names_serf(text: &str) -> bool {

@@ -48,7 +48,8 @@ impl Node {
         let input = || Input::Drain;
         self.enter(now, input, |core| {
             core.elections.stop();
-            core.say_farewell();
+            let (mut cx, _, tunnels) = core.tunnel_parts(now);
+            tunnels.say_farewell(&mut cx);
             let has_long_event = now < core::mem::take(&mut core.drain.long_event_until);
             core.drain.is_exchanging |= has_long_event;
             let (mut cx, swim, _) = core.parts(now);

@@ -7,6 +7,8 @@ use core::time::Duration;
 use crate::ids::MemberId;
 use crate::node::Core;
 use crate::node::input::ExchangeError;
+use crate::node::stream::request;
+use crate::node::stream::role::Role;
 use crate::rate::Backoff;
 use crate::serf::user_event::logs::{Ask, Source};
 use crate::time::Instant;
@@ -94,10 +96,9 @@ impl Core {
         let Some(logs) = &self.serf.logs else { return };
         let mut request = Vec::new();
         let until = if (fetch.was_cut_short || ask.count() > FEW) && now >= fetch.next_stream {
-            request.push(kind::EVENTS_WANTED);
-            request.extend_from_slice(&self.swim.cluster_id.get().to_le_bytes());
+            request = request::begin(kind::EVENTS_WANTED, &self.swim);
             logs.request(now, fetch.room).write(&ask.wanted, &mut request);
-            self.start_event_fetch(now, peer, STREAM_BACKOFF.pause(fetch.failures) + rto * 4, request);
+            self.start_request(peer, Role::Events, now + STREAM_BACKOFF.pause(fetch.failures) + rto * 4, request);
             None
         } else {
             let room = self.room_for_step().saturating_sub(self.paths.shortfall(now, peer));
@@ -120,9 +121,7 @@ impl Core {
 
     /// The answer to a request on a stream, or `None` if the message is not such a request of our cluster.
     pub(super) fn answer_event_stream(&self, now: Instant, message: &[u8]) -> Option<Vec<u8>> {
-        let (cluster, request) = message.strip_prefix(&[kind::EVENTS_WANTED])?.split_first_chunk()?;
-        let cluster = u64::from_le_bytes(*cluster);
-        let is_ours = cluster == 0 || self.swim.cluster_id.is_foreign(&[cluster]) == Some(false);
+        let (is_ours, request) = request::read(kind::EVENTS_WANTED, &self.swim, message)?;
         let mut answer = alloc::vec![kind::EVENTS_FOUND];
         (is_ours && self.serf.logs.as_ref()?.answer(now, request, ROOM_MAX, &mut answer)).then_some(answer)
     }
@@ -139,9 +138,7 @@ impl Core {
         now: Instant,
         answer: &StreamMessage<'_>,
     ) -> Result<(), ExchangeError> {
-        let StreamMessage::User([kind::EVENTS_FOUND, answer @ ..]) = answer else {
-            return Err(ExchangeError::Unexpected);
-        };
+        let answer = &request::answer(kind::EVENTS_FOUND, answer)?[1..];
         let fetch = &mut self.event_fetch;
         let Some(Running { ask, since, .. }) = fetch.running.take() else { return Ok(()) };
         fetch.failures = 0;

@@ -8,6 +8,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{CommandId, KeyringChange, QueryId, StreamId};
+pub use crate::outbox::streams::StreamAction;
 use crate::serf::direct::Delivery;
 use crate::serf::query::Query;
 pub use crate::serf::reply::{CommandError, ExchangeError, Reply, StreamFailure};
@@ -293,38 +294,6 @@ pub enum StreamInput<'a> {
     Finished,
     /// The stream broke, or could not be opened.
     Failed(StreamFailure),
-}
-
-/// What the driver must do with a stream. See [`Node::poll_stream`](crate::Node::poll_stream).
-///
-/// Once the node has returned `Finish` or `Abort`, it has forgotten the stream and ignores further input for it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StreamAction {
-    /// Open a stream to `peer`. Then report [`StreamInput::Opened`] or [`StreamInput::Failed`].
-    Open {
-        /// The id of the new stream.
-        id: StreamId,
-        /// The address to dial.
-        peer: SocketAddr,
-    },
-    /// Write all of `data`, and then report [`StreamInput::Sent`]. Until then, the node does not return another `Send`
-    /// for this stream.
-    Send {
-        /// The stream.
-        id: StreamId,
-        /// The bytes to write.
-        data: Vec<u8>,
-    },
-    /// Write all pending data, and then close the stream.
-    Finish {
-        /// The stream.
-        id: StreamId,
-    },
-    /// Close the stream immediately.
-    Abort {
-        /// The stream.
-        id: StreamId,
-    },
 }
 
 /// The destination of the datagram that was written into the driver's buffer. See

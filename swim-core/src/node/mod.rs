@@ -1,4 +1,4 @@
-//! The public state machine, [`Node`]. Only this module uses all layers: `wire`, `swim`, `serf` and `election`.
+//! The public state machine, [`Node`]. Only this module uses all layers.
 //!
 //! [`Node`] takes received datagrams, input from streams and the application's commands, each with the current time. It
 //! returns datagrams, stream actions, replies, events and the next deadline. Read this file first: every call that can
@@ -55,8 +55,6 @@ use crate::node::stream::Streams;
 use crate::node::stream::dial::Dials;
 use crate::node::stream::fetch::Fetches;
 use crate::node::stream::negotiation::{FirstContact, WireChoice};
-use crate::node::stream::tunnel::Tunnels;
-use crate::node::stream::tunnel::watch::Watch;
 use crate::node::trace::recorder::Recorder;
 use crate::node::trace::tap::{Content, Tap};
 use crate::outbox::Outbox;
@@ -70,6 +68,7 @@ use crate::swim::dissemination::queue::Notify;
 use crate::swim::{Introduction, Swim};
 use crate::time::Instant;
 use crate::timers::{Timer, Timers};
+use crate::tunnel::Tunnels;
 use crate::versions::VersionRange;
 use crate::wire;
 use crate::wire::codec::Codec;
@@ -121,7 +120,6 @@ struct Core {
     elections: Elections,
     streams: Streams,
     tunnels: Tunnels,
-    watch: Watch,
     dials: Dials,
     fetches: Fetches,
     event_fetch: EventFetch,
@@ -242,8 +240,7 @@ impl Node {
             serf,
             elections: Elections::new(seed),
             streams: Streams::new(config.streams_max, config.stream_bytes_max, config.swim.stream_timeout),
-            tunnels: Tunnels::default(),
-            watch: Watch::default(),
+            tunnels: Tunnels::new(config.swim.stream_timeout),
             dials: Dials::default(),
             fetches: Fetches::default(),
             event_fetch: EventFetch::default(),
@@ -414,7 +411,7 @@ impl Node {
                     Timer::Prune(member) => serf.on_prune(cx, swim, member),
                     Timer::Reap => serf.on_reap(cx, swim),
                     Timer::Reconnect => serf.on_reconnect(cx, swim),
-                    Timer::Heal => serf.on_heal(cx, swim),
+                    Timer::Heal => serf.healer.on_tick(cx, &serf.records, swim.active() == 0),
                     Timer::QueueCheck => serf.on_queue_check(cx),
                     Timer::FlushMembers => serf.flush_members(cx),
                     Timer::FlushUserEvents => serf.flush_user_events(cx),
@@ -564,6 +561,10 @@ impl Core {
         (cx!(self, now), &mut self.swim, &mut self.serf)
     }
 
+    fn tunnel_parts(&mut self, now: Instant) -> (Cx<'_>, &mut Swim, &mut Tunnels) {
+        (cx!(self, now), &mut self.swim, &mut self.tunnels)
+    }
+
     fn election_parts(&mut self, now: Instant) -> (Cx<'_>, (&Swim, &Serf), &mut Elections) {
         (cx!(self, now), (&self.swim, &self.serf), &mut self.elections)
     }
@@ -586,7 +587,7 @@ impl Core {
                 self.commands.ping_over(ping);
             } else if let Some(exchange) = swim.poll_exchange() {
                 self.start_exchange(now, exchange);
-            } else if let Some(peer) = serf.poll_heal() {
+            } else if let Some(peer) = serf.healer.poll_attempt() {
                 self.start_heal(now, peer);
             } else if swim.has_address_results() {
                 match swim.address_changes.poll_found() {

@@ -42,9 +42,9 @@ impl Node {
             |recorder, _| recorder.input(now, &Input::PollTransmit),
             |node, buf| {
                 let Self { envelope, core, config, .. } = node;
-                let actions = core.streams.actions();
+                let actions = core.outbox.streams.actions();
                 let transmit = core.transmit(envelope, config.wire.codec, now, buf);
-                core.streams.note_pending(now, actions);
+                core.outbox.streams.note_pending(now, actions);
                 if transmit.is_some() {
                     core.stats.datagrams_sent += 1;
                     core.stats.bytes_sent += buf.len() as u64;
@@ -79,7 +79,7 @@ impl Node {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn poll_stream(&mut self) -> Option<StreamAction> {
-        let action = self.core.streams.poll()?;
+        let action = self.core.outbox.streams.poll()?;
         if let Some(recorder) = &mut self.recorder {
             recorder.action(&action);
         }
@@ -235,7 +235,7 @@ impl Node {
     /// # Ok::<(), std::io::Error>(())
     /// ```
     pub fn poll_resolve(&mut self) -> bool {
-        self.core.serf.poll_resolve()
+        self.core.serf.healer.poll_resolve()
     }
 
     /// When to call [`handle_timeout`](Self::handle_timeout), unless the node gets other input before then. `None`
@@ -255,6 +255,6 @@ impl Node {
     /// ```
     pub fn poll_timeout(&self) -> Option<Instant> {
         // Taking datagrams may have queued packets in a tunnel, after the driver has taken the stream actions.
-        self.core.streams.pending_since().or_else(|| self.core.timers.next())
+        self.core.outbox.streams.pending_since().or_else(|| self.core.timers.next())
     }
 }

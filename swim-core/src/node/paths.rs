@@ -7,6 +7,7 @@ use core::time::Duration;
 use crate::ids::{CommandId, MemberId};
 use crate::log::log_some;
 use crate::node::input::{CommandError, Input, Reply};
+use crate::node::stream::tunnel::may_tunnel;
 use crate::node::{Core, Node};
 use crate::outbox::Outgoing;
 use crate::path::Carrier;
@@ -113,7 +114,8 @@ impl Core {
             let known = self.paths.get(to).and_then(|search| search.member);
             let member = known.filter(|member| self.has_path(*member) && self.roster.address(*member) == to);
             let member = member.or_else(|| self.swim.member_at(&self.roster, to).filter(|id| self.has_path(*id)));
-            let may_tunnel = self.may_tunnel(member);
+            let (cx, swim, _) = self.parts(now);
+            let may_tunnel = may_tunnel(&cx, swim, member);
             let is_over = self.paths.change(now, to, now, |search| {
                 (search.member, search.may_tunnel) = (member, may_tunnel);
                 search.is_over()
@@ -141,13 +143,6 @@ impl Core {
         }
     }
 
-    /// Whether we may open a tunnel to a member, or to a node that we do not know.
-    pub(super) fn may_tunnel(&self, member: Option<MemberId>) -> bool {
-        let is_allowed = self.swim.config().stream_probes || !self.paths.has_datagrams();
-        let understands = member.is_none_or(|member| self.roster.capabilities(member).generations);
-        self.swim.protocol.is_native() && is_allowed && understands
-    }
-
     fn has_path(&self, member: MemberId) -> bool {
         self.swim.protocol.is_native() && member != self.swim.local() && self.swim.is_active(member)
     }
@@ -167,7 +162,8 @@ impl Core {
         let Some((questions, commands, faults, report, too_long)) = round else { return };
         for question in questions.into_iter().flatten() {
             if question == Question::Stream {
-                self.before_question(now, to);
+                let (mut cx, swim, tunnels) = self.tunnel_parts(now);
+                tunnels.before_question(&mut cx, to, swim.dissemination.rto());
             }
             self.outbox.push_answer(Outgoing::Question { to, question });
         }

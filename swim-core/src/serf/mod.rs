@@ -47,8 +47,7 @@ use crate::serf::coordinate::Coordinates;
 use crate::serf::direct::{Delivery, ElectionInput};
 use crate::serf::event::{Event, EventOrigin, EventQueue};
 use crate::serf::lamport::LamportClock;
-use crate::serf::partition::heal::Heal;
-use crate::serf::partition::seeds::Seeds;
+use crate::serf::partition::heal::Healer;
 use crate::serf::query::Queries;
 use crate::serf::query::keys::Keys;
 use crate::serf::queues::Queue;
@@ -82,7 +81,7 @@ pub(crate) struct Serf {
     clock: LamportClock,
     event_clock: LamportClock,
     query_clock: LamportClock,
-    records: Records,
+    pub(crate) records: Records,
     recent_intents: RecentIntents,
     intents: BroadcastQueue,
     pub(crate) user_events: UserEvents,
@@ -102,8 +101,7 @@ pub(crate) struct Serf {
     /// Maximum length in bytes of a message that fits into a packet.
     message_len_max: usize,
     snapshot: SnapshotLog,
-    pub(crate) seeds: Seeds,
-    heal: Heal,
+    pub(crate) healer: Healer,
     expiries: Expiries,
     /// Until when other members may request values that we have announced.
     announced_until: Instant,
@@ -144,8 +142,7 @@ impl Serf {
             coordinate_rng: Rng::new(seed, Stream::Coordinates),
             message_len_max: usize::MAX,
             snapshot: SnapshotLog::new(config.snapshot).rejoining(config.rejoin_after_leave),
-            seeds: Seeds::new(cx.now),
-            heal: Heal::new(&config, seed),
+            healer: Healer::new(cx.now, &config, swim.local(), seed),
             expiries: Expiries::default(),
             announced_until: Instant::ZERO,
             config,
@@ -153,7 +150,7 @@ impl Serf {
         serf.reset_logs(cx);
         serf.arm_reaper(cx);
         serf.arm_reconnect(cx);
-        serf.arm_heal(cx);
+        serf.healer.arm(cx);
         serf
     }
 
@@ -344,7 +341,7 @@ impl Serf {
         if times.event > LamportTime(0) || !restored.alive.is_empty() {
             self.resume_events(after(times.event));
         }
-        self.heal_restored(!restored.alive.is_empty());
+        self.healer.on_restored(!restored.alive.is_empty(), self.event_clock.time() > LamportTime(1));
         self.snapshot.restore(restored);
     }
 
@@ -409,7 +406,7 @@ impl Serf {
         self.user_events.check(&self.config);
         self.logs.iter().for_each(Logs::check);
         self.keys.check();
-        self.check_heal();
+        self.healer.check();
     }
 
     /// Whether a message fits into a packet. A message that does not fit must not be queued: it would stay in the queue

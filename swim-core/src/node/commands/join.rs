@@ -57,7 +57,7 @@ impl Node {
     pub fn join(&mut self, now: Instant, seeds: &[SocketAddr], replay: bool) -> CommandId {
         let input = || Input::Join { seeds: seeds.into(), replay };
         self.enter(now, input, |core| {
-            seeds.iter().for_each(|seed| core.serf.seeds.note_joined(*seed));
+            seeds.iter().for_each(|seed| core.serf.healer.seeds.note_joined(*seed));
             core.start_join(now, seeds, replay, false)
         })
     }
@@ -84,7 +84,7 @@ impl Node {
     pub fn join_seeds(&mut self, now: Instant, seeds: &[SocketAddr], replay: bool) -> CommandId {
         let input = || Input::JoinSeeds { seeds: seeds.into(), replay };
         self.enter(now, input, |core| {
-            let needs_evidence = core.serf.pace_seeds(true, replay);
+            let needs_evidence = core.serf.healer.pace_seeds(true, replay);
             core.start_join(now, seeds, replay, needs_evidence)
         })
     }
@@ -216,7 +216,7 @@ impl Core {
             return;
         }
         let (mut cx, swim, serf) = self.parts(now);
-        serf.pace_seeds(false, false);
+        serf.healer.pace_seeds(false, false);
         serf.broadcast_join(&mut cx, swim);
         self.commands.done(id, Ok(()));
     }

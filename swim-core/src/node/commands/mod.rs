@@ -120,7 +120,7 @@ impl Node {
         let input = || Input::SetSeeds { seeds: seeds.into() };
         self.enter(now, input, |core| {
             let (mut cx, _, serf) = core.parts(now);
-            serf.set_seeds(&mut cx, seeds);
+            serf.healer.set_seeds(&mut cx, &serf.records, seeds);
         });
     }
 

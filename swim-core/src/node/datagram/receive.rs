@@ -178,7 +178,7 @@ impl Core {
             return Outcome::Foreign;
         }
         let (mut cx, swim, serf) = self.parts(now);
-        if swim.active() == 0 && !serf.seeds.has_met_members() {
+        if swim.active() == 0 && !serf.healer.seeds.has_met_members() {
             // Until we know another member, we have not joined, and must not report user events from before our join.
             // So ignore the packet. As we do not acknowledge it, the sender will retransmit it.
             return Outcome::Known;

@@ -87,13 +87,15 @@ impl Core {
     /// Reports the final result of an attempt to its initiator.
     pub(super) fn on_seed_result(&mut self, now: Instant, dial: Dial, result: Result<(), ExchangeError>) {
         self.reopen_wire_choice(dial);
-        self.serf.on_seed_tried(dial.peer, result);
+        self.serf.healer.on_seed_tried(dial.peer, result);
         match dial.initiator {
             Initiator::Join(id) => self.on_join_result(now, id, dial.peer, result),
             Initiator::Rejoin => self.on_rejoin_result(now, dial.peer, result),
             Initiator::Heal => {
                 let (mut cx, swim, serf) = self.parts(now);
-                serf.on_heal_over(&mut cx, swim, dial.peer, result);
+                if serf.healer.on_attempt_over(&mut cx, &serf.records, swim.active() == 0, dial.peer, result) {
+                    serf.broadcast_join(&mut cx, swim);
+                }
             }
             Initiator::Reconnect | Initiator::AntiEntropy => {}
         }
@@ -170,7 +172,7 @@ impl Core {
     pub(super) fn ignores_old(&self, initiator: Initiator) -> bool {
         match initiator {
             Initiator::Join(id) => self.commands.joins.get(&id).is_some_and(|join| !join.replay),
-            Initiator::Heal => self.serf.heals_without_replay(),
+            Initiator::Heal => self.serf.healer.heals_without_replay(),
             Initiator::Rejoin | Initiator::Reconnect | Initiator::AntiEntropy => false,
         }
     }
@@ -188,7 +190,9 @@ impl Core {
             Initiator::Join(id) if self.commands.joins.get(&id).is_none_or(|join| !join.needs_evidence) => {
                 Purpose::Join
             }
-            Initiator::Join(_) | Initiator::Heal if self.serf.is_only_choice(&self.swim, dial.peer) => Purpose::Join,
+            Initiator::Join(_) | Initiator::Heal if self.serf.healer.is_only_choice(&self.swim, dial.peer) => {
+                Purpose::Join
+            }
             Initiator::Join(_) | Initiator::Heal | Initiator::Rejoin | Initiator::Reconnect => Purpose::VerifyCluster,
             Initiator::AntiEntropy => Purpose::Repair,
         }

@@ -9,13 +9,14 @@ use crate::cx::Packet;
 use crate::ids::MemberId;
 use crate::node::Core;
 use crate::node::input::ExchangeError;
+use crate::node::stream::request;
+use crate::node::stream::role::Role;
 use crate::serf::values::store::Want;
 use crate::swim::dissemination::Outcome;
 use crate::time::Instant;
 use crate::wire::message::StreamMessage;
 use crate::wire::message::anti_entropy::Set;
 use crate::wire::message::tree::Range;
-use crate::wire::reader::Reader;
 use crate::wire::serf::{Wanted, kind};
 
 /// Running requests for values.
@@ -77,32 +78,26 @@ impl Core {
     }
 
     fn request_values(&mut self, now: Instant, peer: SocketAddr, wants: Vec<(MemberId, Want)>) {
-        let mut message = alloc::vec![kind::VALUES_WANTED];
-        message.extend_from_slice(&self.swim.cluster_id.get().to_le_bytes());
+        let mut message = request::begin(kind::VALUES_WANTED, &self.swim);
         wants.iter().for_each(|(id, _)| self.serf.records().wanted(&self.roster, *id).write(&mut message));
         let tries = wants.first().map_or(0, |(_, want)| want.tries);
         self.fetches.last += 1;
         self.fetches.open.insert(self.fetches.last, wants);
         self.stats.values_requests += 1;
-        self.start_fetch(now, peer, self.fetches.last, tries, message);
+        // Other members have the values as well, so the first tries do not wait long for the connection.
+        let patience = (FETCH_DIAL + self.swim.dissemination.rto() * 2).saturating_mul(tries.saturating_add(1));
+        self.start_request(peer, Role::Fetch(self.fetches.last), now + patience.min(self.streams.timeout), message);
     }
 
     /// Handles the answer to one of our requests.
     pub(crate) fn handle_found(&mut self, now: Instant, answer: &StreamMessage<'_>) -> Result<(), ExchangeError> {
-        match answer {
-            StreamMessage::User(bytes @ [kind::VALUES_FOUND, ..]) => {
-                let (mut cx, swim, serf) = self.parts(now);
-                // Clear the sender's address. Otherwise, the Serf layer would itself request the values that are still
-                // missing, but `fetch_over` does that.
-                *cx.packet = Packet::default();
-                serf.handle_found(&mut cx, swim, bytes);
-                Ok(())
-            }
-            StreamMessage::Error(_) => Err(ExchangeError::Rejected),
-            StreamMessage::Ping(_) | StreamMessage::Ack(_) | StreamMessage::PushPull(_) | StreamMessage::User(_) => {
-                Err(ExchangeError::Unexpected)
-            }
-        }
+        let bytes = request::answer(kind::VALUES_FOUND, answer)?;
+        let (mut cx, swim, serf) = self.parts(now);
+        // Clear the sender's address. Otherwise, the Serf layer would itself request the values that are still
+        // missing, but `fetch_over` does that.
+        *cx.packet = Packet::default();
+        serf.handle_found(&mut cx, swim, bytes);
+        Ok(())
     }
 
     /// Ends a request. Values that have not arrived are requested again, from a random member.
@@ -148,16 +143,14 @@ impl Core {
 
     /// The answer to another member's request for values, or `None` if the message is not such a request.
     pub(crate) fn answer_wanted(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
-        let [kind::VALUES_WANTED, request @ ..] = bytes else { return None };
+        let (is_ours, wanted) = request::read(kind::VALUES_WANTED, &self.swim, bytes)?;
         let mut answer = alloc::vec![kind::VALUES_FOUND];
-        let mut reader = Reader::new(request);
-        let cluster = reader.array().map_or(0, u64::from_le_bytes);
-        if cluster != 0 && self.swim.cluster_id.is_foreign(&[cluster]) != Some(false) {
+        if !is_ours {
             // The request is meant for a member that had our address before, unless the cluster is still taking shape.
-            self.stats.strays += u64::from(self.serf.seeds.history.has_lost_members);
+            self.stats.strays += u64::from(self.serf.healer.seeds.history.has_lost_members);
             return Some(answer);
         }
-        match Wanted::read_all(reader.rest()) {
+        match Wanted::read_all(wanted) {
             Ok(wanted) => self.serf.answer_wanted(&self.roster, &wanted, &mut answer),
             Err(_) => self.stats.messages_malformed += 1,
         }
@@ -189,3 +182,5 @@ const HELD_MAX: usize = 1024;
 /// A failed request for values is repeated immediately. If it fails again, we wait for this time before the next
 /// attempt. Each further pause is longer by the same amount.
 const PAUSE: Duration = Duration::from_millis(200);
+/// How long the first request for values waits for its connection, in addition to a few round trips.
+const FETCH_DIAL: Duration = Duration::from_millis(500);

@@ -10,8 +10,8 @@
 //! - `dial.rs` starts full state exchanges, and `push_pull.rs` encodes and merges the states.
 //! - `verify.rs` looks at a node first, if it may belong to another cluster.
 //! - `negotiation.rs` finds the wire format of the cluster.
-//! - `fetch.rs` requests the values that other members have published.
-//! - `tunnel.rs` has the only streams that stay open: those that carry packets, or show that a process has ended.
+//! - `request.rs` carries a request and its answer, such as those of `fetch.rs` for the values of other members.
+//! - `tunnel.rs` connects the node to its tunnels, the only streams that stay open.
 
 mod budget;
 mod crowding;
@@ -21,16 +21,17 @@ pub(super) mod fetch;
 mod limit;
 pub(super) mod negotiation;
 mod push_pull;
+pub(super) mod request;
 pub(super) mod role;
 pub(super) mod tunnel;
 mod verify;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use crate::ids::{CommandId, StreamId};
+use crate::ids::{CommandId, SequenceNumber, StreamId};
 use crate::log::log_some;
 use crate::node::Core;
 use crate::node::datagram::report_limit::{REFUSED_MAX, Reported, as_datagram_error};
@@ -46,17 +47,13 @@ use crate::wire::envelope::Envelope;
 use crate::wire::framing::{Frame, FrameReader, Side, StreamError, frame};
 use crate::wire::tunnel::Greeting;
 
-/// The open streams, and the actions that the driver has not fetched yet.
+/// The open streams.
 #[derive(Debug)]
 pub(super) struct Streams {
     pub(super) open: BTreeMap<StreamId, Stream>,
     accepted: usize,
     /// Number of open streams that we dialled for application messages.
     messages: usize,
-    last: u64,
-    actions: VecDeque<StreamAction>,
-    /// Set if `actions` has grown while the driver took datagrams.
-    pending_since: Option<Instant>,
     /// Total number of bytes that are buffered for all streams: received but not yet decoded, waiting for a stream to
     /// open, or being written by the driver.
     bytes: usize,
@@ -99,9 +96,6 @@ impl Streams {
             open: BTreeMap::new(),
             accepted: 0,
             messages: 0,
-            last: 0,
-            actions: VecDeque::new(),
-            pending_since: None,
             bytes: 0,
             accepted_max,
             bytes_max,
@@ -111,36 +105,7 @@ impl Streams {
         }
     }
 
-    pub(super) fn poll(&mut self) -> Option<StreamAction> {
-        if self.actions.len() <= 1 {
-            self.pending_since = None;
-        }
-        self.actions.pop_front()
-    }
-
-    /// Number of actions that the driver has not fetched yet.
-    pub(super) fn actions(&self) -> usize {
-        self.actions.len()
-    }
-
-    /// Notes that the driver has to come back if there are more actions than `before`.
-    pub(super) fn note_pending(&mut self, now: Instant, before: usize) {
-        if self.actions.len() > before {
-            self.pending_since = Some(now);
-        }
-    }
-
-    pub(super) const fn pending_since(&self) -> Option<Instant> {
-        self.pending_since
-    }
-
-    fn next_id(&mut self) -> StreamId {
-        self.last += 1;
-        StreamId(self.last)
-    }
-
-    fn insert(&mut self, peer: SocketAddr, role: Role, busy_until: Instant) -> StreamId {
-        let id = self.next_id();
+    fn insert(&mut self, id: StreamId, peer: SocketAddr, role: Role, busy_until: Instant) -> StreamId {
         let from = if role == Role::Accepted { Side::Dialler } else { Side::Acceptor };
         let stream = Stream {
             peer,
@@ -184,14 +149,6 @@ impl Streams {
         self.open.get_mut(&id)?.request.take().inspect(|request| self.bytes -= request.len())
     }
 
-    /// Stores the message to send once the stream is open.
-    fn keep_pending_message(&mut self, id: StreamId, message: Vec<u8>) {
-        if let Some(stream) = self.open.get_mut(&id) {
-            self.bytes += message.len();
-            stream.pending_message = message;
-        }
-    }
-
     fn take_pending_message(&mut self, id: StreamId) -> Vec<u8> {
         let pending_message =
             self.open.get_mut(&id).map(|stream| core::mem::take(&mut stream.pending_message)).unwrap_or_default();
@@ -231,7 +188,7 @@ impl Core {
         if !self.make_place(now, from) {
             return None;
         }
-        let id = self.streams.insert(from, Role::Accepted, now);
+        let id = self.streams.insert(self.outbox.streams.next_id(), from, Role::Accepted, now);
         self.timers.arm(Timer::Stream(id), now + self.streams.timeout);
         Some(id)
     }
@@ -268,29 +225,34 @@ impl Core {
         if self.streams.messages >= MESSAGES_MAX || !self.streams.has_room_for_message() {
             return false;
         }
-        let id = self.open_stream(peer, Role::Message(command), now + self.streams.timeout);
-        self.streams.keep_pending_message(id, message);
+        self.start_request(peer, Role::Message(command), now + self.streams.timeout, message);
         true
     }
 
-    /// Opens a stream for an encoded request for values. Other members have them as well, so the first `tries` do not
-    /// wait long for the connection.
-    pub(super) fn start_fetch(&mut self, now: Instant, peer: SocketAddr, number: u64, tries: u32, message: Vec<u8>) {
-        let patience = (FETCH_DIAL + self.swim.dissemination.rto() * 2).saturating_mul(tries.saturating_add(1));
-        let id = self.open_stream(peer, Role::Fetch(number), now + patience.min(self.streams.timeout));
-        self.streams.keep_pending_message(id, message);
+    /// Opens a stream, and sends `message` once it is open.
+    pub(crate) fn start_request(&mut self, peer: SocketAddr, role: Role, deadline: Instant, message: Vec<u8>) {
+        let id = self.open_stream(peer, role, deadline);
+        if let Some(stream) = self.streams.open.get_mut(&id) {
+            self.streams.bytes += message.len();
+            stream.pending_message = message;
+        }
     }
 
-    /// Opens a stream for an encoded request for user events. The answer has to be complete within `patience`.
-    pub(super) fn start_event_fetch(&mut self, now: Instant, peer: SocketAddr, patience: Duration, message: Vec<u8>) {
-        let id = self.open_stream(peer, Role::Events, now + patience);
-        self.streams.keep_pending_message(id, message);
+    /// Dials a member only to learn whether its port refuses.
+    fn check_port(&mut self, now: Instant, seq: SequenceNumber, peer: SocketAddr) {
+        let checks = self.streams.open.values().filter(|stream| matches!(stream.role, Role::PortCheck(_)));
+        if checks.count() >= PORT_CHECKS_MAX {
+            self.stats.streams_over_limit += 1;
+        } else {
+            let patience = PORT_CHECK_PATIENCE + self.swim.dissemination.rto() * 2;
+            self.open_stream(peer, Role::PortCheck(seq), now + patience);
+        }
     }
 
     fn open_stream(&mut self, peer: SocketAddr, role: Role, deadline: Instant) -> StreamId {
-        let id = self.streams.insert(peer, role, deadline);
+        let id = self.streams.insert(self.outbox.streams.next_id(), peer, role, deadline);
         self.timers.arm(Timer::Stream(id), deadline);
-        self.streams.actions.push_back(StreamAction::Open { id, peer });
+        self.outbox.streams.push(StreamAction::Open { id, peer });
         id
     }
 
@@ -421,12 +383,13 @@ impl Core {
         stream.closing = closing;
         self.streams.bytes += data.len();
         self.stats.stream_bytes_sent += data.len() as u64;
-        self.streams.actions.push_back(StreamAction::Send { id, data });
+        self.outbox.streams.push(StreamAction::Send { id, data });
     }
 
     pub(super) fn stream_timed_out(&mut self, now: Instant, id: StreamId) {
         if self.tunnels.contains(id) {
-            return self.on_tunnel_timeout(now, id);
+            let (mut cx, _, tunnels) = self.tunnel_parts(now);
+            return tunnels.on_timeout(&mut cx, id);
         }
         self.note_dial_failure(now, id);
         self.abort(now, id, ExchangeError::TimedOut);
@@ -453,14 +416,14 @@ impl Core {
     pub(super) fn finish(&mut self, id: StreamId) -> Option<Stream> {
         self.timers.disarm(Timer::Stream(id));
         let stream = self.streams.remove(id)?;
-        self.streams.actions.push_back(StreamAction::Finish { id });
+        self.outbox.streams.push(StreamAction::Finish { id });
         Some(stream)
     }
 
     pub(super) fn abort(&mut self, now: Instant, id: StreamId, error: ExchangeError) {
         self.timers.disarm(Timer::Stream(id));
         if let Some(stream) = self.streams.remove(id) {
-            self.streams.actions.push_back(StreamAction::Abort { id });
+            self.outbox.streams.push(StreamAction::Abort { id });
             self.on_stream_failed(now, stream.role, error);
         }
     }
@@ -468,5 +431,7 @@ impl Core {
 
 /// Maximum number of streams for application messages that we keep open at the same time.
 const MESSAGES_MAX: usize = 128;
-/// How long the first request for values waits for its connection, in addition to a few round trips.
-const FETCH_DIAL: Duration = Duration::from_millis(500);
+/// Maximum number of port checks at a time, since other members can request them.
+const PORT_CHECKS_MAX: usize = 64;
+/// How long a port check waits, in addition to a few round trips.
+const PORT_CHECK_PATIENCE: Duration = Duration::from_millis(500);

@@ -234,7 +234,7 @@ impl Core {
     /// Whether we have members, and would still change to Serf's format if this seed used it.
     fn follows_wire_of(&self, seed: SocketAddr, name: Option<&[u8]>) -> bool {
         let is_guess = self.wire_choice == WireChoice::Settled && self.swim.is_wire_guessed(&self.roster);
-        is_guess && self.serf.life() == Life::Alive && self.serf.follows_wire_of(seed, name)
+        is_guess && self.serf.life() == Life::Alive && self.serf.healer.follows_wire_of(&self.serf.records, seed, name)
     }
 }
 

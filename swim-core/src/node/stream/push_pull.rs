@@ -12,6 +12,7 @@ use crate::node::stream::negotiation::WireChoice;
 use crate::node::stream::role::{Dial, Initiator, Purpose, Role};
 use crate::serf::Serf;
 use crate::serf::config::Life;
+use crate::serf::evidence::is_remembered_in;
 use crate::serf::user_event::History;
 use crate::swim::anti_entropy::push_pull::{FullState, MergeError};
 use crate::swim::members::address_change::Found;
@@ -154,7 +155,7 @@ impl Core {
     ) -> Result<(), MergeError> {
         let history = self.history(state, options);
         let (mut cx, swim, serf) = self.parts(now);
-        let is_first = !serf.seeds.has_met_members();
+        let is_first = !serf.healer.seeds.has_met_members();
         let merged = swim.merge(&mut cx, state, &from.generations);
         if merged.is_err() {
             self.stats.push_pulls_refused += 1;
@@ -172,10 +173,10 @@ impl Core {
             let sender = state.entries.first().map_or(&b""[..], |entry| entry.name);
             serf.merge_from(&mut cx, swim, sender, state.user_state, history);
         }
-        if serf.seeds.has_met_members() && !state.entries.is_empty() {
-            let is_taken_back =
-                is_first && (from.automatic || options.automatic || serf.is_remembered_in(cx.roster, state.user_state));
-            serf.seeds.inherit(from.seeding.as_ref(), is_taken_back);
+        if serf.healer.seeds.has_met_members() && !state.entries.is_empty() {
+            let is_taken_back = is_first
+                && (from.automatic || options.automatic || is_remembered_in(cx.roster, swim, state.user_state));
+            serf.healer.seeds.inherit(from.seeding.as_ref(), is_taken_back);
         }
         if options.newcomer {
             serf.publish_all(&mut cx, swim);
@@ -198,7 +199,7 @@ impl Core {
         let is_new = || !self.serf.user_events.has_merged || !state.entries.iter().any(is_known);
         if self.serf.user_events.wants_replay && !options.ignore_old && is_new() {
             History::Replayed
-        } else if options.is_joined && !self.serf.is_remembered_in(&self.roster, state.user_state) {
+        } else if options.is_joined && !is_remembered_in(&self.roster, &self.swim, state.user_state) {
             // A cluster that remembers us has given its events to an earlier process of ours.
             History::Brought
         } else if !options.ignore_old {

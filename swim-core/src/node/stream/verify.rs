@@ -20,14 +20,14 @@ impl Core {
     /// Our members, and under the native protocol also our seeds, ready to be encoded.
     pub(crate) fn full_state(&self, now: Instant) -> FullState<'_> {
         let name = self.roster.slot(self.swim.local()).name.as_bytes();
-        let seeding = self.swim.protocol.is_native().then(|| self.serf.seeds.seeding(now, name));
+        let seeding = self.swim.protocol.is_native().then(|| self.serf.healer.seeds.seeding(now, name));
         self.swim.full_state(&self.roster, seeding)
     }
 
     /// Encodes the request of a look, which lists no members.
     pub(crate) fn encode_look(&self, now: Instant, codec: Codec, out: &mut Vec<u8>) {
         // Without an identity, we can recognise our cluster only by its members, if we know any.
-        let knows_members = self.serf.seeds.has_met_members() || !self.serf.heals_without_replay();
+        let knows_members = self.serf.healer.seeds.has_met_members() || !self.serf.healer.heals_without_replay();
         let wants_seeds_only = !self.swim.cluster_id.ids().is_empty() || !knows_members;
         self.full_state(now).encode_empty(codec, wants_seeds_only, out);
     }
@@ -69,7 +69,7 @@ impl Core {
         let facts = self.facts_for(now, id, dial, peer);
         let purpose = match facts.verdict() {
             Verdict::Same => Purpose::Rejoin,
-            Verdict::UniteBySeeds if dial.waits == 0 && self.serf.refresh_stale_seeds(now) => {
+            Verdict::UniteBySeeds if dial.waits == 0 && self.serf.healer.refresh_stale_seeds(now) => {
                 return self.wait(now, id, dial, WAIT);
             }
             Verdict::Unite | Verdict::UniteBySeeds => Purpose::Unite,
@@ -101,16 +101,17 @@ impl Core {
         let Some(address) = state.entries.first().and_then(|entry| entry.address()) else { return false };
         let peer = Peer { address, state, from };
         let facts = self.facts(now, peer);
-        let is_new =
-            self.swim.protocol.is_native() && !self.serf.seeds.has_met_members() && self.serf.heals_without_replay();
-        (facts.is_known || facts.lists_known) && (!is_new || self.serf.may_be_taken_by(peer, facts))
+        let is_new = self.swim.protocol.is_native()
+            && !self.serf.healer.seeds.has_met_members()
+            && self.serf.healer.heals_without_replay();
+        (facts.is_known || facts.lists_known) && (!is_new || self.serf.healer.may_be_taken_by(peer, facts))
     }
 
     fn facts(&self, now: Instant, peer: Peer<'_>) -> Facts {
         let is_in_snapshot = |name: &[u8], address| self.is_rejoining(name, address);
         Facts {
             has_our_label: self.has_label,
-            ..self.serf.facts(now, (&self.roster, &self.swim), peer, is_in_snapshot)
+            ..self.serf.healer.facts(now, (&self.roster, &self.swim, &self.serf.records), peer, is_in_snapshot)
         }
     }
 
@@ -153,7 +154,7 @@ impl Core {
     /// two would unite as soon as it is back.
     fn abandon_cluster(&mut self) {
         self.swim.restore_cluster(0);
-        self.serf.forget_remembered();
+        self.serf.healer.forget_remembered();
         self.cancel_rejoin();
     }
 
@@ -170,7 +171,7 @@ impl Core {
             (Place::MetSeed | Place::UnmetSeed, _) => log_some!(cx, WARN, "seed_foreign", peer = peer.address),
         }
         swim.on_foreign_node(&mut cx, peer.address, name, generation);
-        serf.on_foreign_node(&cx, peer.address);
+        serf.healer.on_foreign_node(&cx, peer.address);
     }
 }
 

@@ -5,8 +5,9 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::roster::Roster;
-use crate::serf::Serf;
 use crate::serf::member::Status;
+use crate::serf::partition::heal::Healer;
+use crate::serf::status::records::Records;
 use crate::swim::Swim;
 use crate::time::Instant;
 use crate::wire::message::seeding::Seeding;
@@ -131,13 +132,13 @@ impl Facts {
     }
 }
 
-impl Serf {
+impl Healer {
     /// Collects the facts about a peer, except for the label and [`Objection::OthersPending`]. `is_in_snapshot` says
     /// whether we are still trying to reach a member with this name and address from our snapshot.
     pub(crate) fn facts(
         &self,
         now: Instant,
-        (roster, swim): (&Roster, &Swim),
+        (roster, swim, records): (&Roster, &Swim, &Records),
         peer: Peer<'_>,
         is_in_snapshot: impl Fn(&[u8], SocketAddr) -> bool,
     ) -> Facts {
@@ -158,7 +159,8 @@ impl Serf {
             seeds.filter(|(_, seed)| seed.address != peer.address)
         };
         let is_foreign = swim.cluster_id.is_foreign(&peer.from.ids);
-        let seeds = seeding.map_or(TheirSeeds::Untold, |seeding| self.their_seeds(roster, peer, seeding, is_known));
+        let seeds =
+            seeding.map_or(TheirSeeds::Untold, |seeding| self.their_seeds(roster, records, peer, seeding, is_known));
         let objection = if !self.seeds.may_join_unmet(now) {
             Some(Objection::HasCluster)
         } else if swim.active() > 0 || self.seeds.count() < 2 || other_seeds().next().is_some() {
@@ -178,7 +180,7 @@ impl Serf {
                 is_known(own) || self.seeds.at(peer.address).is_some_and(|seed| seed.was_called(own.name))
             }),
             lists_known: others.iter().any(is_known),
-            remembers_us: seeding.is_none() && self.is_remembered_in(roster, peer.state.user_state),
+            remembers_us: seeding.is_none() && is_remembered_in(roster, swim, peer.state.user_state),
             is_alone: peer.from.ids.is_empty() && !others.iter().any(is_live),
             is_starting: seeding.is_some_and(|seeding| seeding.is_starting),
             seeds,
@@ -207,19 +209,13 @@ impl Serf {
 
     /// Whether a seed that answers in Serf's wire format shows that this format is the right one. `name` is the seed's,
     /// once it is known.
-    pub(crate) fn follows_wire_of(&self, address: SocketAddr, name: Option<&[u8]>) -> bool {
+    pub(crate) fn follows_wire_of(&self, records: &Records, address: SocketAddr, name: Option<&[u8]>) -> bool {
         let is_ours = self.seeds.at(address).is_some_and(|seed| match seed.is_met() {
             true => name.is_none_or(|name| seed.was_called(name)),
             false => !self.seeds.history.has_lost_members,
         });
         // Serf's wire format has no values, so they would be lost.
-        is_ours && self.records.values.is_empty()
-    }
-
-    /// Whether the Serf state of another node lists our name.
-    pub(crate) fn is_remembered_in(&self, roster: &Roster, user_state: &[u8]) -> bool {
-        let Ok(SerfMessage::PushPull(mut state)) = self.codec.decode_serf(user_state) else { return false };
-        state.statuses.any(|(name, _)| roster.is_called(self.local, name))
+        is_ours && records.values.is_empty()
     }
 
     fn knows(&self, roster: &Roster, name: &[u8], address: SocketAddr) -> bool {
@@ -229,6 +225,7 @@ impl Serf {
     fn their_seeds(
         &self,
         roster: &Roster,
+        records: &Records,
         peer: Peer<'_>,
         seeding: &Seeding,
         is_known: impl Fn(&Entry<'_>) -> bool,
@@ -253,7 +250,7 @@ impl Serf {
             // The address of a departed member may have been reused. If so, the peer joins the node there once it
             // tries.
             let is_ours = |status: Status| status.is_there() || !seeding.is_starting;
-            self.records.iter().any(|(id, record)| roster.address(id) == address && record.status.is_some_and(is_ours))
+            records.iter().any(|(id, record)| roster.address(id) == address && record.status.is_some_and(is_ours))
         };
         let mut others = seeding.seeds.iter().map(|(seed, _)| *seed).filter(|seed| Some(*seed) != announced).peekable();
         match (others.peek().is_some(), others.all(is_at_us)) {
@@ -263,6 +260,12 @@ impl Serf {
             (false, true) => TheirSeeds::Nowhere,
         }
     }
+}
+
+/// Whether the Serf state of another node lists our name.
+pub(crate) fn is_remembered_in(roster: &Roster, swim: &Swim, user_state: &[u8]) -> bool {
+    let Ok(SerfMessage::PushPull(mut state)) = swim.codec().decode_serf(user_state) else { return false };
+    state.statuses.any(|(name, _)| roster.is_called(swim.local(), name))
 }
 
 fn is_live(entry: &Entry<'_>) -> bool {

@@ -37,23 +37,30 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::cx::Cx;
-use crate::ids::{LamportTime, MemberId, Name};
+use crate::ids::{MemberId, Name};
 use crate::log::{log, log_some};
 use crate::rate::Backoff;
 use crate::rng::{Rng, Stream};
 use crate::roster::Roster;
-use crate::serf::Serf;
-use crate::serf::config::{Config, Life};
+use crate::serf::config::Config;
 use crate::serf::member::Status;
-use crate::serf::partition::seeds::{SEEDS_MAX, Seed, is_dialable};
+use crate::serf::partition::seeds::{SEEDS_MAX, Seed, Seeds, is_dialable};
 use crate::serf::reply::ExchangeError;
-use crate::swim::Swim;
+use crate::serf::status::records::Records;
 use crate::time::Instant;
 use crate::timers::Timer;
 
 /// The addresses that may help to reunite a split cluster, and the state of the attempts to reach them.
 #[derive(Debug)]
-pub(crate) struct Heal {
+pub(crate) struct Healer {
+    pub(crate) seeds: Seeds,
+    local: MemberId,
+    /// The settings `heal_interval`, `heal_interval_max` and `remembered_max`.
+    interval: Duration,
+    interval_max: Duration,
+    remembered_max: usize,
+    /// Set when the node begins to leave.
+    pub(crate) is_stopped: bool,
     rng: Rng,
     /// Former members that we try to reach, in the order in which they were remembered.
     remembered: VecDeque<Remembered>,
@@ -101,13 +108,19 @@ struct Attempt {
     peer: SocketAddr,
     /// Whether we had no other members when the attempt started. If so, the attempt is a join.
     alone: bool,
-    /// The value of [`Heal::arrivals`] when the attempt started.
+    /// The value of [`Healer::arrivals`] when the attempt started.
     arrivals: u64,
 }
 
-impl Heal {
-    pub(crate) fn new(config: &Config, seed: [u8; 32]) -> Self {
+impl Healer {
+    pub(crate) fn new(now: Instant, config: &Config, local: MemberId, seed: [u8; 32]) -> Self {
         Self {
+            seeds: Seeds::new(now),
+            local,
+            interval: config.heal_interval,
+            interval_max: config.heal_interval_max,
+            remembered_max: config.remembered_max,
+            is_stopped: false,
             rng: Rng::new(seed, Stream::Healing),
             remembered: VecDeque::new(),
             backoff: Backoff::doubling(config.heal_interval, config.heal_interval_max),
@@ -135,12 +148,10 @@ impl Heal {
     fn jittered(&mut self, wait: Duration) -> Duration {
         wait - wait / 8 + self.rng.duration_below(wait / 4)
     }
-}
 
-impl Serf {
-    pub(crate) fn arm_heal(&mut self, cx: &mut Cx<'_>) {
+    pub(crate) fn arm(&mut self, cx: &mut Cx<'_>) {
         if self.heals() {
-            let wait = self.heal.jittered(self.heal.backoff.pause(self.heal.ticks));
+            let wait = self.jittered(self.backoff.pause(self.ticks));
             cx.timers.arm(Timer::Heal, cx.now + wait);
         }
     }
@@ -149,82 +160,80 @@ impl Serf {
     /// healing timer gets an extra tick after about a second. There is at most one extra tick between two regular ones,
     /// however often the seeds change. The delay is random, because many nodes may learn of a new seed at the same
     /// time.
-    pub(crate) fn set_seeds(&mut self, cx: &mut Cx<'_>, addresses: &[SocketAddr]) {
-        if !self.heals() || self.life() != Life::Alive {
+    pub(crate) fn set_seeds(&mut self, cx: &mut Cx<'_>, records: &Records, addresses: &[SocketAddr]) {
+        if !self.heals() || self.is_stopped {
             return;
         }
         cx.stats.seeds_over_limit += addresses.len().saturating_sub(SEEDS_MAX) as u64;
         let was_unresolved = self.seeds.has_unresolved;
         let new = self.seeds.replace(cx.now, cx.roster.address(self.local), addresses);
         if !new.is_empty() {
-            self.scan_members(cx.roster);
+            self.scan_members(cx.roster, records);
         }
-        let is_wanted =
-            |seed: &Seed| new.binary_search(&seed.address).is_ok() && !seed.is_member(cx.roster, &self.records);
+        let is_wanted = |seed: &Seed| new.binary_search(&seed.address).is_ok() && !seed.is_member(cx.roster, records);
         if !self.seeds.list.iter().any(is_wanted) && (was_unresolved || !self.seeds.has_unresolved) {
             return;
         }
-        self.reset_heal_backoff(cx);
-        let delay = NEW_SEED_DELAY.min(self.config.heal_interval / 2);
-        let soon = cx.now + delay / 2 + self.heal.rng.duration_below(delay);
-        if !self.heal.has_extra_tick && cx.timers.deadline(Timer::Heal).is_some_and(|regular| regular > soon) {
-            (self.heal.has_extra_tick, self.heal.extra) = (true, true);
+        self.reset_backoff(cx);
+        let delay = NEW_SEED_DELAY.min(self.interval / 2);
+        let soon = cx.now + delay / 2 + self.rng.duration_below(delay);
+        if !self.has_extra_tick && cx.timers.deadline(Timer::Heal).is_some_and(|regular| regular > soon) {
+            (self.has_extra_tick, self.extra) = (true, true);
             cx.timers.arm(Timer::Heal, soon);
         }
     }
 
     /// Whether the driver should resolve the names of the seeds again.
     pub(crate) fn poll_resolve(&mut self) -> bool {
-        core::mem::take(&mut self.heal.resolve)
+        core::mem::take(&mut self.resolve)
     }
 
     /// Asks the driver to resolve the names of the seeds, unless it has just done so. Returns whether it was asked.
     pub(crate) fn refresh_stale_seeds(&mut self, now: Instant) -> bool {
         let is_stale = self.heals() && !self.seeds.is_fresh(now);
-        self.heal.resolve |= is_stale;
+        self.resolve |= is_stale;
         is_stale
     }
 
     /// Must be called when the application begins to join its seeds, and when it has succeeded. Returns whether seeds
     /// are used at all.
     pub(crate) fn pace_seeds(&mut self, is_paced: bool, replay: bool) -> bool {
-        self.heal.is_paced = is_paced;
-        self.heal.had_peers |= replay;
+        self.is_paced = is_paced;
+        self.had_peers |= replay;
         self.heals()
     }
 
     /// Handles a tick of the healing timer. May start an attempt to reach a seed or a former member, or several
     /// attempts if we have no other members.
-    pub(crate) fn on_heal(&mut self, cx: &mut Cx<'_>, swim: &Swim) {
-        if self.life() != Life::Alive {
+    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>, records: &Records, alone: bool) {
+        if self.is_stopped {
             return; // The timer is not needed again, because a leave cannot be undone.
         }
-        let is_extra = core::mem::take(&mut self.heal.extra);
+        let is_extra = core::mem::take(&mut self.extra);
         let quick = self.quick_pause(cx);
         if !is_extra || quick.is_some() {
-            self.heal.has_extra_tick = false;
-            self.heal.resolve = true;
+            self.has_extra_tick = false;
+            self.resolve = true;
         }
         if let Some(pause) = quick {
-            (self.heal.quick_ticks, self.heal.extra) = (self.heal.quick_ticks + 1, true);
-            cx.timers.arm(Timer::Heal, cx.now + self.heal.jittered(pause));
+            (self.quick_ticks, self.extra) = (self.quick_ticks + 1, true);
+            cx.timers.arm(Timer::Heal, cx.now + self.jittered(pause));
         } else {
-            self.heal.ticks = self.heal.ticks.saturating_add(u32::from(!is_extra));
-            self.arm_heal(cx);
+            self.ticks = self.ticks.saturating_add(u32::from(!is_extra));
+            self.arm(cx);
         }
-        self.warn_of_seeds(cx, swim);
-        let (mut seeds, mut remembered) = self.candidates(cx);
+        self.warn_of_seeds(cx, records, alone);
+        let (mut seeds, mut remembered) = self.candidates(cx, records);
         let candidates = seeds.len() + remembered.len();
-        let alone = swim.active() == 0;
-        let alive = self.records.len() - self.records.failed().len() - self.records.left().len();
+        let alive = records.len() - records.failed().len() - records.left().len();
         // While the cluster forms, we may be the only member that knows this seed.
         let is_urgent = alone || !seeds.is_empty() && (quick.is_some() || self.seeds.is_forming(cx.now));
-        if candidates == 0 || (!is_urgent && self.heal.rng.below(alive) >= candidates) {
+        if candidates == 0 || (!is_urgent && self.rng.below(alive) >= candidates) {
             return;
         }
         let tries = if alone { TRIES_AT_ONCE } else { 1 };
-        for _ in 0..tries.min(TRIES_AT_ONCE - self.heal.running.len()) {
-            let Heal { rng, running, wanted, arrivals, .. } = &mut self.heal;
+        for _ in 0..tries.min(TRIES_AT_ONCE - self.running.len()) {
+            let Self { rng, running, wanted, arrivals, .. } = self;
             // Choose between the two lists with equal probability. Otherwise, with a hundred remembered members and a
             // single seed, the seed would rarely be tried, even if it is the only address that can be reached.
             let from_seeds = remembered.is_empty() || (!seeds.is_empty() && rng.below(2) == 0);
@@ -241,16 +250,16 @@ impl Serf {
     }
 
     /// The next address with which the node should start a full state exchange like that of a joining node. Its result
-    /// must be reported to [`on_heal_over`](Self::on_heal_over).
-    pub(crate) fn poll_heal(&mut self) -> Option<SocketAddr> {
-        self.heal.wanted.pop_front()
+    /// must be reported to [`on_attempt_over`](Self::on_attempt_over).
+    pub(crate) fn poll_attempt(&mut self) -> Option<SocketAddr> {
+        self.wanted.pop_front()
     }
 
     /// Handles the result of an attempt to reach an address, for any initiator.
     pub(crate) fn on_seed_tried(&mut self, peer: SocketAddr, result: Result<(), ExchangeError>) {
         if let Some(seed) = self.seeds.at_mut(peer) {
             seed.has_answered = result.is_ok();
-            self.heal.failure = result.err();
+            self.failure = result.err();
         }
     }
 
@@ -260,30 +269,32 @@ impl Serf {
     }
 
     pub(crate) fn forget_remembered(&mut self) {
-        self.heal.remembered.clear();
+        self.remembered.clear();
     }
 
     /// Whether we remember a member with this name at this address.
     pub(crate) fn remembers(&self, name: &[u8], address: SocketAddr) -> bool {
-        self.heal.remembered.iter().any(|known| known.name.as_bytes() == name && known.address == address)
+        self.remembered.iter().any(|known| known.name.as_bytes() == name && known.address == address)
     }
 
     /// Whether to ignore earlier user events in the state exchanges that reunite a split cluster. This is the case if
     /// we have never had other members, because the first exchange is then a join.
     pub(crate) fn heals_without_replay(&self) -> bool {
-        !self.heal.had_peers
+        !self.had_peers
     }
 
-    /// Handles the end of a state exchange with `peer` that was started to reunite the cluster.
-    pub(crate) fn on_heal_over(
+    /// Handles the end of a state exchange with `peer` that was started to reunite the cluster. Returns whether it was
+    /// a join, which has to be announced.
+    pub(crate) fn on_attempt_over(
         &mut self,
         cx: &mut Cx<'_>,
-        swim: &mut Swim,
+        records: &Records,
+        is_alone: bool,
         peer: SocketAddr,
         result: Result<(), ExchangeError>,
-    ) {
-        let Some(index) = self.heal.running.iter().position(|running| running.peer == peer) else { return };
-        let Attempt { alone, arrivals, .. } = self.heal.running.swap_remove(index);
+    ) -> bool {
+        let Some(index) = self.running.iter().position(|running| running.peer == peer) else { return false };
+        let Attempt { alone, arrivals, .. } = self.running.swap_remove(index);
         if let Err(
             error @ (ExchangeError::Frame(_)
             | ExchangeError::Rejected
@@ -294,36 +305,36 @@ impl Serf {
         {
             log_some!(cx, WARN, "seed_unusable", peer = peer, error = error);
         }
-        if result.is_err() || self.life() != Life::Alive {
-            return;
+        if result.is_err() || self.is_stopped {
+            return false;
         }
-        let now_there = self.heal.arrivals;
+        let now_there = self.arrivals;
         if now_there > arrivals {
             log!(INFO, "healed", peer = peer);
             cx.stats.heals_met += 1;
             // Members that this attempt has found must not also count as found by the other attempts that are still
             // running.
-            self.heal.running.iter_mut().for_each(|running| running.arrivals = now_there);
-            self.reset_heal_backoff(cx);
+            self.running.iter_mut().for_each(|running| running.arrivals = now_there);
+            self.reset_backoff(cx);
         }
-        if swim.active() == 0 {
-            return; // We have reached ourselves. That is no reason to try the address less often.
+        if is_alone {
+            return false; // We have reached ourselves. That is no reason to try the address less often.
         }
         if alone {
-            self.heal.running.iter_mut().for_each(|running| running.alone = false);
-            self.broadcast_join(cx, swim);
+            self.running.iter_mut().for_each(|running| running.alone = false);
         }
         // If an address answers but belongs to no known member, it is translated (NAT), or several nodes share it, for
         // example behind a load balancer. Try such an address less often.
-        let is_unknown = self.seeds.at(peer).is_some_and(|seed| seed.status(cx.roster, &self.records).is_none());
+        let is_unknown = self.seeds.at(peer).is_some_and(|seed| seed.status(cx.roster, records).is_none());
         self.try_later(cx, peer, is_unknown);
+        alone
     }
 
     /// Stops trying to reach the remembered member at the address `peer` for `heal_interval_max`. If `seed` is set,
     /// does the same for the seed at this address.
     fn try_later(&mut self, cx: &Cx<'_>, peer: SocketAddr, seed: bool) {
-        let later = cx.now + self.config.heal_interval_max;
-        if let Some(remembered) = self.heal.remembered.iter_mut().find(|remembered| remembered.address == peer) {
+        let later = cx.now + self.interval_max;
+        if let Some(remembered) = self.remembered.iter_mut().find(|remembered| remembered.address == peer) {
             remembered.quiet_until = later;
         }
         if seed && let Some(seed) = self.seeds.at_mut(peer) {
@@ -332,14 +343,14 @@ impl Serf {
     }
 
     /// Handles a member that is alive, for the first time or again.
-    pub(crate) fn heal_joined(&mut self, cx: &Cx<'_>, id: MemberId) {
+    pub(crate) fn on_joined(&mut self, cx: &Cx<'_>, id: MemberId) {
         if id == self.local {
             return;
         }
-        self.heal.arrivals += 1;
-        self.heal.had_peers = true;
+        self.arrivals += 1;
+        self.had_peers = true;
         let (name, address) = (&cx.roster.slot(id).name, cx.roster.address(id));
-        self.heal.remembered.retain(|remembered| remembered.name != *name && remembered.address != address);
+        self.remembered.retain(|remembered| remembered.name != *name && remembered.address != address);
         self.seeds.note_arrival(cx.now);
         if let Some(seed) = self.seeds.at_mut(address) {
             seed.note_member(cx.roster, id);
@@ -347,7 +358,7 @@ impl Serf {
     }
 
     /// Handles a live member that has a new address, which may be that of a seed.
-    pub(crate) fn heal_moved(&mut self, cx: &Cx<'_>, id: MemberId) {
+    pub(crate) fn on_moved(&mut self, cx: &Cx<'_>, id: MemberId) {
         if let Some(seed) = self.seeds.at_mut(cx.roster.address(id)).filter(|_| id != self.local) {
             seed.note_member(cx.roster, id);
         }
@@ -355,130 +366,117 @@ impl Serf {
 
     /// Handles a member that failed or left. If the member has the address of a seed, we try to reach that address
     /// again.
-    pub(crate) fn heal_departed(&mut self, cx: &mut Cx<'_>, id: MemberId) {
+    pub(crate) fn on_departed(&mut self, cx: &mut Cx<'_>, id: MemberId) {
         self.seeds.history.has_lost_members = true;
         if let Some(seed) = self.seeds.at_mut(cx.roster.address(id)) {
             (seed.has_answered, seed.quiet_until) = (false, Instant::ZERO);
-            self.reset_heal_backoff(cx);
+            self.reset_backoff(cx);
         }
     }
 
     /// Remembers the address of a member that is no longer in the table of members, because the member may come back at
     /// this address.
     pub(crate) fn remember(&mut self, cx: &mut Cx<'_>, name: Name, address: SocketAddr) {
-        if !self.heals() || self.config.remembered_max == 0 || !is_dialable(address) {
+        if !self.heals() || self.remembered_max == 0 || !is_dialable(address) {
             return;
         }
-        let remembered = &mut self.heal.remembered;
+        let remembered = &mut self.remembered;
         remembered.retain(|known| known.name != name && known.address != address);
-        if remembered.len() >= self.config.remembered_max {
+        if remembered.len() >= self.remembered_max {
             remembered.pop_front();
             cx.stats.remembered_over_limit += 1;
         }
         remembered.push_back(Remembered { name, address, quiet_until: Instant::ZERO, checked: false });
-        self.reset_heal_backoff(cx);
-    }
-
-    /// Remembers the members of a snapshot that were not found again after the restart.
-    pub(crate) fn remember_unmet(&mut self, cx: &mut Cx<'_>, unmet: impl Iterator<Item = (Name, SocketAddr)>) {
-        for (name, address) in unmet {
-            let known = cx.roster.find(name.as_bytes()).and_then(|id| self.records.get(id).status);
-            // Skip members whose status, or whose intent to leave, is known from this run, because this knowledge is
-            // newer than the snapshot.
-            if known.is_none() && !self.recent_intents.says_left(name.as_bytes()) {
-                self.remember(cx, name, address);
-            }
-        }
+        self.reset_backoff(cx);
     }
 
     /// Removes a member from the list of former members that we try to reach, because it has left or was forced to
     /// leave.
-    pub(crate) fn heal_forget(&mut self, name: &[u8]) {
-        self.heal.remembered.retain(|remembered| remembered.name.as_bytes() != name);
+    pub(crate) fn forget(&mut self, name: &[u8]) {
+        self.remembered.retain(|remembered| remembered.name.as_bytes() != name);
     }
 
     /// Must be called when a snapshot has been restored. The node then counts as one that has had other members. The
     /// exception is a snapshot with neither members nor the time of a user event: then the node has left its cluster,
     /// or has never had one.
-    pub(crate) fn heal_restored(&mut self, has_members: bool) {
-        self.heal.had_peers |= has_members || self.event_clock.time() > LamportTime(1);
+    pub(crate) fn on_restored(&mut self, has_members: bool, has_events: bool) {
+        self.had_peers |= has_members || has_events;
         self.seeds.history.is_old |= has_members;
         self.seeds.history.has_lost_members |= has_members;
     }
 
-    pub(crate) fn check_heal(&self) {
-        let Heal { remembered, running, wanted, .. } = &self.heal;
+    pub(crate) fn check(&self) {
+        let Self { remembered, running, wanted, .. } = self;
         self.seeds.check();
-        assert!(remembered.len() <= self.config.remembered_max);
+        assert!(remembered.len() <= self.remembered_max);
         assert!(running.len() <= TRIES_AT_ONCE && wanted.len() <= running.len());
     }
 
     fn heals(&self) -> bool {
-        !self.config.heal_interval.is_zero()
+        !self.interval.is_zero()
     }
 
     /// The pause until the next tick, if that is to be a quick one.
     fn quick_pause(&self, cx: &Cx<'_>) -> Option<Duration> {
         let is_missing = self.seeds.has_unresolved || !self.seeds.list.iter().all(Seed::is_met);
-        let is_looking = is_missing && !self.heal.is_paced && self.seeds.may_join_unmet(cx.now);
-        Some(QUICK.pause(self.heal.quick_ticks))
-            .filter(|pause| is_looking && *pause < self.config.heal_interval.min(QUICK_MAX))
+        let is_looking = is_missing && !self.is_paced && self.seeds.may_join_unmet(cx.now);
+        Some(QUICK.pause(self.quick_ticks)).filter(|pause| is_looking && *pause < self.interval.min(QUICK_MAX))
     }
 
     /// Warns if we have seeds, but none of them answers. A member of a cluster does so once, and a lone node again and
     /// again.
-    fn warn_of_seeds(&mut self, cx: &Cx<'_>, swim: &Swim) {
-        let Self { heal, seeds, records, config, .. } = self;
+    fn warn_of_seeds(&mut self, cx: &Cx<'_>, records: &Records, alone: bool) {
+        let Self { seeds, .. } = self;
         if seeds.list.iter().any(|seed| seed.has_answered || seed.is_member(cx.roster, records)) {
-            heal.warned = None;
+            self.warned = None;
             return;
         }
-        let is_due = match heal.warned {
-            Some(last) => swim.active() == 0 && cx.now - last >= config.heal_interval / 2,
+        let is_due = match self.warned {
+            Some(last) => alone && cx.now - last >= self.interval / 2,
             None => cx.now - seeds.started >= WARN_AFTER,
         };
         if !is_due {
             return;
         }
-        match heal.failure.take() {
+        match self.failure.take() {
             Some(error) => log!(WARN, "seeds_unreachable", seeds = seeds.list.len(), error = error),
             None if seeds.has_unresolved => {
                 log!(WARN, "seeds_unreachable", seeds = seeds.list.len(), error = "a name has no address")
             }
             None => return,
         }
-        heal.warned = Some(cx.now);
+        self.warned = Some(cx.now);
     }
 
     /// Sets the interval of the healing timer back to the shortest, because there is a new address to try, or because
     /// an exchange has found members.
-    fn reset_heal_backoff(&mut self, cx: &mut Cx<'_>) {
-        self.heal.ticks = 0;
-        if cx.timers.deadline(Timer::Heal).is_some_and(|at| at > cx.now + self.config.heal_interval) {
-            self.arm_heal(cx);
+    fn reset_backoff(&mut self, cx: &mut Cx<'_>) {
+        self.ticks = 0;
+        if cx.timers.deadline(Timer::Heal).is_some_and(|at| at > cx.now + self.interval) {
+            self.arm(cx);
         }
     }
 
     /// The addresses that may be tried now: those of seeds, and those of remembered members that are not seeds.
-    fn candidates(&mut self, cx: &Cx<'_>) -> (Vec<SocketAddr>, Vec<SocketAddr>) {
-        if self.heal.remembered.iter().any(|remembered| !remembered.checked) {
-            self.scan_members(cx.roster);
+    fn candidates(&mut self, cx: &Cx<'_>, records: &Records) -> (Vec<SocketAddr>, Vec<SocketAddr>) {
+        if self.remembered.iter().any(|remembered| !remembered.checked) {
+            self.scan_members(cx.roster, records);
         }
-        let may = |address, quiet_until| quiet_until <= cx.now && !self.heal.is_running(address);
-        let seeds = self.seeds.list.iter().filter(|seed| !seed.is_member(cx.roster, &self.records));
+        let may = |address, quiet_until| quiet_until <= cx.now && !self.is_running(address);
+        let seeds = self.seeds.list.iter().filter(|seed| !seed.is_member(cx.roster, records));
         let seeds = seeds.filter(|seed| may(seed.address, seed.quiet_until));
         let elsewhere = |address: &SocketAddr| !self.seeds.contains(*address);
-        let remembered = self.heal.remembered.iter().filter(|known| may(known.address, known.quiet_until));
+        let remembered = self.remembered.iter().filter(|known| may(known.address, known.quiet_until));
         let remembered = remembered.map(|known| known.address).filter(elsewhere);
         (seeds.map(|seed| seed.address).collect(), remembered.collect())
     }
 
     /// Scans all members once. Finds the members that have the addresses of seeds, and drops remembered members whose
     /// address now belongs to a living member.
-    fn scan_members(&mut self, roster: &Roster) {
-        let Self { heal, seeds, records, .. } = self;
+    fn scan_members(&mut self, roster: &Roster, records: &Records) {
+        let Self { seeds, .. } = self;
         let mut unchecked: Vec<_> =
-            heal.remembered.iter().filter(|known| !known.checked).map(|known| known.address).collect();
+            self.remembered.iter().filter(|known| !known.checked).map(|known| known.address).collect();
         unchecked.sort_unstable();
         let mut taken = Vec::new();
         for (id, record) in records.iter() {
@@ -493,8 +491,8 @@ impl Serf {
                 taken.push(address);
             }
         }
-        heal.remembered.retain(|known| !taken.contains(&known.address));
-        heal.remembered.iter_mut().for_each(|known| known.checked = true);
+        self.remembered.retain(|known| !taken.contains(&known.address));
+        self.remembered.iter_mut().for_each(|known| known.checked = true);
     }
 }
 

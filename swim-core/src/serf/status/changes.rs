@@ -82,7 +82,7 @@ impl Serf {
             }
         }
         cx.stats.member_joins += 1;
-        self.heal_joined(cx, id);
+        self.healer.on_joined(cx, id);
         if id != self.local {
             self.follow_cluster(cx, swim);
         }
@@ -101,7 +101,7 @@ impl Serf {
             // The snapshot takes addresses only from joins.
             let (name, address) = (&cx.roster.slot(id).name, cx.roster.address(id));
             self.snapshot.on_member(cx.stats, cx.now, MemberEvent::Join, name, address, self.clock.time());
-            self.heal_moved(cx, id);
+            self.healer.on_moved(cx, id);
         }
         self.on_updated(cx, swim, id);
     }
@@ -133,7 +133,7 @@ impl Serf {
         }
         self.records.set_status(id, status);
         self.records.set_leave_time(id, cx.now);
-        self.heal_departed(cx, id);
+        self.healer.on_departed(cx, id);
         self.stop_awaiting(id);
         if event == MemberEvent::Failed {
             let (member, ip) = (&cx.roster.slot(id).name, cx.roster.address(id).ip());

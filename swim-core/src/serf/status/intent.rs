@@ -134,7 +134,7 @@ impl Serf {
             let max = self.config.recent_intents_max;
             let is_new = self.recent_intents.upsert(cx, leave.node, (Intent::Leave, leave.ltime), listed, max);
             if is_new {
-                self.heal_forget(leave.node);
+                self.healer.forget(leave.node);
                 self.election_inputs.push_back(ElectionInput::Removed(leave.node.into()));
             }
             return is_new;

@@ -224,7 +224,7 @@ impl Serf {
         let mut contested = false;
         let is_there =
             |name| cx.roster.find(name).is_some_and(|id| self.records.get(id).status.is_some_and(Status::is_there));
-        self.seeds.history.has_lost_members |=
+        self.healer.seeds.history.has_lost_members |=
             !state.statuses.clone().all(|(name, _)| name == own.as_bytes() || is_there(name));
         for (node, ltime) in state.statuses.clone() {
             if left.binary_search_by_key(&node, |(name, _)| *name).is_err() {

@@ -2,10 +2,11 @@
 //! pruned members, which are forgotten on request (6.2). If a member had failed, `serf/partition/heal.rs` keeps its
 //! address and still tries to reach it.
 
+use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::cx::Cx;
-use crate::ids::MemberId;
+use crate::ids::{MemberId, Name};
 use crate::roster::Holder;
 use crate::serf::Serf;
 use crate::serf::direct::ElectionInput;
@@ -15,6 +16,18 @@ use crate::swim::Swim;
 use crate::timers::Timer;
 
 impl Serf {
+    /// Remembers the members of a snapshot that were not found again after the restart.
+    pub(crate) fn remember_unmet(&mut self, cx: &mut Cx<'_>, unmet: impl Iterator<Item = (Name, SocketAddr)>) {
+        for (name, address) in unmet {
+            let known = cx.roster.find(name.as_bytes()).and_then(|id| self.records.get(id).status);
+            // Skip members whose status, or whose intent to leave, is known from this run, because this knowledge is
+            // newer than the snapshot.
+            if known.is_none() && !self.recent_intents.says_left(name.as_bytes()) {
+                self.healer.remember(cx, name, address);
+            }
+        }
+    }
+
     pub(crate) fn arm_reaper(&self, cx: &mut Cx<'_>) {
         if !self.config.reap_interval.is_zero() {
             cx.timers.arm(Timer::Reap, cx.now + self.config.reap_interval);
@@ -31,7 +44,7 @@ impl Serf {
                     self.tell(cx, swim, MemberEvent::Reap, id);
                     self.erase(cx, id);
                     if failed {
-                        self.remember(cx, name, address);
+                        self.healer.remember(cx, name, address);
                     }
                 } else {
                     index += 1;

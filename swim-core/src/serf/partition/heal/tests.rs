@@ -1,6 +1,7 @@
 use core::time::Duration;
 
 use super::*;
+use crate::ids::LamportTime;
 use crate::serf::snapshot::Restored;
 use crate::serf::tests::Scene;
 use crate::testing::{accusation, address, alive, heard};
@@ -19,7 +20,7 @@ fn steady() -> Config {
 
 impl Scene {
     fn seeds(&mut self, seeds: &[SocketAddr]) {
-        self.serf.set_seeds(&mut self.parts.cx(), seeds);
+        self.serf.healer.set_seeds(&mut self.parts.cx(), &self.serf.records, seeds);
     }
 
     /// Announces that the member `n{n}` is alive at `address(n)`.
@@ -63,12 +64,15 @@ impl Scene {
     fn tick(&mut self) -> Vec<SocketAddr> {
         self.pass(self.wait());
         self.serf.check();
-        core::iter::from_fn(|| self.serf.poll_heal()).collect()
+        core::iter::from_fn(|| self.serf.healer.poll_attempt()).collect()
     }
 
     fn over(&mut self, peer: SocketAddr, reached: bool) {
         let result = if reached { Ok(()) } else { Err(ExchangeError::TimedOut) };
-        self.serf.on_heal_over(&mut self.parts.cx(), &mut self.swim, peer, result);
+        let Self { parts, swim, serf } = self;
+        if serf.healer.on_attempt_over(&mut parts.cx(), &serf.records, swim.active() == 0, peer, result) {
+            serf.broadcast_join(&mut parts.cx(), swim);
+        }
         self.serf.check();
     }
 
@@ -183,7 +187,7 @@ fn a_tick_that_is_near_stays() {
             scene.in_vain();
         }
         scene.parts.now += scene.wait() - (first + further);
-        scene.serf.remember(&mut scene.parts.cx(), Name::from("a"), address(10));
+        scene.serf.healer.remember(&mut scene.parts.cx(), Name::from("a"), address(10));
         assert_eq!(scene.wait() == first + further, stays);
         assert!(is_about(scene.wait(), first));
     }
@@ -193,13 +197,13 @@ fn a_tick_that_is_near_stays() {
 #[test]
 fn new_seeds_are_tried_soon() {
     let mut scene = scene(Config::default());
-    scene.serf.pace_seeds(true, false);
-    assert!(scene.serf.poll_resolve(), "at first");
-    assert!(!scene.serf.poll_resolve(), "once");
+    scene.serf.healer.pace_seeds(true, false);
+    assert!(scene.serf.healer.poll_resolve(), "at first");
+    assert!(!scene.serf.healer.poll_resolve(), "once");
     scene.seeds(&[address(5)]);
     assert!((Duration::from_millis(500)..=Duration::from_millis(1500)).contains(&scene.wait()));
     assert_eq!(scene.in_vain(), [address(5)]);
-    assert!(!scene.serf.poll_resolve(), "they have just been");
+    assert!(!scene.serf.healer.poll_resolve(), "they have just been");
     // New seeds cause an extra tick of the healing timer, but however often the seeds change, there is only one extra
     // tick before the next regular one.
     for n in 6..20 {
@@ -207,7 +211,7 @@ fn new_seeds_are_tried_soon() {
         assert!(scene.wait() > Duration::from_secs(20), "{:?}", scene.wait());
     }
     assert_eq!(scene.in_vain(), [address(19)]);
-    assert!(scene.serf.poll_resolve(), "a regular tick");
+    assert!(scene.serf.healer.poll_resolve(), "a regular tick");
     scene.seeds(&[address(19)]);
     assert!(scene.wait() > Duration::from_secs(20), "nothing new");
     scene.seeds(&[address(20), address(19)]);
@@ -232,9 +236,9 @@ fn the_restored_have_had_company() {
     event.clocks.event = LamportTime(1);
     for restored in [member, event] {
         let mut scene = scene(steady());
-        assert!(scene.serf.heals_without_replay());
+        assert!(scene.serf.healer.heals_without_replay());
         scene.serf.restore(&mut scene.parts.stats, restored);
-        assert!(!scene.serf.heals_without_replay());
+        assert!(!scene.serf.healer.heals_without_replay());
     }
 }
 
@@ -244,14 +248,14 @@ fn the_restored_have_had_company() {
 fn after_a_leave_the_next_start_is_a_join() {
     let mut scene = scene(steady());
     scene.serf.restore(&mut scene.parts.stats, Restored::default());
-    assert!(scene.serf.heals_without_replay());
+    assert!(scene.serf.healer.heals_without_replay());
 }
 
 /// In each interval, the healing timer ticks at most twice, however often the seeds change and members come and go.
 #[test]
 fn ticks_are_bounded() {
     let mut scene = scene(Config::default());
-    scene.serf.pace_seeds(true, false);
+    scene.serf.healer.pace_seeds(true, false);
     let (start, mut tried) = (scene.parts.now, 0);
     for n in 0..10_000_u32 {
         let [_, _, c, d] = n.to_be_bytes();
@@ -259,7 +263,7 @@ fn ticks_are_bounded() {
         scene.there(2, 2 * n + 1);
         scene.pass(Duration::from_millis(700));
         scene.gone(2, 2 * n + 1);
-        while let Some(peer) = scene.serf.poll_heal() {
+        while let Some(peer) = scene.serf.healer.poll_attempt() {
             tried += 1;
             scene.over(peer, n % 3 == 0);
         }
@@ -281,7 +285,7 @@ fn seeds_are_sifted() {
     scene.seeds(&many(SEEDS_MAX as u16));
     assert_eq!(scene.parts.stats.seeds_over_limit, 0);
     scene.seeds(&many(SEEDS_MAX as u16 + 1));
-    assert_eq!((scene.parts.stats.seeds_over_limit, scene.serf.seeds.list.len()), (1, SEEDS_MAX));
+    assert_eq!((scene.parts.stats.seeds_over_limit, scene.serf.healer.seeds.list.len()), (1, SEEDS_MAX));
     scene.serf.check();
 }
 
@@ -385,10 +389,10 @@ fn the_oldest_are_given_up() {
 fn one_of_a_name_and_one_of_an_address() {
     let mut scene = scene(steady());
     for (name, n) in [("a", 10), ("b", 11), ("a", 12), ("c", 11)] {
-        scene.serf.remember(&mut scene.parts.cx(), Name::from(name), address(n));
+        scene.serf.healer.remember(&mut scene.parts.cx(), Name::from(name), address(n));
     }
     assert_eq!(scene.whom(), [address(11), address(12)]);
-    let names: Vec<_> = scene.serf.heal.remembered.iter().map(|remembered| remembered.name.clone()).collect();
+    let names: Vec<_> = scene.serf.healer.remembered.iter().map(|remembered| remembered.name.clone()).collect();
     assert_eq!(names, ["a", "c"].map(Name::from));
 }
 
@@ -425,13 +429,13 @@ fn when_an_unmet_seed_is_joined() {
         let mut scene = scene(steady());
         scene.seeds(&[address(5), address(7)]);
         member.into_iter().for_each(|n| scene.there(n, 1));
-        scene.serf.seeds.inherit(None, is_taken_back);
+        scene.serf.healer.seeds.inherit(None, is_taken_back);
         if has_failure {
             scene.there(9, 1);
             scene.gone(9, 1);
         }
         assert_eq!(
-            scene.serf.seeds.may_join_unmet(scene.parts.now + Duration::from_secs(seconds)),
+            scene.serf.healer.seeds.may_join_unmet(scene.parts.now + Duration::from_secs(seconds)),
             is_joined,
             "{row:?}"
         );
@@ -446,7 +450,7 @@ fn quick_ticks_come_first() {
         scene.seeds(&[seed]);
         scene.in_vain();
         for expected in [1, 2, 4, 8, 16, 30, 60] {
-            assert!(scene.serf.poll_resolve() || expected == 30);
+            assert!(scene.serf.healer.poll_resolve() || expected == 30);
             assert!(is_about(scene.wait(), Duration::from_secs(expected)), "{:?}, not {expected} s", scene.wait());
             scene.in_vain();
         }
@@ -459,10 +463,10 @@ fn nothing_is_tried_if_it_is_not_wanted() {
     scene.seeds(&[address(5)]);
     scene.reaped(9, 1);
     assert_eq!(scene.parts.timers.deadline(Timer::Heal), None);
-    assert!(!scene.serf.poll_resolve());
+    assert!(!scene.serf.healer.poll_resolve());
     scene.pass(Duration::from_secs(3600));
-    assert_eq!(scene.serf.poll_heal(), None);
-    assert!(scene.serf.seeds.list.is_empty(), "nor kept");
+    assert_eq!(scene.serf.healer.poll_attempt(), None);
+    assert!(scene.serf.healer.seeds.list.is_empty(), "nor kept");
     scene.serf.check();
 }
 
@@ -480,7 +484,7 @@ fn not_on_the_way_out() {
     assert!(!scene.said().iter().any(|said| says_join(said)), "an intent to join would call off the leave");
     scene.seeds(&[address(6)]);
     scene.pass(Duration::from_secs(3600));
-    assert_eq!((scene.serf.poll_heal(), scene.parts.timers.deadline(Timer::Heal)), (None, None));
+    assert_eq!((scene.serf.healer.poll_attempt(), scene.parts.timers.deadline(Timer::Heal)), (None, None));
 }
 
 fn says_join(said: &[u8]) -> bool {
@@ -497,7 +501,7 @@ fn the_first_company_is_a_join() {
         if !alone {
             scene.there(2, 1);
         }
-        assert_eq!(scene.serf.heals_without_replay(), alone);
+        assert_eq!(scene.serf.healer.heals_without_replay(), alone);
         scene.seeds(&[address(5), address(6), address(7)]);
         let tried = loop {
             let tried = scene.tick();
@@ -510,7 +514,7 @@ fn the_first_company_is_a_join() {
         scene.there(first.ip().octets()[3], 1);
         tried.iter().for_each(|peer| scene.over(*peer, true));
         assert_eq!(scene.parts.stats.heals_met, 1, "what the first has brought is not the others' merit");
-        assert!(!scene.serf.heals_without_replay());
+        assert!(!scene.serf.healer.heals_without_replay());
         let joins = scene.said().iter().filter(|said| says_join(said)).count();
         assert_eq!(joins, usize::from(alone));
     }
@@ -606,4 +610,18 @@ fn a_seed_is_tried_at_each_tick_while_the_cluster_forms() {
     for tick in 0..3 {
         assert_eq!(scene.in_vain(), [address(50)], "tick {tick}");
     }
+}
+
+#[test]
+fn only_the_first_attempt_that_finds_members_is_a_join() {
+    let (mut parts, records) = (crate::testing::Parts::new(), Records::default());
+    let local = parts.cluster(0).local();
+    let (mut healer, cx) = (Healer::new(parts.now, &steady(), local, [1; 32]), &mut parts.cx());
+    healer.set_seeds(cx, &records, &[2, 3, 4].map(address));
+    healer.on_tick(cx, &records, true);
+    let joins = [Err(ExchangeError::TimedOut), Ok(()), Ok(())].map(|result| {
+        let peer = healer.poll_attempt().unwrap();
+        healer.on_attempt_over(cx, &records, result.is_err(), peer, result)
+    });
+    assert_eq!((joins, healer.poll_attempt()), ([false, true, false], None));
 }
