@@ -51,7 +51,11 @@ fn run(name: &str, listener: TcpListener, seeds: &[SocketAddr]) -> Result<(), Bo
     }
 
     let (mut streams, mut datagram) = (Streams::new(), Vec::new());
-    while origin.elapsed() < Duration::from_secs(4) {
+    let mut is_stopping = false;
+    while !(is_stopping && node.is_drained(now())) && origin.elapsed() < Duration::from_secs(5) {
+        if origin.elapsed() >= Duration::from_secs(4) && !core::mem::replace(&mut is_stopping, true) {
+            node.drain(now());
+        }
         // Take all outputs of the node, one kind after the other.
         while let Some(transmit) = node.poll_transmit(now(), &mut datagram) {
             let _loss_is_normal = socket.send_to(&datagram, transmit.destination);
@@ -66,9 +70,9 @@ fn run(name: &str, listener: TcpListener, seeds: &[SocketAddr]) -> Result<(), Bo
         }
         while node.poll_reply().is_some() {} // the result of the join is among these
 
-        // Then wait for input or for the node's next deadline, but at most a second, so that this program ends in time.
+        // Then wait for input or for the node's next deadline, but at most 0.1 s, so that this program ends in time.
         let due = node.poll_timeout().map_or(Duration::MAX, |at| at - now());
-        let first = news.recv_timeout(due.min(Duration::from_secs(1))).ok();
+        let first = news.recv_timeout(due.min(Duration::from_millis(100))).ok();
         // Handle all input before the timers: it may contain the ack that keeps a member from being suspected.
         for tell in first.into_iter().chain(news.try_iter()) {
             tell(&mut node, now(), &mut streams);

@@ -2,7 +2,7 @@
 //! production should also limit the number of threads, and close connections that hang.
 
 use std::collections::HashMap;
-use std::io::{Read as _, Write as _};
+use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream, UdpSocket};
 use std::sync::{Arc, mpsc::Sender};
 use std::thread::spawn;
@@ -45,13 +45,13 @@ pub(crate) fn act(action: StreamAction, streams: &mut Streams, report: Sender<Ne
                 streams.insert(id, read(id, stream, report));
                 node.handle_stream(now, id, StreamInput::Opened);
             }),
-            Err(_) => happened(&report, id, StreamInput::Failed(StreamFailure::Other)),
+            Err(error) => happened(&report, id, failed(&error)),
         })),
         StreamAction::Send { id, data } => {
             let Some(stream) = streams.get(&id).cloned() else { return };
             spawn(move || match (&*stream).write_all(&data) {
                 Ok(()) => happened(&report, id, StreamInput::Sent),
-                Err(_) => happened(&report, id, StreamInput::Failed(StreamFailure::Other)),
+                Err(error) => happened(&report, id, failed(&error)),
             });
         }
         // Close only our direction of the connection. The reading thread keeps the connection until the peer has closed
@@ -66,22 +66,43 @@ fn read(id: StreamId, stream: TcpStream, report: Sender<News>) -> Arc<TcpStream>
     let reader = stream.clone();
     spawn(move || {
         let mut chunk = [0; 4096];
-        while let Ok(len @ 1..) = (&*reader).read(&mut chunk) {
-            let data = chunk[..len].to_vec();
+        loop {
+            let data = match (&*reader).read(&mut chunk) {
+                Ok(0) => return happened(&report, id, StreamInput::Finished),
+                Ok(len) => chunk[..len].to_vec(),
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                Err(error) => return happened(&report, id, failed(&error)),
+            };
             tell(&report, move |node, now, _| node.handle_stream(now, id, StreamInput::Data(&data)));
         }
-        happened(&report, id, StreamInput::Finished);
     });
     stream
 }
 
+/// The node knows of a crash by a connection that was closed, not reset, and by a port that refuses.
+fn failed(error: &io::Error) -> StreamInput<'static> {
+    StreamInput::Failed(if error.kind() == ErrorKind::ConnectionRefused {
+        StreamFailure::Refused
+    } else if matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::ConnectionAborted | ErrorKind::BrokenPipe)
+    {
+        StreamFailure::Reset
+    } else {
+        StreamFailure::Other
+    })
+}
+
 /// Keeps a lasting error from using up a processor.
-fn pause(_: &std::io::Error) {
+fn pause(_: &io::Error) {
     std::thread::sleep(core::time::Duration::from_millis(1));
 }
 
 fn happened(report: &Sender<News>, id: StreamId, input: StreamInput<'static>) {
-    tell(report, move |node, now, _| node.handle_stream(now, id, input));
+    tell(report, move |node, now, streams| {
+        if let StreamInput::Failed(_) = input {
+            streams.remove(&id);
+        }
+        node.handle_stream(now, id, input);
+    });
 }
 
 fn tell(report: &Sender<News>, news: impl FnOnce(&mut Node, Instant, &mut Streams) + Send + 'static) {

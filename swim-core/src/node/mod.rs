@@ -76,13 +76,27 @@ use crate::wire::envelope::{DatagramError, Envelope};
 
 /// One member of a cluster, as a pure state machine.
 ///
-/// The caller supplies the time, which must never go back. Any call may produce outputs. Take all of them with
-/// [`poll_transmit`](Self::poll_transmit), [`poll_stream`](Self::poll_stream), [`poll_reply`](Self::poll_reply),
-/// [`poll_event`](Self::poll_event) and [`poll_record`](Self::poll_record), and then wait until the time that
-/// [`poll_timeout`](Self::poll_timeout) returns. A slow application may leave events and records in the node for later,
-/// but nothing else. If too many events are waiting, further ones are dropped and counted. If too many records are
-/// waiting, a single request to rewrite the snapshot replaces them. If the addresses to join are given as host names,
-/// also call [`poll_resolve`](Self::poll_resolve).
+/// # What a driver has to do
+///
+/// - **Time.** Pass the time of a clock that never goes back.
+/// - **Outputs.** After any call, take all that [`poll_transmit`](Self::poll_transmit),
+///   [`poll_stream`](Self::poll_stream), [`poll_reply`](Self::poll_reply), [`poll_event`](Self::poll_event) and
+///   [`poll_record`](Self::poll_record) have. Then wait for input, or until [`poll_timeout`](Self::poll_timeout). Only
+///   events and records may be left for later: too many events are dropped and counted, and too many records become one
+///   request to rewrite the snapshot. If seeds are host names, also call [`poll_resolve`](Self::poll_resolve).
+/// - **Input comes before timers.** Pass what has arrived before you call [`handle_timeout`](Self::handle_timeout).
+///   After a stall, the ack that saves a member may be waiting in the socket.
+/// - **Report a refused dial** as [`StreamFailure::Refused`](crate::StreamFailure::Refused), and no other error.
+/// - **Tell an orderly close from a reset.** A read of 0 bytes is [`StreamInput::Finished`], and a reset is
+///   [`StreamFailure::Reset`](crate::StreamFailure::Reset). A closed connection and a refusing port together are how
+///   the node [knows of a crash](crate::swim::config::Config::crash_detection) without waiting for the stall tolerance.
+/// - **Streams are long-lived.** Some stay open and idle for as long as the node runs. Keep reading each, also while a
+///   write waits, and set no time limit of your own: the node ends them.
+/// - **Stopping.** Call [`drain`](Self::drain) first, or the others take the end for a crash.
+///
+/// The example `bare` does this with the standard library alone.
+///
+/// # Determinism
 ///
 /// Two nodes with the same configuration and random seed that get the same calls at the same times produce the same
 /// outputs, byte for byte.
