@@ -49,7 +49,17 @@ fn disturb(sim: &Simulation, rng: &mut Rng) {
 
 #[test]
 fn no_two_lead_at_once() {
-    for_seeds(0..100, |seed| {
+    one_leads(0..10);
+}
+
+#[test]
+#[ignore = "a long experiment; .ci/run runs it"]
+fn no_two_lead_in_many_more_seeds() {
+    one_leads(10..100);
+}
+
+fn one_leads(seeds: core::ops::Range<u64>) {
+    for_seeds(seeds, |seed| {
         run(seed, async |sim| {
             let leaders = Leaders::default();
             for name in NAMES {
