@@ -13,6 +13,9 @@ CRATES = ["swim-core", "swim-driver", "swim-tokio", "swim-smol", "swim-asyncstd"
 # The folder of the package `released`. It must be this one, because the tests of the agent read files next to them.
 HOME = "swim-agent"
 
+# The conditions in manifests that hold here.
+LINUX = ["cfg(unix)", 'cfg(target_os = "linux")']
+
 # These tests read the sources next to them, measure memory, or need `serf`.
 LEFT_OUT = [
     "docs/tests/complete.rs",
@@ -27,6 +30,7 @@ LEFT_OUT = [
 SUITE = [
     ("watched.rs", "cluster.shared().runtime.", "cluster.runtime()."),
     ("messages.rs", "from.to_string(), payload)),", "from.to_string(), payload)), _ => {}"),
+    ("transport.rs", "QueryAnswer::AllAnswered => panic!", "_ => panic!"),
 ]
 
 
@@ -47,7 +51,7 @@ def dependencies(today, tree):
         shared = tomllib.loads((root / "Cargo.toml").read_text())["workspace"]["dependencies"]
         for crate in CRATES:
             manifest = tomllib.loads((root / crate / "Cargo.toml").read_text())
-            tables = [manifest, manifest.get("target", {}).get("cfg(unix)", {})]
+            tables = [manifest, *(table for target, table in manifest.get("target", {}).items() if target in LINUX)]
             kinds = [table.get(kind, {}) for table in tables for kind in ("dependencies", "dev-dependencies")]
             for name, spec in [entry for kind in kinds for entry in kind.items()]:
                 if name not in CRATES:
@@ -133,6 +137,7 @@ driver = { path = "../../swim-driver", package = "swim-driver", features = ["con
 event-listener.workspace = true
 futures-io.workspace = true
 futures-lite.workspace = true
+serde_json.workspace = true
 socket2.workspace = true
 swim-core.workspace = true
 """)
