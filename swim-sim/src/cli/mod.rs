@@ -12,7 +12,6 @@ mod bench;
 mod case;
 mod convergence;
 mod networks;
-mod operations;
 mod replay;
 mod report;
 mod run;

@@ -1,10 +1,10 @@
-//! `swim-sim swarm`: makes a plan of faults from each seed, and runs it with all checkers. Several threads run plans at
-//! the same time.
+//! `swim-sim swarm`: makes a case from each seed, and runs it with all its checkers, on several threads.
 
 use core::num::NonZeroUsize;
 use core::ops::Range;
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write, stderr};
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -12,20 +12,20 @@ use std::thread;
 use std::time::Instant;
 
 use clap::Args as ClapArgs;
-use swim_sim::checks::Violation;
-use swim_sim::plan::{Failure, NetworkPlan, Outcome, Plan};
+use swim_sim::operations::{Script, World};
+use swim_sim::plan::{NetworkPlan, Plan};
 
-use super::case::Case;
+use super::case::{Case, Findings};
 
 /// Searches for a seed whose plan of faults makes the nodes break a rule. Shortens the plan and prints it as a test.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Args {
     /// Range of seeds. Its end is not included.
     #[arg(long, value_name = "A..B", default_value = "0..1000", value_parser = parse_seeds)]
-    pub(super) seeds: Range<u64>,
+    seeds: Range<u64>,
     /// A single seed, instead of a range.
     #[arg(long, conflicts_with = "seeds")]
-    pub(super) seed: Option<u64>,
+    seed: Option<u64>,
     /// A file with a plan of faults in JSON, to run instead of plans made from seeds.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "seed"])]
     plan: Option<std::path::PathBuf>,
@@ -35,29 +35,41 @@ pub(crate) struct Args {
     /// Adds firewalls, small MTUs, rate limits, narrow links and address translation to the plans.
     #[arg(long, conflicts_with = "operations")]
     networks: bool,
+    /// Plays what operators do in a world drawn from the seed: transports, zones, loss, load, network faults and days.
+    #[arg(long, conflicts_with_all = ["plan", "nodes", "operations", "networks"])]
+    worlds: bool,
+    /// A file with known failures, which do not count. Each line has a seed and the rules that its world breaks.
+    #[arg(long, value_name = "FILE", requires = "worlds", value_parser = read_known)]
+    known: Option<BTreeSet<(u64, String)>>,
     /// Number of threads.
     #[arg(long, default_value = "2")]
-    pub(super) jobs: NonZeroUsize,
+    jobs: NonZeroUsize,
     /// Stops after this many seconds, even if there are seeds left.
     #[arg(long, value_name = "SECONDS")]
-    pub(super) time: Option<u64>,
+    time: Option<u64>,
     /// Number of nodes in every plan, instead of the number drawn from the seed.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
     nodes: Option<u32>,
     /// Prints each plan before running it.
     #[arg(long)]
-    pub(super) show: bool,
+    show: bool,
     /// Maximum number of runs for shortening a failing plan.
     #[arg(long, default_value_t = 300)]
-    pub(super) shrink: u32,
+    shrink: u32,
     /// Continues after a failure until this many seeds have failed.
     #[arg(long, default_value_t = 1)]
-    pub(super) failures: u32,
+    failures: u32,
 }
 
 impl Args {
+    fn seed_count(&self) -> u64 {
+        self.seed.map_or(self.seeds.end - self.seeds.start, |_| 1)
+    }
+
     fn plan_of(&self, seed: u64) -> Case {
         match (self.networks, self.nodes) {
+            _ if self.worlds => Case::World(World::generate(seed)),
+            _ if self.operations => Case::Script(Script::generate(seed)),
             (false, None) => Case::Plain(Plan::generate(seed)),
             (false, Some(nodes)) => Case::Plain(Plan::generate_for(seed, nodes)),
             (true, None) => Case::Network(NetworkPlan::generate(seed)),
@@ -67,22 +79,26 @@ impl Args {
 }
 
 pub(crate) fn run(args: &Args) -> ExitCode {
-    if args.operations {
-        return super::operations::run(args);
+    if args.operations || args.worlds {
+        return swarm(args);
     }
     if let Some(path) = &args.plan {
         let text = match std::fs::read_to_string(path) {
             Ok(text) => text,
             Err(error) => return refuse(&format!("cannot read {}: {error}", path.display())),
         };
-        let plan = if args.networks { text.parse().map(Case::Network) } else { text.parse().map(Case::Plain) };
+        let plan = if args.networks {
+            text.parse().map(|it: NetworkPlan| (it.plan().seed, Case::Network(it)))
+        } else {
+            text.parse().map(|it: Plan| (it.seed, Case::Plain(it)))
+        };
         return match plan {
-            Ok(plan) => alone(args, &plan),
+            Ok((seed, plan)) => alone(args, seed, plan),
             Err(error) => refuse(&format!("{}: {error}", path.display())),
         };
     }
     match args.seed {
-        Some(seed) => alone(args, &args.plan_of(seed)),
+        Some(seed) => alone(args, seed, args.plan_of(seed)),
         None => swarm(args),
     }
 }
@@ -93,27 +109,27 @@ fn refuse(why: &str) -> ExitCode {
 }
 
 /// Runs a single plan twice and prints the result in detail.
-fn alone(args: &Args, plan: &Case) -> ExitCode {
+fn alone(args: &Args, seed: u64, plan: Case) -> ExitCode {
     if args.show {
-        say!("{}", plan.to_json());
+        plan.show();
     }
     let began = Instant::now();
-    match plan.run_twice() {
-        Ok(outcome) => {
-            say!("seed {}: all rules hold, twice, in {:.2?}; {outcome:?}", plan.seed(), began.elapsed());
+    match plan.run(true) {
+        Ok(Findings { outcome: Some(outcome), .. }) => {
+            say!("seed {seed}: all rules hold, twice, in {:.2?}; {outcome:?}", began.elapsed());
             ExitCode::SUCCESS
         }
-        Err(Failure::Plan(error)) => refuse(&error.to_string()),
-        Err(Failure::Rule(violation)) => {
-            plan.tell(&violation, args.shrink);
+        Ok(findings) => {
+            plan.tell(&findings, args.shrink);
             ExitCode::FAILURE
         }
+        Err(error) => refuse(&error.to_string()),
     }
 }
 
 fn swarm(args: &Args) -> ExitCode {
     let swarm = Swarm {
-        next: AtomicU64::new(args.seeds.start),
+        next: AtomicU64::new(0),
         stopped: AtomicBool::new(false),
         tally: Mutex::new(Tally::default()),
         began: Instant::now(),
@@ -128,29 +144,20 @@ fn swarm(args: &Args) -> ExitCode {
     });
     let _default = std::panic::take_hook();
     let tally = swarm.tally.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let took = swarm.began.elapsed();
-    say!(
-        "{} seeds in {took:.1?}, {} virtual hours, {} datagrams; the slowest was seed {} with {:.1?}",
-        tally.done,
-        tally.virtual_time.as_secs() / 3600,
-        tally.datagrams,
-        tally.slowest.1,
-        tally.slowest.0
-    );
-    say!("the longest recovery took {:?} (seed {})", tally.settled.0, tally.settled.1);
-    say!("a quiet node sent at most {} bytes a second (seed {})", tally.quiet.0, tally.quiet.1);
+    tally.print(args, swarm.began.elapsed());
     if tally.failures.is_empty() {
-        say!("all rules hold");
+        say!("all {}rules hold", if tally.known > 0 { "other " } else { "" });
         return ExitCode::SUCCESS;
     }
     let mut failures = tally.failures;
     failures.sort_by_key(|(seed, _)| *seed);
-    for (seed, violation) in &failures {
+    for (seed, findings) in &failures {
         let nodes = args.nodes.map_or_else(String::new, |nodes| format!(" --nodes {nodes}"));
-        let networks = if args.networks { " --networks" } else { "" };
-        say!("\nseed {seed} breaks a rule; `swim-sim swarm{networks} --seed {seed}{nodes}` repeats it");
+        let kinds = [(args.networks, " --networks"), (args.operations, " --operations"), (args.worlds, " --worlds")];
+        let kind = kinds.iter().find(|(is_on, _)| *is_on).map_or("", |(_, flag)| flag);
+        say!("\nseed {seed} breaks a rule; `swim-sim swarm{kind} --seed {seed}{nodes}` repeats it");
         std::panic::set_hook(Box::new(|_| {}));
-        args.plan_of(*seed).tell(violation, args.shrink);
+        args.plan_of(*seed).tell(findings, args.shrink);
     }
     ExitCode::FAILURE
 }
@@ -164,58 +171,90 @@ struct Swarm {
 
 #[derive(Default)]
 struct Tally {
-    done: u64,
+    done: Vec<u64>,
     virtual_time: Duration,
     datagrams: u64,
     slowest: (Duration, u64),
     settled: (Duration, u64),
     quiet: (u64, u64),
-    failures: Vec<(u64, Violation)>,
+    applied: BTreeMap<&'static str, u64>,
+    known: usize,
+    failures: Vec<(u64, Findings)>,
+}
+
+impl Tally {
+    fn print(&self, args: &Args, took: Duration) {
+        let done = self.done.len();
+        if args.operations || args.worlds {
+            say!("{done} seeds in {took:.1?}");
+        } else {
+            let (hours, Self { datagrams, slowest: (time, seed), .. }) = (self.virtual_time.as_secs() / 3600, self);
+            say!(
+                "{done} seeds in {took:.1?}, {hours} virtual hours, {datagrams} datagrams; \
+                 the slowest was seed {seed} with {time:.1?}"
+            );
+            say!("the longest recovery took {:?} (seed {})", self.settled.0, self.settled.1);
+            say!("a quiet node sent at most {} bytes a second (seed {})", self.quiet.0, self.quiet.1);
+        }
+        if args.worlds {
+            let pairs = World::coverage(self.done.iter().copied());
+            let lacking: Vec<_> = pairs.iter().filter(|(_, is_covered)| !**is_covered).collect();
+            say!("{} of {} pairs of values are covered", pairs.len() - lacking.len(), pairs.len());
+            lacking.iter().take(PAIRS_SHOWN).for_each(|(pair, _)| say!("  not {pair}"));
+            say!("how often each rule has applied:");
+            World::rules().for_each(|rule| say!("  {rule:18}{:10}", self.applied.get(rule).unwrap_or(&0)));
+            say!("{} known failures; the slowest was seed {} with {:.1?}", self.known, self.slowest.1, self.slowest.0);
+        }
+    }
 }
 
 impl Swarm {
     fn work(&self, args: &Args) {
         while !self.stopped.load(Ordering::Relaxed) {
-            let seed = self.next.fetch_add(1, Ordering::Relaxed);
-            if seed >= args.seeds.end {
+            let index = self.next.fetch_add(1, Ordering::Relaxed);
+            if index >= args.seed_count() {
                 return;
             }
+            let seed = args.seed.unwrap_or(args.seeds.start + index);
             let plan = args.plan_of(seed);
             if args.show {
-                say!("{}", plan.to_json());
+                plan.show();
             }
             let began = Instant::now();
-            let result = if seed.is_multiple_of(TWICE_EVERY) { plan.run_twice() } else { plan.run() };
-            self.note(args, seed, began.elapsed(), result);
+            let findings = plan.run(seed.is_multiple_of(TWICE_EVERY)).expect("generated plans can be run");
+            self.note(args, seed, began.elapsed(), findings);
         }
     }
 
-    fn note(&self, args: &Args, seed: u64, took: Duration, result: Result<Outcome, Failure>) {
+    fn note(&self, args: &Args, seed: u64, took: Duration, mut findings: Findings) {
         let mut tally = self.tally.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        tally.done += 1;
+        tally.done.push(seed);
         tally.slowest = tally.slowest.max((took, seed));
-        match result {
-            Ok(outcome) => {
-                tally.virtual_time += outcome.lasted;
-                tally.datagrams += outcome.datagrams;
-                tally.settled = tally.settled.max((outcome.settled_in, seed));
-                tally.quiet = tally.quiet.max((outcome.quiet_rate, seed));
-            }
-            Err(Failure::Rule(violation)) => tally.failures.push((seed, violation)),
-            Err(Failure::Plan(error)) => unreachable!("generated plans can be run: {error}"),
+        if let Some(outcome) = &findings.outcome {
+            tally.virtual_time += outcome.lasted;
+            tally.datagrams += outcome.datagrams;
+            tally.settled = tally.settled.max((outcome.settled_in, seed));
+            tally.quiet = tally.quiet.max((outcome.quiet_rate, seed));
         }
-        if tally.failures.len() >= args.failures as usize {
+        findings.applied.iter().for_each(|(rule, count)| *tally.applied.entry(rule).or_default() += count);
+        if let Some(known) = &args.known {
+            tally.known += findings.broken.extract_if(.., |it| known.contains(&(seed, it.rule.to_owned()))).count();
+        }
+        if findings.violation.is_some() || !findings.broken.is_empty() {
+            tally.failures.push((seed, findings));
+        }
+        if tally.failures.len() >= args.failures.max(1) as usize {
             self.stopped.store(true, Ordering::Relaxed);
         }
     }
 
     /// Shows progress in one line on the terminal until all runs are done.
     fn show_progress(&self, args: &Args) {
-        let total = args.seeds.end.saturating_sub(args.seeds.start);
+        let total = args.seed_count();
         loop {
             let (done, failures) = {
                 let tally = self.tally.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-                (tally.done, tally.failures.len())
+                (tally.done.len() as u64, tally.failures.len())
             };
             let elapsed = self.began.elapsed();
             if args.time.is_some_and(|time| elapsed.as_secs() >= time) {
@@ -237,6 +276,18 @@ impl Swarm {
     }
 }
 
+fn read_known(path: &str) -> Result<BTreeSet<(u64, String)>, String> {
+    let mut known = BTreeSet::new();
+    for line in std::fs::read_to_string(path).map_err(|error| error.to_string())?.lines() {
+        let mut words = line.split_whitespace();
+        if let Some(seed) = words.next().filter(|word| !word.starts_with('#')) {
+            let seed: u64 = seed.parse().map_err(|_| format!("{seed:?} is not a seed"))?;
+            known.extend(words.map(|rule| (seed, rule.to_owned())));
+        }
+    }
+    Ok(known)
+}
+
 fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
     let seeds = text.split_once("..").and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
     let seeds: Range<u64> = seeds.ok_or_else(|| "expected two numbers, like 0..1000".to_owned())?;
@@ -248,6 +299,8 @@ fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
 
 /// One seed in this many is run twice, to check that both runs give the same result.
 const TWICE_EVERY: u64 = 16;
+/// How many of the pairs that are not covered are named.
+const PAIRS_SHOWN: usize = 10;
 /// Width of the progress bar, in characters.
 const BAR: u64 = 30;
 

@@ -8,7 +8,7 @@ use swim_driver::{Member, Name, Query, QueryAnswer, Status};
 
 use super::observer::{Process, value_of};
 use super::operator::Operator;
-use super::{Checked, forbid};
+use super::{Checked, forbid, forbid_if};
 use crate::{ms, secs};
 
 /// The stall tolerance of the LAN preset, and time for the news to spread.
@@ -44,9 +44,16 @@ impl Operator<'_> {
     /// Lets time pass, and checks the rules that always hold.
     pub(super) async fn wait(&self, time: Duration) -> Checked {
         let end = self.sim.clock() + time;
+        self.all.borrow_mut().waits_until = self.setting.is_drawn.then_some(end);
         loop {
             let left = end.saturating_duration_since(self.sim.clock());
-            self.sim.sleep(left.min(if self.script.election { ms(100) } else { secs(10) })).await;
+            let pause = if self.script.election && left < secs(3600) { ms(100) } else { secs(10) };
+            self.sim.sleep(left.min(pause).min(self.obstacle_left().unwrap_or(pause))).await;
+            if self.obstacle_left() == Some(Duration::ZERO)
+                && let Some((fault, _)) = self.obstacle.take()
+            {
+                self.sim.network().lift(fault);
+            }
             let mut all = self.all.borrow_mut();
             all.broken.clone().map_or(Ok(()), Err)?;
             all.check_leaders()?;
@@ -62,13 +69,15 @@ impl Operator<'_> {
         bound: Duration,
         wrong: impl Fn() -> Option<String>,
     ) -> Checked {
-        let began = self.sim.clock();
+        let (began, bound) = (self.sim.clock(), self.setting.bound(bound) + self.obstacle_left().unwrap_or_default());
         while let Some(seen) = wrong() {
             let waited = self.sim.clock() - began;
-            forbid(rule, (waited >= bound).then(|| format!("after {bound:?}, {seen}")))?;
+            if waited >= bound {
+                return forbid(rule, Some(format!("after {bound:?}, {seen}")));
+            }
             self.wait((waited / 4).clamp(ms(100), secs(10)).min(bound - waited)).await?;
         }
-        Ok(())
+        forbid(rule, None)
     }
 
     /// A running member that another one does not list as alive.
@@ -93,7 +102,9 @@ impl Operator<'_> {
 
     /// Waits until each cluster is one, and all that its members show is true.
     pub(super) async fn settle(&self) -> Checked {
-        self.within("one-cluster", REUNION, || self.missing()).await?;
+        // The timers are the same with every preset. A large cluster that has collapsed is costly to watch.
+        let reunion = if self.setting.is_drawn && self.script.members > 12 { REUNION / 20 } else { REUNION };
+        self.within("one-cluster", reunion / if self.setting.is_wan { 5 } else { 1 }, || self.missing()).await?;
         self.within("true-list", NEWS, || self.ghost()).await?;
         let stale = |it: &Process, other: &Process| {
             let value = it.watched.iter().find(|member| member.name == other.name).and_then(value_of);
@@ -107,15 +118,34 @@ impl Operator<'_> {
             Some(format!("lists {name} as {:?}, but was told {:?}", listed.get(name), it.told.get(name)))
         };
         self.within("events-give-list", NEWS, || self.any(differs)).await?;
-        forbid("no-strays", self.new_strays(&BTreeMap::new()).filter(|_| !self.has_seed_stopped))
+        forbid_if(!self.has_seed_stopped && !self.has_other_cluster, "no-strays", self.new_strays(&BTreeMap::new()))
     }
 
     /// Seeds that restart may form a cluster of their own for a moment. Once that is over, the counters must rest.
     pub(super) async fn rest(&self) -> Checked {
-        self.wait(NEWS).await?;
+        // All members may still hold back events behind one that was lost with its sender.
+        let held = if self.setting.is_drawn { super::delivery::GAP_WAIT } else { Duration::ZERO };
+        self.wait(held + self.setting.bound(NEWS)).await?;
         let before = self.all.borrow().running.values().map(|it| (it.name.clone(), strays(it))).collect();
         self.end_repair().await?;
-        forbid("no-strays", self.new_strays(&before))
+        forbid_if(!self.has_other_cluster, "no-strays", self.new_strays(&before))
+    }
+
+    /// How many packets a member sends in 20 s, on average.
+    pub(super) async fn packet_rate(&self) -> Result<u64, super::Broken> {
+        let sent = || -> u64 {
+            let all = self.all.borrow();
+            all.running.values().map(|it| it.cluster.stats()).map(|it| it.datagrams_sent + it.tunnel_packets_sent).sum()
+        };
+        let before = sent();
+        self.wait(secs(20)).await?;
+        Ok((sent() - before) / self.all.borrow().running.len() as u64)
+    }
+
+    /// Traffic must return to at most twice what it was before anything happened.
+    pub(super) async fn become_idle(&self, idle: u64) -> Checked {
+        let rate = self.packet_rate().await?;
+        forbid("idle-again", (rate > idle * 2).then(|| format!("members send {rate} packets instead of {idle}")))
     }
 
     fn new_strays(&self, before: &BTreeMap<Name, u64>) -> Option<String> {
@@ -123,7 +153,7 @@ impl Operator<'_> {
             let new = strays(it) - before.get(&it.name).unwrap_or(&0);
             (new > 0).then(|| format!("has counted {new} strays and foreign clusters"))
         };
-        self.any(counted).filter(|_| !self.has_other_cluster)
+        self.any(counted)
     }
 
     /// All that ran before `ended` must agree on how the member `name` has gone.
@@ -146,18 +176,22 @@ impl Operator<'_> {
         self.wait(DETECTION).await?;
         let alarmed = |it: &Process| {
             it.told_failed(since, &old.name)
-                .filter(|_| is_quiet && is_witness(it))
+                .filter(|_| is_witness(it))
                 .map(|_| format!("was told that {} failed", old.name))
         };
-        forbid("quiet-restart", self.any(alarmed))
+        forbid_if(is_quiet, "quiet-restart", self.any(alarmed))
     }
 
     /// A user event and a query from this machine must reach its whole cluster.
     pub(super) async fn broadcast(&self, machine: &str, text: &[u8]) -> Checked {
         let cluster = self.cluster(machine);
         cluster.user_event(text, None, false).expect("the event is short");
-        let query = Query { name: text, timeout: Some(secs(3)), ..Query::default() };
-        let loss = if self.script.seed.is_multiple_of(2) { 0.05 } else { 0.0 };
+        if !self.is_clear {
+            return Ok(());
+        }
+        let query =
+            Query { name: text, timeout: Some(self.setting.bound(secs(3)) + self.backlog()), ..Query::default() };
+        let loss = if self.script.seed.is_multiple_of(2) { 0.05 } else { self.setting.loss() };
         self.sim.network().default_link_mut().loss = loss;
         let mut answers = cluster.query(query).expect("the query is short").until_all_answered();
         let (mut answered, mut is_complete) = (BTreeSet::new(), false);
@@ -167,14 +201,16 @@ impl Operator<'_> {
                 forbid("query-answered", answered.replace(from).map(|from| format!("{from} has answered twice")))?;
             }
         }
-        self.sim.network().default_link_mut().loss = 0.0;
+        self.sim.network().default_link_mut().loss = self.setting.loss();
         forbid("query-answered", (!is_complete).then(|| "the asker was not told that all have answered".to_owned()))?;
         let ours = |it: &Process, is_done: bool, what: &str| {
             (it.side == super::operator::OURS && !is_done).then(|| what.to_owned())
         };
         forbid("query-answered", self.any(|it| ours(it, answered.contains(&it.name), "has not answered")))?;
-        self.within("event-once", secs(3), || self.any(|it| ours(it, it.heard.contains(text), "has missed the event")))
-            .await
+        self.within("event-once", secs(3) + self.backlog(), || {
+            self.any(|it| ours(it, it.heard.contains(text), "has missed the event"))
+        })
+        .await
     }
 }
 /// The time within which all know that one process was killed.

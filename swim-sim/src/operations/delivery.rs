@@ -10,7 +10,9 @@ use swim_driver::{Cluster, Event, EventOrigin, Name, Runtime as _};
 use super::checks::NEWS;
 use super::observer::{Observers, Process};
 use super::operator::Operator;
-use super::{Checked, forbid};
+use super::world::Act;
+use super::{Checked, forbid, forbid_if};
+use crate::rng::Rng;
 use crate::{Simulated, ms, secs};
 
 /// The user events that go with each step of a [`Script`](super::Script).
@@ -45,16 +47,28 @@ pub(super) async fn talk(
 ) {
     loop {
         let left = all.borrow().events_left;
-        runtime.sleep_until(runtime.now() + if left == 0 { ms(200) } else { traffic.every * members }).await;
+        let idle = (runtime.now() + ms(200)).max(all.borrow().waits_until.unwrap_or(runtime.now()));
+        runtime.sleep_until(if left == 0 { idle } else { runtime.now() + traffic.every * members }).await;
         let mut all = all.borrow_mut();
         if left > 0 && all.events_left > 0 {
-            let (serial, name) = (all.sent.len() as u64, cluster.local().name);
             all.events_left -= 1;
-            all.sent.push(runtime.now());
-            // It is refused if the network does not keep up.
-            let _refused = cluster.user_event(&serial.to_be_bytes(), Some(name.as_bytes()), false);
+            let is_long = all.is_drawn;
+            say(&mut all, cluster, runtime.now(), is_long);
         }
     }
+}
+
+/// Sends an event whose name is a serial number, and whose payload begins with the sender's name and a space.
+pub(super) fn say(all: &mut Observers, cluster: &Cluster<Simulated>, now: Instant, is_long: bool) {
+    let (serial, mut payload) = (all.sent.len() as u64, cluster.local().name.as_bytes().to_vec());
+    if is_long {
+        let mut rng = Rng::new(serial);
+        payload.push(b' ');
+        payload.extend((0..PADDING / 8).flat_map(|_| rng.next_u64().to_le_bytes()));
+    }
+    all.sent.push(now);
+    // It is refused if the network does not keep up.
+    let _refused = cluster.user_event(&serial.to_be_bytes(), Some(&payload), false);
 }
 
 impl Process {
@@ -87,38 +101,53 @@ impl Observers {
             return Ok(());
         }
         let Some(origin) = origin else {
-            return forbid("event-order", Some(format!("got {event:?} without a sender")));
+            return forbid("event-order", Some("got an event without a sender".to_owned()));
         };
         let (EventOrigin { member, number, .. }, sender) =
             (&origin, (origin.member.clone(), origin.generation.0 as u32));
-        let runs = self.running.values().any(|it| it.name == *member && it.sender().as_ref() == Some(&sender));
+        let host = self.running.iter().find(|(_, it)| it.name == *member && it.sender().as_ref() == Some(&sender));
+        let (runs, is_reached) =
+            (host.is_some(), self.is_clear(now) && host.is_some_and(|(host, _)| self.connects(now, machine, host)));
         // A few events may have been on their way when a long outage began, and later ones may have overtaken them.
         let is_overtaken = count <= IN_FLIGHT_MAX && self.troubled_since.is_some_and(|since| now - since >= GAP_WAIT);
-        let may_miss = !runs || self.is_forgetful || is_overtaken;
+        let sent = self.sent_by.entry(sender.clone()).or_default();
+        // The sender is the first to be told.
+        sent.resize(sent.len().max((number + count - 1) as usize), now);
+        let (first_sent, last_sent) = (sent[*number as usize - 1], sent[(number + count) as usize - 2]);
+        let is_overtaken = if self.is_drawn { !is_reached && now - first_sent >= GAP_WAIT } else { is_overtaken };
+        let may_miss = !runs || self.is_forgetful || is_overtaken || now - last_sent >= RETENTION;
         let Some(process) = self.running.get_mut(machine) else { return Ok(()) };
         process.own_events += u64::from(*member == process.name && runs);
         if let Event::User { name, payload: Some(payload), .. } = event
             && let Ok(serial) = <[u8; 8]>::try_from(&**name).map(u64::from_be_bytes)
         {
-            forbid("event-order", (**payload != *member.as_bytes()).then(|| format!("got {event:?} from {member}")))?;
-            let age = process.started.saturating_duration_since(self.sent[serial as usize]);
-            let is_old = age > OLD && !process.has_snapshot;
+            forbid(
+                "event-order",
+                (payload.split(|byte| *byte == b' ').next() != Some(member.as_bytes()))
+                    .then(|| format!("got {event:?} from {member}")),
+            )?;
+            let age = process.first_started.saturating_duration_since(self.sent[serial as usize]);
+            let is_old = age > OLD;
             forbid("no-old-events", is_old.then(|| format!("got an event of {member} from {age:?} before its start")))?;
         }
         let last = process.inbox.last.insert(sender.clone(), number + count - 1).unwrap_or(0);
         forbid("event-order", (*number <= last).then(|| format!("got event {number} of {member} after {last}")))?;
         let owed = process.inbox.before.get(&sender).map(|before| last.max(*before) + 1).filter(|owed| owed < number);
         forbid("event-or-missed", owed.map(|owed| format!("got event {number} of {member}, and no word of {owed}")))?;
-        let is_avoidable = matches!(event, Event::Missed { .. }) && !may_miss;
-        forbid("event-retained", is_avoidable.then(|| format!("missed {count} events of {member} from {number} on")))
+        let is_missed = matches!(event, Event::Missed { .. });
+        let missed = || format!("missed {count} events of {member} from {number} on");
+        forbid_if(is_missed, "true-missed", (*number <= last || last_sent + OLD < process.first_started).then(missed))?;
+        forbid_if(!may_miss, "event-retained", is_missed.then(missed))
     }
 }
 
 impl Operator<'_> {
     /// Starts the traffic of a step, and lets it get going.
-    pub(super) async fn start_traffic(&self) -> Checked {
+    pub(super) async fn start_traffic(&self, act: &Act) -> Checked {
         let Some(traffic) = self.script.traffic else { return Ok(()) };
-        self.all.borrow_mut().events_left = traffic.count;
+        // Enough to keep a narrow border busy when it is back.
+        let is_long_cut = matches!(act, Act::ZoneCut(time) if *time > GAP_WAIT);
+        self.all.borrow_mut().events_left = traffic.count * if is_long_cut { 6 } else { 1 };
         self.wait(ms(500)).await?;
         self.all.borrow_mut().troubled_since = Some(self.sim.clock());
         Ok(())
@@ -126,7 +155,7 @@ impl Operator<'_> {
 
     /// Ends the traffic of a step. Then each process must get to the last event that any other one has.
     pub(super) async fn catch_up(&self) -> Checked {
-        if self.script.traffic.is_none() {
+        if self.script.traffic.is_none() && !self.setting.is_drawn {
             return Ok(());
         }
         self.all.borrow_mut().events_left = 0;
@@ -139,7 +168,23 @@ impl Operator<'_> {
                 (ours < theirs).then(|| format!("is at event {ours} of {}, and {} at {theirs}", sender.0, other.name))
             })
         };
-        self.within("event-or-missed", CATCH_UP, || self.any_pair(behind)).await
+        self.within("event-or-missed", CATCH_UP + self.backlog() * 6, || self.any_pair(behind)).await
+    }
+
+    /// How long the events of a step may occupy the border.
+    pub(super) fn backlog(&self) -> Duration {
+        self.setting.transfer(self.script.traffic.map_or(0, |traffic| traffic.count) * PADDING * 2)
+    }
+
+    /// The next process with the snapshot of this one, which has stopped in good order, must go on exactly where it is.
+    pub(super) async fn hand_down(&self, machine: &str) {
+        if self.setting.is_drawn {
+            self.sim.sleep(ms(1)).await; // The program reads its last events.
+            let Observers { running, disks, .. } = &mut *self.all.borrow_mut();
+            if let Some(Process { snapshot: Some(path), inbox, .. }) = running.get_mut(machine) {
+                disks.entry(path.clone()).and_modify(|disk| disk.1 = core::mem::take(inbox));
+            }
+        }
     }
 
     /// Once all is delivered, members must stop comparing and fetching.
@@ -159,9 +204,12 @@ impl Operator<'_> {
 }
 
 /// The longest wait for an event.
-const GAP_WAIT: Duration = secs(30);
+pub(super) const GAP_WAIT: Duration = secs(30);
 /// A node that was alone for a while brings its events along when it joins.
 const OLD: Duration = secs(60);
+const RETENTION: Duration = secs(3600);
+/// Random bytes in each event of a drawn world.
+const PADDING: u64 = 400;
 const IN_FLIGHT_MAX: u64 = 20;
 /// That wait, and time for the news to spread.
 const CATCH_UP: Duration = secs(40);

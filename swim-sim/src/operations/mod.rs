@@ -3,24 +3,32 @@
 //! Unlike [`plan`](crate::plan), this runs whole programs on the [`Simulated`](crate::Simulated) runtime, and its
 //! checkers see only what programs see. `script.rs` makes a list of steps from a seed, and `operator.rs` carries them
 //! out. `observer.rs` is the program, which checks each event as it comes. `checks.rs` has the rules with a bound,
-//! and `delivery.rs` those for user events.
+//! `delivery.rs` those for user events, and `alarms.rs` those against false alarms. `world.rs` draws the surroundings
+//! of a script, which `surroundings.rs` builds.
 //!
 //! ```
 //! swim_sim::operations::Script::generate(1).run().expect("all rules hold");
 //! ```
 
+mod alarms;
 mod checks;
 mod delivery;
+mod ledger;
 mod observer;
 mod operator;
 mod retirement;
 mod script;
+mod surroundings;
+mod world;
 
 use core::fmt;
 
 pub use self::delivery::Traffic;
+pub use self::ledger::Report;
+use self::ledger::{forbid, forbid_if};
 pub use self::script::{Back, Fault, Script, Step, Stop};
-use crate::shrink::{drop_steps, panic_text};
+pub use self::world::World;
+use crate::shrink::drop_steps;
 
 /// The names of the rules. Each has a row in `docs/guarantees.md`.
 pub const RULES: [&str; 24] = [
@@ -53,7 +61,7 @@ pub const RULES: [&str; 24] = [
 /// A promise that was not kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
-    /// One of [`RULES`], or `panic`.
+    /// One of [`World::rules`], or `panic`.
     pub rule: &'static str,
     /// What a program has seen.
     pub seen: String,
@@ -69,12 +77,6 @@ impl core::error::Error for Broken {}
 
 type Checked = Result<(), Broken>;
 
-/// Breaks `rule` if something wrong was seen.
-fn forbid(rule: &'static str, seen: Option<String>) -> Checked {
-    debug_assert!(RULES.contains(&rule), "{rule}");
-    seen.map_or(Ok(()), |seen| Err(Broken { rule, seen }))
-}
-
 impl Script {
     /// Starts the cluster and carries out the steps.
     ///
@@ -82,8 +84,7 @@ impl Script {
     ///
     /// The first rule that is broken.
     pub fn run(&self) -> Result<(), Broken> {
-        let run = || crate::run(self.seed, async |sim| operator::Operator::new(sim, self).play().await);
-        std::panic::catch_unwind(run).unwrap_or_else(|panic| Err(Broken { rule: "panic", seen: panic_text(&*panic) }))
+        World::around(self).play()
     }
 
     /// Drops each step without which the same rule is still broken.

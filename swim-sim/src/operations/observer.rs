@@ -4,14 +4,17 @@ use core::cell::RefCell;
 use core::net::SocketAddr;
 use core::pin::pin;
 use core::task::Poll;
+use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Instant;
 
 use swim_driver::{Cluster, Event, Leader, Member, MemberEvent, Name, Options, Runtime as _};
 
-use super::delivery::{Inbox, Traffic, talk};
-use super::{Broken, forbid};
+use super::delivery::{Inbox, Sender, Traffic, say, talk};
+use super::world::Call;
+use super::{Broken, forbid, forbid_if};
 use crate::Simulated;
 
 /// The tag that says which cluster a process is meant for.
@@ -29,6 +32,17 @@ pub(super) struct Observers {
     /// How many user events are still to be sent in this step, and when each one so far was sent.
     pub(super) events_left: u64,
     pub(super) sent: Vec<Instant>,
+    /// No step begins before this time.
+    pub(super) waits_until: Option<Instant>,
+    /// When each process has sent each of its events.
+    pub(super) sent_by: BTreeMap<Sender, Vec<Instant>>,
+    /// For each snapshot, when its first process started, and what its last one was told, if it stopped in good order.
+    pub(super) disks: BTreeMap<PathBuf, (Instant, Inbox)>,
+    /// The machines on one side of each cut, and when its effects end. The same for the last fault of the network.
+    pub(super) cuts: Vec<(BTreeSet<String>, Instant)>,
+    pub(super) obstructed_until: Option<Instant>,
+    /// Whether this is a drawn world, in which each process greets the others, and events are longer.
+    pub(super) is_drawn: bool,
     /// When the current step began, unless the cluster is one again.
     pub(super) troubled_since: Option<Instant>,
     /// See [`Traffic::is_forgetful`].
@@ -39,6 +53,9 @@ pub(super) struct Observers {
 
 pub(super) struct Launch {
     pub(super) options: Options,
+    pub(super) seeds: Vec<String>,
+    /// What to call with these seeds, and how long after the start.
+    pub(super) call: (Call, Duration),
     /// The traffic, and the number of members that share it.
     pub(super) traffic: Option<(Traffic, u32)>,
     pub(super) voters: Option<usize>,
@@ -60,7 +77,9 @@ pub(super) struct Process {
     /// The members whose departure was reported after their process had ended.
     pub(super) buried: BTreeSet<Name>,
     pub(super) heard: BTreeSet<Box<[u8]>>,
-    pub(super) has_snapshot: bool,
+    pub(super) snapshot: Option<PathBuf>,
+    /// When the first process with this snapshot started.
+    pub(super) first_started: Instant,
     pub(super) inbox: Inbox,
     pub(super) own_events: u64,
     newest: BTreeMap<Name, u64>,
@@ -71,10 +90,15 @@ pub(super) fn value_of(member: &Member) -> Option<u64> {
 }
 
 pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtime: Simulated) {
-    let Launch { options, traffic, voters, value } =
+    let Launch { options, seeds, call: (call, delay), traffic, voters, value } =
         all.borrow_mut().launches.remove(&machine).expect("it was launched");
     let (name, side) = (options.config.name.clone(), options.config.tags.get(CLUSTER).unwrap_or_default().to_owned());
-    let has_snapshot = options.snapshot.as_ref().is_some_and(|path| path.exists());
+    let (snapshot, fresh) = (options.snapshot.clone(), || (runtime.now(), Inbox::default()));
+    let (first_started, inbox) = snapshot.clone().map_or_else(fresh, |path| {
+        let mut all = all.borrow_mut();
+        let (started, inbox) = all.disks.entry(path).or_insert_with(fresh);
+        (*started, core::mem::take(inbox))
+    });
     let cluster = Cluster::<Simulated>::start(options).await.expect("the options are valid");
     let (mut events, mut watch, local) = (cluster.events(), cluster.watch(), cluster.local());
     cluster.set(VALUE, value.to_be_bytes()).expect("the value is short");
@@ -91,8 +115,9 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
         watched: Vec::new(),
         buried: BTreeSet::new(),
         heard: BTreeSet::new(),
-        has_snapshot,
-        inbox: Inbox::default(),
+        snapshot,
+        first_started,
+        inbox,
         own_events: 0,
         newest: BTreeMap::new(),
     };
@@ -100,6 +125,7 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
     let mut listen = pin!(async {
         while let Some((event, origin)) = events.next_with_origin().await {
             all.borrow_mut().note(&machine, |all| all.on_delivery(&machine, runtime.now(), &event, origin));
+            all.borrow_mut().note(&machine, |all| all.on_alarm(&machine, runtime.now(), &event));
             all.borrow_mut().note(&machine, |all| all.on_event(&machine, runtime.now(), event));
         }
     });
@@ -108,13 +134,31 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
             all.borrow_mut().note(&machine, |all| all.on_list(&machine, watch.members()));
         }
     });
+    let mut join = pin!(async {
+        if !delay.is_zero() {
+            runtime.sleep_until(runtime.now() + delay).await;
+        }
+        while match call {
+            Call::Nothing => false,
+            Call::Join => cluster.join(&seeds).await.is_err(),
+            Call::JoinSeeds => cluster.join_seeds(&seeds, false).await.is_err(),
+        } && cluster.members().len() == 1
+        {
+            runtime.sleep_until(runtime.now() + crate::secs(30)).await;
+        }
+        core::future::pending::<()>().await;
+    });
     let mut speak = pin!(async {
+        if all.borrow().is_drawn {
+            say(&mut all.borrow_mut(), &cluster, runtime.now(), false);
+        }
         match traffic {
             Some(traffic) => talk(&all, &cluster, &runtime, traffic).await,
             None => core::future::pending().await,
         }
     });
     core::future::poll_fn(|cx| {
+        let _never = join.as_mut().poll(cx);
         let is_over = listen.as_mut().poll(cx).is_ready() || speak.as_mut().poll(cx).is_ready();
         if is_over { Poll::Ready(()) } else { follow.as_mut().poll(cx) }
     })
@@ -124,10 +168,14 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
 impl Observers {
     pub(super) fn check_leaders(&mut self) -> super::Checked {
         let mut leaders: Vec<_> = self.running.values().filter_map(|it| Some((it.name.clone(), it.token()?))).collect();
-        forbid("one-leader", (leaders.len() > 1).then(|| format!("{leaders:?} lead")))?;
+        forbid_if(!leaders.is_empty(), "one-leader", (leaders.len() > 1).then(|| format!("{leaders:?} lead")))?;
         let Some(new) = leaders.pop() else { return Ok(()) };
-        let old = self.last_leader.replace(new.clone()).filter(|old| *old != new && old.1 >= new.1);
-        forbid("token-grows", old.map(|old| format!("{new:?} leads after {old:?}")))
+        let old = self.last_leader.replace(new.clone()).filter(|old| *old != new);
+        forbid_if(
+            old.is_some(),
+            "token-grows",
+            old.filter(|old| old.1 >= new.1).map(|old| format!("{new:?} leads after {old:?}")),
+        )
     }
 
     fn note(&mut self, machine: &str, check: impl FnOnce(&mut Self) -> super::Checked) {

@@ -1,19 +1,22 @@
 //! Carries out the steps of a script.
 
-use core::cell::RefCell;
+use core::cell::{Cell, RefCell};
 use core::ops::Range;
 use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::time::Instant;
 use std::{env, fs, process};
 
-use swim_driver::{Cluster, Event, Name, Options};
+use swim_driver::{Cluster, Event, Name};
 
 use super::checks::{CRASH_DETECTION, DETECTION, MASS_DETECTION};
 use super::observer::{CLUSTER, Launch, Observers, Process, VALUE, program};
-use super::{Back, Broken, Checked, Fault, Script, Step, Stop, forbid};
+use super::world::{Act, Call, Obstacle, Setting, Start, World};
+use super::{Back, Broken, Checked, Fault, Script, Step, Stop, forbid, forbid_if};
+use crate::network::FaultId;
 use crate::rng::Rng;
 use crate::{Simulated, Simulation, ms, secs};
 
@@ -27,7 +30,15 @@ pub(super) struct Operator<'a> {
     pub(super) has_other_cluster: bool,
     pub(super) has_seed_stopped: bool,
     places: Vec<Place>,
-    machines: BTreeSet<String>,
+    pub(super) setting: Setting,
+    scenes: &'a [(Act, Option<Obstacle>)],
+    /// The fault of the network, and its end.
+    pub(super) obstacle: Cell<Option<(FaultId, Instant)>>,
+    /// Whether the current act has begun without such a fault.
+    pub(super) is_clear: bool,
+    pub(super) border: Vec<FaultId>,
+    /// Each with its number, in the order in which they were added.
+    pub(super) machines: BTreeMap<String, usize>,
     /// The source of new names and values.
     count: u64,
     /// The directory of the snapshots.
@@ -50,14 +61,14 @@ impl Place {
 impl Drop for Operator<'_> {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            self.machines.iter().for_each(|machine| self.kill(machine));
+            self.machines.keys().for_each(|machine| self.kill(machine));
         }
         let _missing = fs::remove_dir_all(&self.disks);
     }
 }
 
 impl<'a> Operator<'a> {
-    pub(super) fn new(sim: &'a Simulation, script: &'a Script) -> Self {
+    pub(super) fn new(sim: &'a Simulation, World { script, setting, scenes }: &'a World) -> Self {
         static RUNS: AtomicU64 = AtomicU64::new(0);
         let disks = format!("swim-operations-{}-{}", process::id(), RUNS.fetch_add(1, Ordering::Relaxed));
         Self {
@@ -67,7 +78,12 @@ impl<'a> Operator<'a> {
             has_other_cluster: false,
             has_seed_stopped: false,
             places: (0..script.members).map(|place| Place::new(format!("m{place}"))).collect(),
-            machines: BTreeSet::new(),
+            setting: *setting,
+            scenes,
+            obstacle: Cell::new(None),
+            is_clear: true,
+            border: Vec::new(),
+            machines: BTreeMap::new(),
             count: 0,
             disks: env::temp_dir().join(disks),
         }
@@ -76,25 +92,66 @@ impl<'a> Operator<'a> {
     pub(super) async fn play(mut self) -> Checked {
         let mut rng = Rng::new(!self.script.seed);
         let mut waiting: Vec<_> = (0..self.script.members).collect();
+        self.sim.network().default_link_mut().loss = self.setting.loss();
         let gap = if rng.chance(0.5) { 10 } else { 3000 };
         while !waiting.is_empty() {
             self.start(waiting.swap_remove(rng.below(waiting.len() as u64) as usize)).await;
-            self.wait(ms(rng.below(gap))).await?;
+            self.wait(ms(rng.below(gap) * 12 / self.script.members.max(12) as u64)).await?;
         }
         self.settle().await?;
-        for (number, step) in self.script.steps.iter().enumerate() {
+        let idle = if self.setting.is_drawn { Some(self.packet_rate().await?) } else { None };
+        for (number, (act, obstacle)) in self.scenes.iter().enumerate() {
             let calm = rng.duration_between(secs(5), secs(15));
             let done = async {
                 self.wait(calm).await?;
-                self.start_traffic().await?;
-                self.step(step).await?;
+                self.is_clear = obstacle.is_none();
+                if let Some(obstacle) = *obstacle {
+                    self.obstruct(
+                        obstacle,
+                        &self.places[rng.below(self.places.len() as u64) as usize].machine,
+                        &mut rng,
+                    );
+                }
+                self.start_traffic(act).await?;
+                self.act(act).await?;
+                if let Some(left) = self.obstacle_left() {
+                    self.wait(left).await?;
+                }
                 self.settle().await?;
                 self.catch_up().await
             };
             done.await.map_err(|Broken { rule, seen }| Broken { rule, seen: format!("in step {number}, {seen}") })?;
         }
         self.rest().await?;
+        if let Some(idle) = idle {
+            self.become_idle(idle).await?;
+        }
         self.settle().await
+    }
+
+    async fn act(&mut self, act: &Act) -> Checked {
+        match *act {
+            Act::Step(ref step) => return self.step(step).await,
+            Act::Wait(time) => self.wait(time).await?,
+            Act::ZoneCut(time) => {
+                self.cut(&self.zone(0), time);
+                self.wait(time).await?;
+            }
+            Act::CutRestart(place) => {
+                self.cut(&[&self.places[place].machine], secs(5));
+                self.wait(secs(2)).await?;
+                self.stop(place, Stop::Shutdown).await;
+                self.bring_back(place, Back::Same).await;
+                self.wait(secs(2)).await?;
+            }
+        }
+        self.sim.heal();
+        Ok(())
+    }
+
+    fn cut(&self, machines: &[&str], time: Duration) {
+        self.note_cut(machines, time);
+        self.sim.partition(&[machines]);
     }
 
     async fn step(&mut self, step: &Step) -> Checked {
@@ -104,7 +161,7 @@ impl<'a> Operator<'a> {
                 self.restart(places.clone(), stop, down, back, Some(lead)).await
             }
             Step::Roll(stop, down, back) => {
-                for place in 0..self.script.members {
+                for place in 0..self.turns() {
                     self.restart(place..place + 1, stop, down, back, None).await?;
                     self.settle().await?;
                 }
@@ -133,11 +190,11 @@ impl<'a> Operator<'a> {
             }
             Step::Outage(place, fault, time, meanwhile) => self.outage(place, fault, time, meanwhile).await,
             Step::Join(place) => {
-                for other in &self.places {
+                for other in &self.places[..self.turns()] {
                     // It fails for the member's own address.
                     let _failed = self.cluster(&self.places[place].machine).join(&[&other.machine]).await;
                     self.wait(ms(300)).await?;
-                    forbid("one-cluster", self.missing())?;
+                    forbid_if(self.is_clear, "one-cluster", self.missing())?;
                 }
                 Ok(())
             }
@@ -180,10 +237,14 @@ impl<'a> Operator<'a> {
         }
         let end = self.sim.clock() + down - lead.unwrap_or_default().min(down);
         let bound = if places.len() > 1 { MASS_DETECTION } else { DETECTION };
-        if stop == Stop::Crash && places.len() == 1 && end >= self.sim.clock() + CRASH_DETECTION {
+        if stop == Stop::Crash
+            && places.len() == 1
+            && self.is_clear
+            && end >= self.sim.clock() + self.setting.bound(CRASH_DETECTION)
+        {
             self.within("quick-crash", CRASH_DETECTION, || self.ghost()).await?;
         }
-        if end >= self.sim.clock() + bound {
+        if end >= self.sim.clock() + self.setting.bound(bound) {
             self.within("true-list", bound, || self.ghost()).await?;
         }
         self.wait(end.saturating_duration_since(self.sim.clock())).await?;
@@ -197,7 +258,7 @@ impl<'a> Operator<'a> {
         }
         if stop != Stop::Leave && down <= secs(1) && matches!(back, Back::Same | Back::Empty) {
             for old in &old {
-                self.notice_restart(old, since, stop != Stop::Crash).await?;
+                self.notice_restart(old, since, stop != Stop::Crash && self.is_clear).await?;
             }
         }
         Ok(())
@@ -214,6 +275,7 @@ impl<'a> Operator<'a> {
         let (name, address) = (Name::from(name), self.sim.address(&machine));
         let refutations = |it: &Process| (it.name.clone(), it.cluster.stats().refutations);
         let before: BTreeMap<_, _> = self.all.borrow().running.values().map(refutations).collect();
+        self.note_cut(&[&machine], time);
         match fault {
             Fault::Pause => self.sim.pause(&machine, time),
             Fault::Cut => self.sim.partition(&[&[&machine]]),
@@ -221,7 +283,7 @@ impl<'a> Operator<'a> {
             Fault::Mute => self.sim.network().mute(address),
             Fault::Halves => {
                 let half = self.places.iter().cycle().skip(place).take(self.places.len() / 2);
-                self.sim.partition(&[&half.map(|place| place.machine.as_str()).collect::<Vec<_>>()]);
+                self.cut(&half.map(|place| place.machine.as_str()).collect::<Vec<_>>(), time);
             }
         }
         self.wait(time / 6).await?;
@@ -242,14 +304,15 @@ impl<'a> Operator<'a> {
                     failed - began
                 ))
             };
-            forbid("isolated-first", self.any(early))?;
+            forbid_if(self.is_clear, "isolated-first", self.any(early))?;
         }
-        if fault == Fault::Cut {
+        let returns_quickly = fault == Fault::Cut && self.is_clear && (time <= secs(600) || !self.setting.is_drawn);
+        if returns_quickly {
             self.within("quick-return", secs(2), || self.missing()).await?;
         }
         self.wait(DETECTION).await?;
         self.settle().await?;
-        if fault == Fault::Cut {
+        if returns_quickly {
             let refuted = |it: &Process| {
                 (it.name != name && before[&it.name] != refutations(it).1).then(|| "had to refute".to_owned())
             };
@@ -265,6 +328,16 @@ impl<'a> Operator<'a> {
 
     pub(super) fn cluster(&self, machine: &str) -> Cluster<Simulated> {
         self.all.borrow().running[machine].cluster.clone()
+    }
+
+    /// How many places take their turn in a step for all. In a large world, a few stand for the rest.
+    fn turns(&self) -> usize {
+        if self.setting.is_drawn && self.places.len() > 12 { 4 } else { self.places.len() }
+    }
+
+    /// How many of the first places take part in an election.
+    fn voters(&self) -> usize {
+        if self.setting.is_drawn { self.places.len().min(7) } else { self.places.len() }
     }
 
     fn next(&mut self) -> u64 {
@@ -298,11 +371,12 @@ impl<'a> Operator<'a> {
     }
 
     async fn start(&mut self, place: usize) {
-        self.launch(self.places[place].clone(), OURS, self.script.election).await;
+        self.launch(self.places[place].clone(), OURS, self.script.election && place < self.voters()).await;
     }
 
     async fn launch(&mut self, Place { machine, name, disk }: Place, side: &str, votes: bool) {
-        let mut options = Options::lan(name.as_str(), ([0, 0, 0, 0], 7946).into());
+        let number = self.machines.get(&machine).copied().unwrap_or(self.machines.len());
+        let mut options = self.setting.options(&name, number);
         options.config.tags.insert(CLUSTER, side);
         options.seeds = vec!["x".to_owned()];
         if side == OURS {
@@ -319,14 +393,24 @@ impl<'a> Operator<'a> {
             (options.config.serf.event_retention, options.config.serf.event_retention_bytes) = (secs(5), 12_000);
             self.all.borrow_mut().is_forgetful = true;
         }
-        let traffic = self.script.traffic.map(|traffic| (traffic, self.script.members as u32));
+        let senders = if self.setting.has_one_sender { 1 } else { self.script.members as u32 };
+        let sends = !self.setting.has_one_sender || machine == self.places[1].machine;
+        let traffic = self.script.traffic.filter(|_| sends).map(|traffic| (traffic, senders));
+        let (seeds, mut call) = (options.seeds.clone(), (self.setting.call, ms(0)));
+        if self.setting.start == Start::Snapshot && options.snapshot.as_ref().is_some_and(|path| path.exists()) {
+            (options.seeds, call) = (Vec::new(), (Call::JoinSeeds, secs(60)));
+        } else if call.0 == Call::Join && self.has_other_cluster {
+            call.0 = Call::JoinSeeds; // `join` is meant to unite clusters.
+        }
+        self.all.borrow_mut().is_drawn = self.setting.is_drawn;
         // In every other script, some processes are given a larger size.
-        let size = self.script.members + usize::from(self.script.seed % 2 == 1 && self.count.is_multiple_of(3));
-        let launch = Launch { options, traffic, voters: votes.then_some(size), value: self.next() };
+        let size = self.voters() + usize::from(self.script.seed % 2 == 1 && self.count.is_multiple_of(3));
+        let launch = Launch { options, seeds, call, traffic, voters: votes.then_some(size), value: self.next() };
         self.all.borrow_mut().launches.insert(machine.clone(), launch);
-        if self.machines.insert(machine.clone()) {
+        if self.machines.insert(machine.clone(), number).is_none() {
             let (all, host) = (self.all.clone(), machine.clone());
             self.sim.node(&machine, move |runtime| program(all.clone(), host.clone(), runtime));
+            self.connect_zones();
         } else {
             self.sim.restart(&machine);
         }
@@ -348,6 +432,9 @@ impl<'a> Operator<'a> {
                 let _unheard = cluster.leave().await;
                 cluster.shutdown().await;
             }
+        }
+        if matches!(stop, Stop::Shutdown | Stop::Leave) {
+            self.hand_down(machine).await;
         }
         self.kill(machine);
     }

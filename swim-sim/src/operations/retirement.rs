@@ -5,7 +5,7 @@ use core::task::{Context, Waker};
 
 use super::observer::Process;
 use super::operator::{OURS, Operator};
-use super::{Checked, forbid};
+use super::{Checked, forbid, forbid_if};
 use crate::{ms, secs};
 
 impl Operator<'_> {
@@ -22,13 +22,24 @@ impl Operator<'_> {
         let _pending = pin!(cluster.shutdown()).poll(cx);
         self.wait(ms(990)).await?;
         let has_leader = self.all.borrow().running.values().any(|it| it.token().is_some());
-        forbid("quick-handover", (leads && !has_leader).then(|| "nobody leads after a second".to_owned()))?;
+        // All must have taken part for the stall tolerance, and those that remain must be a majority of any size.
+        let is_ready = |it: &Process| began - it.started > self.setting.bound(secs(3));
+        let can_elect = self.script.members > 3 && self.all.borrow().running.values().all(is_ready);
+        forbid_if(
+            leads && self.is_clear && can_elect,
+            "quick-handover",
+            (!has_leader).then(|| "nobody leads after a second".to_owned()),
+        )?;
         cluster.stopped().await;
         let took = self.sim.clock() - began;
         forbid("last-event", (took > ms(1001)).then(|| format!("the shutdown took {took:?}")))?;
+        self.hand_down(machine).await;
         self.kill(machine);
         let missed = |it: &Process| (it.side == OURS && !it.heard.contains(text)).then(|| "has missed it".to_owned());
-        self.within("last-event", secs(2), || self.any(missed)).await?;
+        // Members that retain almost nothing cannot make up for a congested border.
+        if self.is_clear && (self.backlog().is_zero() || !self.all.borrow().is_forgetful) {
+            self.within("last-event", secs(2) + self.backlog(), || self.any(missed)).await?;
+        }
         self.sim.network().default_link_mut().loss = loss;
         Ok(())
     }

@@ -113,7 +113,7 @@ impl Script {
     }
 }
 
-fn step(rng: &mut Rng, members: usize, seeds: usize) -> Step {
+pub(super) fn step(rng: &mut Rng, members: usize, seeds: usize) -> Step {
     let (any, plain) = (place(rng, 0..members), place(rng, seeds..members));
     let stop = pick(rng, &[Stop::Crash, Stop::Crash, Stop::PowerOff, Stop::Shutdown, Stop::Leave, Stop::Leave]);
     let back = pick(rng, &[Back::Same, Back::Same, Back::Empty, Back::NewName, Back::NewAddress, Back::Replaced]);
@@ -138,10 +138,10 @@ fn step(rng: &mut Rng, members: usize, seeds: usize) -> Step {
     }
 }
 
-fn place(rng: &mut Rng, among: Range<usize>) -> usize {
+pub(super) fn place(rng: &mut Rng, among: Range<usize>) -> usize {
     among.start + rng.below(among.len() as u64) as usize
 }
 
-fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+pub(super) fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
     choices[place(rng, 0..choices.len())]
 }

@@ -1,6 +1,6 @@
 //! Restarts, moves and outages, as operators cause them. Each story is a script, so all guarantees are checked in it.
 
-use swim_sim::operations::{Back, Fault, RULES, Script, Step, Stop};
+use swim_sim::operations::{Back, Fault, Script, Step, Stop, World};
 use swim_sim::{for_seeds, ms, secs};
 
 /// Five members, of which the first two are seeds.
@@ -101,5 +101,5 @@ fn scripts_that_have_found_faults_keep_all_rules() {
 fn the_page_of_guarantees_has_one_row_for_each_rule() {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guarantees.md")).unwrap();
     let rows: Vec<_> = page.lines().filter_map(|line| line.strip_suffix("` |")?.rsplit('`').next()).collect();
-    assert_eq!(rows, RULES);
+    assert_eq!(rows, Vec::from_iter(World::rules()));
 }

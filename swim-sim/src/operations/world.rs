@@ -1,0 +1,266 @@
+//! The world that each seed stands for: a set-up, a network, a load, and what happens to them.
+
+use core::fmt::Debug;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::ledger::{Report, report};
+use super::operator::Operator;
+use super::script::{pick, place, step};
+use super::{Back, Broken, Checked, Fault, RULES, Script, Step, Stop, Traffic};
+use crate::rng::Rng;
+use crate::shrink::{drop_steps, panic_text};
+use crate::{ms, secs};
+
+/// An operator's script together with its surroundings. Later versions may draw another world from the same seed.
+///
+/// ```
+/// let report = swim_sim::operations::World::generate(21).run();
+/// assert!(report.applied["event-order"] > 0);
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct World {
+    /// Its steps are in `scenes`.
+    pub(super) script: Script,
+    pub(super) setting: Setting,
+    pub(super) scenes: Vec<(Act, Option<Obstacle>)>,
+}
+
+/// The default is that of a bare [`Script`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Setting {
+    pub(super) is_drawn: bool,
+    pub(super) hours: u64,
+    pub(super) transport: Transports,
+    pub(super) is_wan: bool,
+    pub(super) has_key: bool,
+    pub(super) topology: Topology,
+    pub(super) loss_percent: u8,
+    pub(super) start: Start,
+    pub(super) call: Call,
+    pub(super) has_one_sender: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Transports {
+    #[default]
+    Udp,
+    Tcp,
+    Mixed,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Topology {
+    #[default]
+    Flat,
+    Zones,
+    NarrowBorder,
+}
+
+/// How a process finds its cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Start {
+    #[default]
+    Seeds,
+    /// A process that has a snapshot is given no seeds for its first minute.
+    Snapshot,
+    Both,
+}
+
+/// What a program calls right after its start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Call {
+    #[default]
+    Nothing,
+    Join,
+    JoinSeeds,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Act {
+    Step(Step),
+    /// The zones, or the two halves of a flat network, are cut off from each other.
+    ZoneCut(Duration),
+    /// A member is cut off, and is restarted before that ends.
+    CutRestart(usize),
+    /// Nothing happens.
+    Wait(Duration),
+}
+
+/// A fault of the network that overlaps with an act.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    UdpBlocked,
+    TcpBlocked,
+    TcpRejected,
+    Mtu,
+    PacketRate,
+    Sidecar,
+    OtherSource,
+    BehindNat,
+}
+
+/// Draws without replacement among the seeds of one scale, so that even the rare scales meet every value.
+struct Dealer {
+    scale: u64,
+    round: u64,
+    dimension: u64,
+    /// By dimension: all values, and those that were drawn.
+    values: BTreeMap<&'static str, [BTreeSet<String>; 2]>,
+}
+
+impl Dealer {
+    fn deal<T: Copy + Debug>(&mut self, name: &'static str, deck: &[T]) -> T {
+        self.dimension += 1;
+        let len = deck.len() as u64;
+        let mut rng = Rng::new((self.round / len) << 16 | self.dimension << 8 | self.scale);
+        let value = deck[((self.round + rng.below(len)) % len) as usize];
+        self.note(name, deck, value)
+    }
+
+    fn note<T: Copy + Debug>(&mut self, name: &'static str, deck: &[T], value: T) -> T {
+        let [all, drawn] = self.values.entry(name).or_default();
+        let text = |value: &T| format!("{name}={value:?}").replace('"', "");
+        all.extend(deck.iter().map(text));
+        drawn.insert(text(&value));
+        value
+    }
+
+    fn pairs(&self, which: usize) -> BTreeSet<String> {
+        let values = || self.values.iter().flat_map(|(name, sets)| sets[which].iter().map(move |value| (name, value)));
+        values().flat_map(|a| values().filter(move |b| a.0 < b.0).map(move |b| format!("{} {}", a.1, b.1))).collect()
+    }
+}
+
+impl World {
+    /// The world of this seed.
+    pub fn generate(seed: u64) -> Self {
+        Self::draw(seed).0
+    }
+
+    /// The names of the rules that are checked: [`RULES`], and more. Each has a row in `docs/guarantees.md`.
+    pub fn rules() -> impl Iterator<Item = &'static str> {
+        RULES.into_iter().chain(["true-failed", "true-isolated", "true-conflict", "true-missed", "idle-again"])
+    }
+
+    /// Each pair of values that can occur together, and whether it does in the world of one of these seeds.
+    pub fn coverage(seeds: impl IntoIterator<Item = u64>) -> BTreeMap<String, bool> {
+        let mut pairs: BTreeMap<_, _> = Self::draw(0).1.pairs(0).into_iter().map(|pair| (pair, false)).collect();
+        pairs.extend(seeds.into_iter().flat_map(|seed| Self::draw(seed).1.pairs(1)).map(|pair| (pair, true)));
+        pairs
+    }
+
+    /// Starts the cluster, and plays all that happens to it.
+    pub fn run(&self) -> Report {
+        report(|| self.play())
+    }
+
+    /// Drops each step without which `rule` is still broken.
+    #[must_use]
+    pub fn shrink(mut self, rule: &str) -> Self {
+        drop_steps(self.scenes.clone(), |scenes| {
+            let shorter = Self { scenes, ..self.clone() };
+            shorter.run().broken.iter().any(|broken| broken.rule == rule).then(|| self = shorter).is_some()
+        });
+        self
+    }
+
+    pub(super) fn around(script: &Script) -> Self {
+        let scenes = script.steps.iter().map(|step| (Act::Step(step.clone()), None)).collect();
+        Self { script: script.clone(), setting: Setting::default(), scenes }
+    }
+
+    pub(super) fn play(&self) -> Checked {
+        let run = || crate::run(self.script.seed, async |sim| Operator::new(sim, self).play().await);
+        std::panic::catch_unwind(run).unwrap_or_else(|panic| Err(Broken { rule: "panic", seen: panic_text(&*panic) }))
+    }
+
+    fn draw(seed: u64) -> (Self, Dealer) {
+        use Obstacle::{BehindNat, Mtu, OtherSource, PacketRate, Sidecar, TcpBlocked, TcpRejected, UdpBlocked};
+        let rng = &mut Rng::new(seed);
+        let mut dealer = Dealer { scale: seed % 200, round: seed / 200, dimension: 0, values: BTreeMap::new() };
+        let (_, scale, sizes, hours) = SCALES.iter().rfind(|it| it.0 <= dealer.scale).expect("the first is 0").clone();
+        dealer.note("scale", &SCALES.map(|it| it.1), scale);
+        let members = place(rng, sizes);
+        let seeds = pick(rng, &[1, 2, 3]).min(members - 1);
+        let setting = Setting {
+            is_drawn: true,
+            hours,
+            transport: dealer.deal("transport", &[Transports::Udp, Transports::Tcp, Transports::Mixed]),
+            is_wan: dealer.deal("wan", &[false, false, true]),
+            has_key: dealer.deal("key", &[false, true]),
+            topology: dealer.deal("topology", &[Topology::Flat, Topology::Zones, Topology::NarrowBorder]),
+            loss_percent: dealer.deal("loss", &[0, 0, 1, 5]),
+            start: dealer.deal("start", &[Start::Seeds, Start::Snapshot, Start::Both]),
+            call: dealer.deal("call", &[Call::Nothing, Call::Join, Call::JoinSeeds]),
+            has_one_sender: dealer.deal("one-sender", &[false, false, true]),
+        };
+        let every = dealer.deal("event-every", &[None, Some(secs(1)), Some(ms(20)), Some(ms(1))]);
+        let is_forgetful = rng.chance(0.15);
+        let script = Script {
+            seed,
+            members,
+            seeds,
+            snapshots: setting.start != Start::Seeds,
+            coalescing: dealer.deal("coalescing", &[false, false, true]),
+            election: dealer.deal("election", &[false, false, false, true]),
+            traffic: every.map(|every| Traffic { every, count: (6000 / members as u64).min(600), is_forgetful }),
+            steps: Vec::new(),
+        };
+        let obstacles = [UdpBlocked, TcpBlocked, TcpRejected, Mtu, PacketRate, Sidecar, OtherSource, BehindNat];
+        let mut scenes = Vec::new();
+        for obstacle in [None, Some(dealer.deal("obstacle", &obstacles))] {
+            scenes.push((act(dealer.deal("act", &ACTS), rng, &script), obstacle));
+        }
+        scenes.swap(0, place(rng, 0..2));
+        if hours > 0 {
+            let (time, any) = (secs(hours * 3600), place(rng, 0..members));
+            let outage = Act::Step(Step::Outage(any, Fault::Cut, time, None));
+            scenes.insert(1, (if rng.chance(0.3) { outage } else { Act::Wait(time) }, None));
+            let restart = Step::Restart(0..1, Stop::Shutdown, ms(0), pick(rng, &[Back::Same, Back::Empty]));
+            let last = [Act::Step(restart), Act::Step(Step::Retire(members - 1)), Act::Wait(secs(2 * 3600))];
+            scenes.extend(last.map(|act| (act, None)));
+        }
+        (Self { script, setting, scenes }, dealer)
+    }
+}
+
+fn act(kind: &str, rng: &mut Rng, &Script { members, seeds, .. }: &Script) -> Act {
+    match kind {
+        "zone-cut" => Act::ZoneCut(secs(pick(rng, &[2, 5, 10, 60]))),
+        "cut-restart" => Act::CutRestart(place(rng, 0..members)),
+        "retire" => Act::Step(Step::Retire(place(rng, 0..members))),
+        "deploy" => {
+            let (first, stop) = (place(rng, 0..members - members / 3), pick(rng, &[Stop::Shutdown, Stop::Leave]));
+            Act::Step(Step::Restart(first..first + members / 3, stop, secs(pick(rng, &[1, 4, 10])), Back::Same))
+        }
+        _ => loop {
+            let step = step(rng, members, seeds);
+            let drawn = match step {
+                Step::Restart(..) | Step::RestartWithNewcomer(..) => "restart",
+                Step::Roll(..) => "roll",
+                Step::Move(..) | Step::Stranger(..) => "other-cluster",
+                Step::Outage(..) => "outage",
+                Step::Join(_) => "join",
+                Step::Talk(_) | Step::Retire(_) => "talk",
+            };
+            if drawn == kind {
+                break Act::Step(step);
+            }
+        },
+    }
+}
+
+const ACTS: [&str; 10] =
+    ["restart", "roll", "deploy", "other-cluster", "outage", "zone-cut", "cut-restart", "join", "talk", "retire"];
+
+/// From which of each 200 seeds on a scale applies, its name, its numbers of members, and the hours that pass.
+const SCALES: [(u64, &str, core::ops::Range<usize>, u64); 7] = [
+    (0, "3-6", 3..7, 0),
+    (140, "7-12", 7..13, 0),
+    (191, "30", 30..31, 0),
+    (194, "100", 100..101, 0),
+    (195, "2h", 3..6, 2),
+    (198, "25h", 3..4, 25),
+    (199, "49h", 3..4, 49),
+];
