@@ -170,6 +170,7 @@ const CORE_LINES: &[(&str, &str, &str)] = &[
     ("name_disputed",        "serf",       "Name conflict for '{member}' both {existing} and {other} are claiming"),
     ("name_kept",            "serf",       "majority in name conflict resolution [{matching} / {responses}]"),
     ("name_lost",            "serf",       "minority in name conflict resolution, quitting [{matching} / {responses}]"),
+    ("snapshot_stale",         "serf",     "Not resuming events from the snapshot: {reason}"),
     ("snapshot_leave_ignored", "serf",     "Ignoring previous leave in snapshot"),
     ("rejoin_started",       "serf",       "Attempting re-join to previously known node: {member}: {address}"),
     ("rejoined",             "serf",       "Re-joined to previously known node: {member}: {address}"),

@@ -16,7 +16,7 @@ pub(super) struct Drain {
     /// Until when our last user event that fits no packet may be known to this node alone.
     long_event_until: Instant,
     /// Whether full state exchanges have been started to pass that event on.
-    is_exchanging: bool,
+    pub(super) is_exchanging: bool,
 }
 
 impl Node {
@@ -52,7 +52,8 @@ impl Node {
             tunnels.say_farewell(&mut cx);
             let has_long_event = now < core::mem::take(&mut core.drain.long_event_until);
             core.drain.is_exchanging |= has_long_event;
-            let (mut cx, swim, _) = core.parts(now);
+            let (mut cx, swim, serf) = core.parts(now);
+            serf.stop_coalescing(&mut cx);
             swim.drain(&mut cx, if has_long_event { EXCHANGES } else { 0 });
         });
     }

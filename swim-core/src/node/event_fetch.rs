@@ -10,7 +10,7 @@ use crate::node::input::ExchangeError;
 use crate::node::stream::request;
 use crate::node::stream::role::Role;
 use crate::rate::Backoff;
-use crate::serf::user_event::logs::{Ask, Source};
+use crate::serf::user_event::logs::{Ask, GAP_WAIT_MAX, Source};
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::message::StreamMessage;
@@ -28,6 +28,8 @@ pub(super) struct EventFetch {
     /// The number of streams that have failed in a row, and when to try the next.
     failures: u32,
     next_stream: Instant,
+    /// When a member of our zone has last sent us events.
+    fed: Instant,
 }
 
 #[derive(Debug)]
@@ -40,7 +42,14 @@ struct Running {
 
 impl Default for EventFetch {
     fn default() -> Self {
-        Self { running: None, room: ROOM_INITIAL, was_cut_short: false, failures: 0, next_stream: Instant::ZERO }
+        Self {
+            running: None,
+            room: ROOM_INITIAL,
+            was_cut_short: false,
+            failures: 0,
+            next_stream: Instant::ZERO,
+            fed: Instant::ZERO,
+        }
     }
 }
 
@@ -59,7 +68,8 @@ impl Core {
         if self.event_fetch.running.is_none()
             && let Some(ask) = self.next_ask(now)
         {
-            self.send_ask(now, ask);
+            let member = self.importer(now, &ask).unwrap_or(ask.member);
+            self.send_ask(now, Ask { member, ..ask });
         }
         let until = self.event_fetch.running.as_ref().and_then(|running| running.until);
         let (mut cx, _, serf) = self.parts(now);
@@ -74,21 +84,37 @@ impl Core {
         let (cx, swim, serf) = self.parts(now);
         let (logs, coordinates) = (serf.logs.as_mut()?, serf.coordinates.as_ref());
         let distance = |id| coordinates.and_then(|all| Some(all.get(id)?.distance_to(&all.own())));
-        logs.next_ask(now, ranges_max, |source, lacking| {
+        let is_abroad = |id| cx.roster.zone(id) != cx.roster.zone(swim.local());
+        logs.next_ask(now, &serf.cursor, ranges_max, |source, lacking| {
             let is_fit = |id: MemberId| cx.roster.capabilities(id).generations && !lacking.contains(&id);
             let preferred = match source {
                 Source::Informant(id) => Some(id),
                 Source::Near => {
                     let some = swim.choose(cx.targets, NEAREST_OF, is_fit);
-                    some.into_iter().min_by_key(|id| distance(*id).unwrap_or(Duration::MAX))
+                    some.into_iter().min_by_key(|id| (is_abroad(*id), distance(*id).unwrap_or(Duration::MAX)))
                 }
                 Source::Sender(name) => cx.roster.find(name),
-                Source::Any => None,
+                // A few draws usually find one. If they do not, look at all members.
+                Source::Any => {
+                    [1, swim.active()].iter().find_map(|count| swim.choose(cx.targets, *count, is_fit).pop())
+                }
             };
-            // A few draws usually find one. If they do not, look at all members.
-            let any = || [1, swim.active()].iter().find_map(|count| swim.choose(cx.targets, *count, is_fit).pop());
-            preferred.filter(|id| *id != swim.local() && swim.is_active(*id) && is_fit(*id)).or_else(any)
+            preferred.filter(|id| *id != swim.local() && swim.is_active(*id) && is_fit(*id))
         })
+    }
+
+    /// A backlog should cross a border only once. So the member with the lowest name fetches it for its zone, and the
+    /// others ask that member instead, for as long as events keep coming.
+    fn importer(&mut self, now: Instant, ask: &Ask) -> Option<MemberId> {
+        let is_patient = ask.waited.min(now - self.event_fetch.fed) < IMPORT_PAUSE_MAX && ask.waited < GAP_WAIT_MAX;
+        let (cx, swim, _) = self.parts(now);
+        let is_home = |id| cx.roster.zone(id) == cx.roster.zone(swim.local());
+        if ask.count() <= FEW || is_home(ask.member) || !is_patient {
+            return None;
+        }
+        let home = swim.choose(cx.targets, swim.active(), |id| is_home(id) && cx.roster.capabilities(id).generations);
+        let name = |id: &MemberId| &cx.roster.slot(*id).name;
+        home.into_iter().min_by_key(name).filter(|id| name(id) < name(&swim.local()))
     }
 
     fn send_ask(&mut self, now: Instant, ask: Ask) {
@@ -97,12 +123,12 @@ impl Core {
         let mut request = Vec::new();
         let until = if (fetch.was_cut_short || ask.count() > FEW) && now >= fetch.next_stream {
             request = request::begin(kind::EVENTS_WANTED, &self.swim);
-            logs.request(now, fetch.room).write(&ask.wanted, &mut request);
+            logs.request(now, &self.serf.cursor, fetch.room).write(&ask.wanted, &mut request);
             self.start_request(peer, Role::Events, now + STREAM_BACKOFF.pause(fetch.failures) + rto * 4, request);
             None
         } else {
             let room = self.room_for_step().saturating_sub(self.paths.shortfall(now, peer));
-            logs.request(now, room).write(&ask.wanted, &mut request);
+            logs.request(now, &self.serf.cursor, room).write(&ask.wanted, &mut request);
             self.send_step(ask.member, Set::NO_LOGS, |out| anti_entropy::fetch(&request, out));
             Some(now + self.swim.dissemination.settling_time())
         };
@@ -161,11 +187,17 @@ impl Core {
 
     fn take_answer(&mut self, now: Instant, member: MemberId, answer: &[u8], ask: Option<&Ask>) {
         let (mut cx, _, serf) = self.parts(now);
-        self.event_fetch.was_cut_short = serf.handle_found_events(&mut cx, member, answer, ask).is_cut_short;
+        let brought = serf.handle_found_events(&mut cx, member, answer, ask);
+        self.event_fetch.was_cut_short = brought.is_cut_short;
+        if brought.has_events && self.roster.zone(member) == self.roster.zone(self.swim.local()) {
+            self.event_fetch.fed = now;
+        }
         self.fetch_events(now);
     }
 }
 
+/// If our zone brings us no events for this long, we cross the border ourselves.
+const IMPORT_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// A near member is the nearest of this many.
 const NEAREST_OF: usize = 32;
 /// More events than this are requested on a stream.

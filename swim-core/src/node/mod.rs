@@ -452,7 +452,7 @@ impl Node {
                     Timer::ProbeTick => {
                         swim.on_probe_tick(cx);
                         serf.seek_return(cx, swim);
-                        serf.logs.iter_mut().for_each(|logs| logs.expire(now));
+                        serf.expire_events(cx);
                         if serf.has_broadcasts() {
                             swim.arm_gossip(cx); // They may have been queued while we knew no member.
                         }

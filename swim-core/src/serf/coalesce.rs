@@ -272,6 +272,12 @@ impl Serf {
     pub(crate) fn flush_user_events(&mut self, cx: &mut Cx<'_>) {
         self.user_coalescer.flush(cx.stats, &mut self.events);
     }
+
+    /// Reports user events at once from now on. Those that a shutdown finds held back would be lost.
+    pub(crate) fn stop_coalescing(&mut self, cx: &mut Cx<'_>) {
+        self.user_coalescer.window.period = Duration::ZERO;
+        self.flush_user_events(cx);
+    }
 }
 
 #[cfg(test)]

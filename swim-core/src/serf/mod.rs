@@ -57,6 +57,7 @@ use crate::serf::status::leave::Leaving;
 use crate::serf::status::name_conflict::NameConflict;
 use crate::serf::status::records::Records;
 use crate::serf::tags::Tags;
+use crate::serf::user_event::Cursor;
 use crate::serf::user_event::UserEvents;
 use crate::serf::user_event::logs::Logs;
 use crate::serf::values::Expiries;
@@ -87,6 +88,7 @@ pub(crate) struct Serf {
     pub(crate) user_events: UserEvents,
     /// `None` unless this node runs the native protocol.
     pub(crate) logs: Option<Logs>,
+    pub(crate) cursor: Cursor,
     queries: Queries,
     keys: Keys,
     name_conflict: NameConflict,
@@ -100,7 +102,7 @@ pub(crate) struct Serf {
     coordinate_rng: Rng,
     /// Maximum length in bytes of a message that fits into a packet.
     message_len_max: usize,
-    snapshot: SnapshotLog,
+    pub(crate) snapshot: SnapshotLog,
     pub(crate) healer: Healer,
     expiries: Expiries,
     /// Until when other members may request values that we have announced.
@@ -122,6 +124,7 @@ impl Serf {
             intents: BroadcastQueue::default(),
             user_events: UserEvents::new(codec == Codec::Native),
             logs: None,
+            cursor: Cursor::new(cx.now),
             queries: Queries::new(),
             keys: Keys::default(),
             name_conflict: NameConflict::None,
@@ -320,7 +323,7 @@ impl Serf {
 
     /// Restores the state of an earlier run from its snapshot. Events and queries that the earlier run had already
     /// received are not reported again.
-    pub(crate) fn restore(&mut self, stats: &mut Stats, mut restored: Restored) {
+    pub(crate) fn restore(&mut self, stats: &mut Stats, name: &[u8], mut restored: Restored) {
         let times = &mut restored.clocks;
         let clocks = [
             (&mut self.clock, &mut times.member),
@@ -338,8 +341,10 @@ impl Serf {
         let after = |time: LamportTime| LamportTime(time.0.saturating_add(1));
         self.user_events.ignore_before(after(times.event));
         self.queries.min_time = self.queries.min_time.max(after(times.query));
-        if times.event > LamportTime(0) || !restored.alive.is_empty() {
-            self.resume_events(after(times.event));
+        let is_used = times.event > LamportTime(0) || !restored.alive.is_empty() || restored.marks.writer.is_some();
+        if is_used && !self.cursor.resume(name, restored.marks.clone(), times.event) {
+            restored.marks.writer = None;
+            self.drop_heads("another member has written it");
         }
         self.healer.on_restored(!restored.alive.is_empty(), self.event_clock.time() > LamportTime(1));
         self.snapshot.restore(restored);
@@ -352,6 +357,7 @@ impl Serf {
 
     /// Writes the time of the Lamport clock for joins and leaves to the snapshot, either now or after a short delay.
     pub(crate) fn follow_clock(&mut self, cx: &mut Cx<'_>) {
+        self.follow_cursor(cx);
         if let Some(at) = self.snapshot.on_clock(cx.stats, cx.now, self.clock.time()) {
             cx.timers.arm(Timer::Snapshot, at);
         }
@@ -363,7 +369,7 @@ impl Serf {
 
     /// All records of a snapshot that describes the current state.
     pub(crate) fn snapshot_records<'a>(&'a self, roster: &'a Roster) -> impl Iterator<Item = Record<'a>> {
-        self.snapshot.records(roster, &self.records)
+        self.snapshot.records(roster, &self.records, self.heads())
     }
 
     /// Sets and announces new tags. The caller has checked their length. Returns whether there are other live members.

@@ -12,8 +12,12 @@
 //! coordinate: ...       in old files; ignored
 //! # cluster: ID         the identity of our cluster on the native wire: 16 hexadecimal digits
 //! # wire: NAME          the wire format of our cluster: `native` or `serf`
+//! # head: LOG N TIME    we are done with a sender's user events up to number N, which has this Lamport time
+//! # cursor: ID A B      the writer of the heads; before time A they may be incomplete; B was the event clock
 //! #...                  comment
 //! ```
+
+pub(crate) mod mark;
 
 use alloc::borrow::Cow;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -24,6 +28,8 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::mark::Mark;
+use self::mark::{Head, Marks, Part, Writer};
 use crate::ids::{LamportTime, Name, fmt_escaped};
 use crate::roster::Roster;
 use crate::serf::event::MemberEvent;
@@ -32,7 +38,8 @@ use crate::serf::status::records::Records;
 use crate::stats::Stats;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
-use crate::wire::serf::Clocks;
+use crate::wire::serf::event_log::LogId;
+use crate::wire::serf::{Clocks, Origin};
 
 /// One line of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,6 +71,8 @@ pub enum Record<'a> {
     Cluster(u64),
     /// The wire format of our cluster. Written as a comment, which other programs skip.
     Wire(Codec),
+    /// Where we stand in the user events on the native wire. Written as a comment, which other programs skip.
+    Cursor(Mark),
 }
 
 impl<'a> Record<'a> {
@@ -98,7 +107,7 @@ impl<'a> Record<'a> {
                 .map(Self::Wire));
         }
         if line.is_empty() || line.starts_with(b"#") || line.starts_with(COORDINATE) {
-            return Ok(None);
+            return Ok(Mark::parse(line).map(Self::Cursor));
         }
         let name_of = |name: &'a [u8]| if name.is_empty() { Err(LineError::Name(line)) } else { Ok(Cow::from(name)) };
         let record = if let Some(member) = line.strip_prefix(ALIVE) {
@@ -155,6 +164,7 @@ impl<'a> Record<'a> {
             Self::Clock(time) => write_time(out, CLOCK, *time),
             Self::EventClock(time) => write_time(out, EVENT_CLOCK, *time),
             Self::QueryClock(time) => write_time(out, QUERY_CLOCK, *time),
+            Self::Cursor(Mark(part)) => push_display(out, format_args!("{part}")),
             Self::Leave => out.extend_from_slice(LEAVE),
             Self::Cluster(id) => {
                 out.extend_from_slice(CLUSTER);
@@ -179,6 +189,7 @@ impl<'a> Record<'a> {
             Self::Leave => Record::Leave,
             Self::Cluster(id) => Record::Cluster(id),
             Self::Wire(codec) => Record::Wire(codec),
+            Self::Cursor(mark) => Record::Cursor(mark),
         }
     }
 
@@ -186,7 +197,7 @@ impl<'a> Record<'a> {
         match self {
             Self::Alive { name, .. } | Self::NotAlive { name } => !name.is_empty() && !name.contains(&b'\n'),
             Self::Clock(_) | Self::EventClock(_) | Self::QueryClock(_) => true,
-            Self::Leave | Self::Cluster(_) | Self::Wire(_) => true,
+            Self::Leave | Self::Cluster(_) | Self::Wire(_) | Self::Cursor(_) => true,
         }
     }
 }
@@ -252,6 +263,7 @@ pub struct Restored {
     pub cluster: Option<u64>,
     /// The wire format of the cluster; `None` if the snapshot does not name it.
     pub wire: Option<Codec>,
+    pub(crate) marks: Marks,
 }
 
 impl Restored {
@@ -288,6 +300,7 @@ impl Restored {
             Record::Leave => *self = Self { wire: self.wire, ..Self::default() },
             Record::Cluster(id) => self.cluster = Some(*id),
             Record::Wire(codec) => self.wire = Some(*codec),
+            Record::Cursor(mark) => self.marks.apply(*mark),
         }
     }
 }
@@ -327,6 +340,10 @@ pub(crate) struct SnapshotLog {
     /// written. The identity is 0 if there is none.
     wire: Option<Codec>,
     cluster: u64,
+    /// The last writer that was recorded, and the heads that wait. A burst of events adds only one for each sender.
+    marks: Marks,
+    /// The highest Lamport time in any mark of this process.
+    marked: LamportTime,
 }
 
 impl SnapshotLog {
@@ -342,7 +359,7 @@ impl SnapshotLog {
     pub(crate) fn restore(&mut self, restored: Restored) {
         if self.enabled {
             self.unmet = restored.alive;
-            self.written = restored.clocks;
+            (self.written, self.marks.writer) = (restored.clocks, restored.marks.writer);
             (self.wire, self.cluster) = (restored.wire, restored.cluster.unwrap_or(0));
         }
     }
@@ -375,16 +392,57 @@ impl SnapshotLog {
 
     /// Records the Lamport time of a new user event, if it is higher than all earlier ones.
     pub(crate) fn on_user_event(&mut self, stats: &mut Stats, time: LamportTime) {
-        if self.enabled && (self.left.is_none() || self.rejoins) && time > self.written.event {
+        if self.follows_events() && time > self.written.event {
             self.written.event = time;
             self.push(stats, Record::EventClock(time));
+        }
+    }
+
+    /// Whether user events and queries are recorded.
+    pub(crate) const fn follows_events(&self) -> bool {
+        self.enabled && (self.left.is_none() || self.rejoins)
+    }
+
+    /// Whether the file lists a member that we have not met again.
+    pub(crate) fn awaits(&self, name: &[u8], address: Option<SocketAddr>) -> bool {
+        self.unmet.get(name).is_some_and(|known| Some(*known) == address)
+    }
+
+    /// Records that we are done with the events of a log up to this one.
+    pub(crate) fn on_head(&mut self, stats: &mut Stats, id: LogId, head: Head) {
+        if self.follows_events() {
+            self.marks.heads.insert(id, head);
+            self.marked = self.marked.max(head.ltime);
+            self.on_user_event(stats, head.ltime);
+            if self.marks.heads.len() > RECORDS_WAITING_MAX {
+                self.rewrite();
+            }
+        }
+    }
+
+    /// Records who writes the heads, if that has changed or the event clock has gone on without them.
+    pub(crate) fn on_cursor(&mut self, stats: &mut Stats, name: &[u8], (count, floor): (u32, LamportTime)) {
+        let clock = self.written.event;
+        if clock > self.marked || self.marks.writer.is_none_or(|known| (known.count, known.floor) != (count, floor)) {
+            let writer = Writer { member: Origin::of(name).bytes(), count, floor, clock };
+            (self.marks.writer, self.marked) = (Some(writer), clock);
+            self.push(stats, Record::Cursor(Mark(Part::Writer(writer))));
+        }
+    }
+
+    /// Asks for a new file with the current records.
+    pub(crate) fn rewrite(&mut self) {
+        self.marks.heads.clear();
+        self.marked = LamportTime(0);
+        if self.enabled && !self.waiting.contains(&Step::Rewrite) {
+            self.waiting.push_back(Step::Rewrite);
         }
     }
 
     /// Records the Lamport time of a new query, if it is higher than all earlier ones. Serf's internal queries count as
     /// well.
     pub(crate) fn on_query(&mut self, stats: &mut Stats, time: LamportTime) {
-        if self.enabled && (self.left.is_none() || self.rejoins) && time > self.written.query {
+        if self.follows_events() && time > self.written.query {
             self.written.query = time;
             self.push(stats, Record::QueryClock(time));
         }
@@ -429,7 +487,8 @@ impl SnapshotLog {
 
     /// Returns what the driver must do next with the snapshot file.
     pub(crate) fn poll(&mut self) -> Option<Step> {
-        self.waiting.pop_front()
+        let head = self.marks.heads.pop_first().map(|(id, head)| Record::Cursor(Mark(Part::Head(id, head))));
+        head.map(Step::Append).or_else(|| self.waiting.pop_front())
     }
 
     /// All records that the file needs in order to describe the current state: the live members, the members of the
@@ -439,7 +498,12 @@ impl SnapshotLog {
     /// These records describe the same state as all records emitted so far. After a leave, the live members may differ,
     /// because membership changes are no longer emitted but still appear here. This difference matters only with
     /// `rejoin_after_leave`.
-    pub(crate) fn records<'a>(&'a self, roster: &'a Roster, members: &'a Records) -> impl Iterator<Item = Record<'a>> {
+    pub(crate) fn records<'a>(
+        &'a self,
+        roster: &'a Roster,
+        members: &'a Records,
+        heads: impl Iterator<Item = (LogId, Head)>,
+    ) -> impl Iterator<Item = Record<'a>> {
         let alive = members.iter().filter_map(|(id, record)| match record.status? {
             Status::Alive | Status::Leaving => Some(Record::Alive {
                 name: Cow::Borrowed(roster.slot(id).name.as_bytes()),
@@ -463,7 +527,9 @@ impl SnapshotLog {
         let wire = self.wire.map(Record::Wire);
         let cluster = (self.cluster != 0).then_some(Record::Cluster(self.cluster));
         let members = alive.chain(unmet).filter(Record::is_one_line);
-        members.chain(clocks).chain(wire).chain(cluster).chain(leave).chain(after)
+        let marks = heads.map(|(id, head)| Part::Head(id, head)).chain(self.marks.writer.map(Part::Writer));
+        let marks = marks.filter(|_| self.follows_events()).map(|part| Record::Cursor(Mark(part)));
+        members.chain(clocks).chain(wire).chain(cluster).chain(marks).chain(leave).chain(after)
     }
 
     fn is_behind(&self, time: LamportTime) -> bool {

@@ -313,7 +313,7 @@ fn impossible_clocks_of_a_snapshot_are_forgotten() {
     let far = LamportTime((1 << 63) + (1 << 33));
     let mut scene = Scene::of(Config { snapshot: true, ..Config::default() }, Codec::Native);
     let clocks = Clocks { member: LamportTime(40), event: far, query: far };
-    scene.serf.restore(&mut scene.parts.stats, Restored { clocks, ..Restored::default() });
+    scene.serf.restore(&mut scene.parts.stats, b"n1", Restored { clocks, ..Restored::default() });
     assert_eq!(scene.parts.stats.lamport_times_refused, 2);
     assert_eq!((scene.serf.clock.time(), scene.serf.event_clock.time()), (LamportTime(41), LamportTime(1)));
     let event = user_event::UserEvent { name: b"deploy", payload: None, coalesce: false };

@@ -3,6 +3,7 @@
 //! number are recognised because `user_event/buffer.rs` remembers the recent ones.
 
 mod buffer;
+mod cursor;
 mod digest;
 pub(crate) mod logs;
 mod numbered;
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::buffer::UserEvents;
 use self::buffer::Verdict;
+pub(crate) use self::cursor::{Cursor, History};
 use crate::cx::Cx;
 use crate::ids::LamportTime;
 use crate::log::{Escaped, log_some};
@@ -85,22 +87,6 @@ impl core::error::Error for EventTooLarge {}
 /// event, and we accept none.
 pub const USER_EVENT_LEN_MAX: usize = 9 * 1024;
 
-/// What to do with the user events in another member's state that were sent before we met its cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum History {
-    /// Events without a number are reported, and numbered ones only if they are newer than our snapshot.
-    #[default]
-    Usual,
-    /// We join, and begin with the events after this state.
-    Skipped,
-    /// The same, but another seed has answered first, so that numbered events have begun.
-    SkippedBefore,
-    /// We join, and begin with the recent events.
-    Replayed,
-    /// The member joins us, and brings its recent events along.
-    Brought,
-}
-
 impl Serf {
     /// Sends a user event to all members. Returns its Lamport time.
     pub(crate) fn user_event(
@@ -170,6 +156,8 @@ impl Serf {
         let current = self.event_clock.time();
         match self.user_events.remember(&self.config, (cx.now, current), event, origin, None) {
             Verdict::New => {
+                self.cursor.note_unmarked(ltime);
+                self.snapshot.on_user_event(cx.stats, ltime);
                 self.tell_user(cx, event, None);
                 true
             }
@@ -204,17 +192,24 @@ impl Serf {
     ) {
         let sender = cx.roster.find(sender).filter(|id| *id != self.local);
         let rest = &mut Reader::new(if self.logs.is_some() { state.rest() } else { &[] });
-        let is_first = sender.is_some() && !core::mem::replace(&mut self.user_events.has_merged, true);
-        // If the other node's event clock is still ahead of ours, we have refused its time as implausible. In that
-        // case, do not use it.
-        let skips = matches!(history, History::Skipped | History::SkippedBefore);
-        let start = Some(state.clocks.event).filter(|start| skips && *start <= self.event_clock.time());
-        if let Some(start) = start {
-            self.user_events.ignore_before(start);
-            self.snapshot.on_user_event(cx.stats, LamportTime(start.0.saturating_sub(1)));
-        }
-        if let Some(logs) = self.logs.as_mut().filter(|_| is_first) {
-            logs.on_first_contact(cx.now, start.max(self.user_events.restored).filter(|_| rest.remaining() == 0));
+        self.follow_cursor(cx);
+        let has_logs = rest.remaining() > 0;
+        let is_first = sender.is_some() && self.cursor.meet(cx.now, has_logs);
+        let skips = match history {
+            History::Skipped | History::SkippedBefore => true,
+            History::Replayed => false,
+            History::Brought if state.events.clone().next().is_some() => false,
+            // Our cluster has found us. Version 0.1.2 would bring us its day-old events, without their numbers.
+            History::Usual | History::Brought => is_first && has_logs && !self.cursor.resumes(),
+        };
+        // If the other node's event clock is still ahead of ours, we have refused its time as implausible.
+        if skips && state.clocks.event <= self.event_clock.time() {
+            let last = LamportTime(state.clocks.event.0.saturating_sub(1));
+            self.user_events.ignore_before(state.clocks.event);
+            self.snapshot.on_user_event(cx.stats, last);
+            if is_first && !has_logs {
+                self.cursor.pass(last);
+            }
         }
         let heads: Vec<_> = core::iter::from_fn(|| Header::read_optional(rest)).collect();
         let mut numbered = Vec::new();
@@ -245,7 +240,6 @@ impl Serf {
         let Message { ltime, name, coalesce, .. } = *event;
         let payload = event.payload.as_deref();
         cx.stats.user_events += 1;
-        self.snapshot.on_user_event(cx.stats, ltime);
         let Self { events, user_coalescer, .. } = self;
         if coalesce && user_coalescer.is_on() {
             user_coalescer.hold(cx, events, ltime, name, payload, origin);

@@ -4,13 +4,13 @@ use core::ops::Range;
 use core::time::Duration;
 
 use swim_core::{Codec, Config, Event, Status, UserEvent};
-use swim_sim::network::{Fault, Route};
+use swim_sim::network::{Bandwidth, Fault, Route};
 use swim_sim::operations::{self, Script, Step, Traffic};
 use swim_sim::plan::NetworkPlan;
 use swim_sim::{TestNet, for_seeds, ms, secs};
 
 /// Five members that keep a snapshot.
-fn five(seed: u64, tune: impl Fn(&mut Config) + 'static) -> TestNet {
+pub(crate) fn five(seed: u64, tune: impl Fn(&mut Config) + 'static) -> TestNet {
     TestNet::tuned(5, seed, move |config| {
         config.serf.snapshot = true;
         tune(config);
@@ -19,30 +19,30 @@ fn five(seed: u64, tune: impl Fn(&mut Config) + 'static) -> TestNet {
 }
 
 /// Sends events of 200 bytes, whose names are these numbers.
-fn send(net: &mut TestNet, sender: &str, numbers: Range<u64>, every: Duration) {
+pub(crate) fn send(net: &mut TestNet, sender: &str, numbers: Range<u64>, every: Duration) {
     for number in numbers {
         net.user_event(sender, &number.to_string(), &format!("{:0200}", number * 0x9e37_79b9));
         net.run_for(every);
     }
 }
 
-fn heard(net: &TestNet, name: &str) -> Vec<u64> {
+pub(crate) fn heard(net: &TestNet, name: &str) -> Vec<u64> {
     net.user_events(name).iter().map(|told| told.name.parse().expect("it is a number")).collect()
 }
 
-fn missed(net: &TestNet, name: &str) -> u64 {
+pub(crate) fn missed(net: &TestNet, name: &str) -> u64 {
     net.events(name).iter().map(|(_, event)| if let Event::Missed { count } = event { *count } else { 0 }).sum()
 }
 
 #[track_caller]
-fn assert_heard(net: &TestNet, name: &str, numbers: Range<u64>) {
+pub(crate) fn assert_heard(net: &TestNet, name: &str, numbers: Range<u64>) {
     let heard = heard(net, name);
     assert!(heard.iter().copied().eq(numbers.clone()), "{name}: {} events instead of {numbers:?}", heard.len());
     assert_eq!((missed(net, name), net.stats(name).user_events_missed), (0, 0), "{name}");
 }
 
 /// Fails if members still compare or exchange anything.
-fn assert_rest(net: &mut TestNet) {
+pub(crate) fn assert_rest(net: &mut TestNet) {
     let work = |net: &TestNet| -> Vec<_> {
         let of = |name: &String| (net.stats(name).compares_started, net.stats(name).stream_bytes_sent);
         net.names().iter().map(of).collect()
@@ -339,4 +339,31 @@ fn programs_get_each_event_or_a_report_through_outages() {
             assert_eq!(Script { traffic, steps, ..Script::generate(seed) }.run(), Ok(()));
         });
     }
+}
+
+#[test]
+fn a_backlog_crosses_a_narrow_border_and_nothing_is_given_up() {
+    let zone = |name: &[u8]| name[name.len() - 1] % 2;
+    let mut net =
+        TestNet::tuned(14, 1, move |config| config.zone = Some(zone(config.name.as_bytes()).to_string())).converged();
+    let names = net.names();
+    let (east, west): (Vec<_>, Vec<_>) = names.iter().map(String::as_str).partition(|name| zone(name.as_bytes()) == 0);
+    let [from, to] = [&east, &west].map(|zone| Vec::from_iter(zone.iter().map(|name| net.address(name))));
+    let link = Fault::SharedLink(Bandwidth { rate: 125_000, queue: 64_000 });
+    let border = net.impose(Route::between(&from, &to), link);
+    net.impose(Route::between(&to, &from), link);
+    net.partition(&[&east]);
+    let mut rng = swim_sim::rng::Rng::new(1);
+    for number in 0..4500 {
+        if number == 3000 {
+            net.heal();
+        }
+        let payload: String = (0..400).map(|_| char::from(rng.below(128) as u8)).collect();
+        net.user_event(&names[number % 14], &number.to_string(), &payload);
+        net.run_for(ms(20));
+    }
+    net.run_for(secs(180));
+    names.iter().for_each(|name| assert_eq!((heard(&net, name).len(), missed(&net, name)), (4500, 0), "{name}"));
+    let bytes = net.world_mut().network_mut().usage(border).unwrap().bytes_passed;
+    assert!(bytes < 7 * 1500 * 400, "{bytes} bytes are a copy of the backlog for each member");
 }

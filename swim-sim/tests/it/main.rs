@@ -9,6 +9,7 @@ mod clusters;
 mod compare;
 mod conformance;
 mod crashes;
+mod cursor;
 mod delivery;
 mod determinism;
 mod direct;

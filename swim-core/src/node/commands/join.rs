@@ -135,7 +135,7 @@ impl Node {
             if let Some(id) = restored.cluster {
                 core.swim.restore_cluster(id);
             }
-            core.serf.restore(&mut core.stats, restored);
+            core.serf.restore(&mut core.stats, core.roster.slot(core.swim.local()).name.as_bytes(), restored);
             if !members.is_empty() {
                 core.start_rejoin(now, members);
             }
@@ -156,8 +156,10 @@ impl Core {
             self.commands.replies.extend(refused);
             self.commands.done(id, Err(CommandError::NoSeed));
         } else {
-            self.serf.user_events.wants_replay |= replay;
-            let (is_again, waiting) = (self.serf.user_events.has_merged, seeds.iter().copied().collect());
+            if replay {
+                self.serf.cursor.replay(crate::ids::LamportTime(u64::MAX));
+            }
+            let (is_again, waiting) = (self.serf.cursor.has_met(), seeds.iter().copied().collect());
             let join = Join { replay, needs_evidence, is_again, waiting, running: 0, reached: 0 };
             self.commands.joins.insert(id, join);
             self.continue_join(now, id);

@@ -196,10 +196,15 @@ impl Core {
             let member = self.roster.find(entry.name).filter(|id| *id != self.swim.local());
             member.is_some_and(|id| entry.address() == Some(self.roster.address(id)))
         };
-        let is_new = || !self.serf.user_events.has_merged || !state.entries.iter().any(is_known);
-        if self.serf.user_events.wants_replay && !options.ignore_old && is_new() {
+        let cursor = &self.serf.cursor;
+        let is_new = || !cursor.has_met() || !state.entries.iter().any(is_known);
+        let is_remembered = || is_remembered_in(&self.roster, &self.swim, state.user_state);
+        let was_known = |entry: &Entry<'_>| is_known(entry) || self.serf.snapshot.awaits(entry.name, entry.address());
+        if cursor.resumes() && self.serf.logs.is_some() && (state.entries.iter().any(was_known) || is_remembered()) {
+            History::Usual
+        } else if cursor.replays() && !options.ignore_old && is_new() {
             History::Replayed
-        } else if options.is_joined && !is_remembered_in(&self.roster, &self.swim, state.user_state) {
+        } else if options.is_joined && !is_remembered() {
             // A cluster that remembers us has given its events to an earlier process of ours.
             History::Brought
         } else if !options.ignore_old {
@@ -226,17 +231,20 @@ impl Core {
         now: Instant,
         members: &FullState<'_>,
         purpose: Purpose,
-        asked: Option<&PushPull<'_>>,
+        asked: Option<(&PushPull<'_>, &FromCluster)>,
         out: &mut Vec<u8>,
     ) -> u64 {
         let (join, automatic) = (purpose != Purpose::Repair, !purpose.unites());
         let mut user_state = Vec::new();
         let room = MESSAGE_LEN_MAX.saturating_sub(members.len_max());
         // The peer would take our recent events for those of a node that joins it, although they may be older than it.
-        let is_finding = purpose == Purpose::Unite && self.serf.user_events.has_merged && self.serf.logs.is_some();
-        let encode = if is_finding { Serf::encode_members } else { Serf::encode_state };
+        let is_finding = purpose == Purpose::Unite && self.serf.cursor.has_met() && self.serf.logs.is_some();
+        // After a partition, many members exchange their states at once. Their events would clog a narrow link.
+        let is_routine = asked.map_or(automatic, |(_, from)| from.automatic && from.seeding.is_some());
+        let spares = is_routine && !self.drain.is_exchanging && self.serf.are_events_fetchable(&self.roster);
+        let encode = if is_finding || spares { Serf::encode_members } else { Serf::encode_state };
         let left_out = match asked {
-            Some(theirs) => self.serf.encode_answer(now, &self.roster, theirs, room, &mut user_state),
+            Some((theirs, _)) => self.serf.encode_answer(now, &self.roster, theirs, (room, !spares), &mut user_state),
             None => encode(&self.serf, now, &self.roster, room, &mut user_state),
         };
         left_out + members.encode(join, automatic, &user_state, MESSAGE_LEN_MAX, out)
@@ -258,7 +266,8 @@ impl Core {
             return;
         }
         let purpose = if state.join { Purpose::Join } else { Purpose::Repair };
-        let left_out = self.encode_full(now, &self.full_state(now).for_sender(state), purpose, Some(state), out);
+        let left_out =
+            self.encode_full(now, &self.full_state(now).for_sender(state), purpose, Some((state, from)), out);
         self.stats.state_over_limit += left_out;
     }
 }

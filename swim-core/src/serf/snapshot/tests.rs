@@ -217,7 +217,9 @@ impl Scene {
 
     fn all(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        self.log.records(&self.roster, &self.members).for_each(|record| record.write_line(&mut out));
+        self.log
+            .records(&self.roster, &self.members, core::iter::empty())
+            .for_each(|record| record.write_line(&mut out));
         out
     }
 

@@ -40,10 +40,11 @@ impl Serf {
         now: Instant,
         roster: &Roster,
         theirs: &PushPull<'_>,
-        len_max: usize,
+        (len_max, has_events): (usize, bool),
         out: &mut Vec<u8>,
     ) -> u64 {
-        self.encode_parts(now, roster, (len_max, Part::None), &self.needless_for(roster, theirs), out)
+        let end = if has_events { Part::None } else { Part::UserEvents };
+        self.encode_parts(now, roster, (len_max, end), &self.needless_for(roster, theirs), out)
     }
 
     /// The departed members that the sender of `theirs` has no use for, sorted. It needs all that it lists: it may
@@ -82,7 +83,7 @@ impl Serf {
         out: &mut Vec<u8>,
     ) -> u64 {
         let records = || self.records.iter().filter(|(id, _)| skipped.binary_search(id).is_err());
-        let mut logs = self.encode_logs(now);
+        let mut logs = self.encode_logs(now, roster);
         let len_max = len_max.saturating_sub(logs.len());
         let heads_len = logs.len();
         if len_max > 0 {

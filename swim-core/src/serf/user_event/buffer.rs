@@ -34,12 +34,6 @@ pub(crate) struct UserEvents {
     pub(super) last_unnumbered: Option<LamportTime>,
     /// Whether our last digest for a member with logs was about this buffer instead.
     pub(super) had_turn: bool,
-    /// Whether we have merged the state of another member.
-    pub(crate) has_merged: bool,
-    /// Whether the application has asked for the recent events from before its join.
-    pub(crate) wants_replay: bool,
-    /// The first Lamport time that the snapshot of an earlier run does not cover.
-    pub(super) restored: Option<LamportTime>,
     pub(super) settled: Settled,
     /// The last computed sum of the events' fingerprints, and the span of Lamport times that it covers. `None` if the
     /// events have changed since then.
@@ -130,9 +124,6 @@ impl UserEvents {
             min_time: start,
             last_unnumbered: None,
             had_turn: false,
-            has_merged: false,
-            wants_replay: false,
-            restored: None,
             settled: Settled::default(),
             known_sum: None,
             broadcasts: BroadcastQueue::default(),

@@ -7,9 +7,11 @@ use super::buffer::{Numbered, Verdict, first_in_ring};
 use super::logs::{Ask, Content, Entry, Logs, Output, Position};
 use super::{History, USER_EVENT_LEN_MAX};
 use crate::cx::Cx;
-use crate::ids::{Generation, LamportTime, MemberId};
-use crate::log::log_some;
+use crate::ids::{Generation, MemberId};
+use crate::log::{log, log_some};
+use crate::roster::Roster;
 use crate::serf::Serf;
+use crate::serf::snapshot::mark::Head;
 use crate::swim::dissemination::Path;
 use crate::time::Instant;
 use crate::timers::Timer;
@@ -29,7 +31,6 @@ impl Serf {
     pub(in crate::serf) fn reset_logs(&mut self, cx: &Cx<'_>) {
         let (name, generation) = (cx.roster.slot(self.local).name.as_bytes(), cx.roster.generation(self.local));
         self.logs = (generation != Generation::NONE).then(|| Logs::new(cx.now, &self.config, name, generation));
-        self.logs.iter_mut().zip(self.user_events.restored).for_each(|(logs, time)| logs.resume(time));
     }
 
     /// Delivers an event of ours, and appends its stamp to the `encoded` event.
@@ -55,7 +56,7 @@ impl Serf {
         if !self.is_acceptable(cx, event) {
             return false;
         }
-        let log = self.logs.as_mut().and_then(|logs| logs.hear_of(cx.now, header, None, true));
+        let log = self.logs.as_mut().and_then(|logs| logs.hear_of(cx.now, &mut self.cursor, header, None, true));
         // A comparison of recent events ends only if we also remember those that we leave out.
         let entry = (log.is_some() || path == Path::Repair).then(|| self.make_entry(cx.now, event, header));
         if let (Some(logs), Some(log), Some(entry)) = (&mut self.logs, log, entry) {
@@ -85,7 +86,7 @@ impl Serf {
         if self.witness_event(cx, header.ltime)
             && let Some(logs) = &mut self.logs
         {
-            logs.hear_of(cx.now, header, informant, false);
+            logs.hear_of(cx.now, &mut self.cursor, header, informant, false);
             self.follow_logs(cx);
         }
     }
@@ -130,10 +131,10 @@ impl Serf {
     }
 
     /// What follows the fields of our state in a full exchange: how far each log has come.
-    pub(in crate::serf) fn encode_logs(&self, now: Instant) -> Vec<u8> {
+    pub(in crate::serf) fn encode_logs(&self, now: Instant, roster: &Roster) -> Vec<u8> {
         let mut out = Vec::new();
         if let Some(logs) = &self.logs {
-            logs.headers(now).for_each(|header| header.write(&mut out));
+            logs.headers(now, roster).for_each(|header| header.write(&mut out));
             out.push(NO_HEADER);
         }
         out
@@ -151,6 +152,14 @@ impl Serf {
         }
     }
 
+    /// Whether every member can fetch all our recent events, so that a state for one of them needs only the heads.
+    pub(crate) fn are_events_fetchable(&self, roster: &Roster) -> bool {
+        let Some(logs) = &self.logs else { return false };
+        let slots = self.user_events.ring(&self.config, self.event_clock.time()).flatten();
+        slots.flat_map(|(_, slot)| slot.numbers()).all(|it| it.is_some_and(|it| logs.retains(it.log, it.position)))
+            && self.records.iter().all(|(id, _)| roster.capabilities(id).generations)
+    }
+
     /// Merges the logs in the state of the member `sender`, and those of its recent events that have a number.
     pub(super) fn merge_logs(
         &mut self,
@@ -164,20 +173,19 @@ impl Serf {
             if self.witness_event(cx, head.ltime)
                 && let Some(logs) = &mut self.logs
             {
-                logs.begin_after(cx.now, head);
+                logs.begin_after(cx.now, &mut self.cursor, head);
             }
         }
         // A snapshot says more exactly which of the earlier events are wanted.
-        let takes_recent =
-            matches!(history, History::Brought | History::Replayed) && self.user_events.restored.is_none();
-        if let Some(logs) = self.logs.as_mut().filter(|_| takes_recent && history == History::Replayed) {
+        let takes_recent = matches!(history, History::Brought | History::Replayed) && !self.cursor.resumes();
+        if history == History::Replayed {
             // The state of a busy seed has no events, so they may have to be fetched.
-            logs.replay_from = logs.replay_from.min(first_in_ring(&self.config, self.event_clock.time()));
+            self.cursor.replay(first_in_ring(&self.config, self.event_clock.time()));
         }
         events.sort_by_key(|(event, _)| event.ltime);
         for (event, header) in &events {
             if takes_recent && self.witness_event(cx, event.ltime) {
-                self.logs.iter_mut().for_each(|logs| logs.begin_with(cx.now, header));
+                self.logs.iter_mut().for_each(|logs| logs.begin_with(cx.now, &mut self.cursor, header));
             }
             self.handle_numbered(cx, event, header, Path::Repair);
         }
@@ -197,7 +205,8 @@ impl Serf {
                     cx.stats.user_events_missed = cx.stats.user_events_missed.saturating_add(count);
                     self.events.push_missed(cx.stats, origin, count);
                 }
-                Output::Skipped(time) => self.snapshot.on_user_event(cx.stats, time),
+                Output::Done(id, head) => self.snapshot.on_head(cx.stats, id, head),
+                Output::Evicted(time) => self.cursor.note_unmarked(time),
             }
         }
         if let Some(at) = self.logs.as_mut().and_then(Logs::take_wake)
@@ -207,9 +216,38 @@ impl Serf {
         }
     }
 
-    /// Asks for the events from before our join, from this Lamport time on, because an earlier run has not got them.
-    pub(in crate::serf) fn resume_events(&mut self, time: LamportTime) {
-        self.user_events.restored = Some(time);
-        self.logs.iter_mut().for_each(|logs| logs.resume(time));
+    /// Keeps the snapshot's cursor up to date, and notices if the one that we began with was stale.
+    pub(in crate::serf) fn follow_cursor(&mut self, cx: &mut Cx<'_>) {
+        let own = cx.roster.generation(self.local);
+        if self.cursor.drop_if_stale(own) {
+            self.drop_heads("another process has run since");
+        }
+        if self.snapshot.follows_events()
+            && self.logs.is_some()
+            && let Some(kept) = self.cursor.to_keep(own)
+        {
+            self.snapshot.on_cursor(cx.stats, cx.roster.slot(self.local).name.as_bytes(), kept);
+        }
+    }
+
+    /// Does without the heads of a snapshot that our last process has not written.
+    pub(in crate::serf) fn drop_heads(&mut self, reason: &'static str) {
+        log!(WARN, "snapshot_stale", reason = reason);
+        self.logs.iter_mut().for_each(Logs::doubt_resumed);
+        self.snapshot.rewrite();
+    }
+
+    /// Where we stand in each log.
+    pub(in crate::serf) fn heads(&self) -> impl Iterator<Item = (LogId, Head)> {
+        self.cursor.heads().chain(self.logs.iter().flat_map(Logs::done))
+    }
+
+    /// Forgets the events and the logs that nobody needs any more.
+    pub(crate) fn expire_events(&mut self, cx: &Cx<'_>) {
+        let Some(logs) = &mut self.logs else { return };
+        let buffered = first_in_ring(&self.config, self.event_clock.time());
+        logs.expire(cx.now);
+        logs.sweep(cx.now, cx.roster, buffered);
+        self.cursor.expire(cx.now);
     }
 }

@@ -237,7 +237,7 @@ fn the_restored_have_had_company() {
     for restored in [member, event] {
         let mut scene = scene(steady());
         assert!(scene.serf.healer.heals_without_replay());
-        scene.serf.restore(&mut scene.parts.stats, restored);
+        scene.serf.restore(&mut scene.parts.stats, b"n1", restored);
         assert!(!scene.serf.healer.heals_without_replay());
     }
 }
@@ -247,7 +247,7 @@ fn the_restored_have_had_company() {
 #[test]
 fn after_a_leave_the_next_start_is_a_join() {
     let mut scene = scene(steady());
-    scene.serf.restore(&mut scene.parts.stats, Restored::default());
+    scene.serf.restore(&mut scene.parts.stats, b"n1", Restored::default());
     assert!(scene.serf.healer.heals_without_replay());
 }
 

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use super::Logs;
 use super::log::{Log, Micros, Position, micros};
 use crate::ids::LamportTime;
+use crate::roster::Roster;
 use crate::swim::anti_entropy::ranges::ReconciledSet;
 use crate::time::Instant;
 use crate::wire::message::anti_entropy::fingerprint;
@@ -55,14 +56,25 @@ impl Logs {
         sum
     }
 
-    /// For each log that members compare, the header of the last event that we are done with.
-    pub(in crate::serf::user_event) fn headers(&self, now: Instant) -> impl Iterator<Item = Header<'_>> {
-        self.compared(now).map(move |(_, log)| log.header(now, log.done))
+    /// For each log that members compare or that may go on, the header of the last event that we are done with.
+    pub(in crate::serf::user_event) fn headers<'a>(
+        &'a self,
+        now: Instant,
+        roster: &'a Roster,
+    ) -> impl Iterator<Item = Header<'a>> {
+        let is_told =
+            move |log: &&Log| log.done.sent > self.forgotten(now) || log.done.number > 0 && log.is_open(roster);
+        self.logs.values().filter(is_told).map(move |log| log.header(now, log.done))
     }
 
-    /// The header of an event; `None` if it is so old that the receiver may have forgotten its log.
+    /// The header of an event; `None` if its log had to make room.
     pub(in crate::serf::user_event) fn header(&self, now: Instant, id: LogId, at: Position) -> Option<Header<'_>> {
-        self.logs.get(&id).filter(|_| at.sent > self.forgotten(now)).map(|log| log.header(now, at))
+        self.logs.get(&id).map(|log| log.header(now, at))
+    }
+
+    /// Whether an event that we have got can be fetched, once it is delivered.
+    pub(in crate::serf::user_event) fn retains(&self, id: LogId, at: Position) -> bool {
+        self.logs.get(&id).is_some_and(|log| at.number > log.dropped.number)
     }
 
     /// Appends the answer to a request, of at most `room` bytes. Returns false if the request is malformed.

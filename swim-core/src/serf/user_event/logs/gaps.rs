@@ -7,6 +7,7 @@ use super::Logs;
 use super::log::{Position, micros};
 use crate::ids::MemberId;
 use crate::rate::Backoff;
+use crate::serf::user_event::Cursor;
 use crate::time::Instant;
 use crate::wire::serf::event_log::{LogId, Request, Wanted};
 
@@ -19,8 +20,11 @@ pub(super) struct Gap {
     /// How long we had waited at `counted`. The time for which our process stood still is not included.
     waited: Duration,
     counted: Instant,
-    /// A member that probably has the event.
+    /// How long we had waited when the sender was last in reach, and had not said that it lacks the event.
+    sender_seen: Duration,
+    /// A member that probably has the event, and whether it is the next to be asked.
     informant: Option<MemberId>,
+    is_informant_next: bool,
     /// The members that have answered without it.
     lacking: Vec<MemberId>,
     /// Some of them have gone past it. None of those has an event from ours up to this one.
@@ -29,8 +33,8 @@ pub(super) struct Gap {
     has_sender_passed: bool,
     /// Whether a member has it, but could not send it.
     is_stuck: bool,
-    /// We do not wait for the events up to this one.
-    pub(super) given_up: Option<Position>,
+    /// We do not wait for the events up to this one. The flag says whether to report them.
+    pub(super) given_up: Option<(Position, bool)>,
 }
 
 /// A request for events.
@@ -38,6 +42,8 @@ pub(super) struct Gap {
 pub(crate) struct Ask {
     pub(crate) member: MemberId,
     pub(crate) wanted: Vec<Wanted>,
+    /// How long we have waited for the first of them.
+    pub(crate) waited: Duration,
 }
 
 /// Whom we would like to ask.
@@ -65,7 +71,9 @@ impl Gap {
             tries: 0,
             waited: Duration::ZERO,
             counted: now,
+            sender_seen: Duration::ZERO,
             informant: None,
+            is_informant_next: false,
             lacking: Vec::new(),
             passed: None,
             has_sender_passed: false,
@@ -74,8 +82,28 @@ impl Gap {
         }
     }
 
+    /// Whom to ask next, the best first. The sender is the surest, but would be flooded if all began with it.
+    fn sources<'a>(&self, sender: &'a [u8]) -> impl Iterator<Item = Source<'a>> + use<'a> {
+        let (informant, sender) = (self.informant.map(Source::Informant), Some(Source::Sender(sender)));
+        let any = Some(Source::Any);
+        let sources = match self.tries {
+            _ if self.lacking.len() >= WITNESSES => {
+                if self.tries.is_multiple_of(2) {
+                    [sender, informant]
+                } else {
+                    [informant, sender]
+                }
+            }
+            _ if self.is_informant_next => [informant, any],
+            0 | 1 => [Some(Source::Near), any],
+            tries if tries % 2 == 0 => [sender, any],
+            _ => [any, None],
+        };
+        sources.into_iter().flatten()
+    }
+
     fn note_lacking(&mut self, member: MemberId) {
-        if self.lacking.len() < WITNESSES && !self.lacking.contains(&member) {
+        if !self.lacking.contains(&member) {
             self.lacking.push(member);
         }
     }
@@ -93,7 +121,7 @@ impl Logs {
         if let Some(gap) = self.gaps.get_mut(&id)
             && informant.is_some_and(|informant| !gap.lacking.contains(&informant))
         {
-            (gap.informant, gap.due) = (informant, now);
+            (gap.informant, gap.is_informant_next, gap.due) = (informant, true, now);
             self.wake_at(now);
         }
     }
@@ -117,39 +145,63 @@ impl Logs {
     pub(super) fn note_progress(&mut self, now: Instant, id: LogId) {
         let due = now + self.patience(now);
         let Some(gap) = self.gaps.get_mut(&id) else { return };
-        *gap = Gap { informant: gap.informant, given_up: gap.given_up, ..Gap::new(now, due) };
+        *gap = Gap {
+            informant: gap.informant,
+            is_informant_next: gap.is_informant_next,
+            given_up: gap.given_up,
+            ..Gap::new(now, due)
+        };
         self.wake_at(due);
     }
 
-    /// Delivers what is due, and gives up the gaps that have lasted too long.
+    /// Delivers what is due, and counts how long each gap has lasted.
     pub(crate) fn on_timer(&mut self, now: Instant) {
         for id in self.gaps.keys().copied().collect::<Vec<_>>() {
             self.release(now, id);
-            let (Some(gap), Some(log)) = (self.gaps.get_mut(&id), self.logs.get_mut(&id)) else { continue };
+            let Some(gap) = self.gaps.get_mut(&id) else { continue };
+            let was_early = gap.waited < GAP_WAIT_MAX;
             gap.waited += (now - core::mem::replace(&mut gap.counted, now)).min(TICK * 2);
             let left = GAP_WAIT_MAX.saturating_sub(gap.waited);
-            if left.is_zero() && !log.has_next() {
-                // Give up all holes before the events that have been held for a while, or the waits would add up.
-                let mut held = log.held.values().map(|entry| entry.position);
-                let first = held.next();
-                let held = held.take_while(|held| held.age(now) >= REUNION.as_micros() as u64).last().or(first);
-                let next = Position { number: log.next(), sent: micros(now), ..log.done };
-                match held.map(Position::before).or(gap.passed).or(gap.is_stuck.then_some(next)) {
-                    Some(lost) => gap.given_up = Some(lost),
-                    // Nothing is held back, and no member with the events is in reach. A later digest shows them.
-                    None => log.known = log.done.number,
-                }
-                self.release(now, id);
+            if was_early && left.is_zero() {
+                gap.due = now;
             }
-            self.wake_at(now + left.clamp(Duration::from_millis(1), TICK));
+            self.wake_at(now + if left.is_zero() { TICK } else { left.clamp(Duration::from_millis(1), TICK) });
         }
     }
 
-    /// Returns the request that is due, with at most `ranges_max` ranges. `choose` returns a live member that can be
-    /// asked and is not among the given ones; from the given source, if possible.
+    /// Gives up the next events of a log, which we cannot get, if we have waited long enough. Returns whether it did.
+    fn give_up(&mut self, now: Instant, cursor: &Cursor, id: LogId) -> bool {
+        let (Some(gap), Some(log)) = (self.gaps.get_mut(&id), self.logs.get_mut(&id)) else { return false };
+        let is_promised = |lost| cursor.is_promised(now, lost, log.has_begun);
+        let is_expired = gap.passed.is_some_and(|passed| micros(now) - passed.sent > self.retention);
+        let is_certain = (gap.has_sender_passed || is_expired) && gap.waited >= REUNION;
+        let mut lost = gap.passed.filter(|passed| is_certain || !is_promised(*passed));
+        if lost.is_none() {
+            if gap.waited < GAP_WAIT_MAX || gap.waited < gap.sender_seen + SENDER_ABSENCE && !gap.is_stuck {
+                return false;
+            }
+            // Give up all holes before the events that have been held for a while, or the waits would add up.
+            let mut held = log.held.values().map(|entry| entry.position);
+            let first = held.next();
+            let held = held.take_while(|held| held.age(now) >= REUNION.as_micros() as u64).last().or(first);
+            let next = Position { number: log.next(), sent: micros(now), ..log.done };
+            lost = held.map(Position::before).or(gap.passed).or(gap.is_stuck.then_some(next));
+        }
+        match lost {
+            Some(lost) => gap.given_up = Some((lost, is_promised(lost))),
+            // Nothing is held back, and no member with the events is in reach. A later digest shows them.
+            None => log.known = log.done.number,
+        }
+        self.release(now, id);
+        true
+    }
+
+    /// Returns the request that is due, with at most `ranges_max` ranges. `choose` returns a live member of the
+    /// given source that can be asked and is not among the given ones. Gives up the events that nobody has.
     pub(crate) fn next_ask(
         &mut self,
         now: Instant,
+        cursor: &Cursor,
         ranges_max: usize,
         mut choose: impl FnMut(Source<'_>, &[MemberId]) -> Option<MemberId>,
     ) -> Option<Ask> {
@@ -162,57 +214,50 @@ impl Logs {
                 self.wake_at(at);
                 break;
             }
-            let (Some(gap), Some(log)) = (self.gaps.get(&id), self.logs.get(&id)) else { continue };
-            let is_given_up = gap.given_up.is_some_and(|lost| lost.number >= log.next());
+            let (Some(gap), Some(log)) = (self.gaps.get_mut(&id), self.logs.get(&id)) else { continue };
+            if choose(Source::Sender(log.name.as_bytes()), &gap.lacking).is_some() {
+                gap.sender_seen = gap.waited;
+            }
+            let is_given_up = gap.given_up.is_some_and(|(lost, _)| lost.number >= log.next());
             if log.lacking() == 0 || is_given_up || is_full && log.has_next() {
                 continue;
             }
-            if ask.as_ref().is_some_and(|ask| gap.lacking.contains(&ask.member) || ask.wanted.len() >= ranges_max) {
-                continue;
-            }
-            // The sender is the surest source, but if all members asked it first, they would flood it.
-            let source = match (gap.informant, gap.tries) {
-                (Some(informant), _) => Source::Informant(informant),
-                (None, 0 | 1) => Source::Near,
-                (None, tries) if tries % 2 == 0 => Source::Sender(log.name.as_bytes()),
-                (None, _) => Source::Any,
-            };
+            let is_left_out =
+                ask.as_ref().is_some_and(|ask| gap.lacking.contains(&ask.member) || ask.wanted.len() >= ranges_max);
             let mut member = ask.as_ref().map(|ask| ask.member);
-            if member.is_none() || gap.passed.is_some() {
-                let fresh = choose(source, &gap.lacking);
-                let wait_min = if gap.has_sender_passed { REUNION } else { REUNION_WITH_SENDER };
-                if let Some(passed) = gap.passed
-                    && (fresh.is_none() || gap.lacking.len() >= WITNESSES)
-                    && (gap.waited >= wait_min || self.is_before_join(now, passed))
-                {
-                    self.gaps.entry(id).and_modify(|gap| gap.given_up = Some(passed));
-                    self.release(now, id);
+            let is_overdue = gap.waited >= GAP_WAIT_MAX;
+            if member.is_none() || gap.passed.is_some() || is_overdue {
+                let fresh = gap.sources(log.name.as_bytes()).find_map(|source| choose(source, &gap.lacking));
+                let is_hopeless = fresh.is_none() || gap.is_stuck && is_overdue;
+                if is_hopeless && !log.has_next() && self.give_up(now, cursor, id) {
                     continue;
                 }
                 member = member.or(fresh);
             }
+            let (Some(gap), Some(log), false) = (self.gaps.get(&id), self.logs.get(&id), is_left_out) else { continue };
             let member = member.or_else(|| choose(Source::Any, &[]));
             if let Some(member) = member {
-                let wanted = &mut ask.get_or_insert_with(|| Ask { member, wanted: Vec::new() }).wanted;
+                let wanted =
+                    &mut ask.get_or_insert_with(|| Ask { member, wanted: Vec::new(), waited: gap.waited }).wanted;
                 let holes = log.holes().take((ranges_max - wanted.len()).min(if is_full { 1 } else { HOLES_MAX }));
                 wanted.extend(holes.map(|(first, last)| Wanted { log: id, first, last }));
             }
             let pause = Backoff::doubling(self.settling, TICK).pause(gap.tries);
             self.gaps
                 .entry(id)
-                .and_modify(|gap| (gap.due, gap.tries, gap.informant) = (now + pause, gap.tries + 1, None));
+                .and_modify(|gap| (gap.due, gap.tries, gap.is_informant_next) = (now + pause, gap.tries + 1, false));
             self.wake_at(now + pause);
         }
         ask
     }
 
     /// The beginning of a request whose answer may have `room` bytes.
-    pub(crate) fn request(&self, now: Instant, room: usize) -> Request {
-        let since_join = u64::try_from(micros(now) - self.joined).unwrap_or(0);
+    pub(crate) fn request(&self, now: Instant, cursor: &Cursor, room: usize) -> Request {
+        let since_join = cursor.since_join(now);
         // A log that has begun may go on with events from before our join, if our seed was behind.
         let age_max = since_join + since_join / 16 + AGE_MARGIN.as_micros() as u64;
         let room = room.min(self.held_bytes_max().saturating_sub(self.held_bytes).max(ROOM_MIN));
-        Request { room: room as u32, age_max, replay_from: self.replay_from }
+        Request { room: room as u32, age_max, replay_from: cursor.past_from() }
     }
 
     /// Handles a member's word that it does not have the events of a log up to `position`, of those that we wanted.
@@ -247,7 +292,7 @@ impl Logs {
             if cut_short.is_none() && is_still_next {
                 gap.note_lacking(ask.member);
             } else if cut_short.is_some() && has_brought_events {
-                (gap.due, gap.informant) = (now, Some(ask.member));
+                (gap.due, gap.informant, gap.is_informant_next) = (now, Some(ask.member), true);
             } else if cut_short == Some(*id) {
                 gap.is_stuck |= is_still_next && !gap.lacking.contains(&ask.member);
             }
@@ -255,14 +300,14 @@ impl Logs {
     }
 }
 
-/// How long we wait for an event before we give up, if no event of its log is delivered in the meantime.
-const GAP_WAIT_MAX: Duration = Duration::from_secs(30);
-/// If this many members lack an event, and one of them has dropped it, we give up. In a smaller cluster, we ask all.
+/// How long we wait for an event that no member in reach has, if its log does not move in the meantime.
+pub(crate) const GAP_WAIT_MAX: Duration = Duration::from_secs(30);
+/// The sender must have been out of reach for this long, because a congested link can make it look failed.
+const SENDER_ABSENCE: Duration = Duration::from_secs(20);
+/// If this many members lack an event, and so do its sender and our informant, nobody has it.
 const WITNESSES: usize = 16;
-/// But not before this time, because after an outage, we may not know yet which members are alive.
+/// How long we wait if it has been dropped. Right after an outage, we may not know which members are alive.
 const REUNION: Duration = Duration::from_secs(2);
-/// The same, while we have not heard from the sender, which may be the only member that has the event.
-const REUNION_WITH_SENDER: Duration = Duration::from_secs(10);
 /// The limit of the remembered reordering, and how long it is remembered.
 const REORDERING_MAX: Duration = Duration::from_secs(2);
 const REORDERING_LASTS: Duration = Duration::from_secs(10);

@@ -4,7 +4,9 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 
 use crate::ids::{Generation, LamportTime, Name};
+use crate::roster::Roster;
 use crate::serf::event::EventOrigin;
+use crate::serf::snapshot::mark::Head;
 use crate::time::Instant;
 use crate::wire::message::Bytes;
 use crate::wire::serf::UserEvent;
@@ -107,6 +109,8 @@ pub(super) struct Log {
     pub(super) known: u64,
     /// Whether we know that all events after `done` are meant for us.
     pub(super) has_begun: bool,
+    /// Whether `done` is from the snapshot, which does not say when the event was sent.
+    pub(super) is_resumed: bool,
     /// The delivered events that we keep for other members, in order.
     pub(super) retained: VecDeque<Entry>,
     /// The last event before those.
@@ -123,10 +127,20 @@ impl Log {
             done: Position::START,
             known: 0,
             has_begun: false,
+            is_resumed: false,
             retained: VecDeque::new(),
             dropped: Position::START,
             held: BTreeMap::new(),
         }
+    }
+
+    /// Whether the sender is still listed, so that the log may go on.
+    pub(super) fn is_open(&self, roster: &Roster) -> bool {
+        roster.find(self.name.as_bytes()).is_some_and(|id| roster.generation(id).is_same_process(self.generation))
+    }
+
+    pub(super) const fn head(&self) -> Head {
+        Head { number: self.done.number, ltime: self.done.ltime }
     }
 
     pub(super) const fn next(&self) -> u64 {
@@ -154,7 +168,7 @@ impl Log {
     /// Moves on to `position`, without retaining the events up to it.
     pub(super) fn skip_to(&mut self, position: Position) {
         self.done = Position { sent: position.sent.max(self.done.sent), ..position };
-        self.known = self.known.max(position.number);
+        (self.known, self.is_resumed) = (self.known.max(position.number), false);
         if self.retained.is_empty() {
             self.dropped = self.done;
         }

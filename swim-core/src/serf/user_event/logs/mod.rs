@@ -14,12 +14,15 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use self::gaps::Gap;
-pub(crate) use self::gaps::{Ask, Source};
-pub(in crate::serf) use self::log::{Content, Entry, Position};
-use self::log::{Log, Micros, micros};
+pub(crate) use self::gaps::{Ask, GAP_WAIT_MAX, Source};
+use self::log::Log;
+pub(in crate::serf) use self::log::{Content, Entry, Micros, Position, micros};
+use super::Cursor;
 use crate::ids::{Generation, LamportTime, MemberId};
+use crate::roster::Roster;
 use crate::serf::config::{Config, EVENT_RETENTION_MAX};
 use crate::serf::event::EventOrigin;
+use crate::serf::snapshot::mark::Head;
 use crate::swim::dissemination::SETTLING_MIN;
 use crate::time::Instant;
 use crate::wire::serf::event_log::{Header, LogId, NUMBER_MAX, Stamp};
@@ -36,13 +39,7 @@ pub(crate) struct Logs {
     held_bytes: usize,
     retention: Micros,
     retained_bytes_max: usize,
-    /// When we first met our cluster. Earlier events are meant for us only from the Lamport time `replay_from` on.
-    joined: Micros,
-    pub(super) replay_from: LamportTime,
-    /// Events before this Lamport time are left out whatever their age seems to be: a copy that is still being gossiped
-    /// looks new. This is needed until a member has told us its logs, which older versions cannot do.
-    start: LamportTime,
-    /// Logs whose last event was sent until then may have been forgotten to make room.
+    /// Logs whose last event was sent until then may have been forgotten.
     evicted: Micros,
     swept: Instant,
     credit: Credit,
@@ -57,14 +54,16 @@ pub(crate) struct Logs {
     output: VecDeque<Output>,
 }
 
-/// What the application has to be told.
+/// What the application and the snapshot have to be told.
 #[derive(Debug)]
 pub(super) enum Output {
     Event(EventOrigin, Entry),
     /// This many events are lost, beginning with that of the origin.
     Missed(EventOrigin, u64),
-    /// Events up to this Lamport time were left out, because they are not meant for us.
-    Skipped(LamportTime),
+    /// A log has moved on.
+    Done(LogId, Head),
+    /// Logs with events up to this Lamport time had to make room.
+    Evicted(LamportTime),
 }
 
 /// A token bucket for the delivery of held events, so that a long backlog does not overflow the application's queue.
@@ -100,9 +99,6 @@ impl Logs {
             held_bytes: 0,
             retention: config.event_retention.as_micros() as Micros,
             retained_bytes_max: config.event_retention_bytes,
-            joined: micros(now),
-            replay_from: LamportTime(u64::MAX),
-            start: LamportTime(0),
             evicted: Micros::MIN,
             swept: now,
             credit: Credit { left: burst, max: burst, since: micros(now) },
@@ -114,15 +110,14 @@ impl Logs {
         }
     }
 
-    /// Must be called when we merge the state of another member for the first time. If that member has no logs,
-    /// `start` is the Lamport time of the first event that is meant for us.
-    pub(super) fn on_first_contact(&mut self, now: Instant, start: Option<LamportTime>) {
-        (self.joined, self.start) = (micros(now), start.unwrap_or_default());
+    /// The head of each log.
+    pub(super) fn done(&self) -> impl Iterator<Item = (LogId, Head)> {
+        self.logs.iter().filter(|(_, log)| log.done.number > 0).map(|(id, log)| (*id, log.head()))
     }
 
-    /// Asks for the events from this Lamport time on, even if they are from before our join.
-    pub(super) fn resume(&mut self, time: LamportTime) {
-        (self.replay_from, self.start) = (time, time);
+    /// Lets the cursor decide again about the logs that have not moved since the snapshot.
+    pub(super) fn doubt_resumed(&mut self) {
+        self.logs.values_mut().for_each(|log| log.has_begun &= !log.is_resumed);
     }
 
     /// The number for our next event.
@@ -142,6 +137,7 @@ impl Logs {
     pub(super) fn hear_of(
         &mut self,
         now: Instant,
+        cursor: &mut Cursor,
         header: &Header<'_>,
         informant: Option<MemberId>,
         is_here: bool,
@@ -150,9 +146,9 @@ impl Logs {
         if position.number > NUMBER_MAX {
             return None;
         }
-        let is_unwanted = self.is_before_our_time(now, position);
+        let is_unwanted = position.sent <= self.evicted || !cursor.is_owed(now, position);
         let (is_own, has_room) = (id == self.own, self.held_bytes < self.held_bytes_max());
-        let log = self.open(now, id, &header.stamp, position, is_here)?;
+        let log = self.open(now, cursor, id, header, is_here)?;
         if position.number <= log.done.number {
             return None;
         }
@@ -165,7 +161,7 @@ impl Logs {
             return None;
         }
         log.known = log.known.max(position.number);
-        let is_accepted = is_here && (has_room || position.number == log.next());
+        let is_accepted = is_here && !cursor.is_outdated(position) && (has_room || position.number == log.next());
         if !is_accepted {
             self.note_gap(now, id, informant);
         }
@@ -195,20 +191,21 @@ impl Logs {
     }
 
     /// Begins a log after the event of this header, unless it has begun.
-    pub(super) fn begin_after(&mut self, now: Instant, header: &Header<'_>) {
-        self.begin(now, header, Position::of(now, header));
+    pub(super) fn begin_after(&mut self, now: Instant, cursor: &mut Cursor, header: &Header<'_>) {
+        self.begin(now, cursor, header, Position::of(now, header));
     }
 
     /// Begins a log with the event of this header, if that is from before our join and the log has not begun.
-    pub(super) fn begin_with(&mut self, now: Instant, header: &Header<'_>) {
-        if header.stamp.number > 0 && self.is_before_join(now, Position::of(now, header)) {
-            self.begin(now, header, Position::of(now, header).before());
+    pub(super) fn begin_with(&mut self, now: Instant, cursor: &mut Cursor, header: &Header<'_>) {
+        let at = Position::of(now, header);
+        if at.number > 0 && at.sent > self.evicted && cursor.is_before_join(now, at) {
+            self.begin(now, cursor, header, at.before());
         }
     }
 
-    fn begin(&mut self, now: Instant, header: &Header<'_>, after: Position) {
+    fn begin(&mut self, now: Instant, cursor: &mut Cursor, header: &Header<'_>, after: Position) {
         let id = LogId::of(header.stamp.name, header.stamp.generation);
-        let Some(log) = self.open(now, id, &header.stamp, Position::of(now, header), false) else { return };
+        let Some(log) = self.open(now, cursor, id, header, false) else { return };
         if !core::mem::replace(&mut log.has_begun, true) && after.number > log.done.number {
             self.leave_out(now, id, after);
         }
@@ -249,18 +246,34 @@ impl Logs {
         }
     }
 
-    /// The log with this `id`, which is created unless `position` is so old that we may have forgotten the log. The
-    /// log of such an event is opened only if the event `is_here`.
-    fn open(&mut self, now: Instant, id: LogId, stamp: &Stamp<'_>, at: Position, is_here: bool) -> Option<&mut Log> {
+    /// The log of an event, which begins where the cursor stands. If room is short, a log that we may have forgotten is
+    /// created again only if the event `is_here`.
+    fn open(
+        &mut self,
+        now: Instant,
+        cursor: &mut Cursor,
+        id: LogId,
+        header: &Header<'_>,
+        is_here: bool,
+    ) -> Option<&mut Log> {
+        let at = Position::of(now, header);
         if !self.logs.contains_key(&id) {
-            if at.number == 0 || at.sent <= self.forgotten(now) && !is_here {
+            if at.number == 0 || at.sent <= self.evicted && self.logs.len() > LOGS_MAX / 2 && !is_here {
                 return None;
             }
-            self.sweep(now);
-            self.logs.insert(id, Log::new(stamp));
+            self.make_room(now);
+            let log = self.logs.entry(id).or_insert(Log::new(&header.stamp));
+            if let Some((Head { number, ltime }, has_begun)) = cursor.take_head(id) {
+                log.skip_to(Position { number, ltime, sent: micros(now) });
+                (log.has_begun, log.is_resumed, self.known_sum) = (has_begun, true, None);
+            }
         }
         let log = self.logs.get_mut(&id)?;
-        log.generation = log.generation.max(stamp.generation);
+        log.generation = log.generation.max(header.stamp.generation);
+        // An event is at least as old as any later one.
+        if log.is_resumed && at.number >= log.done.number && at.sent < log.done.sent {
+            (log.done.sent, log.dropped.sent, self.known_sum) = (at.sent, at.sent, None);
+        }
         Some(log)
     }
 
@@ -270,44 +283,45 @@ impl Logs {
         self.evicted.max(micros(now) - COMPARED_FOR)
     }
 
-    /// Forgets old logs. If there are too many, forgets the quarter that has been silent for the longest time.
-    fn sweep(&mut self, now: Instant) {
-        let is_full = self.logs.len() >= LOGS_MAX;
-        if !is_full && now - self.swept < SWEEP_EVERY {
+    /// Forgets the old logs whose sender is gone, and which have no event from the Lamport time `buffered` on: those
+    /// events are still passed around, and must not lose their numbers.
+    pub(super) fn sweep(&mut self, now: Instant, roster: &Roster, buffered: LamportTime) {
+        if now - self.swept < SWEEP_EVERY {
             return;
         }
         self.swept = now;
+        let is_over = |log: &Log| log.done.sent < micros(now) - 2 * COMPARED_FOR && log.done.ltime < buffered;
+        let over =
+            self.logs.iter().filter(|(id, log)| is_over(log) && !log.is_open(roster) && !self.gaps.contains_key(id));
+        let over: Vec<_> = over.map(|(id, log)| (log.done.sent, *id)).collect();
+        if let Some((newest, _)) = over.iter().max() {
+            self.forget(&over, newest + COMPARED_FOR);
+        }
+    }
+
+    /// If there are too many logs, forgets the quarter that has been silent for the longest time.
+    fn make_room(&mut self, now: Instant) {
+        if self.logs.len() < LOGS_MAX {
+            return;
+        }
         let others = self.logs.iter().filter(|(id, _)| **id != self.own);
         let mut silent: Vec<_> = others.map(|(id, log)| (log.done.sent, *id)).collect();
         silent.sort_unstable();
-        if is_full {
-            silent.truncate(LOGS_MAX / 4);
-            // The newest events stay acceptable, however many logs somebody invents.
-            let newest = silent.last().map(|(sent, _)| *sent.min(&(micros(now) - ALWAYS_NEW_FOR)));
-            self.evicted = newest.map_or(self.evicted, |newest| newest.max(self.evicted));
-        } else {
-            silent.retain(|(sent, id)| *sent < micros(now) - 2 * COMPARED_FOR && !self.gaps.contains_key(id));
-        }
-        for (_, id) in &silent {
+        silent.truncate(LOGS_MAX / 4);
+        self.output.extend(silent.iter().map(|(_, id)| self.logs[id].done.ltime).max().map(Output::Evicted));
+        // The newest events stay acceptable, however many logs somebody invents.
+        self.forget(&silent, silent[silent.len() - 1].0.min(micros(now) - ALWAYS_NEW_FOR));
+    }
+
+    fn forget(&mut self, logs: &[(Micros, LogId)], until: Micros) {
+        for (_, id) in logs {
             let Some(log) = self.logs.remove(id) else { continue };
             self.gaps.remove(id);
             self.retained_bytes -= log.retained.iter().map(Entry::size).sum::<usize>();
             self.held_bytes -= log.held.values().map(Entry::size).sum::<usize>();
-            self.known_sum = None;
         }
+        (self.evicted, self.known_sum) = (self.evicted.max(until), None);
         self.retained.retain(|id| self.logs.contains_key(id));
-    }
-
-    /// Whether an event is not meant for us, if its log has not begun.
-    fn is_before_our_time(&self, now: Instant, position: Position) -> bool {
-        position.ltime < self.start
-            || position.sent <= self.forgotten(now)
-            || self.is_before_join(now, position) && position.ltime < self.replay_from
-    }
-
-    /// The age of an event was measured with the clocks of other members, which may run a little faster than ours.
-    fn is_before_join(&self, now: Instant, position: Position) -> bool {
-        position.sent + (micros(now) - position.sent) / DRIFT_ONE_IN < self.joined
     }
 
     fn held_bytes_max(&self) -> usize {
@@ -322,7 +336,7 @@ impl Logs {
         }
         log.skip_to(position);
         self.known_sum = None;
-        self.output.push_back(Output::Skipped(position.ltime));
+        self.output.push_back(Output::Done(id, log.head()));
         self.note_progress(now, id);
         self.release(now, id);
     }
@@ -334,7 +348,7 @@ impl Logs {
                 self.gaps.remove(&id);
                 return;
             }
-            let lost = self.gaps.get(&id).and_then(|gap| gap.given_up).filter(|lost| lost.number >= log.next());
+            let lost = self.gaps.get(&id).and_then(|gap| gap.given_up).filter(|(lost, _)| lost.number >= log.next());
             if !log.has_next() && lost.is_none() {
                 return;
             }
@@ -347,13 +361,14 @@ impl Logs {
             {
                 self.held_bytes -= entry.size();
                 self.deliver(now, id, entry);
-            } else if let Some(lost) = lost {
+            } else if let Some((lost, is_promised)) = lost {
                 let held = log.held.values().next().map(|entry| entry.position.before());
                 let end = held.filter(|held| held.number < lost.number).unwrap_or(lost);
                 let missed = Output::Missed(log.origin(log.next()), end.number - log.done.number);
                 log.skip_to(end);
                 self.known_sum = None;
-                self.output.push_back(if self.is_before_join(now, lost) { Output::Skipped(end.ltime) } else { missed });
+                self.output.extend(is_promised.then_some(missed));
+                self.output.push_back(Output::Done(id, log.head()));
             }
             self.note_progress(now, id);
         }
@@ -364,6 +379,8 @@ impl Logs {
         let Some(log) = self.logs.get_mut(&id) else { return };
         entry.position.sent = entry.position.sent.max(log.done.sent);
         (log.done, log.known, log.has_begun) = (entry.position, log.known.max(entry.position.number), true);
+        log.is_resumed = false;
+        self.output.push_back(Output::Done(id, log.head()));
         if !entry.is_told {
             self.output.push_back(Output::Event(log.origin(entry.position.number), entry.clone()));
         }
@@ -387,11 +404,10 @@ fn shrink<T>(queue: &mut VecDeque<T>) {
 }
 
 /// See [`Logs::forgotten`].
-const COMPARED_FOR: Micros = EVENT_RETENTION_MAX.as_micros() as Micros;
+pub(super) const COMPARED_FOR: Micros = EVENT_RETENTION_MAX.as_micros() as Micros;
 const ALWAYS_NEW_FOR: Micros = 1_000_000;
 const SWEEP_EVERY: Duration = Duration::from_secs(3600);
-const LOGS_MAX: usize = 16_384;
-const DRIFT_ONE_IN: Micros = 1000;
+pub(super) const LOGS_MAX: usize = 16_384;
 /// Held events may take this much memory even if little is retained.
 const HELD_BYTES_MIN: usize = 1 << 20;
 /// At most `BURST_MAX` held events are delivered at once, and then one for each `CREDIT_EVERY`, in batches.

@@ -18,6 +18,10 @@ fn logs(config: &Config) -> Logs {
     Logs::new(Instant::ZERO, config, b"own", GENERATION)
 }
 
+fn cursor() -> Cursor {
+    Cursor::new(Instant::ZERO)
+}
+
 fn header(name: &[u8], number: u64) -> Header<'_> {
     Header { stamp: Stamp { name, generation: GENERATION, number }, ltime: LamportTime(number), age: 0 }
 }
@@ -26,7 +30,7 @@ fn header(name: &[u8], number: u64) -> Header<'_> {
 fn arrive(logs: &mut Logs, now: Instant, header: &Header<'_>, len: usize) -> bool {
     let event = UserEvent { ltime: header.ltime, name: &vec![0; len], payload: None, coalesce: false };
     let entry = Entry { position: Position::of(now, header), content: Content::of(&event), is_told: false };
-    logs.hear_of(now, header, None, true).map(|id| logs.accept(now, id, entry, true)).is_some()
+    logs.hear_of(now, &mut cursor(), header, None, true).map(|id| logs.accept(now, id, entry, true)).is_some()
 }
 
 /// The first number and the count of each delivery and each report of missed events; 0 stands for a delivery.
@@ -34,13 +38,16 @@ fn told(logs: &mut Logs) -> Vec<(u64, u64)> {
     let tell = |output| match output {
         Output::Event(origin, _) => Some((origin.number, 0)),
         Output::Missed(origin, count) => Some((origin.number, count)),
-        Output::Skipped(_) => None,
+        Output::Done(..) | Output::Evicted(_) => None,
     };
     core::iter::from_fn(|| logs.poll()).filter_map(tell).collect()
 }
 
 fn tick(logs: &mut Logs, seconds: core::ops::RangeInclusive<u64>) {
-    seconds.for_each(|second| logs.on_timer(at(second * 1000)));
+    for now in seconds.map(|second| at(second * 1000)) {
+        logs.on_timer(now);
+        logs.next_ask(now, &cursor(), 1, |_, _| None);
+    }
 }
 
 proptest! {
@@ -82,7 +89,7 @@ fn word_of_its_true_age_leaves_out_an_event_that_is_held() {
     for number in [5, 6] {
         arrive(&mut logs, at(1000), &header(b"a", number), 1);
     }
-    logs.hear_of(at(1000), &Header { age: 9_000_000, ..header(b"a", 5) }, None, false);
+    logs.hear_of(at(1000), &mut cursor(), &Header { age: 9_000_000, ..header(b"a", 5) }, None, false);
     assert_eq!(told(&mut logs), [(6, 0)]);
 }
 
@@ -129,7 +136,8 @@ fn an_answer_shows_what_is_not_there() {
     tick(&mut logs, 0..=30);
     let answer = |first, last, room| {
         let (mut request, mut out, now) = (Vec::new(), Vec::new(), at(30_000));
-        logs.request(now, room).write(&[Wanted { log: LogId::of(b"a", GENERATION), first, last }], &mut request);
+        logs.request(now, &cursor(), room)
+            .write(&[Wanted { log: LogId::of(b"a", GENERATION), first, last }], &mut request);
         assert!(logs.answer(now, &request, usize::MAX, &mut out) && out.len() <= room);
         let reader = &mut Reader::new(&out);
         let parts = core::iter::from_fn(|| Found::read(reader)).map(|part| match part {

@@ -1,0 +1,83 @@
+//! The lines of a snapshot that say where the member stands in the user events of each sender.
+
+use alloc::collections::BTreeMap;
+use core::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::{parse_cluster, parse_time};
+use crate::ids::LamportTime;
+use crate::wire::serf::event_log::{LogId, NUMBER_MAX};
+
+/// A part of the member's place in the user events. Only the node needs to look inside.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mark(pub(crate) Part);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Part {
+    Writer(Writer),
+    Head(LogId, Head),
+}
+
+/// The process that has written the heads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Writer {
+    /// The hash of its name, and the count of its generation.
+    pub(crate) member: [u8; 4],
+    pub(crate) count: u32,
+    /// It may be done with events before this Lamport time, although no head says so.
+    pub(crate) floor: LamportTime,
+    /// The event clock of the file when this was written.
+    pub(crate) clock: LamportTime,
+}
+
+/// The last event of a log that the member is done with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Head {
+    pub(crate) number: u64,
+    pub(crate) ltime: LamportTime,
+}
+
+/// What all marks of a file say.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Marks {
+    pub(crate) writer: Option<Writer>,
+    pub(crate) heads: BTreeMap<LogId, Head>,
+}
+
+impl Marks {
+    pub(super) fn apply(&mut self, Mark(part): Mark) {
+        match part {
+            Part::Writer(writer) => self.writer = Some(writer),
+            Part::Head(id, head) => self.heads.extend((1..=NUMBER_MAX).contains(&head.number).then_some((id, head))),
+        }
+    }
+}
+
+impl Mark {
+    /// `None` for any other line. An invalid mark is an ordinary comment.
+    pub(super) fn parse(line: &[u8]) -> Option<Self> {
+        let mut words = line.strip_prefix(b"# ")?.splitn(4, |byte| *byte == b' ');
+        let (key, id) = (words.next()?, parse_cluster(words.next()?)?);
+        let (first, second) = (parse_time(words.next()?)?, parse_time(words.next()?)?);
+        let (member, count) = (((id >> 32) as u32).to_be_bytes(), id as u32);
+        match key {
+            b"cursor:" => Some(Self(Part::Writer(Writer { member, count, floor: first, clock: second }))),
+            b"head:" => Some(Self(Part::Head(LogId(id.to_be_bytes()), Head { number: first.0, ltime: second }))),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Writer(Writer { member, count, floor, clock }) => {
+                write!(f, "# cursor: {:08x}{count:08x} {floor} {clock}", u32::from_be_bytes(member))
+            }
+            Self::Head(id, Head { number, ltime }) => {
+                write!(f, "# head: {:016x} {number} {ltime}", u64::from_be_bytes(id.0))
+            }
+        }
+    }
+}

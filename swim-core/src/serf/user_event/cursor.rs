@@ -1,0 +1,201 @@
+//! Which user events this process is owed (docs/protocol/events.md 4): all from its join on, and of the earlier ones,
+//! those after its place in each sender's log. The snapshot carries these places from one process to the next.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use super::logs::{COMPARED_FOR, LOGS_MAX, Micros, Position, micros};
+use crate::ids::{Generation, LamportTime};
+use crate::serf::snapshot::mark::{Head, Marks};
+use crate::time::Instant;
+use crate::wire::serf::Origin;
+use crate::wire::serf::event_log::LogId;
+
+#[derive(Debug)]
+pub(crate) struct Cursor {
+    /// When we first met our cluster; until then, when we started.
+    joined: Micros,
+    has_met: bool,
+    past: Past,
+    /// Where the snapshot stands in the logs that we have not heard of yet.
+    heads: BTreeMap<LogId, Head>,
+    /// We may be done with events before this Lamport time, although no head says so.
+    floor: LamportTime,
+    /// Whether a member has told us its logs, which older versions cannot do. Until then the floor also holds for
+    /// events that seem to be new, as does any copy that is still being gossiped.
+    knows_logs: bool,
+    /// The floor for the next process, if it is higher.
+    next_floor: LamportTime,
+}
+
+/// Which events from before the join are owed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Past {
+    None,
+    /// Those from this Lamport time on, which the first seed decides.
+    Replay(LamportTime),
+    /// Those that the writer of our snapshot has not got. This is the count of its generation, if we know it.
+    Resume(Option<u32>),
+}
+
+/// What to do with the user events in another member's state that were sent before we met its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum History {
+    /// The cursor decides.
+    Usual,
+    /// We join, and begin with the events after this state.
+    Skipped,
+    /// The same, but another seed has answered first, so that numbered events have begun.
+    SkippedBefore,
+    /// We join, and begin with the recent events.
+    Replayed,
+    /// The member joins us, and brings its recent events along.
+    Brought,
+}
+
+impl Cursor {
+    pub(in crate::serf) const fn new(now: Instant) -> Self {
+        let (joined, floor) = (micros(now), LamportTime(0));
+        Self {
+            joined,
+            has_met: false,
+            past: Past::None,
+            heads: BTreeMap::new(),
+            floor,
+            knows_logs: false,
+            next_floor: floor,
+        }
+    }
+
+    /// Goes on where a snapshot with these marks and this event clock ends. Returns false if another member wrote it.
+    pub(in crate::serf) fn resume(&mut self, name: &[u8], Marks { writer, heads }: Marks, clock: LamportTime) -> bool {
+        if writer.is_some_and(|writer| writer.member != Origin::of(name).bytes()) {
+            return false;
+        }
+        let mut heads: Vec<_> = heads.into_iter().collect();
+        heads.sort_by_key(|(_, head)| head.ltime);
+        // If the clock has gone on without the marks, Serf or an older version has used the file since.
+        let last = heads.last().map(|(_, head)| head.ltime);
+        let writer = writer.filter(|writer| Some(clock) <= last.max(Some(writer.clock)));
+        self.past = Past::Resume(writer.map(|writer| writer.count));
+        self.floor = writer.map_or(after(clock), |writer| writer.floor.min(after(clock)));
+        heads.drain(..heads.len().saturating_sub(LOGS_MAX)).for_each(|(_, head)| self.pass(head.ltime));
+        self.heads = heads.into_iter().collect();
+        true
+    }
+
+    /// Gives the snapshot up if our generation shows that another process has run since it was written, which has got
+    /// events that the snapshot does not know. Returns whether it did.
+    pub(super) fn drop_if_stale(&mut self, own: Generation) -> bool {
+        let is_stale = matches!(self.past, Past::Resume(Some(count)) if own.count() > count.saturating_add(1));
+        if is_stale {
+            (self.past, self.heads) = (Past::None, BTreeMap::new());
+        }
+        is_stale
+    }
+
+    /// Asks for the events from this Lamport time on, unless a snapshot says more exactly which are wanted.
+    pub(crate) fn replay(&mut self, from: LamportTime) {
+        if !self.resumes() {
+            self.past = Past::Replay(from.min(self.past_from()));
+        }
+    }
+
+    /// Must be called when we merge the state of another member. Returns whether that is the first.
+    pub(super) fn meet(&mut self, now: Instant, has_logs: bool) -> bool {
+        let is_first = !self.has_met;
+        if is_first {
+            (self.joined, self.has_met, self.knows_logs) = (micros(now), true, has_logs);
+        }
+        is_first
+    }
+
+    /// Notes that we are done with the events up to this Lamport time, without a head that says so.
+    pub(super) fn pass(&mut self, time: LamportTime) {
+        self.floor = self.floor.max(after(time));
+    }
+
+    /// Notes that we have got an event with this Lamport time, for which the snapshot has no head.
+    pub(super) fn note_unmarked(&mut self, time: LamportTime) {
+        self.next_floor = self.next_floor.max(after(time));
+    }
+
+    pub(crate) const fn has_met(&self) -> bool {
+        self.has_met
+    }
+
+    pub(crate) const fn replays(&self) -> bool {
+        matches!(self.past, Past::Replay(_))
+    }
+
+    pub(crate) const fn resumes(&self) -> bool {
+        matches!(self.past, Past::Resume(_))
+    }
+
+    /// Takes out where the snapshot stands in a log, and tells whether all events after that are owed.
+    pub(super) fn take_head(&mut self, id: LogId) -> Option<(Head, bool)> {
+        self.heads.remove(&id).map(|head| (head, after(head.ltime) >= self.floor))
+    }
+
+    /// Whether an event is meant for us, if its log has not begun.
+    pub(super) fn is_owed(&self, now: Instant, at: Position) -> bool {
+        if self.is_before_join(now, at) {
+            at.ltime >= self.past_from() && !self.is_outdated(at)
+        } else {
+            self.knows_logs || at.ltime >= self.floor
+        }
+    }
+
+    /// Whether an event is too old to make up for it after a restart. The earlier process may have forgotten its log.
+    pub(super) const fn is_outdated(&self, at: Position) -> bool {
+        self.resumes() && at.sent < self.joined - COMPARED_FOR
+    }
+
+    /// Whether the application has to be told if the events of a log up to this one are lost.
+    pub(super) fn is_promised(&self, now: Instant, at: Position, has_begun: bool) -> bool {
+        !self.is_before_join(now, at) || self.resumes() && (has_begun || self.floor == LamportTime(0))
+    }
+
+    /// The age of an event was measured with the clocks of other members, which may run a little faster than ours.
+    pub(super) const fn is_before_join(&self, now: Instant, at: Position) -> bool {
+        at.sent + (micros(now) - at.sent) / DRIFT_ONE_IN < self.joined
+    }
+
+    /// In microseconds.
+    pub(super) fn since_join(&self, now: Instant) -> u64 {
+        u64::try_from(micros(now) - self.joined).unwrap_or(0)
+    }
+
+    /// The first Lamport time of the owed events from before the join.
+    pub(super) const fn past_from(&self) -> LamportTime {
+        match self.past {
+            Past::None => LamportTime(u64::MAX),
+            Past::Replay(from) => from,
+            Past::Resume(_) => self.floor,
+        }
+    }
+
+    /// Forgets the heads that nobody has mentioned for so long that their events are outdated.
+    pub(super) fn expire(&mut self, now: Instant) {
+        if self.has_met && micros(now) - self.joined > COMPARED_FOR {
+            self.heads.clear();
+        }
+    }
+
+    pub(super) fn heads(&self) -> impl Iterator<Item = (LogId, Head)> {
+        self.heads.iter().map(|(id, head)| (*id, *head))
+    }
+
+    /// The count and the floor for our snapshot; `None` while we stand nowhere.
+    pub(super) fn to_keep(&self, own: Generation) -> Option<(u32, LamportTime)> {
+        let earlier = if let Past::Resume(count) = self.past { count } else { None };
+        (self.has_met || earlier.is_some())
+            .then(|| (own.count().max(earlier.unwrap_or(0)), self.floor.max(self.next_floor)))
+    }
+}
+
+const fn after(time: LamportTime) -> LamportTime {
+    LamportTime(time.0.saturating_add(1))
+}
+
+const DRIFT_ONE_IN: Micros = 1000;
