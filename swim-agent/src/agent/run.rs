@@ -14,6 +14,7 @@ use swim_tokio::swim_core::wire::envelope::DatagramError;
 use swim_tokio::swim_core::{Codec, Event};
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 
@@ -89,6 +90,8 @@ pub(super) struct Running<'a> {
     pub(super) log: &'a Log,
     pub(super) agent: Arc<Agent>,
     pub(super) handlers: Handlers,
+    /// The task that passes the events on to the handlers.
+    watching: JoinHandle<()>,
     pub(super) reload: Reload,
     /// Whether `start_join` lists this agent itself, or a node of another cluster, and no member in that list has
     /// answered.
@@ -161,7 +164,7 @@ impl<'a> Running<'a> {
             tokio::spawn(server::serve(listener, move |request| http::answer(Arc::clone(&agent), request)));
         }
         let handlers = Handlers::start(plan.handlers, policy(&settings), agent.cluster.clone(), agent.metrics.clone());
-        tokio::spawn(watch_events(events, handlers.clone(), Arc::clone(&agent)));
+        let watching = tokio::spawn(watch_events(events, handlers.clone(), Arc::clone(&agent)));
         tokio::spawn(follow_seeds(Arc::clone(&agent), heal_interval));
         if !settings.keyring_file.is_empty() {
             agent.cluster.keep_keys(settings.keyring_file.as_ref(), write_keyring);
@@ -184,6 +187,7 @@ impl<'a> Running<'a> {
             log,
             agent,
             handlers,
+            watching,
             reload: Reload::default(),
             starts_alone: false,
             retry_join: None,
@@ -215,14 +219,22 @@ impl<'a> Running<'a> {
     }
 
     /// Shuts down the agent's cluster member.
-    async fn stop(&self) {
+    async fn stop(mut self) {
         self.supervisor.stopping();
         info!(target: "agent", "requesting serf shutdown");
         if self.agent.cluster.life() != Life::Left {
             warn!(target: "serf", "Shutdown without a Leave");
         }
+        let shutdown = async {
+            self.agent.cluster.shutdown().await;
+            // The next process does not get the events that the snapshot counts as delivered.
+            if !self.settings.snapshot_path.is_empty() {
+                let _ = (&mut self.watching).await;
+                self.handlers.idle().await;
+            }
+        };
         // If the shutdown takes too long, give up: the system closes the sockets anyway when the process exits.
-        let _ = timeout(SHUTDOWN_LIMIT, self.agent.cluster.shutdown()).await;
+        let _ = timeout(SHUTDOWN_LIMIT, shutdown).await;
         RECEIVED.tell_left_out();
         self.handlers.stop();
         info!(target: "agent", "shutdown complete");
@@ -538,6 +550,7 @@ mod tests {
         let settings = Settings::default();
         let mut running = Running {
             launch: &launch,
+            watching: tokio::spawn(async {}),
             handlers: Handlers::start(Vec::new(), policy(&settings), agent.cluster.clone(), agent.metrics.clone()),
             settings,
             console: &console,

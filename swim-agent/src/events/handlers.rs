@@ -146,6 +146,13 @@ impl Handlers {
         self.wake();
     }
 
+    /// Waits until the scripts have handled all events.
+    pub(crate) async fn idle(&self) {
+        while !lock(&self.shared).queue.is_idle() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
     /// Logs how many events have not been handled. Must be called when the agent exits.
     pub(crate) fn stop(&self) {
         NOT_RUNNING.tell_left_out();

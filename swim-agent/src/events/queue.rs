@@ -62,6 +62,10 @@ impl Queue {
         Self { policy, lines: list.into_iter().map(Line::new).collect(), running: Vec::new(), turn: 0, open: None }
     }
 
+    pub(crate) fn is_idle(&self) -> bool {
+        self.running.is_empty() && self.waiting() == 0
+    }
+
     pub(crate) fn has_handlers(&self) -> bool {
         !self.lines.is_empty()
     }

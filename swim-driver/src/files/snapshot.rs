@@ -130,8 +130,8 @@ impl SnapshotFile {
         }
     }
 
-    /// Appends complete lines. The writer passes them to the operating system within [`FLUSH_INTERVAL`], and the system
-    /// decides when to write them to the disk.
+    /// Appends complete lines. The writer passes them to the operating system at once, so that an event which kills
+    /// the process does not come again. The system decides when to write them to the disk.
     pub(crate) fn append(&self, lines: &[u8]) {
         if lines.is_empty() {
             return;
@@ -268,11 +268,9 @@ impl Writer {
     /// Writes to the file until [`SnapshotFile::close`] is called. Blocks its thread, so it needs a thread of its own.
     pub(crate) fn run(mut self) {
         let mut lines = Vec::new();
-        let mut flushed = None;
         loop {
-            let work = self.wait(flushed, &mut lines);
+            let work = self.wait(&mut lines);
             self.work(&work, &lines);
-            flushed = Some(Instant::now());
             if work.closed {
                 return;
             }
@@ -297,24 +295,15 @@ impl Writer {
     }
 
     /// Waits until there is something to do, and returns it. Replaces the contents of `lines` with the lines to append.
-    fn wait(&self, flushed: Option<Instant>, lines: &mut Vec<u8>) -> Work {
+    fn wait(&self, lines: &mut Vec<u8>) -> Work {
         let mut waiting = lock(&self.shared.waiting);
         loop {
-            let urgent = waiting.closed || waiting.rewrite.is_some() || waiting.syncs_asked > waiting.syncs_done;
-            if urgent {
-                break;
+            let work = waiting.take(lines);
+            if !lines.is_empty() || work.is_urgent() {
+                return work;
             }
-            waiting = if waiting.lines.is_empty() {
-                self.shared.changed.wait(waiting).unwrap_or_else(PoisonError::into_inner)
-            } else {
-                let early = flushed.map_or(Duration::ZERO, |at| FLUSH_INTERVAL.saturating_sub(at.elapsed()));
-                if early.is_zero() {
-                    break;
-                }
-                self.shared.changed.wait_timeout(waiting, early).unwrap_or_else(PoisonError::into_inner).0
-            };
+            waiting = self.shared.changed.wait(waiting).unwrap_or_else(PoisonError::into_inner);
         }
-        waiting.take(lines)
     }
 
     fn work(&mut self, work: &Work, lines: &[u8]) {
@@ -479,9 +468,6 @@ fn truncate(path: &Path, len: u64) -> io::Result<()> {
     OpenOptions::new().write(true).open(path)?.set_len(len)
 }
 
-/// Minimum time between two writes, unless a compaction or a sync has been requested or the member stops (Serf:
-/// flushInterval).
-const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
 /// Minimum time after a compaction before missing records can cause another one (Serf: snapshotErrorRecoveryInterval).
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(30);
 /// Up to this size, in bytes, the file never counts as too large, however few members there are (as in HashiCorp's

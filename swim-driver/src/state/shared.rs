@@ -289,10 +289,16 @@ impl<R: Runtime> Shared<R> {
     pub(crate) fn stop(&self) {
         // After a panic, the other members are to see a crash.
         let is_orderly = !std::thread::panicking() && !self.has_panicked();
+        let (is_sound, mut events) = (!self.has_panicked(), Vec::new());
         let (connections, wakers) = self.with_all(|Guarded { node, waiters, mailboxes, stopped, stops_at }, now| {
             let says_farewell = !core::mem::replace(stopped, true) && is_orderly;
             if says_farewell && stops_at.is_none() {
                 node.drain(now);
+            }
+            // The application must get every event that the snapshot counts as delivered.
+            if is_sound {
+                self.snapshot.iter().for_each(|snapshot| snapshot.follow(node));
+                events.extend(core::iter::from_fn(|| node.poll_event_with_origin()));
             }
             let last = core::iter::from_fn(|| says_farewell.then(|| node.poll_stream()).flatten());
             (mailboxes.clear(last), waiters.remove_all())
@@ -300,6 +306,7 @@ impl<R: Runtime> Shared<R> {
         for (connection, data) in connections {
             data.inspect(|data| connection.write_now(data));
         }
+        self.consumers.publish(&mut events);
         self.closed.raise();
         self.stopping.raise();
         self.called.notify(1);

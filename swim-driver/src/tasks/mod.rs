@@ -98,9 +98,6 @@ impl<R: Runtime> Drop for StopGuard<R> {
             trace.close();
         }
         if let Some(snapshot) = &self.0.snapshot {
-            if is_sound {
-                self.0.with(|node, _| snapshot.follow(node));
-            }
             snapshot.close();
         }
     }

@@ -41,7 +41,7 @@ pub(crate) fn is_snapshot(start: &[u8], is_whole: bool) -> bool {
         let text = line.strip_suffix(b"\n").or_else(|| line.strip_suffix(b"\0")).unwrap_or(line).trim_ascii_end();
         match Record::parse_line(text) {
             // Other files hardly have these lines, and every snapshot begins with one.
-            Ok(Some(Record::Alive { .. } | Record::Cluster(_) | Record::Wire(_))) => {
+            Ok(Some(Record::Alive { .. } | Record::Cluster(_) | Record::Wire(_) | Record::Cursor(_))) => {
                 if good + bad == 0 {
                     return true;
                 }
