@@ -74,8 +74,8 @@ struct Waiting {
 
 impl SnapshotFile {
     /// Opens or creates the file, reads it and drops an incomplete last line. Unreadable lines are logged and skipped;
-    /// the next compaction removes them. A file that is not a snapshot, or that another member has claimed, is an error,
-    /// and stays as it is.
+    /// the next compaction removes them. A file that is not a snapshot, or that another member has claimed, is an
+    /// error, and stays as it is.
     pub(crate) fn open(path: &Path) -> io::Result<Opened> {
         match recognition::check(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
