@@ -247,6 +247,7 @@ async fn a_programs_own_configuration_still_requires_a_certificate() {
 }
 
 #[tokio::test]
+#[ignore = "the members must meet before a real certificate expires: .ci/full alone"]
 async fn a_connection_ends_with_its_certificate() {
     let (ca, end) = (Ca::new("ours"), SystemTime::now() + Duration::from_secs(4));
     let all = [("a", ca.issue(1)), ("renewed", ca.issue_until(end)), ("expired", ca.issue_until(end))];
