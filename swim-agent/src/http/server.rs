@@ -155,7 +155,8 @@ const PLAIN_TEXT: &str = "Content-Type: text/plain; charset=utf-8\r\n";
 /// script, and run it.
 pub(super) const NO_SNIFFING: &str = "X-Content-Type-Options: nosniff\r\n";
 /// Maximum number of connections at the same time. Further connections wait.
-const CONNECTIONS_MAX: usize = 128;
+/// Unit tests hold both ends of each, and share a limit of open files that may be as low as 256.
+const CONNECTIONS_MAX: usize = if cfg!(test) { 8 } else { 128 };
 /// Maximum number of answers in memory at the same time. A list of members may have megabytes.
 const ANSWERS_MAX: usize = 16;
 /// Maximum length of the request line and the headers, in bytes. Browsers do not separate cookies by port: each server
