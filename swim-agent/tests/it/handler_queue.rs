@@ -120,7 +120,7 @@ fn a_flood_hides_no_failure() {
         assert!(Instant::now() < deadline, "the failure is not reported");
         let parts: Vec<_> = (0..6).map(|_| compound(&(0..250).map(|_| event()).collect::<Vec<_>>())).collect();
         socket.send_to(&compound(&parts), scene.agent.bind).unwrap();
-        sleep(Duration::from_millis(10));
+        sleep(Duration::from_millis(1));
     }
     scene.agent.wait_for(" events came too fast and were dropped");
     assert_eq!(failed(&scene.log_until(|_| true)), 1);
