@@ -30,6 +30,7 @@
 //! | `only_stream_answers` | WARN | `member` | the member answers over a stream, but not to datagrams |
 //! | `path_blocked` | WARN | `member`, `peer` | no datagrams pass, so we use TCP: open the UDP port |
 //! | `path_narrow` | WARN | `member`, `peer`, `len` | only datagrams of `len` bytes pass: lower `datagram_len_max` |
+//! | `path_black_hole` | WARN | `peer`, `len` | long TCP segments vanish, so ours now have `len` bytes: clamp the MSS |
 //! | `path_without_streams` | WARN | `member`, `peer` | datagrams pass, but TCP does not: open the TCP port |
 //! | `path_cut` | WARN | `member`, `peer` | nothing passes, but the member has not failed: check routes and firewalls |
 //! | `advertise_unreachable` | WARN | `member`, `peer`, `advertise` | its datagrams miss us: correct `advertise` |

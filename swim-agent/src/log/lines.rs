@@ -89,6 +89,7 @@ const CORE_LINES: &[(&str, &str, &str)] = &[
     ("probe_failed",         "memberlist", "Suspect {member} has failed, no acks received"),
     ("only_stream_answers",  "memberlist", "Was able to connect to {member} but other probes failed, network may be misconfigured"),
     ("path_blocked",         "memberlist", "UDP does not pass between this agent and {member} at {peer}, using TCP instead. Open the port for UDP in both directions, or set -transport=tcp if the network has no UDP"),
+    ("path_black_hole",      "memberlist", "Long TCP segments do not reach {peer}; new connections ask for {len} bytes. Clamp the MSS on the path, or lower the MTU of this host"),
     ("path_narrow",          "memberlist", "Long datagrams do not reach {member} at {peer}; the longest that did had {len} bytes. Set datagram_len_max to that length (at least 512), or raise the MTU of the path"),
     ("path_without_streams", "memberlist", "TCP does not pass to {member} at {peer}, although UDP does: joins, state exchanges and long messages to it fail. Open the port for TCP in both directions"),
     ("path_cut",             "memberlist", "Neither UDP nor TCP passes to {member} at {peer}, although it has not been declared failed. Check the routes and firewalls between the two hosts, its -advertise, and any errors of TLS"),

@@ -299,7 +299,7 @@ impl Election {
         let is_hurried = !leads && now - candidacy.last_led < lease / 3;
         let is_round = now >= candidacy.next;
         if is_round || is_hurried && now >= candidacy.retry {
-            candidacy.retry = now + RETRY;
+            candidacy.retry = now + RETRY.max((now - candidacy.last_led) / 4);
             if is_round {
                 (candidacy.next, candidacy.rounds) = (now + lease / ROUNDS, candidacy.rounds + 1);
             }
@@ -379,7 +379,8 @@ impl Candidacy {
 /// lost.
 const ROUNDS: u32 = 6;
 
-/// How soon a new candidate repeats a request that was not granted. It does so for a third of a lease.
+/// How soon a new candidate repeats a request that was not granted. It does so for a third of a lease, less and less
+/// often.
 const RETRY: Duration = Duration::from_millis(40);
 
 /// Orders two things that happen at the same reading of the clock.

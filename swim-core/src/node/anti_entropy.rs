@@ -23,6 +23,7 @@ use crate::swim::anti_entropy::Repair;
 use crate::swim::anti_entropy::members::{Generations, Members};
 use crate::swim::anti_entropy::ranges::{self, Differences, Listed, RANGES_MAX, ReconciledSet, ranges_for};
 use crate::swim::dissemination::{Outcome, Path};
+use crate::swim::members::cluster_id::hash_of;
 use crate::swim::members::generation::Succession;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
@@ -72,7 +73,7 @@ impl Core {
         }
         let events = self.event_sums(now, member, &digest).map(|(_, own, theirs)| own != theirs);
         let values = self.serf.values_sum(&self.roster) != digest.values;
-        self.catch_up_by_digest(now, member, digest.members == members && !values);
+        self.catch_up_by_digest(now, member, digest.members == members, !values);
         if digest.members != members || events == Some(true) || values || digest.generations.is_some() {
             let (mut cx, swim, _) = self.parts(now);
             swim.reconciler.on_difference(&mut cx, member, digest, swim.dissemination.settling_time());
@@ -129,7 +130,9 @@ impl Core {
         else {
             return;
         };
-        if self.is_other_process(member, &digest) {
+        // The sum of the members includes the identity of the cluster.
+        let is_later = digest.generations.is_some_and(|(_, own)| own.count() > self.roster.generation(member).count());
+        if self.is_other_process(member, &digest) && !(is_later && self.members_sum() == Some(digest.members)) {
             // The member has restarted without telling us. It may belong to another cluster now.
             self.swim.exchange_as_joiner(self.roster.address(member));
             return;
@@ -193,7 +196,7 @@ impl Core {
             // Another cluster may use the same names, so the message was probably meant for a node that had our address
             // before. But the sender may also be our own member, with a translated address: if two clusters have just
             // been joined, only one of us may know this yet. A full exchange with our own member settles this.
-            self.note_stray(now, from, Ignored::Datagram);
+            self.note_stray(now, from, Ignored::Datagram(hash_of(cluster)));
             if let Some(member) = known.filter(|id| self.swim.state(*id) == Some(State::Alive)) {
                 let (mut cx, swim, _) = self.parts(now);
                 swim.exchange_instead(&mut cx, member);
@@ -213,7 +216,8 @@ impl Core {
             return;
         }
         if let (Step::Items(items), false) = (step, matches!(set, Set::Logs(_))) {
-            let mut outdated = Vec::new();
+            let count = |core: &Self| (core.swim.active(), core.serf.records().values.owners());
+            let (mut outdated, before) = (Vec::new(), count(self));
             for message in items {
                 match message {
                     [kind, body @ ..] if *kind == kind::SUSPECT || is_for_all(*kind, body) => {
@@ -224,6 +228,7 @@ impl Core {
                     _ => self.stats.messages_unknown += 1,
                 }
             }
+            self.catch_up.on_repair(count(self) > before, set == Set::Values);
             // Tombstones are not compared, so the sender learns only in this way that these members are gone.
             if let Some(member) = known.filter(|id| self.swim.protocol.is_native_with(self.roster.capabilities(*id))) {
                 let members = self.members();

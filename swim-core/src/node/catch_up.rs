@@ -3,7 +3,8 @@
 //! The evidence is the digest in an ack. If it equals ours and comes from the member that we have known longest, which
 //! is usually our seed, we have all that this member has. A later member may be as new as we are. In a cluster that
 //! changes all the time, or whose members admit different nodes, digests may never be equal. So it is also enough that
-//! several comparisons have found no further member, and no further owner of values.
+//! several comparisons have found no further member, and no further owner of values. Members that join after us
+//! come along the tree, and do not count.
 
 use core::net::SocketAddr;
 
@@ -15,12 +16,23 @@ use crate::time::Instant;
 #[derive(Debug, Default)]
 pub(super) struct CatchUp {
     is_over: bool,
-    /// The numbers of members and of owners of values at the last digest.
-    known: (usize, usize),
-    /// Number of digests since `known` has changed, each late enough for the comparison before it to have ended.
+    /// How many live members we knew at the first digest after the last discovery. We wait only for their values.
+    awaited: Option<usize>,
+    /// Number of digests since that one, each late enough for the comparison before it to have ended.
     quiet: u32,
+    /// Whether a comparison of values is known to have run to its end since `quiet` was last changed.
+    has_compared: bool,
     /// When `quiet` was last changed.
     counted: Instant,
+}
+
+impl CatchUp {
+    /// Must be called when a comparison has brought something. It `is_discovery` if that is a member, or the first
+    /// values of one.
+    pub(super) fn on_repair(&mut self, is_discovery: bool, has_values: bool) {
+        self.awaited.take_if(|_| is_discovery);
+        self.has_compared = !is_discovery && (self.has_compared || has_values);
+    }
 }
 
 impl Node {
@@ -68,20 +80,21 @@ impl Core {
         }
     }
 
-    /// Must be called for each digest. `is_equal` says whether its sums of members and values are ours.
-    pub(super) fn catch_up_by_digest(&mut self, now: Instant, member: MemberId, is_equal: bool) {
+    /// Must be called for each digest. The flags say whether its sums of members and of values are ours.
+    pub(super) fn catch_up_by_digest(&mut self, now: Instant, member: MemberId, has_members: bool, has_values: bool) {
         if self.catch_up.is_over {
             return;
         }
         let records = self.serf.records();
-        let is_waiting = self.living().any(|id| records.awaits_values(&self.roster, id));
-        let known = (records.len(), records.values.owners());
-        let agrees = is_equal && self.oldest_peer() == Some(member);
+        let awaited = self.catch_up.awaited.unwrap_or_else(|| self.swim.active());
+        let is_waiting = self.living().take(awaited).any(|id| records.awaits_values(&self.roster, id));
+        let agrees = has_members && has_values && self.oldest_peer() == Some(member);
         let state = &mut self.catch_up;
-        if is_waiting || known != state.known {
-            (state.known, state.quiet, state.counted) = (known, 0, now);
+        if state.awaited.replace(awaited).is_none() {
+            (state.quiet, state.counted) = (0, now);
         } else if now - state.counted >= self.swim.dissemination.settling_time() * 2 {
-            (state.quiet, state.counted) = (state.quiet + 1, now);
+            let is_certain = core::mem::take(&mut state.has_compared) && has_members;
+            (state.quiet, state.counted) = (state.quiet + if is_certain { QUIET_DIGESTS / 4 } else { 1 }, now);
         }
         state.is_over = !is_waiting && (agrees || state.quiet >= QUIET_DIGESTS);
     }

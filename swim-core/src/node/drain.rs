@@ -84,6 +84,7 @@ impl Node {
             | Role::Accepted
             | Role::Probe(_)
             | Role::PortCheck(_)
+            | Role::Trial { .. }
             | Role::Fetch(_)
             | Role::Events => false,
         });

@@ -9,6 +9,7 @@ use crate::node::Core;
 use crate::node::input::ExchangeError;
 use crate::node::stream::request;
 use crate::node::stream::role::Role;
+use crate::path::search::Search;
 use crate::rate::Backoff;
 use crate::serf::user_event::logs::{Ask, GAP_WAIT_MAX, Source};
 use crate::time::Instant;
@@ -69,7 +70,11 @@ impl Core {
             && let Some(ask) = self.next_ask(now)
         {
             let member = self.importer(now, &ask).unwrap_or(ask.member);
-            self.send_ask(now, Ask { member, ..ask });
+            // A second copy across a border would only delay the first.
+            let is_home = self.roster.zone(member) == self.roster.zone(self.swim.local());
+            if is_home || !self.serf.logs.as_ref().is_some_and(|logs| logs.is_on_its_way(now, &ask)) {
+                self.send_ask(now, Ask { member, ..ask });
+            }
         }
         let until = self.event_fetch.running.as_ref().and_then(|running| running.until);
         let (mut cx, _, serf) = self.parts(now);
@@ -121,7 +126,8 @@ impl Core {
         let (fetch, rto, peer) = (&self.event_fetch, self.swim.dissemination.rto(), self.roster.address(ask.member));
         let Some(logs) = &self.serf.logs else { return };
         let mut request = Vec::new();
-        let until = if (fetch.was_cut_short || ask.count() > FEW) && now >= fetch.next_stream {
+        let is_beyond_packets = self.paths.iter().any(Search::is_beyond_packets);
+        let until = if (fetch.was_cut_short || is_beyond_packets || ask.count() > FEW) && now >= fetch.next_stream {
             request = request::begin(kind::EVENTS_WANTED, &self.swim);
             logs.request(now, &self.serf.cursor, fetch.room).write(&ask.wanted, &mut request);
             self.start_request(peer, Role::Events, now + STREAM_BACKOFF.pause(fetch.failures) + rto * 4, request);

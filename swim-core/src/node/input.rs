@@ -230,6 +230,9 @@ pub enum Input<'a> {
         /// The name of the election.
         name: &'a str,
     },
+    /// The agent has restored its values.
+    #[doc(hidden)]
+    KeepValues,
 }
 
 impl<'a> Input<'a> {

@@ -457,6 +457,7 @@ impl Node {
                             swim.arm_gossip(cx); // They may have been queued while we knew no member.
                         }
                         core.keep_watch(now);
+                        core.look_for_stalls(now);
                         core.look_at_probed();
                     }
                     Timer::PushPullTick => swim.on_push_pull_tick(cx),
@@ -538,6 +539,10 @@ impl Node {
     ) -> T {
         if let Some(recorder) = &mut self.recorder {
             record(recorder, &given);
+        }
+        if self.core.swim.has_slept(now) {
+            let (mut cx, swim, _) = self.core.parts(now);
+            swim.wake_up(&mut cx);
         }
         let result = act(self, given);
         self.settle(now);

@@ -4,13 +4,15 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use crate::ids::{CommandId, MemberId};
+use crate::ids::{CommandId, MemberId, StreamId};
 use crate::log::log_some;
 use crate::node::input::{CommandError, Input, Reply};
+use crate::node::stream::role::Role;
 use crate::node::stream::tunnel::may_tunnel;
 use crate::node::{Core, Node};
 use crate::outbox::Outgoing;
 use crate::path::Carrier;
+use crate::path::black_hole::{Next, SMALL_SEGMENT, STALL};
 use crate::path::search::{Fault, PathReport, Question, Search, UNLIMITED};
 use crate::swim::dissemination::reliable::Departure;
 use crate::time::Instant;
@@ -53,9 +55,62 @@ impl Node {
             id
         })
     }
+
+    /// The longest TCP segment for a stream that the node wants to open, if longer ones may not pass. A driver should
+    /// set it (`TCP_MAXSEG`) before it connects. Otherwise long messages stall behind an MTU black hole.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
+    /// # use pair::*;
+    /// # let (now, mut a, b) = two();
+    /// a.join(now, &[b.local().address()], false);
+    /// let Some(swim_core::StreamAction::Open { id, .. }) = a.poll_stream() else { panic!("it dials nobody") };
+    /// assert_eq!(a.segment_len_max(id), None);
+    /// ```
+    pub fn segment_len_max(&self, id: StreamId) -> Option<usize> {
+        let is_short = self.core.streams.open.get(&id).is_some_and(|it| it.role == Role::Trial { is_long: false });
+        (is_short || self.core.paths.black_hole.is_found()).then_some(SMALL_SEGMENT)
+    }
 }
 
 impl Core {
+    /// Must be called at each probe tick.
+    pub(super) fn look_for_stalls(&mut self, now: Instant) {
+        if !self.swim.protocol.is_native() || !self.paths.black_hole.is_due(now) {
+            return;
+        }
+        // A dial that hangs is no stall, unless it may include a handshake of TLS.
+        let stream = self.streams.stalled(now, STALL, !self.paths.has_datagrams()).pop().map(|(_, peer)| peer);
+        if let Some(peer) = self.tunnels.stalled(now, STALL / 2).or(stream) {
+            let first = self.paths.black_hole.on_stall(peer);
+            self.follow_trials(now, first);
+        }
+    }
+
+    pub(super) fn end_trial(&mut self, now: Instant, fits: bool) {
+        if let Some(next) = self.paths.black_hole.on_trial(now, fits) {
+            self.follow_trials(now, next);
+        }
+    }
+
+    fn follow_trials(&mut self, now: Instant, next: Next) {
+        match next {
+            Next::Trial { peer, is_long } => {
+                self.open_stream(peer, Role::Trial { is_long }, now + STALL + self.swim.dissemination.rto() * 4);
+            }
+            Next::Found(peer) => {
+                let (mut cx, _, tunnels) = self.tunnel_parts(now);
+                log_some!(cx, WARN, "path_black_hole", peer = peer, len = SMALL_SEGMENT);
+                tunnels.close_all(&mut cx);
+                for (id, _) in self.streams.stalled(now, STALL, true) {
+                    self.timers.arm(Timer::Stream(id), now);
+                }
+            }
+        }
+    }
+
     /// Decides how a finished packet travels. Returns true if it is to be sent as a datagram.
     #[inline]
     pub(super) fn route(&mut self, now: Instant, outgoing: &Outgoing, to: SocketAddr, packet: &[u8]) -> bool {
@@ -128,7 +183,11 @@ impl Core {
             if is_paced && self.paths.change(now, to, now, |search| search.postpone(now)) == Some(true) {
                 continue;
             }
-            if !self.paths.take_round(now, is_paced) {
+            // If a border is congested, all members doubt their paths across it, and their questions add up.
+            let is_abroad = self.roster.zone(member) != self.roster.zone(self.swim.local());
+            let is_strained = self.swim.dissemination.reliable().is_some_and(|reliable| reliable.is_strained(now));
+            let sharing = if is_strained { usize::MAX } else { self.swim.active() };
+            if !self.paths.take_round(now, is_paced, if is_abroad { sharing } else { 1 }) {
                 break;
             }
             self.run_round(now, to, member);

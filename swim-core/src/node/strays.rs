@@ -17,6 +17,7 @@ pub(super) struct Strays(Vec<Stray>);
 struct Stray {
     from: SocketAddr,
     since: Instant,
+    first: Ignored,
     datagrams: u64,
     exchanges: u64,
 }
@@ -24,28 +25,34 @@ struct Stray {
 /// What was ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ignored {
-    Datagram,
+    /// With this hash of a cluster's identity.
+    Datagram(u32),
     Exchange,
 }
 
 impl Core {
     pub(super) fn note_stray(&mut self, now: Instant, from: SocketAddr, what: Ignored) {
-        let (datagrams, exchanges) = (u64::from(what == Ignored::Datagram), u64::from(what == Ignored::Exchange));
+        let (datagrams, exchanges) = (u64::from(what != Ignored::Exchange), u64::from(what == Ignored::Exchange));
         if let Some(known) = self.strays.0.iter_mut().find(|known| known.from == from) {
             known.datagrams += datagrams;
             known.exchanges += exchanges;
         } else if self.strays.0.len() < SENDERS_MAX {
-            self.strays.0.push(Stray { from, since: now, datagrams, exchanges });
+            self.strays.0.push(Stray { from, since: now, first: what, datagrams, exchanges });
         } else {
-            self.count_stray(now, &Stray { from, since: now, datagrams, exchanges });
+            self.count_stray(now, &Stray { from, since: now, first: what, datagrams, exchanges });
         }
     }
 
     /// Counts the senders whose time is up. Called each time the node has handled its timers.
     pub(super) fn settle_strays(&mut self, now: Instant) {
+        if self.swim.cluster_id.get() == 0 && self.serf.healer.seeds.points_anywhere() {
+            return; // They may belong to the cluster that we are trying to join.
+        }
         while self.strays.0.first().is_some_and(|stray| now - stray.since >= PATIENCE) {
             let stray = self.strays.0.remove(0);
-            if !self.swim.is_member_at(&self.roster, stray.from) {
+            if stray.first != Ignored::Datagram(self.swim.cluster_id.hash())
+                && !self.swim.is_member_at(&self.roster, stray.from)
+            {
                 self.count_stray(now, &stray);
             }
         }

@@ -225,6 +225,7 @@ forward! {
     handle_datagram(now: Instant, from: SocketAddr, datagram: &mut [u8]) -> Result<(), DatagramError>;
     handle_timeout(now: Instant);
     drain(now: Instant);
+    keep_values(now: Instant);
     accept_stream(now: Instant, from: SocketAddr) -> Option<StreamId>;
     handle_stream(now: Instant, id: StreamId, input: StreamInput<'_>);
     join(now: Instant, seeds: &[SocketAddr], replay: bool) -> CommandId;

@@ -8,6 +8,7 @@
 //! The tree broadcast is the only sender whose rate can congest a path. So it keeps a round-trip time (`rtt.rs`) and a
 //! congestion window (`window.rs`) for each of its peers, and a `pacer.rs` for what all paths share.
 
+pub(crate) mod black_hole;
 pub(crate) mod pacer;
 pub(crate) mod rtt;
 pub(crate) mod search;
@@ -15,7 +16,7 @@ pub(crate) mod search;
 mod tests;
 pub(crate) mod window;
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -49,11 +50,14 @@ pub(crate) enum Carrier {
 #[derive(Debug)]
 pub(crate) struct Paths {
     transport: Transport,
+    pub(crate) black_hole: black_hole::BlackHole,
     /// The length of the longest datagram that we fill, in bytes.
     full: usize,
     /// False if the node is configured to send no pings on its own. It then doubts no path.
     is_probing: bool,
     searches: BTreeMap<SocketAddr, Search>,
+    /// The addresses of the members that announce that they take no datagrams.
+    streams_only: BTreeSet<SocketAddr>,
     /// The questions that were sent last, by the sequence numbers of their pings.
     asked: BTreeMap<SequenceNumber, (SocketAddr, Question, Instant)>,
     /// For members whose datagrams come from another address than the advertised one: the advertised one, by source.
@@ -65,6 +69,8 @@ pub(crate) struct Paths {
     /// Number of paths that pass no datagrams, and of those that pass only short ones.
     blocked: usize,
     narrow: usize,
+    /// How many of the blocked paths lead to members that have chosen to use no datagrams.
+    chosen: usize,
     /// The longest datagram that passes one of the narrow paths.
     narrow_len_max: usize,
     /// When a datagram last arrived, and when one of full length last passed.
@@ -81,15 +87,18 @@ impl Paths {
     pub(crate) fn new(transport: Transport, full: usize, is_probing: bool) -> Self {
         Self {
             transport,
+            black_hole: black_hole::BlackHole::default(),
             full,
             is_probing,
             searches: BTreeMap::new(),
+            streams_only: BTreeSet::new(),
             asked: BTreeMap::new(),
             advertised: BTreeMap::new(),
             restored: BTreeMap::new(),
             is_changed: false,
             blocked: 0,
             narrow: 0,
+            chosen: 0,
             narrow_len_max: 0,
             last_datagram: None,
             last_full: None,
@@ -103,6 +112,12 @@ impl Paths {
         self.transport == Transport::Udp
     }
 
+    /// Whether we or the member at `to` have chosen to use no datagrams.
+    #[inline]
+    pub(crate) fn is_streams_only(&self, to: SocketAddr) -> bool {
+        !self.has_datagrams() || self.streams_only.contains(&to)
+    }
+
     pub(crate) const fn full(&self) -> usize {
         self.full
     }
@@ -110,7 +125,7 @@ impl Paths {
     /// The length of the longest datagram that passes to `to`: 0 if none does, and [`UNLIMITED`] on a good path.
     #[inline]
     pub(crate) fn len_max(&self, now: Instant, to: SocketAddr) -> usize {
-        if !self.has_datagrams() {
+        if self.is_streams_only(to) {
             0
         } else if self.blocked + self.narrow == 0 {
             UNLIMITED
@@ -131,7 +146,8 @@ impl Paths {
     /// What passes a path that has not been searched. If several paths have the same fault and none is known to be
     /// good, the cause is probably near us, and the other paths need not find it one by one.
     fn typical(&self, now: Instant) -> usize {
-        if self.blocked >= 2 && self.last_datagram.is_none_or(|last| now - last >= DATAGRAMS_MISSED_AFTER) {
+        if self.blocked >= self.chosen + 2 && self.last_datagram.is_none_or(|last| now - last >= DATAGRAMS_MISSED_AFTER)
+        {
             0
         } else if self.narrow >= 3 && self.last_full.is_none_or(|last| now - last >= FULL_FORGOTTEN_AFTER) {
             self.narrow_len_max
@@ -144,7 +160,18 @@ impl Paths {
     #[inline]
     pub(crate) fn on_datagram(&mut self, now: Instant, source: SocketAddr) -> SocketAddr {
         self.last_datagram = Some(now);
+        self.streams_only.remove(&source);
         self.advertised.get(&source).copied().unwrap_or(source)
+    }
+
+    /// Records what the member at an address announces.
+    #[inline]
+    pub(crate) fn note_choice(&mut self, address: SocketAddr, is_streams_only: bool) {
+        if !is_streams_only {
+            self.streams_only.remove(&address);
+        } else if self.has_datagrams() && self.streams_only.insert(address) && self.streams_only.len() > SOURCES_MAX {
+            self.streams_only.clear(); // Searches find those that still exist.
+        }
     }
 
     /// Records that the datagrams of the member with the `advertised` address come from `source`.
@@ -176,8 +203,9 @@ impl Paths {
     }
 
     /// Takes the permission for a round, if there is one. Loss puts many paths in doubt at once, and their
-    /// questions must not add much to it, least of all while we know that we `are_congested`.
-    pub(crate) fn take_round(&mut self, now: Instant, are_congested: bool) -> bool {
+    /// questions must not add much to it, least of all while we know that we `are_congested`. `sharing` is the
+    /// number of members whose questions may take the same link.
+    pub(crate) fn take_round(&mut self, now: Instant, are_congested: bool, sharing: usize) -> bool {
         let (gap, burst) =
             if are_congested { (ROUND_GAP_CONGESTED, ROUND_BURST_CONGESTED) } else { (ROUND_GAP, ROUND_BURST) };
         let allowed = now + gap * burst;
@@ -185,7 +213,7 @@ impl Paths {
             self.held_until = now + (self.next_round - allowed);
             return false;
         }
-        self.next_round = self.next_round.max(now) + gap;
+        self.next_round = self.next_round.max(now) + gap.max(ROUND_GAP * sharing.min(ROUND_BURST as usize) as u32);
         true
     }
 
@@ -196,7 +224,7 @@ impl Paths {
             self.next_check = now + if self.narrow == 0 { CHECK_INTERVAL } else { CHECK_INTERVAL_NARROW };
         }
         let (len, copy) = (datagram.len().min(self.full), is_precious.then(|| datagram.to_vec()));
-        self.change(now, to, now + delay, |search| search.check(len, copy));
+        self.change(now, to, now + delay, |search| search.check(now, len, copy));
     }
 
     /// Whether to call [`check`](Self::check) for a datagram of `len` bytes.
@@ -204,7 +232,7 @@ impl Paths {
     pub(crate) fn wants_check(&self, now: Instant, to: SocketAddr, len: usize) -> bool {
         len > BASE_LEN
             && self.is_probing
-            && self.searches.get(&to).map_or(now >= self.next_check, |search| search.is_open(len))
+            && self.searches.get(&to).map_or(now >= self.next_check, |search| search.is_open(now, len))
     }
 
     /// Reports a packet whose sender has found that datagrams do not pass between us, or `is_chosen` to use none.
@@ -213,8 +241,9 @@ impl Paths {
         if self.len_max(now, from) > 0 && self.restored.get(&from).is_none_or(|at| now - *at >= RESTORED_FOR) {
             self.change(now, from, now, |search| search.follow(now));
         }
-        if let Some(search) = self.searches.get_mut(&from) {
+        if let Some(search) = self.searches.get_mut(&from).filter(|search| search.is_chosen != is_chosen) {
             search.is_chosen = is_chosen;
+            self.count(now);
         }
     }
 
@@ -287,9 +316,10 @@ impl Paths {
         if self.searches.len() >= SEARCHES_MAX && !self.searches.contains_key(&to) {
             return None;
         }
-        let (len_max, full, has_datagrams) = (self.len_max(now, to), self.full, self.has_datagrams());
+        let (len_max, full, has_datagrams) = (self.len_max(now, to), self.full, !self.is_streams_only(to));
         let before = self.searches.get(&to).map_or(UNLIMITED, Search::len_max);
         let search = self.searches.entry(to).or_insert_with(|| Search::new(now, at, len_max, full, has_datagrams));
+        search.is_chosen |= self.streams_only.contains(&to);
         let result = act(search);
         self.is_changed = true;
         if search.len_max() != before {
@@ -309,10 +339,10 @@ impl Paths {
 
     fn count(&mut self, now: Instant) {
         let was_narrow = self.narrow > 0;
-        (self.blocked, self.narrow, self.narrow_len_max) = (0, 0, 0);
+        (self.blocked, self.chosen, self.narrow, self.narrow_len_max) = (0, 0, 0, 0);
         for search in self.searches.values() {
             match search.len_max() {
-                0 => self.blocked += 1,
+                0 => (self.blocked, self.chosen) = (self.blocked + 1, self.chosen + usize::from(search.is_chosen)),
                 UNLIMITED => {}
                 len_max => (self.narrow, self.narrow_len_max) = (self.narrow + 1, self.narrow_len_max.max(len_max)),
             }
@@ -362,7 +392,7 @@ const DATAGRAMS_MISSED_AFTER: Duration = Duration::from_millis(1500);
 const FULL_FORGOTTEN_AFTER: Duration = Duration::from_secs(300);
 const RESTORED_FOR: Duration = Duration::from_secs(5);
 /// Several rounds of a search without datagrams.
-const LOSSY_FOR: Duration = Duration::from_secs(30);
+const LOSSY_FOR: Duration = Duration::from_secs(60);
 /// Minimum time between two checks, while no path is narrow and while some are.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL_NARROW: Duration = Duration::from_millis(100);

@@ -9,22 +9,39 @@ pub(crate) struct RttEstimator {
     /// The smoothed mean in nanoseconds, or 0 before the first measurement.
     smoothed: u64,
     variation: u64,
+    /// The time without queues: the minimum, which drifts upwards, because a route can change.
+    base: u64,
 }
 
 impl RttEstimator {
     pub(crate) fn note(&mut self, rtt: Duration) {
+        self.note_over(rtt, 64);
+    }
+
+    /// The same for the samples of pings, which are so rare that an old delay would otherwise count for minutes.
+    pub(crate) fn note_ping(&mut self, rtt: Duration) {
+        self.note_over(rtt, 16);
+    }
+
+    fn note_over(&mut self, rtt: Duration, samples: u64) {
         let rtt = (rtt.min(RTO_MAX).as_nanos() as u64).max(1);
         if self.smoothed == 0 {
-            (self.smoothed, self.variation) = (rtt, rtt / 2);
+            (self.smoothed, self.variation, self.base) = (rtt, rtt / 2, rtt);
             return;
         }
         // The mean and the variation rise quickly and fall slowly. So a packet that is only delayed in a queue is not
         // considered lost.
         let off = rtt.abs_diff(self.smoothed);
-        let fall = if self.rto() > Some(QUICK_FALL_ABOVE) { 4 } else { 64 };
+        let fall = if self.rto() > Some(QUICK_FALL_ABOVE) { 4 } else { samples };
         approach(&mut self.smoothed, rtt, fall);
         approach(&mut self.variation, off, fall);
         self.smoothed = self.smoothed.max(1);
+        self.base = rtt.min(self.base + rtt / 256);
+    }
+
+    /// How much of a round trip was spent in queues.
+    pub(crate) fn queueing(&self, rtt: Duration) -> Duration {
+        rtt.saturating_sub(Duration::from_nanos(self.base))
     }
 
     /// The retransmission timeout. `None` before the first measurement.

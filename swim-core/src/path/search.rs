@@ -64,6 +64,8 @@ pub(crate) struct Search {
     /// Whether a stream has to pass for the search to end, and whether one has passed since `since`.
     wants_stream: bool,
     has_stream: bool,
+    /// Since when questions in a tunnel have had no answer.
+    pub(crate) stream_asked: Option<Instant>,
     source_answers: u32,
     /// The number of the next round. It is set back whenever a longer datagram has passed.
     round: u32,
@@ -103,6 +105,7 @@ impl Search {
             passed: 0,
             wants_stream: !has_datagrams,
             has_stream: false,
+            stream_asked: None,
             source_answers: 0,
             round: FIRST_ROUND,
             has_begun: false,
@@ -136,12 +139,18 @@ impl Search {
         !is_watched && self.len_max == UNLIMITED && self.wanted <= len
     }
 
-    /// Whether it is not known yet if a datagram of `len` bytes passes.
-    pub(super) const fn is_open(&self, len: usize) -> bool {
-        self.len_max == UNLIMITED && self.passed < len && self.held.is_none()
+    /// Whether it is not known yet if a datagram of `len` bytes passes, or no longer: a narrow path may shrink again.
+    pub(super) fn is_open(&self, now: Instant, len: usize) -> bool {
+        match self.len_max {
+            UNLIMITED => self.passed < len && self.held.is_none(),
+            _ => self.round > REPORT_ROUND && now - self.since >= NARROW_TRUSTED_FOR,
+        }
     }
 
-    pub(super) fn check(&mut self, len: usize, copy: Option<Vec<u8>>) {
+    pub(super) fn check(&mut self, now: Instant, len: usize, copy: Option<Vec<u8>>) {
+        if self.len_max != UNLIMITED && self.has_begun {
+            self.restart(now);
+        }
         self.want(len);
         self.held = copy;
         if !self.has_begun && self.wanted == len {
@@ -188,7 +197,7 @@ impl Search {
             Question::Datagram(_) => {}
             Question::Source => self.source_answers += 1,
             Question::Stream => {
-                self.has_stream = true;
+                (self.has_stream, self.stream_asked) = (true, None);
                 if self.passed == 0 && self.wanted > 0 && self.may_tunnel && self.round > STREAM_ROUND {
                     self.len_max = 0;
                 }
@@ -221,6 +230,7 @@ impl Search {
             self.len_max = 0;
         }
         let pause = match round {
+            _ if self.is_chosen && self.is_blocked() && self.commands.is_empty() => PAUSE_NARROW,
             ..REPORT_ROUND => Backoff::doubling(timeout.min(PAUSE_MAX), PAUSE_MAX).pause(round.saturating_sub(3)),
             _ if self.passed == 0 => PAUSE_SILENT,
             _ if self.lacks_stream() => PAUSE_NO_STREAMS,
@@ -239,7 +249,9 @@ impl Search {
         // all. So leave it to the peer to open one.
         let is_advertise = self.passed == 0 && self.source_answers > 0;
         let needs_stream = self.wants_stream || round >= STREAM_ROUND && self.passed < self.wanted && !is_advertise;
-        [first, second, (needs_stream && self.may_tunnel && !self.has_stream).then_some(Question::Stream)]
+        let asks = needs_stream && self.may_tunnel && !self.has_stream;
+        self.stream_asked = asks.then(|| self.stream_asked.unwrap_or(now));
+        [first, second, asks.then_some(Question::Stream)]
     }
 
     /// If everything travels in a tunnel that works, and no command waits, puts off the next round and returns true.
@@ -377,6 +389,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 const PAUSE_SILENT: Duration = Duration::from_secs(8);
 const PAUSE_NO_STREAMS: Duration = Duration::from_secs(30);
 const PAUSE_NARROW: Duration = Duration::from_secs(120);
+const NARROW_TRUSTED_FOR: Duration = Duration::from_secs(40);
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum number of commands that wait for the same search.
 const COMMANDS_MAX: usize = 64;

@@ -173,7 +173,7 @@ fn everything_is_bounded() {
     assert_eq!((paths.searches.len(), paths.asked.len()), (SEARCHES_MAX, ASKED_MAX));
     assert!(paths.advertised.len() <= SOURCES_MAX);
     let rounds = |paths: &mut Paths, millis, is_congested| {
-        (0..1000).filter(|_| paths.take_round(at(millis), is_congested)).count()
+        (0..1000).filter(|_| paths.take_round(at(millis), is_congested, 1)).count()
     };
     assert_eq!([(0, false), (100, false), (5000, true)].map(|(ms, is)| rounds(&mut paths, ms, is)), [101, 10, 13]);
 }

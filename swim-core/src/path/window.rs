@@ -4,8 +4,8 @@ use core::time::Duration;
 
 use crate::time::Instant;
 
-/// How many packets may be in flight. The window shrinks only for losses while there is a backlog, because without one,
-/// we do not send enough to be their cause.
+/// How many packets may be in flight. The window shrinks for losses and delays, but only while there is a backlog:
+/// without one, we do not send enough to be their cause.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Window {
     packets: u8,
@@ -40,11 +40,24 @@ impl Window {
         }
     }
 
-    /// Handles the loss of a packet that was `sent` then. After a few `timeouts` in a row, the next packet waits.
-    pub(crate) fn on_congestion(&mut self, now: Instant, sent: Instant, rto: Duration, timeouts: u32) {
+    /// Handles the ack of a packet that was `sent` then, and has waited in queues for the time `delay`. If one packet
+    /// is still too much, because many senders share the bottleneck, the next one waits as long.
+    pub(crate) fn on_delay(&mut self, now: Instant, sent: Instant, delay: Duration) {
+        if self.packets <= 2 {
+            self.not_before = now + delay.min(PAUSE_MAX);
+        }
+        self.halve(now, sent);
+    }
+
+    fn halve(&mut self, now: Instant, sent: Instant) {
         if sent >= self.reduced {
             (self.packets, self.acks, self.reduced) = ((self.packets / 2).max(1), 0, now);
         }
+    }
+
+    /// Handles the loss of a packet that was `sent` then. After a few `timeouts` in a row, the next packet waits.
+    pub(crate) fn on_congestion(&mut self, now: Instant, sent: Instant, rto: Duration, timeouts: u32) {
+        self.halve(now, sent);
         self.not_before = now + (rto * ((1 << timeouts.saturating_sub(1).min(BACKOFFS_MAX)) - 1)).min(PAUSE_MAX);
     }
 }

@@ -53,6 +53,7 @@ use crate::serf::query::keys::Keys;
 use crate::serf::queues::Queue;
 use crate::serf::snapshot::{Record, Restored, SnapshotLog, Step};
 use crate::serf::status::intent::RecentIntents;
+use crate::serf::status::intent::Subject;
 use crate::serf::status::leave::Leaving;
 use crate::serf::status::name_conflict::NameConflict;
 use crate::serf::status::records::Records;
@@ -68,6 +69,7 @@ use crate::swim::dissemination::{Outcome, Path, Reach, Urgency};
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::codec::{Codec, MessageError};
+use crate::wire::message::generation;
 use crate::wire::reader::Reader;
 use crate::wire::serf::{SerfMessage, kind};
 
@@ -191,7 +193,7 @@ impl Serf {
             // for every member, which would log too much.
             Ok(SerfMessage::Leave(leave)) => {
                 log_some!(cx, DEBUG, "leave_intent", member = Escaped(leave.node), time = leave.ltime);
-                if self.handle_leave_intent(cx, swim, &leave) {
+                if self.take_leave(cx, swim, &leave, Subject::Process(generation::read(reader)), false) {
                     self.pass_on_intent(cx, swim, bytes, path);
                     return Outcome::New;
                 }

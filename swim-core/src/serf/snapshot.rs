@@ -364,6 +364,12 @@ impl SnapshotLog {
         }
     }
 
+    /// Drops the members of the earlier run, and replaces its cluster.
+    pub(crate) fn forget_unmet(&mut self, cluster: u64) {
+        (self.unmet, self.cluster) = (BTreeMap::new(), cluster);
+        self.rewrite();
+    }
+
     /// Records a member event. Call this after the member's status has changed. `time` is the current Lamport time of
     /// the member clock.
     pub(crate) fn on_member(

@@ -140,6 +140,16 @@ impl Serf {
         }
         match Stamp::read(rest) {
             Some(stamp) => {
+                // Gossip does not name its cluster, and may be meant for a node that had our address. If the event is
+                // one of ours after all, repair brings it.
+                let is_known = |id| cx.roster.generation(id).is_same_process(stamp.generation);
+                let is_stranger = |from| self.records.iter().all(|(id, _)| cx.roster.address(id) != from);
+                if path == Path::Gossip
+                    && !cx.roster.find(stamp.name).is_some_and(is_known)
+                    && cx.packet.from.is_some_and(is_stranger)
+                {
+                    return false;
+                }
                 let header = Header { stamp, ltime: event.ltime, age: Header::read_age(rest) };
                 self.handle_numbered(cx, event, &header, path)
             }
@@ -229,6 +239,9 @@ impl Serf {
     pub(super) fn queue_user_event(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, encoded: &[u8]) {
         if !self.fits(cx, encoded) {
             return; // Full state exchanges will deliver it.
+        }
+        if swim.active() == 0 && self.logs.is_some() && self.cursor.has_met() {
+            return; // Our cluster gets it by repair when we are back. Gossip would repeat it for minutes.
         }
         self.user_events.broadcasts.insert(None, None, |buf| buf.extend_from_slice(encoded));
         self.bound(cx, Queue::UserEvents);

@@ -39,6 +39,7 @@ use crate::swim::anti_entropy::bootstrap::Bootstrap;
 use crate::swim::anti_entropy::members::{MemberFingerprints, Members, encode_announcement};
 use crate::swim::anti_entropy::push_pull::FullState;
 use crate::swim::config::Config;
+use crate::swim::detector::check::Checks;
 use crate::swim::detector::ping::Pings;
 use crate::swim::detector::relay::Relays;
 use crate::swim::detector::{Detector, Observer};
@@ -51,14 +52,14 @@ use crate::swim::members::selection::{choose, choose_one};
 use crate::swim::members::silences::Silences;
 use crate::swim::members::suspicion::Suspicions;
 use crate::swim::members::table::Table;
-use crate::swim::protocol::{ADOPTS_WIRE, Protocol, STARTS_WITH_VALUES};
+use crate::swim::protocol::{ADOPTS_WIRE, KEEPS_VALUES, Protocol, STARTS_WITH_VALUES, STREAMS_ONLY};
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::versions::{VersionRange, Versions};
 use crate::wire::codec::Codec;
 use crate::wire::message::seeding::Seeding;
 use crate::wire::message::tree::{Range, TreePacket};
-use crate::wire::message::{FromCluster, PushPull, Source, State, kind};
+use crate::wire::message::{FromCluster, PushPull, Source, State};
 
 /// The membership state of one node.
 #[derive(Debug)]
@@ -81,6 +82,9 @@ pub(crate) struct Swim {
     observer: Observer,
     pub(crate) relays: Relays,
     pub(crate) pings: Pings,
+    checks: Checks,
+    /// If there has been no probe tick by this time, we have slept.
+    asleep_at: Option<Instant>,
     /// `None` except in measurements.
     pub(crate) handoff: Option<Handoff>,
     pub(crate) dissemination: Dissemination,
@@ -126,6 +130,9 @@ pub(crate) enum Exchange {
     NameCheck { seq: SequenceNumber, peer: SocketAddr },
     /// A dial that only finds out whether the port refuses, for the probe or the witness's ping with this number.
     PortCheck { seq: SequenceNumber, peer: SocketAddr },
+    /// No stream: ends the tunnels in which `peer` has not answered for this long. After an outage, TCP would wait for
+    /// as long again before it tried them.
+    GiveUp { peer: SocketAddr, after: Duration },
     /// A full state exchange. If `join` is set, the peer may have forgotten us. In this case, we first check that the
     /// peer still belongs to our cluster, and then exchange states as if we joined it.
     PushPull { peer: SocketAddr, join: bool },
@@ -164,6 +171,7 @@ impl Swim {
         let protocol = Protocol::of(codec, &config);
         let features = protocol.features()
             | if introduction.adopts_wire && protocol.is_native() { ADOPTS_WIRE } else { 0 }
+            | if cx.paths.has_datagrams() { 0 } else { STREAMS_ONLY }
             | if introduction.has_values { STARTS_WITH_VALUES } else { 0 };
         let versions = Versions { protocol: config.protocol, application: introduction.application, features };
         cx.roster.set_versions(local, versions);
@@ -185,6 +193,8 @@ impl Swim {
             handoff: config.baseline.newest_first_handoff.then(Handoff::default),
             relays: Relays::default(),
             pings: Pings::default(),
+            checks: Checks::default(),
+            asleep_at: None,
             suspicions: Suspicions::new(hash_seed),
             fingerprints: MemberFingerprints::default(),
             reconciler: Reconciler::new(cx.now),
@@ -232,6 +242,14 @@ impl Swim {
         heard
     }
 
+    pub(crate) fn keep_values(&mut self, cx: &mut Cx<'_>) {
+        if self.protocol.is_native() && !self.left && !self.has_met_others() {
+            let versions = cx.roster.versions(self.local);
+            cx.roster.set_versions(self.local, Versions { features: versions.features | KEEPS_VALUES, ..versions });
+            self.announce(cx, self.incarnation(self.local), None);
+        }
+    }
+
     pub(crate) const fn codec(&self) -> Codec {
         self.codec
     }
@@ -248,6 +266,7 @@ impl Swim {
         self.protocol = Protocol::of(codec, &self.config);
         self.detector = Detector::new(self.protocol);
         cx.timers.disarm(Timer::ProbeRetry);
+        self.table.iter().collect::<Vec<_>>().into_iter().for_each(|id| _ = self.end_check(cx, id));
         for id in self.table.iter().chain(self.table.iter_departed()) {
             let features = if id == self.local { self.protocol.features() } else { 0 };
             cx.roster.set_versions(id, Versions { features, ..cx.roster.versions(id) });
@@ -417,9 +436,6 @@ impl Swim {
         range: Range,
         outcome: Outcome,
     ) {
-        if let (Outcome::New, [kind::DEAD, body @ ..]) = (outcome, message) {
-            self.leave_to_tree(cx, body);
-        }
         self.dissemination.forward(cx, &self.table, message, urgency, range, outcome);
     }
 
@@ -442,6 +458,7 @@ impl Swim {
 
     /// Prepares this node to stop, and requests full state exchanges with so many random members.
     pub(crate) fn drain(&mut self, cx: &mut Cx<'_>, exchanges: usize) {
+        self.dissemination.reliable().into_iter().for_each(|reliable| reliable.drain(cx));
         self.dissemination.gossip.drain(cx, &self.table, &self.config);
         let (table, mut chosen) = (&self.table, Vec::new());
         choose(table, cx.targets, exchanges, false, &mut chosen, |id| table.state(id) == Some(State::Alive));

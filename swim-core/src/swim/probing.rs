@@ -6,6 +6,8 @@ use core::time::Duration;
 
 use crate::cx::Cx;
 use crate::ids::{CommandId, Generation, Incarnation, MemberId, SequenceNumber};
+use crate::roster::Roster;
+use crate::swim::detector::check::{Hearsay, Patience};
 use crate::swim::detector::ping::{Ping, PingPurpose};
 use crate::swim::detector::relay::Relay;
 use crate::swim::detector::witness::degraded::{self, ReceivedPing};
@@ -19,7 +21,7 @@ use crate::swim::members::updates::name_len_max;
 use crate::swim::{Change, Exchange, Swim};
 use crate::time::Instant;
 use crate::timers::Timer;
-use crate::wire::message::{Accusation, IndirectPing, State};
+use crate::wire::message::{Accusation, IndirectPing, State, generation};
 
 /// A member that has answered the first ping of a probe in time, and the round-trip time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +32,12 @@ pub(crate) struct Answered {
 
 impl Swim {
     pub(crate) fn on_probe_tick(&mut self, cx: &mut Cx<'_>) {
-        cx.timers.arm(Timer::ProbeTick, cx.now + self.config.probe_interval);
+        let (interval, tolerance) = (self.config.probe_interval, self.stall_tolerance());
+        // To know within the tolerance that we are isolated, we have to ask in its first half.
+        let is_too_rare = self.protocol.is_native() && tolerance / 2 < interval && interval < tolerance;
+        cx.timers.arm(Timer::ProbeTick, cx.now + if is_too_rare { tolerance / 2 } else { interval });
+        let sleep = SLEEP_PER_MEMBER.saturating_mul(self.table.active() as u32).min(SLEEP_MIN).max(tolerance);
+        self.asleep_at = Some(cx.now + interval + sleep);
         self.dissemination.shrink(cx.now);
         let tick = self.detect(|detector, env| detector.on_tick(cx, env));
         self.finish_tick(cx, tick);
@@ -43,6 +50,65 @@ impl Swim {
             if timer != Timer::ProbeRetry {
                 break;
             }
+        }
+        if self.observer.isolation.take_canvass() {
+            for member in self.choose(cx.targets, CANVASS_PINGS, |id| !self.detector.is_probed(id)) {
+                self.ping_for(cx, PingPurpose::Canvass, member);
+            }
+        }
+    }
+
+    /// Whether our process has stood still for so long that [`wake_up`](Self::wake_up) must be called.
+    #[inline]
+    pub(crate) fn has_slept(&self, now: Instant) -> bool {
+        self.asleep_at.is_some_and(|at| now > at)
+    }
+
+    /// Checks all members. The others may have forgotten one that has gone, and would take our word that it is alive.
+    #[cold]
+    pub(crate) fn wake_up(&mut self, cx: &mut Cx<'_>) {
+        self.asleep_at = None;
+        for id in self.table.iter_others(false).filter(|id| self.can_check(cx.roster, *id)).collect::<Vec<_>>() {
+            self.begin_check(cx, id, None);
+        }
+    }
+
+    /// Only pings to members of the native protocol find their way where datagrams do not pass.
+    pub(super) fn can_check(&self, roster: &Roster, id: MemberId) -> bool {
+        let may_ping = !self.config.probe_interval.is_zero() && id != self.local;
+        may_ping && self.table.is_active(id) && self.protocol.is_native_with(roster.capabilities(id))
+    }
+
+    /// Returns false if the member is being checked already.
+    pub(super) fn begin_check(&mut self, cx: &mut Cx<'_>, id: MemberId, hearsay: Option<Hearsay>) -> bool {
+        let is_new = self.checks.begin(id, self.observer.sequence.next(), hearsay);
+        if is_new {
+            self.table.set_doubted(id, true);
+            self.continue_check(cx, id);
+        }
+        is_new
+    }
+
+    pub(super) fn end_check(&mut self, cx: &mut Cx<'_>, id: MemberId) -> Option<Hearsay> {
+        self.table.set_doubted(id, false);
+        self.checks.end(cx, &mut self.pings, id)
+    }
+
+    fn continue_check(&mut self, cx: &mut Cx<'_>, member: MemberId) {
+        let Some(timing) = self.detect(|detector, env| detector.witness_timing(env)) else { return };
+        let patience =
+            Patience { witness: timing.timeout, rto: self.dissemination.rto(), tolerance: self.stall_tolerance() };
+        let Self { checks, pings, table, detector, .. } = self;
+        let is_in_touch = |id| table.is_active(id) && !table.record(id).is_doubted && !detector.is_silent(id);
+        if checks.go_on(cx, pings, member, patience, is_in_touch) {
+            return;
+        }
+        self.exchanges.push_back(Exchange::GiveUp { peer: cx.roster.address(member), after: Duration::ZERO });
+        if let Some(hearsay) = self.end_check(cx, member) {
+            self.believe(cx, member, &hearsay);
+        } else {
+            self.table.set_doubted(member, true); // Until a probe has decided.
+            self.detect(|detector, env| detector.witness().map(|witness| witness.probe_now(cx, env, member)));
         }
     }
 
@@ -61,6 +127,13 @@ impl Swim {
     }
 
     pub(crate) fn handle_ack(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber, has_digest: bool) -> Option<Answered> {
+        if self.is_isolated() && !cx.paths.has_datagrams() && !self.left && self.table.active() > 0 {
+            // The news of our death is stuck in stalled tunnels, so do not wait for it.
+            for member in self.table.iter_others(false).collect::<Vec<_>>() {
+                self.drop_stalled_tunnels(cx.roster, member);
+            }
+            self.announce(cx, self.incarnation(self.local).next(), None);
+        }
         self.on_answer(cx.now);
         if let Some(verdict) = self.detect(|detector, env| detector.on_ack(cx, env, seq, has_digest)) {
             return self.apply(cx, verdict);
@@ -72,7 +145,17 @@ impl Swim {
                     self.exchange_as_joiner(peer);
                 }
             }
-            Some(PingPurpose::Command(_)) => {}
+            Some(PingPurpose::Check(member)) => {
+                if self.end_check(cx, member).is_some() {
+                    self.checks.note_misled(cx.now);
+                }
+            }
+            Some(PingPurpose::Rival(member, other)) => {
+                if self.table.is_active(member) && cx.roster.address(member) != other {
+                    self.report_conflict(cx, member, other);
+                }
+            }
+            Some(PingPurpose::Command(_) | PingPurpose::Canvass) => {}
             None => cx.stats.unknown_acks += u64::from(!self.relays.on_ack(cx, seq)),
         }
         None
@@ -149,6 +232,12 @@ impl Swim {
         for member in self.detector.witness().map(|witness| witness.awaited(cx.now, &self.table)).unwrap_or_default() {
             self.ping_for(cx, PingPurpose::Return(cx.roster.address(member)), member);
         }
+        if self.is_isolated() && !cx.paths.has_datagrams() {
+            for member in self.choose(cx.targets, RETURN_PINGS, |_| true) {
+                self.drop_stalled_tunnels(cx.roster, member);
+                self.ping_for(cx, PingPurpose::Canvass, member);
+            }
+        }
         if !self.observer.isolation.is_searching(cx.now, self.table.active() == 0) {
             return;
         }
@@ -158,6 +247,7 @@ impl Swim {
         }
         for _ in 0..RETURN_PINGS.min(presumed.len()) {
             let member = *presumed.swap_remove(cx.targets.below(presumed.len()));
+            self.drop_stalled_tunnels(cx.roster, member);
             self.ping_for(cx, PingPurpose::Return(cx.roster.address(member)), member);
         }
     }
@@ -181,9 +271,16 @@ impl Swim {
         }
     }
 
+    pub(super) fn drop_stalled_tunnels(&mut self, roster: &Roster, id: MemberId) {
+        if self.protocol.is_native() {
+            self.exchanges.push_back(Exchange::GiveUp { peer: roster.address(id), after: self.stall_tolerance() / 2 });
+        }
+    }
+
     fn ping_for(&mut self, cx: &mut Cx<'_>, purpose: PingPurpose, member: MemberId) -> bool {
         let seq = self.observer.sequence.next();
-        let ping = Ping::new(purpose, cx.roster.address(member), cx.roster.slot(member).name.as_bytes());
+        let to = if let PingPurpose::Rival(_, other) = purpose { other } else { cx.roster.address(member) };
+        let ping = Ping::new(purpose, to, cx.roster.slot(member).name.as_bytes());
         let is_queued = self.pings.start(cx, seq, ping);
         if is_queued {
             cx.timers.arm(Timer::Ping(seq), cx.now + self.config.probe_timeout);
@@ -192,7 +289,10 @@ impl Swim {
     }
 
     pub(crate) fn on_ping_timeout(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber) {
-        if self.pings.on_timeout(seq) == PingPurpose::NameCheck {
+        let purpose = self.pings.on_timeout(seq);
+        if let PingPurpose::Check(member) = purpose {
+            self.continue_check(cx, member);
+        } else if purpose == PingPurpose::NameCheck {
             self.on_name_check(cx, false);
             if let Some(peer) = self.address_changes.take_dial().filter(|_| self.config.stream_probes) {
                 self.exchanges.push_back(Exchange::NameCheck { seq, peer });
@@ -292,10 +392,12 @@ impl Swim {
         let mut answered = None;
         match verdict {
             Verdict::Alive { member, rtt } => {
-                if let Some(other) =
-                    self.address_changes.on_answer(cx.now, member, || self.dissemination.settling_time())
-                {
-                    self.report_conflict(cx, member, other);
+                self.end_check(cx, member);
+                match self.address_changes.on_answer(cx.now, member, || self.dissemination.settling_time()) {
+                    Some((other, Generation::NONE)) => self.report_conflict(cx, member, other),
+                    // The other process may have ended since.
+                    Some((other, _)) => _ = self.ping_for(cx, PingPurpose::Rival(member, other), member),
+                    None => {}
                 }
                 if let Some(rtt) = rtt {
                     self.dissemination.note_rtt(member, rtt);
@@ -338,6 +440,7 @@ impl Swim {
         self.broadcast_update(cx, Update::ConfirmedDeath, |roster, out| {
             codec.encode_dead(&accusation_by(roster, local, member, incarnation), out);
             silences::write(silence, out);
+            generation::write(roster.generation(member), out);
         });
     }
 
@@ -358,3 +461,9 @@ impl Swim {
 
 /// Number of members that a node that was cut off pings at each tick.
 const RETURN_PINGS: usize = 3;
+/// Number of members that are pinged in each round of a canvass.
+const CANVASS_PINGS: usize = 2;
+/// We do not trust our list after a stall that is longer than the tolerance. Checking a long list is costly, so the
+/// stall must also be this long for each member, or else this long in all.
+const SLEEP_PER_MEMBER: Duration = Duration::from_millis(500);
+pub(crate) const SLEEP_MIN: Duration = Duration::from_secs(60);

@@ -15,6 +15,10 @@ use crate::wire::zone;
 pub(crate) const ADOPTS_WIRE: u32 = 1 << 3;
 /// The bit with which a member announces that it has had values from its start.
 pub(crate) const STARTS_WITH_VALUES: u32 = 1 << 4;
+/// The bit with which a member announces that it has no socket for datagrams.
+pub(crate) const STREAMS_ONLY: u32 = 1 << 5;
+/// The bit with which a process announces that it has restored the values of the one before it.
+pub(crate) const KEEPS_VALUES: u32 = 1 << 6;
 
 /// The mechanisms by which a node detects failures and exchanges updates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

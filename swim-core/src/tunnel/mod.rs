@@ -39,6 +39,8 @@ pub(crate) struct Tunnels {
     is_stopping: bool,
     /// How long dialling and closing may take.
     timeout: Duration,
+    /// How long dials have lately taken. If handshakes are slow, starting them anew makes them slower still.
+    dial_time: Duration,
     watch: watch::Watch,
 }
 
@@ -65,6 +67,8 @@ struct Tunnel {
     used: Instant,
     /// When we first sent a question or a keepalive after the last bytes from the peer.
     asked: Option<Instant>,
+    /// The same for any packet.
+    unanswered: Option<Instant>,
     redials: u32,
 }
 
@@ -133,6 +137,7 @@ impl Tunnels {
         let tunnel = self.open.get_mut(&id)?;
         cx.stats.tunnels_opened += u64::from(tunnel.is_ours && !tunnel.is_needed);
         (tunnel.used, tunnel.is_needed) = (cx.now, true);
+        tunnel.unanswered.get_or_insert(cx.now);
         let len = HEADER_LEN + packet.len();
         if tunnel.queue.len() + len > QUEUE_MAX || self.queued + len > QUEUED_MAX {
             cx.stats.tunnel_packets_dropped += 1;
@@ -154,7 +159,7 @@ impl Tunnels {
     /// [`keep_unread`](Self::keep_unread).
     pub(crate) fn on_data(&mut self, now: Instant, id: StreamId, data: &[u8]) -> Option<(SocketAddr, Via, Vec<u8>)> {
         let tunnel = self.open.get_mut(&id)?;
-        (tunnel.used, tunnel.asked) = (now, None);
+        (tunnel.used, tunnel.asked, tunnel.unanswered) = (now, None, None);
         tunnel.received.extend_from_slice(data);
         Some((tunnel.peer, Via::Tunnel { connected: tunnel.connected }, core::mem::take(&mut tunnel.received)))
     }
@@ -176,13 +181,43 @@ impl Tunnels {
         self.close(cx, id, State::Draining);
     }
 
+    /// Ends the tunnels in which nothing has come from `peer` for this long since we sent something.
+    pub(crate) fn give_up(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, after: Duration) {
+        let after = after.max(self.dial_time * DIAL_MARGIN);
+        for is_ours in [true, false] {
+            if let Some(&id) = self.usable.get(&(peer, is_ours))
+                && self.open[&id].unanswered.is_some_and(|since| cx.now - since >= after)
+            {
+                self.remove(cx, id, Some(StreamAction::Abort { id }));
+            }
+        }
+    }
+
+    /// A peer that has left a question in its tunnel unanswered for this long.
+    pub(crate) fn stalled(&self, now: Instant, time: Duration) -> Option<SocketAddr> {
+        self.open.values().find(|it| it.asked.is_some_and(|asked| now - asked >= time)).map(|it| it.peer)
+    }
+
+    /// Lets the next packets open new tunnels.
+    pub(crate) fn close_all(&mut self, cx: &mut Cx<'_>) {
+        for id in self.usable.values().copied().collect::<Vec<_>>() {
+            self.close(cx, id, State::Closing);
+        }
+    }
+
     /// Must be called before a question is sent to `peer`. If earlier ones had no answer, replaces the tunnel, because
     /// the connection may be broken in a way that TCP would take minutes to notice.
     pub(crate) fn before_question(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, rto: Duration) {
+        // The peer's own packets do not show that ours arrive.
+        let in_vain = cx.paths.get(peer).and_then(|search| search.stream_asked).unwrap_or(cx.now);
         if let Some(id) = self.choose(peer)
             && let Some(tunnel) = self.open.get_mut(&id)
-            && cx.now - *tunnel.asked.get_or_insert(cx.now) >= patience(rto)
+            && cx.now - (*tunnel.asked.get_or_insert(cx.now)).min(in_vain.max(tunnel.connected))
+                >= patience(rto).max(self.dial_time * DIAL_MARGIN)
         {
+            if tunnel.state != State::Open && self.dial_time * DIAL_MARGIN > STALE_AFTER {
+                self.dial_time = (self.dial_time * 2).min(self.timeout / DIAL_MARGIN);
+            }
             self.end(cx, id, End::Aborted);
         }
         self.unavailable.remove(&peer);
@@ -294,7 +329,7 @@ impl Tunnels {
 
     fn dial(&mut self, cx: &mut Cx<'_>, id: StreamId) {
         let Some(tunnel) = self.open.get_mut(&id) else { return };
-        tunnel.state = State::Dialling;
+        (tunnel.state, tunnel.connected) = (State::Dialling, cx.now);
         cx.timers.arm(Timer::Stream(id), cx.now + self.timeout);
         cx.outbox.streams.push(StreamAction::Open { id, peer: tunnel.peer });
     }
@@ -308,6 +343,9 @@ impl Tunnels {
     /// Sends the frame of a greeting. The packets follow the last one without waiting for an answer.
     pub(crate) fn greet(&mut self, cx: &mut Cx<'_>, id: StreamId, frame: Vec<u8>, is_last: bool) {
         let Some(tunnel) = self.open.get_mut(&id) else { return };
+        if tunnel.state == State::Dialling {
+            self.dial_time = (self.dial_time * 3 + (cx.now - tunnel.connected).min(STALE_AFTER * 3 / 4)) / 4;
+        }
         (tunnel.greeting, tunnel.connected) = (frame, cx.now);
         tunnel.state = if is_last { State::Greeted } else { State::Knocked };
         self.write(cx, id);
@@ -480,6 +518,7 @@ impl Tunnel {
             connected: now,
             used: now,
             asked,
+            unanswered: None,
             redials,
         }
     }
@@ -516,4 +555,6 @@ const REDIALS_MAX: u32 = 4;
 /// How long no packet makes us dial a peer after a dial has failed, or if the peer cannot use a tunnel.
 const AVOID_FAILED: Duration = Duration::from_millis(500);
 const AVOID_UNFIT: Duration = Duration::from_secs(5);
+/// A tunnel gets at least this many times as long as the latest dials have taken.
+const DIAL_MARGIN: u32 = 4;
 const UNAVAILABLE_MAX: usize = 1024;

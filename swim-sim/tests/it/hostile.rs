@@ -69,7 +69,7 @@ fn made_up(index: usize) -> (String, SocketAddr) {
 /// A malicious member makes false claims about `n2`. If a claim has the incarnation `u32::MAX - 1`, `n2` refutes it
 /// with `u32::MAX`. If a claim has the incarnation `u32::MAX`, `n2` cannot refute it, because there is no higher one,
 /// so it ignores and counts the claim (docs/protocol/swim.md 3.5, 15). What the other members do then depends on the
-/// claim. If a datagram says that `n2` is dead, or any message says that it has left, they exclude `n2`. Once they have
+/// claim. If a message says that `n2` has left, they exclude `n2`. Once they have
 /// forgotten it, it returns with its own incarnation in the next full state exchange. After all other claims, `n2`
 /// stays alive.
 #[test]
@@ -105,9 +105,8 @@ fn a_member_claimed_at_the_last_incarnation_comes_back() {
         }
         let what = format!("{claim} at {number}, by stream: {by_stream}");
         let refuted = number < u32::MAX;
-        // Nodes ignore suspicions at the greatest incarnation, because these cannot be refuted. The same applies if a
-        // full state exchange lists a member as dead, because this counts as a suspicion.
-        let refused = !refuted && (claim == "suspect" || claim == "dead" && by_stream);
+        // Nodes ignore suspicions at the greatest incarnation, because these cannot be refuted. A death is checked.
+        let refused = !refuted && (claim == "suspect" || claim == "dead");
         if !refused {
             net.run_until(|net| net.state_at("n1", "n2").is_some_and(|(_, held)| held >= u32::MAX - 1), secs(1));
         }

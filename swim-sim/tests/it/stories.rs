@@ -292,15 +292,19 @@ fn who_crashed_may_come_back_elsewhere_after_the_reclaim_time() {
 }
 
 /// If a live node is declared dead, it soon refutes this, and all members accept it again (docs/protocol/swim.md 3.5).
+/// On the native wire, the claim is checked first, and changes nothing.
 #[test]
 fn a_false_death_is_refuted_at_once() {
-    let mut net = TestNet::lan(8, SEED).converged();
-    let liar = net.puppet("liar");
-    net.tell(&liar, "n1", liar.dead("n5", 1));
-    assert_eq!(net.state_at("n1", "n5"), Some((State::Dead, 1)));
-    // Members still gossip to members that were declared dead recently, so `n5` hears of its own death and refutes it.
-    let took = net.run_until(TestNet::all_agree, secs(30));
-    assert!(took < secs(10), "{took:?}");
+    for (codec, state) in [(swim_core::Codec::Serf, State::Dead), (swim_core::Codec::Native, State::Alive)] {
+        let mut net = TestNet::tuned(8, SEED, move |config| config.wire.codec = codec).converged();
+        let liar = net.puppet("liar");
+        net.tell(&liar, "n1", liar.dead("n5", 1));
+        assert_eq!(net.state_at("n1", "n5"), Some((state, 1)));
+        // Members still gossip to members that were declared dead recently, so `n5` hears of its own death.
+        net.run_for(secs(10));
+        assert!(net.all_agree());
+        assert_eq!(net.deaths().is_empty(), state == State::Alive);
+    }
 }
 
 /// In an hour in which nothing happens, there are no suspicions, refutations or failed probes, and no traffic except

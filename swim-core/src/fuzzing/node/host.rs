@@ -34,6 +34,9 @@ impl Host {
         let mut node =
             Traced::new(config, [seed; 32], now, is_recorded.then(Vec::new)).expect("every setting is valid");
         node.note_time_of_day(now, Duration::from_secs(seed.into()));
+        if seed % 2 == 1 {
+            node.keep_values(now);
+        }
         let (queries, before) = Default::default();
         Self { node, is_running: true, queries, last_query: CommandId(0), leave_asked: false, before }
     }

@@ -5,6 +5,7 @@ use core::time::Duration;
 use crate::election::Leadership;
 use crate::node::Node;
 use crate::node::input::Input;
+use crate::swim::probing::SLEEP_MIN;
 use crate::time::Instant;
 
 impl Node {
@@ -52,9 +53,17 @@ impl Node {
     /// Tells the node the time since 1970. It is the lower limit of a new fencing token, and a replay shows it. Call
     /// this at the start, and again as often as you like: it has an effect only if the system's clock has jumped.
     pub fn note_time_of_day(&mut self, now: Instant, since_epoch: Duration) {
-        if self.core.elections.time_of_day(now).is_none_or(|expected| expected.abs_diff(since_epoch) > CLOCK_JUMP_MIN) {
+        let expected = self.core.elections.time_of_day(now);
+        if expected.is_none_or(|expected| expected.abs_diff(since_epoch) > CLOCK_JUMP_MIN) {
             let input = || Input::TimeOfDay { since_epoch };
-            self.enter(now, input, |core| core.elections.time_of_day = Some((since_epoch, now)));
+            self.enter(now, input, |core| {
+                core.elections.time_of_day = Some((since_epoch, now));
+                // On most systems, the monotonic clock stands still while the machine is suspended.
+                if expected.is_some_and(|expected| since_epoch.saturating_sub(expected) > SLEEP_MIN) {
+                    let (mut cx, swim, _) = core.parts(now);
+                    swim.wake_up(&mut cx);
+                }
+            });
         }
     }
 

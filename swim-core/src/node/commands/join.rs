@@ -12,6 +12,7 @@ use crate::node::{Core, Node};
 use crate::serf::config::Life;
 use crate::serf::snapshot::{Record, Restored};
 use crate::time::Instant;
+use crate::wire::serf::Origin;
 
 #[derive(Debug)]
 pub(crate) struct Join {
@@ -121,7 +122,12 @@ impl Node {
             for record in records {
                 restored.apply(record, rejoin_after_leave);
             }
-            restored.alive.remove(core.roster.slot(core.swim.local()).name.as_bytes());
+            let own = restored.alive.remove(core.roster.slot(core.swim.local()).name.as_bytes());
+            // A snapshot lists its writer, until that leaves.
+            let name = Origin::of(core.roster.slot(core.swim.local()).name.as_bytes()).bytes();
+            let has_left = records.contains(&Record::Leave) && restored.marks.writer.is_none_or(|it| it.member == name);
+            let is_borrowed = own.is_none() && !has_left && !restored.alive.is_empty();
+            core.serf.healer.seeds.is_borrowed = is_borrowed;
             // Members that we cannot reach stay in the snapshot file. Without this limit, the file could grow with
             // every restart.
             while restored.alive.len() > core.swim.config().members_max {
@@ -132,7 +138,7 @@ impl Node {
                 log!(INFO, "snapshot_leave_ignored", members = restored.alive.len());
             }
             let members: Vec<_> = restored.alive.iter().map(|(name, address)| (name.clone(), *address)).collect();
-            if let Some(id) = restored.cluster {
+            if let Some(id) = restored.cluster.filter(|_| !is_borrowed) {
                 core.swim.restore_cluster(id);
             }
             core.serf.restore(&mut core.stats, core.roster.slot(core.swim.local()).name.as_bytes(), restored);

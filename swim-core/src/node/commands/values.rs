@@ -76,4 +76,15 @@ impl Node {
             },
         )
     }
+
+    /// For the agent. Announces that this process has restored the values of the one before it, so that the others keep
+    /// those until ours arrive. Has no effect once the node has met a member.
+    #[doc(hidden)]
+    pub fn keep_values(&mut self, now: Instant) {
+        let input = || Input::KeepValues;
+        self.enter(now, input, |core| {
+            let (mut cx, swim, _) = core.parts(now);
+            swim.keep_values(&mut cx);
+        });
+    }
 }

@@ -174,7 +174,7 @@ impl Core {
             return Outcome::Malformed;
         };
         if self.swim.is_from_foreign_cluster(&self.roster, from, packet.cluster) {
-            self.note_stray(now, from, Ignored::Datagram);
+            self.note_stray(now, from, Ignored::Datagram(packet.cluster));
             return Outcome::Foreign;
         }
         let (mut cx, swim, serf) = self.parts(now);
@@ -256,18 +256,28 @@ impl Core {
                     self.on_path_changed(now, peer);
                     return Outcome::Foreign; // Any node answers a question, so this is no sign of our cluster.
                 }
-                let is_commanded = swim.pings.is_commanded(ack.seq);
+                let commanded =
+                    swim.pings.commanded(ack.seq).and_then(|(name, sent)| Some((cx.roster.find(name)?, sent)));
                 if let Some(Answered { member, rtt }) = swim.handle_ack(cx, ack.seq, !more.is_empty()) {
                     serf.note_answer(cx, member);
                     serf.handle_ack_payload(cx, member, rtt, ack.payload.as_deref().unwrap_or_default());
                     self.read_digest(now, member, more);
-                } else if is_commanded {
+                } else if let Some((member, sent)) = commanded {
+                    // Over streams, few members are probed.
+                    if let Via::Tunnel { connected } = cx.packet.via {
+                        serf.handle_ack_payload(
+                            cx,
+                            member,
+                            now - sent.max(connected),
+                            ack.payload.as_deref().unwrap_or_default(),
+                        );
+                    }
                     self.catch_up_by_ping(now, from, more);
                 }
             }
             Message::Nack(nack) => swim.handle_nack(cx, nack.seq),
             Message::Suspect(accusation) => swim.handle_suspect(cx, accusation, path),
-            Message::Dead(accusation) => return swim.handle_dead_from(cx, from, accusation, more),
+            Message::Dead(accusation) => return swim.handle_dead_from(cx, from, accusation, more, path),
             Message::Alive(alive) => {
                 // If the member has just died, that must be reported with its old address.
                 serf.handle_changes(cx, swim);
@@ -334,7 +344,8 @@ impl Core {
         let earlier = if is_repeat { EarlierPings::read(more) } else { digest.map(|_| EarlierPings(0)) };
         // If loss has driven the ping or its ack into a tunnel, TCP hides that loss, and we would seem to be well.
         let is_hidden = (!is_datagram || cx.paths.len_max(now, to) == 0) && cx.paths.has_just_restored(now);
-        if !is_hidden {
+        // Only probes repeat their pings, and those of recent versions begin with a digest.
+        if !is_hidden && (digest.is_some() || !with_logs) {
             let earlier = earlier.filter(|_| is_datagram);
             swim.note_ping(&mut cx, ReceivedPing { from, seq: ping.seq, is_repeat, earlier });
         }

@@ -15,6 +15,7 @@ use crate::node::stream::budget::Work;
 use crate::node::stream::limit::Limit;
 use crate::node::stream::push_pull::MergeOptions;
 use crate::node::stream::role::{Purpose, Role};
+use crate::path::black_hole::LONG_PING;
 use crate::swim::dissemination::Path;
 use crate::time::Instant;
 use crate::timers::Timer;
@@ -42,6 +43,13 @@ impl Core {
                 let node = self.roster.slot(target).name.as_bytes();
                 let ping = Ping { seq, node, source: self.swim.source(&self.roster) };
                 codec.encode_stream_ping(&ping, &mut message);
+            }
+            Role::Trial { is_long } => {
+                let ping = Ping { seq: self.swim.next_sequence(), node: b"", source: self.swim.source(&self.roster) };
+                codec.encode_stream_ping(&ping, &mut message);
+                let len = message.len();
+                message.resize(if is_long { LONG_PING } else { len }, 0);
+                self.jitter.fill(&mut message[len..]); // So that compression does not remove it.
             }
             Role::PushPull { dial, purpose, .. } => {
                 self.timers.arm(Timer::Stream(id), now + self.streams.timeout);
@@ -101,6 +109,10 @@ impl Core {
                     self.finish(id);
                 }
                 Role::PortCheck(_) => _ = self.finish(id),
+                Role::Trial { is_long } => {
+                    self.finish(id);
+                    self.end_trial(now, !is_long);
+                }
                 Role::PushPull { dial, purpose, alone } => {
                     let from = FromCluster::read(envelope.config().codec, message);
                     match purpose {
@@ -263,6 +275,7 @@ impl Core {
                 let (mut cx, swim, _) = self.parts(now);
                 swim.on_port_refused(&mut cx, seq);
             }
+            Role::Trial { is_long } => self.end_trial(now, is_long && error == ExchangeError::TimedOut),
             Role::Accepted | Role::Probe(_) | Role::PortCheck(_) => {}
             Role::PushPull { dial, purpose, .. } => self.on_dial_failed(now, dial, purpose, error),
             Role::Fetch(number) => self.fetch_over(now, number),

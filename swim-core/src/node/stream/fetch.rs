@@ -48,14 +48,16 @@ impl Core {
         self.release_held(now);
         while self.fetches.open.len() < FETCHES_MAX {
             let due = self.serf.take_wants(now, WANTS_MAX);
-            let Some((_, first)) = due.first() else { break };
+            let Some(&(owner, first)) = due.first() else { break };
             // If we lack the values of many members, we have probably just joined. All other members have these values,
             // so ask random ones, to spread the load. If we lack only a few, ask the member that told us about them,
             // because others may not have them yet. The address from which we were told may be forged, so use it only
             // if it belongs to a known member.
             let (is_much, from) = (due.len() > FEW || first.tries > 0, first.from);
             let (mut cx, swim, _) = self.parts(now);
-            if is_much || !swim.is_native_at(cx.roster, from) {
+            if first.tries == 2 && due.len() <= FEW && swim.is_active(owner) {
+                self.request_values(now, self.roster.address(owner), due); // Perhaps nobody else has them.
+            } else if is_much || !swim.is_native_at(cx.roster, from) {
                 let Some(member) = swim.choose_native(&mut cx, None) else {
                     // There is no member to ask, so give up. Once there is one, comparing values with it finds the
                     // missing ones.

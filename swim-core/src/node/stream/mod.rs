@@ -85,12 +85,23 @@ pub(super) struct Stream {
     sending: usize,
     /// Whether the dial has succeeded and our message has been passed to the driver.
     opened: bool,
+    /// When a probe tick has first found it waiting for an answer.
+    noticed: Option<Instant>,
     /// Whether to close the stream as soon as the driver has written the current data, because we have nothing more to
     /// send.
     closing: bool,
 }
 
 impl Streams {
+    /// The streams that have waited for an answer for this long since the first call that found them waiting. A dial
+    /// that hangs counts only `with_dials`.
+    pub(super) fn stalled(&mut self, now: Instant, time: Duration, with_dials: bool) -> Vec<(StreamId, SocketAddr)> {
+        let waiting = self.open.iter_mut().filter(|(_, it)| it.role.is_bulk() && (it.opened || with_dials));
+        waiting
+            .filter_map(|(id, it)| (now - *it.noticed.get_or_insert(now) >= time).then_some((*id, it.peer)))
+            .collect()
+    }
+
     pub(super) fn new(accepted_max: usize, bytes_max: usize, timeout: Duration) -> Self {
         Self {
             open: BTreeMap::new(),
@@ -118,6 +129,7 @@ impl Streams {
             pending_message: Vec::new(),
             sending: 0,
             opened: false,
+            noticed: None,
             closing: false,
         };
         self.open.insert(id, stream);
@@ -208,6 +220,10 @@ impl Core {
                 self.open_stream(peer, Role::Probe(seq), now + self.swim.stall_tolerance());
             }
             Exchange::PortCheck { seq, peer } => self.check_port(now, seq, peer),
+            Exchange::GiveUp { peer, after } => {
+                let (mut cx, _, tunnels) = self.tunnel_parts(now);
+                tunnels.give_up(&mut cx, peer, after);
+            }
             Exchange::PushPull { peer, join: false } => self.dial(now, Dial::new(Initiator::AntiEntropy, peer)),
             Exchange::PushPull { peer, join: true } => self.reconnect(now, peer),
         }
@@ -249,7 +265,7 @@ impl Core {
         }
     }
 
-    fn open_stream(&mut self, peer: SocketAddr, role: Role, deadline: Instant) -> StreamId {
+    pub(super) fn open_stream(&mut self, peer: SocketAddr, role: Role, deadline: Instant) -> StreamId {
         let id = self.streams.insert(self.outbox.streams.next_id(), peer, role, deadline);
         self.timers.arm(Timer::Stream(id), deadline);
         self.outbox.streams.push(StreamAction::Open { id, peer });

@@ -150,6 +150,7 @@ impl Core {
             Role::Accepted => stream.foreign,
             Role::Probe(_)
             | Role::PortCheck(_)
+            | Role::Trial { .. }
             | Role::PushPull { .. }
             | Role::Message(_)
             | Role::Fetch(_)

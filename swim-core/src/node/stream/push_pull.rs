@@ -170,8 +170,7 @@ impl Core {
             if options.newcomer {
                 serf.adopt_clocks(state.user_state);
             }
-            let sender = state.entries.first().map_or(&b""[..], |entry| entry.name);
-            serf.merge_from(&mut cx, swim, sender, state.user_state, history);
+            serf.merge_from(&mut cx, swim, (&state.entries, &from.generations), state.user_state, history);
         }
         if serf.healer.seeds.has_met_members() && !state.entries.is_empty() {
             let is_taken_back = is_first

@@ -15,6 +15,8 @@ pub(crate) enum Role {
     Probe(SequenceNumber),
     /// A dial that only finds out whether a port refuses, for the probe or the witness's ping with this number.
     PortCheck(SequenceNumber),
+    /// A ping that looks for an MTU black hole.
+    Trial { is_long: bool },
     /// A full state exchange that we started. `alone` means that we knew no other member when we dialled.
     PushPull { dial: Dial, purpose: Purpose, alone: bool },
     /// An application message to one member.
@@ -35,6 +37,17 @@ pub(crate) struct Dial {
     pub(crate) retries: Option<DialRetries>,
     /// How often we have put off the verdict about the peer.
     pub(crate) waits: u32,
+}
+
+impl Role {
+    /// Whether we have dialled for something that may fill a segment, and expect an answer.
+    pub(crate) const fn is_bulk(self) -> bool {
+        match self {
+            Self::PushPull { dial, .. } => !matches!(dial.initiator, Initiator::Reconnect),
+            Self::Message(_) | Self::Fetch(_) | Self::Events => true,
+            Self::Accepted | Self::Probe(_) | Self::PortCheck(_) | Self::Trial { .. } => false,
+        }
+    }
 }
 
 impl Dial {

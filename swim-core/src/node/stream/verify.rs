@@ -10,7 +10,7 @@ use crate::node::Core;
 use crate::node::input::ExchangeError;
 use crate::node::stream::role::{Dial, Initiator, Purpose, Role};
 use crate::rate::Backoff;
-use crate::serf::evidence::{Facts, Objection, Peer, Place, Verdict};
+use crate::serf::evidence::{Facts, Objection, Peer, Place, TheirSeeds, Verdict};
 use crate::swim::anti_entropy::push_pull::FullState;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
@@ -67,11 +67,37 @@ impl Core {
         }
         let peer = Peer { address: dial.peer, state, from };
         let facts = self.facts_for(now, id, dial, peer);
+        let healer = &self.serf.healer;
+        // A node without a cluster has nothing to unite.
+        let is_outdated = !self.swim.cluster_id.ids().is_empty()
+            && healer.seeds.is_overlap_outdated(dial.peer, from.seeding.as_ref());
         let purpose = match facts.verdict() {
+            // The application may be about to name its seeds.
+            Verdict::Same
+                if dial.waits == 0
+                    && healer.seeds.is_borrowed
+                    && healer.seeds.is_starting(now)
+                    && !healer.seeds.points_anywhere()
+                    && from.seeding.is_some() =>
+            {
+                return self.wait(now, id, dial, WAIT / 4);
+            }
+            Verdict::Same | Verdict::Unite if healer.is_lender(&self.roster, peer, facts) => {
+                if healer.awaits_seeds() && dial.waits < WAITS_MAX {
+                    return self.wait(now, id, dial, WAIT);
+                }
+                self.stay_apart(now, peer, facts);
+                self.forget_former_members();
+                return self.abort(now, id, ExchangeError::Foreign);
+            }
             Verdict::Same => Purpose::Rejoin,
-            Verdict::UniteBySeeds if dial.waits == 0 && self.serf.healer.refresh_stale_seeds(now) => {
+            Verdict::UniteBySeeds if dial.waits == 0 && self.serf.healer.refresh_stale_seeds(now, is_outdated) => {
                 return self.wait(now, id, dial, WAIT);
             }
+            Verdict::UniteBySeeds if is_outdated && dial.waits < WAITS_FOR_SOURCES_MAX => {
+                return self.wait(now, id, dial, WAIT);
+            }
+            Verdict::UniteBySeeds if is_outdated => return self.abort(now, id, ExchangeError::Foreign),
             Verdict::Unite | Verdict::UniteBySeeds => Purpose::Unite,
             Verdict::Join => {
                 if facts.is_foreign == Some(true) && self.swim.active() == 0 {
@@ -130,7 +156,8 @@ impl Core {
         let is_pending = |(other, role): (&StreamId, Role)| *other != id && matches!(role, Role::PushPull { .. });
         let is_undecided = self.swim.active() == 0 && facts.objection.is_none() && !facts.lists_other_seed;
         if is_undecided
-            && dial.waits < WAITS_FOR_OTHERS_MAX
+            && dial.waits
+                < if facts.seeds == TheirSeeds::Elsewhere { WAITS_BEFORE_STRANGER } else { WAITS_FOR_OTHERS_MAX }
             && self.streams.open.iter().map(|(other, stream)| (other, stream.role)).any(is_pending)
         {
             facts.objection = Some(Objection::OthersPending);
@@ -154,6 +181,11 @@ impl Core {
     /// two would unite as soon as it is back.
     fn abandon_cluster(&mut self) {
         self.swim.restore_cluster(0);
+        self.forget_former_members();
+    }
+
+    fn forget_former_members(&mut self) {
+        self.serf.snapshot.forget_unmet(self.swim.cluster_id.get());
         self.serf.healer.forget_remembered();
         self.cancel_rejoin();
     }
@@ -178,6 +210,10 @@ impl Core {
 /// How long to wait for a node to finish its start, or for the names of the seeds to be resolved.
 const WAIT: Duration = Duration::from_secs(1);
 const WAITS_MAX: u32 = 10;
+/// A command that lists the seeds may take this many seconds.
+const WAITS_FOR_SOURCES_MAX: u32 = 32;
 /// The pauses while other seeds are being asked.
 const WAIT_FOR_OTHERS: Backoff = Backoff::doubling(Duration::from_millis(25), Duration::MAX);
 const WAITS_FOR_OTHERS_MAX: u32 = 5;
+/// If the peer has other seeds than we, wait until TCP has repeated a lost SYN twice.
+const WAITS_BEFORE_STRANGER: u32 = 8;

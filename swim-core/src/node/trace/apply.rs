@@ -138,6 +138,7 @@ impl Node {
             Input::TimeOfDay { since_epoch } => self.note_time_of_day(now, since_epoch),
             Input::Elect { name, size } => self.elect(now, name, size.try_into().unwrap_or(usize::MAX)),
             Input::Resign { name } => self.resign(now, name),
+            Input::KeepValues => self.keep_values(now),
             Input::Drain => self.drain(now),
             Input::SetSeeds { seeds } => self.set_seeds(now, &seeds),
             Input::HoldHandedOff { waits } => self.hold_handed_off(now, waits),

@@ -201,6 +201,22 @@ impl Healer {
             || peer.state.entries.iter().filter(|entry| is_live(entry)).any(is_ours)
     }
 
+    /// Whether nothing but a borrowed snapshot leads us to the peer, while our seeds lead elsewhere. If we went both
+    /// ways, we would unite two clusters.
+    pub(crate) fn is_lender(&self, roster: &Roster, peer: Peer<'_>, facts: Facts) -> bool {
+        let is_unmet = peer.state.entries.first().is_some_and(|own| roster.find(own.name).is_none());
+        let is_unrelated = facts.seeds != TheirSeeds::Untold && facts.place == Place::Other && !facts.lists_other_seed;
+        self.seeds.is_borrowed
+            && facts.is_foreign != Some(false)
+            && is_unmet
+            && is_unrelated
+            && !self.may_be_taken_by(peer, facts)
+    }
+
+    pub(crate) const fn awaits_seeds(&self) -> bool {
+        self.seeds.has_unresolved
+    }
+
     /// Whether we can join this address without a look at it first, because nothing that it might say would stop us.
     pub(crate) fn is_only_choice(&self, swim: &Swim, address: SocketAddr) -> bool {
         let is_new = !self.seeds.has_met_members() && swim.cluster_id.ids().is_empty();

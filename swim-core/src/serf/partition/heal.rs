@@ -44,7 +44,7 @@ use crate::rng::{Rng, Stream};
 use crate::roster::Roster;
 use crate::serf::config::Config;
 use crate::serf::member::Status;
-use crate::serf::partition::seeds::{SEEDS_MAX, Seed, Seeds, is_dialable};
+use crate::serf::partition::seeds::{OUTDATED, SEEDS_MAX, Seed, Seeds, is_dialable};
 use crate::serf::reply::ExchangeError;
 use crate::serf::status::records::Records;
 use crate::time::Instant;
@@ -164,7 +164,7 @@ impl Healer {
         if !self.heals() || self.is_stopped {
             return;
         }
-        cx.stats.seeds_over_limit += addresses.len().saturating_sub(SEEDS_MAX) as u64;
+        cx.stats.seeds_over_limit += addresses.iter().filter(|it| **it != OUTDATED).skip(SEEDS_MAX).count() as u64;
         let was_unresolved = self.seeds.has_unresolved;
         let new = self.seeds.replace(cx.now, cx.roster.address(self.local), addresses);
         if !new.is_empty() {
@@ -189,8 +189,8 @@ impl Healer {
     }
 
     /// Asks the driver to resolve the names of the seeds, unless it has just done so. Returns whether it was asked.
-    pub(crate) fn refresh_stale_seeds(&mut self, now: Instant) -> bool {
-        let is_stale = self.heals() && !self.seeds.is_fresh(now);
+    pub(crate) fn refresh_stale_seeds(&mut self, now: Instant, is_outdated: bool) -> bool {
+        let is_stale = self.heals() && (is_outdated || !self.seeds.is_fresh(now));
         self.resolve |= is_stale;
         is_stale
     }

@@ -5,7 +5,7 @@
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use core::net::{IpAddr, SocketAddr};
+use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use core::time::Duration;
 
 use crate::ids::MemberId;
@@ -24,6 +24,10 @@ pub(crate) struct Seeds {
     pub(super) own: Option<SocketAddr>,
     /// Whether the name of some seed has no address yet.
     pub(super) has_unresolved: bool,
+    /// The seeds that their source has not confirmed lately, sorted.
+    outdated: Vec<SocketAddr>,
+    /// Whether our snapshot was written under another name, as on a copy of a disk.
+    pub(crate) is_borrowed: bool,
     /// The latest addresses that the application has told us to join. They show which cluster it wants.
     joined: VecDeque<SocketAddr>,
     /// When the addresses were last set.
@@ -81,6 +85,8 @@ impl Seeds {
             list: Vec::new(),
             own: None,
             has_unresolved: false,
+            outdated: Vec::new(),
+            is_borrowed: false,
             joined: VecDeque::new(),
             refreshed: now,
             started: now,
@@ -92,9 +98,14 @@ impl Seeds {
 
     /// Replaces the seeds with the first [`SEEDS_MAX`] `addresses`. Returns the new ones, sorted.
     pub(super) fn replace(&mut self, now: Instant, own: SocketAddr, addresses: &[SocketAddr]) -> Vec<SocketAddr> {
-        let mut given: Vec<_> = addresses.iter().take(SEEDS_MAX).copied().map(canonical).collect();
+        let mark = addresses.iter().position(|address| *address == OUTDATED).unwrap_or(usize::MAX);
+        let addresses = || addresses.iter().filter(|address| **address != OUTDATED);
+        let mut given: Vec<_> = addresses().take(SEEDS_MAX).copied().map(canonical).collect();
+        let (current, outdated) = given.split_at(mark.min(given.len()));
+        self.outdated = outdated.iter().copied().filter(|address| !current.contains(address)).collect();
+        self.outdated.sort_unstable();
         self.own = given.contains(&own).then_some(own);
-        self.has_unresolved = addresses.iter().any(|address| address.ip().is_unspecified());
+        self.has_unresolved = addresses().any(|address| address.ip().is_unspecified());
         self.refreshed = now;
         given.retain(|address| *address != own && is_dialable(*address));
         given.sort_unstable();
@@ -132,7 +143,7 @@ impl Seeds {
     }
 
     /// Whether we have been told to look for a cluster somewhere else.
-    pub(super) fn points_anywhere(&self) -> bool {
+    pub(crate) fn points_anywhere(&self) -> bool {
         !self.list.is_empty() || !self.joined.is_empty() || self.has_unresolved
     }
 
@@ -144,6 +155,13 @@ impl Seeds {
     /// Whether the names were resolved so recently that no address can have changed hands since.
     pub(super) fn is_fresh(&self, now: Instant) -> bool {
         now - self.refreshed < FRESH
+    }
+
+    /// Whether all that we share with the seeds of the node at `peer` is outdated.
+    pub(crate) fn is_overlap_outdated(&self, peer: SocketAddr, theirs: Option<&Seeding>) -> bool {
+        let theirs = theirs.iter().flat_map(|theirs| &theirs.seeds).map(|(seed, _)| *seed).chain([peer]);
+        let mut shared = theirs.filter(|seed| self.points_at(*seed)).peekable();
+        shared.peek().is_some() && shared.all(|seed| self.outdated.binary_search(&seed).is_ok())
     }
 
     pub(super) fn note_arrival(&mut self, now: Instant) {
@@ -226,6 +244,8 @@ fn fingerprint_of(name: &[u8]) -> u32 {
     fingerprint(&[name]).max(1)
 }
 
+/// See [`Node::set_seeds`](crate::Node::set_seeds).
+pub(super) const OUTDATED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::BROADCAST), 0);
 /// Maximum number of seed addresses. Further ones are ignored.
 pub(crate) const SEEDS_MAX: usize = 256;
 const JOINED_MAX: usize = 16;

@@ -12,6 +12,7 @@ use crate::serf::event::{Event, MemberEvent};
 use crate::serf::member::{Member, Status};
 use crate::serf::status::intent::Intent;
 use crate::swim::detector::witness::degraded::is_degraded;
+use crate::swim::protocol::KEEPS_VALUES;
 use crate::swim::{Change, Swim};
 use crate::wire::message::State;
 
@@ -25,6 +26,14 @@ impl Serf {
     }
 
     pub(crate) fn handle_change(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, change: Change) {
+        // No event may show a new process with the values of the one before.
+        if let Change::Joined(id) | Change::Updated(id) | Change::Restarted(id) = change
+            && cx.roster.versions(id).features & KEEPS_VALUES == 0
+            && let Some(changed) = self.records.values.remove_outlived(id, cx.roster.generation(id))
+        {
+            self.handle_change(cx, swim, change);
+            return self.events.push(cx.stats, || Event::Values { member: cx.roster.slot(id).name.clone(), changed });
+        }
         match change {
             Change::Joined(id) => self.on_joined(cx, swim, id),
             Change::Updated(id) => self.on_updated(cx, swim, id),
@@ -67,9 +76,10 @@ impl Serf {
             None => {
                 cx.roster.hold(id, Holder::Serf);
                 self.records.set_status(id, Status::Alive);
-                if let Some((intent, time)) = self.recent_intents.about(cx.roster.slot(id).name.as_bytes()) {
+                let name = cx.roster.slot(id).name.as_bytes();
+                if let Some((intent, time)) = self.recent_intents.about(name) {
                     self.records.set_status_time(id, time);
-                    if intent == Intent::Leave {
+                    if intent == Intent::Leave && self.recent_intents.concerns(name, cx.roster.generation(id)) {
                         self.records.set_status(id, Status::Leaving);
                     }
                 }
@@ -108,6 +118,9 @@ impl Serf {
 
     fn on_restarted(&mut self, cx: &mut Cx<'_>, swim: &Swim, id: MemberId) {
         if self.records.get(id).status.is_some() {
+            if self.records.get(id).status == Some(Status::Leaving) {
+                self.records.set_status(id, Status::Alive);
+            }
             cx.stats.member_restarts += 1;
             log!(INFO, "member_restart", member = cx.roster.slot(id).name, ip = cx.roster.address(id).ip());
             let member = Member { id, roster: cx.roster, swim, records: &self.records };

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::cx::Cx;
-use crate::ids::{LamportTime, MemberId, Name};
+use crate::ids::{Generation, LamportTime, MemberId, Name};
 use crate::log::log_some;
 use crate::roster::Roster;
 use crate::serf::direct::ElectionInput;
@@ -16,6 +16,7 @@ use crate::serf::status::leave::Leaving;
 use crate::serf::{INTENT_LEN_MAX, Serf, broadcast};
 use crate::swim::Swim;
 use crate::swim::dissemination::{Path, Reach};
+use crate::swim::members::generation::Succession;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
 use crate::wire::message::kind;
@@ -33,6 +34,27 @@ struct RecentIntent {
     intent: Intent,
     time: LamportTime,
     heard: Instant,
+    subject: Subject,
+}
+
+/// The process that a leave is about.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Subject {
+    Process(Generation),
+    /// One that has left so long ago that a full state has no entry for it.
+    Gone,
+}
+
+impl Subject {
+    pub(crate) const UNKNOWN: Self = Self::Process(Generation::NONE);
+
+    /// Whether this may be the `known` process.
+    fn may_be(self, known: Generation, is_alive: bool) -> bool {
+        match self {
+            Self::Process(named) => matches!(Succession::of(known, named), Succession::Same | Succession::Unknown),
+            Self::Gone => !is_alive || known == Generation::NONE,
+        }
+    }
 }
 
 /// Whether an intent announces a join or a leave.
@@ -48,6 +70,11 @@ impl RecentIntents {
         self.by_name.get(name).map(|recent| (recent.intent, recent.time))
     }
 
+    /// Whether the last intent about `name` may be about this live process.
+    pub(crate) fn concerns(&self, name: &[u8], process: Generation) -> bool {
+        self.by_name.get(name).is_some_and(|recent| recent.subject.may_be(process, true))
+    }
+
     /// Whether the last intent about `name` is a leave.
     pub(crate) fn says_left(&self, name: &[u8]) -> bool {
         self.about(name).is_some_and(|(intent, _)| intent == Intent::Leave)
@@ -60,7 +87,7 @@ impl RecentIntents {
         &mut self,
         cx: &mut Cx<'_>,
         name: &[u8],
-        (intent, time): (Intent, LamportTime),
+        (intent, time, subject): (Intent, LamportTime, Subject),
         listed: bool,
         max: usize,
     ) -> bool {
@@ -68,7 +95,7 @@ impl RecentIntents {
         if let Some(known) = self.by_name.get_mut(name) {
             let newer = time > known.time || listed && time == known.time && intent != known.intent;
             if newer {
-                *known = RecentIntent { intent, time, heard };
+                *known = RecentIntent { intent, time, heard, subject };
             }
             return newer;
         }
@@ -77,7 +104,7 @@ impl RecentIntents {
             cx.stats.intents_over_limit += 1;
             return false;
         }
-        self.by_name.insert(name.into(), RecentIntent { intent, time, heard });
+        self.by_name.insert(name.into(), RecentIntent { intent, time, heard, subject });
         true
     }
 
@@ -91,18 +118,7 @@ impl Serf {
     /// Handles a leave intent: a member leaves, or forces another member to leave. Returns whether the intent should be
     /// passed on.
     pub(crate) fn handle_leave_intent(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, leave: &Leave<'_>) -> bool {
-        self.take_leave(cx, swim, leave, false)
-    }
-
-    /// Handles a member that a full state exchange lists as leaving or left. `ltime` is the Lamport time that the
-    /// exchange gives for the last intent about the member. The leave is accepted even if we know an intent with the
-    /// same time, because the list shows that this intent was a leave.
-    ///
-    /// HashiCorp's Serf accepts only later times, so it adds one to the time of each listed leave. The time then grows
-    /// with each exchange, even between two nodes with the same knowledge. So when the member returns, the time of its
-    /// join intent may be too low to cancel the leave.
-    pub(crate) fn handle_listed_leave(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, node: &[u8], ltime: LamportTime) {
-        self.take_leave(cx, swim, &Leave { ltime, node, prune: false }, true);
+        self.take_leave(cx, swim, leave, Subject::UNKNOWN, false)
     }
 
     /// The names of the next failed members to ask another member about, because we may have missed their leave.
@@ -121,18 +137,31 @@ impl Serf {
     /// Handles such a message. It is ignored if the member has come back since we asked.
     pub(crate) fn handle_missed_leave(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, leave: &Leave<'_>) {
         if self.known(cx, leave.node).is_some_and(|id| self.records.get(id).status == Some(Status::Failed)) {
-            self.handle_listed_leave(cx, swim, leave.node, leave.ltime);
+            self.take_leave(cx, swim, &Leave { prune: false, ..*leave }, Subject::Gone, true);
         }
     }
 
-    fn take_leave(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, leave: &Leave<'_>, listed: bool) -> bool {
+    /// Handles a leave from an intent, or one that a full state has `listed`. A listed one is accepted even if we know
+    /// an intent with the same time, because the list shows that this intent was a leave.
+    ///
+    /// HashiCorp's Serf accepts only later times, so it adds one to the time of each listed leave. The time then grows
+    /// with each exchange, even between two nodes with the same knowledge. So when the member returns, the time of its
+    /// join intent may be too low to cancel the leave.
+    pub(crate) fn take_leave(
+        &mut self,
+        cx: &mut Cx<'_>,
+        swim: &mut Swim,
+        leave: &Leave<'_>,
+        subject: Subject,
+        listed: bool,
+    ) -> bool {
         if !self.clock.witness(leave.ltime) {
             cx.stats.lamport_times_refused += 1;
             return false;
         }
         let Some(id) = self.known(cx, leave.node) else {
             let max = self.config.recent_intents_max;
-            let is_new = self.recent_intents.upsert(cx, leave.node, (Intent::Leave, leave.ltime), listed, max);
+            let is_new = self.recent_intents.upsert(cx, leave.node, (Intent::Leave, leave.ltime, subject), listed, max);
             if is_new {
                 self.healer.forget(leave.node);
                 self.election_inputs.push_back(ElectionInput::Removed(leave.node.into()));
@@ -147,6 +176,9 @@ impl Serf {
             // Another node believes that we want to leave, perhaps because we left in an earlier run. Refute this.
             log_some!(cx, DEBUG, "leave_intent_refuted", time = leave.ltime);
             self.refute_leave(cx, swim);
+            return false;
+        }
+        if !subject.may_be(cx.roster.generation(id), record.status.is_some_and(Status::is_there)) {
             return false;
         }
         // Store the time even if the status does not change: otherwise two nodes would send the same intents back and
@@ -205,7 +237,7 @@ impl Serf {
         }
         let Some(id) = self.known(cx, join.node) else {
             let max = self.config.recent_intents_max;
-            return self.recent_intents.upsert(cx, join.node, (Intent::Join, join.ltime), false, max);
+            return self.recent_intents.upsert(cx, join.node, (Intent::Join, join.ltime, Subject::UNKNOWN), false, max);
         };
         let record = self.records.get(id);
         if join.ltime <= record.status_time {

@@ -14,6 +14,7 @@ use crate::swim::Swim;
 use crate::swim::dissemination::Path;
 use crate::swim::dissemination::queue::Notify;
 use crate::timers::Timer;
+use crate::wire::message::generation;
 use crate::wire::serf::Leave;
 
 /// The current step of the leave.
@@ -71,6 +72,7 @@ impl Serf {
         self.handle_leave_intent(cx, swim, &leave);
         let mut encoded = Vec::new();
         self.codec.encode_serf_leave(&leave, &mut encoded);
+        generation::write(cx.roster.generation(self.local), &mut encoded);
         encoded
     }
 

@@ -5,18 +5,19 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use crate::cx::Cx;
-use crate::ids::{LamportTime, MemberId};
+use crate::ids::{Generation, LamportTime, MemberId};
 use crate::roster::Roster;
 use crate::serf::Serf;
 use crate::serf::member::Status;
+use crate::serf::status::intent::Subject;
 use crate::serf::status::leave::Leaving;
 use crate::serf::status::records::Record;
 use crate::serf::user_event::History;
 use crate::swim::Swim;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
-use crate::wire::message::PushPull;
-use crate::wire::serf::{Clocks, Join, SerfMessage};
+use crate::wire::message::{Entry, PushPull};
+use crate::wire::serf::{Clocks, Join, Leave, SerfMessage};
 
 impl Serf {
     /// Appends our state for a full state exchange. If it would be longer than `len_max` bytes, its least important
@@ -188,18 +189,18 @@ impl Serf {
     /// Like [`merge_from`](Self::merge_from), but without the name of the other node.
     #[cfg(test)]
     pub(crate) fn merge(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, bytes: &[u8], ignore_old: bool) {
-        self.merge_from(cx, swim, b"", bytes, if ignore_old { History::Skipped } else { History::Usual });
+        self.merge_from(cx, swim, (&[], &[]), bytes, if ignore_old { History::Skipped } else { History::Usual });
     }
 
     /// Merges the state of another node into ours. We do not gossip the intents and events in it, because other members
     /// also get them in full state exchanges. But if the state is wrong about us, we refute it.
     ///
-    /// `sender` is the name of the other node.
+    /// `entries` is SWIM's part of the state, which begins with the other node.
     pub(crate) fn merge_from(
         &mut self,
         cx: &mut Cx<'_>,
         swim: &mut Swim,
-        sender: &[u8],
+        (entries, generations): (&[Entry<'_>], &[Generation]),
         bytes: &[u8],
         history: History,
     ) {
@@ -218,9 +219,16 @@ impl Serf {
                 left[index].1 = time;
             }
         }
-        for (node, time) in &left {
-            self.handle_listed_leave(cx, swim, node, *time);
+        let mut subjects = alloc::vec![Subject::Gone; left.len()];
+        for (place, entry) in entries.iter().enumerate() {
+            if let Ok(index) = left.binary_search_by_key(&entry.name, |(name, _)| *name) {
+                subjects[index] = generations.get(place).copied().map_or(Subject::UNKNOWN, Subject::Process);
+            }
         }
+        for (&(node, ltime), subject) in left.iter().zip(subjects) {
+            self.take_leave(cx, swim, &Leave { ltime, node, prune: false }, subject, true);
+        }
+        let sender = entries.first().map_or(&b""[..], |entry| entry.name);
         let own = cx.roster.slot(self.local).name.clone();
         let mut contested = false;
         let is_there =

@@ -2,6 +2,7 @@
 //! requests those that we lack.
 
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
@@ -88,6 +89,17 @@ impl Store {
             self.sum = None;
         }
         self.wants.remove(&id);
+    }
+
+    /// Removes a member's values if another than its `current` process has published them. Returns their keys, if any.
+    pub(in crate::serf) fn remove_outlived(&mut self, id: MemberId, current: Generation) -> Option<Vec<String>> {
+        let published = self.published.get(&id)?;
+        if let Succession::Same | Succession::Unknown = Succession::of(current, Generation(published.generation)) {
+            return None;
+        }
+        let keys = published.values.differences(&Values::default());
+        self.remove(id);
+        Some(keys).filter(|keys| !keys.is_empty())
     }
 
     /// Must be called after a member has joined, failed or left, because only the values of live members are compared.

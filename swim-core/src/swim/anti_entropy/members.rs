@@ -2,10 +2,12 @@
 
 use alloc::vec::Vec;
 use core::net::IpAddr;
+use core::time::Duration;
 
 use crate::ids::{Generation, MemberId};
 use crate::roster::{Roster, Slot};
 use crate::swim::anti_entropy::ranges::ReconciledSet;
+use crate::swim::members::silences;
 use crate::swim::members::table::Table;
 use crate::wire::codec::Codec;
 use crate::wire::message::anti_entropy::fingerprint;
@@ -123,12 +125,16 @@ impl Members<'_> {
         let Some((state, incarnation)) = table.record(id).last_known() else { return };
         let node = roster.slot(id).name.as_bytes();
         match state {
+            State::Alive | State::Suspect if table.record(id).is_doubted => {}
             State::Alive | State::Suspect => encode_announcement(*codec, roster, table, id, out),
             State::Dead => {
                 let from = roster.slot(table.local()).name.as_bytes();
                 codec.encode_suspect(&Accusation { incarnation, node, from }, out);
             }
-            State::Left => codec.encode_dead(&Accusation { incarnation, node, from: node }, out),
+            State::Left => {
+                codec.encode_dead(&Accusation { incarnation, node, from: node }, out);
+                silences::write_about(Duration::ZERO, roster.generation(id), out);
+            }
         }
     }
 }

@@ -137,7 +137,9 @@ impl FullState<'_> {
     /// see `bootstrap.rs`.
     pub(crate) fn encode_partial(&self, rng: &mut Rng, joiner: &[u8], user_state: &[u8], out: &mut Vec<u8>) {
         let (table, mut chosen) = (self.table, Vec::new());
-        choose(table, rng, PARTIAL_STATE_MEMBERS, false, &mut chosen, |id| table.state(id) == Some(State::Alive));
+        choose(table, rng, PARTIAL_STATE_MEMBERS, false, &mut chosen, |id| {
+            table.state(id) == Some(State::Alive) && self.is_listed(id)
+        });
         let is_new = |id: &MemberId| *id != table.local() && !chosen.contains(id);
         chosen.extend(self.roster.find(joiner).filter(is_new));
         self.encode_some(true, &chosen, user_state, out);
@@ -169,7 +171,7 @@ impl FullState<'_> {
 
     fn is_listed(&self, id: MemberId) -> bool {
         let record = self.table.record(id);
-        record.state.is_some() && !record.is_presumed_dead
+        record.state.is_some() && !record.is_presumed_dead && !record.is_doubted
     }
 
     /// Appends the first `count` entries, but stops once `out` is longer than `end`. Returns how many entries fit.

@@ -11,9 +11,11 @@
 //! - `witness/` repeats its pings for the *stall tolerance*: the time for which a member may stop responding without
 //!   being declared dead. Then it asks other members to confirm the silence (docs/protocol/watch.md).
 //!
+//! `check.rs` checks the verdicts of other members.
 //! `awareness.rs` keeps the health score of a node that may itself be slow, and `ping.rs` the pings outside a probe.
 
 mod awareness;
+pub(crate) mod check;
 mod lifeguard;
 pub(crate) mod ping;
 pub(crate) mod relay;
@@ -314,6 +316,10 @@ impl Detector {
     /// Whether the witness with this sequence number is to dial the target's port.
     pub(crate) fn asks_for_port_check(&self, seq: SequenceNumber) -> bool {
         matches!(self, Self::Witness(witness) if witness.asks_for_port_check(seq))
+    }
+
+    pub(super) fn is_probed(&self, id: MemberId) -> bool {
+        matches!(self, Self::Witness(witness) if witness.is_probed(id))
     }
 
     /// Whether a member is *silent*: it has not answered for a quarter of the stall tolerance, and relays were asked.

@@ -6,7 +6,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::cx::Cx;
-use crate::ids::{CommandId, SequenceNumber};
+use crate::ids::{CommandId, MemberId, SequenceNumber};
 use crate::outbox::Outgoing;
 use crate::time::Instant;
 use crate::timers::Timer;
@@ -17,7 +17,7 @@ pub(crate) struct Pings {
     outcomes: VecDeque<PingOutcome>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Ping {
     pub(crate) purpose: PingPurpose,
     pub(crate) target: SocketAddr,
@@ -33,6 +33,12 @@ pub(crate) enum PingPurpose {
     NameCheck,
     /// To find out whether the member at this address, which has crashed or is presumed dead, can be reached again.
     Return(SocketAddr),
+    /// One of the pings of a check, which all have the same sequence number.
+    Check(MemberId),
+    /// To find out whether anybody answers.
+    Canvass,
+    /// To find out whether a second node with the name of this member runs at this address.
+    Rival(MemberId, SocketAddr),
 }
 
 /// The result of a ping that the application asked for: the round-trip time, or `None` if no answer came in time.
@@ -49,6 +55,11 @@ impl Ping {
 }
 
 impl Pings {
+    /// Treats a ping that cannot be sent now like one that was lost.
+    pub(in crate::swim) fn reserve(&mut self, now: Instant, seq: SequenceNumber, ping: Ping) {
+        self.running.insert(seq, Ping { sent: Some(now), ..ping });
+    }
+
     /// Queues a ping. Returns false if too many packets are waiting to be sent. The caller arms [`Timer::Ping`].
     pub(in crate::swim) fn start(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber, ping: Ping) -> bool {
         let is_queued = cx.outbox.push_answer(Outgoing::Ping { seq });
@@ -85,7 +96,7 @@ impl Pings {
     pub(in crate::swim) fn on_timeout(&mut self, seq: SequenceNumber) -> PingPurpose {
         // Only a name check has a timer although its ping did not fit into the outbox.
         let purpose = self.running.get(&seq).map_or(PingPurpose::NameCheck, |ping| ping.purpose);
-        if purpose != PingPurpose::NameCheck {
+        if !matches!(purpose, PingPurpose::NameCheck | PingPurpose::Check(_)) {
             self.end(seq);
         }
         if let PingPurpose::Command(command) = purpose {
@@ -103,9 +114,10 @@ impl Pings {
         self.outcomes.pop_front()
     }
 
-    /// Whether the application has asked for the ping with this number.
-    pub(crate) fn is_commanded(&self, seq: SequenceNumber) -> bool {
-        self.running.get(&seq).is_some_and(|ping| matches!(ping.purpose, PingPurpose::Command(_)))
+    /// If the application has asked for this ping, the name of its target, and when it was sent.
+    pub(crate) fn commanded(&self, seq: SequenceNumber) -> Option<(&[u8], Instant)> {
+        let ping = self.running.get(&seq).filter(|ping| matches!(ping.purpose, PingPurpose::Command(_)))?;
+        Some((&ping.node, ping.sent?))
     }
 
     /// Whether a ping with this number has not been sent yet.

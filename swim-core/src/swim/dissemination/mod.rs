@@ -342,6 +342,11 @@ impl Dissemination {
         self.tree.as_mut()?.successor()
     }
 
+    /// See [`Tree::neighbour`].
+    pub(super) fn neighbour(&mut self, cx: &Cx<'_>, turn: usize) -> Option<MemberId> {
+        self.tree.as_mut()?.neighbour(cx, turn)
+    }
+
     /// All other members on the hash ring, from our successor to our predecessor.
     pub(super) fn successors(&mut self) -> impl DoubleEndedIterator<Item = MemberId> {
         self.tree.iter_mut().flat_map(Tree::successors)

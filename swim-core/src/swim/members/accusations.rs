@@ -11,13 +11,15 @@ use crate::log::log;
 use crate::outbox::Outgoing;
 use crate::roster::Roster;
 use crate::swim::anti_entropy::members::encode_announcement;
+use crate::swim::detector::check::Hearsay;
 use crate::swim::dissemination::{Outcome, Path, Reach, Update};
+use crate::swim::members::generation::Succession;
 use crate::swim::members::precedence::supersede;
 use crate::swim::members::silences;
 use crate::swim::members::updates::name_len_max;
 use crate::swim::{Change, Swim};
 use crate::timers::Timer;
-use crate::wire::message::{Accusation, Message, State, generation, kind};
+use crate::wire::message::{Accusation, State, generation};
 use crate::wire::reader::Reader;
 
 impl Swim {
@@ -27,10 +29,7 @@ impl Swim {
             encode_announcement(self.codec, roster, &self.table, id, out);
         } else {
             self.codec.encode_dead(&accusation_by(roster, self.local, id, self.table.record(id).incarnation), out);
-            if roster.generation(id) != Generation::NONE {
-                silences::write(Duration::ZERO, out);
-                generation::write(roster.generation(id), out);
-            }
+            silences::write_about(Duration::ZERO, roster.generation(id), out);
         }
     }
 
@@ -41,13 +40,12 @@ impl Swim {
         from: SocketAddr,
         accusation: &Accusation<'_>,
         more: &[u8],
+        path: Path,
     ) -> Outcome {
-        if !self.protocol.is_native() || self.left || !cx.roster.is_called(self.local, accusation.node) {
-            let outcome = self.handle_dead(cx, accusation);
-            self.note_silence(cx.roster, accusation.node, more);
-            return outcome;
-        }
         let generation = generation::read(&mut Reader::new(more.get(silences::LEN..).unwrap_or_default()));
+        if !self.protocol.is_native() || self.left || !cx.roster.is_called(self.local, accusation.node) {
+            return self.weigh_dead(cx, accusation, generation, silences::read(more), path);
+        }
         if !self.succeed(cx, generation, accusation.incarnation) {
             self.handle_dead(cx, accusation);
         }
@@ -60,14 +58,52 @@ impl Swim {
         Outcome::Known
     }
 
+    /// Decides what to do with the claim that the process with this `generation` has died or left. That a process has
+    /// ended stays true, and is believed at once. That it was silent is checked first.
+    pub(super) fn weigh_dead(
+        &mut self,
+        cx: &mut Cx<'_>,
+        accusation: &Accusation<'_>,
+        generation: Generation,
+        silence: Option<Duration>,
+        path: Path,
+    ) -> Outcome {
+        let Some(id) = self.accused(cx, accusation) else { return Outcome::Known };
+        let Accusation { incarnation, node, from } = *accusation;
+        let hearsay = Hearsay { accuser: from.into(), incarnation, silence, is_on_tree: path == Path::Tree };
+        // Only the end of a process is declared long before the stall tolerance is over.
+        let has_ended = from == node || silence.is_some_and(|silence| silence < self.stall_tolerance() / 2);
+        let is_certain = match Succession::of(cx.roster.generation(id), generation) {
+            Succession::NotLater => return Outcome::Known,
+            Succession::Later => false, // The process that we know may not have heard of its predecessor yet.
+            Succession::Same | Succession::Unknown => has_ended || self.detector.is_silent(id),
+        };
+        if is_certain || !self.can_check(cx.roster, id) {
+            self.believe(cx, id, &hearsay)
+        } else {
+            Outcome::new_if(self.begin_check(cx, id, Some(hearsay)))
+        }
+    }
+
+    pub(in crate::swim) fn believe(&mut self, cx: &mut Cx<'_>, id: MemberId, hearsay: &Hearsay) -> Outcome {
+        let (node, from) = (cx.roster.slot(id).name.clone(), hearsay.accuser.as_bytes());
+        let outcome =
+            self.handle_dead(cx, &Accusation { incarnation: hearsay.incarnation, node: node.as_bytes(), from });
+        if let Some(silence) = hearsay.silence.filter(|_| self.table.state(id) == Some(State::Dead)) {
+            self.silences.insert_reported(id, silence);
+        }
+        if outcome == Outcome::New && hearsay.is_on_tree && id != self.local {
+            self.leave_to_tree(cx, id);
+        }
+        outcome
+    }
+
     /// Takes a `dead` message that came along the tree out of the gossip, if the tree reaches all members. One that it
     /// misses finds the difference by anti-entropy, which needs probes.
-    pub(in crate::swim) fn leave_to_tree(&mut self, cx: &mut Cx<'_>, body: &[u8]) {
+    fn leave_to_tree(&mut self, cx: &mut Cx<'_>, id: MemberId) {
         if self.reach_of(Path::Tree) == Reach::Partial || self.config.probe_interval.is_zero() {
             return;
         }
-        let Ok(Message::Dead(accusation)) = self.codec.decode_from(kind::DEAD, &mut Reader::new(body)) else { return };
-        let Some(id) = cx.find(accusation.node).filter(|id| *id != self.local) else { return };
         self.dissemination.queue.forget(id);
         // Gossip also goes to the dead, so that they can refute, but the tree does not.
         if self.table.state(id) == Some(State::Dead) && cx.targets.below(self.table.active()) < DEAD_NOTICES {
@@ -192,6 +228,9 @@ impl Swim {
         let update = if id == local { Update::OwnLeave } else { Update::Accusation(id) };
         self.broadcast_update(cx, update, |roster, out| {
             codec.encode_dead(told.unwrap_or(&accusation_by(roster, local, id, incarnation)), out);
+            if state == State::Left {
+                silences::write_about(Duration::ZERO, roster.generation(id), out);
+            }
         });
         let accuser = told.map_or_else(|| cx.roster.slot(local).name.clone(), |told| told.from.into());
         self.changes.push_back(Change::Departed(id, accuser));
@@ -234,15 +273,7 @@ impl Swim {
         if let Some(witness) = self.detector.witness() {
             witness.end(cx, id);
         }
-    }
-
-    /// Records how long a dead member had been silent, if `more`, the rest of a `dead` message about it, says so.
-    fn note_silence(&mut self, roster: &Roster, node: &[u8], more: &[u8]) {
-        if let Some(silence) = silences::read(more)
-            && let Some(id) = roster.find(node).filter(|id| self.table.state(*id) == Some(State::Dead))
-        {
-            self.silences.insert_reported(id, silence);
-        }
+        self.end_check(cx, id);
     }
 
     /// How long a dead member had been silent when it was declared dead, if this is known.

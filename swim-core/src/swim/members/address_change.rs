@@ -119,18 +119,19 @@ impl AddressChanges {
     }
 
     /// Handles an answer from a member at its known address. If its name has also been announced from another address,
-    /// two nodes have the same name, and this returns the other address.
+    /// two nodes may have the same name, and this returns the other address and process.
     pub(in crate::swim) fn on_answer(
         &mut self,
         now: Instant,
         member: MemberId,
         settling_time: impl Fn() -> Duration,
-    ) -> Option<SocketAddr> {
+    ) -> Option<(SocketAddr, Generation)> {
         // Ignore an answer that comes soon after the announcement. It may have been on its way when the member stopped,
         // so it does not prove that the member is still at its old address.
         let is_refuted = |pending: &PendingAddress| pending.member == member && now - pending.since > settling_time();
-        let PendingAddress { ip, port, .. } = self.pending.swap_remove(self.pending.iter().position(is_refuted)?);
-        Some(SocketAddr::new(ip.to_canonical(), port))
+        let PendingAddress { ip, port, generation, .. } =
+            self.pending.swap_remove(self.pending.iter().position(is_refuted)?);
+        Some((SocketAddr::new(ip.to_canonical(), port), generation))
     }
 
     /// Takes the announcement of a member that has been declared dead at its old address.

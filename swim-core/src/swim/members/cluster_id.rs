@@ -96,7 +96,7 @@ impl ClusterId {
     }
 
     fn note_hash(&mut self) {
-        self.hash = self.current().map_or(0, |id| mix((id ^ id >> 32) as u32));
+        self.hash = self.current().map_or(0, hash_of);
     }
 
     fn add(&mut self, id: u64) {
@@ -107,6 +107,10 @@ impl ClusterId {
         self.ids.insert(usize::from(!is_smaller), id);
         self.ids.truncate(IDS_MAX);
     }
+}
+
+pub(crate) fn hash_of(id: u64) -> u32 {
+    mix((id ^ id >> 32) as u32)
 }
 
 /// Maximum number of cluster identities that a node remembers and sends: the current one and former ones. Former ones

@@ -5,7 +5,8 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::ids::MemberId;
+use crate::ids::{Generation, MemberId};
+use crate::wire::message::generation;
 
 #[derive(Debug, Default)]
 pub(crate) struct Silences(BTreeMap<MemberId, Duration>);
@@ -36,6 +37,14 @@ pub(crate) const LEN: usize = 4;
 /// Appends a silence to a `dead` message.
 pub(crate) fn write(silence: Duration, out: &mut Vec<u8>) {
     out.extend_from_slice(&u32::try_from(silence.as_millis()).unwrap_or(u32::MAX).to_le_bytes());
+}
+
+/// Appends a silence and the process that a `dead` message is about, if that is known.
+pub(crate) fn write_about(silence: Duration, process: Generation, out: &mut Vec<u8>) {
+    if process != Generation::NONE {
+        write(silence, out);
+        generation::write(process, out);
+    }
 }
 
 /// Reads a silence from the bytes after the known fields of a `dead` message.

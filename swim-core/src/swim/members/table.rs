@@ -38,14 +38,22 @@ pub(crate) struct Record {
     /// Whether the member counts as dead only because we were cut off from everybody. Nobody is told about such a
     /// death.
     pub(crate) is_presumed_dead: bool,
+    /// Whether a check has begun, and has had no answer yet. If so, we tell nobody that the member is alive.
+    pub(crate) is_doubted: bool,
     /// When the state last changed.
     pub(crate) since: Instant,
 }
 
 const _: () = assert!(size_of::<Record>() == 16);
 
-const UNKNOWN: Record =
-    Record { incarnation: Incarnation::NONE, state: None, buried: None, is_presumed_dead: false, since: Instant::ZERO };
+const UNKNOWN: Record = Record {
+    incarnation: Incarnation::NONE,
+    state: None,
+    buried: None,
+    is_presumed_dead: false,
+    is_doubted: false,
+    since: Instant::ZERO,
+};
 
 impl Record {
     /// The state and the incarnation, also of a member that has only a tombstone.
@@ -102,6 +110,10 @@ impl Table {
 
     pub(crate) fn set_presumed_dead(&mut self, id: MemberId, is_presumed_dead: bool) {
         self.records[id.index()].is_presumed_dead = is_presumed_dead;
+    }
+
+    pub(crate) fn set_doubted(&mut self, id: MemberId, is_doubted: bool) {
+        self.records[id.index()].is_doubted = is_doubted;
     }
 
     /// Forgets departed members whose state has not changed for longer than `time`, and passes each to `forget`. With

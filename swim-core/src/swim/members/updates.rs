@@ -19,7 +19,7 @@ use crate::swim::detector::witness::degraded;
 use crate::swim::dissemination::{Outcome, Path, Update};
 use crate::swim::members::generation::{Succession, is_plausible};
 use crate::swim::members::precedence::supersede;
-use crate::swim::protocol::Capabilities;
+use crate::swim::protocol::{Capabilities, STREAMS_ONLY};
 use crate::swim::{Change, Swim};
 use crate::wire::codec::Codec;
 use crate::wire::message::{Accusation, Alive, Entry, PushPull, State, generation};
@@ -138,7 +138,9 @@ impl Swim {
             return; // The entry is about another process.
         }
         match state {
-            Some(State::Left) => _ = self.handle_dead(cx, &Accusation { incarnation, node, from: node }),
+            Some(State::Left) => {
+                _ = self.weigh_dead(cx, &Accusation { incarnation, node, from: node }, generation, None, Path::Repair)
+            }
             Some(_) => self.handle_suspect(cx, &Accusation { incarnation, node, from: local }, Path::Repair),
             None => {}
         }
@@ -329,6 +331,7 @@ impl Swim {
         // The Serf layer may still remember a member with this name. If so, it is the same member, and keeps its slot.
         let id = match slot {
             Some(id) => {
+                self.drop_stalled_tunnels(cx.roster, id);
                 cx.roster.hold(id, crate::roster::Holder::Swim);
                 id
             }
@@ -386,8 +389,12 @@ impl Swim {
         self.end_suspicion(cx, id);
         self.end_probe(cx, id);
         let is_restart = self.is_restart(cx.roster, id, announcement);
+        if !is_restart && (before == State::Dead || record.is_doubted) {
+            self.checks.note_misled(cx.now);
+        }
         if before == State::Dead {
             self.silences.forget(id);
+            self.drop_stalled_tunnels(cx.roster, id);
             // After a restart, the verdict was right, and the next one must not take longer.
             if let Some(witness) = self.detector.witness().filter(|_| !record.is_presumed_dead && !is_restart) {
                 witness.flaps.record_flap(cx.now, id);
@@ -443,6 +450,7 @@ impl Swim {
     ) {
         if let Some(versions) = alive.versions {
             cx.roster.set_versions(id, versions);
+            cx.paths.note_choice(SocketAddr::new(ip.to_canonical(), alive.port), versions.features & STREAMS_ONLY != 0);
         }
         // The announcement lacks the generation if it has passed a member of an earlier version.
         let has_one = cx.roster.capabilities(id).generations;

@@ -133,9 +133,15 @@ impl Logs {
         self.settling.max(if now - since < REORDERING_LASTS { reordering * 2 } else { Duration::ZERO })
     }
 
+    /// Whether the tree is working off a backlog, which probably has the events of this request.
+    pub(crate) fn is_on_its_way(&self, now: Instant, ask: &Ask) -> bool {
+        self.filled.is_some_and(|at| now - at < REORDERING_MAX) && ask.waited < REORDERING_LASTS
+    }
+
     /// Like [`note_progress`](Self::note_progress), if the event has come by itself.
     pub(super) fn note_filled(&mut self, now: Instant, id: LogId) {
         let waited = self.gaps.get(&id).map(|gap| (gap.waited + (now - gap.counted)).min(REORDERING_MAX));
+        self.filled = waited.map(|_| now).or(self.filled);
         if let Some(waited) = waited.filter(|waited| *waited * 4 > self.patience(now)) {
             self.reordering = (waited.max(self.patience(now) / 2), now);
         }

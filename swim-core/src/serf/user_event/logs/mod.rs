@@ -51,6 +51,8 @@ pub(crate) struct Logs {
     pub(crate) settling: Duration,
     /// How long the tree has recently taken to fill a gap, and when that was.
     reordering: (Duration, Instant),
+    /// When the tree has last filled one.
+    filled: Option<Instant>,
     output: VecDeque<Output>,
 }
 
@@ -106,6 +108,7 @@ impl Logs {
             wake: None,
             settling: SETTLING_MIN,
             reordering: (Duration::ZERO, now),
+            filled: None,
             output: VecDeque::new(),
         }
     }

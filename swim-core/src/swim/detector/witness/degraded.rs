@@ -62,11 +62,11 @@ impl DegradedEstimator {
             if let Some(lost) = earlier.filter(|lost| self.counted != Some(from) || lost.0 == 0 && self.loses_inbound) {
                 self.counted = Some(from);
                 self.weigh(lost.0.into(), OF_OTHERS);
-                self.loses_inbound = if self.loses_inbound {
-                    self.evidence > 0
-                } else {
-                    self.evidence >= EVIDENCE_ENOUGH && is_troubled
-                };
+                if self.loses_inbound {
+                    self.loses_inbound = self.evidence > 0;
+                } else if self.evidence >= EVIDENCE_ENOUGH && is_troubled {
+                    (self.loses_inbound, self.evidence) = (true, EVIDENCE_MAX); // So that luck does not end it.
+                }
             }
         }
         self.loses_outbound || self.loses_inbound
@@ -136,7 +136,7 @@ const OF_OTHERS: Weights = Weights { loss: 7, arrival: 11, lost_max: 4 };
 const OF_OURS: Weights = Weights { loss: 2, arrival: 6, lost_max: 10 };
 /// With 40 % loss, this much is reached less than once in e^11 = 60 000 probes.
 const EVIDENCE_ENOUGH: u32 = 110;
-const EVIDENCE_MAX: u32 = 160;
+const EVIDENCE_MAX: u32 = 220;
 
 #[cfg(test)]
 mod tests {

@@ -12,6 +12,9 @@ pub(crate) struct Isolation {
     heard: Instant,
     /// When another member last answered us, which shows that our packets arrive as well.
     answered: Instant,
+    /// How many rounds of pings to random members have had no answer since then, and when the next one is due.
+    canvass: (u32, Instant),
+    wants_canvass: bool,
     /// If we have reported that we are isolated, since when.
     isolated: Option<Instant>,
     /// When we last received something again after an isolation in which nothing had arrived.
@@ -49,6 +52,8 @@ impl Isolation {
         Self {
             heard: now,
             answered: now,
+            canvass: (0, now),
+            wants_canvass: false,
             isolated: None,
             resumed: None,
             cut_off: None,
@@ -68,15 +73,35 @@ impl Isolation {
     /// Records that another member has answered us. If we were isolated, returns for how long.
     pub(crate) fn on_answer(&mut self, now: Instant) -> Option<Duration> {
         self.on_any_message(now);
-        self.answered = now;
+        (self.answered, self.canvass) = (now, (0, now));
         self.isolated.take().map(|since| now - since)
     }
 
-    /// Notes that we are isolated `since` that time. Returns whether this is new.
-    pub(super) fn begin(&mut self, since: Instant) -> bool {
-        let is_new = self.isolated.is_none();
-        self.isolated.get_or_insert(since);
-        is_new
+    /// When to call [`canvass`](Self::canvass), if a probe has been `overdue` since that time.
+    pub(super) fn canvass_due(&self, overdue: Instant, tolerance: Duration) -> Option<Instant> {
+        self.isolated.is_none().then(|| overdue.max(self.answered + tolerance / 2).max(self.canvass.1))
+    }
+
+    /// The targets of our probes may all have stopped, so we *canvass*: we ping random members, round after round.
+    /// Returns whether we are isolated from now on. The others lose contact at the same
+    /// time as we do, so the tolerance counts from the last answer.
+    pub(super) fn canvass(&mut self, now: Instant, tolerance: Duration, interval: Duration) -> bool {
+        // A pause of our own, or between two probes, shows nothing.
+        let rounds = if interval < tolerance { CANVASS_ROUNDS / 2 - 1 } else { CANVASS_ROUNDS };
+        let (round, end) = (self.canvass.0, self.answered + tolerance);
+        if now >= end && round >= rounds {
+            self.isolated = Some(self.answered);
+            return true;
+        }
+        let next = now + tolerance / CANVASS_ROUNDS;
+        self.canvass = (round + 1, if now < end && round + 1 >= rounds { next.min(end) } else { next });
+        self.wants_canvass = true;
+        false
+    }
+
+    /// Whether the pings of a round have to be sent.
+    pub(crate) fn take_canvass(&mut self) -> bool {
+        core::mem::take(&mut self.wants_canvass)
     }
 
     pub(crate) const fn is_isolated(&self) -> bool {
@@ -108,7 +133,7 @@ impl Isolation {
 
     pub(super) fn decide(&mut self, now: Instant, evidence: Evidence) -> Unconfirmed {
         let Evidence { limit, tolerance, others, has_witness } = evidence;
-        if now - self.heard >= limit {
+        if now - self.heard >= if others == 0 { limit * 3 / 4 } else { limit } {
             // Declaring the members dead one after the other would take a long time, and many would still count as
             // alive in the meantime. We would then seem to be in the larger part of a split cluster, although we are
             // alone.
@@ -141,3 +166,5 @@ impl Isolation {
 const UNCONFIRMED_RETENTION: Duration = Duration::from_secs(600);
 /// How long a node that has found some members again goes on pinging those that it still presumes dead.
 const SEARCH_TIME: Duration = Duration::from_secs(30);
+/// The number of rounds in one stall tolerance.
+const CANVASS_ROUNDS: u32 = 24;

@@ -21,6 +21,7 @@ mod sweep;
 mod tests;
 
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::cx::{Cx, Via};
@@ -53,13 +54,16 @@ pub(crate) struct WitnessDetector {
     pub(in crate::swim) flaps: FlapDamping,
     /// The members whose crash we have declared, and until when we look for their next process.
     crashed: Vec<(MemberId, Instant)>,
+    canvass_due: Option<Instant>,
+    /// The last relay that has reached a member which we could not. It may be the only one between two sites.
+    bridge: Option<SocketAddr>,
 }
 
 /// What the next tick does.
 #[derive(Debug)]
 pub(super) struct Schedule {
-    /// Whether the next probe goes to the member that follows us on the hash ring, and not to a random one.
-    successor_is_next: bool,
+    /// The number of the next probe. Odd ones go to the member that follows us on the hash ring.
+    turn: usize,
     /// When the table was last cleared of members that had died or left long ago.
     reaped: Instant,
 }
@@ -120,7 +124,7 @@ struct Witness {
 
 impl Schedule {
     pub(super) const fn new(now: Instant) -> Self {
-        Self { successor_is_next: false, reaped: now }
+        Self { turn: 0, reaped: now }
     }
 }
 
@@ -156,10 +160,13 @@ impl WitnessDetector {
             cx.stats.probe_ticks_skipped += 1;
             return;
         }
-        let is_successors_turn = env.observer.schedule.successor_is_next;
-        env.observer.schedule.successor_is_next = !is_successors_turn;
-        let successor = if is_successors_turn { env.dissemination.successor() } else { None };
-        if let Some(target) = successor.filter(|id| !self.is_probed(*id)).or_else(|| self.next_unprobed(cx, env.table))
+        let turn = env.observer.schedule.turn;
+        env.observer.schedule.turn = turn.wrapping_add(1);
+        let preferred = match turn % 2 {
+            1 => env.dissemination.successor(),
+            _ => env.dissemination.neighbour(cx, turn / 2).filter(|_| !turn.is_multiple_of(RANDOM_EVERY)),
+        };
+        if let Some(target) = preferred.filter(|id| !self.is_probed(*id)).or_else(|| self.next_unprobed(cx, env.table))
         {
             self.start(cx, env, target, Cause::Tick);
         }
@@ -193,6 +200,7 @@ impl WitnessDetector {
 
     /// Retries the probes that are due, up to the first one that ends with a verdict.
     pub(super) fn on_timeout(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>) -> Option<Verdict> {
+        self.detect_isolation(cx, env);
         while let Some(index) = self.running.iter().position(|probe| probe.next_due() <= cx.now) {
             let is_retry = self.running[index].due <= cx.now;
             let verdict = if is_retry { self.retry(cx, env, index) } else { self.run_crash_round(cx, env, index) };
@@ -223,6 +231,7 @@ impl WitnessDetector {
         let (member, first, is_prompt) = (probe.target, probe.first?, probe.pings == 1);
         if probe.stage != Stage::Direct && !has_digest && cx.packet.from != Some(cx.roster.address(member)) {
             doubt(cx, member); // Only a relay has reached it.
+            self.bridge = cx.packet.from;
         }
         let (counter, sent) = match cx.packet.via {
             // The time that it took to open the tunnel is not part of the round trip.
@@ -231,7 +240,10 @@ impl WitnessDetector {
             Via::Datagram | Via::OtherSource(_) => (&mut cx.stats.probes_acked_late, first),
         };
         *counter += 1;
-        env.observer.degraded.note_probe(if has_digest { 0 } else { probe.pings.saturating_sub(1) });
+        // If loss has driven the path into a tunnel, TCP hides that loss.
+        if !matches!(cx.packet.via, Via::Tunnel { .. }) || !cx.paths.has_just_restored(cx.now) {
+            env.observer.degraded.note_probe(if has_digest { 0 } else { probe.pings.saturating_sub(1) });
+        }
         self.pacing.note(is_prompt || has_digest && sent > first);
         self.end(cx, member);
         env.observer.awareness.apply(-1);
@@ -352,6 +364,9 @@ impl WitnessDetector {
             ask_after: tolerance * self.flaps.factor(cx.now, target) / 4,
             witnesses: Vec::new(),
         });
+        if self.running.len() == 1 {
+            self.detect_isolation(cx, env);
+        }
         self.arm(cx);
         cx.outbox.push(Outgoing::Probe { seq });
         cx.stats.probes += 1;
@@ -364,6 +379,7 @@ impl WitnessDetector {
         let crowd = (self.running.len() as u32 / 4).max(1);
         let probe = &mut self.running[index];
         let tolerance = env.stall_tolerance() * self.flaps.factor(cx.now, probe.target);
+        let usual = if degraded::is_degraded(cx.roster, probe.target) { shortest } else { usual };
         let pause = if probe.pings < PINGS_QUICK { usual.min(shortest * 2) } else { usual * crowd };
         probe.due = cx.now + pause;
         let first = probe.first.filter(|_| !probe.is_unsent)?; // Otherwise our own socket is blocked.
@@ -385,10 +401,12 @@ impl WitnessDetector {
                 self.ask_witnesses(cx, env, index);
             } else {
                 probe.ask_after += tolerance / 4;
-                self.ask_relays(cx, env, index);
+                // If answers wait in long queues, the pings of many relays only make these longer.
+                if env.table.active() <= WITNESSES || silence >= (env.dissemination.rto() * 2).min(tolerance * 3 / 4) {
+                    self.ask_relays(cx, env, index);
+                }
             }
         }
-        self.detect_isolation(cx.now, env, index);
         if silence < tolerance {
             return None;
         }
@@ -411,33 +429,18 @@ impl WitnessDetector {
         self.declare_unconfirmed(cx, env, index, limit)
     }
 
-    /// Reports that we are isolated. The others lose contact at the same time as we do, and declare us dead only after
-    /// the stall tolerance and the verdict of their witnesses. So the time counts from the last answer, and not from
-    /// the beginning of the probe at `index`, which may be later.
-    fn detect_isolation(&mut self, now: Instant, env: &mut Env<'_>, index: usize) {
-        let (tolerance, interval) = (env.stall_tolerance(), env.config.probe_interval);
-        // If suspicions have filled all places, ticks start no probes, and members that would answer are not asked.
-        let is_asking = self.has_room(Cause::Tick) || !self.running.iter().any(|probe| probe.cause == Cause::Doubt);
-        let (probe, isolation) = (&mut self.running[index], &mut env.observer.isolation);
-        // Without a few fresh pings, the silence may only mean that this node was paused.
-        if probe.stage == Stage::Direct || probe.pings < PINGS_QUICK {
-            return;
+    /// Finds out whether we are isolated, while a probe has no answer.
+    fn detect_isolation(&mut self, cx: &Cx<'_>, env: &mut Env<'_>) {
+        let (tolerance, rto) = (env.stall_tolerance(), env.dissemination.rto());
+        let Some(&Probe { first, .. }) = self.running.first() else { return };
+        let overdue = first.unwrap_or(cx.now) + rto.clamp(tolerance / 60, tolerance / 24);
+        let isolation = &mut env.observer.isolation;
+        if isolation.canvass_due(overdue, tolerance).is_some_and(|due| due <= cx.now)
+            && isolation.canvass(cx.now, tolerance, env.config.probe_interval)
+        {
+            env.changes.push_back(Change::Isolated(isolation.last_answered()));
         }
-        // A single dead member must not look like isolation, so a second one has to be asked in the meantime.
-        let due = isolation.last_answered() + tolerance.max(interval * 2 + tolerance / 4);
-        let since = if is_asking && now >= due {
-            isolation.last_answered()
-        } else if probe.is_overdue() && now - isolation.last_heard() >= tolerance {
-            isolation.last_heard()
-        } else {
-            if now < due {
-                probe.due = probe.due.min(due);
-            }
-            return;
-        };
-        if isolation.begin(since) {
-            env.changes.push_back(Change::Isolated(since));
-        }
+        self.canvass_due = env.observer.isolation.canvass_due(overdue, tolerance);
     }
 
     /// Asks relays to ping the target. The first time, also tries a stream.
@@ -446,6 +449,13 @@ impl WitnessDetector {
         choose(env.table, cx.targets, env.config.indirect_checks, false, &mut env.observer.chosen, |id| {
             id != target && self.may_ask(env.table, id)
         });
+        if let Some(at) = self.bridge.filter(|_| self.running[index].stage == Stage::Relays)
+            && let Some(bridge) = env.table.iter_others(false).find(|id| cx.roster.address(*id) == at && *id != target)
+            && !env.observer.chosen.contains(&bridge)
+            && let Some(first) = env.observer.chosen.first_mut()
+        {
+            *first = bridge;
+        }
         for &relay in &env.observer.chosen {
             let checksum = cx.roster.capabilities(relay).checksum;
             cx.outbox.push(Outgoing::Indirect { seq, relay: cx.roster.address(relay), nack: false, checksum });
@@ -457,7 +467,9 @@ impl WitnessDetector {
             if cx.paths.len_max(cx.now, cx.roster.address(target)) == 0 {
                 doubt(cx, target); // The tunnel may be broken, and datagrams may pass again.
             }
-            self.sweep(cx, env, target);
+            if env.dissemination.rto() < env.stall_tolerance() / 4 {
+                self.sweep(cx, env, target);
+            }
         }
     }
 
@@ -558,7 +570,8 @@ impl WitnessDetector {
     }
 
     fn next_due(&self) -> Option<Instant> {
-        self.running.iter().map(Probe::next_due).min()
+        let due = self.running.iter().map(Probe::next_due).min()?;
+        Some(due.min(self.canvass_due.unwrap_or(due)))
     }
 
     /// The index of the probe that uses this sequence number, for its pings or for a witness.
@@ -567,7 +580,7 @@ impl WitnessDetector {
         self.running.iter().position(is_ours)
     }
 
-    fn is_probed(&self, id: MemberId) -> bool {
+    pub(super) fn is_probed(&self, id: MemberId) -> bool {
         self.running.iter().any(|probe| probe.target == id)
     }
 
@@ -634,3 +647,5 @@ const UNCONFIRMED_AFTER: u32 = 5;
 const LAST_OF_THREE_AFTER: u32 = 2;
 /// How often members that have been dead or gone for a long time are removed from the table.
 const REAP_PAUSE: Duration = Duration::from_secs(5);
+/// A node that keeps to its neighbours probes a random member at one in so many ticks, for its coordinate.
+const RANDOM_EVERY: usize = 128;

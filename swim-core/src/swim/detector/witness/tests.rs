@@ -215,11 +215,10 @@ fn paused_node_pings_again_before_it_reports_isolation() {
     let mut scene = Scene { hears_others: false, ..Scene::new(10) };
     scene.transmit();
     scene.parts.now += Duration::from_secs(10);
-    for pings in 1..=PINGS_QUICK {
-        scene.swim.on_probe_timeout(&mut scene.parts.cx(), Timer::ProbeRetry);
-        assert_eq!(scene.swim.is_isolated(), pings == PINGS_QUICK, "after {pings} pings");
-        scene.transmit();
-        scene.parts.now = scene.parts.timers.deadline(Timer::ProbeRetry).unwrap();
+    scene.swim.on_probe_timeout(&mut scene.parts.cx(), Timer::ProbeRetry);
+    for (millis, is_isolated) in [(11_374, false), (11_375, true)] {
+        scene.run(millis);
+        assert_eq!(scene.swim.is_isolated(), is_isolated, "after {millis} ms");
     }
 }
 

@@ -6,6 +6,8 @@ use core::time::Duration;
 
 use crate::cx::Cx;
 use crate::log::log_some;
+use crate::swim::dissemination::Urgency;
+use crate::swim::dissemination::reliable::peer::Peer;
 use crate::swim::dissemination::reliable::{ACKS_MAX, LOSSY, PeerId, QUEUED_BYTES_MAX, Reliable, Sent, WAITING_MAX};
 use crate::time::Instant;
 use crate::timers::Timer;
@@ -21,6 +23,10 @@ impl Reliable {
         let waiting = self.peers.iter().filter(|peer| !peer.is_unresponsive()).map(|peer| peer.len);
         let (most, all) = waiting.fold((0, 0), |(most, all), len| (len.max(most), all + len));
         most > WAITING_MAX / 2 || all > QUEUED_BYTES_MAX / 2
+    }
+
+    pub(crate) fn is_strained(&self, now: Instant) -> bool {
+        now < self.strained_until && !self.is_draining
     }
 
     pub(crate) const fn is_paced(&self) -> bool {
@@ -53,13 +59,72 @@ impl Reliable {
         cx.timers.arm(Timer::Congestion, cx.now + CONGESTED_FOR);
     }
 
-    /// Must be called when a peer has acknowledged a packet.
+    /// Must be called when a peer has acknowledged a packet, and when a message has been queued for it.
     #[inline]
     pub(super) fn check_queue_age(&mut self, cx: &mut Cx<'_>, id: PeerId) {
         let peer = &self.peers[id as usize];
-        if peer.waiting.front().is_some_and(|oldest| peer.delay(cx.now, oldest) > QUEUE_AGE_MAX) {
+        if peer.waiting.front().is_some_and(|oldest| {
+            peer.last_ack > oldest.since && !peer.is_unresponsive() && peer.delay(cx.now, oldest) > QUEUE_AGE_MAX
+        }) {
             self.on_congestion(cx, HOPS_MAX);
         }
+    }
+
+    /// Must be called when a packet that was `sent` then has been acknowledged. TCP and long queues hide loss, so delay
+    /// counts as congestion too, as in LEDBAT (RFC 6817). This keeps the queues short in which pings wait.
+    #[inline]
+    pub(super) fn check_delay(&mut self, now: Instant, id: PeerId, sent: Instant, len: usize) {
+        let peer = &mut self.peers[id as usize];
+        let delay = peer.rtt.queueing(now - sent);
+        let limit = if self.round_trips.is_abroad(peer.zone) { DELAY_MAX / 2 } else { DELAY_MAX };
+        if delay > limit && !self.is_draining && (peer.len + len) * 2 > self.payload_len_max {
+            peer.window.on_delay(now, sent, delay);
+            self.strained_until = now + STRAINED_FOR;
+        }
+    }
+
+    /// Must be called when a packet for a member of this zone has timed out. Returns whether the zone is *dark*:
+    /// several members there do not answer, and few do, or their answers come late. Its border is then cut or
+    /// congested, and it is no use trying more.
+    pub(super) fn check_zone(&mut self, now: Instant, zone: ZoneId) -> bool {
+        if self.round_trips.is_abroad(zone) {
+            let there = || self.peers.iter().filter(|peer| peer.zone == zone);
+            let silent = there().filter(|peer| peer.timeouts > 0).count();
+            let answering = there().filter(|peer| peer.timeouts == 0 && now - peer.last_ack < DARK_FOR).count();
+            // Through a third zone, there may be a way around the border.
+            let is_detour =
+                |peer: &Peer| peer.zone != zone && self.round_trips.is_abroad(peer.zone) && peer.timeouts == 0;
+            let has_detour = self.peers.iter().any(is_detour);
+            let is_full = self.is_strained(now) && there().any(|peer| now - peer.last_ack < STRAINED_FOR);
+            self.dark.retain(|(other, until)| *other != zone && now < *until);
+            self.dark
+                .extend((silent >= DARK_MIN + answering && !has_detour || is_full).then_some((zone, now + DARK_FOR)));
+        }
+        self.is_dark(now, zone)
+    }
+
+    pub(in crate::swim::dissemination) const fn has_dark(&self) -> bool {
+        !self.dark.is_empty()
+    }
+
+    pub(in crate::swim::dissemination) fn is_dark(&self, now: Instant, zone: ZoneId) -> bool {
+        self.dark.iter().any(|(dark, until)| *dark == zone && now < *until)
+    }
+
+    /// Drops the oldest user events and the like that wait for a single member of another zone. They are copies, made
+    /// while that zone did not answer, and would cross the border once for each member. The zone fetches them once
+    /// instead.
+    pub(super) fn drop_copies(&mut self, id: PeerId) {
+        let peer = &mut self.peers[id as usize];
+        if peer.len <= self.payload_len_max || !self.round_trips.is_abroad(peer.zone) {
+            return;
+        }
+        peer.waiting.retain(|it| {
+            let is_copy = it.range.low == it.range.high && it.urgency == Urgency::Immediate;
+            let dropped = if is_copy && peer.len > self.payload_len_max { it.len() } else { 0 };
+            (peer.len, self.queued_bytes) = (peer.len - dropped, self.queued_bytes - dropped);
+            dropped == 0
+        });
     }
 
     /// Whether the messages of a packet have been on their way for much longer than a few attempts take.
@@ -84,7 +149,7 @@ impl Reliable {
         let peer = &mut self.peers[id as usize];
         // Unresponsive peers have a pace of their own, and so has TCP.
         let is_exempt = !self.pacer.is_on() || peer.is_unresponsive() || cx.paths.len_max(cx.now, peer.address) == 0;
-        if is_exempt || core::mem::take(&mut peer.has_turn) {
+        if is_exempt || self.is_draining || core::mem::take(&mut peer.has_turn) {
             return true;
         }
         if !core::mem::replace(&mut peer.is_in_line, true) {
@@ -111,6 +176,11 @@ impl Reliable {
     }
 }
 
+/// More time in queues is congestion. A single retransmission of TCP takes less. At a border, half of it is.
+const DELAY_MAX: Duration = Duration::from_millis(250);
+const DARK_MIN: usize = 4;
+const DARK_FOR: Duration = Duration::from_millis(1500);
+pub(super) const STRAINED_FOR: Duration = Duration::from_secs(3);
 const SMOOTH_RTO_MAX: Duration = Duration::from_millis(20);
 /// Messages are a backlog after this time and two retransmission timeouts.
 const BACKLOG_AFTER: Duration = Duration::from_millis(50);

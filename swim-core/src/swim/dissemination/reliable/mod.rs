@@ -51,11 +51,19 @@ pub(crate) struct Reliable {
     ready: Vec<PeerId>,
     unresponsive: Unresponsive,
     pacer: Pacer,
+    /// Whether this node is about to stop. What it holds back now is lost, so it ignores congestion.
+    is_draining: bool,
     /// The peers that wait for the pacer.
     line: VecDeque<PeerId>,
     /// Set while we, or a member that forwards our messages, cannot send fast enough: how many hops the notice of that
     /// may still travel.
     congestion: Option<u8>,
+    /// Until then, a late ack is more likely to wait in a queue than to be lost.
+    strained_until: Instant,
+    /// When a long packet has last crossed a border. While some do, a search would only add to its congestion.
+    passed_abroad: Instant,
+    /// The dark zones, and until when.
+    dark: Vec<(ZoneId, Instant)>,
     pub(super) round_trips: RoundTrips,
     /// How many more packets may be retransmitted as soon as they time out. Each ack increases this number. When it is
     /// 0, retransmissions are delayed, which prevents a flood of them during an outage.
@@ -114,6 +122,10 @@ impl Reliable {
             pacer: Pacer::new(),
             line: VecDeque::new(),
             congestion: None,
+            passed_abroad: Instant::ZERO,
+            is_draining: false,
+            dark: Vec::new(),
+            strained_until: Instant::ZERO,
             round_trips: RoundTrips::new(rto_initial),
             retransmit_budget: BUDGET_INITIAL,
             shrunk: 0,
@@ -176,6 +188,9 @@ impl Reliable {
             peer.len -= oldest.len();
             self.queued_bytes -= oldest.len();
             cx.stats.news_dropped += 1;
+        }
+        if self.is_strained(cx.now) {
+            self.check_queue_age(cx, id); // Acks may be rare.
         }
         self.schedule(cx, id);
     }
@@ -331,6 +346,7 @@ impl Reliable {
     /// this, every member would take up some memory.
     pub(super) fn shrink(&mut self, now: Instant) {
         self.pacer.expire(now);
+        self.dark.retain(|(_, until)| now < *until);
         for _ in 0..self.peers.len().min(SHRUNK_PER_CALL) {
             self.shrunk = (self.shrunk + 1) % self.peers.len();
             let peer = &mut self.peers[self.shrunk];
@@ -389,14 +405,23 @@ impl Reliable {
                 break id;
             }
         };
+        let is_dark = self.check_zone(cx.now, self.peers[id].zone);
         let peer = &mut self.peers[id];
-        let undelivered = peer.position.filter(|_| self.unresponsive.is_at_fault(peer)).map(|receiver| {
+        let undelivered = peer.position.filter(|_| !is_dark && self.unresponsive.is_at_fault(peer)).map(|receiver| {
             let deliveries = peer.waiting.iter_mut().filter_map(|delivery| delivery.take_all(receiver)).collect();
             Undelivered { receiver, deliveries, is_abandoned: false }
         });
         self.flush(cx, id as PeerId);
         self.unresponsive.back_off(cx);
         undelivered
+    }
+
+    pub(in crate::swim) fn drain(&mut self, cx: &mut Cx<'_>) {
+        self.is_draining = true;
+        for id in 0..self.peers.len() {
+            self.peers[id].window = Window::new();
+            self.schedule(cx, id as PeerId);
+        }
     }
 
     /// Whether all messages have been acknowledged or given up.
@@ -442,8 +467,12 @@ impl Reliable {
 
     /// Records that a peer has sent a packet or an ack.
     fn mark_responsive(&mut self, cx: &mut Cx<'_>, id: PeerId) {
+        if self.peers[id as usize].is_unresponsive() {
+            self.drop_copies(id);
+        }
         if self.unresponsive.mark_responsive(cx, &mut self.peers, id as usize) {
             for other in 0..self.peers.len() {
+                self.drop_copies(other as PeerId);
                 self.schedule(cx, other as PeerId);
             }
         }

@@ -7,6 +7,7 @@ use core::time::Duration;
 use crate::cx::Cx;
 use crate::outbox::Outgoing;
 use crate::rate::{Backoff, Rounding};
+use crate::swim::dissemination::reliable::congestion::STRAINED_FOR;
 use crate::swim::dissemination::reliable::peer::{Delivery, UNRESPONSIVE_AFTER, Undelivered};
 use crate::swim::dissemination::reliable::{Departure, PeerId, Reliable, Sent, WAITING_MAX};
 use crate::timers::Timer;
@@ -69,6 +70,9 @@ impl Reliable {
         (peer.in_flight, peer.last_ack) = (peer.in_flight - 1, cx.now);
         peer.window.on_ack(cx.now, !peer.waiting.is_empty());
         self.queued_bytes -= len;
+        if len * 2 > self.payload_len_max && self.round_trips.is_abroad(peer.zone) {
+            self.passed_abroad = cx.now;
+        }
         if sent.departure == Departure::Datagram {
             let wire_len = len + overhead;
             if core::mem::take(&mut peer.is_doubted) {
@@ -76,6 +80,9 @@ impl Reliable {
             }
             self.pacer.on_ack(cx.now, wire_len, is_late, has_backlog);
             self.review_pace(cx);
+        }
+        if packet_id.copy == 1 {
+            self.check_delay(cx.now, sent.to, sent.times[0], len);
         }
         self.mark_responsive(cx, sent.to);
         self.check_queue_age(cx, sent.to);
@@ -93,6 +100,7 @@ impl Reliable {
         peer.last_ack = cx.now;
         self.pacer.on_ack(cx.now, 0, true, false);
         let Some(index) = peer.given_up.iter().position(|(number, _)| *number == packet_id.number) else { return };
+        let sent = peer.given_up[index].1;
         if packet_id.copy == 1
             && let (_, at) = peer.given_up.remove(index)
             && cx.now - at <= LATE_MAX
@@ -111,6 +119,9 @@ impl Reliable {
             }
         }
         peer.window.on_ack(cx.now, !peer.waiting.is_empty());
+        if packet_id.copy == 1 && cx.now - sent <= LATE_MAX {
+            self.check_delay(cx.now, id, sent, 0);
+        }
         self.mark_responsive(cx, id);
         self.check_queue_age(cx, id);
         self.schedule(cx, id);
@@ -125,10 +136,26 @@ impl Reliable {
             return self.abandon(cx, number);
         }
         let (rto, is_datagram) = (self.timeout_of(id, departure), departure == Departure::Datagram);
+        // A second copy of much data would wait in the same queue, so do not give up on the first one soon.
+        let is_dark = self.check_zone(cx.now, self.peers[id as usize].zone);
+        let sent = self.sent.get(&number)?;
+        let is_strained = self.is_strained(cx.now);
+        let peer = &self.peers[id as usize];
+        // Elsewhere the ack may be a datagram, and is more likely lost than late.
+        let has_queue = self.round_trips.is_abroad(peer.zone) || cx.paths.is_streams_only(peer.address);
+        let is_busy = !is_datagram && (peer.len > 0 || peer.in_flight > FEW_IN_FLIGHT);
+        let is_loaded = has_queue && (is_dark || is_strained || is_busy);
+        let patience = sent.times[0] + if is_datagram { QUEUED_MAX / 2 } else { QUEUED_MAX * (sent.timeouts + 1) };
+        if is_loaded && cx.now < patience {
+            cx.timers.arm(Timer::Retransmit(number), patience);
+            return None;
+        }
         // Messages for a peer that answers nothing are late as well, but not because we send too much.
         let is_answering = sent.deliveries.first().is_some_and(|first| self.peers[id as usize].last_ack > first.since);
         let has_backlog = is_answering && self.has_backlog(cx.now, sent);
-        let is_congested = is_datagram && (self.pacer.is_on() || has_backlog && !self.pacer.is_loss_random());
+        let is_congested = is_datagram
+            && !self.is_draining
+            && (is_dark || self.pacer.is_on() || has_backlog && !self.pacer.is_loss_random());
         let wire_len = sent.len() + self.overhead(cx);
         let (sent, peer) = (self.sent.get_mut(&number)?, &mut self.peers[id as usize]);
         let position = peer.position?;
@@ -144,8 +171,8 @@ impl Reliable {
         }
         let mut undelivered = Undelivered { receiver: position, deliveries: Vec::new(), is_abandoned: false };
         // Under congestion, a few losses in a row are normal, and sending to more members would only add to it.
-        let timeouts = if is_congested { peer.timeouts / 2 } else { sent.timeouts };
-        if self.unresponsive.should_reassign(sent.times[0], timeouts, given_up) {
+        let timeouts = if is_congested || is_loaded { peer.timeouts / 2 } else { sent.timeouts };
+        if !is_dark && self.unresponsive.should_reassign(sent.times[0], timeouts, given_up) {
             let take = if given_up { Delivery::take_all } else { Delivery::take_others };
             undelivered.deliveries.extend(sent.deliveries.iter_mut().filter_map(|delivery| take(delivery, position)));
         }
@@ -154,12 +181,16 @@ impl Reliable {
         }
         let (first, len) = (sent.deliveries.first()?, sent.len());
         let is_slow = first.attempts.losses >= 2 && cx.now - first.since >= DOUBT_SLOW && !self.pacer.is_on();
-        if given_up || is_slow || first.attempts.losses >= DOUBT_AFTER_LOSSES {
+        let is_explained = is_datagram && is_dark && is_strained && cx.now - self.passed_abroad < LATE_MAX;
+        if !is_explained && (given_up || is_slow || first.attempts.losses >= DOUBT_AFTER_LOSSES) {
             cx.paths.doubt(cx.now, peer.address, wire_len, cx.now.max(first.since + DOUBT_AFTER));
             peer.is_doubted = true;
         }
         if is_congested {
             peer.window.on_congestion(cx.now, sent.times[0], rto, peer.timeouts);
+            if has_backlog && self.round_trips.is_abroad(peer.zone) {
+                self.strained_until = cx.now + STRAINED_FOR;
+            }
         }
         let room = self.payload_len_max.saturating_sub(cx.paths.shortfall(cx.now, peer.address));
         // Its tunnel may have broken, while the peer's own packets keep the peer from becoming unresponsive.
@@ -234,6 +265,9 @@ impl Reliable {
 /// An ack that arrives after we have stopped waiting for it still counts as a measurement of the round trip if its
 /// packet was first sent at most this long ago.
 const LATE_MAX: Duration = Duration::from_secs(3);
+/// Under load, a packet in a tunnel times out only once in this time.
+const QUEUED_MAX: Duration = Duration::from_secs(1);
+const FEW_IN_FLIGHT: usize = 3;
 const GIVEN_UP_MAX: usize = 32;
 pub(super) const BUDGET_INITIAL: u32 = 64;
 const BUDGET_PER_ACK: u32 = 2;

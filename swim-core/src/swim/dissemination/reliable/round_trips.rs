@@ -6,6 +6,9 @@ use core::time::Duration;
 use crate::path::rtt::RttEstimator;
 use crate::wire::message::tree::ZoneId;
 
+/// Until another zone has been measured, it may be far away (RFC 9002, 6.2.2).
+const RTO_ABROAD: Duration = Duration::from_millis(333);
+
 #[derive(Debug)]
 pub(in crate::swim::dissemination) struct RoundTrips {
     typical: RttEstimator,
@@ -17,6 +20,10 @@ pub(in crate::swim::dissemination) struct RoundTrips {
 }
 
 impl RoundTrips {
+    pub(super) fn is_abroad(&self, zone: ZoneId) -> bool {
+        zone != ZoneId::NONE && self.home != Some(zone)
+    }
+
     pub(super) fn new(rto_initial: Duration) -> Self {
         Self { typical: RttEstimator::default(), by_zone: BTreeMap::new(), home: None, rto_initial }
     }
@@ -35,8 +42,8 @@ impl RoundTrips {
     /// change the estimates much.
     pub(super) fn note_ping(&mut self, zone: ZoneId, rtt: Duration) {
         let cap = self.rto_to(zone) * 2;
-        self.by_zone.entry(zone).and_modify(|estimate| estimate.note(rtt.min(cap)));
-        self.typical.note(rtt.min(self.rto() * 2));
+        self.by_zone.entry(zone).and_modify(|estimate| estimate.note_ping(rtt.min(cap)));
+        self.typical.note_ping(rtt.min(self.rto() * 2));
     }
 
     /// Records the round-trip time of a packet of the tree.
@@ -55,7 +62,8 @@ impl RoundTrips {
 
     /// How long to wait for the answer of a member of this zone.
     pub(super) fn rto_to(&self, zone: ZoneId) -> Duration {
-        self.by_zone.get(&zone).and_then(RttEstimator::rto).unwrap_or_else(|| self.rto())
+        let guess = || if self.is_abroad(zone) { self.rto().max(RTO_ABROAD) } else { self.rto() };
+        self.by_zone.get(&zone).and_then(RttEstimator::rto).unwrap_or_else(guess)
     }
 }
 

@@ -4,13 +4,12 @@
 use core::time::Duration;
 
 use crate::cx::Cx;
-use crate::ids::MemberId;
+use crate::ids::{Generation, MemberId};
 use crate::path::search::Search;
 use crate::rate::Backoff;
 use crate::swim::dissemination::reliable::peer::{Peer, UNRESPONSIVE_AFTER};
 use crate::time::Instant;
 use crate::timers::Timer;
-use crate::wire::message::tree::ZoneId;
 
 #[derive(Debug)]
 pub(super) struct Unresponsive {
@@ -135,9 +134,10 @@ impl Unresponsive {
     /// A member that has been unresponsive for [`GOSSIP_ONLY_AFTER`] while others have sent acks, or whose acks cannot
     /// reach us.
     pub(super) fn find_long(&self, cx: &Cx<'_>, peers: &[Peer]) -> Option<MemberId> {
-        // A member that announces a zone does not run a version without the tree.
+        // A member with a generation does not run a version without the tree.
         let is_long = |peer: &Peer| {
-            peer.zone == ZoneId::NONE && self.is_at_fault(peer) && cx.now - peer.changed >= GOSSIP_ONLY_AFTER
+            let is_old = peer.position.is_some_and(|it| cx.roster.generation(it.member) == Generation::NONE);
+            is_old && self.is_at_fault(peer) && cx.now - peer.changed >= GOSSIP_ONLY_AFTER
         };
         let is_unheard = |peer: &Peer| cx.paths.get(peer.address).is_some_and(Search::is_beyond_packets);
         let mut found = peers.iter().filter(|peer| peer.is_unresponsive() && (is_long(peer) || is_unheard(peer)));

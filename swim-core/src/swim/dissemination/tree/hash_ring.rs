@@ -39,6 +39,8 @@ pub(super) struct Fanout {
     pub(super) steady: bool,
     /// Set if the members of a part take turns at passing messages on: the number of the current turn.
     pub(super) turn: Option<usize>,
+    /// If true, a range with our own place is divided among our neighbours, whatever the other fields say.
+    pub(super) by_neighbours: bool,
 }
 
 impl Fanout {
@@ -142,6 +144,8 @@ pub(super) fn divide(
     good: impl Fn(MemberId) -> bool,
     parts: &mut Vec<Subrange>,
 ) -> Option<Range> {
+    let by_neighbours = fan.by_neighbours && except.is_none() && within(all, range).binary_search(&ours).is_ok();
+    let range = if by_neighbours { super::neighbours::divide(all, range, ours, &good, parts) } else { range };
     let Range { mut low, mut high, zones } = range;
     let mut first = all.partition_point(|position| position.hash < low);
     let mut end = all.partition_point(|position| position.hash <= high);
@@ -314,7 +318,11 @@ mod tests {
             let mut ring = ring((0..members).map(|n: u32| n.wrapping_mul(0x9e37_79b9)));
             for origin in [0, members as usize / 2, members as usize - 1] {
                 let origin = ring.sorted()[origin];
-                let (heard, taken) = broadcast(&mut ring, origin, Fanout { width: fan, steady: false, turn: None });
+                let (heard, taken) = broadcast(
+                    &mut ring,
+                    origin,
+                    Fanout { by_neighbours: false, width: fan, steady: false, turn: None },
+                );
                 assert_eq!(taken, steps, "{members} members, fan {fan}");
                 assert!(heard.iter().all(|times| *times == 1));
             }
@@ -333,7 +341,7 @@ mod tests {
                 Range::ALL,
                 origin,
                 None,
-                Fanout { width: 32, steady: false, turn: None },
+                Fanout { by_neighbours: false, width: 32, steady: false, turn: None },
                 |_| true,
                 &mut parts,
             );
@@ -349,7 +357,8 @@ mod tests {
         let mut ring = ring((0..1000).map(|n: u32| n.wrapping_mul(0x9e37_79b9)));
         let (origin, mut chosen) = (ring.sorted()[500], vec![0; 1000]);
         for turn in 0..40 {
-            let (fan, mut parts) = (Fanout { width: 32, steady: false, turn: Some(turn) }, Vec::new());
+            let (fan, mut parts) =
+                (Fanout { by_neighbours: false, width: 32, steady: false, turn: Some(turn) }, Vec::new());
             assert_eq!(broadcast(&mut ring, origin, fan), (vec![1; 1000], 2));
             divide(ring.sorted(), Range::ALL, origin, None, fan, |_| true, &mut parts);
             assert_eq!(parts.len(), 26);
@@ -368,7 +377,7 @@ mod tests {
             Range::ALL,
             ours,
             None,
-            Fanout { width: 4, steady: false, turn: None },
+            Fanout { by_neighbours: false, width: 4, steady: false, turn: None },
             |member| member.0 % 2 == 0,
             &mut parts,
         );
@@ -383,7 +392,7 @@ mod tests {
             Range::ALL,
             ours,
             Some(last),
-            Fanout { width: 4, steady: false, turn: None },
+            Fanout { by_neighbours: false, width: 4, steady: false, turn: None },
             |_| true,
             &mut parts,
         );
@@ -396,7 +405,8 @@ mod tests {
     fn crowded_members_are_reached() {
         let mut ring = ring([0, 0, 0, 0, 0, 0, 1]);
         let origin = ring.sorted()[0];
-        let (heard, _) = broadcast(&mut ring, origin, Fanout { width: 1, steady: true, turn: None });
+        let (heard, _) =
+            broadcast(&mut ring, origin, Fanout { by_neighbours: false, width: 1, steady: true, turn: None });
         assert!(heard.iter().all(|times| *times > 0), "{heard:?}");
     }
 
@@ -426,7 +436,8 @@ mod tests {
         ) {
             let mut ring = ring(hashes.iter().copied());
             let origin = ring.sorted()[origin.index(hashes.len())];
-            let (heard, _) = broadcast(&mut ring, origin, Fanout { width, steady, turn: turn.filter(|_| !steady) });
+            let fan = Fanout { by_neighbours: width % 3 == 0, width, steady, turn: turn.filter(|_| !steady) };
+            let (heard, _) = broadcast(&mut ring, origin, fan);
             for (member, times) in heard.iter().enumerate() {
                 let same = hashes.iter().filter(|hash| **hash == hashes[member]).count();
                 prop_assert!((1..=same).contains(times), "member {} of hash {} heard it {} times", member, hashes[member], times);

@@ -14,6 +14,7 @@
 mod backlog;
 mod hash_ring;
 mod load;
+mod neighbours;
 mod seen;
 #[cfg(test)]
 mod tests;
@@ -223,6 +224,18 @@ impl Tree {
         self.ring.successors(self.ours)
     }
 
+    fn keeps_to_neighbours(&self, cx: &Cx<'_>) -> bool {
+        !cx.paths.has_datagrams() && self.ring.len() > neighbours::FULL_MESH_MAX
+    }
+
+    /// The neighbour whose `turn` it is, if we keep to our neighbours.
+    pub(super) fn neighbour(&mut self, cx: &Cx<'_>, turn: usize) -> Option<MemberId> {
+        self.keeps_to_neighbours(cx).then_some(())?;
+        neighbours::divide(self.ring.sorted(), Range::ALL, self.ours, |_| true, &mut self.subranges);
+        let index = turn.checked_rem(self.subranges.len())?;
+        self.subranges.drain(..).nth(index).map(|part| part.to.member)
+    }
+
     /// A member that has long acknowledged nothing, although it must answer pings, or it would have been declared dead.
     pub(super) fn never_acknowledging(&self, cx: &Cx<'_>, table: &Table) -> Option<MemberId> {
         self.reliable.long_unresponsive(cx).filter(|id| table.state(*id) == Some(State::Alive))
@@ -310,13 +323,16 @@ impl Tree {
     ) -> Option<Range> {
         let is_batched = urgency == Urgency::Batched;
         let batch_delay = if is_batched { self.batch_delay() } else { Duration::ZERO };
+        let by_neighbours = self.keeps_to_neighbours(cx);
         let Self { ours, ring, zones, load, reliable, subranges, .. } = self;
         let roster = &*cx.roster;
-        let good = |id| table.state(id) == Some(State::Alive) && !reliable.is_unresponsive(roster.address(id));
+        let is_dark = |id| reliable.has_dark() && reliable.is_dark(cx.now, ZoneId::of(roster.zone(id)));
+        let good =
+            |id| table.state(id) == Some(State::Alive) && !is_dark(id) && !reliable.is_unresponsive(roster.address(id));
         // If our packets are scarce, send to few members, and leave the rest to them.
         let width = if reliable.is_paced() { FANOUT_PACED } else { load.fanout() };
         let turn = load.turn().filter(|_| !is_batched && reliable.is_smooth(zones.of(ours.member)));
-        let fanout = Fanout { width, steady: is_batched, turn };
+        let fanout = Fanout { width, steady: is_batched, turn, by_neighbours };
         let empty = match zones.applies_to(range) {
             true => zones.divide(range, *ours, except, fanout, good, subranges),
             false => hash_ring::divide(ring.sorted(), range, *ours, except, fanout, good, subranges),
@@ -325,7 +341,9 @@ impl Tree {
         let may_relay = range.contains(zones.of(ours.member), ours.hash);
         let (mut subranges, mut unreachable) = (core::mem::take(subranges), Vec::new());
         for Subrange { to, mut range } in subranges.drain(..) {
+            let is_full = self.reliable.is_strained(cx.now) && self.reliable.is_dark(cx.now, self.zones.of(to.member));
             let needs_relay = may_relay
+                && !is_full
                 && self.reliable.is_unresponsive(cx.roster.address(to.member))
                 && match self.is_detour(to, range) {
                     // Without a relay, the receiver keeps its range, or nobody would cover the rest of its zone.

@@ -104,7 +104,7 @@ impl Zones {
         }
         let Some(zone) = left.first().map(|zone| &zones[*zone]) else { return Some(range) };
         // We cover another zone if our first choice there does not answer. Each part is a copy across the border.
-        let abroad = Fanout { width: fan.width.min(WIDTH_ABROAD), steady: false, turn: None };
+        let abroad = Fanout { by_neighbours: false, width: fan.width.min(WIDTH_ABROAD), steady: false, turn: None };
         hash_ring::divide(&zone.places, range, ours, except, if zone.id == home { fan } else { abroad }, good, parts)
     }
 
@@ -197,7 +197,7 @@ mod tests {
                 zones.place(position(member), placement(zone + 1));
                 zones.place(position(member), placement(*zone));
             }
-            let (origin, fan) = (origin.index(of.len()), Fanout { width, steady, turn });
+            let (origin, fan) = (origin.index(of.len()), Fanout { by_neighbours: width % 3 == 0, width, steady, turn });
             let (mut heard, mut entered, mut kept) = (vec![0; of.len()], [0; 60], 0);
             entered[of[origin] as usize] = 1;
             let mut waiting = VecDeque::from([Subrange { to: position(origin), range: Range::ALL }]);
@@ -224,7 +224,7 @@ mod tests {
             let mut zones = Zones::default();
             (0..40).for_each(|member| _ = zones.place(position(member), placement(member as u32 % 5)));
             let range = Range { low, high, zones: ZoneRange { first: ZoneId(first), last: ZoneId(last) } };
-            let (fan, mut parts) = (Fanout { width: 4, steady: false, turn: None }, Vec::new());
+            let (fan, mut parts) = (Fanout { by_neighbours: false, width: 4, steady: false, turn: None }, Vec::new());
             zones.divide(range, position(0), None, fan, |_| true, &mut parts);
             let covered: usize = parts.iter().map(|part| zones.members(part.range).count()).sum();
             prop_assert_eq!(covered, zones.members(range).filter(|other| **other != position(0)).count());

@@ -1,0 +1,60 @@
+//! Finds an MTU *black hole* for streams (RFC 2923): connections open, but full segments vanish without a word.
+//!
+//! A stream also stalls if its peer is paused or the network is congested. So a stall only begins a series of *trials*,
+//! each a ping on a new connection: a short one with small segments, and a long one with the usual segments, in turn.
+//! If all short ones are answered and no long one, all our connections get small segments. That limits the peer's too.
+
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use crate::time::Instant;
+
+#[derive(Debug, Default)]
+pub(crate) struct BlackHole {
+    /// The peer of the running series, and how many of its trials have ended.
+    series: Option<(SocketAddr, u32)>,
+    /// No series begins before this time.
+    next: Instant,
+    is_found: bool,
+}
+
+/// What follows a trial.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Next {
+    Trial { peer: SocketAddr, is_long: bool },
+    Found(SocketAddr),
+}
+
+impl BlackHole {
+    /// Whether a stall would begin a series.
+    pub(crate) fn is_due(&self, now: Instant) -> bool {
+        !self.is_found && self.series.is_none() && now >= self.next
+    }
+
+    pub(crate) fn on_stall(&mut self, peer: SocketAddr) -> Next {
+        self.series = Some((peer, 0));
+        Next::Trial { peer, is_long: false }
+    }
+
+    /// Handles the end of a trial. It `fits` a black hole if a short one was answered, or a long one has timed out.
+    pub(crate) fn on_trial(&mut self, now: Instant, fits: bool) -> Option<Next> {
+        self.next = now + PAUSE;
+        let (peer, ended) = self.series.take().filter(|_| fits).map(|(peer, ended)| (peer, ended + 1))?;
+        self.is_found = ended == TRIALS;
+        self.series = (!self.is_found).then_some((peer, ended));
+        Some(if self.is_found { Next::Found(peer) } else { Next::Trial { peer, is_long: ended % 2 == 1 } })
+    }
+
+    pub(crate) const fn is_found(&self) -> bool {
+        self.is_found
+    }
+}
+
+/// The segment that every path carries (RFC 9293, 3.7.1).
+pub(crate) const SMALL_SEGMENT: usize = 536;
+/// The length of a long ping, which fills even a jumbo frame.
+pub(crate) const LONG_PING: usize = 9000;
+/// A stream without an answer for this long has stalled. A trial gets as long, and a few round trips.
+pub(crate) const STALL: Duration = Duration::from_secs(1);
+const TRIALS: u32 = 7;
+const PAUSE: Duration = Duration::from_secs(10);
