@@ -52,16 +52,16 @@ use std::time::Instant;
 use async_io::{Async, Timer};
 use async_std::net::ToSocketAddrs as _;
 use futures_io::{AsyncRead, AsyncWrite};
-use swim_driver::{Listener, Runtime, Udp};
+use swim_driver::{Dial, Listener, Runtime, Udp};
 
 pub use swim_driver::swim_core;
 pub use swim_driver::{
     AnswerError, AskError, Change, CommandError, Config, Coordinate, Delivery, EVENTS_MAX, ElectionProblem, Event,
     EventOrigin, Events, ExchangeError, Generation, IoStats, JoinError, JoinErrorKind, Joined, Key, KeyReport, KeyText,
     KeysError, LamportTime, LeaveError, Life, MESSAGE_BYTES_MAX, Member, MemberEvent, MemberValue, MessageError, Name,
-    Options, PathReport, PingError, Query, QueryAnswer, QueryId, Ring, RunError, SeedError, SeedFailure, SetTagsError,
-    SetValueError, StartError, Stats, Status, Summary, Tags, TraceOptions, Transport, UserEvent, UserEventError,
-    ValueError, Values, WEIGHT_MAX,
+    Options, PathReport, PingError, Query, QueryAnswer, QueryId, Ring, RunError, SeedError, SeedFailure, SeedSource,
+    SetTagsError, SetValueError, StartError, Stats, Status, Summary, Tags, TraceOptions, Transport, UserEvent,
+    UserEventError, ValueError, Values, WEIGHT_MAX,
 };
 #[cfg(feature = "tls-no-provider")]
 pub use swim_driver::{Tls, TlsError, rustls};
@@ -105,6 +105,12 @@ impl Runtime for AsyncStd {
 
     async fn connect(&self, peer: SocketAddr) -> io::Result<Stream> {
         Ok(Stream::new(Async::<std::net::TcpStream>::connect(peer).await?))
+    }
+
+    async fn dial(&self, dial: Dial) -> io::Result<Stream> {
+        let stream = Async::new_nonblocking(dial.start()?)?;
+        stream.writable().await?;
+        stream.get_ref().take_error()?.map_or_else(|| Ok(Stream::new(stream)), Err)
     }
 
     async fn sleep_until(&self, deadline: Instant) {

@@ -99,8 +99,10 @@ pub use crate::handle::watch::Watch;
 pub use crate::net::tls::{Tls, TlsError};
 pub use crate::net::tls_stats::{TlsMode, TlsStats};
 pub use crate::options::{Options, StartError};
+pub use crate::runtime::dial::Dial;
 pub use crate::runtime::{Listener, Runtime, Udp};
 pub use crate::state::events::{EVENTS_MAX, Events, MESSAGE_BYTES_MAX};
+pub use crate::state::seed_source::SeedSource;
 pub use crate::state::shared::IoStats;
 pub use crate::tasks::join::{JoinError, JoinErrorKind, Joined, SeedError, SeedFailure};
 #[cfg(feature = "tls-no-provider")]

@@ -50,7 +50,7 @@ use std::net::ToSocketAddrs as _;
 use std::time::Instant;
 
 use futures_io::{AsyncRead, AsyncWrite};
-use swim_driver::{Listener, Runtime, Udp};
+use swim_driver::{Dial, Listener, Runtime, Udp};
 use tokio::io::{Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::runtime::Handle;
@@ -64,9 +64,9 @@ pub use swim_driver::{
     AnswerError, AskError, Change, CommandError, Config, Coordinate, Delivery, EVENTS_MAX, ElectionProblem, Event,
     EventOrigin, Events, ExchangeError, Generation, IoStats, JoinError, JoinErrorKind, Joined, Key, KeyReport, KeyText,
     KeysError, LamportTime, LeaveError, Life, MESSAGE_BYTES_MAX, Member, MemberEvent, MemberValue, MessageError, Name,
-    Options, PathReport, PingError, Query, QueryAnswer, QueryId, Ring, RunError, SeedError, SeedFailure, SetTagsError,
-    SetValueError, StartError, Stats, Status, Summary, Tags, TraceOptions, Transport, UserEvent, UserEventError,
-    ValueError, Values, WEIGHT_MAX,
+    Options, PathReport, PingError, Query, QueryAnswer, QueryId, Ring, RunError, SeedError, SeedFailure, SeedSource,
+    SetTagsError, SetValueError, StartError, Stats, Status, Summary, Tags, TraceOptions, Transport, UserEvent,
+    UserEventError, ValueError, Values, WEIGHT_MAX,
 };
 #[cfg(feature = "tls-no-provider")]
 pub use swim_driver::{Tls, TlsError, rustls};
@@ -114,6 +114,12 @@ impl Runtime for Tokio {
 
     async fn connect(&self, peer: SocketAddr) -> io::Result<Stream> {
         Ok(Stream::new(TcpStream::connect(peer).await?))
+    }
+
+    async fn dial(&self, dial: Dial) -> io::Result<Stream> {
+        let stream = TcpStream::from_std(dial.start()?)?;
+        stream.writable().await?;
+        stream.take_error()?.map_or_else(|| Ok(Stream::new(stream)), Err)
     }
 
     async fn sleep_until(&self, deadline: Instant) {

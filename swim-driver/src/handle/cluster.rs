@@ -21,6 +21,7 @@ use crate::handle::start::start;
 use crate::options::{Options, StartError};
 use crate::runtime::Runtime;
 use crate::state::events::Events;
+use crate::state::seed_source::SeedSource;
 use crate::state::shared::{CommandFailure, Shared};
 use crate::tasks::join::{JoinError, JoinErrorKind, Joined, Seeds};
 use crate::tasks::{refresh, save_keys};
@@ -204,6 +205,26 @@ impl<R: Runtime> Cluster<R> {
         shared.names.replace(seeds.iter().map(|seed| seed.as_ref().to_owned()).collect());
         refresh::publish(shared, None);
         refresh::resolve_new(shared);
+    }
+
+    /// Replaces the functions that find seeds in addition to [`Options::seeds`]. The member calls them now, after each
+    /// `heal_interval`, and before it unites with another cluster, because an address may have changed hands. A call
+    /// may take 30 s.
+    ///
+    /// ```
+    /// # use swim_tokio::{Cluster, Options, SeedSource};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let a = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// # let b = Cluster::start(Options::local("b", "127.0.0.1:0".parse()?)).await?;
+    /// let seed = a.bound_address();
+    /// b.set_seed_sources(&[SeedSource::new(move || async move { Some(vec![seed.to_string()]) })]);
+    /// assert!(b.synced().await);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn set_seed_sources(&self, sources: &[SeedSource]) {
+        refresh::set_sources(self.shared(), sources);
     }
 
     async fn join_as<S: AsRef<str>>(

@@ -48,9 +48,18 @@ pub(crate) async fn start<R: Runtime>(runtime: R, options: Options) -> Result<Cl
         options.tls.map(|tls| crate::net::tls::Endpoint::new(tls, &mut config)).transpose().map_err(StartError::Tls)?;
     // With port 0, this member gets any free port, but its seeds probably listen on the usual one.
     let default_port = if bind.port() == 0 { PORT } else { bind.port() };
-    let Bound { udp: socket, tcp: listener, address } = bind::bind(&runtime, bind, config.transport)
-        .await
-        .map_err(|BindError { transport, address, source }| StartError::Bind { transport, address, source })?;
+    let wide = bind::widened(bind, advertise, || runtime.host_addresses()).filter(|_| advertise_host.is_none());
+    let bound = if let Some(wide) = wide
+        && let Ok(bound) = bind::bind(&runtime, wide, config.transport).await
+    {
+        let address = bound.address;
+        tracing::warn!(target: "swim_driver::start", %address, "listening on IPv6 too, for the advertised address");
+        Ok(bound)
+    } else {
+        bind::bind(&runtime, bind, config.transport).await
+    };
+    let Bound { udp: socket, tcp: listener, address } =
+        bound.map_err(|BindError { transport, address, source }| StartError::Bind { transport, address, source })?;
     if let Some(name) = &advertise_host {
         // A timeout of zero is refused below, with a better message.
         let patience = config.swim.stream_timeout.clamp(Duration::from_secs(1), FOREVER);

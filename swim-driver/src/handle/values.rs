@@ -92,6 +92,12 @@ impl<R: Runtime> Cluster<R> {
         removed.ok_or(SetValueError::Stopped)?.map_err(SetValueError::Value)
     }
 
+    /// For the agent. See `Node::keep_values`.
+    #[doc(hidden)]
+    pub fn keep_values(&self) {
+        self.shared().call(|node, now| node.keep_values(now));
+    }
+
     fn set_value(&self, key: &str, value: &[u8], lifetime: Option<Duration>) -> Result<(), SetValueError> {
         let set = self.shared().call(|node, now| node.set_value(now, key, value, lifetime));
         set.ok_or(SetValueError::Stopped)?.map_err(SetValueError::Value)

@@ -1,7 +1,7 @@
 //! Binds a datagram socket and a listening socket to the same port, and chooses the address to advertise to other
 //! members.
 
-use core::net::{IpAddr, SocketAddr};
+use core::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::io;
 
 use swim_core::Transport;
@@ -49,6 +49,24 @@ pub(crate) async fn bind<R: Runtime>(
             Err(source) => return Err(error("UDP", bound)(source)),
         }
     }
+}
+
+/// If nobody could reach a member on `0.0.0.0`, returns `[::]`, which has both families: the member advertises an IPv6
+/// address, or its `host` has no other.
+pub(crate) fn widened(
+    bind: SocketAddr,
+    advertise: Option<SocketAddr>,
+    host: impl FnOnce() -> Vec<IpAddr>,
+) -> Option<SocketAddr> {
+    let both = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
+    let needs_ipv6 = || match advertise {
+        Some(address) => address.ip().to_canonical().is_ipv6(),
+        None => {
+            let host = host();
+            own_address(bind.ip(), host.clone()).is_none() && own_address(both, host).is_some()
+        }
+    };
+    (bind.is_ipv4() && bind.ip().is_unspecified() && needs_ipv6()).then(|| SocketAddr::new(both, bind.port()))
 }
 
 /// The addresses at which this member itself can be reached.
@@ -144,6 +162,24 @@ mod tests {
     use futures_lite::future::block_on;
 
     use super::*;
+
+    #[test]
+    fn ipv6_is_added_only_if_ipv4_reaches_nobody() {
+        #[rustfmt::skip]
+        let table = [
+            ("0.0.0.0:7",  "",            "127.0.0.1 fd00::1", true),
+            ("0.0.0.0:7",  "[fd00::1]:7", "10.0.0.1",          true),
+            ("0.0.0.0:7",  "",            "192.0.2.1 fd00::1", false),
+            ("0.0.0.0:7",  "10.0.0.1:7",  "fd00::1",           false),
+            ("0.0.0.0:7",  "",            "::1 fe80::1",       false),
+            ("10.0.0.1:7", "[fd00::1]:7", "fd00::1",           false),
+        ];
+        for row @ (bind, advertise, host, is_widened) in table {
+            let host = || host.split(' ').map(|ip| ip.parse().unwrap()).collect();
+            let expected = is_widened.then(|| "[::]:7".parse().unwrap());
+            assert_eq!(widened(bind.parse().unwrap(), advertise.parse().ok(), host), expected, "{row:?}");
+        }
+    }
     use crate::runtime::sockets::host_addresses;
     use crate::testing::Scripted;
 

@@ -1,5 +1,6 @@
 //! What the driver needs from an asynchronous runtime.
 
+pub(crate) mod dial;
 pub(crate) mod sockets;
 
 use core::future::Future;
@@ -141,6 +142,13 @@ pub trait Runtime: Sized + Send + Sync + 'static {
 
     /// Opens a connection, with no timeout other than the operating system's. Dropping the future cancels the attempt.
     fn connect(&self, peer: SocketAddr) -> impl Future<Output = io::Result<Self::Stream>> + Send;
+
+    /// Like [`connect`](Self::connect), which is the default, but with the socket of
+    /// [`Dial::start`](dial::Dial::start). That leaves from the member's own address, so that its peers can tell its
+    /// crash from that of a proxy.
+    fn dial(&self, dial: dial::Dial) -> impl Future<Output = io::Result<Self::Stream>> + Send {
+        self.connect(dial.peer)
+    }
 
     /// Resolves at `deadline` or soon after, or immediately if that time has passed.
     fn sleep_until(&self, deadline: Instant) -> impl Future<Output = ()> + Send;

@@ -7,6 +7,7 @@ pub(crate) mod events;
 pub(crate) mod leaderships;
 pub(crate) mod mailbox;
 pub(crate) mod member_version;
+pub(crate) mod seed_source;
 pub(crate) mod seeds;
 pub(crate) mod shared;
 pub(crate) mod waiters;

@@ -1,10 +1,14 @@
-//! The names of the seeds, and the addresses that were last found for each name.
+//! The names and sources of the seeds, and the addresses that were last found for each.
 
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
+use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
 
-use crate::net::seed::literal_addresses;
+use swim_core::Instant;
+
+use crate::net::seed::{literal_addresses, parts};
+use crate::state::seed_source::SeedSource;
 use crate::sync::lock::lock;
 
 /// The seeds that the node keeps trying to reach.
@@ -15,8 +19,10 @@ pub(crate) struct Names {
     state: Mutex<State>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
+    /// Each source with its last answer. `None` until some have been set.
+    sources: Option<Vec<(SeedSource, Named)>>,
     /// The configured seeds, in the order of the configuration.
     given: Vec<Named>,
     /// Seeds that a join has reached, at most [`KEPT_MAX`], oldest first.
@@ -27,16 +33,23 @@ struct State {
     has_new_names: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Named {
     text: String,
     addresses: Vec<SocketAddr>,
+    /// When the name was last resolved, or the source has last answered.
+    found: Option<Instant>,
+}
+
+impl Named {
+    fn is_literal(&self) -> bool {
+        literal_addresses(&self.text, 1).len() == parts(&self.text).count()
+    }
 }
 
 impl Names {
     pub(crate) fn new(given: Vec<String>, default_port: u16) -> Self {
-        let state = State { given: Vec::new(), kept: VecDeque::new(), resolving: false, has_new_names: false };
-        let names = Self { default_port, state: Mutex::new(state) };
+        let names = Self { default_port, state: Mutex::default() };
         names.replace(given);
         names
     }
@@ -44,18 +57,34 @@ impl Names {
     /// Replaces the configured seeds. Those that stay keep their addresses.
     pub(crate) fn replace(&self, given: Vec<String>) {
         let mut state = lock(&self.state);
-        let mut known: BTreeMap<_, _> = state.given.drain(..).map(|named| (named.text, named.addresses)).collect();
+        let mut known: BTreeMap<_, _> = state.given.drain(..).map(|named| (named.text.clone(), named)).collect();
         let mut has_new_names = false;
         let named = |text: String| {
-            let addresses = known.remove(&text).unwrap_or_else(|| {
+            known.remove(&text).unwrap_or_else(|| {
                 let addresses = literal_addresses(&text, self.default_port);
                 has_new_names |= addresses.is_empty() && !text.is_empty();
-                addresses
-            });
-            Named { text, addresses }
+                Named { text, addresses, found: None }
+            })
         };
         state.given = given.into_iter().map(named).collect();
         state.has_new_names |= has_new_names;
+    }
+
+    /// Replaces the sources. Those that stay keep their addresses. Returns whether these are the first.
+    pub(crate) fn replace_sources(&self, sources: &[SeedSource]) -> bool {
+        let mut state = lock(&self.state);
+        let mut known = state.sources.take();
+        let with_answer = |source: &SeedSource| {
+            let known = known.iter_mut().flatten().find(|(known, _)| known.is(source));
+            (source.clone(), known.map(|(_, named)| core::mem::take(named)).unwrap_or_default())
+        };
+        state.sources = Some(sources.iter().map(with_answer).collect());
+        state.has_new_names |= !sources.iter().all(SeedSource::is_asked);
+        known.is_none()
+    }
+
+    pub(crate) fn has_sources(&self) -> bool {
+        lock(&self.state).sources.iter().flatten().next().is_some()
     }
 
     /// Whether some configured names have never been looked up.
@@ -74,34 +103,55 @@ impl Names {
             if state.kept.len() >= KEPT_MAX {
                 state.kept.pop_front();
             }
-            state.kept.push_back(Named { text: text.into(), addresses });
+            state.kept.push_back(Named { text: text.into(), addresses, found: None });
         }
     }
 
-    /// Returns the names to resolve and marks them as being resolved, until [`end`](Self::end) is called. `None` if
-    /// there are no names or they are being resolved already.
-    pub(crate) fn begin(&self) -> Option<Vec<String>> {
+    /// Returns the sources to ask, and marks the names as being resolved until [`end`](Self::end) is called. `None` if
+    /// there are no seeds or they are being resolved already.
+    pub(crate) fn begin(&self) -> Option<Vec<SeedSource>> {
         let mut state = lock(&self.state);
-        let texts: Vec<_> = state.given.iter().chain(&state.kept).map(|named| named.text.clone()).collect();
-        if texts.is_empty() || core::mem::replace(&mut state.resolving, true) {
+        let sources: Vec<_> = state.sources.iter().flatten().map(|(source, _)| source.clone()).collect();
+        if state.given.len() + state.kept.len() + sources.len() == 0 || core::mem::replace(&mut state.resolving, true) {
             return None;
         }
         state.has_new_names = false;
-        Some(texts)
+        Some(sources)
     }
 
-    /// Stores the new addresses of some names, and returns the known addresses of all names. A name without new
-    /// addresses keeps its old ones. If it has none, [`UNRESOLVED`] stands for it.
-    pub(crate) fn enter(&self, news: Vec<(String, Vec<SocketAddr>)>) -> Vec<SocketAddr> {
-        let mut state = lock(&self.state);
-        for (text, addresses) in news {
-            let State { given, kept, .. } = &mut *state;
-            for named in given.iter_mut().chain(kept).filter(|named| named.text == text) {
-                named.addresses.clone_from(&addresses);
+    /// Takes the answers of the sources, and returns all names to resolve.
+    pub(crate) fn texts(&self, now: Instant) -> Vec<String> {
+        let State { sources, given, kept, .. } = &mut *lock(&self.state);
+        for (source, named) in sources.iter_mut().flatten() {
+            let Some(text) = source.take() else { continue };
+            if text != named.text {
+                named.addresses = literal_addresses(&text, self.default_port);
             }
+            (named.text, named.found) = (text, Some(now));
         }
-        let unresolved = state.given.iter().any(|named| named.addresses.is_empty()).then_some(UNRESOLVED);
-        state.given.iter().chain(&state.kept).flat_map(|named| &named.addresses).copied().chain(unresolved).collect()
+        let answers = sources.iter().flatten().map(|(_, named)| named);
+        given.iter().chain(&*kept).chain(answers).map(|named| named.text.clone()).collect()
+    }
+
+    /// Stores the new addresses of some names, and returns the known addresses of all, as `Node::set_seeds` wants them.
+    /// A name without new addresses keeps its old ones, which are outdated unless they were found just before `now`.
+    pub(crate) fn enter(&self, now: Instant, news: Vec<(String, Vec<SocketAddr>)>) -> Vec<SocketAddr> {
+        let news = BTreeMap::from_iter(news);
+        let State { sources, given, kept, .. } = &mut *lock(&self.state);
+        let answers = sources.iter_mut().flatten().map(|(_, named)| (named, true));
+        let (mut current, mut outdated, mut is_unresolved) = (Vec::new(), vec![OUTDATED], false);
+        for (named, is_answer) in given.iter_mut().chain(kept).map(|named| (named, false)).chain(answers) {
+            if let Some(addresses) = news.get(&named.text) {
+                named.addresses.clone_from(addresses);
+                named.found = if is_answer { named.found } else { Some(now) };
+            }
+            let is_current = named.found.is_some_and(|at| now < at + CURRENT_FOR) || !is_answer && named.is_literal();
+            if is_current { &mut current } else { &mut outdated }.extend_from_slice(&named.addresses);
+            is_unresolved |= named.addresses.is_empty();
+        }
+        current.extend(Some(outdated).filter(|outdated| outdated.len() > 1).into_iter().flatten());
+        current.extend(is_unresolved.then_some(UNRESOLVED));
+        current
     }
 
     /// Must be called when the names are no longer being resolved, even if resolving them failed or was cancelled.
@@ -112,6 +162,9 @@ impl Names {
 
 /// Tells the node that it has a seed without an address. See `Node::set_seeds`.
 pub(crate) const UNRESOLVED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+/// Tells it that the seeds after this one are outdated.
+const OUTDATED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::BROADCAST), 0);
+const CURRENT_FOR: Duration = Duration::from_secs(2);
 /// Maximum number of seeds that are remembered because a join has reached them. Configured seeds do not count.
 const KEPT_MAX: usize = 16;
 
@@ -143,14 +196,15 @@ mod tests {
     #[test]
     fn a_name_without_news_keeps_its_addresses() {
         let names = Names::new(vec!["a".into(), "b".into()], 7946);
-        assert_eq!(names.enter(Vec::new()), [UNRESOLVED]);
+        assert_eq!(names.enter(Instant::ZERO, Vec::new()), [UNRESOLVED]);
         assert_eq!(
-            names.enter(vec![("a".into(), vec![at(1), at(2)]), ("b".into(), vec![at(3)])]),
+            names.enter(Instant::ZERO, vec![("a".into(), vec![at(1), at(2)]), ("b".into(), vec![at(3)])]),
             [at(1), at(2), at(3)]
         );
-        assert_eq!(names.enter(vec![("a".into(), vec![at(5)])]), [at(5), at(3)]);
-        assert_eq!(names.enter(Vec::new()), [at(5), at(3)]);
+        assert_eq!(names.enter(Instant::ZERO, vec![("a".into(), vec![at(5)])]), [at(5), at(3)]);
+        assert_eq!(names.enter(Instant::ZERO, Vec::new()), [at(5), at(3)]);
         names.replace(vec!["b".into(), "10.0.0.9:7, 10.0.0.9".into()]);
-        assert_eq!(names.enter(Vec::new()), [at(3), at(7), at(7946)]);
+        assert_eq!(names.enter(Instant::ZERO, Vec::new()), [at(3), at(7), at(7946)]);
+        assert_eq!(names.enter(Instant::ZERO + CURRENT_FOR, Vec::new()), [at(7), at(7946), OUTDATED, at(3)]);
     }
 }

@@ -384,7 +384,7 @@ pub(crate) async fn look_up<R: Runtime>(
 }
 
 /// Runs the futures in parallel, at most `max` at a time, and returns their results in order.
-async fn all<F: Future>(futures: impl Iterator<Item = F>, max: usize) -> Vec<F::Output> {
+pub(super) async fn all<F: Future>(futures: impl Iterator<Item = F>, max: usize) -> Vec<F::Output> {
     enum Slot<F: Future> {
         Running(Pin<Box<F>>),
         Done(F::Output),

@@ -86,7 +86,7 @@ pub(crate) fn dial<R: Runtime>(shared: &Arc<Shared<R>>, Dial { id, peer, mailbox
     shared.spawn(|shared| async move {
         let work = async {
             let given_up = mailbox.ended();
-            match unless(given_up, connect(&shared, peer)).await {
+            match unless(given_up, connect(&shared, id, peer)).await {
                 None => {}
                 Some(Ok(stream)) => {
                     input(&shared, id, StreamInput::Opened);
@@ -104,8 +104,10 @@ pub(crate) fn dial<R: Runtime>(shared: &Arc<Shared<R>>, Dial { id, peer, mailbox
 }
 
 /// Opens a connection. With TLS, that includes the handshake, which the node must not take for a part of a round trip.
-async fn connect<R: Runtime>(shared: &Arc<Shared<R>>, peer: SocketAddr) -> io::Result<Connection> {
-    let stream = Connection::new(shared.runtime.connect(peer).await?);
+async fn connect<R: Runtime>(shared: &Arc<Shared<R>>, id: StreamId, peer: SocketAddr) -> io::Result<Connection> {
+    let segment_len_max = shared.read(|node| node.segment_len_max(id));
+    let dial = crate::runtime::dial::Dial { peer, segment_len_max, bound: shared.bound.ip() };
+    let stream = Connection::new(shared.runtime.dial(dial).await?);
     #[cfg(feature = "tls-no-provider")]
     if let Some(endpoint) = &shared.tls {
         return Box::pin(crate::tasks::tls_stream::connect(shared, endpoint, stream, peer)).await;
