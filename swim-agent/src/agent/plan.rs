@@ -114,7 +114,7 @@ impl Plan {
         if !settings.replay_on_join {
             // The agent's cluster member joins `options.seeds` on its own, in the background. It does not replay user
             // events from before the join, so with `replay_on_join` it gets the seeds only when the agent joins them.
-            options.seeds = Seeds::of(&settings).with(&[]);
+            options.seeds = Seeds::initial(&settings);
         }
         options.snapshot = (!settings.snapshot_path.is_empty()).then(|| settings.snapshot_path.clone().into());
         options.rejoin_after_leave = settings.rejoin_after_leave;

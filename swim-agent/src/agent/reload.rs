@@ -96,7 +96,7 @@ impl Running<'_> {
                 current.retry_join.clone_from(&fresh.retry_join);
                 current.seeds_file.clone_from(&fresh.seeds_file);
                 current.seeds_command.clone_from(&fresh.seeds_command);
-                agent.seeds.replace(current);
+                agent.seeds.replace(current, &agent.services, &agent.cluster);
                 current.retry_interval = fresh.retry_interval;
                 current.retry_max_attempts = fresh.retry_max_attempts;
             }

@@ -70,8 +70,8 @@ impl RetryJoin {
         }
         // The task holds the receiver of `plan`. If the channel is closed, the task has ended or was never started.
         if !self.plan.is_closed() || is_alone(agent) {
-            agent.seeds.replace(settings);
-            agent.cluster.set_seeds(&agent.seeds.with(&[]));
+            agent.seeds.replace(settings, &agent.services, &agent.cluster);
+            agent.seeds.publish(&agent.cluster, &[]);
         }
         if !self.plan.is_closed() {
             self.plan.send_replace(plan);
@@ -132,28 +132,6 @@ async fn join(agent: Arc<Agent>, mut changes: watch::Receiver<Plan>) {
         }
     }
 }
-
-/// Looks up the service names and reads the lists again after each `interval`. They may have been incomplete when the
-/// agent joined, so that its cluster has formed in several parts.
-pub(crate) async fn follow_seeds(agent: Arc<Agent>, interval: Duration) {
-    let mut logged = Vec::new();
-    while !interval.is_zero() {
-        tokio::time::sleep(interval.max(LOOKUP_PAUSE_MIN)).await;
-        let (names, lists) = (agent.seeds.services(), agent.seeds.lists());
-        let mut failed = Vec::new();
-        for list in &lists {
-            failed.extend(agent.seeds.read(list).await.err());
-        }
-        failed.iter().filter(|line| !logged.contains(*line)).for_each(|line| warn!(target: "agent", "{line}"));
-        logged = failed;
-        if !names.is_empty() || !lists.is_empty() {
-            let expanded = agent.expand(&names).await;
-            agent.cluster.set_seeds(&agent.seeds.with(&expanded.targets));
-        }
-    }
-}
-
-const LOOKUP_PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// Formats a duration of at least one second as Go does.
 fn go_duration(duration: Duration) -> String {

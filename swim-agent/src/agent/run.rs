@@ -21,7 +21,7 @@ use tracing::{error, info, warn};
 use crate::agent::notify::Supervisor;
 use crate::agent::plan::{Launch, Plan};
 use crate::agent::reload::Reload;
-use crate::agent::retry_join::{RetryJoin, follow_seeds};
+use crate::agent::retry_join::RetryJoin;
 use crate::agent::{banner, dev, foreign_wire};
 use crate::config::Settings;
 use crate::discovery::multicast::{self, Multicast};
@@ -127,7 +127,6 @@ impl<'a> Running<'a> {
         let values_file = ValuesFile::read(&settings.values_file)
             .map_err(|error| format!("Failed to setup the Serf agent: {error}"))?;
         info!(target: "agent", "Serf agent starting");
-        let heal_interval = plan.options.config.serf.heal_interval;
         let cluster = Cluster::start(plan.options)
             .await
             .map_err(|error| failure::start_text(&error) + dev::hint(launch.dev, &error))?;
@@ -152,7 +151,7 @@ impl<'a> Running<'a> {
             events: broadcast::Sender::new(STREAM_EVENTS_MAX),
             handlers: plan.handlers.clone(),
             services: plan.services,
-            seeds: Seeds::of(&settings),
+            seeds: Seeds::default(),
             tags_file: TagsFile::new(&settings.tags_file),
             values_file,
             chooses_wire: settings.wire == "auto",
@@ -165,7 +164,7 @@ impl<'a> Running<'a> {
         }
         let handlers = Handlers::start(plan.handlers, policy(&settings), agent.cluster.clone(), agent.metrics.clone());
         let watching = tokio::spawn(watch_events(events, handlers.clone(), Arc::clone(&agent)));
-        tokio::spawn(follow_seeds(Arc::clone(&agent), heal_interval));
+        agent.seeds.replace(&settings, &agent.services, &agent.cluster);
         if !settings.keyring_file.is_empty() {
             agent.cluster.keep_keys(settings.keyring_file.as_ref(), write_keyring);
         }

@@ -30,8 +30,8 @@ impl List {
     }
 
     /// The current addresses as one seed, separated by commas, so that a join tries a few at a time and not all. Empty
-    /// if there are none. The error text is ready to print.
-    pub(crate) async fn read(&self) -> Result<String, String> {
+    /// if there are none, and `None` after a failure. The second part is a warning that is ready to print.
+    pub(crate) async fn read(&self) -> (Option<String>, Option<String>) {
         let text = match self.clone() {
             Self::File(path) => spawn_blocking(move || whole_file::read(path.as_ref()))
                 .await
@@ -39,7 +39,10 @@ impl List {
             Self::Command(script) => output(&script, COMMAND_LIMIT).await,
         };
         let seed = text.map_err(|error| io_text(&error)).and_then(|text| parse(&text));
-        seed.map_err(|error| format!("Failed to get seeds from {self}: {error}"))
+        match seed {
+            Ok((seed, odd)) => (Some(seed), odd.map(|odd| format!("Skipped a word in {self}: {odd}"))),
+            Err(error) => (None, Some(format!("Failed to get seeds from {self}: {error}"))),
+        }
     }
 }
 
@@ -53,23 +56,30 @@ impl fmt::Display for List {
     }
 }
 
-pub(crate) fn parse(text: &[u8]) -> Result<String, String> {
+/// Returns the addresses, and what is wrong with the first word that was skipped. A text with quotes, `=`, `+` or
+/// binary data is no list, but perhaps a key, whose words must not be looked up.
+pub(crate) fn parse(text: &[u8]) -> Result<(String, Option<String>), String> {
     let text = String::from_utf8_lossy(text);
-    let mut addresses = Vec::new();
+    let (mut addresses, mut odd) = (Vec::new(), None);
     for (n, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
         let line = line.split('#').next().unwrap_or_default();
         for word in line.split(|c: char| c.is_whitespace() || c == ',').filter(|word| !word.is_empty()) {
             // Do not quote the word or look it up: with a wrong path, it may be a key.
             if word.len() > ADDRESS_LEN_MAX || !word.chars().all(|c| c.is_ascii_alphanumeric() || "-._:[]".contains(c))
             {
-                return Err(format!("line {} has something that is not an address", n + 1));
-            }
-            if addresses.len() < ADDRESSES_MAX {
+                let odd = odd.get_or_insert_with(|| format!("line {} has something that is not an address", n + 1));
+                if word.contains(['"', '=', '+', '\u{fffd}']) {
+                    return Err(odd.clone());
+                }
+            } else if addresses.len() < ADDRESSES_MAX {
                 addresses.push(word);
             }
         }
     }
-    Ok(addresses.join(","))
+    match odd {
+        Some(odd) if addresses.is_empty() => Err(odd),
+        odd => Ok((addresses.join(","), odd)),
+    }
 }
 
 /// Runs a script, and returns its standard output if it succeeds within `limit`.
@@ -167,11 +177,12 @@ mod tests {
             ("\u{feff}10.0.0.1\r\n\r\n[::1]:7 # two\r\n", Ok("10.0.0.1,[::1]:7".to_owned())),
             ("# none\na.example:1\tb, c",                 Ok("a.example:1,b,c".to_owned())),
             ("a\n[\"T9jncgl9mbLus\"]",                    not_an_address(2)),
+            ("10.0.0.1\n<none>\n10.0.0.2",                Ok("10.0.0.1,10.0.0.2".to_owned())),
             (&"a".repeat(ADDRESS_LEN_MAX + 1),            not_an_address(1)),
         ];
         for (text, expected) in table {
-            assert_eq!(parse(text.as_bytes()), expected, "{text}");
+            assert_eq!(parse(text.as_bytes()).map(|(seed, _)| seed), expected, "{text}");
         }
-        assert_eq!(parse(&b"a ".repeat(ADDRESSES_MAX + 1)).unwrap().split(',').count(), ADDRESSES_MAX);
+        assert_eq!(parse(&b"a ".repeat(ADDRESSES_MAX + 1)).unwrap().0.split(',').count(), ADDRESSES_MAX);
     }
 }

@@ -1,91 +1,84 @@
-//! The seeds in the agent's configuration: the members in `start_join` and `retry_join`, and in the lists of
-//! `seeds_file` and `seeds_command`.
-//!
-//! The cluster member resolves host names again and again by itself, but cannot look up SRV records. So it gets the
-//! targets of each service name instead, whenever the agent has looked them up, and likewise what each list has.
+//! Passes the seeds of the agent's configuration to its cluster member: host names as they are, and a source for each
+//! service name and each list.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use swim_tokio::{Cluster, SeedSource};
+use tracing::warn;
 
 use crate::config::Settings;
 use crate::discovery::list::List;
-use crate::discovery::srv::is_service;
+use crate::discovery::srv::{Services, is_service};
 
-/// Each seed as it is configured, and as the cluster member gets it.
+/// The host names, and the sources.
 #[derive(Debug, Default)]
-pub(crate) struct Seeds(Mutex<Vec<(Seed, String)>>);
+pub(crate) struct Seeds(Mutex<Configured>);
 
-#[derive(Debug, PartialEq, Eq)]
-enum Seed {
-    Named(String),
-    Listed(List),
+type Configured = (Vec<String>, Vec<(Origin, SeedSource)>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Service(String),
+    List(List),
 }
 
 impl Seeds {
-    pub(crate) fn of(settings: &Settings) -> Self {
-        let seeds = Self::default();
-        seeds.replace(settings);
-        seeds
+    /// The seeds until the agent joins. An empty one stands for those that have not been found yet.
+    pub(crate) fn initial(settings: &Settings) -> Vec<String> {
+        let (names, origins) = split(settings);
+        names.into_iter().chain(origins.first().map(|_| String::new())).collect()
     }
 
-    /// Takes over a new configuration. A service name or a list stands for an empty seed until it has been looked up.
-    pub(crate) fn replace(&self, settings: &Settings) {
-        let mut seeds = self.lock();
-        let with_current = |seed: Seed| {
-            let current = match (seeds.iter().find(|(known, _)| *known == seed), &seed) {
-                (Some((_, current)), _) => current.clone(),
-                (None, Seed::Named(name)) if !is_service(name) => name.clone(),
-                (None, Seed::Named(_) | Seed::Listed(_)) => String::new(),
-            };
-            (seed, current)
+    /// Takes over a configuration. Sources that stay keep their addresses.
+    pub(crate) fn replace(&self, settings: &Settings, services: &Services, cluster: &Cluster) {
+        let (mut seeds, (names, origins)) = (self.lock(), split(settings));
+        let with_source = |origin: Origin| {
+            let known = seeds.1.iter().find(|(known, _)| *known == origin).cloned();
+            known.unwrap_or_else(|| (origin.clone(), source(origin, services.clone(), cluster)))
         };
-        let named = settings.start_join.iter().chain(&settings.retry_join).cloned().map(Seed::Named);
-        *seeds = named.chain(List::all(settings).into_iter().map(Seed::Listed)).map(with_current).collect();
+        *seeds = (names, origins.into_iter().map(with_source).collect());
     }
 
-    /// Stores the `targets` of some service names, and returns all seeds for the cluster member. A name that could not
-    /// be looked up keeps its last targets.
-    pub(crate) fn with(&self, targets: &[(String, String)]) -> Vec<String> {
-        targets.iter().for_each(|(name, found)| self.store(&Seed::Named(name.clone()), found));
-        self.lock().iter().map(|(_, current)| current.clone()).collect()
+    /// Passes all seeds on, with what a join has just `found`.
+    pub(crate) fn publish(&self, cluster: &Cluster, found: &[(Origin, String)]) {
+        let (names, sources) = &*self.lock();
+        for (origin, source) in sources {
+            source.enter(found.iter().find(|(of, _)| of == origin).map(|(_, seeds)| seeds.clone()));
+        }
+        cluster.set_seed_sources(&Vec::from_iter(sources.iter().map(|(_, source)| source.clone())));
+        cluster.set_seeds(names);
     }
 
-    /// Reads a list, and stores its addresses. If that fails, the list keeps its last ones.
-    pub(crate) async fn read(&self, list: &List) -> Result<String, String> {
-        list.read().await.inspect(|found| self.store(&Seed::Listed(list.clone()), found))
-    }
-
-    /// The service names among the seeds.
-    pub(crate) fn services(&self) -> Vec<String> {
-        let name = |(seed, _): &(Seed, _)| if let Seed::Named(name) = seed { Some(name.clone()) } else { None };
-        self.lock().iter().filter_map(name).filter(|name| is_service(name)).collect()
-    }
-
-    pub(crate) fn lists(&self) -> Vec<List> {
-        let list = |(seed, _): &(Seed, _)| if let Seed::Listed(list) = seed { Some(list.clone()) } else { None };
-        self.lock().iter().filter_map(list).collect()
-    }
-
-    fn store(&self, seed: &Seed, found: &str) {
-        self.lock().iter_mut().filter(|(known, _)| known == seed).for_each(|(_, current)| found.clone_into(current));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<(Seed, String)>> {
+    fn lock(&self) -> MutexGuard<'_, Configured> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn split(settings: &Settings) -> (Vec<String>, Vec<Origin>) {
+    let all = settings.start_join.iter().chain(&settings.retry_join).cloned();
+    let (services, names): (Vec<_>, _) = all.partition(|name| is_service(name));
+    (
+        names,
+        services.into_iter().map(Origin::Service).chain(List::all(settings).into_iter().map(Origin::List)).collect(),
+    )
+}
 
-    #[test]
-    fn a_service_stands_for_its_last_targets() {
-        let service = "_serf._tcp.example.org".to_owned();
-        let settings =
-            Settings { start_join: vec!["a".into()], retry_join: vec![service.clone()], ..Settings::default() };
-        let seeds = Seeds::of(&settings);
-        assert_eq!((seeds.with(&[]), seeds.services()), (vec!["a".to_owned(), String::new()], vec![service.clone()]));
-        assert_eq!(seeds.with(&[(service, "10.0.0.1:7946".into())]), ["a", "10.0.0.1:7946"]);
-        assert_eq!(seeds.with(&[]), ["a", "10.0.0.1:7946"]);
-    }
+fn source(origin: Origin, services: Services, cluster: &Cluster) -> SeedSource {
+    let (bound, logged) = (cluster.bound_address().ip(), Arc::new(Mutex::new(None)));
+    SeedSource::new(move || {
+        let (origin, services, logged) = (origin.clone(), services.clone(), Arc::clone(&logged));
+        async move {
+            let (found, warning) = match origin {
+                Origin::Service(name) => {
+                    (services.expand(&[name], bound, |_| {}).await.targets.pop().map(|it| it.1), None)
+                }
+                Origin::List(list) => list.read().await,
+            };
+            let last = core::mem::replace(&mut *logged.lock().unwrap_or_else(PoisonError::into_inner), warning.clone());
+            if let Some(line) = warning.filter(|line| Some(line) != last.as_ref()) {
+                warn!(target: "agent", "{line}");
+            }
+            found.map(|found| vec![found])
+        }
+    })
 }

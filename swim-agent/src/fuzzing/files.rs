@@ -52,10 +52,10 @@ fn keyring(text: &[u8]) {
 
 fn seeds(text: &[u8]) {
     str::from_utf8(text).into_iter().for_each(driver::seed);
-    let Ok(seeds) = list::parse(text) else { return };
+    let Ok((seeds, _)) = list::parse(text) else { return };
     assert!(seeds.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/'), "{seeds:?}");
     seeds.split(',').for_each(driver::seed);
-    assert_eq!(list::parse(seeds.as_bytes()), Ok(seeds));
+    assert_eq!(list::parse(seeds.as_bytes()), Ok((seeds, None)));
 }
 
 fn resolver(text: &[u8]) {

@@ -22,7 +22,7 @@ use tracing::{debug, info, warn};
 
 use crate::config::secret::Secret;
 use crate::discovery::list::List;
-use crate::discovery::seeds::Seeds;
+use crate::discovery::seeds::{Origin, Seeds};
 use crate::discovery::srv::{Expanded, Services};
 use crate::events::AgentEvent;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -104,7 +104,7 @@ impl Agent {
 
     /// Joins members on request, whatever cluster they belong to, and logs the result.
     pub(crate) async fn join(&self, seeds: &[String], replay: bool) -> Result<Joined, NotJoined> {
-        self.join_as(seeds, Vec::new(), replay, false).await
+        self.join_as(seeds, Vec::new(), replay, None).await
     }
 
     /// Joins members from the configuration, whose addresses may belong to another cluster by now, and logs the result.
@@ -114,15 +114,20 @@ impl Agent {
         lists: &[List],
         replay: bool,
     ) -> Result<Joined, NotJoined> {
-        let (mut seeds, mut failed) = (seeds.to_vec(), Vec::new());
+        let (mut seeds, mut failed, mut listed) = (seeds.to_vec(), Vec::new(), Vec::new());
         for list in lists {
-            match self.seeds.read(list).await {
-                Ok(found) if found.is_empty() => failed.push(format!("No address in {list}")),
-                Ok(found) => seeds.push(found),
-                Err(error) => failed.push(error),
+            let (found, warning) = list.read().await;
+            listed.extend(found.clone().map(|found| (Origin::List(list.clone()), found)));
+            match found {
+                Some(found) if found.is_empty() => failed.push(format!("No address in {list}")),
+                Some(found) => {
+                    warning.inspect(|line| warn!(target: "agent", "{line}"));
+                    seeds.push(found);
+                }
+                None => failed.extend(warning),
             }
         }
-        self.join_as(&seeds, failed, replay, true).await
+        self.join_as(&seeds, failed, replay, Some(listed)).await
     }
 
     /// Replaces the service names among `seeds` with addresses.
@@ -131,19 +136,22 @@ impl Agent {
         self.services.expand(seeds, self.cluster.bound_address().ip(), drop_own).await
     }
 
-    /// `unlisted` has an error line for each list that has given no seeds.
+    /// `unlisted` has an error line for each list that has given no seeds. `listed` has what the others have given, and
+    /// is `None` unless the seeds are those of the configuration.
     async fn join_as(
         &self,
         seeds: &[String],
         unlisted: Vec<String>,
         replay: bool,
-        are_configured: bool,
+        listed: Option<Vec<(Origin, String)>>,
     ) -> Result<Joined, NotJoined> {
         info!(target: "agent", "joining: [{}] replay: {replay}", printable(&seeds.join(" ")));
         let Expanded { seeds, mut failed, mut met_itself, targets } = self.expand(seeds).await;
         failed.extend(unlisted);
-        if are_configured {
-            self.cluster.set_seeds(&self.seeds.with(&targets));
+        let are_configured = listed.is_some();
+        if let Some(mut found) = listed {
+            found.extend(targets.into_iter().map(|(name, targets)| (Origin::Service(name), targets)));
+            self.seeds.publish(&self.cluster, &found);
         }
         // Log failed lookups even if the join succeeds, because they explain why some members are missing.
         for line in &failed {

@@ -76,6 +76,7 @@ impl ValuesFile {
             }
         }
         if count > 0 {
+            cluster.keep_values();
             info!(target: "agent", "Restored {count} value(s) from {path}");
         }
     }

@@ -331,6 +331,10 @@ impl Session {
 
     async fn get_coordinate(&mut self, seq: u64) -> Result<(), SessionError> {
         let name = self.fields(&["Node"]).await?.bytes("Node")?;
+        if self.agent.cluster.coordinate(&name).is_none() && self.agent.cluster.stats().datagrams_sent == 0 {
+            // Over streams, few members are probed. The ack has the coordinate.
+            let _unanswered = self.agent.cluster.ping(&name).await;
+        }
         let coordinate = self.agent.cluster.coordinate(&name);
         let body = [("Coord", coordinate_value(coordinate.as_ref())), ("Ok", Value::Bool(coordinate.is_some()))];
         self.reply(seq, "", Some(Value::map(body))).await

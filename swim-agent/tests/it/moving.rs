@@ -18,6 +18,33 @@ fn an_agent_follows_its_host() {
     assert_eq!(in_a_network_of_its_own(NEW_LEASE), expected);
 }
 
+#[test]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+fn a_host_with_only_ipv6_or_with_several_addresses() {
+    assert_eq!(in_a_network_of_its_own(ADDRESSES), ["met", "joined by IPv6", "the crash is known"]);
+}
+
+/// Only a watch connection from the advertised address can show the crash within the test's time.
+const ADDRESSES: &str = r#"
+agent="$swim agent -stall-tolerance=10m"
+ip address add fd00::1/128 dev lo nodad
+$agent -node=c -bind=0.0.0.0:8000 -rpc-addr="unix:$PWD/c" >c.log 2>&1 &
+$agent -node=d -bind=0.0.0.0:8001 -advertise=[fd00::1]:8001 -rpc-addr="unix:$PWD/d" -retry-join=[fd00::1]:8000 >d.log &
+until [ -S c ]; do sleep 0.1; done
+until_counted c alive 2
+echo joined by IPv6
+
+for n in 1 2 3; do ip address add 10.9.0.$n/24 dev lo; done
+$agent -node=e -bind=10.9.0.2:8002 -rpc-addr="unix:$PWD/e" >e.log 2>&1 &
+$agent -node=f -bind=10.9.0.3:8002 -rpc-addr="unix:$PWD/f" -retry-join=10.9.0.2 >f.log 2>&1 &
+until [ -S e ]; do sleep 0.1; done
+until_counted e alive 2
+sleep 5
+kill -9 $!
+until_counted e failed 1
+echo the crash is known
+"#;
+
 /// The agents `d` and `e` run in a second network namespace, whose address is then replaced. Only `d` has chosen its
 /// address itself.
 const NEW_LEASE: &str = r#"

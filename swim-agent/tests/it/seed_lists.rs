@@ -15,7 +15,8 @@ fn lists_are_followed() {
         let flags = [flag, "-node=a", "-label=one", "-retry-interval=1s", "-heal-interval=1s"];
         let mut agent = Agent::start_in(directory.path(), &flags);
         agent.wait_for("[WARN] agent: Failed to get seeds from -seeds-");
-        directory.write("seeds", &format!("# all of us\n{}\n{}\n", agent.bind, others[0].bind));
+        directory.write("seeds", &format!("# all of us\n<none>\n{}\n{}\n", agent.bind, others[0].bind));
+        agent.wait_for("line 2 has something that is not an address");
         agent.wait_for("Join completed. Synced with 1 initial agents");
         directory.write("seeds", &format!("localhost:{}", others[1].bind.port()));
         wait_for_alive(&others[1], 3);
