@@ -271,7 +271,7 @@ impl Swarm {
             if over {
                 return;
             }
-            thread::sleep(Duration::from_millis(200));
+            thread::sleep(Duration::from_millis(20));
         }
     }
 }

@@ -7,49 +7,26 @@ use swim_core::Instant;
 use super::Bandwidth;
 
 /// The drop-tail queue of a shared link.
-///
-/// Stream data that does not fit waits at its senders, as TCP's congestion control would arrange. While any waits,
-/// datagrams get at most half of the bandwidth, so that neither kind of traffic starves the other.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SharedQueue {
     /// When the last byte in the queue will have been sent.
     free_at: Instant,
-    /// When the last byte of the stream data that did not fit will have been sent.
-    backlog_until: Instant,
 }
 
 impl SharedQueue {
-    /// The time until a datagram has crossed the link; `None` if the queue is full.
-    pub(super) fn datagram(&mut self, now: Instant, len: u64, bandwidth: Bandwidth) -> Option<Duration> {
+    /// The time until a packet has crossed the link; `None` if the queue is full.
+    pub(super) fn pass(&mut self, now: Instant, len: u64, bandwidth: Bandwidth) -> Option<Duration> {
         let sending = sending_time(len, bandwidth);
         if !self.has_room(now, sending, bandwidth) {
             return None;
         }
         self.free_at = self.free_at.max(now) + sending;
-        if self.backlog_until > now {
-            self.free_at += sending;
-            self.backlog_until += sending;
-        }
         Some(self.free_at - now)
-    }
-
-    /// The time until a segment of a stream has crossed the link.
-    pub(super) fn segment(&mut self, now: Instant, len: u64, bandwidth: Bandwidth) -> Duration {
-        let sending = sending_time(len, bandwidth);
-        if self.backlog_until > now {
-            self.backlog_until += sending;
-        } else if self.has_room(now, sending, bandwidth) {
-            self.free_at = self.free_at.max(now) + sending;
-            return self.free_at - now;
-        } else {
-            self.backlog_until = self.free_at.max(now) + sending;
-        }
-        self.backlog_until - now
     }
 
     /// When everything that is queued has been sent.
     pub(super) fn drained_at(&self) -> Instant {
-        self.free_at.max(self.backlog_until)
+        self.free_at
     }
 
     fn has_room(&self, now: Instant, sending: Duration, bandwidth: Bandwidth) -> bool {

@@ -28,7 +28,7 @@ pub enum Fault {
     /// `limit rate over 50/second drop`. Streams are not limited.
     PacketRate(u32),
     /// All packets on the route share one link with a drop-tail queue. Headers count: 28 bytes for a datagram, and 40
-    /// for a segment of a stream. Stream data is delayed, never dropped.
+    /// for a segment of a stream. A stream whose segment finds the queue full slows down, and sends it again.
     SharedLink(Bandwidth),
     /// A service mesh's proxy accepts every dial. If the peer is dead or cannot be reached, nothing comes afterwards.
     /// Otherwise the peer sees the dial come from a loopback address.
@@ -44,6 +44,8 @@ pub enum Fault {
         /// The address that its peers see.
         source: SocketAddr,
     },
+    /// Like [`Mtu`](Self::Mtu), but longer segments vanish as well, and their stream stalls: nothing clamps the MSS.
+    BlackHole(usize),
 }
 
 /// Identifies a fault that was imposed on a [`Network`].
@@ -130,9 +132,9 @@ impl Network {
             usage.bytes_offered += len;
             match *fault {
                 Fault::UdpBlocked => return None,
-                Fault::Mtu(mtu) => (len <= mtu as u64).then_some(())?,
+                Fault::Mtu(mtu) | Fault::BlackHole(mtu) => (len <= mtu as u64).then_some(())?,
                 Fault::PacketRate(per_second) => bucket.take(now, per_second).then_some(())?,
-                Fault::SharedLink(bandwidth) => wait += queue.datagram(now, len, bandwidth)?,
+                Fault::SharedLink(bandwidth) => wait += queue.pass(now, len, bandwidth)?,
                 Fault::TcpBlocked
                 | Fault::TcpRejected
                 | Fault::Sidecar
@@ -144,18 +146,31 @@ impl Network {
         Some(wait)
     }
 
-    /// Takes a segment of a stream through the shared links on its route, and returns how long it waits there.
-    pub(crate) fn pass_segment(&mut self, now: Instant, from: SocketAddr, to: SocketAddr, len: usize) -> Duration {
+    /// Takes a segment of a stream through the shared links on its route. Returns how long it waits there, or `None` if
+    /// a queue is full.
+    pub(crate) fn pass_segment(
+        &mut self,
+        now: Instant,
+        from: SocketAddr,
+        to: SocketAddr,
+        len: usize,
+    ) -> Option<Duration> {
         let len = len as u64 + SEGMENT_HEADERS;
         let mut wait = Duration::ZERO;
         for Imposed { fault, queue, usage, .. } in self.faults.on_mut(from, to) {
             if let Fault::SharedLink(bandwidth) = *fault {
+                wait += queue.pass(now, len, Bandwidth { queue: bandwidth.queue.max(len), ..bandwidth })?;
                 usage.bytes_offered += len;
                 usage.bytes_passed += len;
-                wait += queue.segment(now, len, bandwidth);
             }
         }
-        wait
+        Some(wait)
+    }
+
+    /// Whether a segment of `len` bytes vanishes.
+    pub(crate) fn swallows(&self, from: SocketAddr, to: SocketAddr, len: usize) -> bool {
+        let is_narrow = |fault| matches!(fault, Fault::BlackHole(mtu) if len + SEGMENT_HEADERS as usize > mtu);
+        self.faults.imposed.iter().any(|imposed| is_narrow(imposed.fault) && imposed.route.covers(from, to))
     }
 
     /// Whether streams between two hosts are blocked.

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use swim_driver::{Event, MemberEvent};
+use swim_driver::{Event, Life, MemberEvent};
 
 use super::observer::Observers;
 use super::{Checked, forbid, forbid_if};
@@ -16,7 +16,9 @@ impl Observers {
 
     /// Whether every cut between two machines is well over.
     pub(super) fn connects(&self, now: Instant, a: &str, b: &str) -> bool {
-        self.cuts.iter().all(|(side, end)| *end < now || side.contains(a) == side.contains(b))
+        self.cuts.iter().all(|(side, bridge, end)| {
+            *end < now || bridge.iter().any(|it| it == a || it == b) || side.contains(a) == side.contains(b)
+        })
     }
 
     pub(super) fn on_alarm(&self, machine: &str, now: Instant, event: &Event) -> Checked {
@@ -26,10 +28,9 @@ impl Observers {
             .running
             .iter()
             .filter(|(other, it)| *other != machine && it.side == own.side && self.connects(now, machine, other));
-        if let Event::Member { kind: MemberEvent::Failed, member } = event {
-            let healthy =
-                reached.find(|(_, it)| it.name == member.name && it.cluster.local().generation == member.generation);
-            forbid_if(is_clear, "true-failed", healthy.map(|_| format!("was told that {} failed", member.name)))
+        if let Event::Member { kind: kind @ (MemberEvent::Failed | MemberEvent::Leave), member } = event {
+            let healthy = reached.find(|(_, it)| it.is(member) && it.cluster.life() == Life::Alive);
+            forbid_if(is_clear, "true-failed", healthy.map(|_| format!("was told {kind:?} of {}", member.name)))
         } else if let Event::Isolated { .. } = event {
             let peer = reached.find(|(_, it)| now - it.started > secs(30) && own.told.contains_key(&it.name));
             forbid_if(is_clear, "true-isolated", peer.map(|(_, it)| format!("was `Isolated`, but reaches {}", it.name)))

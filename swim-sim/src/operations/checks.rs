@@ -102,6 +102,14 @@ impl Operator<'_> {
 
     /// Waits until each cluster is one, and all that its members show is true.
     pub(super) async fn settle(&self) -> Checked {
+        let is_leaving = |it: &Process, other: &Process| {
+            let listed = it.cluster.member(other.name.as_ref())?;
+            (listed.status == Status::Leaving && other.is(&listed)).then(|| format!("lists {} as leaving", other.name))
+        };
+        if self.setting.is_drawn {
+            self.wait(secs(2)).await?;
+            forbid("true-failed", self.any_pair(is_leaving))?;
+        }
         // The timers are the same with every preset. A large cluster that has collapsed is costly to watch.
         let reunion = if self.setting.is_drawn && self.script.members > 12 { REUNION / 20 } else { REUNION };
         self.within("one-cluster", reunion / if self.setting.is_wan { 5 } else { 1 }, || self.missing()).await?;
@@ -124,21 +132,24 @@ impl Operator<'_> {
     /// Seeds that restart may form a cluster of their own for a moment. Once that is over, the counters must rest.
     pub(super) async fn rest(&self) -> Checked {
         // All members may still hold back events behind one that was lost with its sender.
-        let held = if self.setting.is_drawn { super::delivery::GAP_WAIT } else { Duration::ZERO };
-        self.wait(held + self.setting.bound(NEWS)).await?;
+        if self.setting.is_drawn {
+            self.wait(super::delivery::GAP_WAIT).await?;
+            self.catch_up().await?;
+        }
+        self.wait(self.setting.bound(NEWS)).await?;
         let before = self.all.borrow().running.values().map(|it| (it.name.clone(), strays(it))).collect();
         self.end_repair().await?;
         forbid_if(!self.has_other_cluster, "no-strays", self.new_strays(&before))
     }
 
-    /// How many packets a member sends in 20 s, on average.
+    /// How many packets a member sends in 20 probe intervals, on average.
     pub(super) async fn packet_rate(&self) -> Result<u64, super::Broken> {
         let sent = || -> u64 {
             let all = self.all.borrow();
             all.running.values().map(|it| it.cluster.stats()).map(|it| it.datagrams_sent + it.tunnel_packets_sent).sum()
         };
         let before = sent();
-        self.wait(secs(20)).await?;
+        self.wait(secs(if self.setting.is_wan { 100 } else { 20 })).await?;
         Ok((sent() - before) / self.all.borrow().running.len() as u64)
     }
 

@@ -36,6 +36,8 @@ pub(super) struct Inbox {
     last: BTreeMap<Sender, u64>,
     /// How many events the sender had sent when the process was told that it is a member. All later ones are owed.
     before: BTreeMap<Sender, u64>,
+    /// When a gap has last ended because its sender was out of reach. All holes behind it end with it.
+    given_up: BTreeMap<Sender, Instant>,
 }
 
 /// Sends the share of one of `members` members.
@@ -137,7 +139,12 @@ impl Observers {
         let is_missed = matches!(event, Event::Missed { .. });
         let missed = || format!("missed {count} events of {member} from {number} on");
         forbid_if(is_missed, "true-missed", (*number <= last || last_sent + OLD < process.first_started).then(missed))?;
-        forbid_if(!may_miss, "event-retained", is_missed.then(missed))
+        process.inbox.given_up.extend((is_missed && is_overtaken).then(|| (sender.clone(), now)));
+        forbid_if(
+            !may_miss && process.inbox.given_up.get(&sender) != Some(&now),
+            "event-retained",
+            is_missed.then(missed),
+        )
     }
 }
 

@@ -38,8 +38,9 @@ pub(super) struct Observers {
     pub(super) sent_by: BTreeMap<Sender, Vec<Instant>>,
     /// For each snapshot, when its first process started, and what its last one was told, if it stopped in good order.
     pub(super) disks: BTreeMap<PathBuf, (Instant, Inbox)>,
-    /// The machines on one side of each cut, and when its effects end. The same for the last fault of the network.
-    pub(super) cuts: Vec<(BTreeSet<String>, Instant)>,
+    /// The machines on one side of each cut, one that reaches both sides, and when its effects end.
+    pub(super) cuts: Vec<(BTreeSet<String>, Option<String>, Instant)>,
+    /// When those of the last fault of the network end.
     pub(super) obstructed_until: Option<Instant>,
     /// Whether this is a drawn world, in which each process greets the others, and events are longer.
     pub(super) is_drawn: bool,
@@ -69,6 +70,7 @@ pub(super) struct Process {
     pub(super) side: String,
     pub(super) started: Instant,
     pub(super) value: u64,
+    first_value: u64,
     pub(super) log: Vec<(Instant, Event)>,
     /// The live members, according to the member events.
     pub(super) told: BTreeMap<Name, (SocketAddr, Box<[u8]>)>,
@@ -110,6 +112,7 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
         side,
         started: runtime.now(),
         value,
+        first_value: value,
         log: Vec::new(),
         told: BTreeMap::from([(local.name, (local.address, local.meta))]),
         watched: Vec::new(),
@@ -137,6 +140,7 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
     let mut join = pin!(async {
         if !delay.is_zero() {
             runtime.sleep_until(runtime.now() + delay).await;
+            cluster.set_seeds(&seeds);
         }
         while match call {
             Call::Nothing => false,
@@ -185,6 +189,12 @@ impl Observers {
     }
 
     fn on_event(&mut self, machine: &str, now: Instant, event: Event) -> super::Checked {
+        if let Event::Member { member, .. } | Event::Restarted { member } = &event {
+            let inherits =
+                |it: &&Process| it.is(member) && value_of(member).is_some_and(|value| value < it.first_value);
+            let heir = self.running.values().find(inherits);
+            forbid("newest-value", heir.map(|it| format!("saw {} with the value of its predecessor", it.name)))?;
+        }
         let is_dead =
             matches!(&event, Event::Member { member, .. } if self.running.values().all(|it| it.name != member.name));
         let Some(process) = self.running.get_mut(machine) else { return Ok(()) };
@@ -214,6 +224,11 @@ impl Observers {
 }
 
 impl Process {
+    /// Whether an entry of some list is about this process.
+    pub(super) fn is(&self, member: &Member) -> bool {
+        self.name == member.name && self.cluster.local().generation == member.generation
+    }
+
     fn on_member(&mut self, kind: MemberEvent, member: Member, is_dead: bool) -> super::Checked {
         let name = member.name.clone();
         let told = |is_wrong: bool, how: &str| is_wrong.then(|| format!("was told {kind:?} of {name}, {how}"));

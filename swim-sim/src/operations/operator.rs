@@ -36,6 +36,8 @@ pub(super) struct Operator<'a> {
     pub(super) obstacle: Cell<Option<(FaultId, Instant)>>,
     /// Whether the current act has begun without such a fault.
     pub(super) is_clear: bool,
+    /// Whether a proxy or a translation has been in the way. The connections that it has carried may still be open.
+    was_proxied: bool,
     pub(super) border: Vec<FaultId>,
     /// Each with its number, in the order in which they were added.
     pub(super) machines: BTreeMap<String, usize>,
@@ -82,6 +84,7 @@ impl<'a> Operator<'a> {
             scenes,
             obstacle: Cell::new(None),
             is_clear: true,
+            was_proxied: false,
             border: Vec::new(),
             machines: BTreeMap::new(),
             count: 0,
@@ -105,6 +108,8 @@ impl<'a> Operator<'a> {
             let done = async {
                 self.wait(calm).await?;
                 self.is_clear = obstacle.is_none();
+                self.was_proxied |=
+                    matches!(obstacle, Some(Obstacle::Sidecar | Obstacle::OtherSource | Obstacle::BehindNat));
                 if let Some(obstacle) = *obstacle {
                     self.obstruct(
                         obstacle,
@@ -137,6 +142,18 @@ impl<'a> Operator<'a> {
                 self.cut(&self.zone(0), time);
                 self.wait(time).await?;
             }
+            Act::Bridge(place, time) => {
+                let bridge = self.places[place].machine.as_str();
+                let [east, west] =
+                    [0, 1].map(|zone| Vec::from_iter(self.zone(zone).into_iter().filter(|it| *it != bridge)));
+                self.note_cut(&east, Some(bridge), time);
+                for [a, b] in east.iter().flat_map(|a| west.iter().map(|b| [self.sim.address(a), self.sim.address(b)]))
+                {
+                    self.sim.network().cut(a, b);
+                    self.sim.network().cut(b, a);
+                }
+                self.wait(time).await?;
+            }
             Act::CutRestart(place) => {
                 self.cut(&[&self.places[place].machine], secs(5));
                 self.wait(secs(2)).await?;
@@ -150,7 +167,7 @@ impl<'a> Operator<'a> {
     }
 
     fn cut(&self, machines: &[&str], time: Duration) {
-        self.note_cut(machines, time);
+        self.note_cut(machines, None, time);
         self.sim.partition(&[machines]);
     }
 
@@ -240,9 +257,10 @@ impl<'a> Operator<'a> {
         if stop == Stop::Crash
             && places.len() == 1
             && self.is_clear
-            && end >= self.sim.clock() + self.setting.bound(CRASH_DETECTION)
+            && !self.was_proxied
+            && end >= self.sim.clock() + self.setting.bound(CRASH_DETECTION + self.backlog())
         {
-            self.within("quick-crash", CRASH_DETECTION, || self.ghost()).await?;
+            self.within("quick-crash", CRASH_DETECTION + self.backlog(), || self.ghost()).await?;
         }
         if end >= self.sim.clock() + self.setting.bound(bound) {
             self.within("true-list", bound, || self.ghost()).await?;
@@ -257,6 +275,9 @@ impl<'a> Operator<'a> {
             self.bring_back(place, back).await;
         }
         if stop != Stop::Leave && down <= secs(1) && matches!(back, Back::Same | Back::Empty) {
+            if !self.is_clear {
+                self.settle().await?; // The fault may have kept it from joining.
+            }
             for old in &old {
                 self.notice_restart(old, since, stop != Stop::Crash && self.is_clear).await?;
             }
@@ -275,7 +296,7 @@ impl<'a> Operator<'a> {
         let (name, address) = (Name::from(name), self.sim.address(&machine));
         let refutations = |it: &Process| (it.name.clone(), it.cluster.stats().refutations);
         let before: BTreeMap<_, _> = self.all.borrow().running.values().map(refutations).collect();
-        self.note_cut(&[&machine], time);
+        self.note_cut(&[&machine], None, time);
         match fault {
             Fault::Pause => self.sim.pause(&machine, time),
             Fault::Cut => self.sim.partition(&[&[&machine]]),

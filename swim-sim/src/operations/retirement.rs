@@ -5,7 +5,8 @@ use core::task::{Context, Waker};
 
 use super::observer::Process;
 use super::operator::{OURS, Operator};
-use super::{Checked, forbid, forbid_if};
+use super::world::Transports;
+use super::{Checked, forbid};
 use crate::{ms, secs};
 
 impl Operator<'_> {
@@ -21,23 +22,33 @@ impl Operator<'_> {
         cluster.user_event(text, None, false).expect("the event is short");
         let _pending = pin!(cluster.shutdown()).poll(cx);
         self.wait(ms(990)).await?;
-        let has_leader = self.all.borrow().running.values().any(|it| it.token().is_some());
+        let leaderless = || self.all.borrow().running.values().all(|it| it.token().is_none());
+        let is_late = leaderless();
         // All must have taken part for the stall tolerance, and those that remain must be a majority of any size.
         let is_ready = |it: &Process| began - it.started > self.setting.bound(secs(3));
         let can_elect = self.script.members > 3 && self.all.borrow().running.values().all(is_ready);
-        forbid_if(
-            leads && self.is_clear && can_elect,
-            "quick-handover",
-            (!has_leader).then(|| "nobody leads after a second".to_owned()),
-        )?;
         cluster.stopped().await;
         let took = self.sim.clock() - began;
         forbid("last-event", (took > ms(1001)).then(|| format!("the shutdown took {took:?}")))?;
         self.hand_down(machine).await;
         self.kill(machine);
+        if leads && self.is_clear && can_elect {
+            // TCP repeats a lost segment after 200 ms, and a lost SYN after a second.
+            let more = self.setting.bound(secs(1)) - secs((self.setting.transport == Transports::Udp).into());
+            let end = self.sim.clock() + more + self.backlog();
+            while is_late && leaderless() && self.sim.clock() < end {
+                self.wait(ms(100)).await?;
+            }
+            forbid("quick-handover", (is_late && leaderless()).then(|| "nobody leads".to_owned()))?;
+        }
         let missed = |it: &Process| (it.side == OURS && !it.heard.contains(text)).then(|| "has missed it".to_owned());
-        // Members that retain almost nothing cannot make up for a congested border.
-        if self.is_clear && (self.backlog().is_zero() || !self.all.borrow().is_forgetful) {
+        // What cannot cross a congested border within the second must be retained by a member on this side of it.
+        let has_heir = self
+            .zone(self.machines[machine] % 2)
+            .iter()
+            .any(|it| self.all.borrow().running.get(*it).is_some_and(|it| it.side == OURS));
+        let is_congested = !self.backlog().is_zero() && self.script.traffic.is_some_and(|it| it.every <= ms(1));
+        if self.is_clear && (!is_congested || has_heir && !self.all.borrow().is_forgetful) {
             self.within("last-event", secs(2) + self.backlog(), || self.any(missed)).await?;
         }
         self.sim.network().default_link_mut().loss = loss;

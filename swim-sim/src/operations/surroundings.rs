@@ -77,6 +77,7 @@ impl Operator<'_> {
             Obstacle::UdpBlocked => (scope, Fault::UdpBlocked),
             Obstacle::TcpBlocked => (scope, Fault::TcpBlocked),
             Obstacle::TcpRejected => (Route::towards(host), Fault::TcpRejected),
+            Obstacle::Mtu if self.script.seed.is_multiple_of(3) => (scope, Fault::BlackHole(1280)),
             Obstacle::Mtu => (scope, Fault::Mtu(if rng.chance(0.5) { 576 } else { 1280 })),
             Obstacle::PacketRate => (Route::out_of(host), Fault::PacketRate(25 << rng.below(3))),
             Obstacle::Sidecar => (Route::all(), Fault::Sidecar),
@@ -88,10 +89,14 @@ impl Operator<'_> {
         self.all.borrow_mut().obstructed_until = Some(end + self.setting.bound(AFTERMATH));
     }
 
-    /// Notes that these machines cannot reach the others for this time.
-    pub(super) fn note_cut(&self, machines: &[&str], time: Duration) {
+    /// Notes that these machines cannot reach the others for this time, except the `bridge`.
+    pub(super) fn note_cut(&self, machines: &[&str], bridge: Option<&str>, time: Duration) {
         let end = self.sim.clock() + time + self.setting.bound(AFTERMATH);
-        self.all.borrow_mut().cuts.push((machines.iter().map(|name| (*name).to_owned()).collect(), end));
+        self.all.borrow_mut().cuts.push((
+            machines.iter().map(|name| (*name).to_owned()).collect(),
+            bridge.map(str::to_owned),
+            end,
+        ));
     }
 
     /// How long a fault of the network still lasts.

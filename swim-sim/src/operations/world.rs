@@ -81,6 +81,8 @@ pub(super) enum Act {
     Step(Step),
     /// The zones, or the two halves of a flat network, are cut off from each other.
     ZoneCut(Duration),
+    /// The same, but the member in this place reaches both.
+    Bridge(usize, Duration),
     /// A member is cut off, and is restarted before that ends.
     CutRestart(usize),
     /// Nothing happens.
@@ -215,8 +217,10 @@ impl World {
         scenes.swap(0, place(rng, 0..2));
         if hours > 0 {
             let (time, any) = (secs(hours * 3600), place(rng, 0..members));
-            let outage = Act::Step(Step::Outage(any, Fault::Cut, time, None));
-            scenes.insert(1, (if rng.chance(0.3) { outage } else { Act::Wait(time) }, None));
+            let (fault, meanwhile) =
+                pick(rng, &[(Fault::Cut, None), (Fault::Pause, Some(((any + 1) % members, Stop::Leave)))]);
+            let outage = Act::Step(Step::Outage(any, fault, time, meanwhile));
+            scenes.insert(1, (if rng.chance(0.5) { outage } else { Act::Wait(time) }, None));
             let restart = Step::Restart(0..1, Stop::Shutdown, ms(0), pick(rng, &[Back::Same, Back::Empty]));
             let last = [Act::Step(restart), Act::Step(Step::Retire(members - 1)), Act::Wait(secs(2 * 3600))];
             scenes.extend(last.map(|act| (act, None)));
@@ -227,12 +231,14 @@ impl World {
 
 fn act(kind: &str, rng: &mut Rng, &Script { members, seeds, .. }: &Script) -> Act {
     match kind {
+        "zone-cut" if rng.chance(0.3) => Act::Bridge(place(rng, 0..members), secs(pick(rng, &[10, 30]))),
         "zone-cut" => Act::ZoneCut(secs(pick(rng, &[2, 5, 10, 60]))),
         "cut-restart" => Act::CutRestart(place(rng, 0..members)),
         "retire" => Act::Step(Step::Retire(place(rng, 0..members))),
         "deploy" => {
             let (first, stop) = (place(rng, 0..members - members / 3), pick(rng, &[Stop::Shutdown, Stop::Leave]));
-            Act::Step(Step::Restart(first..first + members / 3, stop, secs(pick(rng, &[1, 4, 10])), Back::Same))
+            let back = pick(rng, &[Back::Same, Back::Same, Back::Empty, Back::NewAddress]);
+            Act::Step(Step::Restart(first..first + members / 3, stop, secs(pick(rng, &[1, 4, 10])), back))
         }
         _ => loop {
             let step = step(rng, members, seeds);

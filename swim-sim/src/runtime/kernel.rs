@@ -70,6 +70,7 @@ pub(super) enum Action {
         datagram: Vec<u8>,
     },
     Connect {
+        mss: Option<usize>,
         id: StreamId,
         to: IpAddr,
     },

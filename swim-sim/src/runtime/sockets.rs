@@ -78,6 +78,37 @@ impl fmt::Debug for Simulated {
     }
 }
 
+impl Simulated {
+    async fn open(&self, peer: SocketAddr, mss: Option<usize>) -> io::Result<SimulatedStream> {
+        let stream = {
+            let mut state = self.kernel.lock();
+            let id = StreamId(DIALLED | state.fresh());
+            let machine = state.machine(self.process)?;
+            // The local port of an outgoing connection is only reported to programs and plays no part in delivery, so
+            // it need not be free.
+            let port = machine.port(0, |_, _| false)?;
+            let (local, remote) = (SocketAddr::new(machine.ip, port), machine.own(peer).unwrap_or(canonical(peer)));
+            state.connections.insert(id, Connection::new(self.process, local, remote));
+            state.act(self.process, Action::Connect { id, to: remote.ip(), mss });
+            SimulatedStream { runtime: self.clone(), id }
+        };
+        poll_fn(|cx| {
+            let mut state = self.kernel.lock();
+            let connection = stream.find(&mut state)?;
+            if let Some(failure) = connection.failure {
+                return Poll::Ready(io::Result::Err(failure.into()));
+            }
+            if connection.is_open {
+                return Poll::Ready(Ok(()));
+            }
+            connection.writer = Some(cx.waker().clone());
+            Poll::Pending
+        })
+        .await?;
+        Ok(stream)
+    }
+}
+
 impl Runtime for Simulated {
     type Udp = SimulatedUdp;
     type Listener = SimulatedListener;
@@ -96,32 +127,11 @@ impl Runtime for Simulated {
     }
 
     async fn connect(&self, peer: SocketAddr) -> io::Result<SimulatedStream> {
-        let stream = {
-            let mut state = self.kernel.lock();
-            let id = StreamId(DIALLED | state.fresh());
-            let machine = state.machine(self.process)?;
-            // The local port of an outgoing connection is only reported to programs and plays no part in delivery, so
-            // it need not be free.
-            let port = machine.port(0, |_, _| false)?;
-            let (local, remote) = (SocketAddr::new(machine.ip, port), machine.own(peer).unwrap_or(canonical(peer)));
-            state.connections.insert(id, Connection::new(self.process, local, remote));
-            state.act(self.process, Action::Connect { id, to: remote.ip() });
-            SimulatedStream { runtime: self.clone(), id }
-        };
-        poll_fn(|cx| {
-            let mut state = self.kernel.lock();
-            let connection = stream.find(&mut state)?;
-            if let Some(failure) = connection.failure {
-                return Poll::Ready(io::Result::Err(failure.into()));
-            }
-            if connection.is_open {
-                return Poll::Ready(Ok(()));
-            }
-            connection.writer = Some(cx.waker().clone());
-            Poll::Pending
-        })
-        .await?;
-        Ok(stream)
+        self.open(peer, None).await
+    }
+
+    async fn dial(&self, dial: swim_driver::Dial) -> io::Result<SimulatedStream> {
+        self.open(dial.peer, dial.segment_len_max).await
     }
 
     async fn sleep_until(&self, deadline: StdInstant) {

@@ -150,7 +150,7 @@ impl Action {
         let machine = |ip| SocketAddr::new(ip, 0);
         match self {
             Self::Send { to, datagram } => world.perform(host, Cue::Send { to: machine(to), datagram }),
-            Self::Connect { id, to } => world.open_stream(host, id, machine(to)),
+            Self::Connect { id, to, mss } => world.open_stream(host, id, machine(to), mss),
             Self::Write { id, bytes } => world.perform(host, Cue::Write { id, bytes }),
             Self::Finish { id } => world.close_write_half(host, id),
             Self::Close { id } => world.perform(host, Cue::Finish { id }),

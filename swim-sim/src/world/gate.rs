@@ -61,7 +61,7 @@ impl World {
         let (unsent, received) = (core::mem::take(&mut gate.unsent), core::mem::take(&mut gate.received));
         self.drain(id);
         for action in unsent {
-            self.act(id, action);
+            self.act(id, None, action);
         }
         for arrival in received {
             self.deliver(id, arrival);

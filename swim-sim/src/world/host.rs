@@ -312,7 +312,7 @@ impl World {
             }
             while let Some(action) = node.poll_stream() {
                 if let Some(action) = self.leave_gate(id, action) {
-                    self.act(id, action);
+                    self.act(id, Some(node.node()), action);
                 }
             }
             let host = self.host_mut(id);

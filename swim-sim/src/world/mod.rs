@@ -307,7 +307,7 @@ impl World {
     /// [`Script::on_stream`].
     pub fn dial(&mut self, id: HostId, peer: SocketAddr) -> StreamId {
         let stream = self.streams.fresh_id();
-        self.open_stream(id, stream, peer);
+        self.open_stream(id, stream, peer, None);
         stream
     }
 

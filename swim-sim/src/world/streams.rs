@@ -7,6 +7,9 @@
 //!
 //! A lane that has carried more than `FEW_WRITES` writes belongs to a long-lived connection, for which two more things
 //! that TCP does matter: short writes that are held up travel on in one packet, and a full send buffer delays `Sent`.
+//!
+//! On a shared link, segments compete like datagrams. One that finds the queue full stays in the send buffer, halves
+//! the congestion window, and leaves when an earlier one has arrived, or else after a timeout.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -87,6 +90,8 @@ struct State {
     pending: u32,
     /// See [`Interruption::Forget`].
     is_forgotten: bool,
+    /// The longest segment that the dialler has asked for. Only black holes look at it.
+    mss: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -106,11 +111,25 @@ struct Lane {
     /// When the last scheduled segment arrives. The next segment arrives no earlier, so that data stays in order.
     last: Instant,
     tries: u32,
+    /// What a full queue has dropped, and all that was written after it.
+    unsent: VecDeque<Segment>,
+    unsent_bytes: usize,
+    /// The number of timeouts in a row after such a drop, and whether one is running.
+    drops: u32,
+    is_timing_out: bool,
+    /// The congestion window in bytes, from the first such drop on.
+    window: Option<usize>,
     writes: u64,
-    /// Bytes of data in `queue`.
+    /// Bytes of data in `queue` and `unsent`.
     bytes: usize,
     /// Number of writes that have not been confirmed with `Sent`, because the send buffer is full.
     unconfirmed: u32,
+}
+
+impl Segment {
+    fn len(&self) -> usize {
+        if let Self::Data(bytes) = self { bytes.len() } else { 0 }
+    }
 }
 
 impl Lane {
@@ -148,6 +167,8 @@ pub(super) enum Scheduled {
     /// The first segment in the queue of one direction (a `Lane`) reaches the other side, unless the network loses
     /// it.
     Lane { pipe: Pipe, side: Side },
+    /// A side sends again what a full queue has dropped.
+    Resend { pipe: Pipe, side: Side },
     /// A side's kernel reports something to the process, such as that the connection is open.
     News { pipe: Pipe, side: Side, news: News },
 }
@@ -177,9 +198,11 @@ impl News {
 }
 
 impl World {
-    pub(super) fn act(&mut self, host: HostId, action: StreamAction) {
+    pub(super) fn act(&mut self, host: HostId, node: Option<&swim_core::Node>, action: StreamAction) {
         match action {
-            StreamAction::Open { id, peer } => self.open_stream(host, id, peer),
+            StreamAction::Open { id, peer } => {
+                self.open_stream(host, id, peer, node.and_then(|node| node.segment_len_max(id)))
+            }
             StreamAction::Send { id, data } => self.write_stream(host, id, data),
             StreamAction::Finish { id } => self.finish_stream(host, id),
             StreamAction::Abort { id } => self.abort_stream(host, id),
@@ -187,7 +210,7 @@ impl World {
     }
 
     /// Opens a stream. `id` must be unique on this host.
-    pub(crate) fn open_stream(&mut self, host: HostId, id: StreamId, peer: SocketAddr) {
+    pub(crate) fn open_stream(&mut self, host: HostId, id: StreamId, peer: SocketAddr, mss: Option<usize>) {
         let address = self.host(host).address;
         let pipe = self.streams.add(State {
             ends: [
@@ -197,6 +220,7 @@ impl World {
             lanes: Default::default(),
             pending: 0,
             is_forgotten: false,
+            mss,
         });
         let taken = self.host_mut(host).streams.insert(id, (pipe, DIALLER));
         assert!(taken.is_none(), "the node has used {id:?} for another stream");
@@ -305,12 +329,19 @@ impl World {
 
     pub(super) fn stream_happens(&mut self, event: Scheduled) {
         let pipe = match event {
-            Scheduled::Dial { pipe, .. } | Scheduled::Lane { pipe, .. } | Scheduled::News { pipe, .. } => pipe,
+            Scheduled::Dial { pipe, .. }
+            | Scheduled::Lane { pipe, .. }
+            | Scheduled::Resend { pipe, .. }
+            | Scheduled::News { pipe, .. } => pipe,
         };
         self.streams.pipes[pipe].pending -= 1;
         match event {
             Scheduled::Dial { pipe, tries } => self.dial_arrives(pipe, tries),
             Scheduled::Lane { pipe, side } => self.head_arrives(pipe, side),
+            Scheduled::Resend { pipe, side } => {
+                self.streams.pipes[pipe].lanes[side].is_timing_out = false;
+                self.send_segments(pipe, side);
+            }
             Scheduled::News { pipe, side, news } => self.tell(pipe, side, news),
         }
         self.free_if_done(pipe);
@@ -363,12 +394,26 @@ impl World {
         let other = 1 - side;
         let ends = &self.streams.pipes[pipe].ends;
         let (from, to) = (ends[side].address, ends[other].address);
-        if self.streams.pipes[pipe].is_forgotten || self.blocked_once(from, to) {
+        let State { lanes, mss, .. } = &self.streams.pipes[pipe];
+        let len = lanes[side].queue.front().map_or(0, |(_, segment)| segment.len()).min(mss.unwrap_or(CHUNK));
+        if self.streams.pipes[pipe].is_forgotten || self.network.swallows(from, to, len) || self.blocked_once(from, to)
+        {
             let now = self.now;
+            // Fast retransmit (RFC 5681, 3.2): three later segments show the loss before the timeout does.
+            let State { lanes, is_forgotten, .. } = &self.streams.pipes[pipe];
+            let lane = &lanes[side];
+            if let Some(&(third, _)) =
+                lane.queue.get(3).filter(|_| lane.writes > FEW_WRITES && lane.tries == 0 && !is_forgotten)
+            {
+                let at = third.max(now) + self.network.latency(&mut self.rng, to, from) * 2;
+                self.streams.pipes[pipe].lanes[side].tries = 1;
+                return self.schedule_stream(at.min(now + SEND_RETRY), Scheduled::Lane { pipe, side });
+            }
             let lane = &mut self.streams.pipes[pipe].lanes[side];
             if lane.tries == SEND_TRIES {
                 lane.queue.clear();
-                lane.bytes = 0;
+                lane.unsent.clear();
+                (lane.bytes, lane.unsent_bytes) = (0, 0);
                 self.tell(pipe, side, News::Failed(StreamFailure::TimedOut));
                 return;
             }
@@ -381,6 +426,7 @@ impl World {
         lane.tries = 0;
         let Some(segment) = lane.pop(self.now, self.streams.chunk) else { return };
         self.start_lane(pipe, side);
+        self.send_segments(pipe, side);
         self.confirm_writes(pipe, side);
         if self.network.rejects_streams(from, to) {
             // What follows would arrive with a gap before it.
@@ -429,14 +475,53 @@ impl World {
         if let Segment::Data(bytes) = &segment {
             self.digest.add_packet(self.now, from, to, bytes);
         }
-        let len = if let Segment::Data(bytes) = &segment { bytes.len() } else { 0 };
-        let wait = self.network.queue(self.now, from, to, len, true).unwrap_or_default()
-            + self.network.pass_segment(self.now, from, to, len);
-        let at = self.now + wait + self.network.latency(&mut self.rng, from, to);
+        let lane = &mut self.streams.pipes[pipe].lanes[side];
+        lane.unsent_bytes += segment.len();
+        lane.bytes += segment.len();
+        match (lane.unsent.back_mut(), segment) {
+            (Some(Segment::Data(last)), Segment::Data(next)) if last.len() + next.len() <= self.streams.chunk => {
+                last.extend(next)
+            }
+            (_, Segment::Reset) => {
+                lane.bytes -= core::mem::take(&mut lane.unsent_bytes);
+                lane.unsent.clear();
+                lane.unsent.push_back(Segment::Reset);
+            }
+            (_, segment) => lane.unsent.push_back(segment),
+        }
+        self.send_segments(pipe, side);
+    }
+
+    fn send_segments(&mut self, pipe: Pipe, side: Side) {
+        let [from, to] = [side, 1 - side].map(|side| self.streams.pipes[pipe].ends[side].address);
+        while let lane = &mut self.streams.pipes[pipe].lanes[side]
+            && !lane.is_timing_out
+            && lane.window.is_none_or(|window| lane.bytes - lane.unsent_bytes < window)
+            && let Some(segment) = lane.unsent.pop_front()
+        {
+            let (now, len) = (self.now, segment.len());
+            let Some(wait) = self.network.pass_segment(now, from, to, len) else {
+                lane.window = Some(((lane.bytes - lane.unsent_bytes) / 2).max(1));
+                lane.unsent.push_front(segment);
+                if lane.queue.is_empty() {
+                    let at = now + SEND_RETRY * (1 << lane.drops);
+                    (lane.drops, lane.is_timing_out) = (SEND_TRIES.min(lane.drops + 1), true);
+                    self.schedule_stream(at, Scheduled::Resend { pipe, side });
+                }
+                return;
+            };
+            (lane.drops, lane.unsent_bytes) = (0, lane.unsent_bytes - len);
+            lane.window = lane.window.map(|window| window + CHUNK * len / window.max(CHUNK));
+            let wait = wait + self.network.queue(now, from, to, len, true).unwrap_or_default();
+            let at = now + wait + self.network.latency(&mut self.rng, from, to);
+            self.put_on_lane(pipe, side, at, segment);
+        }
+    }
+
+    fn put_on_lane(&mut self, pipe: Pipe, side: Side, at: Instant, segment: Segment) {
         let lane = &mut self.streams.pipes[pipe].lanes[side];
         let at = at.max(lane.last);
         lane.last = at;
-        lane.bytes += len;
         let first = lane.queue.is_empty();
         lane.queue.push_back((at, segment));
         // Data for the accepting side is held back until its process has accepted the stream, because until then, the
@@ -456,7 +541,10 @@ impl World {
 
     fn schedule_stream(&mut self, at: Instant, event: Scheduled) {
         let pipe = match event {
-            Scheduled::Dial { pipe, .. } | Scheduled::Lane { pipe, .. } | Scheduled::News { pipe, .. } => pipe,
+            Scheduled::Dial { pipe, .. }
+            | Scheduled::Lane { pipe, .. }
+            | Scheduled::Resend { pipe, .. }
+            | Scheduled::News { pipe, .. } => pipe,
         };
         self.streams.pipes[pipe].pending += 1;
         self.schedule(at, super::Scheduled::Stream(event));

@@ -9,6 +9,8 @@ mod trial;
 
 use core::ops::Index;
 
+use swim_core::Transport;
+
 use super::baselines::Mode;
 use super::results::{Cell, Results, Table, row};
 use super::{Options, jobs};
@@ -21,6 +23,8 @@ pub struct Row {
     pub name: &'static str,
     /// Measures one configuration on this network, with a seed.
     pub play: fn(Mode, u64) -> Figures,
+    /// The same for our protocol with [`Transport::Tcp`].
+    play_tcp: fn(u64) -> Figures,
     /// Names of figures, each with the most that it may be for our protocol.
     pub wanted: &'static [(&'static str, f64)],
 }
@@ -77,6 +81,14 @@ pub fn run_rows(options: &Options, rows: &[&Row]) -> Results {
         }
     }
     results.tables.push(table);
+    if modes.contains(&Mode::Ours) {
+        let play = |index: usize| (rows[index].play_tcp)(options.seed_of(rows[index].name, 0));
+        let mut table = Table::new("The same with the transport tcp", &["network", "figure", "ours"]);
+        for (row, Figures(figures)) in rows.iter().zip(jobs::run_all(options, rows.len(), "networks", play)) {
+            figures.into_iter().for_each(|(name, figure)| table.push(row![row.name, name, cell(figure)]));
+        }
+        results.tables.push(table);
+    }
     results
 }
 
@@ -84,26 +96,37 @@ fn cell(figure: f64) -> Cell {
     if figure.is_infinite() { "∞".into() } else { figure.into() }
 }
 
+macro_rules! network {
+    ($name:literal, $play:expr, $wanted:expr) => {
+        Row {
+            name: $name,
+            play: |mode, seed| $play((mode, Transport::Udp), seed),
+            play_tcp: |seed| $play((Mode::Ours, Transport::Tcp), seed),
+            wanted: $wanted,
+        }
+    };
+}
+
 /// All networks.
 pub const ROWS: &[Row] = &[
-    Row { name: "clean", play: rows::clean, wanted: &[("median, ms", 5.0), NONE_LOST, NONE_FAILED] },
-    Row { name: "udp-blocked-all", play: rows::udp_blocked_for_all, wanted: WITHOUT_UDP },
-    Row { name: "udp-blocked-one", play: rows::udp_blocked_for_one, wanted: WITHOUT_UDP },
-    Row { name: "udp-blocked-four", play: rows::udp_blocked_for_four, wanted: &[CRASH_KNOWN, NONE_FAILED] },
-    Row { name: "udp-blocked-sidecars", play: rows::sidecars, wanted: WITHOUT_UDP },
-    Row { name: "mtu-1280", play: rows::mtu::<1280>, wanted: WITH_SMALL_MTU },
-    Row { name: "mtu-1200", play: rows::mtu::<1200>, wanted: WITH_SMALL_MTU },
-    Row { name: "mtu-576", play: rows::mtu::<576>, wanted: WITH_SMALL_MTU },
-    Row { name: "limited-sender", play: rows::limited_sender::<true>, wanted: WITH_FEW_PACKETS },
-    Row { name: "limited-sender-no-tcp", play: rows::limited_sender::<false>, wanted: WITH_FEW_PACKETS },
-    Row { name: "limited-receivers", play: rows::limited_receivers, wanted: &[NONE_LOST] },
-    Row { name: "regions", play: rows::regions, wanted: &[("bytes offered / passed", 2.0), NONE_LOST] },
-    Row { name: "two-addresses", play: rows::two_addresses, wanted: &[("acks missing of 6", 0.0), NONE_FAILED] },
-    Row { name: "advertise-unreachable", play: rows::advertise_unreachable, wanted: &[("others failed", 0.0)] },
-    Row { name: "tcp-blocked-all", play: rows::tcp_blocked_for_all, wanted: &[("event, ms", 50.0), NONE_FAILED] },
-    Row { name: "tcp-blocked-pair", play: rows::tcp_blocked_for_pair, wanted: AROUND_A_PAIR },
-    Row { name: "cut-pair", play: rows::cut_pair, wanted: AROUND_A_PAIR },
-    Row { name: "loss-30", play: rows::lossy, wanted: &[("median, ms", 20.0), NONE_LOST] },
+    network!("clean", rows::clean, &[("median, ms", 5.0), NONE_LOST, NONE_FAILED]),
+    network!("udp-blocked-all", rows::udp_blocked_for_all, WITHOUT_UDP),
+    network!("udp-blocked-one", rows::udp_blocked_for_one, WITHOUT_UDP),
+    network!("udp-blocked-four", rows::udp_blocked_for_four, &[CRASH_KNOWN, NONE_FAILED]),
+    network!("udp-blocked-sidecars", rows::sidecars, WITHOUT_UDP),
+    network!("mtu-1280", rows::mtu::<1280>, WITH_SMALL_MTU),
+    network!("mtu-1200", rows::mtu::<1200>, WITH_SMALL_MTU),
+    network!("mtu-576", rows::mtu::<576>, WITH_SMALL_MTU),
+    network!("limited-sender", rows::limited_sender::<true>, WITH_FEW_PACKETS),
+    network!("limited-sender-no-tcp", rows::limited_sender::<false>, WITH_FEW_PACKETS),
+    network!("limited-receivers", rows::limited_receivers, &[NONE_LOST]),
+    network!("regions", rows::regions, &[("bytes offered / passed", 2.0), NONE_LOST]),
+    network!("two-addresses", rows::two_addresses, &[("acks missing of 6", 0.0), NONE_FAILED]),
+    network!("advertise-unreachable", rows::advertise_unreachable, &[("others failed", 0.0)]),
+    network!("tcp-blocked-all", rows::tcp_blocked_for_all, &[("event, ms", 50.0), NONE_FAILED]),
+    network!("tcp-blocked-pair", rows::tcp_blocked_for_pair, AROUND_A_PAIR),
+    network!("cut-pair", rows::cut_pair, AROUND_A_PAIR),
+    network!("loss-30", rows::lossy, &[("median, ms", 20.0), NONE_LOST]),
 ];
 
 const NONE_LOST: (&str, f64) = ("lost, %", 0.0);

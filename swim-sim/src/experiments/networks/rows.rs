@@ -6,14 +6,13 @@ use swim_core::node::input::Reply;
 use swim_core::serf::query::Query;
 
 use super::Figures;
-use super::trial::{Flood, Trial};
-use crate::experiments::baselines::Mode;
+use super::trial::{Flood, Setup, Trial};
 use crate::experiments::bytes_sent;
 use crate::network::{Bandwidth, Fault, Matrix, Route};
 use crate::test_net::{ms, secs};
 
 /// 20 members on a LAN without faults: first idle, then with 20 events per second.
-pub(super) fn clean(mode: Mode, seed: u64) -> Figures {
+pub(super) fn clean(mode: Setup, seed: u64) -> Figures {
     let mut trial = Trial::new(mode, MEMBERS, seed);
     let sent = |trial: &Trial| (0..MEMBERS).map(|member| bytes_sent(trial.node(member).stats())).sum::<u64>() as f64;
     let before = sent(&trial);
@@ -23,20 +22,20 @@ pub(super) fn clean(mode: Mode, seed: u64) -> Figures {
     with_events(&mut trial, &events, &[("idle member, B/s", idle)])
 }
 
-pub(super) fn udp_blocked_for_all(mode: Mode, seed: u64) -> Figures {
+pub(super) fn udp_blocked_for_all(mode: Setup, seed: u64) -> Figures {
     let mut trial = Trial::new(mode, MEMBERS, seed);
     trial.impose(Route::all(), Fault::UdpBlocked);
     without_udp(trial)
 }
 
-pub(super) fn udp_blocked_for_one(mode: Mode, seed: u64) -> Figures {
+pub(super) fn udp_blocked_for_one(mode: Setup, seed: u64) -> Figures {
     let mut trial = Trial::new(mode, MEMBERS, seed);
     trial.impose(Route::out_of(trial.address(1)).and_back(), Fault::UdpBlocked);
     without_udp(trial)
 }
 
 /// One of four members crashes soon after UDP was blocked. In so small a cluster, few votes declare a member failed.
-pub(super) fn udp_blocked_for_four(mode: Mode, seed: u64) -> Figures {
+pub(super) fn udp_blocked_for_four(mode: Setup, seed: u64) -> Figures {
     let mut trial = Trial::new(mode, 4, seed);
     trial.impose(Route::all(), Fault::UdpBlocked);
     trial.world.run_for(secs(4));
@@ -44,7 +43,7 @@ pub(super) fn udp_blocked_for_four(mode: Mode, seed: u64) -> Figures {
 }
 
 /// A service mesh: no datagrams, and dials to the crashed member succeed.
-pub(super) fn sidecars(mode: Mode, seed: u64) -> Figures {
+pub(super) fn sidecars(mode: Setup, seed: u64) -> Figures {
     let mut trial = Trial::new(mode, MEMBERS, seed);
     trial.impose(Route::all(), Fault::UdpBlocked);
     trial.impose(Route::all(), Fault::Sidecar);
@@ -53,7 +52,7 @@ pub(super) fn sidecars(mode: Mode, seed: u64) -> Figures {
 
 /// One member sends an event that exceeds the MTU, then a small query and a long value. It does so again 10 s after
 /// all three have arrived.
-pub(super) fn mtu<const BYTES: usize>(mode: Mode, seed: u64) -> Figures {
+pub(super) fn mtu<const BYTES: usize>(mode: Setup, seed: u64) -> Figures {
     let mut trial = Trial::new(mode, MEMBERS, seed);
     trial.impose(Route::all(), Fault::Mtu(BYTES));
     let mut figures = Vec::new();
@@ -74,7 +73,7 @@ pub(super) fn mtu<const BYTES: usize>(mode: Mode, seed: u64) -> Figures {
 }
 
 /// A member that may send 50 packets per second sends 20 events per second. Without `TCP`, it cannot evade the limit.
-pub(super) fn limited_sender<const TCP: bool>(mode: Mode, seed: u64) -> Figures {
+pub(super) fn limited_sender<const TCP: bool>(mode: Setup, seed: u64) -> Figures {
     let mut trial = Trial::new(mode, MEMBERS, seed);
     if !TCP {
         trial.impose(Route::all(), Fault::TcpBlocked);
@@ -86,7 +85,7 @@ pub(super) fn limited_sender<const TCP: bool>(mode: Mode, seed: u64) -> Figures 
 }
 
 /// Each member may receive 50 packets per second, and random members send 40 events per second for 100 s.
-pub(super) fn limited_receivers(mode: Mode, seed: u64) -> Figures {
+pub(super) fn limited_receivers(mode: Setup, seed: u64) -> Figures {
     let mut trial = Trial::new(mode, MEMBERS, seed);
     for member in 0..MEMBERS {
         trial.impose(Route::towards(trial.address(member)), Fault::PacketRate(50));
@@ -97,7 +96,7 @@ pub(super) fn limited_receivers(mode: Mode, seed: u64) -> Figures {
 
 /// 100 members in five regions, 20 to 80 ms apart. From each region to each other one leads a link of 1 Mbit/s with a
 /// queue of 100 ms. One member sends 100 events per second for 10 s.
-pub(super) fn regions(mode: Mode, seed: u64) -> Figures {
+pub(super) fn regions(mode: Setup, seed: u64) -> Figures {
     const REGIONS: usize = 5;
     let mut trial = Trial::new(mode, 100, seed);
     let distances = |from: usize| (0..REGIONS).map(|to| ms(20) * from.abs_diff(to) as u32).collect();
@@ -127,7 +126,7 @@ pub(super) fn regions(mode: Mode, seed: u64) -> Figures {
 
 /// Each of six members sends from a second address, at which its port is closed. One sends 60 events and then
 /// five queries, of which the one with the fewest acks counts.
-pub(super) fn two_addresses(mode: Mode, seed: u64) -> Figures {
+pub(super) fn two_addresses(mode: Setup, seed: u64) -> Figures {
     let mut trial = Trial::new(mode, 6, seed);
     for member in 0..6 {
         trial.impose(Route::out_of(trial.address(member)), Fault::OtherSource(second_address(member)));
@@ -148,7 +147,7 @@ pub(super) fn two_addresses(mode: Mode, seed: u64) -> Figures {
 }
 
 /// One of six members cannot be reached at the address that it advertises, but gets replies.
-pub(super) fn advertise_unreachable(mode: Mode, seed: u64) -> Figures {
+pub(super) fn advertise_unreachable(mode: Setup, seed: u64) -> Figures {
     let mut trial = Trial::new(mode, 6, seed);
     let host = trial.address(1);
     trial.impose(Route::out_of(host), Fault::BehindNat { host, source: second_address(1) });
@@ -165,21 +164,21 @@ pub(super) fn advertise_unreachable(mode: Mode, seed: u64) -> Figures {
     ])
 }
 
-pub(super) fn tcp_blocked_for_all(mode: Mode, seed: u64) -> Figures {
+pub(super) fn tcp_blocked_for_all(mode: Setup, seed: u64) -> Figures {
     let mut trial = Trial::new(mode, MEMBERS, seed);
     trial.impose(Route::all(), Fault::TcpBlocked);
     event_and_value(trial)
 }
 
 /// No stream works between the member that publishes a value and one other member.
-pub(super) fn tcp_blocked_for_pair(mode: Mode, seed: u64) -> Figures {
+pub(super) fn tcp_blocked_for_pair(mode: Setup, seed: u64) -> Figures {
     let mut trial = Trial::new(mode, MEMBERS, seed);
     trial.impose(Route::between(&[trial.address(0)], &[trial.address(1)]), Fault::TcpBlocked);
     event_and_value(trial)
 }
 
 /// Nothing passes between the member that publishes a value and one other member.
-pub(super) fn cut_pair(mode: Mode, seed: u64) -> Figures {
+pub(super) fn cut_pair(mode: Setup, seed: u64) -> Figures {
     let mut trial = Trial::new(mode, MEMBERS, seed);
     let (a, b) = (trial.address(0), trial.address(1));
     trial.world.network_mut().cut(a, b);
@@ -188,7 +187,7 @@ pub(super) fn cut_pair(mode: Mode, seed: u64) -> Figures {
 }
 
 /// 30 % of all packets are lost, and random members send 100 events per second.
-pub(super) fn lossy(mode: Mode, seed: u64) -> Figures {
+pub(super) fn lossy(mode: Setup, seed: u64) -> Figures {
     let mut trial = Trial::new(mode, MEMBERS, seed);
     trial.world.network_mut().default_link_mut().loss = 0.3;
     let events = trial.send_events(None, 100, 10);

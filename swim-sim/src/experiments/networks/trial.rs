@@ -35,10 +35,13 @@ pub(super) struct Flood {
     pub(super) refused_percent: f64,
 }
 
+pub(super) type Setup = (Mode, swim_core::Transport);
+
 impl Trial {
-    pub(super) fn new(mode: Mode, nodes: usize, seed: u64) -> Self {
+    pub(super) fn new((mode, transport): Setup, nodes: usize, seed: u64) -> Self {
         let (mut world, hosts) = calm_cluster(nodes, seed, |number, address| {
             let mut config = mode.config(&format!("node-{number}"), address);
+            config.transport = transport;
             config.serf.user_event_size_limit = 2 << 10;
             config.serf.value_size_limit = 32 << 10;
             config
