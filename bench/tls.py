@@ -15,6 +15,7 @@ import statistics
 import struct
 import subprocess
 import sys
+import threading
 import time
 from collections import defaultdict
 
@@ -78,6 +79,56 @@ def figures(bench: Bench) -> None:
         print(f"| {figure} |", " | ".join(f"{statistics.median(values[kind]):.3g}" for kind in KINDS), "|")
 
 
+def loss(bench: Bench) -> None:
+    """Needs nftables."""
+    for percent in (1, 5, 30):
+        for kind in ("key", "TLS"):
+            agents, _, _ = bench.cluster(kind, 20)
+            for number in range(40):
+                bench.user_event(agents, number)  # This opens the connections.
+            rule = f"th sport != {RPC_PORT} th dport != {RPC_PORT} numgen random mod 100 < {percent} drop"
+            chain = "add table inet t; add chain inet t i { type filter hook input priority 0; }"
+            subprocess.run(["nft", f"{chain}; add rule inet t i {rule}"], check=True)
+            times = []
+            for number in range(40, 61):
+                time.sleep(0.2)
+                times.append(bench.user_event(agents, number) * 1e3)
+            subprocess.run(["nft", "delete table inet t"], check=True)
+            print(f"{percent} % loss, {kind}: event to the last of 20 in {statistics.median(times):.0f} ms", flush=True)
+            bench.kill_all()
+
+
+def starved(bench: Bench) -> None:
+    """Starts 100 agents on one core, and stops them for four fifths of the time."""
+    cores, done = os.sched_getaffinity(0), threading.Event()
+
+    def throttle() -> None:
+        while not done.wait(0.02):
+            for number, pause in ((signal.SIGSTOP, 0.08), (signal.SIGCONT, 0)):
+                for member in list(bench.agents):
+                    member.process.send_signal(number)
+                time.sleep(pause)
+
+    threading.Thread(target=throttle, daemon=True).start()
+    os.sched_setaffinity(0, {min(cores)})
+    try:
+        seed = bench.start("TLS")
+        seed.wait_for_rpc()
+        agents = [seed] + [bench.start("TLS", f"-retry-join={seed.ip}:{agent.PORT}") for _ in range(99)]
+        for member in agents[1:]:
+            member.wait_for_rpc()
+        while any(member.rpc.alive() < 100 for member in agents):
+            if time.perf_counter() - seed.started > 300:
+                raise Unusable("100 agents have not formed a cluster in 300 s")
+            time.sleep(2)
+        seconds = time.perf_counter() - seed.started
+    finally:
+        done.set()
+        os.sched_setaffinity(0, cores)
+    print(f"100 agents with TLS and a fifth of a core know each other after {seconds:.0f} s")
+    bench.kill_all()
+
+
 def capture(bench: Bench) -> None:
     with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(0x0800)) as tap:
         tap.bind(("lo", 0))
@@ -127,7 +178,7 @@ def capture(bench: Bench) -> None:
 
 
 def main() -> None:
-    parts = {"capture": capture, "figures": figures}
+    parts = {"capture": capture, "figures": figures, "loss": loss, "starved": starved}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", action="append", choices=parts, help="only this part; may be given several times")
     parser.add_argument("--swim", default=ROOT / "target/release/swim", metavar="PATH", help="path of swim")
