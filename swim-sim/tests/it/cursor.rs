@@ -147,3 +147,11 @@ fn two_thousand_worlds_cover_every_pair_of_values() {
     assert_eq!(World::coverage(0..2000).into_iter().find(|(_, is_covered)| !is_covered), None);
     assert!(World::coverage(0..1).values().any(|is_covered| !is_covered));
 }
+
+#[test]
+#[ignore = "simulates three days"]
+fn outages_of_days_end_with_exact_reports() {
+    for seed in [32_198, 32_799] {
+        assert_eq!(World::generate(seed).run().broken, []);
+    }
+}

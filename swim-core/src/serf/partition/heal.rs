@@ -272,6 +272,11 @@ impl Healer {
         self.remembered.clear();
     }
 
+    /// Whether a member with this name has failed long ago, and may only be cut off.
+    pub(crate) fn misses(&self, name: &Name) -> bool {
+        self.remembered.iter().any(|known| known.name == *name)
+    }
+
     /// Whether we remember a member with this name at this address.
     pub(crate) fn remembers(&self, name: &[u8], address: SocketAddr) -> bool {
         self.remembered.iter().any(|known| known.name.as_bytes() == name && known.address == address)

@@ -8,6 +8,7 @@ use crate::ids::{MemberId, Name};
 use crate::log::log;
 use crate::roster::{Holder, Roster};
 use crate::serf::Serf;
+use crate::serf::config::EVENT_RETENTION_MAX;
 use crate::serf::event::{Event, MemberEvent};
 use crate::serf::member::{Member, Status};
 use crate::serf::status::intent::Intent;
@@ -70,8 +71,13 @@ impl Serf {
         }
     }
 
-    fn on_joined(&mut self, cx: &mut Cx<'_>, swim: &Swim, id: MemberId) {
+    fn on_joined(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, id: MemberId) {
         let record = self.records.get(id);
+        // Only a full state shows the events that it has sent more than a day ago.
+        let was_away = record.status == Some(Status::Failed) || self.healer.misses(&cx.roster.slot(id).name);
+        if was_away && self.logs.is_some() && cx.now - record.leave_time > EVENT_RETENTION_MAX / 2 {
+            swim.exchange_instead(cx, id);
+        }
         match record.status {
             None => {
                 cx.roster.hold(id, Holder::Serf);

@@ -247,7 +247,7 @@ impl Serf {
         let Some(logs) = &mut self.logs else { return };
         let buffered = first_in_ring(&self.config, self.event_clock.time());
         logs.expire(cx.now);
-        logs.sweep(cx.now, cx.roster, buffered);
+        logs.sweep(cx.now, cx.roster, buffered, |name| self.healer.misses(name));
         self.cursor.expire(cx.now);
     }
 }

@@ -178,7 +178,10 @@ impl Logs {
     /// Gives up the next events of a log, which we cannot get, if we have waited long enough. Returns whether it did.
     fn give_up(&mut self, now: Instant, cursor: &Cursor, id: LogId) -> bool {
         let (Some(gap), Some(log)) = (self.gaps.get_mut(&id), self.logs.get_mut(&id)) else { return false };
-        let is_promised = |lost| cursor.is_promised(now, lost, log.has_begun);
+        // We may have had the events of a log that we have forgotten.
+        let is_promised = |lost: Position| {
+            (log.has_begun || lost.sent > self.evicted) && cursor.is_promised(now, lost, log.has_begun)
+        };
         let is_expired = gap.passed.is_some_and(|passed| micros(now) - passed.sent > self.retention);
         let is_certain = (gap.has_sender_passed || is_expired) && gap.waited >= REUNION;
         let mut lost = gap.passed.filter(|passed| is_certain || !is_promised(*passed));

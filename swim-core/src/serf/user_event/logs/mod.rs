@@ -18,7 +18,7 @@ pub(crate) use self::gaps::{Ask, GAP_WAIT_MAX, Source};
 use self::log::Log;
 pub(in crate::serf) use self::log::{Content, Entry, Micros, Position, micros};
 use super::Cursor;
-use crate::ids::{Generation, LamportTime, MemberId};
+use crate::ids::{Generation, LamportTime, MemberId, Name};
 use crate::roster::Roster;
 use crate::serf::config::{Config, EVENT_RETENTION_MAX};
 use crate::serf::event::EventOrigin;
@@ -288,12 +288,20 @@ impl Logs {
 
     /// Forgets the old logs whose sender is gone, and which have no event from the Lamport time `buffered` on: those
     /// events are still passed around, and must not lose their numbers.
-    pub(super) fn sweep(&mut self, now: Instant, roster: &Roster, buffered: LamportTime) {
+    pub(super) fn sweep(
+        &mut self,
+        now: Instant,
+        roster: &Roster,
+        buffered: LamportTime,
+        may_return: impl Fn(&Name) -> bool,
+    ) {
         if now - self.swept < SWEEP_EVERY {
             return;
         }
         self.swept = now;
-        let is_over = |log: &Log| log.done.sent < micros(now) - 2 * COMPARED_FOR && log.done.ltime < buffered;
+        let is_over = |log: &Log| {
+            log.done.sent < micros(now) - 2 * COMPARED_FOR && log.done.ltime < buffered && !may_return(&log.name)
+        };
         let over =
             self.logs.iter().filter(|(id, log)| is_over(log) && !log.is_open(roster) && !self.gaps.contains_key(id));
         let over: Vec<_> = over.map(|(id, log)| (log.done.sent, *id)).collect();
