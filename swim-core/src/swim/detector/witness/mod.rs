@@ -460,16 +460,20 @@ impl WitnessDetector {
             let checksum = cx.roster.capabilities(relay).checksum;
             cx.outbox.push(Outgoing::Indirect { seq, relay: cx.roster.address(relay), nack: false, checksum });
         }
+        let is_tunnelled = cx.paths.len_max(cx.now, cx.roster.address(target)) == 0;
         if core::mem::replace(&mut self.running[index].stage, Stage::Relays) == Stage::Direct {
             cx.stats.members_silent += 1;
             log!(DEBUG, "member_silent", member = cx.roster.slot(target).name);
             env.probe_by_stream(cx, seq, target);
-            if cx.paths.len_max(cx.now, cx.roster.address(target)) == 0 {
+            if is_tunnelled {
                 doubt(cx, target); // The tunnel may be broken, and datagrams may pass again.
             }
             if env.dissemination.rto() < env.stall_tolerance() / 4 {
                 self.sweep(cx, env, target);
             }
+        } else if is_tunnelled && env.observer.chosen.is_empty() {
+            // All our pings wait behind one lost segment, and no relay offers another way.
+            env.probe_by_stream(cx, seq, target);
         }
     }
 
