@@ -15,13 +15,13 @@ use scene::BATCH;
 use swim_core::node::input::{StreamAction, StreamInput};
 use swim_core::wire::envelope::Envelope;
 use swim_core::wire::framing::{Side, frame_with_nonce};
-use swim_core::{Instant, Node, wire};
+use swim_core::{Delivery, Instant, Key, Node, wire};
 
 /// A hot path: its name, the unit for which instructions are reported (such as a packet), the number of units in one
 /// run, and a function that runs the path for a given number of units.
 type Case = (&'static str, &'static str, usize, fn(usize));
 
-const CASES: [Case; 9] = [
+const CASES: [Case; 11] = [
     ("known_updates_100", "packet", 256, |count| known_updates(100, count)),
     ("known_updates_10000", "packet", 256, |count| known_updates(10_000, count)),
     ("fresh_updates_100", "packet", 256, |count| fresh_updates(100, count)),
@@ -29,6 +29,8 @@ const CASES: [Case; 9] = [
     ("probe_round_1000", "round", 256, |count| probe_round(1_000, count)),
     ("gossip_tick_100", "tick", 256, |count| gossip_tick(100, count)),
     ("gossip_tick_10000", "tick", 256, |count| gossip_tick(10_000, count)),
+    ("sealed_64", "packet", 256, |count| sealed(64, count)),
+    ("sealed_1200", "packet", 256, |count| sealed(1200, count)),
     ("join_storm", "member", 9_990, join_storm),
     ("push_pull", "member", 5_000, push_pull),
 ];
@@ -109,6 +111,18 @@ fn gossip_tick(members: usize, count: usize) {
         measured(&mut || {
             black_box(scene::step(&mut node, now, &mut buf));
         });
+    }
+}
+
+/// Measures how a node with a key writes datagrams that each have a direct message of `len` bytes.
+fn sealed(len: usize, count: usize) {
+    let mut config = scene::config();
+    config.wire.keyring.add(Key::new(&[7; 32]).expect("it is a key")).expect("there is room");
+    (config.wire.compression, config.wire.verify_incoming) = (false, false);
+    let (mut node, mut buf) = (scene::node_with(config, 2), Vec::new());
+    for _ in 0..count {
+        node.send(Instant::ZERO, scene::name(1).as_bytes(), &vec![0; len], Delivery::Datagram).expect("it fits");
+        measured(&mut || assert!(node.poll_transmit(Instant::ZERO, &mut buf).is_some()));
     }
 }
 

@@ -71,7 +71,11 @@ impl Core {
             serf.witness_clocks(&mut cx, digest.clocks);
             self.check_incarnation(now, member, digest.incarnation);
         }
-        let events = self.event_sums(now, member, &digest).map(|(_, own, theirs)| own != theirs);
+        let sums = self.event_sums(now, member, &digest);
+        let events = sums.map(|(_, own, theirs)| own != theirs);
+        if let (Some((Set::Logs(cut), ..)), Some(false), Some(logs)) = (sums, events, &mut self.serf.logs) {
+            logs.confirm_own(now, cut);
+        }
         let values = self.serf.values_sum(&self.roster) != digest.values;
         self.catch_up_by_digest(now, member, digest.members == members, !values);
         if digest.members != members || events == Some(true) || values || digest.generations.is_some() {

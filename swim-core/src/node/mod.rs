@@ -168,9 +168,8 @@ struct Core {
 impl Node {
     /// Creates a node that knows no other members.
     ///
-    /// The seed determines all random choices, including the encryption nonces: **using a seed twice with the same key
-    /// breaks the encryption**. Take the seed from the operating system's random number generator. Use fixed seeds only
-    /// for tests and replays.
+    /// The seed determines all random choices, and tells this process from others with the same name. Take it from the
+    /// operating system's random number generator. Use fixed seeds only for tests and replays.
     ///
     /// # Errors
     ///
@@ -618,6 +617,8 @@ impl Core {
             } else if let Some(input) = serf.election_inputs.pop_front() {
                 let (mut cx, layers, elections) = self.election_parts(now);
                 elections.handle(&mut cx, layers, input);
+            } else if let Some(step) = serf.logs.as_mut().and_then(|logs| logs.poll_fork()) {
+                serf.mend_fork(cx, swim, step);
             } else if serf.has_new_wants() {
                 self.fetch_values(now);
             } else if !serf.resolve_conflict(cx, swim) {

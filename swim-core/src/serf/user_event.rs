@@ -7,6 +7,7 @@ mod cursor;
 mod digest;
 pub(crate) mod logs;
 mod numbered;
+mod restored;
 mod timeline;
 
 use alloc::vec::Vec;
@@ -102,18 +103,30 @@ impl Serf {
         let mut encoded = Vec::with_capacity(name.len() + payload.unwrap_or_default().len() + buffer::EVENT_OVERHEAD);
         self.codec.encode_serf_user_event(&event, &mut encoded);
         self.check_len(encoded.len(), true)?;
+        self.send_event(cx, swim, &event, encoded, false);
+        Ok(ltime)
+    }
+
+    /// Sends an event with the current Lamport time. Our own application gets it too, unless it `is_told` already.
+    fn send_event(
+        &mut self,
+        cx: &mut Cx<'_>,
+        swim: &mut Swim,
+        event: &Message<'_>,
+        mut encoded: Vec<u8>,
+        is_told: bool,
+    ) {
         self.event_clock.increment();
         let origin = Some(Origin::of(cx.roster.slot(swim.local()).name.as_bytes()));
         write_origin(self.codec, origin, &mut encoded);
         if self.logs.is_some() {
-            self.number_own_event(cx, &event, &mut encoded);
+            self.number_own_event(cx, event, is_told, &mut encoded);
         } else {
-            self.handle_user_event(cx, &event, origin);
+            self.handle_user_event(cx, event, origin);
         }
         if broadcast(cx, swim, &encoded, Path::Local) == Reach::Partial {
             self.queue_user_event(cx, swim, &encoded);
         }
-        Ok(ltime)
     }
 
     fn check_len(&self, len: usize, encoded: bool) -> Result<(), EventTooLarge> {

@@ -53,7 +53,7 @@ impl Swim {
         }
         if self.observer.isolation.take_canvass() {
             for member in self.choose(cx.targets, CANVASS_PINGS, |id| !self.detector.is_probed(id)) {
-                self.ping_for(cx, PingPurpose::Canvass, member);
+                self.ping_once(cx, member);
             }
         }
     }
@@ -226,6 +226,11 @@ impl Swim {
         self.ping_for(cx, PingPurpose::Command(command), member)
     }
 
+    /// Sends a ping whose loss has no consequences.
+    pub(crate) fn ping_once(&mut self, cx: &mut Cx<'_>, member: MemberId) {
+        self.ping_for(cx, PingPurpose::Canvass, member);
+    }
+
     /// Pings the members whose crash we have just declared. If we have been cut off, pings a few of the `failed`
     /// members that we only presume dead.
     pub(crate) fn seek_return(&mut self, cx: &mut Cx<'_>, failed: &[MemberId]) {
@@ -235,7 +240,7 @@ impl Swim {
         if self.is_isolated() && !cx.paths.has_datagrams() {
             for member in self.choose(cx.targets, RETURN_PINGS, |_| true) {
                 self.drop_stalled_tunnels(cx.roster, member);
-                self.ping_for(cx, PingPurpose::Canvass, member);
+                self.ping_once(cx, member);
             }
         }
         if !self.observer.isolation.is_searching(cx.now, self.table.active() == 0) {

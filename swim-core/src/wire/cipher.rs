@@ -42,6 +42,29 @@ impl SealVersion {
     }
 }
 
+/// Where the nonce of a payload comes from. Serf's wire format uses its first 12 bytes.
+#[derive(Clone, Copy)]
+pub(crate) enum Nonce<'a> {
+    /// From these random bytes and the message, because the random bytes repeat when a machine is restored from a
+    /// snapshot of its memory (docs/security.md, "Nonces").
+    Synthetic(&'a [u8; NATIVE_NONCE]),
+    /// For tests that compare with captured bytes.
+    Fixed(&'a [u8; NATIVE_NONCE]),
+}
+
+impl Nonce<'_> {
+    fn of(self, cipher: &Cipher, aad: &[u8], plain: &[u8]) -> [u8; NATIVE_NONCE] {
+        match self {
+            Self::Fixed(nonce) => *nonce,
+            Self::Synthetic(random) => {
+                let (mut nonce, mac) = (*random, cipher.mac([random, &(aad.len() as u16).to_le_bytes(), aad, plain]));
+                nonce.iter_mut().zip(mac).for_each(|(to, from)| *to = from);
+                nonce
+            }
+        }
+    }
+}
+
 /// Why a payload could not be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OpenError {
@@ -62,7 +85,7 @@ pub(crate) fn begin_serf(out: &mut Vec<u8>) {
 pub(crate) fn seal_serf(
     cipher: &Cipher,
     version: SealVersion,
-    nonce: &[u8; SERF_NONCE],
+    nonce: Nonce<'_>,
     aad: &[u8],
     out: &mut Vec<u8>,
     start: usize,
@@ -73,6 +96,8 @@ pub(crate) fn seal_serf(
     let Some((head, plain)) = out.get_mut(start..).and_then(|payload| payload.split_at_mut_checked(SERF_HEAD)) else {
         return false;
     };
+    let nonce = nonce.of(cipher, aad, plain);
+    let Some(nonce) = nonce.first_chunk() else { return false };
     let Some(tag) = cipher.seal_aes(nonce, aad, plain) else { return false };
     for (to, from) in head.iter_mut().zip([version as u8].iter().chain(nonce)) {
         *to = *from;
@@ -115,17 +140,12 @@ pub(crate) fn begin_native(out: &mut Vec<u8>) {
 
 /// Encrypts the plaintext at the end of `out`, and writes the nonce into the room that [`begin_native`] reserved at
 /// `start`. Returns false if the encryption fails.
-pub(crate) fn seal_native(
-    cipher: &Cipher,
-    nonce: &[u8; NATIVE_NONCE],
-    aad: &[u8],
-    out: &mut Vec<u8>,
-    start: usize,
-) -> bool {
+pub(crate) fn seal_native(cipher: &Cipher, nonce: Nonce<'_>, aad: &[u8], out: &mut Vec<u8>, start: usize) -> bool {
     let Some((head, plain)) = out.get_mut(start..).and_then(|payload| payload.split_at_mut_checked(NATIVE_NONCE))
     else {
         return false;
     };
+    let nonce = &nonce.of(cipher, aad, plain);
     let Some(tag) = cipher.seal_xchacha(nonce, aad, plain) else { return false };
     head.copy_from_slice(nonce);
     out.extend_from_slice(&tag);
@@ -171,9 +191,11 @@ impl Aad {
 #[cfg(feature = "encryption")]
 mod prepared {
     use aes_gcm::aead::consts::U12;
-    use aes_gcm::aes::Aes192;
+    use aes_gcm::aes::{Aes128Enc, Aes192};
     use aes_gcm::{AeadInOut, Aes128Gcm, Aes256Gcm, AesGcm, KeyInit};
     use chacha20poly1305::XChaCha20Poly1305;
+    use cmac::{Cmac, Mac as _};
+    use zeroize::Zeroizing;
 
     use super::{Key, NATIVE_NONCE, SERF_NONCE, TAG};
 
@@ -182,7 +204,11 @@ mod prepared {
     pub(crate) struct Cipher {
         aes: Aes,
         xchacha: Option<XChaCha20Poly1305>,
+        /// Computes nonces, with a key that is derived for this purpose.
+        cmac: Cmac<Aes128Enc>,
     }
+
+    const NONCE_KEY_STREAM: u64 = u64::from_be_bytes(*b"nonces\0\0");
 
     #[derive(Clone)]
     enum Aes {
@@ -199,7 +225,14 @@ mod prepared {
                 24 => Aes::K192(AesGcm::new_from_slice(bytes).ok()?),
                 _ => Aes::K256(Aes256Gcm::new_from_slice(bytes).ok()?),
             };
-            Some(Self { aes, xchacha: XChaCha20Poly1305::new_from_slice(bytes).ok() })
+            let cmac = Cmac::new_from_slice(&*Zeroizing::new(key.derive::<16>(NONCE_KEY_STREAM))).ok()?;
+            Some(Self { aes, xchacha: XChaCha20Poly1305::new_from_slice(bytes).ok(), cmac })
+        }
+
+        pub(super) fn mac(&self, parts: [&[u8]; 4]) -> [u8; TAG] {
+            let mut cmac = self.cmac.clone();
+            parts.iter().for_each(|part| cmac.update(part));
+            cmac.finalize().into_bytes().into()
         }
 
         pub(super) fn seal_aes(&self, nonce: &[u8; SERF_NONCE], aad: &[u8], plain: &mut [u8]) -> Option<[u8; TAG]> {
@@ -259,6 +292,10 @@ mod prepared {
     impl Cipher {
         pub(crate) const fn new(_key: &Key) -> Option<Self> {
             None
+        }
+
+        pub(super) const fn mac(&self, _: [&[u8]; 4]) -> [u8; TAG] {
+            match *self {}
         }
 
         pub(super) const fn seal_aes(&self, _: &[u8; SERF_NONCE], _: &[u8], _: &mut [u8]) -> Option<[u8; TAG]> {
@@ -362,7 +399,7 @@ mod tests {
                         begin_serf(&mut sealed);
                         sealed.resize(SERF_HEAD + len, 7);
                         let cipher = keyring.primary_cipher().unwrap();
-                        assert!(seal_serf(cipher, version, &[5; 12], b"label", &mut sealed, 0));
+                        assert!(seal_serf(cipher, version, Nonce::Synthetic(&[5; 24]), b"label", &mut sealed, 0));
                         assert_eq!(sealed.len(), serf_payload_len(version, len));
                         assert!(sealed.len() <= len + version.overhead());
                         for bit in 0..sealed.len() * 8 {
@@ -389,7 +426,7 @@ mod tests {
             let mut sealed = b"xx".to_vec();
             begin_native(&mut sealed);
             sealed.extend_from_slice(b"hello");
-            assert!(seal_native(keyring.primary_cipher().unwrap(), &[5; 24], b"aad", &mut sealed, 2));
+            assert!(seal_native(keyring.primary_cipher().unwrap(), Nonce::Synthetic(&[5; 24]), b"aad", &mut sealed, 2));
             assert_eq!(sealed.len(), 2 + 5 + NATIVE_OVERHEAD);
             let sealed = &mut sealed[2..];
             for bit in 0..sealed.len() * 8 {
@@ -400,7 +437,13 @@ mod tests {
             assert_eq!(open_native(&keyring, b"", sealed), Err(OpenError::NoKey));
             let plain = open_native(&keyring, b"aad", sealed).unwrap();
             assert_eq!(&sealed[plain], b"hello");
-            assert!(!seal_native(ring(&[16]).primary_cipher().unwrap(), &[5; 24], b"", &mut Vec::from([0; 30]), 0));
+            assert!(!seal_native(
+                ring(&[16]).primary_cipher().unwrap(),
+                Nonce::Synthetic(&[5; 24]),
+                b"",
+                &mut Vec::from([0; 30]),
+                0
+            ));
         }
 
         #[test]

@@ -71,19 +71,24 @@ impl Key {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn id(&self) -> KeyId {
+        KeyId(self.derive(KEY_ID_STREAM))
+    }
+
+    /// The beginning of a ChaCha20 stream of this key. Each purpose has a `stream` of its own, whose last byte is 0.
+    pub(super) fn derive<const N: usize>(&self, stream: u64) -> [u8; N] {
         let mut seed = self.bytes;
         let mut rng = ChaCha20Rng::from_seed(seed);
         seed.zeroize();
         // A short key is padded with zeros. The stream number depends on the length of the key, so that a longer key
-        // that ends in zeros gets a different identifier.
-        rng.set_stream(KEY_ID_STREAM.wrapping_add(self.len as u64));
-        let mut id = [0; 8];
-        rng.fill_bytes(&mut id);
+        // that ends in zeros gives different bytes.
+        rng.set_stream(stream.wrapping_add(self.len as u64));
+        let mut derived = [0; N];
+        rng.fill_bytes(&mut derived);
         // The random generator contains the key and has no function to wipe it, so overwrite the generator. `black_box`
         // keeps the compiler from removing the assignment.
         rng = ChaCha20Rng::from_seed(seed);
         core::hint::black_box(&rng);
-        KeyId(id)
+        derived
     }
 }
 

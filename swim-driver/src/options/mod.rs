@@ -81,7 +81,7 @@ pub struct Options {
     /// If `config.serf.heal_interval` is zero, the seeds are not used.
     pub seeds: Vec<String>,
     /// The seed of all random numbers. `None` draws 32 bytes from the operating system, which is the only safe choice
-    /// in production: nonces are derived from the seed, so using a seed twice with the same key breaks the encryption.
+    /// in production: the seed tells this process from others with the same name, and goes into the nonces.
     /// Set it only for tests and replays.
     pub seed: Option<[u8; 32]>,
     /// Where to record all inputs of the node, so that the run can be replayed. `None` records nothing.

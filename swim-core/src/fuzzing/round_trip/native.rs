@@ -195,7 +195,9 @@ fn digests(input: &mut Bytes<'_>, out: &mut Vec<u8>) -> Kind {
     same(Digest::read(out), Some(digest), out);
     out.clear();
     let (generations, failed) = (input.u32(), input.list(Bytes::short));
-    let digest = ProbeDigest { generations, failed: [0, 1].map(|index| failed.get(index).copied()) };
+    let (values, fork) =
+        (input.option(|input| (input.u32(), input.u32())), input.option(|input| (input.u64(), header(input))));
+    let digest = ProbeDigest { generations, failed: [0, 1].map(|index| failed.get(index).copied()), values, fork };
     digest.write(out);
     same(ProbeDigest::read(out), Some(digest), out);
     Kind::None

@@ -357,6 +357,8 @@ impl Core {
         }
         if let Some((sender, digest)) = sender.zip(digest) {
             self.correct_failures(now, sender, digest.failed);
+            let (mut cx, swim, serf) = self.parts(now);
+            serf.check_own_history(&mut cx, swim, &digest);
         }
         if with_gossip { Outcome::Known } else { Outcome::Unidentified }
     }

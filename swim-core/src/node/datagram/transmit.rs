@@ -70,6 +70,8 @@ impl Core {
                 let digest = has_digest.then(|| ProbeDigest {
                     generations: self.swim.generations_sum(),
                     failed: self.serf.next_failed(&self.roster),
+                    values: self.serf.values_fingerprints(&self.roster, target),
+                    fork: self.serf.fork_of(now, &self.roster, target),
                 });
                 packet.push(|buf| {
                     codec.encode_ping(&Ping { seq, node, source }, buf);
@@ -118,8 +120,15 @@ impl Core {
             }
             Outgoing::Ping { seq } => {
                 let source = self.swim.source(&self.roster);
+                let generations = self.swim.generations_sum();
                 let ping = self.swim.pings.send(now, seq)?;
-                packet.push(|buf| codec.encode_ping(&Ping { seq, node: &ping.node, source }, buf));
+                let fork = self.roster.find(&ping.node).and_then(|id| self.serf.fork_of(now, &self.roster, id));
+                packet.push(|buf| {
+                    codec.encode_ping(&Ping { seq, node: &ping.node, source }, buf);
+                    if fork.is_some() {
+                        ProbeDigest { generations, failed: [None; 2], values: None, fork }.write(buf);
+                    }
+                });
                 // A name check carries no gossip, because our own announcement would make the other node look for us in
                 // turn. Neither does a ping that is likely to be lost.
                 Some((ping.target, matches!(ping.purpose, PingPurpose::Command(_))))

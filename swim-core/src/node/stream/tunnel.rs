@@ -123,7 +123,9 @@ impl Core {
         if greeting.challenge != stream.challenge {
             self.turn_away(now, id, Limit::Replay);
         } else if is_wanted && is_sealed && stream.challenge == 0 {
-            (stream.challenge, stream.reader) = (self.stream_nonces.next_u64().max(1), FrameReader::second());
+            // A machine that is restored from a snapshot draws the same numbers again, but not at the same nanosecond.
+            let challenge = self.stream_nonces.next_u64() ^ now.as_nanos();
+            (stream.challenge, stream.reader) = (challenge.max(1), FrameReader::second());
             let mut record = Vec::new();
             Record::Challenge.write(&stream.challenge.to_le_bytes(), &mut record);
             self.write_stream(now, id, record, false);

@@ -33,14 +33,20 @@ impl Serf {
         self.logs = (generation != Generation::NONE).then(|| Logs::new(cx.now, &self.config, name, generation));
     }
 
-    /// Delivers an event of ours, and appends its stamp to the `encoded` event.
-    pub(super) fn number_own_event(&mut self, cx: &mut Cx<'_>, event: &Message<'_>, encoded: &mut Vec<u8>) {
+    /// Delivers an event of ours unless it `is_told` already, and appends its stamp to the `encoded` event.
+    pub(super) fn number_own_event(
+        &mut self,
+        cx: &mut Cx<'_>,
+        event: &Message<'_>,
+        is_told: bool,
+        encoded: &mut Vec<u8>,
+    ) {
         let (name, generation) = (cx.roster.slot(self.local).name.as_bytes(), cx.roster.generation(self.local));
         let stamp = Stamp { name, generation, number: self.logs.as_ref().map_or(1, Logs::own_next) };
         stamp.write(encoded);
         let entry = self.make_entry(cx.now, event, &Header { stamp, ltime: event.ltime, age: 0 });
         if let Some(logs) = &mut self.logs {
-            logs.append_own(cx.now, &stamp, Entry { is_told: false, ..entry });
+            logs.append_own(cx.now, &stamp, Entry { is_told, ..entry });
         }
         self.follow_logs(cx);
     }
@@ -57,6 +63,9 @@ impl Serf {
             return false;
         }
         let log = self.logs.as_mut().and_then(|logs| logs.hear_of(cx.now, &mut self.cursor, header, None, true));
+        if let (Some(logs), None) = (&mut self.logs, log) {
+            logs.check_copy(cx.now, header, event);
+        }
         // A comparison of recent events ends only if we also remember those that we leave out.
         let entry = (log.is_some() || path == Path::Repair).then(|| self.make_entry(cx.now, event, header));
         if let (Some(logs), Some(log), Some(entry)) = (&mut self.logs, log, entry) {

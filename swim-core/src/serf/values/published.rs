@@ -27,6 +27,8 @@ pub(crate) struct Published {
     /// The highest generation and version that we have heard of. If they are higher than ours, we lack changes.
     latest: (u64, u64),
     pub(super) values: Values,
+    /// The sum of the fingerprints of the `values`.
+    content: u32,
     /// Recently removed keys, each with the version of the change that removed it.
     removed: BTreeMap<Box<str>, u64>,
     /// Removed keys are remembered only if they were removed after this version.
@@ -53,6 +55,11 @@ impl Published {
     /// A fingerprint that is the same on all members that know the same changes.
     pub(super) fn fingerprint(&self, owner: &[u8]) -> u32 {
         fingerprint(&[owner, &self.generation.to_le_bytes(), &self.complete.to_le_bytes()])
+    }
+
+    /// A fingerprint of the values, if they are exactly those of the version `complete`.
+    pub(super) fn content(&self) -> Option<u32> {
+        (!self.lacks() && self.ahead.is_empty()).then_some(self.content)
     }
 
     /// Lower bound for the encoded length of the keys and values, in bytes.
@@ -174,7 +181,10 @@ impl Published {
         self.take(key);
         self.len += cost(key, value);
         match value {
-            Some(value) => self.values.insert(key, Stored { version, bytes: value.into() }),
+            Some(value) => {
+                self.content = self.content.wrapping_add(fingerprint(&[key.as_bytes(), value]));
+                self.values.insert(key, Stored { version, bytes: value.into() });
+            }
             None => {
                 self.removed.insert(key.into(), version);
             }
@@ -185,6 +195,7 @@ impl Published {
     fn take(&mut self, key: &str) {
         if let Some(Stored { bytes, .. }) = self.values.remove(key) {
             self.len -= cost(key, Some(&bytes));
+            self.content = self.content.wrapping_sub(fingerprint(&[key.as_bytes(), &bytes]));
         } else if self.removed.remove(key).is_some() {
             self.len -= cost(key, None);
         }

@@ -259,6 +259,12 @@ impl AllValues<'_> {
 }
 
 impl Serf {
+    /// Fingerprints of the version and of the content of a member's values, unless we lack some.
+    pub(crate) fn values_fingerprints(&self, roster: &Roster, id: MemberId) -> Option<(u32, u32)> {
+        let published = self.records.values.published.get(&id)?;
+        Some((published.fingerprint(roster.slot(id).name.as_bytes()), published.content()?))
+    }
+
     /// The sum of the fingerprints of all live members' values; 0 if there are none.
     pub(crate) fn values_sum(&mut self, roster: &Roster) -> u32 {
         if let Some(sum) = self.records.values.sum {

@@ -84,9 +84,20 @@ impl Swim {
 
     /// Announces a generation above `other`, and an incarnation above `known`. Returns false if that is impossible.
     pub(crate) fn raise_generation(&mut self, cx: &mut Cx<'_>, other: Generation, known: Incarnation) -> bool {
+        self.take_generation(cx, after(cx.roster.generation(self.local), other), other, known)
+    }
+
+    /// Announces a generation with another random part, as after a restart.
+    pub(crate) fn become_new_process(&mut self, cx: &mut Cx<'_>) {
         let own = cx.roster.generation(self.local);
-        let raised = after(own, other);
-        if own == Generation::NONE || raised == own || self.left || !is_plausible(own, other) {
+        // The random numbers are the same each time that one snapshot is restored.
+        let process = (cx.jitter.next_u64() ^ cx.now.as_nanos()) as u32 ^ own.count();
+        self.take_generation(cx, Generation::new(own.count().saturating_add(1), process), own, Incarnation::NONE);
+    }
+
+    fn take_generation(&mut self, cx: &mut Cx<'_>, raised: Generation, other: Generation, known: Incarnation) -> bool {
+        let own = cx.roster.generation(self.local);
+        if own == Generation::NONE || raised.count() == own.count() || self.left || !is_plausible(own, other) {
             return false;
         }
         self.fingerprints.set_generation(cx.roster, self.local, raised);

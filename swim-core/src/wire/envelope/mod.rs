@@ -11,7 +11,7 @@ pub use super::errors::{DatagramError, PartError};
 use alloc::vec::Vec;
 use core::iter::Take;
 
-use super::cipher::NATIVE_NONCE;
+use super::cipher::{NATIVE_NONCE, Nonce};
 use super::codec::Codec;
 use super::compound::{self, Parts};
 use super::compress::Compressor;
@@ -339,7 +339,7 @@ impl Packet<'_> {
             let len = self.envelope.config.nonce_len();
             nonces.fill(nonce.get_mut(..len).unwrap_or_default());
         }
-        self.finish_with_nonce(&nonce);
+        self.seal(Nonce::Synthetic(&nonce));
     }
 
     /// Finishes the datagram with the given nonce. Serf's wire format uses only the first 12 bytes of the nonce.
@@ -348,6 +348,10 @@ impl Packet<'_> {
     /// the encryption is broken.
     #[doc(hidden)]
     pub fn finish_with_nonce(self, nonce: &[u8; 24]) {
+        self.seal(Nonce::Fixed(nonce));
+    }
+
+    fn seal(self, nonce: Nonce<'_>) {
         let Self {
             envelope: Envelope { config, compressor, futility, lengths, packed, .. },
             buf,

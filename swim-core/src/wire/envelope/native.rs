@@ -14,7 +14,7 @@ use core::ops::Range;
 use super::{DATAGRAM_PLAIN_MAX, DatagramError, KIND_MAX, Opened, Places, datagram_plain_max, set};
 use crate::wire::Config;
 use crate::wire::checksum::{self, crc32};
-use crate::wire::cipher::{self, Aad, NATIVE_NONCE};
+use crate::wire::cipher::{self, Aad, Nonce};
 use crate::wire::compress::Compressor;
 
 /// Unwraps a datagram whose label header has been removed: checks the flags, and then decrypts the rest or verifies its
@@ -143,13 +143,7 @@ impl Futility {
 
 /// Completes a datagram: writes the flags, and then encrypts the content or, if encryption is off, writes the checksum.
 /// Returns false if the encryption failed.
-pub(super) fn finish(
-    config: &Config,
-    buf: &mut Vec<u8>,
-    places: Places,
-    lz4: bool,
-    nonce: &[u8; NATIVE_NONCE],
-) -> bool {
+pub(super) fn finish(config: &Config, buf: &mut Vec<u8>, places: Places, lz4: bool, nonce: Nonce<'_>) -> bool {
     let Places { head_at, seal_at, content_at } = places;
     let cipher = config.sealing_cipher();
     set(buf, head_at.saturating_add(1), &[flags(cipher.is_some(), lz4)]);

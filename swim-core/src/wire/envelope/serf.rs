@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use super::{DATAGRAM_PLAIN_MAX, DatagramError, KIND_MAX, Opened, Places, datagram_plain_max, native, set};
 use crate::wire::Config;
 use crate::wire::checksum::{self, crc32};
-use crate::wire::cipher::{self, NATIVE_NONCE, OpenError, SERF_NONCE};
+use crate::wire::cipher::{self, Nonce, OpenError};
 use crate::wire::compress::{self, Compressor};
 use crate::wire::message::kind;
 
@@ -83,19 +83,12 @@ pub(super) fn compress(compressor: &mut Compressor, packed: &mut Vec<u8>, buf: &
 
 /// Completes a datagram: writes the checksum, if the datagram has one, and encrypts the datagram, if encryption is on.
 /// Returns false if the encryption failed.
-pub(super) fn finish(
-    config: &Config,
-    buf: &mut Vec<u8>,
-    places: Places,
-    checksum: bool,
-    nonce: &[u8; NATIVE_NONCE],
-) -> bool {
+pub(super) fn finish(config: &Config, buf: &mut Vec<u8>, places: Places, checksum: bool, nonce: Nonce<'_>) -> bool {
     if checksum {
         let crc = crc32(&[buf.get(places.content_at..).unwrap_or_default()]);
         set(buf, places.content_at.saturating_sub(checksum::LEN), &crc);
     }
     let Some(cipher) = config.sealing_cipher() else { return true };
-    let nonce = nonce.first_chunk::<SERF_NONCE>().unwrap_or(&[0; SERF_NONCE]);
     cipher::seal_serf(cipher, config.seal_version, nonce, config.label.as_bytes(), buf, places.seal_at)
 }
 

@@ -14,7 +14,7 @@ use alloc::borrow::Cow;
 use alloc::vec::Vec;
 
 use super::Config;
-use super::cipher::NATIVE_NONCE;
+use super::cipher::{NATIVE_NONCE, Nonce};
 use super::codec::{Codec, StreamScan};
 use super::compress::Compressor;
 use super::envelope::Envelope;
@@ -257,7 +257,7 @@ pub(crate) fn frame(envelope: &Envelope, side: Side, message: Vec<u8>, nonces: &
     if envelope.is_sealing() {
         nonces.fill(nonce.get_mut(..envelope.config().nonce_len()).unwrap_or_default());
     }
-    frame_with_nonce(envelope, side, message, &nonce)
+    seal(envelope, side, message, Nonce::Synthetic(&nonce))
 }
 
 /// Wraps a message like `frame`, but encrypts it with the given nonce. Serf's wire format uses only the first 12 bytes
@@ -267,6 +267,10 @@ pub(crate) fn frame(envelope: &Envelope, side: Side, message: Vec<u8>, nonces: &
 /// encryption.
 #[doc(hidden)]
 pub fn frame_with_nonce(envelope: &Envelope, side: Side, message: Vec<u8>, nonce: &[u8; 24]) -> Vec<u8> {
+    seal(envelope, side, message, Nonce::Fixed(nonce))
+}
+
+fn seal(envelope: &Envelope, side: Side, message: Vec<u8>, nonce: Nonce<'_>) -> Vec<u8> {
     let config = envelope.config();
     match config.codec {
         Codec::Serf => serf::frame(config, side, message, nonce),

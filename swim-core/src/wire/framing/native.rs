@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use super::{Frame, FrameReader, Side, StreamError, announced_len, stream_plain_max, tag_of};
 use crate::wire::Config;
 use crate::wire::checksum::{self, crc32};
-use crate::wire::cipher::{self, NATIVE_NONCE};
+use crate::wire::cipher::{self, Nonce};
 use crate::wire::codec::Codec;
 use crate::wire::compress::Compressor;
 use crate::wire::envelope::native::{FLAG_LZ4, FLAG_SEALED, MARK, aad, check_head, flags, open_body};
@@ -39,7 +39,7 @@ impl FrameReader {
     }
 }
 
-pub(super) fn frame(config: &Config, side: Side, message: Vec<u8>, nonce: &[u8; NATIVE_NONCE]) -> Vec<u8> {
+pub(super) fn frame(config: &Config, side: Side, message: Vec<u8>, nonce: Nonce<'_>) -> Vec<u8> {
     let mut content = message;
     let mut packed = Vec::new();
     let is_packed = config.compression

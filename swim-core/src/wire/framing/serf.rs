@@ -14,7 +14,7 @@ use super::{
     Frame, FrameReader, MESSAGE_LEN_MAX, Side, StreamError, announced_len, stream_plain_max, tag_of, writes_label,
 };
 use crate::wire::Config;
-use crate::wire::cipher::{self, Aad, NATIVE_NONCE, SERF_NONCE};
+use crate::wire::cipher::{self, Aad, Nonce};
 use crate::wire::codec::Codec;
 use crate::wire::compress::{self, Compressor};
 use crate::wire::envelope::{KIND_MAX, native};
@@ -69,7 +69,7 @@ impl FrameReader {
     }
 }
 
-pub(super) fn frame(config: &Config, side: Side, message: Vec<u8>, nonce: &[u8; NATIVE_NONCE]) -> Vec<u8> {
+pub(super) fn frame(config: &Config, side: Side, message: Vec<u8>, nonce: Nonce<'_>) -> Vec<u8> {
     let message = if config.compression { pack(message) } else { message };
     let cipher = config.sealing_cipher();
     let label = writes_label(config.codec, side).then_some(&config.label).filter(|label| !label.is_empty());
@@ -94,7 +94,6 @@ pub(super) fn frame(config: &Config, side: Side, message: Vec<u8>, nonce: &[u8; 
     let seal_at = out.len();
     cipher::begin_serf(&mut out);
     out.extend_from_slice(&message);
-    let nonce = nonce.first_chunk::<SERF_NONCE>().unwrap_or(&[0; SERF_NONCE]);
     if !cipher::seal_serf(cipher, config.seal_version, nonce, aad.as_bytes(), &mut out, seal_at) {
         debug_assert!(false, "a stream message is far shorter than what AES-GCM can seal");
         out.clear(); // Better to send nothing than plaintext.

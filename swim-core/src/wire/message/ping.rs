@@ -12,6 +12,7 @@ use crate::wire::codec::{Codec, MessageError};
 use crate::wire::msgpack::{self, Field, Kind, Octets, Value, field, omitted};
 use crate::wire::native;
 use crate::wire::reader::Reader;
+use crate::wire::serf::event_log::Header;
 
 /// Asks a member whether it is alive (SWIM §3.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,6 +108,12 @@ pub(crate) struct ProbeDigest<'a> {
     pub(crate) generations: u32,
     /// The names of some members that the prober lists as failed. The target tells it if they have left.
     pub(crate) failed: [Option<&'a [u8]>; 2],
+    /// What the prober knows of the target's own values, for the target to check: a fingerprint of their version, and
+    /// one of their content.
+    pub(crate) values: Option<(u32, u32)>,
+    /// The number of an event of the target that differs from an earlier one with that number, and how far the
+    /// prober had come in that log.
+    pub(crate) fork: Option<(u64, Header<'a>)>,
 }
 
 impl<'a> ProbeDigest<'a> {
@@ -118,18 +125,34 @@ impl<'a> ProbeDigest<'a> {
         for name in failed.iter_mut().take(reader.u8().unwrap_or(0).into()) {
             *name = native::bytes(reader);
         }
-        Some(Self { generations, failed })
+        let parts = reader.u8().unwrap_or(0);
+        let values = if parts & HAS_VALUES != 0 { reader.u32_le().ok().zip(reader.u32_le().ok()) } else { None };
+        let fork = if parts & HAS_FORK != 0 { native::read(reader).ok().zip(Header::read(reader)) } else { None };
+        Some(Self { generations, failed, values, fork })
     }
 
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.generations.to_le_bytes());
         let names = self.failed.iter().flatten();
-        if let count @ 1.. = names.clone().count() {
+        let (count, parts) =
+            (names.clone().count(), self.values.map_or(0, |_| HAS_VALUES) | self.fork.map_or(0, |_| HAS_FORK));
+        if count > 0 || parts != 0 {
             out.push(count as u8);
             names.for_each(|name| native::write(&Bytes::from(*name), out));
         }
+        out.extend((parts != 0).then_some(parts));
+        if let Some((version, content)) = self.values {
+            out.extend_from_slice([version, content].map(u32::to_le_bytes).as_flattened());
+        }
+        if let Some((first, head)) = &self.fork {
+            native::write(first, out);
+            head.write(out);
+        }
     }
 }
+
+const HAS_VALUES: u8 = 1;
+const HAS_FORK: u8 = 2;
 
 /// What a prober appends to a repeated ping: how many pings of the probe it has sent before, as one byte. A
 /// [`ProbeDigest`] is longer.

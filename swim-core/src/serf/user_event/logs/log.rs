@@ -115,6 +115,8 @@ pub(super) struct Log {
     pub(super) retained: VecDeque<Entry>,
     /// The last event before those.
     pub(super) dropped: Position,
+    /// The number and the fingerprint of the event with which `retained` last became empty.
+    pub(super) last_dropped: Option<(u64, u32)>,
     /// The events after `done` that have arrived.
     pub(super) held: BTreeMap<u64, Entry>,
 }
@@ -130,6 +132,7 @@ impl Log {
             is_resumed: false,
             retained: VecDeque::new(),
             dropped: Position::START,
+            last_dropped: None,
             held: BTreeMap::new(),
         }
     }

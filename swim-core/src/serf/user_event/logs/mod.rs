@@ -4,6 +4,7 @@
 //! other about their logs. This file accepts, delivers and retains the events.
 
 mod exchange;
+mod fork;
 mod gaps;
 mod log;
 #[cfg(test)]
@@ -13,6 +14,8 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
+pub(crate) use self::fork::{Fork, ForkStep};
+use self::fork::{Forks, event_fingerprint};
 use self::gaps::Gap;
 pub(crate) use self::gaps::{Ask, GAP_WAIT_MAX, Source};
 use self::log::Log;
@@ -33,6 +36,7 @@ pub(crate) struct Logs {
     /// One for each log in which we have heard of an event that we are not done with.
     gaps: BTreeMap<LogId, Gap>,
     own: LogId,
+    forks: Forks,
     /// The log of each retained event, in the order of delivery.
     retained: VecDeque<LogId>,
     retained_bytes: usize,
@@ -96,6 +100,7 @@ impl Logs {
             logs: BTreeMap::new(),
             gaps: BTreeMap::new(),
             own: LogId::of(name, generation),
+            forks: Forks::default(),
             retained: VecDeque::new(),
             retained_bytes: 0,
             held_bytes: 0,
@@ -155,8 +160,10 @@ impl Logs {
         if position.number <= log.done.number {
             return None;
         }
-        // If an event in our own log is not from us, our next one has to take a higher number.
         if is_own || is_unwanted && !log.has_begun {
+            if is_own {
+                self.note_own_fork(id, Fork { first: u64::MAX, head: position });
+            }
             self.leave_out(now, id, position);
             return None;
         }
@@ -222,6 +229,9 @@ impl Logs {
         {
             self.retained_bytes -= oldest.size();
             log.dropped = oldest.position;
+            if log.retained.len() == 1 {
+                log.last_dropped = Some((log.dropped.number, event_fingerprint(&oldest.content.at(log.dropped.ltime))));
+            }
             log.retained.pop_front();
             shrink(&mut log.retained);
             self.retained.pop_front();
@@ -267,14 +277,16 @@ impl Logs {
             self.make_room(now);
             let log = self.logs.entry(id).or_insert(Log::new(&header.stamp));
             if let Some((Head { number, ltime }, has_begun)) = cursor.take_head(id) {
-                log.skip_to(Position { number, ltime, sent: micros(now) });
+                log.skip_to(Position { number, ltime, sent: at.sent });
                 (log.has_begun, log.is_resumed, self.known_sum) = (has_begun, true, None);
             }
         }
         let log = self.logs.get_mut(&id)?;
         log.generation = log.generation.max(header.stamp.generation);
-        // An event is at least as old as any later one.
-        if log.is_resumed && at.number >= log.done.number && at.sent < log.done.sent {
+        // The snapshot does not say when its head was sent: before any later event, and after any earlier one.
+        let is_misplaced =
+            |done: Position| if at.sent < done.sent { at.number >= done.number } else { at.number <= done.number };
+        if log.is_resumed && at.sent != log.done.sent && is_misplaced(log.done) {
             (log.done.sent, log.dropped.sent, self.known_sum) = (at.sent, at.sent, None);
         }
         Some(log)
@@ -328,6 +340,7 @@ impl Logs {
         for (_, id) in logs {
             let Some(log) = self.logs.remove(id) else { continue };
             self.gaps.remove(id);
+            self.forks.others.remove(id);
             self.retained_bytes -= log.retained.iter().map(Entry::size).sum::<usize>();
             self.held_bytes -= log.held.values().map(Entry::size).sum::<usize>();
         }
