@@ -139,13 +139,13 @@ mod tests {
         let (shared, seen) = (shared(), Seen::default());
         *lock(&shared.io.receive_drops) = Some(0);
         metrics::with_local_recorder(&seen, || publish(&shared, &Known::default()));
-        let guide = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md")).unwrap();
-        let alerts = guide.split("\n## ").find(|section| section.starts_with("What to alert on")).unwrap();
+        let alerts =
+            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../swim-agent/dist/alerts.yaml")).unwrap();
         let selectors: Vec<_> = alerts.split("swim_").skip(1).collect();
         assert!(selectors.len() > 10);
         for selector in selectors {
             let (name, rest) = selector.split_at(selector.find(|c: char| c != '_' && !c.is_alphabetic()).unwrap());
-            let label = rest.strip_prefix('{').map_or("", |rest| rest.split(['}', '\\']).next().unwrap());
+            let label = rest.strip_prefix('{').map_or("", |rest| rest.split(['}', '|']).next().unwrap());
             let (name, label) = (format!("swim_{name} "), label.replace(['"', '~'], ""));
             let is_it = |series: &String| series.starts_with(&name) && series.ends_with(&label);
             assert!(lock(&seen.0).keys().any(is_it), "{name}{label}");

@@ -1,0 +1,79 @@
+# Alerting rules for Prometheus. See docs/metrics.md.
+groups:
+  - name: swim
+    rules:
+      - alert: SwimMemberFailed
+        expr: max(swim_members{status="failed"}) > 0
+        for: 5m
+        annotations:
+          summary: A host or an agent is down.
+          manual: docs/troubleshooting.md#a-member-has-failed
+      - alert: SwimClusterSplit
+        expr: max(swim_members{status="alive"}) != min(swim_members{status="alive"})
+        for: 5m
+        annotations:
+          summary: The cluster has split, or an agent is alone.
+          manual: docs/troubleshooting.md#two-clusters-instead-of-one
+      - alert: SwimDegraded
+        expr: swim_health_score > 0 or swim_degraded == 1
+        for: 5m
+        annotations:
+          summary: This host is overloaded, or its network loses packets.
+          manual: docs/troubleshooting.md#members-flap
+      - alert: SwimPathDegraded
+        expr: swim_paths_degraded > 0
+        for: 5m
+        annotations:
+          summary: UDP, TCP or long datagrams do not pass between this member and another. Its log names the remedy.
+          manual: docs/troubleshooting.md#warnings-about-the-network
+      - alert: SwimPathCut
+        expr: increase(swim_path_faults_total{fault=~"cut|advertise_unreachable"}[10m]) > 0
+        annotations:
+          summary: This member cannot reach another one, or cannot be reached.
+          manual: docs/troubleshooting.md#warnings-about-the-network
+      - alert: SwimCongested
+        expr: increase(swim_news_congestions_total[10m]) > 3
+          or increase(swim_tunnel_packets_total{outcome="dropped"}[10m]) > 0
+        annotations:
+          summary: More is sent than the network carries.
+          manual: docs/troubleshooting.md#warnings-about-the-network
+      - alert: SwimPacketsRejected
+        expr: increase(swim_datagrams_dropped_total[10m]) > 10
+        annotations:
+          summary: Packets come with another key, label or wire format, or from outside.
+          manual: docs/troubleshooting.md#packets-are-rejected
+      - alert: SwimOverLimit
+        expr: increase(swim_over_limit_total[10m]) > 0
+        annotations:
+          summary: Messages or members are refused.
+          manual: docs/metrics.md#counters
+      - alert: SwimSocketOverflow
+        expr: increase(swim_socket_errors_total{what="receive_dropped"}[10m]) > 0
+        annotations:
+          summary: This member reads too slowly. Raise net.core.rmem_max to 2 MiB and restart it, or give it more CPU.
+          manual: docs/metrics.md#counters
+      - alert: SwimForeignCluster
+        expr: increase(swim_foreign_clusters_total[10m]) > 0
+        annotations:
+          summary: Another cluster is at the address of a seed or of a former member.
+          manual: docs/troubleshooting.md#warnings-about-seeds-and-other-clusters
+      - alert: SwimEventsLost
+        expr: increase(swim_user_events_total{outcome="missed"}[10m]) > 0
+        annotations:
+          summary: This member has missed user events that nobody retains any more.
+          manual: docs/protocol/events.md#3-giving-up
+      - alert: SwimTlsRefused
+        expr: increase(swim_tls_refusals_total[10m]) > 0
+        annotations:
+          summary: Handshakes are refused. The log has the reason.
+          manual: docs/tls.md#errors
+      - alert: SwimTlsReloadFails
+        expr: increase(swim_tls_reload_errors_total[10m]) > 1
+        annotations:
+          summary: A new file cannot be used.
+          manual: docs/tls.md#renewing
+      - alert: SwimTlsExpiring
+        expr: swim_tls_certificate_expiry_seconds < 7 * 86400 # Choose less for short-lived certificates.
+        annotations:
+          summary: This member's certificate needs renewing.
+          manual: docs/tls.md#renewing
