@@ -7,7 +7,7 @@ use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, render};
 use crate::cli::{Command, Failure, say};
 use crate::config::flags::Parsed;
-use crate::printable::shown_lines;
+use crate::printable::shown;
 
 pub(crate) const COMMAND: Command = Command {
     name: "info",
@@ -24,16 +24,16 @@ health score (0 is healthy) and its queues.",
 fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let stats = connect(parsed)?.stats();
     let stats = stats.map_err(|error| Failure::Message(format!("Error querying agent: {error}")))?;
-    say(&render(parsed.text("format"), &stats, || shown_lines(&text(&stats)).into_owned())?);
+    say(&render(parsed.text("format"), &stats, || text(&stats))?);
     Ok(ExitCode::SUCCESS)
 }
 
 fn text(stats: &BTreeMap<String, BTreeMap<String, String>>) -> String {
     let mut text = String::new();
     for (group, entries) in stats {
-        text += &format!("{group}:\n");
+        text += &format!("{}:\n", shown(group));
         for (key, value) in entries {
-            text += &format!("\t{key} = {value}\n");
+            text += &format!("\t{} = {}\n", shown(key), shown(value));
         }
     }
     text

@@ -9,13 +9,14 @@ const SHOWN: &str = r"a\u{1b}[2Jb";
 
 #[test]
 fn names_and_answers_do_nothing_to_a_terminal() {
-    let agent = Agent::start(NAME, &["-tag=k=\x1b[2J", "-event-handler=query=printf '\\033[2Jx\\ny'"]);
+    let agent = Agent::start(NAME, &["-tag=k=\x1b[2J", "-tag=l=x\ny", "-event-handler=query=printf '\\033[2Jx\\ny'"]);
     let rpc = format!("-rpc-addr={}", agent.rpc);
     #[rustfmt::skip]
-    let table: [(&[&str], &[&str]); 4] = [
+    let table: [(&[&str], &[&str]); 5] = [
         (&["members"],                  &[SHOWN, r"k=\u{1b}[2J"]),
         (&["rtt", NAME, NAME],          &[SHOWN]),
         (&["reachability", "-verbose"], &[SHOWN]),
+        (&["info"],                     &[SHOWN, r"l = x\ny"]),
         (&["query", "x"],               &[SHOWN, "\\u{1b}[2Jx\r\ny"]),
     ];
     for (arguments, shown) in table {

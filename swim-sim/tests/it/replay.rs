@@ -69,6 +69,16 @@ fn recorded(keys: &[Key]) -> Vec<u8> {
 }
 
 #[test]
+fn names_and_tags_do_nothing_to_a_terminal() {
+    let (mut world, directory) = (World::new(7, Latency::Constant(ms(1))), Directory::new("escapes"));
+    let host = world.start_recorded(Config::lan("a\x1b[2J", ([10, 0, 0, 1], 7946).into())).unwrap();
+    world.set_tags(host, &[("k\x1b", "\u{202e}")].into_iter().collect()).unwrap();
+    world.run_for(secs(1));
+    let said = replay(&directory.write("a", world.take_trace(host)), &["--dump", "--inputs"]).stdout;
+    assert!(text(&said).starts_with(r"recorded by a\u{1b}[2J") && !text(&said).contains(['\x1b', '\u{202e}']));
+}
+
+#[test]
 fn a_life_in_several_files() {
     let directory = Directory::new("life");
     let trace = recorded(&[]);

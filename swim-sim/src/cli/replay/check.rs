@@ -45,7 +45,8 @@ impl Check {
     pub(super) fn run(&self, mut replay: Replay<'_>, out: &mut impl Write) -> io::Result<Vec<Failure>> {
         let start = replay.now();
         let (recorder, replayer) = (build(replay.build(), replay.commit()), build(VERSION, COMMIT));
-        writeln!(out, "recorded by {} {recorder}, replayed by {replayer}", replay.node().local().name())?;
+        let name = printable(replay.node().local().name().to_string());
+        writeln!(out, "recorded by {name} {recorder}, replayed by {replayer}")?;
 
         let mut checkpoints = 0_u64;
         // The first difference from the recording, for example because another build reacts differently to the same
@@ -59,7 +60,7 @@ impl Check {
                     break true;
                 }
                 if self.inputs {
-                    writeln!(out, "{} #{} <- {}", time(since), replay.inputs() + 1, input_text(input))?;
+                    writeln!(out, "{} #{} <- {}", time(since), replay.inputs() + 1, printable(input_text(input)))?;
                 }
             }
             let mut lines = String::new();
@@ -175,8 +176,7 @@ fn dump(replay: &Replay<'_>) -> String {
     let node = replay.node();
     let mut text = String::new();
     for member in node.members() {
-        let _ = writeln!(
-            text,
+        let line = format!(
             "  {} {} {} incarnation {} {:?}",
             member.name(),
             member.address(),
@@ -184,6 +184,7 @@ fn dump(replay: &Replay<'_>) -> String {
             member.incarnation().0,
             member.tags()
         );
+        let _ = writeln!(text, "{}", printable(line));
     }
     let _ = writeln!(text, "  {:?}, {:?}", node.life(), node.summary());
     for (name, value) in node.stats().iter().filter(|(_, value)| *value > 0) {
