@@ -176,7 +176,9 @@ settings! {
     tls_key: Text, is Read, flag "tls-key" "=path" "PEM file with the private key of this member.";
     tls_crl: Text, is Read, flag "tls-crl" "=path"
         "File with revocation lists. All these files are reloaded if they change.";
-    tls_name: Text, flag "tls-name" "=swim" "DNS name that the certificates of all members have.";
+    tls_name: Text, flag "tls-name" "=swim"
+        "What makes a certificate a member's: a DNS name, a pattern such as\n\
+         *.db.example, a URI such as spiffe://example/db, or several with commas.";
     tls_mode: Text, is OneOf(&["accept", "dial", "only"]), flag "tls-mode" "=only"
         "While a running cluster moves to TLS: accept, then dial, then only.";
     transport: Text = "udp", is OneOf(&["udp", "tcp"]), flag "transport" "=udp"

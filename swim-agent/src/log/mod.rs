@@ -180,15 +180,17 @@ impl Subscriber for Log {
                 fields.record_debug(field, value);
             }
         });
+        // Without a name, `tracing` calls an event "event FILE:LINE". The message of a named one includes its fields.
+        let event = Some(metadata.name()).filter(|name| !name.contains(' '));
         let text = if metadata.target() != CORE {
-            Text::Ready(component(metadata.target()).unwrap_or("agent"), fields.message())
+            let message = if event.is_some() { fields.take_text() } else { fields.message() };
+            Text::Ready(component(metadata.target()).unwrap_or("agent"), message)
         } else if lines::is_known(metadata.name()) {
             self.latest.text(metadata.name(), &fields)
         } else {
             return;
         };
         let level = (*metadata.level()).into();
-        let event = (metadata.target() == CORE).then_some(metadata.name());
         let (time, sequel) = (jiff::Timestamp::now(), event.and_then(|name| lines::sequel(name, |it| fields.get(it))));
         self.write(Line { time, level, event, fields, text });
         if let Some((component, text)) = sequel {
@@ -326,10 +328,14 @@ impl Fields {
         self.0.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_str())
     }
 
+    fn take_text(&mut self) -> String {
+        let at = self.0.iter().position(|(name, _)| *name == "message");
+        at.map(|at| self.0.remove(at).1).unwrap_or_default()
+    }
+
     /// The text of an event, followed by its other fields.
     fn message(&mut self) -> String {
-        let at = self.0.iter().position(|(name, _)| *name == "message");
-        let mut text = at.map(|at| self.0.remove(at).1).unwrap_or_default();
+        let mut text = self.take_text();
         for (index, (name, value)) in self.0.iter().enumerate() {
             // Writing to a string cannot fail.
             let _ = write!(text, "{} {name}={value}", if index == 0 { ":" } else { "" });

@@ -79,14 +79,12 @@ impl Refusals {
     pub(crate) fn note(&self, now: Instant, peer: Peer, error: &io::Error) {
         let Some(refusal) = error.get_ref().and_then(|error| error.downcast_ref::<Refusal>()) else { return };
         if lock(&self.0).is_news(now, peer, refusal) {
-            match peer {
-                Peer::Dialled(peer) => {
-                    warn!(target: "swim_driver::refusal", "TLS connection to {peer} failed: {refusal}")
-                }
-                Peer::Accepted(peer) => {
-                    warn!(target: "swim_driver::refusal", "TLS connection from {peer} failed: {refusal}")
-                }
-            }
+            let (direction, peer) = match peer {
+                Peer::Dialled(peer) => ("to", peer),
+                Peer::Accepted(peer) => ("from", peer),
+            };
+            warn!(name: "tls_refused", target: "swim_driver::refusal", %direction, %peer, reason = %refusal,
+                "TLS connection {direction} {peer} failed: {refusal}");
         }
     }
 

@@ -31,12 +31,13 @@ pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>) {
             let (error, now) = (reload(&shared.runtime, endpoint).await.err(), shared.runtime.now());
             match error {
                 Some(error) if warned.as_ref().is_none_or(|(same, at)| *same != error || now - *at >= REMINDER) => {
-                    warn!(target: "swim_driver::tls::reload", "Cannot reload TLS, its earlier content stays in use: {error}");
+                    warn!(name: "tls_reload_failed", target: TARGET, %error,
+                        "Cannot reload TLS, its earlier content stays in use: {error}");
                     warned = Some((error, now));
                 }
                 Some(_) => {}
                 None if warned.take().is_some() => {
-                    info!(target: "swim_driver::tls::reload", "All TLS files can be used again")
+                    info!(name: "tls_reload_restored", target: TARGET, "All TLS files can be used again")
                 }
                 None => {}
             }
@@ -70,9 +71,13 @@ pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>) {
 /// Logs if the other members refuse our certificate, or soon will.
 fn check_own(loaded: &Loaded, is_near_expiry: bool) {
     if let Err(error) = loaded.verifier.verify(&loaded.chain, true) {
-        error!(target: "swim_driver::tls::reload", "Other members refuse this one: its TLS certificate {}", fault(&error));
+        let reason = fault(&error);
+        error!(name: "tls_certificate_invalid", target: TARGET, %reason,
+            "Other members refuse this one: its TLS certificate {reason}");
     } else if is_near_expiry {
-        warn!(target: "swim_driver::tls::reload", "The TLS certificate expires at {}; renew it", date(loaded.validity.not_after));
+        let expires = date(loaded.validity.not_after);
+        warn!(name: "tls_certificate_expiring", target: TARGET, %expires,
+            "The TLS certificate expires at {expires}; renew it");
     }
 }
 
@@ -91,8 +96,10 @@ pub(crate) async fn reload<R: Runtime>(runtime: &R, endpoint: &Arc<Endpoint>) ->
     };
     if let Some(new) = new {
         if let Some(loaded) = &new.loaded {
-            info!(target: "swim_driver::tls::reload", "Reloaded the TLS files; the certificate expires at {}", date(loaded.validity.not_after));
-            new.warn_of_foreign_list();
+            let expires = date(loaded.validity.not_after);
+            info!(name: "tls_reloaded", target: TARGET, %expires,
+                "Reloaded the TLS files; the certificate expires at {expires}");
+            new.warn_of_lists(old.loaded.as_ref());
             check_own(loaded, false);
         }
         *lock(&endpoint.credentials) = Arc::new(new);
@@ -104,7 +111,7 @@ pub(crate) async fn reload<R: Runtime>(runtime: &R, endpoint: &Arc<Endpoint>) ->
 /// Returns new credentials if a file has changed, and what is wrong with the files. A bad file keeps its earlier
 /// content, but does not hold back the others: a broken certificate must not delay a revocation.
 fn read(endpoint: &Endpoint, settle: Duration) -> (Option<Credentials>, Result<(), TlsError>) {
-    let Endpoint { settings, name, .. } = endpoint;
+    let Endpoint { settings, names, .. } = endpoint;
     let current = endpoint.credentials();
     let (Some(Loaded { files: old, .. }), Some(mut new)) = (&current.loaded, Files::read(settings)) else {
         return (None, Ok(()));
@@ -127,7 +134,7 @@ fn read(endpoint: &Endpoint, settle: Duration) -> (Option<Credentials>, Result<(
         let files =
             Files { cert: identity.cert.clone(), key: identity.key.clone(), crl: crl.crl.clone(), ca: ca.ca.clone() };
         if files != *old {
-            match Credentials::build(settings, name, files, Some(old)) {
+            match Credentials::build(settings, names, files, Some(old)) {
                 Ok(credentials) => return (Some(credentials), result),
                 Err(error) => result = result.and(Err(error)),
             }
@@ -136,6 +143,7 @@ fn read(endpoint: &Endpoint, settle: Duration) -> (Option<Credentials>, Result<(
     (None, result)
 }
 
+const TARGET: &str = "swim_driver::tls::reload";
 /// Time between two looks at the files and the clock.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Time after which a lasting fault is logged again.

@@ -97,7 +97,7 @@ pub(crate) async fn connect<R: Runtime>(
         return Ok(raw);
     }
     let credentials = endpoint.credentials();
-    match TlsConnector::from(credentials.client.clone()).connect(endpoint.name.clone(), raw.clone()).await {
+    match TlsConnector::from(credentials.client.clone()).connect(endpoint.names.indicated.clone(), raw.clone()).await {
         Ok(stream) => secure(endpoint, credentials, stream.into(), peer),
         Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {
             let text = "the peer has closed the connection in the handshake: it runs without TLS, or is overloaded";

@@ -10,7 +10,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType,
-    ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair, RevokedCertParams, date_time_ymd,
+    ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair, RevokedCertParams, SanType, date_time_ymd,
 };
 use swim_driver::conformance::support::*;
 use swim_tokio::rustls::pki_types::pem::PemObject as _;
@@ -50,6 +50,11 @@ impl Ca {
     }
 
     fn revoke(&self, serials: &[u64]) -> String {
+        self.revoke_at(serials, None)
+    }
+
+    fn revoke_at(&self, serials: &[u64], url: Option<&str>) -> String {
+        let point = |url| rcgen::CrlIssuingDistributionPoint { distribution_point: published_at(url), scope: None };
         let (revocation_time, reason_code, invalidity_date) = (date_time_ymd(2020, 1, 1), None, None);
         let revoked = serials.iter().map(|serial| RevokedCertParams {
             serial_number: (*serial).into(),
@@ -62,7 +67,7 @@ impl Ca {
             // A list that is overdue still counts.
             next_update: date_time_ymd(2020, 1, 2),
             crl_number: 1.into(),
-            issuing_distribution_point: None,
+            issuing_distribution_point: url.map(point),
             revoked_certs: revoked.collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
@@ -144,6 +149,71 @@ async fn refusal(joiner: Option<Tls>, seed: &Cluster) -> String {
     text.clone()
 }
 
+fn published_at(url: &str) -> rcgen::CrlDistributionPoint {
+    rcgen::CrlDistributionPoint { uris: vec![url.into()] }
+}
+
+/// Whether a member with these settings accepts the identity. The verdict must not depend on who dials.
+async fn accepts(tls: Tls, ca: &Ca, identity: &Identity) -> bool {
+    let (judge, peer) = (member("judge", tls).await, member("peer", ca.unchecked(identity, true)).await);
+    let as_server = within("join", judge.join(&[address(&peer)])).await.is_ok();
+    assert_eq!(within("join", peer.join(&[address(&judge)])).await.is_ok(), as_server);
+    as_server
+}
+
+#[tokio::test]
+async fn patterns_and_uris_decide_who_is_a_member() {
+    let ca = Ca::new("ours");
+    let issue = |ca: &Ca, names: &str| {
+        let name =
+            |name: &str| if name.contains(':') { SanType::URI } else { SanType::DnsName }(name.try_into().unwrap());
+        ca.issue_with(|it| it.subject_alt_names = names.split_whitespace().map(name).collect())
+    };
+    let files = Files::new("names", &ca, &issue(&ca, "swim server.example"));
+    let tls = || files.tls().name("server.example, *.db.example,spiffe://example/db");
+    for names in ["server.example", "a.db.example", "x.example A.DB.example", "*.db.example", "spiffe://example/db"] {
+        assert!(accepts(tls(), &ca, &issue(&ca, names)).await, "{names}");
+        assert!(!accepts(tls(), &ca, &issue(&Ca::new("ours"), names)).await, "{names}");
+    }
+    #[rustfmt::skip]
+    let strangers = [
+        "", "swim", "db.example", ".db.example", "a.b.db.example", "adb.example", "a.xdb.example", "a.db.example.org",
+        "https://a.db.example", "spiffe://example", "spiffe://example/db/", "spiffe://example/dbx",
+        "spiffe://example/DB", "spiffe://example/*", "spiffe://example/db spiffe://example/web",
+    ];
+    for names in strangers {
+        assert!(!accepts(tls(), &ca, &issue(&ca, names)).await, "{names}");
+    }
+    for name in ["", "swim,", "*", "*.", "*.*.example", "a*.example", "a.*.example", "spiffe://", "spiffe://a/*", "a:1"]
+    {
+        let error = Cluster::start(with("a", Some(files.tls().name(name)))).await.unwrap_err();
+        assert!(error.to_string().contains("no DNS name"), "{name}: {error}");
+    }
+}
+
+#[tokio::test]
+async fn every_list_of_a_ca_counts() {
+    const RANDOM: u64 = 0x7123_4567_89ab_cdef;
+    let (old, new) = (Ca::new("ours"), Ca::new("ours"));
+    let files = Files::new("lists", &old, &old.issue(1));
+    files.write("ca", &(old.0.pem() + &new.0.pem()));
+    let many: Vec<_> = (1000..6000).rev().collect();
+    let parts =
+        old.revoke_at(&[2], Some("http://moved.example/1")) + &old.revoke_at(&many, Some("http://moved.example/2"));
+    files.write("crl", &(new.revoke(&[1, 3, RANDOM]) + &parts));
+    for (ca, serials, is_member) in
+        [(&old, &[3, 4][..], true), (&old, &[2, 1000, 5999, RANDOM], false), (&new, &[2], true), (&new, &[3], false)]
+    {
+        for serial in serials {
+            let identity = ca.issue_with(|it| {
+                it.serial_number = Some((*serial).into());
+                it.crl_distribution_points = vec![published_at("http://pki.example/1")];
+            });
+            assert_eq!(accepts(files.tls(), &old, &identity).await, is_member, "{serial}");
+        }
+    }
+}
+
 fn in_2001() -> SystemTime {
     UNIX_EPOCH + Duration::from_secs(1_000_000_000)
 }
@@ -197,9 +267,7 @@ async fn files_that_cannot_work_are_refused_at_the_start() {
         (vec![("cert", only_server.0), ("key", only_server.1)], "cert: the certificate needs both extended key usages"),
         (vec![("cert", authority.0), ("key", authority.1)], "cert: the certificate is that of a CA"),
         (vec![("crl", String::new())], "crl: it has no revocation list"),
-        (vec![("crl", ca.revoke(&[]) + &ca.revoke(&[2]))], "crl: it has two lists of one CA"),
         (vec![("crl", Ca::new("ours").revoke(&[]))], "crl: the certificate cannot be checked with its CA's list"),
-        (vec![("ca", ca.0.pem() + &Ca::new("ours").0.pem())], "crl: two CAs have the name of a list's issuer"),
     ] {
         let files = Files::new("start", &ca, &good);
         changes.iter().for_each(|(name, text)| files.write(name, text));

@@ -132,6 +132,11 @@ impl Authority {
         self.write_list()
     }
 
+    /// Whether a member has had certificates, and all are revoked.
+    pub(super) fn is_revoked(&self, member: &str) -> bool {
+        self.serials(member).map(|serial| self.revoked.contains_key(&serial)).min() == Some(true)
+    }
+
     fn serials(&self, member: &str) -> impl Iterator<Item = u128> {
         self.issued.iter().filter(move |(_, owner)| *owner == member).map(|(serial, _)| *serial)
     }
@@ -208,7 +213,7 @@ fn read_key(directory: &Path) -> Result<KeyPair, String> {
     KeyPair::from_pem(&key).ok().filter(is_ours).ok_or_else(|| about(directory, foreign))
 }
 
-/// Each CA has a name of its own, because revocation lists are matched by name. It follows from the key, so that
+/// Each CA has a name of its own, because 0.1.2 matches revocation lists by name. It follows from the key, so that
 /// signing needs no parser for certificates.
 fn name_of_ca(key: &KeyPair) -> String {
     let end = key.public_key_raw().iter().rev().take(8);

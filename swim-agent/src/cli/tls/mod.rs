@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use self::authority::Authority;
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure};
+use crate::cli::{Command, Failure, complain};
 use crate::config::flags::{Flag, Kind, Parsed};
 
 pub(crate) const COMMAND: Command = Command {
@@ -63,7 +63,13 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         if revoke {
             authority.revoke(members)?
         } else {
-            authority.issue(members, days, renew)?
+            let revoked: Vec<_> = members.iter().filter(|member| authority.is_revoked(member)).collect();
+            authority.issue(members, days, renew)?;
+            for member in revoked {
+                complain(&format!(
+                    "Warning: {member} was revoked, and can join again with its new certificate; -revoke undoes that"
+                ));
+            }
         };
         Ok((core::mem::take(&mut authority.written), authority.cluster.clone()))
     });

@@ -33,6 +33,9 @@ fn a_revocation_covers_all_certificates_of_a_member() {
         assert_eq!(tls(ca.path(), &["-revoke", "a"]).code, Some(0));
         assert_eq!(content(&ca)["index.txt"].matches("revoked").count(), 2);
     }
+    let renewed = tls(ca.path(), &["-renew", "a", "b"]).stderr;
+    assert!(renewed.starts_with("Warning: a was revoked") && renewed.lines().count() == 1, "{renewed}");
+    assert_eq!(tls(ca.path(), &["-renew", "a"]).stderr, "");
 }
 
 #[test]

@@ -57,6 +57,19 @@ fn reload(agents: &mut [Agent]) {
 }
 
 #[test]
+fn an_older_list_is_reported() {
+    let ca = authority(&["a", "b"]);
+    let older = fs::read_to_string(ca.path().join("crl.pem")).unwrap();
+    let mut agents = [agent("a", &flags(ca.path(), "a"), &[])];
+    assert_eq!(tls(ca.path(), &["-revoke", "b"]).code, Some(0));
+    reload(&mut agents);
+    ca.write("crl.pem", &older);
+    reload(&mut agents);
+    agents[0].wait_for("or older than the one before; no longer revoked: 1\n");
+    assert_eq!(agents[0].output.matches("older than").count(), 1);
+}
+
+#[test]
 fn the_life_of_a_cluster() {
     life(4);
 }

@@ -4,6 +4,7 @@ use core::time::Duration;
 use std::io;
 use std::time::UNIX_EPOCH;
 
+use rustls::pki_types::ServerName;
 use rustls::{AlertDescription as Alert, CertificateError as Fault, Error};
 
 use crate::net::refusal::Refusal;
@@ -54,8 +55,10 @@ pub(crate) fn fault(error: &Error) -> String {
         Fault::Revoked => "is revoked".into(),
         Fault::NotValidForNameContext { expected, presented } => {
             let names = presented.iter().take(NAMES_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
-            let (expected, names) = (expected.to_str(), names.escape_debug().to_string().replace("\\\"", "'"));
-            format!("lacks the cluster name '{expected}'; its subject alternative names are [{names}]")
+            let names = names.escape_debug().to_string().replace("\\\"", "'");
+            let expected =
+                if let ServerName::DnsName(name) = expected { format!(" '{}'", name.as_ref()) } else { String::new() };
+            format!("lacks the cluster name{expected}; its subject alternative names are [{names}]")
         }
         Fault::InvalidPurpose | Fault::InvalidPurposeContext { .. } => {
             "needs both extended key usages, serverAuth and clientAuth".into()

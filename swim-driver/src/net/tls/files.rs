@@ -24,7 +24,7 @@ pub(crate) struct Files {
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct File {
     what: &'static str,
-    path: PathBuf,
+    pub(super) path: PathBuf,
     content: Result<Arc<Zeroizing<Vec<u8>>>, String>,
 }
 

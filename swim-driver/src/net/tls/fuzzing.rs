@@ -5,6 +5,7 @@ use rustls::{ClientConnection, Connection, ServerConnection};
 
 use super::credentials::Credentials;
 use super::files::{File, Files};
+use super::names::Names;
 use super::options::{Tls, TlsError};
 
 /// Loads the files of the CAs, the certificate, the key and the revocation lists. The last may be empty. Returns
@@ -15,7 +16,7 @@ use super::options::{Tls, TlsError};
 /// If an error names no file, or quotes the key; if the result changes with the ends and the indentation of lines; if
 /// the files are accepted, but two members that have them cannot complete a handshake.
 pub fn credentials(files: [&[u8]; 4]) -> bool {
-    let name = ServerName::try_from("swim").expect("it is a name");
+    let name = Names::parse("swim").expect("it is a name");
     let loaded = load(&name, files.map(<[u8]>::to_vec));
     // DER has no lines.
     let reformat = |file: &[u8]| match file {
@@ -24,7 +25,7 @@ pub fn credentials(files: [&[u8]; 4]) -> bool {
     };
     assert_eq!(load(&name, files.map(reformat)).is_ok(), loaded.is_ok(), "with other ends of lines");
     match &loaded {
-        Ok(credentials) => shake_hands(credentials, name),
+        Ok(credentials) => shake_hands(credentials, name.indicated),
         Err(TlsError(text)) => {
             assert!(text.contains(" file in memory: "), "{text}");
             let secret = files[2].split(|byte| *byte == b'\n').filter(|line| line.len() >= 40 && !line.contains(&b' '));
@@ -37,7 +38,7 @@ pub fn credentials(files: [&[u8]; 4]) -> bool {
     loaded.is_ok()
 }
 
-fn load(name: &ServerName<'static>, [ca, cert, key, crl]: [Vec<u8>; 4]) -> Result<Credentials, TlsError> {
+fn load(name: &Names, [ca, cert, key, crl]: [Vec<u8>; 4]) -> Result<Credentials, TlsError> {
     let files = Files {
         ca: File::in_memory("CA", ca),
         cert: File::in_memory("certificate", cert),

@@ -4,6 +4,7 @@
 //! options      the settings
 //! files        reads the PEM files
 //! credentials  checks them, and builds the configurations of rustls
+//! verifier     decides who is a member, with `names` and `revocation`
 //! handshakes   bounds the handshakes of peers that have proved nothing yet
 //! explain      the errors of rustls in plain words
 //! ```
@@ -14,18 +15,21 @@ pub(crate) mod files;
 #[cfg(all(feature = "fuzzing", feature = "tls"))]
 pub(crate) mod fuzzing;
 pub(crate) mod handshakes;
+mod names;
 pub(crate) mod options;
+mod revocation;
+mod verifier;
 
 use core::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use event_listener::Event as Signal;
-use rustls::pki_types::ServerName;
 use swim_core::{Codec, Config, Transport};
 use tracing::warn;
 
 use self::credentials::Credentials;
 use self::handshakes::Handshakes;
+use self::names::Names;
 pub use self::options::{Tls, TlsError};
 use crate::net::tls_stats::{TlsMode, TlsStats};
 use crate::sync::lock::lock;
@@ -33,7 +37,7 @@ use crate::sync::lock::lock;
 /// The TLS state of one member.
 pub(crate) struct Endpoint {
     pub(crate) settings: Tls,
-    pub(crate) name: ServerName<'static>,
+    pub(crate) names: Names,
     pub(crate) credentials: Mutex<Arc<Credentials>>,
     /// Held while the files are read.
     pub(crate) reloading: async_lock::Mutex<()>,
@@ -59,13 +63,15 @@ impl Endpoint {
             config.transport = Transport::Tcp;
         }
         if settings.mode != TlsMode::Only {
-            warn!(target: "swim_driver::tls", "TLS is not enforced yet: this member also accepts traffic without it");
+            let mode = if settings.mode == TlsMode::Accept { "accept" } else { "dial" };
+            warn!(name: "tls_not_enforced", target: "swim_driver::tls", %mode,
+                "TLS is not enforced yet: this member also accepts traffic without it");
         }
-        let name = settings.server_name()?;
+        let names = Names::parse(&settings.name)?;
         Ok(Self {
-            credentials: Mutex::new(Arc::new(Credentials::first(&settings, &name)?)),
+            credentials: Mutex::new(Arc::new(Credentials::first(&settings, &names)?)),
             settings,
-            name,
+            names,
             reloading: async_lock::Mutex::new(()),
             recheck: Signal::new(),
             first_expiry: AtomicU64::new(u64::MAX),

@@ -5,14 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{DnsName, ServerName};
 use rustls::{ClientConfig, ServerConfig};
 use serde::{Deserialize, Deserializer};
 
 use crate::net::tls_stats::TlsMode;
 
 /// The default of [`Tls::name`].
-const CLUSTER_NAME: &str = "swim";
+pub(super) const CLUSTER_NAME: &str = "swim";
 
 /// Mutual TLS for all traffic of a member. See [`Options::tls`](crate::Options::tls).
 ///
@@ -31,7 +30,7 @@ pub struct Tls {
     pub(crate) source: Source,
     pub(crate) crl: Option<PathBuf>,
     pub(crate) provider: Option<Arc<CryptoProvider>>,
-    name: String,
+    pub(super) name: String,
     pub(crate) mode: TlsMode,
 }
 
@@ -65,8 +64,11 @@ impl Tls {
         Self { crl: Some(path.into()), ..self }
     }
 
-    /// Sets the cluster name: the DNS name that every member's certificate must have among its subject alternative
-    /// names; by default `swim`. It is never resolved, and addresses are not verified.
+    /// Sets the cluster name, which every member's certificate must have among its subject alternative names; by
+    /// default `swim`. It is never resolved, and addresses are not verified.
+    ///
+    /// This is a DNS name, a pattern for one label (`*.db.example`), or a URI (`spiffe://example/db`). Of several names
+    /// that are separated by commas, a certificate needs one.
     #[must_use]
     pub fn name(self, name: impl Into<String>) -> Self {
         Self { name: name.into(), ..self }
@@ -83,11 +85,6 @@ impl Tls {
     #[must_use]
     pub fn provider(self, provider: Arc<CryptoProvider>) -> Self {
         Self { provider: Some(provider), ..self }
-    }
-
-    pub(crate) fn server_name(&self) -> Result<ServerName<'static>, TlsError> {
-        let name = DnsName::try_from(self.name.clone());
-        name.map(ServerName::DnsName).map_err(|_| TlsError(format!("the cluster name {:?} is no DNS name", self.name)))
     }
 }
 
