@@ -277,16 +277,20 @@ impl Logs {
             self.make_room(now);
             let log = self.logs.entry(id).or_insert(Log::new(&header.stamp));
             if let Some((Head { number, ltime }, has_begun)) = cursor.take_head(id) {
-                log.skip_to(Position { number, ltime, sent: at.sent });
+                // The snapshot does not say when its head was sent. An old log must not pass for a new one, or it would
+                // come back to members that have forgotten it.
+                let sent = if cursor.is_outdated(at) { at.sent } else { micros(now) };
+                log.skip_to(Position { number, ltime, sent });
                 (log.has_begun, log.is_resumed, self.known_sum) = (has_begun, true, None);
             }
         }
         let log = self.logs.get_mut(&id)?;
         log.generation = log.generation.max(header.stamp.generation);
-        // The snapshot does not say when its head was sent: before any later event, and after any earlier one.
-        let is_misplaced =
-            |done: Position| if at.sent < done.sent { at.number >= done.number } else { at.number <= done.number };
-        if log.is_resumed && at.sent != log.done.sent && is_misplaced(log.done) {
+        // An event is at least as old as any later one.
+        if log.is_resumed
+            && at.number >= log.done.number
+            && (at.sent < log.done.sent || at.number == log.done.number && cursor.is_outdated(log.done))
+        {
             (log.done.sent, log.dropped.sent, self.known_sum) = (at.sent, at.sent, None);
         }
         Some(log)
