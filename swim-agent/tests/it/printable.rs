@@ -12,11 +12,10 @@ fn names_and_answers_do_nothing_to_a_terminal() {
     let agent = Agent::start(NAME, &["-tag=k=\x1b[2J", "-tag=l=x\ny", "-event-handler=query=printf '\\033[2Jx\\ny'"]);
     let rpc = format!("-rpc-addr={}", agent.rpc);
     #[rustfmt::skip]
-    let table: [(&[&str], &[&str]); 5] = [
+    let table: [(&[&str], &[&str]); 4] = [
         (&["members"],                  &[SHOWN, r"k=\u{1b}[2J"]),
         (&["rtt", NAME, NAME],          &[SHOWN]),
         (&["reachability", "-verbose"], &[SHOWN]),
-        (&["info"],                     &[SHOWN, r"l = x\ny"]),
         (&["query", "x"],               &[SHOWN, "\\u{1b}[2Jx\r\ny"]),
     ];
     for (arguments, shown) in table {
@@ -29,6 +28,8 @@ fn names_and_answers_do_nothing_to_a_terminal() {
         let piped = agent.swim(arguments[0], &arguments[1..]).stdout;
         assert!(piped.contains(NAME), "{arguments:?}: {piped:?}");
     }
+    let info = OnTerminal::start(command(&["info", &rpc]), 200, 24).ended().output;
+    assert!(info.contains(SHOWN) && info.contains(r"l = x\ny") && !info.contains('\x1b'), "{info:?}");
 }
 
 #[test]

@@ -7,7 +7,6 @@ mod cursor;
 mod digest;
 pub(crate) mod logs;
 mod numbered;
-mod restored;
 mod timeline;
 
 use alloc::vec::Vec;

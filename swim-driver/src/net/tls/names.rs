@@ -27,8 +27,10 @@ enum Name {
 impl Names {
     /// Parses names that are separated by commas.
     pub(crate) fn parse(text: &str) -> Result<Self, TlsError> {
-        let invalid = |name| {
-            TlsError(format!("the cluster name {name:?} is no DNS name, no pattern such as *.db.example, and no URI"))
+        let invalid = |name: &str| {
+            let others =
+                if name.contains(['*', ':']) { ", no pattern such as *.db.example, and no literal URI" } else { "" };
+            TlsError(format!("the cluster name {name:?} is no DNS name{others}"))
         };
         let names = text.split(',').map(|name| Name::parse(name.trim()).ok_or_else(|| invalid(name)));
         let names: Arc<[_]> = names.collect::<Result<_, _>>()?;
