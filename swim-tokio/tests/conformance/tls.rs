@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+use core::sync::atomic::{AtomicUsize, Ordering};
 use core::time::Duration;
 use std::fs;
 use std::path::PathBuf;
@@ -14,7 +15,9 @@ use rcgen::{
 };
 use swim_driver::conformance::support::*;
 use swim_tokio::rustls::pki_types::pem::PemObject as _;
-use swim_tokio::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use swim_tokio::rustls::pki_types::{
+    AlgorithmIdentifier, CertificateDer, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm,
+};
 use swim_tokio::rustls::server::WebPkiClientVerifier;
 use swim_tokio::rustls::{ClientConfig, RootCertStore, ServerConfig};
 use swim_tokio::{Cluster, Options, SeedError, StartError, Status, Tls, TlsMode};
@@ -211,6 +214,37 @@ async fn every_list_of_a_ca_counts() {
             });
             assert_eq!(accepts(files.tls(), &old, &identity).await, is_member, "{serial}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_long_list_is_verified_once() {
+    static LONG: AtomicUsize = AtomicUsize::new(0);
+    #[derive(Debug)]
+    struct Counting(&'static dyn SignatureVerificationAlgorithm);
+    impl SignatureVerificationAlgorithm for Counting {
+        fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+            LONG.fetch_add(usize::from(message.len() > 10_000), Ordering::Relaxed);
+            self.0.verify_signature(key, message, signature)
+        }
+        fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+            self.0.public_key_alg_id()
+        }
+        fn signature_alg_id(&self) -> AlgorithmIdentifier {
+            self.0.signature_alg_id()
+        }
+    }
+    #[allow(deprecated, reason = "it is the provider of the feature")]
+    let mut provider = swim_tokio::rustls::crypto::ring::default_provider();
+    let all = &mut provider.signature_verification_algorithms.all;
+    *all = all.iter().map(|it| &*Box::leak(Box::new(Counting(*it))) as _).collect::<Vec<_>>().leak();
+    let ca = Ca::new("ours");
+    let files = Files::new("long", &ca, &ca.issue(1));
+    files.write("crl", &ca.revoke(&(1000..3000).collect::<Vec<_>>()));
+    let tls = files.tls().provider(Arc::new(provider));
+    for (serial, is_member) in [(2, true), (1000, false)] {
+        assert_eq!(accepts(tls.clone(), &ca, &ca.issue(serial)).await, is_member);
+        assert_eq!(LONG.swap(0, Ordering::Relaxed), 1);
     }
 }
 
