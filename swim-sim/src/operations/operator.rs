@@ -69,10 +69,20 @@ impl Drop for Operator<'_> {
     }
 }
 
+/// A run that was killed leaves its snapshots behind, and a later process may get the same id.
+fn unused_directory() -> PathBuf {
+    static RUNS: AtomicU64 = AtomicU64::new(0);
+    loop {
+        let run = RUNS.fetch_add(1, Ordering::Relaxed);
+        let path = env::temp_dir().join(format!("swim-operations-{}-{run}", process::id()));
+        if !path.exists() {
+            return path;
+        }
+    }
+}
+
 impl<'a> Operator<'a> {
     pub(super) fn new(sim: &'a Simulation, World { script, setting, scenes }: &'a World) -> Self {
-        static RUNS: AtomicU64 = AtomicU64::new(0);
-        let disks = format!("swim-operations-{}-{}", process::id(), RUNS.fetch_add(1, Ordering::Relaxed));
         Self {
             sim,
             script,
@@ -88,7 +98,7 @@ impl<'a> Operator<'a> {
             border: Vec::new(),
             machines: BTreeMap::new(),
             count: 0,
-            disks: env::temp_dir().join(disks),
+            disks: unused_directory(),
         }
     }
 
