@@ -181,7 +181,7 @@ impl Reliable {
         self.queued_bytes += delivery.len();
         let due = delivery.since + delivery.batch_delay;
         peer.due = if peer.waiting.is_empty() { due } else { peer.due.min(due) };
-        peer.waiting.push_back(delivery);
+        peer.push(delivery);
         while peer.len > WAITING_MAX
             && let Some(oldest) = peer.waiting.pop_front()
         {
@@ -242,6 +242,7 @@ impl Reliable {
                 break;
             }
             let peer = &mut self.peers[id as usize];
+            peer.prioritise(cx.now);
             let (mut deliveries, mut queries) = (Vec::with_capacity(peer.waiting.len().min(8)), 0);
             // Leave room for the acks that are sent in the same packet.
             let reserved = peer.acks.len() * PACKET_ID_LEN + cx.paths.shortfall(cx.now, peer.address);

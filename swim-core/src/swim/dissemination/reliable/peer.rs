@@ -38,6 +38,10 @@ pub(in crate::swim::dissemination) struct Attempts {
 }
 
 impl Delivery {
+    fn is_bulk(&self) -> bool {
+        self.urgency == Urgency::Immediate
+    }
+
     pub(super) fn len(&self) -> usize {
         ITEM_OVERHEAD + self.message.len() + if self.range.is_limited() { LIMIT_OVERHEAD } else { 0 }
     }
@@ -78,6 +82,8 @@ pub(super) struct Peer {
     pub(super) position: Option<RingPosition>,
     pub(super) zone: ZoneId,
     pub(super) waiting: VecDeque<Delivery>,
+    /// Whether a query or a message about a member may be waiting behind user events.
+    is_out_of_order: bool,
     /// When to send the queued messages. The message with the shortest permitted delay determines this time.
     pub(super) due: Instant,
     /// Total length of the queued messages, in bytes.
@@ -123,6 +129,7 @@ impl Peer {
             position: None,
             zone: ZoneId::NONE,
             waiting: VecDeque::new(),
+            is_out_of_order: false,
             due: Instant::ZERO,
             len: 0,
             acks: Vec::new(),
@@ -142,6 +149,21 @@ impl Peer {
             is_ack_queued: false,
             is_in_line: false,
             has_turn: false,
+        }
+    }
+
+    pub(super) fn push(&mut self, delivery: Delivery) {
+        self.is_out_of_order |= !delivery.is_bulk() && self.waiting.back().is_some_and(Delivery::is_bulk);
+        self.waiting.push_back(delivery);
+    }
+
+    /// Once the queue is long, lets other messages overtake the bulk data: queries and verdicts have deadlines.
+    pub(super) fn prioritise(&mut self, now: Instant) {
+        if self.is_out_of_order && self.waiting.front().is_some_and(|first| self.delay(now, first) > OVERTAKE_AFTER) {
+            self.is_out_of_order = false;
+            let (bulk, others) = self.waiting.drain(..).partition(Delivery::is_bulk);
+            self.waiting = others;
+            self.waiting.extend(bulk);
         }
     }
 
@@ -171,3 +193,5 @@ impl Peer {
 
 /// After this many timeouts in a row, a peer is unresponsive.
 pub(super) const UNRESPONSIVE_AFTER: u32 = 6;
+/// In a queue that is shorter than this, all messages keep their order.
+const OVERTAKE_AFTER: Duration = Duration::from_millis(250);

@@ -269,3 +269,18 @@ fn only_misrouted_packets_are_sent_again_when_a_path_changes() {
         assert_eq!(scene.parts.transmit(&mut scene.reliable).len(), usize::from(is_resent), "{row:?}");
     }
 }
+
+#[test]
+fn queries_and_verdicts_overtake_a_long_queue() {
+    for urgency in [Urgency::Query, Urgency::Batched] {
+        let mut scene = Scene::new();
+        (0..400).for_each(|_| scene.enqueue(2, scene.delivery(1000)));
+        scene.enqueue(2, Delivery { urgency, ..scene.delivery(10) });
+        let is_waiting = |scene: &Scene| scene.reliable.peers[0].waiting.iter().any(|it| it.urgency == urgency);
+        scene.reliable.peers[0].window.not_before = scene.start + Duration::from_millis(300);
+        scene.run(299);
+        assert!(is_waiting(&scene));
+        scene.run(301);
+        assert!(!is_waiting(&scene) && scene.reliable.peers[0].waiting.len() > 300);
+    }
+}
