@@ -103,14 +103,19 @@ impl Nameserver {
                     stream.set_nonblocking(false).unwrap();
                     stream.set_read_timeout(Some(PATIENCE)).unwrap();
                     let mut len = [0; 2];
-                    stream.read_exact(&mut len).unwrap();
+                    // The agent may give up, or be stopped, at any time.
+                    if stream.read_exact(&mut len).is_err() {
+                        continue;
+                    }
                     let mut query = vec![0; usize::from(u16::from_be_bytes(len))];
-                    stream.read_exact(&mut query).unwrap();
+                    if stream.read_exact(&mut query).is_err() {
+                        continue;
+                    }
                     let manner = manner.lock().unwrap().clone();
                     let reply = manner.reply(&query, true).unwrap();
-                    stream.write_all(&u16::try_from(reply.len()).unwrap().to_be_bytes()).unwrap();
+                    let _gone = stream.write_all(&u16::try_from(reply.len()).unwrap().to_be_bytes());
                     let sent = if matches!(manner, Manner::StopsHalfway) { reply.len() / 2 } else { reply.len() };
-                    stream.write_all(&reply[..sent]).unwrap();
+                    let _gone = stream.write_all(&reply[..sent]);
                 }
             })
         };
