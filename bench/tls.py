@@ -86,9 +86,11 @@ def loss(bench: Bench) -> None:
             agents, _, _ = bench.cluster(kind, 20)
             for number in range(40):
                 bench.user_event(agents, number)  # This opens the connections.
-            rule = f"th sport != {RPC_PORT} th dport != {RPC_PORT} numgen random mod 100 < {percent} drop"
+            # nft merges two comparisons with != into one, which would also drop RPC packets.
+            rules = [f"th {end} {RPC_PORT} accept" for end in ("sport", "dport")]
+            rules.append(f"numgen random mod 100 < {percent} drop")
             chain = "add table inet t; add chain inet t i { type filter hook input priority 0; }"
-            subprocess.run(["nft", f"{chain}; add rule inet t i {rule}"], check=True)
+            subprocess.run(["nft", "; add rule inet t i ".join([chain, *rules])], check=True)
             times = []
             for number in range(40, 61):
                 time.sleep(0.2)
