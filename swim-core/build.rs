@@ -21,15 +21,18 @@ fn main() {
 fn write_messages() {
     println!("cargo::rerun-if-changed=src/log.rs");
     let source = fs::read_to_string("src/log.rs").expect("the source can be read");
-    let mut code = String::from("macro_rules! message_in_table {\n");
+    let mut code = String::from("#[cfg(feature = \"tracing\")]\nmacro_rules! message_in_table {\n");
+    let mut meanings = Vec::new();
     for row in source.lines().filter_map(|line| line.strip_prefix("//! | `")?.strip_suffix(" |")) {
         let (names, _) = row.split_once(" | ").expect("a row has four columns");
         let (_, meaning) = row.rsplit_once(" | ").expect("a row has four columns");
         for name in names.split(", ").map(|name| name.trim_matches('`')) {
+            meanings.push((name, meaning));
             code += &format!("    ({name:?}) => {{ {:?} }};\n", format!("{meaning} ({name})"));
         }
     }
-    code += "}\npub(crate) use message_in_table;\n";
+    code += "}\n#[cfg(feature = \"tracing\")]\npub(crate) use message_in_table;\n";
+    code += &format!("const MEANINGS: &[(&str, &str)] = &{meanings:?};\n");
     let directory = env::var_os("OUT_DIR").expect("cargo sets it");
     fs::write(Path::new(&directory).join("messages.rs"), code).expect("the directory is ours");
 }

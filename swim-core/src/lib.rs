@@ -76,6 +76,7 @@ mod election;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 pub mod ids;
+mod journal;
 mod log;
 pub mod node;
 mod outbox;

@@ -119,16 +119,22 @@
 //! | `user_event_old` | WARN | `event`, `time`, `current` | a user event is too old to tell whether it is new |
 //! | `user_events_missed` | WARN | `member`, `count` | user events of this member are lost: no member could supply them |
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use crate::journal::Journal;
 use crate::time::Instant;
 
-#[cfg(feature = "tracing")]
 include!(concat!(env!("OUT_DIR"), "/messages.rs"));
 
-/// Logs an event. Without the feature `tracing`, the macro compiles to nothing, and its arguments are not evaluated.
-macro_rules! log {
+/// The meaning of the log event with this name.
+pub fn meaning(name: &str) -> Option<&'static str> {
+    MEANINGS.iter().find(|(known, _)| *known == name).map(|(_, meaning)| *meaning)
+}
+
+/// Passes an event to `tracing`. Without that feature, this compiles to nothing, and its arguments are not evaluated.
+macro_rules! emit {
     ($level:ident, $name:tt $(, $field:ident = $value:expr)+ $(,)?) => {{
         #[cfg(feature = "tracing")]
         tracing::event!(
@@ -140,6 +146,18 @@ macro_rules! log {
         );
         #[cfg(not(feature = "tracing"))]
         let _unused = || { $(let _unused = &$value;)+ };
+    }};
+}
+pub(crate) use emit;
+
+/// Logs an event. Above DEBUG, also adds it to the journal.
+macro_rules! log {
+    (DEBUG, $($event:tt)+) => { $crate::log::emit!(DEBUG, $($event)+) };
+    ($cx:expr, $level:ident, $name:tt $(, $field:ident = $value:expr)+ $(,)?) => {{
+        $crate::log::emit!($level, $name $(, $field = $value)+);
+        if let Some(journal) = &mut $cx.lines.journal {
+            journal.log(stringify!($level), $name, &[$((stringify!($field), &&$value as &dyn core::fmt::Display)),+]);
+        }
     }};
 }
 pub(crate) use log;
@@ -162,7 +180,7 @@ macro_rules! log_some {
     }};
     ($cx:expr, $level:ident, $name:tt $(, $field:ident = $value:expr)+ $(,)?) => {
         if $cx.lines.may_say($cx.now, $name, $crate::log::Severity::$level) {
-            $crate::log::log!($level, $name $(, $field = $value)+);
+            $crate::log::log!($cx, $level, $name $(, $field = $value)+);
         }
     };
 }
@@ -190,6 +208,7 @@ impl Severity {
 /// minute begins with the first occurrence after the end of the previous minute.
 #[derive(Debug, Default)]
 pub(crate) struct Lines {
+    pub(crate) journal: Option<Box<Journal>>,
     said: Vec<Said>,
     /// Whether `lines_held_back` still has to be logged for some event.
     any_held: bool,
@@ -257,10 +276,10 @@ impl Lines {
             }
             let (event, count) = (said.name, core::mem::take(&mut said.held));
             match said.severity {
-                Severity::Debug => log!(DEBUG, "lines_held_back", event = event, count = count),
-                Severity::Info => log!(INFO, "lines_held_back", event = event, count = count),
-                Severity::Warn => log!(WARN, "lines_held_back", event = event, count = count),
-                Severity::Error => log!(ERROR, "lines_held_back", event = event, count = count),
+                Severity::Debug => emit!(DEBUG, "lines_held_back", event = event, count = count),
+                Severity::Info => emit!(INFO, "lines_held_back", event = event, count = count),
+                Severity::Warn => emit!(WARN, "lines_held_back", event = event, count = count),
+                Severity::Error => emit!(ERROR, "lines_held_back", event = event, count = count),
             }
         }
     }

@@ -12,7 +12,13 @@ use std::path::{Path, PathBuf};
 /// The layers from the bottom up, each with its modules. A file may import from its own layer and from the layers that
 /// precede it in this list.
 const LAYERS: &[(&str, &[&str])] = &[
-    ("leaves", &["time", "ids", "rng", "rate", "versions", "stats", "log", "timers", "path", "outbox", "roster", "cx"]),
+    (
+        "leaves",
+        &[
+            "time", "ids", "rng", "rate", "versions", "stats", "journal", "log", "timers", "path", "outbox", "roster",
+            "cx",
+        ],
+    ),
     ("wire", &["wire"]),
     ("tunnel", &["tunnel"]),
     ("swim", &["swim"]),

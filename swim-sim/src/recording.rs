@@ -6,6 +6,7 @@ use std::ffi::OsString;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use swim_core::node::trace::journal::{self, Entry};
 use swim_core::node::trace::{Output, Replay, ReplayError, Step};
 use swim_core::{Admission, Event, Key, Keyring};
 
@@ -27,13 +28,16 @@ use swim_core::{Admission, Event, Key, Keyring};
 /// ```
 #[derive(Clone)]
 pub struct Recording {
+    /// The inputs. Either part may be empty.
     bytes: Vec<u8>,
+    journal: Vec<u8>,
     keys: Vec<Key>,
     admission: Option<Admission>,
 }
 
 impl Recording {
-    /// Reads the file `path`, and the files `path.1`, `path.2` and so on, in which a long recording continues.
+    /// Reads the file `path`, and the files `path.1`, `path.2` and so on, in which a long recording continues. Also
+    /// reads `path.journal`. `path` may be a journal itself.
     ///
     /// # Errors
     ///
@@ -45,13 +49,34 @@ impl Recording {
             if n > 0 {
                 name.push(format!(".{n}"));
             }
-            match std::fs::read(&name) {
-                Ok(more) => bytes.extend_from_slice(&more),
+            match read(name.as_ref()) {
                 Err(error) if n > 0 && error.kind() == ErrorKind::NotFound => break,
-                Err(error) => return Err(io::Error::new(error.kind(), format!("{}: {error}", name.display()))),
+                more => bytes.extend_from_slice(&more?),
+            }
+            if bytes.starts_with(journal::MAGIC) {
+                break;
             }
         }
-        Ok(bytes.into())
+        let (mut recording, beside) = (Self::from(bytes), swim_driver::files::journal::path_of(path.as_ref()));
+        if let Some(run) = journal::run_of(&recording.bytes).filter(|_| beside.is_file()) {
+            // After a rollback, it may be that of another process.
+            let journal = read(&beside)?;
+            if journal::segments(&journal).next().is_some_and(|first| first.head.run == run) {
+                recording.journal = journal;
+            }
+        }
+        Ok(recording)
+    }
+
+    /// For the program `swim-sim` only: removes the journal, and tells whether there are inputs.
+    #[doc(hidden)]
+    pub fn take_journal(&mut self) -> (Vec<u8>, bool) {
+        let has_inputs = self.has_inputs();
+        (core::mem::take(&mut self.journal), has_inputs)
+    }
+
+    const fn has_inputs(&self) -> bool {
+        !self.bytes.is_empty() || self.journal.is_empty()
     }
 
     /// Adds the keys that the member had at any time, in any order. A recording does not contain them.
@@ -67,14 +92,35 @@ impl Recording {
         Self { admission: Some(admission), ..self }
     }
 
-    /// The events that the member's program got, each with its time since the start.
+    /// The events that the member's program got, each with its time since the start. Where there is only a journal,
+    /// [`Event::Missed`] counts those that it lacks: user events, queries, messages, changes of values, and old ones.
     ///
     /// # Errors
     ///
-    /// Those of [`replay`](Self::replay) and of [`Replay::step`]. After [`ReplayError::Diverged`], the events might not
-    /// be those that the program got.
+    /// Those of [`replay`](Self::replay) and of [`Replay::step`]. Only a recording from before 0.1.3 has to be replayed
+    /// for its events, and can give [`ReplayError::Diverged`].
     pub fn events(&self) -> Result<Vec<(Duration, Event)>, ReplayError> {
+        let mut events = if self.has_inputs() { self.events_of_inputs()? } else { Vec::new() };
+        let mut next = events.len() as u64;
+        for segment in journal::segments(&self.journal) {
+            let kept = segment.entries().filter_map(|(time, entry)| {
+                if let Entry::Event(number, event) = entry { Some((time, number, Some(event))) } else { None }
+            });
+            for (time, number, event) in kept.chain([(segment.head.span.1, segment.head.events, None)]) {
+                let Some(count) = number.checked_sub(next) else { continue };
+                next = number.saturating_add(event.is_some().into());
+                let found = (count > 0).then_some(Event::Missed { count }).into_iter().chain(event);
+                events.extend(found.map(|event| (Duration::from_micros(time - segment.head.born), event)));
+            }
+        }
+        Ok(events)
+    }
+
+    fn events_of_inputs(&self) -> Result<Vec<(Duration, Event)>, ReplayError> {
         let (mut replay, mut events) = (self.replay()?, Vec::new());
+        if journal::run_of(&self.bytes).is_some() {
+            return journal::events_of(&self.bytes);
+        }
         let start = replay.now();
         loop {
             let time = replay.peek().map_or(Duration::ZERO, |(at, _)| at - start);
@@ -104,9 +150,15 @@ impl Recording {
     }
 }
 
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    std::fs::read(path).map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
+}
+
 impl From<Vec<u8>> for Recording {
     fn from(bytes: Vec<u8>) -> Self {
-        Self { bytes, keys: Vec::new(), admission: None }
+        let is_journal = !bytes.starts_with(b"swimtrc") && journal::segments(&bytes).next().is_some();
+        let (bytes, journal) = if is_journal { (Vec::new(), bytes) } else { (bytes, Vec::new()) };
+        Self { bytes, journal, keys: Vec::new(), admission: None }
     }
 }
 

@@ -119,6 +119,10 @@ impl Plan {
         options.snapshot = (!settings.snapshot_path.is_empty()).then(|| settings.snapshot_path.clone().into());
         options.rejoin_after_leave = settings.rejoin_after_leave;
         options.trace = trace(&settings);
+        options.journal_bytes_max = match settings.journal_size_limit {
+            0 => JOURNAL_BYTES,
+            limit => limit.min(JOURNAL_BYTES_MAX) as usize,
+        };
         configure(&mut options, &settings)?;
         tls::configure(&mut options, &settings)?;
         Ok(Self { settings, options, rpc, metrics, log_level, log_format, syslog, handlers, services, discovery })
@@ -277,6 +281,10 @@ fn trace(settings: &Settings) -> Option<TraceOptions> {
     }
     (!settings.record_path.is_empty()).then_some(options)
 }
+
+const JOURNAL_BYTES: usize = 1 << 20;
+/// `swim record` gets the journal in one reply.
+const JOURNAL_BYTES_MAX: u64 = 64 << 20;
 
 /// Serf's rules for node names, which apply if `validate_node_names` is set (Serf: `serf.go`, ValidateNodeNames).
 const VALID_NAMES: fn(&[u8]) -> Result<(), Refusal> = |name| {

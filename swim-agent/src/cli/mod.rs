@@ -25,6 +25,7 @@ mod monitor;
 mod output;
 mod query;
 mod reachability;
+mod record;
 mod rtt;
 mod set;
 mod tags;
@@ -87,6 +88,7 @@ const COMMANDS: &[&Command] = &[
     &monitor::COMMAND,
     &query::COMMAND,
     &reachability::COMMAND,
+    &record::COMMAND,
     &rtt::COMMAND,
     &set::COMMAND,
     &tags::COMMAND,

@@ -200,6 +200,7 @@ settings! {
     disable_name_resolution: Flag;
     event_retention: Duration;
     event_retention_bytes: Number;
+    journal_size_limit: Number;
     leave_on_terminate: Flag;
     members_max: Number;
     query_response_size_limit: Number;

@@ -210,6 +210,11 @@ impl<S: Read + Write> Client<S> {
             .collect())
     }
 
+    pub(crate) fn journal(&mut self) -> Result<Vec<u8>, ClientError> {
+        self.request("get-journal", None)?;
+        Ok(Fields::new(self.read()?, &["Journal"])?.bytes("Journal")?)
+    }
+
     /// Checks the paths to other members. If the agent checks only a sample, that has the first members of `include`.
     pub(crate) fn check_paths<'a>(&mut self, include: impl Iterator<Item = &'a String>) -> Result<Paths, ClientError> {
         let include = Value::List(include.take(SAMPLE_MAX).map(Value::text).collect());

@@ -47,6 +47,7 @@ pub(super) enum Command {
     SetValue,
     GetValues,
     CheckPaths,
+    GetJournal,
 }
 
 impl Command {
@@ -76,12 +77,13 @@ impl Command {
             "set-value" => Self::SetValue,
             "get-values" => Self::GetValues,
             "check-paths" => Self::CheckPaths,
+            "get-journal" => Self::GetJournal,
             _ => return None,
         })
     }
 
     pub(super) fn has_body(self) -> bool {
-        !matches!(self, Self::Members | Self::Leave | Self::ListKeys | Self::Stats)
+        !matches!(self, Self::Members | Self::Leave | Self::ListKeys | Self::Stats | Self::GetJournal)
     }
 }
 
@@ -130,6 +132,10 @@ impl Session {
             Command::SetValue => self.set_value(seq).await?,
             Command::GetValues => self.get_values(seq).await?,
             Command::CheckPaths => self.check_paths(seq).await?,
+            Command::GetJournal => {
+                let journal = Value::Bytes(self.agent.cluster.journal().unwrap_or_default());
+                self.reply(seq, "", Some(Value::map([("Journal", journal)]))).await?;
+            }
         }
         Ok(After::Continue)
     }

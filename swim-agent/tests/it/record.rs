@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use base64::Engine as _;
+use swim_tokio::swim_core::node::trace::journal::{Entry, segments};
 use swim_tokio::swim_core::node::trace::{Replay, ReplayError};
 use swim_tokio::swim_core::serf::member::Status;
 use swim_tokio::swim_core::wire::keyring::{Key, Keyring};
@@ -126,6 +127,23 @@ fn an_earlier_recording_is_kept() {
     assert!(is_private(&at("recording")));
     let replayed = Replay::new(&recorded, Keyring::new(), None).map(|mut replay| replay.run());
     assert!(matches!(replayed, Ok(Ok(_))), "the recording can be replayed: {replayed:?}");
+}
+
+#[test]
+fn the_client_saves_the_journal_of_any_agent() {
+    let directory = Directory::new("journal");
+    let path = directory.path().join("a.journal");
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &[&format!("-join={}", a.bind)]);
+    a.members_until(|members| members.matches("alive").count() == 2);
+    drop(b);
+    a.members_until(|members| members.contains("failed"));
+    let save = || a.swim("record", &[path.to_str().unwrap()]).code;
+    assert_eq!(save(), Some(0));
+    let saved = fs::read(&path).unwrap();
+    let mut entries = segments(&saved).flat_map(|segment| segment.entries());
+    assert!(entries.any(|(_, entry)| matches!(entry, Entry::Log(_, "member_failed", _))) && is_private(&path));
+    assert_eq!((save(), &fs::read(&path).unwrap()), (Some(1), &saved), "no file is overwritten");
 }
 
 fn is_private(path: &Path) -> bool {

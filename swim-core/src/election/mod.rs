@@ -179,7 +179,7 @@ impl Elections {
             if let Err(error @ (SendError::SerfWire | SendError::TooLong { .. })) = send(cx, layers, to, name, message)
                 && !core::mem::replace(&mut it.has_complained, true)
             {
-                log!(ERROR, "election_impossible", election = Escaped(name), error = error);
+                log!(cx, ERROR, "election_impossible", election = Escaped(name), error = error);
             }
         };
         act(&mut it.election, peers, &mut send);
@@ -191,7 +191,7 @@ impl Elections {
         };
         if let Some(problem) = leadership.problem().filter(|_| it.warned.is_none_or(|at| now >= at + QUIET)) {
             it.warned = Some(now);
-            log!(WARN, "election_problem", election = Escaped(name), problem = problem);
+            log!(cx, WARN, "election_problem", election = Escaped(name), problem = problem);
         }
         it.due = leadership.lease.map_or(it.due, |(_, until)| until.min(it.due));
         self.has_changed |= it.leadership != leadership;
@@ -207,9 +207,9 @@ impl Participation {
         match (&self.leader, leader) {
             (old, Some(new)) if old.as_ref() != Some(new) => {
                 cx.stats.leader_changes += 1;
-                log!(INFO, "leader_elected", election = Escaped(name), member = new);
+                log!(cx, INFO, "leader_elected", election = Escaped(name), member = new);
             }
-            (Some(old), None) => log!(INFO, "leader_lost", election = Escaped(name), member = old),
+            (Some(old), None) => log!(cx, INFO, "leader_lost", election = Escaped(name), member = old),
             _ => return,
         }
         self.leader = leader.cloned();

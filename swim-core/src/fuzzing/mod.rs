@@ -16,6 +16,7 @@ pub mod datagram;
 #[cfg(feature = "compression")]
 pub mod decompression;
 pub mod election;
+pub mod journal;
 pub mod keyring;
 #[cfg(feature = "compression")]
 pub mod lzw;
@@ -45,6 +46,7 @@ pub const TARGETS: &[(&str, Body)] = &[
     #[cfg(feature = "compression")]
     ("decompression", decompression::run),
     ("election", election::run),
+    ("journal", journal::run),
     ("keyring", keyring::run),
     #[cfg(feature = "compression")]
     ("lzw", lzw::run),

@@ -47,6 +47,9 @@ impl Node {
     pub fn drain(&mut self, now: Instant) {
         let input = || Input::Drain;
         self.enter(now, input, |core| {
+            if let Some(journal) = &mut core.lines.journal {
+                journal.head.has_stopped = true;
+            }
             core.elections.stop();
             let (mut cx, _, tunnels) = core.tunnel_parts(now);
             tunnels.say_farewell(&mut cx);

@@ -41,7 +41,7 @@ pub use self::views::Summary;
 use crate::cx::{Cx, Packet, Via};
 use crate::election::Elections;
 use crate::ids::StreamId;
-use crate::log::{Lines, log};
+use crate::log::{Lines, emit};
 use crate::node::catch_up::CatchUp;
 use crate::node::commands::Commands;
 use crate::node::config::{Config, ConfigError};
@@ -195,7 +195,7 @@ impl Node {
         let mut envelope = Envelope::new(config.wire.clone()).map_err(ConfigError::Wire)?;
         let wire::Config { codec, verify_incoming, verify_outgoing, ref keyring, .. } = config.wire;
         if !keyring.is_empty() && (!verify_incoming || !verify_outgoing) {
-            log!(
+            emit!(
                 WARN,
                 "encryption_not_enforced",
                 incoming = if verify_incoming { "sealed" } else { "sealed or plain" },
@@ -341,7 +341,11 @@ impl Node {
             Via::Tunnel { .. } => Content::Tunnelled(packet.to_vec()),
         });
         let refused = core.stats.refusals();
+        let arrival = core.lines.journal.as_ref().map(|journal| journal.arrival(packet));
         let opened = envelope.open_for(packet, &mut Reading::new(core, codec, now, from));
+        if let Some((journal, arrival)) = core.lines.journal.as_mut().zip(arrival) {
+            journal.received(codec, (from, matches!(via, Via::Tunnel { .. })), arrival, opened.err());
+        }
         core.stats.datagrams_unsealed = envelope.unsealed();
         core.take_in_handed_off(codec, now);
         if let Err(error) = opened {
@@ -539,6 +543,7 @@ impl Node {
         if let Some(recorder) = &mut self.recorder {
             record(recorder, &given);
         }
+        trace::journal::write::advance(&mut self.core, now);
         if self.core.swim.has_slept(now) {
             let (mut cx, swim, _) = self.core.parts(now);
             swim.wake_up(&mut cx);

@@ -159,7 +159,10 @@ impl Node {
     pub fn poll_event_with_origin(&mut self) -> Option<(Event, Option<EventOrigin>)> {
         let event = self.core.serf.poll_event_with_origin()?;
         if let Some(recorder) = &mut self.recorder {
-            recorder.event_taken();
+            recorder.event_taken(&event.0);
+        }
+        if let Some(journal) = &mut self.core.lines.journal {
+            journal.event(&event.0);
         }
         Some(event)
     }

@@ -12,6 +12,9 @@
 //! [`Input`](super::input::Input) never change, and new variants are added at the end. The `3` in the header is
 //! the format version. Version 2, whose header is bincode like an input, can still be read.
 //!
+//! If the header has a `run`, the record of each `Input::PollEvent` goes on with the event that the program got.
+//! Earlier builds ignore both.
+//!
 //! A trace contains the seed, from which every nonce follows, and everything that the node received: keep it
 //! confidential.
 
@@ -19,7 +22,10 @@ mod apply;
 #[doc(hidden)]
 pub mod describe;
 mod errors;
+mod events;
 pub(super) mod format;
+#[doc(hidden)]
+pub mod journal;
 pub(super) mod recorder;
 mod replay;
 #[doc(hidden)]
@@ -40,6 +46,7 @@ use crate::node::Node;
 use crate::node::config::{Config, ConfigError};
 use crate::node::input::{Reply, StreamAction, StreamInput, Transmit};
 use crate::node::trace::recorder::Recorder;
+use crate::rng::{Rng, Stream};
 use crate::serf::direct::{Delivery, SendError};
 use crate::serf::event::{Event, EventOrigin};
 use crate::serf::query::{Query, QueryError, RespondError};
@@ -130,6 +137,8 @@ impl<S: Sink> Sink for Option<S> {
 pub struct Traced<S> {
     node: Node,
     sink: S,
+    /// Tells which trace and which journal belong together.
+    run: u64,
 }
 
 impl<S: Sink> Traced<S> {
@@ -139,9 +148,10 @@ impl<S: Sink> Traced<S> {
     ///
     /// The errors are those of [`Node::new`].
     pub fn new(config: Config, seed: [u8; 32], now: Instant, sink: S) -> Result<Self, ConfigError> {
-        let recorder = sink.is_enabled().then(|| Box::new(Recorder::new(&config, seed, now)));
+        let run = Rng::new(seed, Stream::Identity).next_u64();
+        let recorder = sink.is_enabled().then(|| Box::new(Recorder::new(&config, seed, run, now)));
         let node = Node { recorder, ..Node::new(config, seed, now)? };
-        let mut traced = Self { node, sink };
+        let mut traced = Self { node, sink, run };
         traced.flush();
         Ok(traced)
     }

@@ -63,7 +63,7 @@ impl Serf {
             let depth = self.depth(which);
             if depth >= self.config.queue_depth_warning {
                 any = true;
-                log!(WARN, "queue_long", queue = which.as_str(), depth = depth);
+                log!(cx, WARN, "queue_long", queue = which.as_str(), depth = depth);
             }
         }
         if any {

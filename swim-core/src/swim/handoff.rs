@@ -6,7 +6,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use crate::log::log;
+use crate::log::emit;
 use crate::wire::message::kind;
 
 /// Messages that have been read but not yet handled.
@@ -39,7 +39,7 @@ impl Handoff {
         if stack.len() < DEPTH {
             stack.push(Held { from, kind, body: body.into() });
         } else {
-            log!(WARN, "handoff_queue_full", kind = kind);
+            emit!(WARN, "handoff_queue_full", kind = kind);
         }
         true
     }

@@ -3,6 +3,7 @@
 //!
 //! `replace.rs` writes the small files, such as that of `keyring.rs`. `snapshot.rs` and `trace.rs` append to theirs.
 
+pub mod journal;
 pub mod keyring;
 pub(crate) mod platform;
 pub mod replace;

@@ -9,10 +9,11 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use event_listener::{Event as Signal, listener};
 use futures_lite::future::or;
-use swim_core::Node;
-use swim_core::node::trace::Sink;
+use swim_core::Instant;
+use swim_core::node::trace::{Sink, Traced};
 use tracing::{error, warn};
 
+use crate::files::journal::{self, JournalFile};
 use crate::files::platform::{Claim, create_private};
 use crate::files::replace::suffixed;
 use crate::runtime::Runtime;
@@ -24,8 +25,9 @@ use crate::sync::lock::lock;
 ///
 /// A replay needs the trace from its first byte, so old parts are never deleted. When the file `path` is full, the
 /// trace continues in `path.1`, then in `path.2`, and so on. `Replay` takes the bytes of all files, one after the
-/// other. When all files together reach [`bytes_max`](Self::bytes_max), the trace ends with a warning in the log, and
-/// [`IoStats`](crate::IoStats) counts that. It can still be replayed up to that point.
+/// other. Beside them, `path.journal` has the member's [journal](crate::Cluster::journal), in an eighth of
+/// [`bytes_max`](Self::bytes_max) and at most 16 MiB. When the inputs have filled the rest, they end with a warning in
+/// the log, and [`IoStats`](crate::IoStats) counts that. They can still be replayed, and the journal goes on.
 ///
 /// To keep the cost low, inputs are gathered for up to five seconds before they are written to the files, or until the
 /// status of a member changes. If the process is killed, the inputs gathered since the last write are missing.
@@ -41,6 +43,7 @@ use crate::sync::lock::lock;
 /// options.trace = Some(TraceOptions { bytes_max: 1 << 20, ..TraceOptions::new(&path) });
 /// Cluster::start(options).await?.shutdown().await;
 /// assert!(std::fs::read(&path)?.starts_with(b"swimtrc1"));
+/// # std::fs::remove_file(path.with_extension("journal"))?;
 /// # std::fs::remove_file(path)?;
 /// # Ok(())
 /// # }
@@ -52,11 +55,14 @@ pub struct TraceOptions {
     pub path: PathBuf,
     /// Maximum size of one file, in bytes. After that, the trace goes on in the next file.
     pub file_bytes_max: u64,
-    /// Total size of all files, in bytes, at which the trace ends.
+    /// Maximum total size of all files, in bytes.
     pub bytes_max: u64,
     /// Whether to rename an existing trace to `path.old` (and `path.old.1`, …), replacing an older trace there. If this
     /// is false, an existing trace is an error, so that no trace is overwritten by accident. Anything else at `path`,
     /// such as a directory, is always an error, and so is anything else at `path.old`.
+    ///
+    /// The older trace becomes `path.crash` if it ends without a shutdown, unless there is one already and the process
+    /// had run for less than ten minutes. So a crash loop does not erase its first crash.
     ///
     /// If only the first file of an old trace is missing, `path.1` is renamed to `path.1.old`, `path.2` to
     /// `path.2.old`, and so on, before the new trace needs these paths. Other files in the way are renamed likewise,
@@ -77,6 +83,7 @@ impl TraceOptions {
 pub(crate) struct Files {
     options: TraceOptions,
     file: File,
+    journal: JournalFile,
     /// On the first file.
     _claim: Claim,
     /// Number of full files.
@@ -96,7 +103,9 @@ impl Files {
         let file = create_nth(&options, 0)?;
         drop(earlier);
         let _claim = Claim::take(&options.path)?;
-        Ok(Self { options, file, _claim, full: 0, bytes: 0, bytes_before: 0 })
+        clear_journal(&options.path)?;
+        let journal = JournalFile::create(&options.path, options.bytes_max)?;
+        Ok(Self { options, file, journal, _claim, full: 0, bytes: 0, bytes_before: 0 })
     }
 
     /// Writes `bytes`, which must consist of complete records, all to the same file. Returns false if the trace has
@@ -109,7 +118,7 @@ impl Files {
         }
         self.file.write_all(bytes)?;
         self.bytes += bytes.len() as u64;
-        Ok(self.bytes_before + self.bytes < self.options.bytes_max)
+        Ok(self.bytes_before + self.bytes < self.options.bytes_max - self.journal.len_max as u64)
     }
 }
 
@@ -125,10 +134,24 @@ fn move_old(options: &TraceOptions) -> io::Result<()> {
     if old.exists() {
         check_is_trace(&old).map_err(|error| io::Error::new(error.kind(), format!("{} {error}", old.display())))?;
     }
+    let crash = suffixed(&options.path, ".crash");
+    let is_first_crash = |ran| !crash.exists() || ran >= CRASH_LOOP_MAX && check_is_trace(&crash).is_ok();
+    if old.exists() && journal::crashed_after(&old).is_some_and(is_first_crash) {
+        rename(options, &old, &crash);
+    }
+    rename(options, &options.path, &old);
+    Ok(())
+}
+
+/// Renames the files of the trace at `path`, and replaces those of the trace at `old`.
+fn rename(options: &TraceOptions, path: &Path, old: &Path) {
+    if clear_journal(old).is_ok() && journal::is_journal(&journal::path_of(path)) {
+        let _ = std::fs::rename(journal::path_of(path), journal::path_of(old));
+    }
     // Size of the previous file of the older trace, as long as all its files have been recognised.
     let mut previous = Some(options.file_bytes_max);
     for n in 0.. {
-        let (from, to) = (nth(&options.path, n), nth(&old, n));
+        let (from, to) = (nth(path, n), nth(old, n));
         let found = std::fs::symlink_metadata(&to).ok();
         // Only the first file has a signature. But another one is begun only for bytes that do not fit into the last.
         previous = found.as_ref().filter(|found| found.is_file()).map(Metadata::len).filter(|len| {
@@ -146,7 +169,15 @@ fn move_old(options: &TraceOptions) -> io::Result<()> {
             break;
         }
     }
-    Ok(())
+}
+
+/// Frees the path of the journal of the trace at `path`. Deletes only a journal.
+fn clear_journal(path: &Path) -> io::Result<()> {
+    match journal::path_of(path) {
+        path if journal::is_journal(&path) => std::fs::remove_file(path),
+        path if std::fs::symlink_metadata(&path).is_ok() => set_aside(&path),
+        _ => Ok(()),
+    }
 }
 
 /// Renames a file that is in the way to `path.old`, or if that exists to `path.old-2`, `path.old-3` and so on.
@@ -217,12 +248,22 @@ pub(crate) struct Trace {
 
 #[derive(Debug, Default)]
 struct Waiting {
-    bytes: Vec<u8>,
+    batch: Batch,
     over: bool,
+    /// Whether only the journal goes on.
+    is_full: bool,
+    /// The number of the next segment of the journal, and when to fetch it at the latest.
+    segment: (u64, Instant),
     /// Whether the bytes are to be written at once.
     is_urgent: bool,
     /// The node's count of status changes at the last [`Trace::follow`].
     status_changes: u64,
+}
+
+#[derive(Debug, Default)]
+struct Batch {
+    inputs: Vec<u8>,
+    journal: Vec<u8>,
 }
 
 impl Waiting {
@@ -231,9 +272,10 @@ impl Waiting {
     }
 
     /// Replaces `bytes` with the waiting ones, and returns whether they are the last ones.
-    fn take(&mut self, bytes: &mut Vec<u8>) -> bool {
-        bytes.clear();
-        core::mem::swap(bytes, &mut self.bytes);
+    fn take(&mut self, bytes: &mut Batch) -> bool {
+        bytes.inputs.clear();
+        bytes.journal.clear();
+        core::mem::swap(bytes, &mut self.batch);
         self.is_urgent = false;
         self.over
     }
@@ -242,17 +284,17 @@ impl Waiting {
 impl Trace {
     fn add(&self, bytes: &[u8]) {
         let mut waiting = lock(&self.waiting);
-        if waiting.over {
+        if waiting.over || waiting.is_full {
             return;
         }
-        if waiting.bytes.len() + bytes.len() > TRACE_WAITING_MAX {
+        if waiting.batch.inputs.len() + bytes.len() > TRACE_WAITING_MAX {
             error!(target: "swim_driver::trace", "the trace ends here: its file cannot be written as fast as the node works");
             count(&self.failed);
             waiting.over = true;
         } else {
-            waiting.bytes.extend_from_slice(bytes);
+            waiting.batch.inputs.extend_from_slice(bytes);
             // If few bytes are waiting, the writer wakes up on its own at the next interval.
-            if waiting.bytes.len() < TRACE_GATHERED_MAX || core::mem::replace(&mut waiting.is_urgent, true) {
+            if waiting.batch.inputs.len() < TRACE_GATHERED_MAX || core::mem::replace(&mut waiting.is_urgent, true) {
                 return;
             }
         }
@@ -261,10 +303,17 @@ impl Trace {
 
     /// Must be called whenever the node has worked. Writes the trace at once if the status of a member has changed, or
     /// if the node `has_reported` that.
-    pub(crate) fn follow(&self, node: &Node, has_reported: bool) {
+    pub(crate) fn follow(&self, traced: &mut Traced<impl Sink>, now: Instant, has_reported: bool) {
+        let node = traced.node();
         let status_changes = node.status_changes() + node.stats().isolations + node.stats().leader_changes;
         let mut waiting = lock(&self.waiting);
-        if core::mem::replace(&mut waiting.status_changes, status_changes) != status_changes || has_reported {
+        let has_changed = core::mem::replace(&mut waiting.status_changes, status_changes) != status_changes;
+        let (first, due) = waiting.segment;
+        if (has_changed || has_reported || now >= due) && !waiting.over {
+            // While the disk hangs, the segments wait in the node's ring.
+            if waiting.batch.journal.len() < TRACE_WAITING_MAX {
+                waiting.segment = (traced.export_journal(first, &mut waiting.batch.journal), now + JOURNAL_GATHERING);
+            }
             waiting.is_urgent = true;
             drop(waiting);
             self.wake_writer();
@@ -285,7 +334,7 @@ impl Trace {
     /// Writes the bytes to the files until [`close`](Self::close) is called. Blocks its thread, so it needs a thread of
     /// its own.
     pub(crate) fn write_to(&self, mut files: Files) {
-        let mut bytes = Vec::new();
+        let mut bytes = Batch::default();
         loop {
             let over = {
                 let (mut waiting, _) = self
@@ -303,7 +352,7 @@ impl Trace {
     /// Like [`write_to`](Self::write_to), but as a task. It blocks the runtime while it waits for the disk, so it is
     /// only for runtimes without threads.
     pub(crate) async fn write_as_task(&self, runtime: &impl Runtime, mut files: Files) {
-        let mut bytes = Vec::new();
+        let mut bytes = Batch::default();
         loop {
             listener!(self.asked => asked);
             let over = lock(&self.waiting).take(&mut bytes);
@@ -315,13 +364,17 @@ impl Trace {
     }
 
     /// Writes the bytes to the files. Returns whether more can follow. `over` says whether these are the last ones.
-    fn write_once(&self, files: &mut Files, bytes: &[u8], over: bool) -> bool {
-        match files.write(bytes) {
+    fn write_once(&self, files: &mut Files, bytes: &Batch, over: bool) -> bool {
+        let written = if bytes.inputs.is_empty() { Ok(true) } else { files.write(&bytes.inputs) };
+        match written.and_then(|has_room| files.journal.append(&bytes.journal).map(|()| has_room)) {
             Ok(true) => return !over,
             Ok(false) if over => {}
             Ok(false) => {
-                warn!(target: "swim_driver::trace", bytes_max = files.options.bytes_max, "the trace ends here: its files have reached their limit");
+                warn!(target: "swim_driver::trace", bytes_max = files.options.bytes_max, "the trace ends here: its files have reached their limit; only the journal goes on");
                 count(&self.full);
+                let mut waiting = lock(&self.waiting);
+                (waiting.is_full, waiting.batch.inputs) = (true, Vec::new());
+                return true;
             }
             Err(error) => {
                 error!(target: "swim_driver::trace", %error, "the trace ends here: its file cannot be written");
@@ -347,6 +400,10 @@ impl Sink for TraceSink {
 const MAGIC: &[u8] = b"swimtrc";
 const TRACE_WAITING_MAX: usize = 64 << 20;
 const TRACE_GATHERED_MAX: usize = 64 << 10;
+/// Shorter than `TRACE_GATHERING`, because the journal is fetched only when the node works.
+const JOURNAL_GATHERING: Duration = Duration::from_secs(4);
+/// A process that crashes sooner than this is probably in a crash loop.
+const CRASH_LOOP_MAX: Duration = Duration::from_secs(600);
 const TRACE_GATHERING: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
@@ -380,6 +437,7 @@ mod tests {
         }
         assert_eq!(create_private(&path).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
         std::fs::remove_file(&path).unwrap();
+        clear_journal(&path).unwrap();
     }
 
     /// Checks that all files together contain the whole trace, that each file stays within its limit, and that the
@@ -389,7 +447,7 @@ mod tests {
         let path = std::env::temp_dir().join(format!("swim-trace-files-{}", std::process::id()));
         let nth = |n| nth(&path, n);
         (0..6).for_each(|n| drop(std::fs::remove_file(nth(n))));
-        let options = TraceOptions { file_bytes_max: 100, bytes_max: 300, ..TraceOptions::new(&path) };
+        let options = TraceOptions { file_bytes_max: 100, bytes_max: 340, ..TraceOptions::new(&path) };
         let mut files = Files::create(options).unwrap();
         let mut records = (0..).map(|n: u8| {
             let mut record = [n; 40];
@@ -435,6 +493,7 @@ mod tests {
         assert_eq!(files.write(b"second").unwrap_err().kind(), io::ErrorKind::AlreadyExists);
         assert_eq!(std::fs::read(nth(9)).unwrap(), b"first");
         (0..10).for_each(|n| drop(std::fs::remove_file(nth(n))));
+        [&path, &old, &nth(9)].into_iter().try_for_each(|path| clear_journal(path)).unwrap();
         std::fs::remove_file(format!("{}.1", nth(9).display())).unwrap();
     }
 
@@ -503,7 +562,7 @@ mod tests {
         std::fs::create_dir_all(&directory).unwrap();
         let at = |name: &str| directory.join(name);
         let start = || Files::create(TraceOptions { move_old: true, ..TraceOptions::new(at("trace")) })?.write(MAGIC);
-        let names = ["trace.1", "trace.1.old", "trace.old", "trace.old.1", "trace.old.2"];
+        let names = ["trace.1", "trace.1.old", "trace.journal", "trace.old", "trace.old.1", "trace.old.2"];
         names.iter().for_each(|name| std::fs::write(at(name), name).unwrap());
         start().unwrap();
         assert!(start().unwrap_err().to_string().ends_with("trace.old exists, and is not a recording"));
@@ -512,7 +571,7 @@ mod tests {
         let files = std::fs::read_dir(&directory).unwrap();
         let mut texts: Vec<_> = files.map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap()).collect();
         texts.sort();
-        assert_eq!(texts, [&["swimtrc"; 2][..], &names].concat());
+        assert_eq!(texts, [&["", "", "swimtrc", "swimtrc"][..], &names].concat());
         std::fs::remove_dir_all(&directory).unwrap();
     }
 
@@ -524,7 +583,7 @@ mod tests {
         sink.write(&[2]);
         sink.write(&[3]);
         let waiting = lock(&trace.waiting);
-        assert_eq!(waiting.bytes.len(), TRACE_WAITING_MAX);
+        assert_eq!(waiting.batch.inputs.len(), TRACE_WAITING_MAX);
         assert!(waiting.over);
         assert_eq!(trace.failed.load(core::sync::atomic::Ordering::Relaxed), 1);
     }

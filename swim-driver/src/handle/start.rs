@@ -109,6 +109,9 @@ pub(crate) async fn start<R: Runtime>(runtime: R, options: Options) -> Result<Cl
     let started = runtime.now();
     let clock = Clock::start(started);
     let mut node = Traced::new(config, seed, clock.at(started), trace.clone().map(TraceSink))?;
+    if options.journal_bytes_max > 0 || trace.is_some() {
+        node.keep_journal(clock.at(started), options.journal_bytes_max.max(JOURNAL_BYTES_MIN));
+    }
     node.note_time_of_day(clock.at(runtime.now()), since_epoch(&runtime));
     if !records.is_empty() {
         node.restore(clock.at(runtime.now()), &records);
@@ -224,6 +227,9 @@ fn fresh_seed(runtime: &impl Runtime) -> Result<[u8; 32], StartError> {
     })?;
     Ok(seed)
 }
+
+/// A shorter journal would hardly hold one incident.
+const JOURNAL_BYTES_MIN: usize = 128 << 10;
 
 #[cfg(test)]
 mod tests {

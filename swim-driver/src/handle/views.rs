@@ -97,6 +97,23 @@ impl<R: Runtime> Cluster<R> {
         self.shared().read(|node| node.stats().clone())
     }
 
+    /// What this member has observed lately, and around the last failures, without payloads or keys. From a file with
+    /// these bytes, `swim-sim replay FILE --why NAME` tells why a member was declared failed. `None` unless
+    /// [`Options::journal_bytes_max`](crate::Options::journal_bytes_max) or a trace is set.
+    ///
+    /// ```no_run
+    /// # use swim_tokio::{Cluster, Options};
+    /// # async fn example(mut options: Options) -> Result<(), Box<dyn std::error::Error>> {
+    /// options.journal_bytes_max = 1 << 20;
+    /// let cluster = Cluster::start(options).await?;
+    /// std::fs::write("web-1.journal", cluster.journal().unwrap_or_default())?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn journal(&self) -> Option<Vec<u8>> {
+        self.shared().with(|node, now| node.save_journal(now))
+    }
+
     /// Socket errors since the member started.
     pub fn io_stats(&self) -> IoStats {
         self.shared().io_stats()

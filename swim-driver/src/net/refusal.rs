@@ -21,6 +21,10 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
+    pub(crate) fn within(error: &io::Error) -> Option<&Self> {
+        error.get_ref()?.downcast_ref()
+    }
+
     pub(crate) fn new(text: impl Into<String>) -> Self {
         Self { text: text.into(), is_doubtful: false }
     }
@@ -77,7 +81,7 @@ struct Recent {
 impl Refusals {
     /// Counts and logs `error`, if it is a refusal.
     pub(crate) fn note(&self, now: Instant, peer: Peer, error: &io::Error) {
-        let Some(refusal) = error.get_ref().and_then(|error| error.downcast_ref::<Refusal>()) else { return };
+        let Some(refusal) = Refusal::within(error) else { return };
         if lock(&self.0).is_news(now, peer, refusal) {
             let (direction, peer) = match peer {
                 Peer::Dialled(peer) => ("to", peer),

@@ -35,6 +35,8 @@ struct File {
     rejoin_after_leave: bool,
     trace: Option<PathBuf>,
     #[serde(default)]
+    journal_bytes_max: usize,
+    #[serde(default)]
     tags: BTreeMap<String, String>,
     #[serde(default)]
     values: BTreeMap<String, String>,
@@ -96,6 +98,7 @@ impl File {
         options.advertise = self.advertise.as_ref().and_then(|text| text.parse().ok());
         options.advertise_host = self.advertise_host.or(self.advertise.filter(|_| options.advertise.is_none()));
         options.seeds = self.seeds;
+        options.journal_bytes_max = self.journal_bytes_max;
         options.snapshot = self.snapshot;
         options.keyring_file = self.keyring_file;
         options.rejoin_after_leave = self.rejoin_after_leave;

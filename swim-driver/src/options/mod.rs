@@ -86,6 +86,9 @@ pub struct Options {
     pub seed: Option<[u8; 32]>,
     /// Where to record all inputs of the node, so that the run can be replayed. `None` records nothing.
     pub trace: Option<TraceOptions>,
+    /// How much memory the [journal](crate::Cluster::journal) may take, in bytes. Less than 128 KiB counts as that.
+    /// With 0, the default, only a member with a `trace` has a journal.
+    pub journal_bytes_max: usize,
     /// The snapshot file, in which this member keeps a list of the other members, so that it can rejoin them after a
     /// restart. The file is created if it is missing. Each member needs its own file.
     pub snapshot: Option<PathBuf>,
@@ -152,6 +155,7 @@ impl Options {
             seeds: Vec::new(),
             seed: None,
             trace: None,
+            journal_bytes_max: 0,
             snapshot: None,
             keyring_file: None,
             rejoin_after_leave: false,
@@ -188,6 +192,7 @@ impl fmt::Debug for Options {
             .field("advertise_host", advertise_host)
             .field("seeds", seeds)
             .field("trace", trace)
+            .field("journal_bytes_max", &self.journal_bytes_max)
             .field("snapshot", snapshot)
             .field("keyring_file", keyring_file)
             .field("rejoin_after_leave", rejoin_after_leave)

@@ -109,7 +109,7 @@ fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
         if let Some(trace) = &shared.trace {
             // With coalescing, the event about a change comes later than the change.
             let has_reported = events.iter().any(|(event, _)| matches!(event, Event::Member { .. }));
-            trace.follow(guarded.node.node(), has_reported);
+            trace.follow(&mut guarded.node, now, has_reported);
         }
         while let Some((id, reply)) = guarded.node.poll_reply() {
             wakers.extend(guarded.waiters.receive(id, reply));

@@ -93,7 +93,10 @@ impl<R: Runtime> Drop for StopGuard<R> {
         let is_sound = !self.0.has_panicked();
         if let Some(trace) = &self.0.trace {
             if is_sound {
-                self.0.with(|node, _| node.checkpoint());
+                self.0.with(|node, now| {
+                    node.checkpoint();
+                    trace.follow(node, now, true);
+                });
             }
             trace.close();
         }

@@ -161,8 +161,17 @@ async fn carry<R: Runtime>(shared: &Shared<R>, id: StreamId, mailbox: &Mailbox, 
 }
 
 fn fail<R: Runtime>(shared: &Shared<R>, id: StreamId, peer: Peer, error: &io::Error) {
-    shared.refusals.note(shared.runtime.now(), peer, error);
+    note_refusal(shared, peer, error);
     input(shared, id, StreamInput::Failed(failure(error)));
+}
+
+/// Tells the log and the journal if a connection has failed because of TLS.
+pub(crate) fn note_refusal<R: Runtime>(shared: &Shared<R>, peer: Peer, error: &io::Error) {
+    shared.refusals.note(shared.runtime.now(), peer, error);
+    if let Some(refusal) = Refusal::within(error).filter(|refusal| !refusal.is_doubtful) {
+        let (Peer::Dialled(peer) | Peer::Accepted(peer)) = peer;
+        shared.with(|node, now| node.note_tls_refusal(now, peer, &refusal.text));
+    }
 }
 
 /// Passes an input to the node, unless the node has already forgotten the stream.

@@ -41,7 +41,7 @@ pub(crate) fn accept<R: Runtime>(shared: &Arc<Shared<R>>, endpoint: &Arc<Endpoin
             match handshake(&shared.runtime, &endpoint, &ticket, raw.clone(), from).await {
                 Ok(connection) => take_in(&shared, connection, from),
                 Err(error) => {
-                    shared.refusals.note(shared.runtime.now(), Peer::Accepted(from), &explain(error));
+                    super::streams::note_refusal(&shared, Peer::Accepted(from), &explain(error));
                     linger(&shared, raw).await;
                 }
             }

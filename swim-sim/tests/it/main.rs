@@ -22,6 +22,7 @@ mod gossip;
 mod healing;
 mod health;
 mod hostile;
+mod incidents;
 mod intents;
 mod leave;
 mod machines;

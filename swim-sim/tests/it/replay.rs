@@ -155,7 +155,7 @@ fn broken_ones() {
     let mut edited = trace.clone();
     let last = edited.len() - 1;
     edited[last] ^= 1;
-    assert!(matches!(Recording::from(edited.clone()).events(), Err(ReplayError::Diverged { .. })));
+    assert_eq!(Recording::from(edited.clone()).events().unwrap(), Recording::from(trace.clone()).events().unwrap());
     let edited = replay(&directory.write("edited", edited), &[]);
     assert!(text(&edited.stderr).contains("other outputs than recorded, after input "), "{edited:?}");
     // With another seed in the recording, the node's outputs differ from the recorded ones. All inputs are shown

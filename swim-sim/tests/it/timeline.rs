@@ -16,21 +16,25 @@ use swim_sim::{Recording, Simulated, Simulation, TestNet, for_seeds, ms, run, se
 
 use crate::replay::{Directory, text};
 
-const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+pub(crate) const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
 type Adjust = fn(&mut Options);
 
 /// Six members that record into files with their names.
-struct Scene<'a> {
+pub(crate) struct Scene<'a> {
     sim: &'a Simulation,
     members: Rc<RefCell<BTreeMap<&'static str, Cluster<Simulated>>>>,
 }
 
 impl<'a> Scene<'a> {
-    async fn start(sim: &'a Simulation, directory: &Directory, adjust: Adjust) -> Self {
+    pub(crate) async fn start(
+        sim: &'a Simulation,
+        directory: &Directory,
+        adjust: impl Fn(&mut Options) + Clone + 'static,
+    ) -> Self {
         let members = Rc::new(RefCell::new(BTreeMap::new()));
         for name in NAMES {
-            let (members, path) = (members.clone(), directory.0.join(name));
+            let (members, path, adjust) = (members.clone(), directory.0.join(name), adjust.clone());
             sim.node(name, move |_| {
                 let mut options = Options::lan(name, ([0, 0, 0, 0], 7946).into());
                 options.seeds = vec!["a".into()];
@@ -50,8 +54,24 @@ impl<'a> Scene<'a> {
         Self { sim, members }
     }
 
-    fn member(&self, name: &str) -> Cluster<Simulated> {
+    pub(crate) fn member(&self, name: &str) -> Cluster<Simulated> {
         self.members.borrow()[name].clone()
+    }
+
+    pub(crate) async fn break_d(&self, fault: &str) {
+        let sim = self.sim;
+        let address = sim.address("d");
+        match fault {
+            "crashed" => sim.crash("d"),
+            "stopped" => self.member("d").shutdown().await,
+            "vanished" => sim.power_off("d"),
+            "paused" => sim.pause("d", secs(40)),
+            "not_receiving" => self.deafen("d"),
+            "not_sending" => sim.network().mute(address),
+            "cut_off" => sim.partition(&[&["d"]]),
+            "partition" => sim.partition(&[&["d", "e"], &["a", "b", "c", "f"]]),
+            _ => panic!("there is no fault {fault}"),
+        }
     }
 
     fn deafen(&self, name: &str) {
@@ -60,28 +80,28 @@ impl<'a> Scene<'a> {
     }
 }
 
-fn replay(directory: &Directory, files: &[&str], arguments: &[&str]) -> Output {
+pub(crate) fn replay(directory: &Directory, files: &[&str], arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_swim-sim"));
     command.current_dir(&directory.0).arg("replay").args(files).args(arguments).output().unwrap()
 }
 
-fn printed(directory: &Directory, files: &[&str], arguments: &[&str]) -> String {
+pub(crate) fn printed(directory: &Directory, files: &[&str], arguments: &[&str]) -> String {
     let output = replay(directory, files, arguments);
     assert!(output.status.success(), "{files:?} {arguments:?}: {}", text(&output.stderr));
     text(&output.stdout).to_owned()
 }
 
-fn objects(directory: &Directory, files: &[&str], arguments: &[&str]) -> Vec<Value> {
+pub(crate) fn objects(directory: &Directory, files: &[&str], arguments: &[&str]) -> Vec<Value> {
     let lines = printed(directory, files, &[arguments, &["--json"]].concat());
     lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-fn serf_wire(options: &mut Options) {
+pub(crate) fn serf_wire(options: &mut Options) {
     options.config.wire = swim_core::wire::Config::serf();
     options.config.adopt_wire = false;
 }
 
-fn without_udp(options: &mut Options) {
+pub(crate) fn without_udp(options: &mut Options) {
     options.config.transport = Transport::Tcp;
 }
 
@@ -90,18 +110,7 @@ fn incident(seed: u64, directory: &Directory, adjust: Adjust, fault: &str) {
     run(seed, async |sim| {
         let scene = Scene::start(sim, directory, adjust).await;
         sim.sleep(ms(seed * 617 % 5000)).await;
-        let address = sim.address("d");
-        match fault {
-            "crashed" => sim.crash("d"),
-            "stopped" => scene.member("d").shutdown().await,
-            "vanished" => sim.power_off("d"),
-            "paused" => sim.pause("d", secs(40)),
-            "not_receiving" => scene.deafen("d"),
-            "not_sending" => sim.network().mute(address),
-            "cut_off" => sim.partition(&[&["d"]]),
-            "partition" => sim.partition(&[&["d", "e"], &["a", "b", "c", "f"]]),
-            _ => panic!("there is no fault {fault}"),
-        }
+        scene.break_d(fault).await;
         sim.sleep(secs(40)).await;
         sim.heal();
         sim.sleep(secs(10)).await;
@@ -383,7 +392,7 @@ fn the_end_of_a_recording_is_counted() {
 /// The figures of docs/replay.md.
 #[test]
 fn the_growth_of_a_recording() {
-    for (per_second, len, documented) in [(0, 0, 150), (10, 100, 2000), (100, 500, 60_000), (1000, 100, 130_000)] {
+    for (per_second, len, documented) in [(0, 0, 150), (10, 100, 3000), (100, 500, 110_000), (1000, 100, 240_000)] {
         let directory = Directory::new(&format!("growth-{per_second}"));
         run(6, async |sim| {
             let scene = Scene::start(sim, &directory, |_| {}).await;

@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use crate::election::Leadership;
+use crate::journal::micros;
 use crate::node::Node;
 use crate::node::input::Input;
 use crate::swim::probing::SLEEP_MIN;
@@ -58,6 +59,9 @@ impl Node {
             let input = || Input::TimeOfDay { since_epoch };
             self.enter(now, input, |core| {
                 core.elections.time_of_day = Some((since_epoch, now));
+                if let Some(journal) = &mut core.lines.journal {
+                    journal.set_origin(micros(Instant::after_origin(since_epoch)) as i64 - micros(now) as i64);
+                }
                 // On most systems, the monotonic clock stands still while the machine is suspended.
                 if expected.is_some_and(|expected| since_epoch.saturating_sub(expected) > SLEEP_MIN) {
                     let (mut cx, swim, _) = core.parts(now);

@@ -135,7 +135,7 @@ impl Node {
                 core.stats.members_over_limit += 1;
             }
             if rejoin_after_leave && records.contains(&Record::Leave) {
-                log!(INFO, "snapshot_leave_ignored", members = restored.alive.len());
+                log!(core, INFO, "snapshot_leave_ignored", members = restored.alive.len());
             }
             let members: Vec<_> = restored.alive.iter().map(|(name, address)| (name.clone(), *address)).collect();
             if let Some(id) = restored.cluster.filter(|_| !is_borrowed) {

@@ -63,6 +63,9 @@ impl Receiver for Reading<'_> {
         let Self { core, codec, now, from, guesses, taken, is_first, distrust } = self;
         core.packet.subject = guesses.get(*taken).copied().flatten();
         *taken += 1;
+        if let (Some(journal), Ok((kind, body))) = (&mut core.lines.journal, part) {
+            journal.choose(*codec, kind, body);
+        }
         let is_gossip = || part.is_ok_and(|(kind, body)| is_for_all(kind, body));
         if distrust.is_some_and(|distrust| distrust == Outcome::Foreign || is_gossip()) {
             return;
@@ -122,7 +125,7 @@ impl Core {
     pub(crate) fn log_refused(&mut self, now: Instant, from: SocketAddr, before: Refusals) {
         let after = self.stats.refusals();
         if after != before && self.refused.should_report(now, from.ip()) {
-            log!(WARN, "claims_refused", from = from, counters = Grown { before, after });
+            log!(self, WARN, "claims_refused", from = from, counters = Grown { before, after });
         }
     }
 

@@ -42,8 +42,18 @@ impl Core {
             if packet.is_empty() {
                 continue; // The packet was meant for gossip, but all updates have been sent in the meantime.
             }
+            if let Some(journal) = &mut self.lines.journal {
+                packet.for_each_part(|kind, body| journal.choose(codec, kind, body));
+            }
             packet.finish(&mut self.datagram_nonces);
-            if self.route(now, &outgoing, destination, buf) {
+            let is_datagram = self.route(now, &outgoing, destination, buf);
+            if let Some(journal) = &mut self.lines.journal {
+                if is_datagram {
+                    journal.sent(codec, destination, false, buf);
+                }
+                journal.messages.clear();
+            }
+            if is_datagram {
                 return Some(Transmit { destination });
             }
         }

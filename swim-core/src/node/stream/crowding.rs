@@ -133,7 +133,7 @@ impl Core {
         };
         *counter += 1;
         if self.streams.limited.should_report(now, peer.ip()) {
-            log!(WARN, "streams_limited", peer = peer, cause = cause);
+            log!(self, WARN, "streams_limited", peer = peer, cause = cause);
         }
     }
 }

@@ -115,7 +115,7 @@ impl Core {
         if purpose == Purpose::Repair && error == ExchangeError::Foreign {
             self.reconnect(now, dial.peer); // A look shows whether to unite with the node there, or to give the member up.
         } else if purpose == Purpose::Repair {
-            log!(WARN, "exchange_failed", peer = dial.peer, error = error);
+            log!(self, WARN, "exchange_failed", peer = dial.peer, error = error);
         } else {
             // Do not log a warning: an application that has requested the join gets the error as a reply, and attempts
             // to reach dead members go on for days.
@@ -228,7 +228,7 @@ impl Core {
             self.continue_rejoin(now);
             return;
         }
-        log!(INFO, "rejoined", member = member, address = address);
+        log!(self, INFO, "rejoined", member = member, address = address);
         self.end_rejoin(now);
     }
 
@@ -241,12 +241,12 @@ impl Core {
         let Some(rejoin) = &mut self.dials.rejoin else { return };
         match rejoin.waiting.pop().filter(|_| staying) {
             Some((member, address)) => {
-                log!(INFO, "rejoin_started", member = member, address = address);
+                log!(self, INFO, "rejoin_started", member = member, address = address);
                 rejoin.asked = Some((member, address));
                 self.dial(now, Dial::new(Initiator::Rejoin, address));
             }
             None => {
-                log!(WARN, "rejoin_failed", leaving = !staying);
+                log!(self, WARN, "rejoin_failed", leaving = !staying);
                 self.end_rejoin(now);
             }
         }

@@ -369,6 +369,7 @@ impl Core {
                 log_some!(cx, ERROR, "stream_refused", peer = peer, error = text);
                 let mut message = Vec::new();
                 envelope.config().codec.encode_stream_error(text, &mut message);
+                self.tap(true, peer, || Content::Message(envelope.config().codec, message.clone()));
                 let data = frame(envelope, Side::Acceptor, message, &mut self.stream_nonces);
                 self.write_stream(now, id, data, true);
             }

@@ -120,7 +120,7 @@ impl Node {
     /// Changes our wire format. Has no effect if the new format does not allow our keys.
     fn switch_wire(&mut self, now: Instant, codec: Codec) {
         let Ok(envelope) = self.envelope_in(codec) else { return };
-        log!(INFO, "wire_adopted", wire = if codec == Codec::Serf { "serf" } else { "native" });
+        log!(self.core, INFO, "wire_adopted", wire = if codec == Codec::Serf { "serf" } else { "native" });
         self.envelope = envelope;
         self.config.wire.codec = codec;
         let (mut cx, swim, serf) = self.core.parts(now);

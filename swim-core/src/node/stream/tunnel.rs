@@ -99,6 +99,9 @@ impl Core {
         let is_queued = tunnels.send(&mut cx, peer, record, packet, &|cx, peer| is_fit(cx, swim, peer));
         if is_queued == Some(true) {
             self.tap(true, peer, || Content::Tunnelled(packet.to_vec()));
+            if let Some(journal) = &mut self.lines.journal {
+                journal.sent(self.swim.codec(), peer, true, packet);
+            }
         }
         is_queued.is_some()
     }

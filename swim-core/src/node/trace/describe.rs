@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use crate::log::Escaped;
 use crate::node::Node;
+use crate::node::input::StreamFailure;
 use crate::node::trace::tap::{Content, Traffic};
 use crate::swim::members::silences;
 use crate::wire::codec::{Codec, MessageError};
@@ -19,7 +20,7 @@ use crate::wire::election;
 use crate::wire::envelope::Envelope;
 use crate::wire::message::anti_entropy::{Compare, Set, Step};
 use crate::wire::message::tree::TreePacket;
-use crate::wire::message::{Accusation, Message, PORT_CHECK, Ping, StreamMessage, kind};
+use crate::wire::message::{Accusation, IndirectPing, Message, PORT_CHECK, Ping, StreamMessage, kind};
 use crate::wire::reader::Reader;
 use crate::wire::serf::{self, Confirmation, SerfMessage, ValuesUpdate, flag};
 use crate::wire::tunnel::Greeting;
@@ -84,12 +85,46 @@ impl Describer {
                 list.codec = *codec;
                 list.stream_message(message).map_err(|error| error.to_string())
             }
-            Content::Closed => Ok(_ = list.add("connection_closed")),
-            Content::Failed(failure) => Ok(_ = list.add("connection_failed").shown("error", failure)),
+            Content::Closed => return end(None),
+            Content::Failed(failure) => return end(Some(*failure)),
         };
         result.unwrap_or_else(|error| list.add_unreadable(error));
         list.found
     }
+}
+
+fn listed(codec: Codec, add: impl FnOnce(&mut List)) -> Vec<Description> {
+    let mut list = List { codec, found: Vec::new() };
+    add(&mut list);
+    list.found
+}
+
+/// The end of a connection.
+pub(super) fn end(failure: Option<StreamFailure>) -> Vec<Description> {
+    listed(Codec::Native, |list| match failure {
+        Some(failure) => _ = list.add("connection_failed").shown("error", failure),
+        None => _ = list.add("connection_closed"),
+    })
+}
+
+pub(super) fn refusal(error: impl Display) -> Vec<Description> {
+    listed(Codec::Native, |list| list.add_unreadable(error))
+}
+
+pub(super) fn message(codec: Codec, kind: u8, body: &[u8]) -> Vec<Description> {
+    listed(codec, |list| list.add_part(kind, body, true))
+}
+
+/// The address and the name of a member, if a message tells them.
+pub(super) fn named(codec: Codec, kind: u8, body: &[u8], sent_to: Option<SocketAddr>) -> Option<(SocketAddr, String)> {
+    let (address, name) = match (codec.decode(kind, body).ok()?, sent_to) {
+        (Message::Ping(ping), Some(to)) => (to, ping.node),
+        (Message::Ping(Ping { source, .. }) | Message::IndirectPing(IndirectPing { source, .. }), None) => {
+            (source.address()?, source.node)
+        }
+        _ => return None,
+    };
+    (!name.is_empty()).then(|| (address, Escaped(name).to_string()))
 }
 
 impl Description {

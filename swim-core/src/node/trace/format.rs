@@ -27,6 +27,8 @@ pub(in crate::node) struct Header {
     pub(in crate::node) admission: Option<String>,
     pub(in crate::node) seed: [u8; 32],
     pub(in crate::node) start: Instant,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::node) run: Option<u64>,
 }
 
 /// Hashes of all outputs of a node: one hash of its datagrams, and one of its stream actions. They are separate because
@@ -95,6 +97,8 @@ pub(in crate::node) const CHECKPOINT_EVERY: u32 = 64;
 /// Length in bytes of the marker at the start of a checkpoint. The marker is a zero where other records have their
 /// length.
 pub(in crate::node) const MARKER_LEN: usize = 4;
+/// Length in bytes of a checkpoint without its marker.
+pub(in crate::node) const CHECKPOINT_LEN: usize = 32;
 pub(in crate::node) const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
 
 /// Appends the encoded `value`, preceded by its length.

@@ -4,7 +4,9 @@ use alloc::vec::Vec;
 
 use crate::node::config::Config;
 use crate::node::input::{Input, StreamAction, Transmit};
+use crate::node::trace::events::Encoded;
 use crate::node::trace::format::{CHECKPOINT_EVERY, Header, Outputs, encode, write_header};
+use crate::serf::event::Event;
 use crate::time::Instant;
 use crate::versions::COMMIT;
 
@@ -20,7 +22,7 @@ pub(crate) struct Recorder {
 
 impl Recorder {
     /// Starts the recording with a header, which contains what a replay needs to create the same node.
-    pub(crate) fn new(config: &Config, seed: [u8; 32], now: Instant) -> Self {
+    pub(crate) fn new(config: &Config, seed: [u8; 32], run: u64, now: Instant) -> Self {
         let header = Header {
             build: env!("CARGO_PKG_VERSION").into(),
             commit: COMMIT.map(Into::into),
@@ -29,6 +31,7 @@ impl Recorder {
             config: config.clone(),
             seed,
             start: now,
+            run: Some(run),
         };
         let mut written = Vec::new();
         write_header(&header, &mut written);
@@ -43,8 +46,8 @@ impl Recorder {
 
     /// Records that the application has fetched an event. `Node::poll_event` gets no time, so this method uses the time
     /// of the last input.
-    pub(crate) fn event_taken(&mut self) {
-        self.input(self.last, &Input::PollEvent);
+    pub(crate) fn event_taken(&mut self, event: &Event) {
+        encode(&(0_u64, Input::PollEvent, Encoded(event)), &mut self.written);
     }
 
     /// Adds the result of `Node::poll_transmit` to the hash of all datagrams, and writes a checkpoint of the outputs if

@@ -9,7 +9,7 @@ use core::time::Duration;
 use crate::node::Node;
 use crate::node::input::{Input, KeyRef, StreamAction, Transmit};
 use crate::node::trace::errors::ReplayError;
-use crate::node::trace::format::{MARKER_LEN, Outputs, Running, decode, header, split};
+use crate::node::trace::format::{CHECKPOINT_LEN, MARKER_LEN, Outputs, Running, decode, header, split};
 use crate::node::trace::tap::{Content, Traffic};
 use crate::serf::event::Event;
 use crate::swim::admission::Admission;
@@ -370,7 +370,7 @@ impl<'t> Replay<'t> {
 
     fn check(&mut self) -> Result<Step, ReplayError> {
         let diverged = ReplayError::Diverged { agreed: self.agreed, inputs: self.inputs };
-        let Some((numbers, rest)) = self.rest.split_first_chunk::<32>() else {
+        let Some((numbers, rest)) = self.rest.split_first_chunk::<CHECKPOINT_LEN>() else {
             // This checkpoint is incomplete. Like any incomplete record, it ends the trace. The whole checkpoint counts
             // as unread, including its marker, which has already been read.
             self.cut_off += self.rest.len() + MARKER_LEN;

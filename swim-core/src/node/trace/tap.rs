@@ -50,14 +50,16 @@ impl Core {
 
     /// Notes the end of a connection. That of an ordinary stream says nothing, because each has only one exchange.
     pub(crate) fn tap_end(&mut self, id: StreamId, input: StreamInput<'_>) {
-        if self.tap.is_none() {
-            return;
-        }
-        let (tunnel, stream) = (self.tunnels.peer(id), self.streams.open.get(&id).map(|stream| stream.peer));
-        match (input, tunnel.or(stream)) {
-            (StreamInput::Finished, Some(peer)) if tunnel.is_some() => self.tap(false, peer, || Content::Closed),
-            (StreamInput::Failed(failure), Some(peer)) => self.tap(false, peer, || Content::Failed(failure)),
-            _ => {}
+        let failure = match input {
+            StreamInput::Finished => None,
+            StreamInput::Failed(failure) => Some(failure),
+            StreamInput::Opened | StreamInput::Data(_) | StreamInput::Sent => return,
+        };
+        let stream = failure.and(self.streams.open.get(&id)).map(|stream| stream.peer);
+        let Some(peer) = self.tunnels.peer(id).or(stream) else { return };
+        self.tap(false, peer, || failure.map_or(Content::Closed, Content::Failed));
+        if let Some(journal) = &mut self.lines.journal {
+            journal.connection_ended(peer, failure);
         }
     }
 }

@@ -190,6 +190,7 @@ fn inputs() -> Vec<Input<'static>> {
 
 fn unusual_header() -> Header {
     Header {
+        run: None,
         build: "0.1.0".into(),
         commit: None,
         config: unusual(),
@@ -210,7 +211,8 @@ const VERSION_3: &[u8] = include_bytes!("recordings/version3.trace");
 fn recordings_of_earlier_builds_open() {
     for (version, trace) in [(2, VERSION_2), (3, VERSION_3)] {
         let (read, mut rest) = header(trace).unwrap();
-        let (Header { build, commit, config, key_ids, admission, seed, start }, expected) = (read, unusual_header());
+        let (Header { build, commit, config, key_ids, admission, seed, start, .. }, expected) =
+            (read, unusual_header());
         assert_eq!(format!("{config:#?}"), format!("{:#?}", expected.config), "version {version}");
         assert_eq!((build, key_ids, admission), (expected.build, expected.key_ids, expected.admission));
         assert_eq!((seed, start, commit), (expected.seed, expected.start, None));

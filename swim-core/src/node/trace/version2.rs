@@ -23,7 +23,7 @@ use crate::{serf, swim, wire};
 
 pub(super) fn read(encoded: &[u8]) -> Option<Header> {
     let Trace { build, config, key_ids, admission, seed, start, .. } = decode(encoded)?;
-    Some(Header { build, commit: None, config: config.into(), key_ids, admission, seed, start })
+    Some(Header { build, commit: None, config: config.into(), key_ids, admission, seed, start, run: None })
 }
 
 #[derive(Deserialize)]

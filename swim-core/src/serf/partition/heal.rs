@@ -242,7 +242,7 @@ impl Healer {
                 return;
             }
             let peer = sort.swap_remove(rng.below(sort.len()));
-            log!(INFO, "healing", peer = peer);
+            log!(cx, INFO, "healing", peer = peer);
             cx.stats.heals_tried += 1;
             running.push(Attempt { peer, alone, arrivals: *arrivals });
             wanted.push_back(peer);
@@ -315,7 +315,7 @@ impl Healer {
         }
         let now_there = self.arrivals;
         if now_there > arrivals {
-            log!(INFO, "healed", peer = peer);
+            log!(cx, INFO, "healed", peer = peer);
             cx.stats.heals_met += 1;
             // Members that this attempt has found must not also count as found by the other attempts that are still
             // running.
@@ -430,7 +430,7 @@ impl Healer {
 
     /// Warns if we have seeds, but none of them answers. A member of a cluster does so once, and a lone node again and
     /// again.
-    fn warn_of_seeds(&mut self, cx: &Cx<'_>, records: &Records, alone: bool) {
+    fn warn_of_seeds(&mut self, cx: &mut Cx<'_>, records: &Records, alone: bool) {
         let Self { seeds, .. } = self;
         if seeds.list.iter().any(|seed| seed.has_answered || seed.is_member(cx.roster, records)) {
             self.warned = None;
@@ -444,9 +444,9 @@ impl Healer {
             return;
         }
         match self.failure.take() {
-            Some(error) => log!(WARN, "seeds_unreachable", seeds = seeds.list.len(), error = error),
+            Some(error) => log!(cx, WARN, "seeds_unreachable", seeds = seeds.list.len(), error = error),
             None if seeds.has_unresolved => {
-                log!(WARN, "seeds_unreachable", seeds = seeds.list.len(), error = "a name has no address")
+                log!(cx, WARN, "seeds_unreachable", seeds = seeds.list.len(), error = "a name has no address")
             }
             None => return,
         }

@@ -40,7 +40,7 @@ impl Serf {
         }
         let id = failed[cx.targets.below(failed.len())];
         let peer = cx.roster.address(id);
-        log!(INFO, "reconnecting", member = cx.roster.slot(id).name, peer = peer);
+        log!(cx, INFO, "reconnecting", member = cx.roster.slot(id).name, peer = peer);
         cx.stats.reconnects += 1;
         swim.exchange_as_joiner(peer);
     }

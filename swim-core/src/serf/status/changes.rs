@@ -1,8 +1,6 @@
 //! Updates a member's status in Serf's layer when SWIM reports a change, and creates the events for the application
 //! (docs/protocol/serf.md 6.2).
 
-use core::net::SocketAddr;
-
 use crate::cx::Cx;
 use crate::ids::{MemberId, Name};
 use crate::log::log;
@@ -53,19 +51,19 @@ impl Serf {
             Change::Degraded(id) => {
                 let (member, degraded) = (cx.roster.slot(id).name.clone(), is_degraded(cx.roster, id));
                 match degraded {
-                    true => log!(WARN, "member_degraded", member = member),
-                    false => log!(INFO, "member_well", member = member),
+                    true => log!(cx, WARN, "member_degraded", member = member),
+                    false => log!(cx, INFO, "member_well", member = member),
                 }
                 cx.stats.members_degraded += u64::from(degraded);
                 self.events.push(cx.stats, || Event::Condition { member, degraded });
             }
             Change::Isolated(since) => {
-                log!(WARN, "isolated", ms = (cx.now - since).as_millis());
+                log!(cx, WARN, "isolated", ms = (cx.now - since).as_millis());
                 cx.stats.isolations += 1;
                 self.events.push(cx.stats, || Event::Isolated { since });
             }
             Change::IsolationOver(after) => {
-                log!(INFO, "isolation_over", ms = after.as_millis());
+                log!(cx, INFO, "isolation_over", ms = after.as_millis());
                 self.events.push(cx.stats, || Event::IsolationOver { after });
             }
         }
@@ -128,7 +126,7 @@ impl Serf {
                 self.records.set_status(id, Status::Alive);
             }
             cx.stats.member_restarts += 1;
-            log!(INFO, "member_restart", member = cx.roster.slot(id).name, ip = cx.roster.address(id).ip());
+            log!(cx, INFO, "member_restart", member = cx.roster.slot(id).name, ip = cx.roster.address(id).ip());
             let member = Member { id, roster: cx.roster, swim, records: &self.records };
             self.events.push(cx.stats, || Event::Restarted { member: member.to_info() });
         }
@@ -156,20 +154,20 @@ impl Serf {
         self.stop_awaiting(id);
         if event == MemberEvent::Failed {
             let (member, ip) = (&cx.roster.slot(id).name, cx.roster.address(id).ip());
-            log!(INFO, "member_failed", member = member, ip = ip, accuser = accuser);
+            log!(cx, INFO, "member_failed", member = member, ip = ip, accuser = accuser);
         }
         self.tell(cx, swim, event, id);
     }
 
     pub(crate) fn tell(&mut self, cx: &mut Cx<'_>, swim: &Swim, kind: MemberEvent, id: MemberId) {
-        log_event(kind, &cx.roster.slot(id).name, cx.roster.address(id));
+        log_event(cx, kind, id);
         self.announce(cx, swim, kind, id);
     }
 
     /// Logs and reports a member event that is caused by a leave intent and not by SWIM. Either a failed member now
     /// counts as left, or a member is pruned, that is, forgotten on request.
     pub(crate) fn tell_forced(&mut self, cx: &mut Cx<'_>, swim: &Swim, kind: MemberEvent, id: MemberId) {
-        log_forced_event(kind, &cx.roster.slot(id).name, cx.roster.address(id));
+        log_forced_event(cx, kind, id);
         self.announce(cx, swim, kind, id);
     }
 
@@ -194,22 +192,23 @@ impl Serf {
 }
 
 /// Logs a member event immediately, even if coalescing delays its report to the application.
-fn log_event(kind: MemberEvent, name: &Name, address: SocketAddr) {
-    let ip = address.ip();
+fn log_event(cx: &mut Cx<'_>, kind: MemberEvent, id: MemberId) {
+    let (name, ip) = (&cx.roster.slot(id).name, cx.roster.address(id).ip());
     match kind {
-        MemberEvent::Join => log!(INFO, "member_join", member = name, ip = ip),
-        MemberEvent::Leave => log!(INFO, "member_leave", member = name, ip = ip),
+        MemberEvent::Join => log!(cx, INFO, "member_join", member = name, ip = ip),
+        MemberEvent::Leave => log!(cx, INFO, "member_leave", member = name, ip = ip),
         MemberEvent::Failed => {} // Logged by `on_departed`, which knows the accuser.
-        MemberEvent::Update => log!(INFO, "member_update", member = name, ip = ip),
-        MemberEvent::Reap => log!(INFO, "member_reap", member = name, ip = ip),
+        MemberEvent::Update => log!(cx, INFO, "member_update", member = name, ip = ip),
+        MemberEvent::Reap => log!(cx, INFO, "member_reap", member = name, ip = ip),
     }
 }
 
-fn log_forced_event(kind: MemberEvent, name: &Name, address: SocketAddr) {
+fn log_forced_event(cx: &mut Cx<'_>, kind: MemberEvent, id: MemberId) {
+    let (name, ip) = (&cx.roster.slot(id).name, cx.roster.address(id).ip());
     match kind {
-        MemberEvent::Leave => log!(INFO, "member_leave_forced", member = name, ip = address.ip()),
-        MemberEvent::Reap => log!(INFO, "member_reap_forced", member = name, ip = address.ip()),
+        MemberEvent::Leave => log!(cx, INFO, "member_leave_forced", member = name, ip = ip),
+        MemberEvent::Reap => log!(cx, INFO, "member_reap_forced", member = name, ip = ip),
         // Only `Leave` and `Reap` can be forced. Log the other kinds of events as usual.
-        MemberEvent::Join | MemberEvent::Failed | MemberEvent::Update => log_event(kind, name, address),
+        MemberEvent::Join | MemberEvent::Failed | MemberEvent::Update => log_event(cx, kind, id),
     }
 }

@@ -106,10 +106,10 @@ impl Serf {
         let NameConflict::Asking { responses, matching } = self.name_conflict else { return };
         let majority = responses / 2 + 1;
         if matching >= majority {
-            log!(INFO, "name_kept", matching = matching, responses = responses);
+            log!(cx, INFO, "name_kept", matching = matching, responses = responses);
             self.name_conflict = NameConflict::None;
         } else {
-            log!(WARN, "name_lost", matching = matching, responses = responses);
+            log!(cx, WARN, "name_lost", matching = matching, responses = responses);
             self.name_conflict = NameConflict::Lost;
             self.events.push(cx.stats, || Event::NameLost { matching, responses });
         }

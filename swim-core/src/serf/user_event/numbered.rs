@@ -8,7 +8,7 @@ use super::logs::{Ask, Content, Entry, Fork, ForkStep, Logs, Output, Position};
 use super::{History, USER_EVENT_LEN_MAX};
 use crate::cx::Cx;
 use crate::ids::{Generation, Incarnation, MemberId};
-use crate::log::{log, log_some};
+use crate::log::{emit, log_some};
 use crate::roster::Roster;
 use crate::serf::Serf;
 use crate::serf::snapshot::mark::Head;
@@ -243,7 +243,7 @@ impl Serf {
 
     /// Does without the heads of a snapshot that our last process has not written.
     pub(in crate::serf) fn drop_heads(&mut self, reason: &'static str) {
-        log!(WARN, "snapshot_stale", reason = reason);
+        emit!(WARN, "snapshot_stale", reason = reason);
         self.logs.iter_mut().for_each(Logs::doubt_resumed);
         self.snapshot.rewrite();
     }

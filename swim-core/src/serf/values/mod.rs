@@ -6,6 +6,7 @@
 //! with those that other nodes know, and requests missing ones.
 
 mod published;
+pub(crate) mod recorded;
 pub(crate) mod store;
 
 use alloc::boxed::Box;

@@ -187,7 +187,7 @@ impl Lifeguard {
             Stage::Queued | Stage::Expired => None,
             Stage::Indirect { stream_contact: true, .. } => {
                 cx.stats.probes_acked_by_stream += 1;
-                log!(WARN, "only_stream_answers", member = cx.roster.slot(probe.target).name);
+                log!(cx, WARN, "only_stream_answers", member = cx.roster.slot(probe.target).name);
                 env.observer.awareness.apply(-1);
                 Some(Verdict::Alive { member: probe.target, rtt: None })
             }
@@ -232,7 +232,7 @@ impl LifeguardProbe {
     /// Ends a probe whose target has answered neither us nor the relays.
     fn fail(self, cx: &mut Cx<'_>, env: &mut Env<'_>) -> Verdict {
         cx.stats.probes_failed += 1;
-        log!(INFO, "probe_failed", member = cx.roster.slot(self.target).name);
+        log!(cx, INFO, "probe_failed", member = cx.roster.slot(self.target).name);
         // Each nack shows that a relay has received our request. If nacks are missing, our own node is probably the
         // slow one (Lifeguard).
         let delta = match self.nacks_expected {

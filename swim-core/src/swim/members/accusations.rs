@@ -206,7 +206,7 @@ impl Swim {
             return;
         }
         cx.stats.deaths_declared += 1;
-        log!(INFO, "suspicion_over", member = cx.roster.slot(id).name, confirmations = confirmations);
+        log!(cx, INFO, "suspicion_over", member = cx.roster.slot(id).name, confirmations = confirmations);
         self.depart(cx, id, State::Dead, self.incarnation(id), None);
     }
 

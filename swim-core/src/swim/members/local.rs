@@ -20,7 +20,7 @@ impl Swim {
         if self.left || former == SocketAddr::new(address.ip().to_canonical(), address.port()) {
             return;
         }
-        log!(INFO, "address_changed", former = former, address = address);
+        log!(cx, INFO, "address_changed", former = former, address = address);
         self.address_changes.on_move(self.local, former, incarnation);
         self.advertise = address;
         let slot = cx.roster.slot_mut(self.local);

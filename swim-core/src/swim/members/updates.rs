@@ -311,7 +311,7 @@ impl Swim {
         if slot.is_none() && cx.roster.len() >= self.config.members_max {
             cx.stats.members_over_limit += 1;
             if cx.lines.is_first(cx.now, "members_full") {
-                log!(WARN, "members_full", member = Escaped(alive.node), limit = self.config.members_max);
+                log!(cx, WARN, "members_full", member = Escaped(alive.node), limit = self.config.members_max);
             }
             return Outcome::Known;
         }

@@ -351,6 +351,16 @@ impl Packet<'_> {
         self.seal(Nonce::Fixed(nonce));
     }
 
+    /// Visits the kind and the body of each message so far.
+    pub(crate) fn for_each_part(&self, mut visit: impl FnMut(u8, &[u8])) {
+        let mut rest = self.buf.get(self.places.content_at..).unwrap_or_default();
+        for len in &self.envelope.lengths {
+            if let Some([kind, body @ ..]) = rest.split_off(..usize::from(*len)) {
+                visit(*kind, body);
+            }
+        }
+    }
+
     fn seal(self, nonce: Nonce<'_>) {
         let Self {
             envelope: Envelope { config, compressor, futility, lengths, packed, .. },

@@ -71,7 +71,7 @@ pub(super) enum Class {
     Event,
     /// A call by the application.
     Command,
-    /// What the recording shows about the process: `start`, `stall`, `clock_jump` and `end`.
+    /// What the recording shows about the process: `start`, `stall`, `clock_jump`, `gap` and `end`.
     Process,
 }
 

@@ -23,9 +23,13 @@ impl<'a> Page<'a> {
         Self { survey, entries: Vec::new(), count: 0 }
     }
 
+    pub(super) const fn is_too_long(&self) -> bool {
+        self.count > ENTRIES_MAX
+    }
+
     pub(super) fn add(&mut self, entry: &Entry) {
         self.count += 1;
-        if self.count > ENTRIES_MAX {
+        if self.is_too_long() {
             return;
         }
         // The shape in which the entry is drawn, the member at which that ends, and the time until then.
@@ -56,7 +60,7 @@ impl<'a> Page<'a> {
 
     pub(super) fn write(self, path: &Path, explanations: &[Explanation]) -> Result<(), Failure> {
         let Survey { clock, lanes, remarks, .. } = self.survey;
-        if self.count > ENTRIES_MAX {
+        if self.is_too_long() {
             return Err(format!(
                 "{} entries are too many for a page, which takes {ENTRIES_MAX}: choose some with --from, --to, \
                  --member or --kind",
@@ -68,16 +72,20 @@ impl<'a> Page<'a> {
         if path.is_file() {
             let _is_unreadable = File::open(path).and_then(|file| file.take(7).read_to_end(&mut start));
         }
-        if start == b"swimtrc" {
+        if start == b"swimtrc" || start == b"swimjrn" {
             return Err(format!("{}: this is a recording; --html takes the name of the page", path.display()));
         }
         let faults = lanes.iter().flat_map(|lane| lane.faults.iter().map(|fault| format!("{}: {fault}", lane.member)));
         let texts = explanations.iter().map(|it| it.text(*clock)).chain(remarks.iter().cloned()).chain(faults);
-        let spans = lanes.iter().map(|lane| json!([*lane.member, lane.start - clock.start, lane.end - clock.start]));
+        let spans = lanes.iter().flat_map(|lane| {
+            lane.spans.iter().map(|(start, end)| json!([*lane.member, start - clock.start, end - clock.start]))
+        });
+        let focus = explanations.last().map(Explanation::surroundings);
         let data = json!({
             "start": clock.has_time_of_day.then_some(clock.start),
             "date": clock.date(clock.start),
             "recordings": spans.collect::<Vec<_>>(),
+            "focus": focus.map(|(from, to)| [from - clock.start, to - clock.start]),
             "texts": texts.collect::<Vec<_>>(),
             "entries": self.entries,
         });

@@ -1,7 +1,7 @@
 //! `swim-sim replay`: shows and checks what recorded members received and did.
 //!
 //! `check.rs` goes through one recording input by input. The other files make a timeline of any number of them:
-//! `lane.rs` turns a recording into the entries of `entry.rs`, with the log events from `log.rs`. `survey.rs` replays
+//! `lane/` turns a recording into the entries of `entry.rs`, with the log events from `log.rs`. `survey.rs` replays
 //! all once, to align their clocks and to find out which packets have arrived. `timeline.rs` replays them again,
 //! merged, and passes the entries to the output, to `why.rs` or to `html.rs`. `clock.rs` writes and reads times.
 
@@ -27,7 +27,7 @@ use self::check::Check;
 use self::timeline::Timeline;
 use super::Failure;
 
-/// Replay members' recordings (`swim agent -record=FILE`, `Options::trace`).
+/// Replay members' recordings (`swim agent -record=FILE`, `Options::trace`) and journals (`swim record`).
 ///
 /// With one recording, prints the events that the member's application received. With several, or with an option of the
 /// timeline, prints what the members sent, received and logged. Always checks that this build produces the same bytes
@@ -36,7 +36,7 @@ use super::Failure;
 /// same function.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The first file of each recording. Also reads FILE.1, FILE.2 and so on.
+    /// The first file of each recording. Also reads FILE.1, FILE.2 and so on, and FILE.journal.
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
     /// File with all keys that the members had during the recordings: a JSON list of base64 strings, like an agent's
@@ -56,16 +56,19 @@ impl Args {
         for (n, path) in self.files.iter().enumerate() {
             // A pattern of the shell may also match the later files of a recording.
             if !self.files[..n].contains(path) && !self.files.iter().any(|first| continues(path, first)) {
-                let recording = Recording::open(path).map_err(|error| error.to_string())?;
-                sources.push(Source { path: path.clone(), recording: recording.with_keys(keys.clone()) });
+                let mut recording = Recording::open(path).map_err(|error| error.to_string())?.with_keys(keys.clone());
+                let (journal, uses_inputs) = recording.take_journal();
+                sources.push(Source { path: path.clone(), recording, journal: journal.leak(), uses_inputs });
             }
         }
         let out = &mut BufWriter::new(io::stdout().lock());
         let done = match (self.timeline, self.check, &sources[..]) {
-            (None, check, [source]) => (check.unwrap_or_default().run(source.replay()?, out))
+            (None, check, [source]) if source.uses_inputs => (check.unwrap_or_default().run(source.replay()?, out))
                 .map(|faults| faults.iter().map(|fault| source.at(fault)).collect()),
-            (_, Some(_), _) => return Err("the options for going input by input take one recording".into()),
-            (timeline, None, _) => timeline.unwrap_or_default().run(&sources, out)?,
+            (_, Some(_), _) => {
+                return Err("the options for going input by input take one recording, with inputs".into());
+            }
+            (timeline, None, _) => timeline.unwrap_or_default().run(&mut sources, out)?,
         };
         match done.and_then(|faults| out.flush().map(|()| faults)) {
             Ok(faults) if !faults.is_empty() => Err(faults.join("\nswim-sim: ")),
@@ -79,6 +82,10 @@ impl Args {
 struct Source {
     path: PathBuf,
     recording: Recording,
+    /// Entries borrow the names of log events from it.
+    journal: &'static [u8],
+    /// If false, only the journal is read.
+    uses_inputs: bool,
 }
 
 impl Source {
@@ -92,6 +99,16 @@ impl Source {
         })
     }
 
+    /// Gives up the inputs for this reason, if there is a journal. Returns whether there is.
+    fn fall_back(&mut self, reason: &str) -> bool {
+        let can = self.uses_inputs && !self.journal.is_empty();
+        if can {
+            eprintln!("swim-sim: {reason}; only its journal is read");
+            self.uses_inputs = false;
+        }
+        can
+    }
+
     fn at(&self, fault: &str) -> Failure {
         format!("{}: {fault}", self.path.display())
     }
@@ -100,5 +117,5 @@ impl Source {
 /// Whether `path` is a later file of the recording that begins in `first`.
 fn continues(path: &Path, first: &Path) -> bool {
     let is_numbered = path.extension().is_some_and(|end| end.as_encoded_bytes().iter().all(u8::is_ascii_digit));
-    is_numbered && path.with_extension("") == first
+    (is_numbered || path.extension().is_some_and(|end| end == "journal")) && path.with_extension("") == first
 }

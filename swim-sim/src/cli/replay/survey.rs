@@ -4,6 +4,8 @@
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
 
+use swim_core::node::trace::journal::is_kept;
+
 use super::Source;
 use super::clock::{Clock, SECOND, Time, length};
 use super::entry::{Entry, Fate, Name, What};
@@ -35,11 +37,37 @@ struct End {
     index: usize,
     is_sent: bool,
     peer: Option<Name>,
+    is_for_journals: bool,
+}
+
+impl End {
+    /// Whether `lane` would have the other end, if that was between `lead` before this one and a second after it.
+    fn is_due_in(&self, lane: &Summary, lead: Time) -> bool {
+        let until = self.time + SECOND;
+        lane.covers(self.time - lead, until) && (self.is_for_journals || lane.inputs_end >= Some(until))
+    }
 }
 
 impl Survey {
-    pub(super) fn of(sources: &[Source]) -> Result<Self, Failure> {
-        let lanes = sources.iter().enumerate().map(|(number, source)| Lane::new(source, number));
+    /// Takes the journal of each recording that cannot be replayed exactly.
+    pub(super) fn of(sources: &mut [Source]) -> Result<Self, Failure> {
+        for source in &mut *sources {
+            if let Some(reason) = source.replay().err() {
+                source.fall_back(&reason);
+            }
+        }
+        let (survey, mut has_changed) = (Self::compare(sources)?, false);
+        for (source, _) in sources.iter_mut().zip(&survey.lanes).filter(|(_, lane)| !lane.is_exact) {
+            has_changed |= source.fall_back(&source.at("this build does not act like the one that has recorded"));
+        }
+        if has_changed { Self::compare(sources) } else { Ok(survey) }
+    }
+
+    fn compare(sources: &[Source]) -> Result<Self, Failure> {
+        // Only its messages tell whether a packet is to be expected in a journal.
+        let has_journal = sources.len() > 1 && sources.iter().any(|source| !source.journal.is_empty());
+        let decodes_from = if has_journal { Time::MIN } else { Time::MAX };
+        let lanes = sources.iter().enumerate().map(|(number, source)| Lane::new(source, number, decodes_from, true));
         let lanes: Vec<_> = lanes.collect::<Result<_, _>>()?;
         let mut survey = Self {
             lanes: Vec::new(),
@@ -58,7 +86,16 @@ impl Survey {
                     && let Some(hash) = packet.hash.filter(|_| sources.len() > 1)
                 {
                     let (time, lane, index) = (entry.time, entry.lane, ends.len() - first);
-                    ends.push(End { hash, time, lane, index, is_sent: packet.is_sent, peer: packet.peer });
+                    let is_for_journals = packet.carrier != "stream" && is_kept(&packet.messages);
+                    ends.push(End {
+                        hash,
+                        time,
+                        lane,
+                        index,
+                        is_sent: packet.is_sent,
+                        peer: packet.peer,
+                        is_for_journals,
+                    });
                 }
             }
             survey.fates.push(vec![Fate::Unknown; ends.len() - first]);
@@ -71,7 +108,7 @@ impl Survey {
         ends.sort_unstable_by_key(|end| (end.hash, end.lane, end.index));
         let is_placed = survey.align(&ends, sources);
         for (lane, shift) in survey.lanes.iter_mut().zip(&survey.shifts) {
-            (lane.start, lane.end) = (lane.start + shift, lane.end + shift);
+            lane.shift(*shift);
         }
         ends.iter_mut().for_each(|end| end.time += survey.shifts[end.lane]);
         survey.clock.start = survey.lanes.iter().map(|lane| lane.start).min().unwrap_or(0);
@@ -85,8 +122,7 @@ impl Survey {
         let mut counts: BTreeMap<(usize, usize), (usize, usize)> = BTreeMap::new();
         for end in ends.iter().filter(|end| !end.is_sent && self.lanes[end.lane].is_exact) {
             let is_sender = |lane: &Summary| {
-                let is_recording = (lane.start + SECOND..lane.end - SECOND).contains(&end.time);
-                end.peer.as_ref() == Some(&lane.member) && lane.is_exact && is_recording
+                end.peer.as_ref() == Some(&lane.member) && lane.is_exact && end.is_due_in(lane, SECOND)
             };
             if let Some(sender) = self.lanes.iter().position(is_sender) {
                 let (unsent, all) = counts.entry((end.lane, sender)).or_default();
@@ -201,11 +237,11 @@ impl Survey {
                 self.fates[received.lane][received.index] = Fate::Arrived { lane: sent.lane, delay };
             }
         }
-        for (from, to, time, n) in waiting {
+        for (from, to, _, n) in waiting {
             let is_sure = |lane: usize| self.lanes[lane].is_exact && is_placed[lane];
             let fate = (0..self.lanes.len())
                 .filter(|lane| to == Some(&self.lanes[*lane].member) && is_sure(*lane) && is_sure(from))
-                .map(|lane| (self.lanes[lane].start..self.lanes[lane].end - SECOND).contains(&time))
+                .map(|lane| alike[n].is_due_in(&self.lanes[lane], 0))
                 .max();
             self.fates[from][alike[n].index] = match fate {
                 Some(true) => Fate::Lost,

@@ -11,7 +11,7 @@ use super::entry::{Entry, Fate, What, printable};
 use super::html::Page;
 use super::lane::Lane;
 use super::survey::Survey;
-use super::why::Inquiry;
+use super::why::{Explanation, Inquiry};
 use super::{Source, log};
 use crate::cli::Failure;
 
@@ -52,9 +52,14 @@ fn as_printed(name: &str) -> Result<String, Infallible> {
 
 impl Timeline {
     /// Fails if there can be no timeline. Otherwise returns what is wrong with the recordings, if anything.
-    pub(super) fn run(&self, sources: &[Source], out: &mut impl Write) -> Result<io::Result<Vec<Failure>>, Failure> {
+    pub(super) fn run(
+        &self,
+        sources: &mut [Source],
+        out: &mut impl Write,
+    ) -> Result<io::Result<Vec<Failure>>, Failure> {
         log::catch();
         let survey = Survey::of(sources)?;
+        let sources = &*sources;
         survey.remarks.iter().for_each(|remark| eprintln!("swim-sim: {remark}"));
         let resolve = |moment: Option<Moment>, none| moment.map_or(Ok(none), |moment| survey.clock.resolve(moment));
         let (from, to) = (resolve(self.from, Time::MIN)?, resolve(self.to, Time::MAX)?);
@@ -66,7 +71,7 @@ impl Timeline {
         }
         // An explanation also needs what has happened before and after.
         let entries = Merged::new(sources, &survey, if self.why.is_some() { Time::MIN } else { from })?;
-        Ok(self.show(entries, &survey, (from, to), out).map(|faults| {
+        Ok(self.show(entries, sources, &survey, (from, to), out).map(|faults| {
             let lanes = sources.iter().zip(&survey.lanes);
             lanes.flat_map(|(source, lane)| lane.faults.iter().map(|fault| source.at(fault))).chain(faults).collect()
         }))
@@ -75,6 +80,7 @@ impl Timeline {
     fn show(
         &self,
         entries: Merged<'_>,
+        sources: &[Source],
         survey: &Survey,
         (from, to): (Time, Time),
         out: &mut impl Write,
@@ -127,7 +133,13 @@ impl Timeline {
             }
             Some(_) | None => {}
         }
-        if let Some((page, path)) = page.zip(self.html.as_deref()) {
+        if let Some((mut page, path)) = page.zip(self.html.as_deref()) {
+            if let Some((from, to)) = explanations.last().filter(|_| page.is_too_long()).map(Explanation::surroundings)
+            {
+                page = Page::new(survey);
+                let entries = Merged::new(sources, survey, from).map_err(io::Error::other)?;
+                entries.filter(|it| (from..=to).contains(&it.time) && self.has_chosen(it)).for_each(|it| page.add(&it));
+            }
             faults.extend(page.write(path, &explanations).err());
         }
         Ok(faults)
@@ -152,9 +164,8 @@ impl<'a> Merged<'a> {
     fn new(sources: &'a [Source], survey: &'a Survey, decodes_from: Time) -> Result<Self, Failure> {
         let mut merged = Self { survey, lanes: Vec::new(), order: BinaryHeap::new() };
         for (number, source) in sources.iter().enumerate() {
-            let mut lane = Lane::new(source, number)?;
-            lane.decodes_from = decodes_from.saturating_sub(survey.shifts[number]);
-            lane.summary.is_exact = survey.lanes[number].is_exact;
+            let decodes_from = decodes_from.saturating_sub(survey.shifts[number]);
+            let lane = Lane::new(source, number, decodes_from, survey.lanes[number].is_exact)?;
             merged.lanes.push((lane, None, &survey.fates[number]));
             merged.advance(number);
         }

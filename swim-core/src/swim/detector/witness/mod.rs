@@ -131,7 +131,7 @@ impl Schedule {
 impl WitnessDetector {
     pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>) -> Tick {
         if env.observer.tolerance.is_none() {
-            self.log_tolerance(env);
+            self.log_tolerance(cx, env);
         }
         // memberlist reaps after each round of probes, but rounds are long in large clusters.
         if cx.now - env.observer.schedule.reaped >= REAP_PAUSE {
@@ -144,11 +144,11 @@ impl WitnessDetector {
 
     /// Logs a stall tolerance that follows from other settings and grows with the cluster, which the operator may not
     /// expect: at first, and whenever it has changed by more than a tenth.
-    fn log_tolerance(&mut self, env: &Env<'_>) {
+    fn log_tolerance(&mut self, cx: &mut Cx<'_>, env: &Env<'_>) {
         let tolerance = env.stall_tolerance();
         if tolerance.abs_diff(self.tolerance_logged) > self.tolerance_logged / 10 {
             self.tolerance_logged = tolerance;
-            log!(INFO, "stall_tolerance_derived", ms = tolerance.as_millis(), members = env.table.len());
+            log!(cx, INFO, "stall_tolerance_derived", ms = tolerance.as_millis(), members = env.table.len());
         }
     }
 
@@ -271,7 +271,7 @@ impl WitnessDetector {
         cx.stats.probes_acked_by_stream += 1;
         // If the member can use a tunnel, the search reports the fault, and only once.
         if !cx.roster.capabilities(member).generations {
-            log!(WARN, "only_stream_answers", member = cx.roster.slot(member).name);
+            log!(cx, WARN, "only_stream_answers", member = cx.roster.slot(member).name);
         }
         doubt(cx, member);
         cx.paths.on_answer(cx.now, cx.roster.address(member), Question::Stream);
@@ -551,16 +551,16 @@ impl WitnessDetector {
         cx.stats.probes_failed += 1;
         cx.stats.deaths_declared += 1;
         let name = &cx.roster.slot(member).name;
-        log!(INFO, "probe_failed", member = name);
+        log!(cx, INFO, "probe_failed", member = name);
         if is_confirmed && is_crash {
             cx.stats.crashes_detected += 1;
             self.await_restart(cx.now, env, member);
-            log!(INFO, "crash_confirmed", member = name);
+            log!(cx, INFO, "crash_confirmed", member = name);
         }
         if is_confirmed {
-            log!(INFO, "silence_confirmed", member = name, confirmations = confirmations);
+            log!(cx, INFO, "silence_confirmed", member = name, confirmations = confirmations);
         } else {
-            log!(WARN, "silence_unconfirmed", member = name, confirmations = confirmations);
+            log!(cx, WARN, "silence_unconfirmed", member = name, confirmations = confirmations);
             env.observer.awareness.apply(1); // Perhaps our own connection is broken.
         }
         Some(Death { member, incarnation, silence, is_confirmed })

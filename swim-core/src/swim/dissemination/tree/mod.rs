@@ -195,7 +195,7 @@ impl Tree {
         }
         // If the path is at fault, that has a warning of its own.
         if !cx.paths.get(cx.roster.address(member)).is_some_and(|path| path.is_silent() || path.is_beyond_packets()) {
-            log!(INFO, "news_not_understood", member = cx.roster.slot(member).name);
+            log!(cx, INFO, "news_not_understood", member = cx.roster.slot(member).name);
         }
         let undelivered = self.reliable.forget(cx, cx.roster.address(member));
         self.gossip_only_peers.push(member);

@@ -21,6 +21,10 @@ pub(super) enum Cause {
     Partition,
     AccuserCutOff,
     Loss,
+    WrongKey,
+    WrongLabel,
+    TlsRefused,
+    Rejected,
     Unknown,
 }
 
@@ -39,7 +43,11 @@ impl Cause {
             Self::Partition => ("partition", "the network had failed between it and its accuser"),
             Self::AccuserCutOff => ("accuser_cut_off", "its accuser was cut off"),
             Self::Loss => ("loss", "it ran, but its answers were lost or late"),
-            Self::Unknown => ("unknown", "it did not answer"),
+            Self::WrongKey => ("wrong_key", "it and its accuser had different keys"),
+            Self::WrongLabel => ("wrong_label", "it and its accuser had different labels or wire formats"),
+            Self::TlsRefused => ("tls_refused", "TLS refused the connections between it and its accuser"),
+            Self::Rejected => ("rejected", "it ran, but a firewall rejected connections to it"),
+            Self::Unknown => ("unknown", "it did not answer, and the recordings do not tell why"),
         }
     }
 }
@@ -48,7 +56,7 @@ impl Cause {
 pub(super) fn find(evidence: &Evidence<'_>) -> (Cause, String) {
     let Evidence { survey, since, until, .. } = *evidence;
     let own = || survey.lanes.iter().enumerate().filter(|(_, lane)| *lane.member == *evidence.member);
-    let outside = if evidence.is_port_closed() { Cause::Ended } else { Cause::Unknown };
+    let outside = if evidence.has_ended() { Cause::Ended } else { Cause::Unknown };
     let Some((lane, summary)) = own().filter(|(_, lane)| lane.start <= since).max_by_key(|(_, lane)| lane.start) else {
         let text = match own().next() {
             Some(_) => "begins later; only that of the process before, such as FILE.old, would tell",
@@ -56,21 +64,29 @@ pub(super) fn find(evidence: &Evidence<'_>) -> (Cause, String) {
         };
         return (outside, text.to_owned());
     };
-    if summary.end < since.midpoint(until).min(since + SECOND) || outside == Cause::Ended && summary.end <= until {
+    if summary.end < since.midpoint(until).min(since + SECOND)
+        || evidence.port_refused().is_some() && summary.end <= until
+    {
         return after_the_end(evidence, summary, outside);
+    }
+    if !summary.covers(since, until.min(summary.end)) {
+        return (outside, "has a gap at this time".to_owned());
     }
     paused(evidence, lane).unwrap_or_else(|| from_traffic(evidence, lane))
 }
 
 fn after_the_end(evidence: &Evidence<'_>, summary: &Summary, outside: Cause) -> (Cause, String) {
     let (end, ago) = (evidence.survey.clock.show(summary.end), length(evidence.until - summary.end));
-    let (cause, how) = if summary.has_stopped {
+    let heard = evidence.last_heard().map(|heard| heard.time);
+    let has_gone_on = heard
+        .is_some_and(|heard| heard > summary.end + UNWRITTEN_MAX || heard > evidence.since && outside != Cause::Ended);
+    let (cause, how) = if evidence.since - summary.end > UNNOTICED_MAX {
+        (outside, "too early to tell")
+    } else if summary.has_stopped && heard.is_none_or(|heard| heard < summary.end + SECOND) {
         (Cause::Stopped, "with a shutdown")
-    } else if evidence.last_heard().is_some_and(|heard| heard.time > evidence.since.min(summary.end + UNWRITTEN_MAX))
-        && outside != Cause::Ended
-    {
+    } else if summary.is_copy || summary.has_stopped || has_gone_on {
         (outside, "although it went on running: it was copied early, or had reached its limit")
-    } else if outside == Cause::Ended {
+    } else if evidence.port_refused().is_some() {
         (Cause::Crashed, "without a shutdown (its last seconds may be missing)")
     } else {
         (Cause::Vanished, "without a shutdown: its host failed, or it was still paused, or the file was copied early")
@@ -140,9 +156,8 @@ impl Tally {
 
 /// The member was running, so its packets tell.
 fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
-    let (asked, mut judges) = evidence.witnesses();
-    let has_witness = !judges.is_empty();
-    judges.extend(evidence.suspecting().into_iter().chain([evidence.accuser]));
+    let ((asked, confirmed), judges) = (evidence.witnesses(), evidence.judges());
+    let has_witness = !confirmed.is_empty();
     let own = evidence.during.iter().filter(|entry| entry.lane == lane && entry.ends().is_some());
     let (sent, received): (Vec<_>, Vec<_>) = own.partition(|entry| entry.packet().is_some_and(|packet| packet.is_sent));
     // A packet that was on its way when the fault began proves nothing.
@@ -150,8 +165,9 @@ fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
     let acks = later().filter(|entry| entry.find("ack").is_some());
     let answering: BTreeSet<_> = acks.filter_map(|entry| Some(entry.ends()?.0)).collect();
     let is_answered = !answering.is_empty();
-    let mut peers = received.iter().filter_map(|entry| entry.packet()?.peer.as_deref());
-    let is_pair = evidence.has_accuser && asked.is_empty() && peers.all(|peer| peer == evidence.accuser);
+    let mut peers = received.iter().chain(&sent).filter_map(|entry| entry.packet()?.peer.as_deref());
+    let is_pair =
+        evidence.has_accuser && asked.is_empty() && judges.len() == 1 && peers.all(|peer| peer == evidence.accuser);
     let heard: BTreeSet<_> = later().filter_map(|entry| Some(entry.ends()?.0)).collect();
     let is_split = !heard.is_empty() && heard.is_disjoint(&judges);
     let (incoming, outgoing) = (Tally::of(evidence, false, &judges), Tally::of(evidence, true, &judges));
@@ -165,12 +181,14 @@ fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
     let sends = outgoing.works().or((!received.is_empty()).then_some(is_answered));
     let cause = match (receives, sends) {
         _ if is_answered && !has_witness && evidence.is_accuser_isolated => Cause::AccuserCutOff,
-        (true, Some(true) | None) => Cause::Loss,
+        _ if evidence.port_refused().is_some() => Cause::Rejected,
+        (true, Some(true)) => Cause::Loss,
         (false, _) if is_split => Cause::Partition,
         _ if is_pair || is_answered && answering.is_disjoint(&judges) => Cause::Partition,
         _ if is_answered => Cause::Loss,
         (true, Some(false)) => Cause::NotSending,
-        (false, Some(true) | None) => Cause::NotReceiving,
+        (false, Some(true)) => Cause::NotReceiving,
+        (_, None) => Cause::Unknown,
         (false, Some(false)) => Cause::CutOff,
     };
     if cause == Cause::Partition && is_pair {
@@ -186,3 +204,5 @@ fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
 
 /// A recording is written every five seconds.
 const UNWRITTEN_MAX: Time = 7 * SECOND;
+/// A member that has ended is probed within this time.
+const UNNOTICED_MAX: Time = 60 * SECOND;

@@ -85,14 +85,34 @@ impl<'a> Evidence<'a> {
         self.before.iter().rev().find(|entry| self.is_from_member(entry))
     }
 
-    /// Whether a member has found that nothing listens at the member's port, although its host answers.
-    pub(super) fn is_port_closed(&self) -> bool {
-        self.during.iter().any(|entry| {
+    /// When a dial to the member was first refused, as by a closed port or by a firewall.
+    pub(super) fn port_refused(&self) -> Option<Time> {
+        let is_refusal = |entry: &&Entry| {
             let is_there = entry.packet().is_some_and(|packet| packet.peer.as_deref() == Some(self.member));
             let error = entry.find("connection_failed").and_then(|failed| failed.text("error"));
-            is_there && error == Some("connection refused")
-                || self.about(entry, "indirect_ping").is_some_and(|request| request.get("check_port").is_some())
-        })
+            is_there && error == Some("connection refused") || self.is_port_check(entry)
+        };
+        self.during.iter().find(is_refusal).map(|entry| entry.time)
+    }
+
+    fn is_port_check(&self, entry: &Entry) -> bool {
+        self.about(entry, "indirect_ping").is_some_and(|request| request.get("check_port").is_some())
+    }
+
+    /// Whether its process has ended: it has closed a connection in order, which no firewall does, and its port too.
+    pub(super) fn has_ended(&self) -> bool {
+        let is_close = |entry: &Entry| {
+            let is_there = entry.packet().is_some_and(|packet| packet.peer.as_deref() == Some(self.member));
+            is_there && entry.find("connection_closed").is_some()
+        };
+        let mut since_heard = self.before.iter().rev().take_while(|entry| !self.is_from_member(entry));
+        self.port_refused().is_some()
+            && (since_heard.any(is_close) || self.during.iter().any(|it| self.is_port_check(it)))
+    }
+
+    /// The accuser, and those who have agreed with it.
+    pub(super) fn judges(&self) -> BTreeSet<&'a str> {
+        self.witnesses().1.into_iter().chain(self.suspecting()).chain([self.accuser]).collect()
     }
 
     /// The members that the accuser has asked to ping the member, and those of them that have replied with a nack.
@@ -178,6 +198,9 @@ impl<'a> Evidence<'a> {
             if own.clone().any(|entry| self.about(entry, kind).is_some()) {
                 text.push_str(words);
             }
+        }
+        if self.port_refused().is_some() && !self.has_ended() {
+            text.push_str("; a dial to it was refused, by a closed port or by a firewall");
         }
         if self.is_accuser_isolated {
             text.push_str("; no other member answered it either");

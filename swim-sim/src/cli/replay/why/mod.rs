@@ -1,10 +1,13 @@
 //! Explains why a member was declared failed. This file finds the failures in a timeline. `evidence.rs` collects what
-//! the others have seen before one of them, and `cause.rs` what the member's own recording adds.
+//! the others have seen before one of them, and `cause.rs` what the member's own recording adds. `refusal.rs` looks
+//! for keys and certificates that did not match.
 
 mod cause;
 mod evidence;
+mod refusal;
 
 use core::fmt::Write as _;
+use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde_json::{Value, json};
@@ -12,7 +15,7 @@ use serde_json::{Value, json};
 use self::cause::Cause;
 use self::evidence::Evidence;
 use super::clock::{Clock, SECOND, Time, length};
-use super::entry::{Entry, Fields as _, Name, What};
+use super::entry::{Entry, Fields as _, Name, Packet, What};
 use super::survey::Survey;
 
 /// Reads a timeline for the failures of one member.
@@ -23,6 +26,8 @@ pub(super) struct Inquiry<'a> {
     recent: VecDeque<Entry>,
     /// For each lane, when it last received an ack from anybody.
     answered: Vec<Time>,
+    /// The latest address of each member.
+    addresses: BTreeMap<Name, SocketAddr>,
     failures: Vec<Explanation>,
     /// How many of the failures have been examined.
     examined: usize,
@@ -41,6 +46,8 @@ pub(super) struct Explanation {
     /// By lane.
     reports: BTreeMap<usize, Report>,
     returned: Option<Time>,
+    /// When the member began to miss answers.
+    since: Time,
     cause: Cause,
     lines: Vec<(&'static str, String)>,
 }
@@ -56,7 +63,8 @@ struct Report {
 impl<'a> Inquiry<'a> {
     pub(super) fn new(name: &'a str, survey: &'a Survey) -> Self {
         let answered = survey.lanes.iter().map(|lane| lane.start).collect();
-        Self { name, survey, recent: VecDeque::new(), answered, failures: Vec::new(), examined: 0 }
+        let addresses = survey.lanes.iter().map(|lane| (lane.member.clone(), lane.address)).collect();
+        Self { name, survey, recent: VecDeque::new(), answered, addresses, failures: Vec::new(), examined: 0 }
     }
 
     pub(super) fn observe(&mut self, entry: &Entry) {
@@ -76,8 +84,18 @@ impl<'a> Inquiry<'a> {
             What::Packet(_) => entry.concerns(self.name) || entry.find("nack").is_some(),
             What::Note(note) => note.about.is_about(self.name) || GENERAL.contains(&note.about.kind),
         };
+        if let Some(Packet { peer: Some(peer), address, is_sent: true, carrier: "datagram" | "tunnel", .. }) =
+            entry.packet()
+        {
+            self.addresses.insert(peer.clone(), *address);
+        }
         if matters {
-            self.recent.push_back(entry.clone());
+            let mut entry = entry.clone();
+            // A journal of a large cluster knows some witnesses only by their addresses.
+            if let What::Packet(packet @ Packet { carrier: "datagram" | "tunnel", .. }) = &mut entry.what {
+                packet.peer.get_or_insert_with(|| packet.address.to_string().into());
+            }
+            self.recent.push_back(entry);
         }
         while self.recent.len() > RECENT_MAX {
             self.recent.pop_front();
@@ -106,6 +124,7 @@ impl<'a> Inquiry<'a> {
                 other_accusers: BTreeSet::new(),
                 reports: BTreeMap::from([(entry.lane, report)]),
                 returned: None,
+                since: entry.time,
                 cause: Cause::Unknown,
                 lines: Vec::new(),
             }),
@@ -115,15 +134,22 @@ impl<'a> Inquiry<'a> {
     fn examine(&mut self, before: Time) {
         while let Some(failure) = self.failures.get_mut(self.examined).filter(|failure| failure.time < before) {
             let evidence = Evidence::of(failure, self.recent.make_contiguous(), self.survey);
-            let (cause, own) = cause::find(&evidence);
-            let lines = evidence.lines().into_iter().chain([("its recording", own)]).collect();
-            (failure.cause, failure.lines) = (cause, lines);
+            let ((cause, own), refusal) = (cause::find(&evidence), refusal::find(&evidence, &self.addresses));
+            let mut lines = evidence.lines();
+            let cause = refusal.as_ref().map_or(cause, |(cause, _)| *cause);
+            lines.extend(refusal.map(|(_, text)| ("refused", text)).into_iter().chain([("its recording", own)]));
+            (failure.since, failure.cause, failure.lines) = (evidence.since, cause, lines);
             self.examined += 1;
         }
     }
 }
 
 impl Explanation {
+    /// The time that a page shows first.
+    pub(super) const fn surroundings(&self) -> (Time, Time) {
+        (self.since - SECOND, self.time + SECOND)
+    }
+
     fn all_lines(&self, clock: Clock) -> Vec<(&'static str, String)> {
         let mut lines = self.lines.clone();
         let last = self.reports.values().map(|report| report.time).max().unwrap_or(self.time);
@@ -173,7 +199,7 @@ fn list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
 }
 
 /// The notes that matter although they do not name the member.
-const GENERAL: &[&str] = &["stall", "clock_jump"];
+const GENERAL: &[&str] = &["stall", "clock_jump", "stream_refused", "tls_refused"];
 /// A report that comes later than this after the first is of another failure.
 const SPREAD_MAX: Time = 60 * SECOND;
 const RECENT_MAX: usize = 200_000;

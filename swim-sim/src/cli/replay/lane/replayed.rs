@@ -5,22 +5,22 @@ use core::net::SocketAddr;
 use std::collections::{BTreeMap, VecDeque};
 
 use foldhash::quality::FixedState;
-use serde_json::Value;
 use swim_core::node::input::Input;
 use swim_core::node::trace::describe::Describer;
+use swim_core::node::trace::journal::{self, fingerprint};
 use swim_core::node::trace::tap::{Content, Traffic};
 use swim_core::node::trace::{Output, Replay, ReplayError, Step};
-use swim_core::wire::message::kind;
 use swim_core::{Instant, Member, Node, Status};
 
-use super::check::{build, cut_off_text, damage_text, event_text};
-use super::clock::{SECOND, Time, length, micros};
-use super::entry::{Class, Entry, Fate, Name, Note, Packet, What, printable};
-use super::{Source, log};
+use super::{Summary, clock_jump, hash_of, stall};
 use crate::cli::Failure;
+use crate::cli::replay::check::{build, cut_off_text, damage_text, event_text};
+use crate::cli::replay::clock::{Time, micros};
+use crate::cli::replay::entry::{Class, Entry, Fate, Name, Note, Packet, What, printable};
+use crate::cli::replay::{Source, log};
 
 /// The entries of one recording, at the times of its own clock.
-pub(super) struct Lane<'a> {
+pub(super) struct Replayed<'a> {
     replay: Replay<'a>,
     number: usize,
     pub(super) summary: Summary,
@@ -34,29 +34,7 @@ pub(super) struct Lane<'a> {
     is_over: bool,
 }
 
-/// What is known about a recording as a whole. It is complete when the lane has ended.
-#[derive(Clone, Debug)]
-pub(super) struct Summary {
-    pub(super) member: Name,
-    pub(super) address: SocketAddr,
-    pub(super) start: Time,
-    pub(super) end: Time,
-    pub(super) has_time_of_day: bool,
-    /// Whether the member has begun to shut down.
-    pub(super) has_stopped: bool,
-    /// Whether this build does what the member did. Otherwise only the inputs are facts.
-    pub(super) is_exact: bool,
-    pub(super) faults: Vec<Failure>,
-}
-
-impl Summary {
-    /// Whether both are of one process, though one may have been copied earlier.
-    pub(super) fn is_same_run(&self, other: &Self) -> bool {
-        (&self.member, self.start) == (&other.member, other.start) && (self.has_time_of_day || self.end == other.end)
-    }
-}
-
-impl<'a> Lane<'a> {
+impl<'a> Replayed<'a> {
     pub(super) fn new(source: &'a Source, number: usize) -> Result<Self, Failure> {
         log::take();
         let mut replay = source.replay()?;
@@ -73,6 +51,9 @@ impl<'a> Lane<'a> {
             has_stopped: false,
             is_exact: true,
             faults: Vec::new(),
+            is_copy: false,
+            inputs_end: Some(start),
+            spans: Vec::new(),
         };
         let text = format!("starts at {}, version {}", summary.address, build(replay.build(), replay.commit()));
         let mut lane = Self {
@@ -144,8 +125,7 @@ impl<'a> Lane<'a> {
         // Another build may have other timers, but each member has an input in each probe interval.
         let doubt = if self.summary.is_exact { 0 } else { micros(node.config().swim.probe_interval) };
         if late > STALL_MIN + doubt {
-            let text = format!("stands still for {} to {}", length(late), length(idle));
-            self.note(Note::new(Class::Process, "stall", text).with("min_us", late).with("max_us", idle));
+            self.note(stall(late, idle));
         }
     }
 
@@ -158,10 +138,7 @@ impl<'a> Lane<'a> {
             Input::TimeOfDay { .. } => {
                 let jump =
                     origin_by(at, input).filter(|_| self.summary.has_time_of_day).map_or(0, |to| to - self.origin);
-                if jump.abs() > STALL_MIN {
-                    let text = format!("the clock jumps by {}: it was set, or the machine suspended", length(jump));
-                    self.note(Note::new(Class::Process, "clock_jump", text).with("us", jump));
-                }
+                clock_jump(jump).into_iter().for_each(|note| self.note(note));
                 self.origin += jump;
                 self.summary.end += jump;
             }
@@ -174,39 +151,34 @@ impl<'a> Lane<'a> {
     }
 
     fn note_traffic(&mut self, traffic: &Traffic) {
-        let (carrier, bytes) = match &traffic.content {
-            Content::Datagram(bytes) => ("datagram", Some(without_label(bytes))),
-            Content::Tunnelled(bytes) => ("tunnel", Some(without_label(bytes))),
-            Content::Message(_, bytes) => ("stream", Some(&bytes[..])),
+        let of_packet = |carrier, bytes| (carrier, Some(hash_of(carrier, fingerprint(bytes))));
+        let (carrier, measured) = match &traffic.content {
+            Content::Datagram(bytes) => of_packet("datagram", bytes),
+            Content::Tunnelled(bytes) => of_packet("tunnel", bytes),
+            Content::Message(_, bytes) => ("stream", Some((bytes.len(), FixedState::default().hash_one(bytes)))),
             Content::Closed | Content::Failed(_) => ("connection", None),
         };
-        let mut packet = Packet {
+        let packet = Packet {
             is_sent: traffic.is_sent,
             address: traffic.peer,
             peer: self.directory.name_at(self.replay.node(), traffic.peer),
             carrier,
-            len: bytes.map_or(0, <[u8]>::len),
-            hash: bytes.map(|bytes| FixedState::default().hash_one((carrier, bytes))),
+            len: measured.map_or(0, |(len, _)| len),
+            hash: measured.map(|(_, hash)| hash),
             messages: self.describer.as_mut().map(|describer| describer.describe(traffic)).unwrap_or_default(),
             fate: Fate::Unknown,
         };
-        for (_, value) in packet.messages.iter_mut().flat_map(|message| &mut message.fields) {
-            if let Value::String(text) = value {
-                *text = printable(core::mem::take(text));
-            }
-        }
         self.push(What::Packet(packet));
     }
 
     fn end(&mut self, fault: Option<Failure>) {
         self.summary.faults.extend(fault);
-        let text = if self.summary.has_stopped { "has shut down" } else { "the recording ends, without a shutdown" };
-        self.note(Note::new(Class::Process, "end", text));
+        self.summary.inputs_end = Some(self.summary.end);
         self.is_over = true;
     }
 }
 
-impl Iterator for Lane<'_> {
+impl Iterator for Replayed<'_> {
     type Item = Entry;
 
     fn next(&mut self) -> Option<Entry> {
@@ -254,11 +226,6 @@ fn origin_by(at: Instant, input: &Input<'_>) -> Option<Time> {
     if let Input::TimeOfDay { since_epoch } = input { Some(micros(*since_epoch) - time_of(at)) } else { None }
 }
 
-/// A proxy may remove the label of a packet on its way.
-fn without_label(packet: &[u8]) -> &[u8] {
-    if let [kind::LABEL, len, rest @ ..] = packet { rest.get(usize::from(*len)..).unwrap_or(rest) } else { packet }
-}
-
 /// Shows names and payloads as text, where `Debug` would list their bytes.
 #[expect(clippy::wildcard_enum_match_arm, reason = "`Debug` is good enough for the rest")]
 fn command_text(command: &Input<'_>) -> String {
@@ -283,8 +250,7 @@ fn command_text(command: &Input<'_>) -> String {
     }
 }
 
-/// Shorter delays are usual on a busy machine.
-const STALL_MIN: Time = SECOND / 5;
+const STALL_MIN: Time = journal::STALL_MIN as Time;
 const COMMAND_LEN_MAX: usize = 200;
 
 #[cfg(test)]

@@ -1,0 +1,287 @@
+//! The segments of a journal, and the bounded ring in which a node keeps them. A journal tells what a node has observed
+//! and done. `node/trace/journal` writes and reads the entries that need the higher layers.
+//!
+//! ```text
+//! journal: segment*
+//! segment: "swimjrn1" length(u32) CRC-32(u32) head-length(u16) bincode { Head } entry*
+//! entry:   kind(u8) length(u16) microseconds-since-the-start-of-the-segment(u32) body
+//! ```
+//!
+//! Numbers are little-endian. The length and the checksum of a segment cover what follows them. Later versions may add
+//! kinds of entries, and fields at the end of the head. Readers skip both.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt::{Display, Write as _};
+use core::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::time::Instant;
+
+/// What is needed to read a segment alone. Times are in microseconds of the node's clock.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Head {
+    /// A random number that identifies the process.
+    pub run: u64,
+    /// The segments of a process are numbered from 0.
+    pub number: u64,
+    /// The member's name, escaped.
+    pub member: String,
+    /// Its address at the start.
+    pub address: SocketAddr,
+    /// The version that has written the segment.
+    pub build: String,
+    /// When the process started.
+    pub born: u64,
+    /// What to add to a time to get the time since 1970, if that is known.
+    pub origin: Option<i64>,
+    /// The time that the segment covers.
+    pub span: (u64, u64),
+    /// If the segment has an incident: from when on the journal is needed to explain it.
+    pub incident: Option<u64>,
+    /// Whether the member has begun to shut down.
+    pub has_stopped: bool,
+    /// How many events the program has taken by the end of the segment.
+    pub events: u64,
+}
+
+/// A segment whose checksum is right.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Segment<'a> {
+    /// Its head.
+    pub head: Head,
+    /// All its bytes.
+    pub bytes: &'a [u8],
+    pub(crate) entries: &'a [u8],
+}
+
+/// The intact segments of a journal. After damage, looks for the beginning of the next one.
+pub fn segments(mut journal: &[u8]) -> impl Iterator<Item = Segment<'_>> {
+    core::iter::from_fn(move || {
+        loop {
+            let segment = Segment::read(journal);
+            journal = journal.get(segment.as_ref().map_or(1, |segment| segment.bytes.len())..)?;
+            if segment.is_some() {
+                return segment;
+            }
+        }
+    })
+}
+
+/// What a ring of `len_max` bytes would keep of a journal.
+pub fn compact(journal: &[u8], len_max: usize) -> Vec<u8> {
+    let mut all: Vec<_> = segments(journal).map(|it| Closed::new(&it.head, it.bytes)).collect();
+    evict(&mut all, len_max);
+    all.into_iter().flat_map(|it| it.bytes).copied().collect()
+}
+
+impl<'a> Segment<'a> {
+    fn read(bytes: &'a [u8]) -> Option<Self> {
+        let (len, rest) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
+        let (checksum, rest) = rest.split_first_chunk()?;
+        let body = rest.get(..u32::from_le_bytes(*len) as usize).filter(|body| body.len() <= BODY_LEN_MAX)?;
+        let (head, entries) = split_short(body).filter(|_| crc32fast::hash(body).to_le_bytes() == *checksum)?;
+        let config = bincode::config::standard().with_limit::<BODY_LEN_MAX>();
+        let (head, _): (Head, _) = bincode::serde::decode_from_slice(head, config).ok()?;
+        let is_sane = head.born <= head.span.0
+            && head.span.0 <= head.span.1
+            && head.span.1.max(head.origin.unwrap_or(0).unsigned_abs()) <= u64::MAX / 1000;
+        is_sane.then(|| Self { head, bytes: &bytes[..BODY_AT + body.len()], entries })
+    }
+}
+
+/// A node's newest segments, and those around its latest incidents.
+#[derive(Debug)]
+pub(crate) struct Journal {
+    /// The open segment. The end of its span is the present.
+    pub(crate) head: Head,
+    entries: Vec<u8>,
+    /// These still lack their checksums, because most are never read.
+    closed: Vec<Closed<Box<[u8]>>>,
+    len: usize,
+    len_max: usize,
+    /// For how long before an incident the journal matters, and until when it does after the last one.
+    prelude: u64,
+    aftermath_until: u64,
+    /// The chosen messages of the packet that is being sent or received.
+    pub(crate) messages: Vec<u8>,
+}
+
+#[derive(Debug)]
+struct Closed<B> {
+    number: u64,
+    end: u64,
+    incident: Option<u64>,
+    is_kept: bool,
+    bytes: B,
+}
+
+impl<B> Closed<B> {
+    const fn new(head: &Head, bytes: B) -> Self {
+        Self { number: head.number, end: head.span.1, incident: head.incident, is_kept: false, bytes }
+    }
+}
+
+/// Keeps the last segment, the latest incidents in up to three quarters of `len_max`, and the newest segments in the
+/// rest. Returns the length of all these.
+fn evict<B: AsRef<[u8]>>(all: &mut Vec<Closed<B>>, len_max: usize) -> usize {
+    let (mut len, mut needed_from) = (0, u64::MAX);
+    for (limit, takes_all) in [(len_max / 4 * 3, false), (len_max, true)] {
+        for it in all.iter_mut().rev().filter(|it| !it.is_kept) {
+            needed_from = needed_from.min(it.incident.unwrap_or(u64::MAX));
+            if len > 0 && len + it.bytes.as_ref().len() > limit {
+                break;
+            }
+            it.is_kept = len == 0 || takes_all || it.end >= needed_from;
+            len += if it.is_kept { it.bytes.as_ref().len() } else { 0 };
+        }
+    }
+    all.retain_mut(|it| core::mem::take(&mut it.is_kept));
+    len
+}
+
+impl Journal {
+    pub(crate) fn new(head: Head, len_max: usize, prelude: u64) -> Self {
+        let (entries, closed, messages) = Default::default();
+        // What a process meets first may explain why the one before it has failed.
+        let (aftermath_until, head) = (head.born + prelude, Head { incident: Some(head.born), ..head });
+        Self { head, entries, closed, len: 0, len_max, prelude, aftermath_until, messages }
+    }
+
+    /// Sets the time of the following entries. Notes a stall if a timer was `due` long before.
+    #[inline]
+    pub(crate) fn advance(&mut self, now: Instant, due: impl FnOnce() -> Option<Instant>) {
+        let (before, now) = (self.head.span.1, micros(now).max(self.head.span.1));
+        if now - before > STALL_MIN {
+            let late = due().map_or(0, |due| now.saturating_sub(micros(due).max(before)));
+            if late > STALL_MIN && !self.head.has_stopped {
+                self.add(kind::STALL, |out| [late, now - before].iter().for_each(|it| out.extend(it.to_le_bytes())));
+                if late > STALL_INCIDENT {
+                    self.note_incident();
+                }
+            }
+        }
+        self.head.span.1 = now;
+    }
+
+    pub(crate) fn set_origin(&mut self, origin: i64) {
+        if self.head.origin.is_some() {
+            self.close();
+            self.note_incident();
+        }
+        self.head.origin = Some(origin);
+    }
+
+    /// Adds a log event: its level, its name, and the names and values of its fields, all separated by zero bytes.
+    #[cold]
+    pub(crate) fn log(&mut self, level: &str, name: &str, fields: &[(&str, &dyn Display)]) {
+        if name == "datagram_refused" {
+            return; // The entry of the packet says the same.
+        }
+        let mut text = alloc::format!("{level}\0{name}");
+        for (field, value) in fields {
+            let _never = write!(text, "\0{field}\0{}", alloc::format!("{value}").replace('\0', "\\0"));
+        }
+        self.add(kind::LOG, |out| out.extend_from_slice(text.as_bytes()));
+        if INCIDENTS.contains(&name) {
+            self.note_incident();
+        }
+    }
+
+    fn note_incident(&mut self) {
+        let from = self.head.span.1.saturating_sub(self.prelude);
+        self.head.incident = Some(self.head.incident.map_or(from, |earlier| earlier.min(from)));
+        self.aftermath_until = self.aftermath_until.max(self.head.span.1 + AFTERMATH);
+    }
+
+    /// Adds an entry, unless it is too long. Returns where in the open segment it begins.
+    #[inline]
+    pub(crate) fn add(&mut self, kind: u8, write: impl FnOnce(&mut Vec<u8>)) -> usize {
+        if self.entries.len() >= ENTRIES_LEN || self.head.span.1 - self.head.span.0 > u32::MAX.into() {
+            self.close();
+        }
+        let (start, [a, b, c, d]) = (self.entries.len(), ((self.head.span.1 - self.head.span.0) as u32).to_le_bytes());
+        self.entries.extend_from_slice(&[kind, 0, 0, a, b, c, d]);
+        write(&mut self.entries);
+        match self.entries.len() - start - 3 {
+            len @ ..=ENTRIES_LEN => self.entries[start + 1..][..2].copy_from_slice(&(len as u16).to_le_bytes()),
+            _ => self.entries.truncate(start),
+        }
+        start
+    }
+
+    /// Where the next entry would begin.
+    pub(crate) const fn position(&self) -> (u64, usize) {
+        (self.head.number, self.entries.len())
+    }
+
+    /// Moves the last entry, which begins at `start`, back to a [`position`](Self::position) in the open segment.
+    pub(crate) fn move_back(&mut self, start: usize, (number, to): (u64, usize)) {
+        if number == self.head.number && to < start {
+            self.entries[to..].rotate_left(start - to);
+        }
+    }
+
+    #[cold]
+    fn close(&mut self) {
+        let head = bincode::serde::encode_to_vec(&self.head, bincode::config::standard()).unwrap_or_default();
+        let len = ((2 + head.len() + self.entries.len()) as u32).to_le_bytes();
+        let bytes = [&MAGIC[..], &len, &[0; 4], &(head.len() as u16).to_le_bytes(), &head, &self.entries].concat();
+        self.len += bytes.len();
+        self.closed.push(Closed::new(&self.head, bytes.into()));
+        self.entries.clear();
+        let now = self.head.span.1;
+        (self.head.number, self.head.span.0) = (self.head.number + 1, now);
+        self.head.incident = (now < self.aftermath_until).then_some(now);
+        if self.len > self.len_max {
+            self.len = evict(&mut self.closed, self.len_max - self.len_max / 16);
+        }
+    }
+
+    /// Closes the open segment, and appends all from number `first` on. Returns the number of the next one.
+    pub(crate) fn export(&mut self, first: u64, out: &mut Vec<u8>) -> u64 {
+        self.close();
+        for Closed { bytes, .. } in &self.closed[self.closed.partition_point(|it| it.number < first)..] {
+            out.extend_from_slice(&bytes[..BODY_AT - 4]);
+            out.extend_from_slice(&crc32fast::hash(&bytes[BODY_AT..]).to_le_bytes());
+            out.extend_from_slice(&bytes[BODY_AT..]);
+        }
+        self.head.number
+    }
+}
+
+pub(crate) const fn micros(instant: Instant) -> u64 {
+    instant.as_nanos() / 1000
+}
+
+/// Splits off a part that is preceded by its length in two bytes.
+pub(crate) fn split_short(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (len, rest) = bytes.split_first_chunk()?;
+    rest.split_at_checked(u16::from_le_bytes(*len).into())
+}
+
+pub(crate) mod kind {
+    pub(crate) const LOG: u8 = 0;
+    /// Its shortest and its longest possible length, each a `u64`.
+    pub(crate) const STALL: u8 = 1;
+    pub(crate) const PACKET: u8 = 2;
+    pub(crate) const CONNECTION_END: u8 = 3;
+    pub(crate) const EVENT: u8 = 4;
+    /// The journal was copied from the running process.
+    pub(crate) const SAVED: u8 = 5;
+}
+
+/// The first bytes of each segment. The last of them is the version of the format.
+pub const MAGIC: &[u8; 8] = b"swimjrn1";
+/// In microseconds. Shorter delays are usual on a busy machine.
+pub const STALL_MIN: u64 = 200_000;
+const STALL_INCIDENT: u64 = 2_000_000;
+const AFTERMATH: u64 = 5_000_000;
+/// Log events that come with the failure of another member, or of this one.
+const INCIDENTS: &[&str] = &["member_failed", "isolated", "refuted"];
+const BODY_AT: usize = 16;
+/// A segment is closed when its entries have this many bytes. No single entry has more.
+const ENTRIES_LEN: usize = 4096;
+const BODY_LEN_MAX: usize = 4 * ENTRIES_LEN;

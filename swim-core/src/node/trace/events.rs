@@ -1,0 +1,120 @@
+//! How recordings and journals encode the program's events, with bincode.
+//!
+//! These mirrors fix the format. A new variant comes last, and a new field gets `#[serde(skip)]`.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize, Serializer};
+
+use crate::ids::{Generation, Incarnation, KeyringChange, LamportTime, Name, QueryId};
+use crate::node::input::Input;
+use crate::node::trace::ReplayError;
+use crate::node::trace::format::{CHECKPOINT_LEN, decode, header, split};
+use crate::serf::event::{Delivery, Event, MemberEvent};
+use crate::serf::member::{MemberInfo, Status};
+use crate::serf::values::{self, Values};
+use crate::time::Instant;
+use crate::versions::Versions;
+use crate::wire::envelope::DatagramError;
+use crate::wire::message::State;
+
+/// The [`run`](crate::node::trace::journal::Head::run) of a trace. Those from before 0.1.3 have none, and no events.
+pub fn run_of(trace: &[u8]) -> Option<u64> {
+    header(trace).ok()?.0.run
+}
+
+/// Reads the events that the program got, with their times since the start, without a replay.
+///
+/// # Errors
+///
+/// Fails if the trace is damaged, or has no [run](run_of).
+pub fn events_of(trace: &[u8]) -> Result<Vec<(Duration, Event)>, ReplayError> {
+    let (mut rest, mut events, mut time, mut inputs) = (header(trace)?.1, Vec::new(), Duration::ZERO, 0);
+    while let Some((record, after)) = split(rest) {
+        if record.is_empty() {
+            rest = after.get(CHECKPOINT_LEN..).unwrap_or_default();
+            continue;
+        }
+        let damaged = || ReplayError::Damaged { inputs };
+        let (since, input): (u64, Input<'_>) = decode(record).ok_or_else(damaged)?;
+        time = time.saturating_add(Duration::from_nanos(since));
+        if input == Input::PollEvent {
+            let (_, _, Decoded(event)): (u64, Input<'_>, _) = decode(record).ok_or_else(damaged)?;
+            events.push((time, event));
+        }
+        (rest, inputs) = (after, inputs + 1);
+    }
+    Ok(events)
+}
+
+pub(super) struct Encoded<'a>(pub(super) &'a Event);
+
+impl Serialize for Encoded<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        EventMirror::serialize(self.0, serializer)
+    }
+}
+
+#[derive(Deserialize)]
+pub(super) struct Decoded(#[serde(with = "EventMirror")] pub(super) Event);
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Refusal(#[serde(with = "ErrorMirror")] pub(super) DatagramError);
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Event")]
+#[rustfmt::skip]
+enum EventMirror {
+    Member { #[serde(with = "KindMirror")] kind: MemberEvent, #[serde(with = "MemberMirror")] member: MemberInfo },
+    User {
+        ltime: LamportTime, name: Box<[u8]>, #[serde(with = "serde_bytes")] payload: Option<Box<[u8]>>, coalesce: bool,
+    },
+    Conflict { name: Name, existing: SocketAddr, other: SocketAddr },
+    Query { id: QueryId, ltime: LamportTime, from: Name, name: Name, payload: Box<[u8]>, deadline: Instant },
+    Message { from: Name, #[serde(with = "serde_bytes")] payload: Box<[u8]>, by: Delivery },
+    KeyringChanged { change: KeyringChange },
+    NameLost { matching: usize, responses: usize },
+    Rejected { from: SocketAddr, #[serde(with = "ErrorMirror")] error: DatagramError },
+    Condition { member: Name, degraded: bool },
+    Isolated { since: Instant },
+    IsolationOver { after: Duration },
+    Values { member: Name, changed: Vec<String> },
+    Missed { count: u64 },
+    Restarted { #[serde(with = "MemberMirror")] member: MemberInfo },
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "MemberEvent")]
+#[rustfmt::skip]
+enum KindMirror { Join, Leave, Failed, Update, Reap }
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "DatagramError")]
+#[rustfmt::skip]
+enum ErrorMirror {
+    Empty, LabelMissing, LabelWrong, LabelMalformed, ForeignWire, Garbage, NotSealed, NotOpened, SealedWithoutKeys,
+    Checksum, Decompression, TooLarge, Unsupported,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "MemberInfo")]
+struct MemberMirror {
+    name: Name,
+    address: SocketAddr,
+    status: Status,
+    state: Option<State>,
+    incarnation: Incarnation,
+    status_time: LamportTime,
+    meta: Box<[u8]>,
+    versions: Versions,
+    silence: Option<Duration>,
+    is_silent: bool,
+    is_degraded: bool,
+    #[serde(with = "values::recorded")]
+    values: Values,
+    generation: Option<Generation>,
+}

@@ -1,0 +1,234 @@
+//! The simulator knows why a member has failed. `swim-sim replay --why` must say the same, or that it does not know.
+#![cfg(feature = "cli")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+use core::cell::Cell;
+use core::ops::Range;
+use std::fs;
+use std::rc::Rc;
+
+use serde_json::Value;
+use swim_core::{Event, Key, MemberEvent};
+use swim_driver::Options;
+use swim_sim::network::{Fault, Route};
+use swim_sim::rng::Rng;
+use swim_sim::{Recording, ms, run, secs};
+
+use crate::replay::{Directory, text};
+use crate::timeline::{NAMES, Scene, objects, printed, replay, serf_wire, without_udp};
+
+#[rustfmt::skip]
+const FAULTS: [&str; 12] = [
+    "crashed", "stopped", "vanished", "paused", "not_receiving", "not_sending", "cut_off", "partition", "wrong_key",
+    "missed_rotation", "rejected_incoming", "rejected",
+];
+
+/// Records a cluster with keys, in which `d` has the fault.
+fn incident(seed: u64, directory: &Directory, world: &'static str, fault: &str) {
+    let (mut rng, key) = (Rng::new(seed), Rc::new(Cell::new(1)));
+    let adjust = {
+        let key = key.clone();
+        move |options: &mut Options| {
+            match world {
+                "serf" => serf_wire(options),
+                "tcp" => without_udp(options),
+                _ => {}
+            }
+            options.config.wire.keyring.add(Key::new(&[key.get(); 32]).unwrap()).unwrap();
+        }
+    };
+    run(seed, async |sim| {
+        let scene = Scene::start(sim, directory, adjust).await;
+        sim.network().default_link_mut().loss = if rng.chance(0.3) { 0.01 } else { 0.0 };
+        sim.sleep(ms(rng.below(5000))).await;
+        let address = sim.address("d");
+        match fault {
+            "wrong_key" => {
+                scene.member("d").shutdown().await;
+                key.set(2);
+                sim.restart("d");
+            }
+            "missed_rotation" => {
+                let a = scene.member("a");
+                while !a.keys().install(&[2; 32]).await.unwrap().is_complete() {}
+                while !a.keys().use_key(&[2; 32]).await.unwrap().is_complete() {}
+                // It comes back with the old key, which the others still accept.
+                scene.member("d").shutdown().await;
+                sim.restart("d");
+            }
+            "rejected" | "rejected_incoming" => {
+                let incoming = Route::between(&["a", "b", "c", "e", "f"].map(|name| sim.address(name)), &[address]);
+                let route = if fault == "rejected" { incoming.and_back() } else { incoming };
+                sim.network().impose(route.clone(), Fault::UdpBlocked);
+                sim.network().impose(route, Fault::TcpRejected);
+            }
+            _ => scene.break_d(fault).await,
+        }
+        sim.sleep(secs(46)).await;
+    });
+}
+
+/// Whether a cause is true of a fault, even if it is not the whole truth.
+fn is_true(cause: &str, world: &str, fault: &str) -> bool {
+    match (cause, fault) {
+        ("ended", "crashed") | ("wrong_key", "missed_rotation") | ("cut_off", "rejected") => true,
+        ("ended" | "stopped", "stopped" | "wrong_key" | "missed_rotation") => true,
+        ("rejected" | "not_receiving", "rejected_incoming") => true,
+        // If TCP is cut in one direction, it stalls in both.
+        ("cut_off", "not_receiving" | "not_sending") => world == "tcp",
+        _ => cause == fault,
+    }
+}
+
+fn explain(seeds: Range<u64>) {
+    let (mut wrong, mut unnamed, mut failures) = (Vec::new(), Vec::new(), 0);
+    for seed in seeds.clone() {
+        let (fault, world) = (FAULTS[seed as usize % 12], ["native", "serf", "tcp"][seed as usize / 12 % 3]);
+        let (directory, mut rng) = (Directory::new(&format!("incident-{seed}")), Rng::new(!seed));
+        incident(seed, &directory, world, fault);
+        directory.write("keys", KEYS);
+        for share in [1.0, 0.6, 0.3] {
+            let mut files = Vec::new();
+            for name in NAMES.into_iter().chain(["d.old"]).filter(|name| directory.0.join(name).exists()) {
+                let file = if rng.chance(0.7) { format!("{name}.journal") } else { name.to_owned() };
+                files.extend(rng.chance(share).then_some(file));
+            }
+            let files: Vec<_> = files.iter().map(String::as_str).collect();
+            let output = replay(&directory, &files, &["--keyring=keys", "--why=d", "--json"]);
+            let case = format!("{seed} {world} {fault} {files:?}");
+            assert!(output.stdout.is_empty() || output.status.success(), "{case}: {output:?}");
+            for (n, line) in text(&output.stdout).lines().enumerate() {
+                let said: Value = serde_json::from_str(line).unwrap();
+                let cause = said["cause"].as_str().unwrap();
+                if cause != "unknown" && !is_true(cause, world, fault) {
+                    wrong.push(format!("{case}: {said}"));
+                }
+                if share == 1.0 && n == 0 {
+                    failures += 1;
+                    let is_vague = ["unknown", "ended", "stopped"].contains(&cause) && cause != fault;
+                    unnamed.extend(is_vague.then(|| format!("{case}: {said}")));
+                }
+            }
+        }
+    }
+    println!("{failures} failures, {} not named, {} wrong", unnamed.len(), wrong.len());
+    assert!(wrong.is_empty() && unnamed.len() * 20 <= failures, "{}\n\n{}", wrong.join("\n"), unnamed.join("\n"));
+    assert!(failures * 10 >= seeds.count() * 9, "most faults are failures");
+}
+
+const KEYS: &str =
+    r#"["AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=", "AgICAgICAgICAgICAgICAgICAgICAgICAgICAgICAgI="]"#;
+
+#[test]
+fn no_cause_is_wrong() {
+    explain(144..180);
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn no_cause_is_wrong_in_a_thousand() {
+    let first = std::env::var("SEED").map_or(0, |seed| seed.parse().unwrap());
+    explain(first..first + 1080);
+}
+
+#[test]
+fn a_flood_displaces_nothing_and_leaves_no_payload() {
+    let directory = Directory::new("ring");
+    run(1, async |sim| {
+        let adjust = |options: &mut Options| (options.trace, options.journal_bytes_max) = (None, 128 << 10);
+        let scene = Scene::start(sim, &directory, adjust).await;
+        scene.member("d").set("key", b"confidential").unwrap();
+        sim.sleep(secs(200)).await;
+        sim.pause("d", secs(10));
+        sim.sleep(secs(1500)).await;
+        for _ in 0..3000 {
+            scene.member("a").user_event(b"e", Some(b"confidential"), false).unwrap();
+            sim.sleep(ms(10)).await;
+        }
+        for name in NAMES {
+            let journal = scene.member(name).journal().unwrap();
+            assert!(journal.len() <= 128 << 10 && !journal.windows(12).any(|part| part == b"confidential"));
+            directory.write(name, journal);
+        }
+    });
+    assert_eq!(objects(&directory, &NAMES, &["--why=d"])[0]["cause"], "paused");
+    let gaps = objects(&directory, &NAMES, &["--kind=gap,lost", "--from=250"]);
+    assert!(gaps.len() == 6 && gaps.iter().all(|gap| gap["kind"] == "gap"), "{gaps:?}");
+    let events = Recording::open(directory.0.join("b")).unwrap().events().unwrap();
+    assert!(events.iter().any(|(_, event)| matches!(event, Event::Member { kind: MemberEvent::Failed, .. })));
+    let late = events.iter().filter(|(time, _)| *time > secs(1000));
+    assert_eq!(late.map(|(_, it)| if let Event::Missed { count } = it { *count } else { 0 }).sum::<u64>(), 3000);
+
+    printed(&directory, &NAMES, &["--why=d", "--html=page"]);
+    assert!(fs::read_to_string(directory.0.join("page")).unwrap().contains(r#""focus":[21"#));
+}
+
+/// A member is paused `before` the end, long after the recordings have reached their limit.
+fn outlast(bytes_max: u64, seconds: u64, before: u64) {
+    let directory = Directory::new(&format!("outlast-{seconds}"));
+    run(2, async |sim| {
+        let adjust = move |options: &mut Options| options.trace.as_mut().unwrap().bytes_max = bytes_max;
+        let scene = Scene::start(sim, &directory, adjust).await;
+        NAMES[4..].iter().for_each(|name| sim.crash(name));
+        sim.sleep(secs(seconds - before)).await;
+        assert_eq!(scene.member("a").io_stats().recordings_full, 1);
+        sim.pause("d", secs(10));
+        sim.sleep(secs(before)).await;
+    });
+    assert_eq!(objects(&directory, &NAMES, &["--why=d"])[0]["cause"], "paused");
+    let used: u64 = ["a", "a.journal"].iter().map(|name| fs::metadata(directory.0.join(name)).unwrap().len()).sum();
+    assert!(used <= bytes_max + 2000, "{used}: only the last write may exceed the limit");
+    assert!(Recording::open(directory.0.join("a")).unwrap().replay().unwrap().run().unwrap() > 1000);
+}
+
+#[test]
+fn a_full_recording_goes_on_as_a_journal() {
+    outlast(400_000, 4000, 1000);
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_failure_on_the_thirtieth_day_is_explained() {
+    outlast(16 << 20, 30 * 86_400, 23 * 3600);
+}
+
+#[test]
+fn a_crash_loop_keeps_its_first_crash() {
+    let directory = Directory::new("loop");
+    run(3, async |sim| {
+        let _scene = Scene::start(sim, &directory, |_| {}).await;
+        for uptime in [0, 700] {
+            sim.sleep(secs(uptime)).await;
+            let first = fs::read(directory.0.join("d")).unwrap();
+            for _ in 0..5 {
+                sim.crash("d");
+                sim.sleep(secs(1)).await;
+                sim.restart("d");
+                sim.sleep(secs(3)).await;
+            }
+            assert!(fs::read(directory.0.join("d.crash")).unwrap().starts_with(&first));
+            assert!(directory.0.join("d.crash.journal").exists());
+        }
+    });
+}
+
+/// With another seed in its header, a recording diverges as it would with another version.
+#[test]
+fn another_version_reads_the_same() {
+    let directory = Directory::new("upgraded");
+    incident(4, &directory, "native", "not_receiving");
+    directory.write("keys", KEYS);
+    let open = || Recording::open(directory.0.join("a")).unwrap().with_keys(Key::new(&[1; 32]));
+    let read =
+        || (open().events().unwrap(), objects(&directory, &NAMES, &["--keyring=keys", "--why=d"])[0]["cause"].clone());
+    let before = read();
+    for name in NAMES {
+        let mut bytes = fs::read(directory.0.join(name)).unwrap();
+        let last_digit = bytes.windows(9).position(|part| part == br#"],"start""#).unwrap() - 1;
+        bytes[last_digit] ^= 1;
+        directory.write(name, bytes);
+    }
+    assert!(open().replay().unwrap().run().is_err());
+    assert_eq!(read(), before);
+    assert_eq!(objects(&directory, &NAMES, &["--why=d"])[0]["cause"], "not_receiving", "a journal needs no key");
+}
