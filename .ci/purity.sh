@@ -24,9 +24,12 @@ targets='x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu wasm32-unknown-unkno
 features='--no-default-features --all-features'
 
 # Prints one line for each crate that swim-core links: name, version, features. Leaves out procedural macros, build
-# scripts and their dependencies, because they run during the build and are not linked.
+# scripts and their dependencies, because they run during the build and are not linked. Also leaves out the optional
+# `ring`: it can ask the system for random numbers, but the core uses only its cipher.
 linked() { # manifest, target, feature flag
-    cargo tree --quiet --locked --offline --manifest-path "$1" -p swim-core -e normal,no-proc-macro \
+    local pruned=()
+    [[ $3 != --all-features ]] || pruned=(--prune ring)
+    cargo tree --quiet --locked --offline --manifest-path "$1" -p swim-core -e normal,no-proc-macro "${pruned[@]}" \
         --target "$2" "$3" --prefix none --no-dedupe -f '{p}|{f}' | sed 's/ ([^|]*)//' | sort -u
 }
 

@@ -13,6 +13,9 @@
 //! nonce(24)  ciphertext  tag(16)
 //! ```
 
+#[cfg(feature = "ring")]
+mod accelerated;
+
 use alloc::vec::Vec;
 use core::ops::Range;
 
@@ -206,6 +209,8 @@ mod prepared {
         xchacha: Option<XChaCha20Poly1305>,
         /// Computes nonces, with a key that is derived for this purpose.
         cmac: Cmac<Aes128Enc>,
+        #[cfg(feature = "ring")]
+        key: Key,
     }
 
     const NONCE_KEY_STREAM: u64 = u64::from_be_bytes(*b"nonces\0\0");
@@ -226,7 +231,13 @@ mod prepared {
                 _ => Aes::K256(Aes256Gcm::new_from_slice(bytes).ok()?),
             };
             let cmac = Cmac::new_from_slice(&*Zeroizing::new(key.derive::<16>(NONCE_KEY_STREAM))).ok()?;
-            Some(Self { aes, xchacha: XChaCha20Poly1305::new_from_slice(bytes).ok(), cmac })
+            Some(Self {
+                aes,
+                xchacha: XChaCha20Poly1305::new_from_slice(bytes).ok(),
+                cmac,
+                #[cfg(feature = "ring")]
+                key: key.clone(),
+            })
         }
 
         pub(super) fn mac(&self, parts: [&[u8]; 4]) -> [u8; TAG] {
@@ -262,6 +273,10 @@ mod prepared {
             aad: &[u8],
             plain: &mut [u8],
         ) -> Option<[u8; TAG]> {
+            #[cfg(feature = "ring")]
+            if let Some(tag) = super::accelerated::seal(&self.key, nonce, aad, plain) {
+                return Some(tag);
+            }
             let tag = self.xchacha.as_ref()?.encrypt_inout_detached(nonce.into(), aad, plain.into());
             tag.ok().map(Into::into)
         }
@@ -274,6 +289,10 @@ mod prepared {
             text: &mut [u8],
             tag: &[u8; TAG],
         ) -> bool {
+            #[cfg(feature = "ring")]
+            if let Some(is_authentic) = super::accelerated::open(&self.key, nonce, aad, text, tag) {
+                return is_authentic;
+            }
             self.xchacha
                 .as_ref()
                 .is_some_and(|cipher| cipher.decrypt_inout_detached(nonce.into(), aad, text.into(), tag.into()).is_ok())
