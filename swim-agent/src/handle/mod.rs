@@ -195,7 +195,7 @@ impl Agent {
         coalesce: bool,
     ) -> Result<(), UserEventError> {
         let shown = Name::from(name);
-        let payload_shown = String::from_utf8_lossy(payload.unwrap_or_default());
+        let payload_shown = for_log(payload);
         debug!(target: "agent", "Requesting user event send: {shown}. Coalesced: {coalesce}. Payload: {payload_shown:?}");
         let started = Instant::now();
         let sent = loop {
@@ -208,7 +208,7 @@ impl Agent {
     }
 
     pub(crate) fn query(&self, query: &Query<'_>) -> Result<Answers, AskError> {
-        let payload = String::from_utf8_lossy(query.payload.unwrap_or_default());
+        let payload = for_log(query.payload);
         debug!(target: "agent", "Requesting query send: {}. Payload: {payload:?}", Name::from(query.name));
         self.cluster.query(*query)
     }
@@ -233,6 +233,12 @@ impl Agent {
         // An error only means that the agent is already exiting for another reason.
         let _ = self.exits.send(exit);
     }
+}
+
+/// DEBUG lines are kept at any level, and escaping a binary payload would cost more than sending it.
+fn for_log(payload: Option<&[u8]>) -> std::borrow::Cow<'_, str> {
+    let payload = payload.unwrap_or_default();
+    core::str::from_utf8(payload).map_or_else(|_| format!("<{} bytes>", payload.len()).into(), Into::into)
 }
 
 /// How long to retry sending a user event, and the pause between two attempts.
