@@ -17,6 +17,7 @@ pub(crate) fn field(name: &'static str) -> &'static str {
 
 const PHRASES: &[(&str, &str)] = &[
     (": see serf.value_size_limit", ""),
+    (": serf.value_key_size_limit can raise that", ""),
     (": see serf.values_size_limit", ""),
     (" (its serf.message_size_limit)", ""),
     (" (streams_max)", ""),

@@ -66,6 +66,8 @@ pub(crate) enum Timer {
     Pace,
     /// No more signs of congestion have come, so the application may send again.
     Congestion,
+    /// Our batch of user events leaves, although it is not full.
+    Batch,
     /// The search of a path has its next round.
     Paths,
     /// Reconcile with a member whose digest differed from ours.
@@ -113,6 +115,7 @@ impl Timer {
             | Self::Elections
             | Self::Pace
             | Self::Congestion
+            | Self::Batch
             | Self::Paths => None,
             Self::ProbeDirect => Some(0),
             Self::ProbeEnd => Some(1),

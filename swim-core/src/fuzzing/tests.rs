@@ -202,8 +202,9 @@ fn the_node_corpus_has_every_input() {
 fn the_round_trip_corpus_has_every_kind() {
     use round_trip::Kind;
 
-    // `datagram` and `stream` check the wrappers. The last is a list of `VALUES`, which `node` reads.
-    let wrappers = ["COMPOUND", "COMPRESS", "ENCRYPT", "CHECKSUM", "LABEL", "VALUES_FOUND"];
+    // `datagram` and `stream` check the wrappers. The last is a list of `VALUES`, which `node` reads. A batch is
+    // checked with the news that carries it.
+    let wrappers = ["COMPOUND", "COMPRESS", "ENCRYPT", "CHECKSUM", "LABEL", "BATCH", "VALUES_FOUND"];
     let reached: Vec<_> = corpus("round_trip").iter().flat_map(|(_, bytes)| round_trip::kinds(bytes)).collect();
     let swim: fn(u8) -> Kind = Kind::Swim;
     for (source, kind) in

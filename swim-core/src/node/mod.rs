@@ -438,6 +438,7 @@ impl Node {
                             reliable.on_timer(cx, timer);
                         }
                     }
+                    Timer::Batch => swim.send_batch(cx),
                     Timer::Paths => core.search_paths(now),
                     Timer::RetryPeer => swim.on_retry_peer(cx),
                     Timer::Retransmit(number) => swim.on_retransmit(cx, number),

@@ -124,6 +124,8 @@ pub struct Config {
     pub message_bytes_max: usize,
     /// Maximum length of a value that this node publishes ([`Node::set_value`](crate::Node::set_value)), in bytes.
     pub value_size_limit: usize,
+    /// Raises the maximum length of a value's key above 128 bytes. All versions accept longer keys from other members.
+    pub value_key_size_limit: usize,
     /// Maximum total size of the values that this node publishes, in bytes: the lengths of all keys and values, plus 64
     /// bytes of overhead for each key. `value_size_limit` and `values_size_limit` can each be at most
     /// [`VALUES_LEN_MAX`](crate::serf::values::VALUES_LEN_MAX). Large values cost memory on every node, because each
@@ -143,6 +145,8 @@ pub struct Config {
     /// Whether a node restored from a snapshot rejoins the cluster even if it had left.
     pub rejoin_after_leave: bool,
     /// Maximum number of events that wait for `poll_event`. Further events are dropped and counted.
+    ///
+    /// A join brings events for all members at once. So the limit counts once for each 1024 members, up to 16 times.
     pub event_queue_max: usize,
 }
 
@@ -184,6 +188,7 @@ impl Default for Config {
             message_size_limit: 1 << 20,
             message_bytes_max: 16 << 20,
             value_size_limit: 1 << 10,
+            value_key_size_limit: 128,
             values_size_limit: 64 << 10,
             resolve_name_conflicts: true,
             keyring_stored: false,

@@ -218,6 +218,8 @@ impl MemberEvent {
 pub(crate) struct EventQueue {
     waiting: VecDeque<(Event, Option<EventOrigin>)>,
     max: usize,
+    /// The highest number of known members.
+    pub(super) members: usize,
     /// Total payload of the waiting [`Event::Message`] events, in bytes.
     message_bytes: usize,
     message_bytes_max: usize,
@@ -225,9 +227,15 @@ pub(crate) struct EventQueue {
     missed: u64,
 }
 
+/// How many events may wait in a cluster of this size, if `max` may in a small one.
+#[doc(hidden)]
+pub fn queue_limit(max: usize, members: usize) -> usize {
+    max.saturating_mul(members.div_ceil(1024).clamp(1, 16))
+}
+
 impl EventQueue {
     pub(crate) fn new(max: usize, message_bytes_max: usize) -> Self {
-        Self { waiting: VecDeque::new(), max, message_bytes: 0, message_bytes_max, missed: 0 }
+        Self { waiting: VecDeque::new(), max, members: 0, message_bytes: 0, message_bytes_max, missed: 0 }
     }
 
     /// Queues an event. `event` creates it, and is called only if there is room.
@@ -261,7 +269,7 @@ impl EventQueue {
     ) -> bool {
         let notice = usize::from(self.missed > 0);
         let long = self.message_bytes > 0 && self.message_bytes.saturating_add(len) > self.message_bytes_max;
-        if self.waiting.len() + notice >= self.max || (len > 0 && long) {
+        if self.waiting.len() + notice >= queue_limit(self.max, self.members) || (len > 0 && long) {
             self.missed = self.missed.saturating_add(count);
             stats.events_dropped += 1;
             return false;

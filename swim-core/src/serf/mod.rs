@@ -297,7 +297,7 @@ impl Serf {
         self.user_events.accept_late(codec == Codec::Native);
         if codec == Codec::Serf {
             self.records.forget_values(); // Serf's wire format has no values.
-            self.expiries.clear();
+            self.expiries = Expiries::default();
         }
         // Drop the waiting broadcasts. They are encoded in the previous format.
         for queue in [&mut self.intents, &mut self.queries.broadcasts, &mut self.user_events.broadcasts] {
@@ -465,6 +465,7 @@ pub(crate) fn urgency(message: &[u8]) -> Urgency {
     match message.first() {
         // A joining member sends these together with its `alive` message, which they must not overtake.
         Some(&(kind::JOIN | kind::VALUES)) => Urgency::Batched,
+        Some(&kind::VALUES_CHANGED) => Urgency::Collected,
         Some(&kind::QUERY) => Urgency::Query,
         Some(_) | None => Urgency::Immediate,
     }

@@ -107,6 +107,7 @@ impl Scene {
                 | Timer::Retransmit(_)
                 | Timer::Pace
                 | Timer::Congestion
+                | Timer::Batch
                 | Timer::Paths
                 | Timer::RetryPeer
                 | Timer::Compare

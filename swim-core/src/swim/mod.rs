@@ -456,6 +456,10 @@ impl Swim {
         self.dissemination.gossip.arm(cx, &self.table, &self.config);
     }
 
+    pub(crate) fn send_batch(&mut self, cx: &mut Cx<'_>) {
+        self.dissemination.send_batch(cx, &self.table);
+    }
+
     /// Prepares this node to stop, and requests full state exchanges with so many random members.
     pub(crate) fn drain(&mut self, cx: &mut Cx<'_>, exchanges: usize) {
         self.dissemination.reliable().into_iter().for_each(|reliable| reliable.drain(cx));

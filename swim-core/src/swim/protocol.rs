@@ -7,8 +7,8 @@ use crate::roster::Roster;
 use crate::swim::config::Config;
 use crate::versions::Versions;
 use crate::wire::codec::Codec;
-use crate::wire::message::generation;
 use crate::wire::message::tree::FEATURE;
+use crate::wire::message::{batch, generation};
 use crate::wire::zone;
 
 /// The bit in [`Versions::features`] with which a member announces that it would follow a seed to Serf's wire format.
@@ -52,7 +52,7 @@ impl Protocol {
     pub(crate) const fn features(self) -> u32 {
         match self {
             Self::Memberlist => 0,
-            Self::Native => FEATURE | generation::FEATURE,
+            Self::Native => FEATURE | generation::FEATURE | batch::FEATURE,
         }
     }
 }
@@ -69,6 +69,7 @@ pub(crate) struct Capabilities {
     pub(crate) native: bool,
     /// Generations, and the other additions of 0.1.2.
     pub(crate) generations: bool,
+    pub(crate) batches: bool,
 }
 
 impl Capabilities {
@@ -81,6 +82,7 @@ impl Capabilities {
             checksum: max >= 5,
             native: versions.features & FEATURE != 0,
             generations: versions.features & generation::FEATURE != 0,
+            batches: versions.features & batch::FEATURE != 0,
         }
     }
 }

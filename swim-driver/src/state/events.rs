@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, Weak};
 
 use futures_core::Stream;
+use swim_core::serf::event::queue_limit;
 use swim_core::{Event, EventOrigin};
 
 use crate::sync::lock::lock;
@@ -14,6 +15,8 @@ use crate::sync::lock::lock;
 /// Maximum number of events queued for one consumer. Further events are dropped and counted.
 ///
 /// See the example of [`Events`].
+///
+/// It counts once for each 1024 members, up to 16 times, because a join brings events for all members at once.
 pub const EVENTS_MAX: usize = 4096;
 
 /// Maximum total size, in bytes, of the direct messages ([`Event::Message`]) queued for one consumer. A single message
@@ -135,7 +138,7 @@ impl Consumers {
     }
 
     /// Empties `events` into the queue of every consumer. All but the last consumer get copies.
-    pub(crate) fn publish(&self, events: &mut Vec<(Event, Option<EventOrigin>)>) {
+    pub(crate) fn publish(&self, events: &mut Vec<(Event, Option<EventOrigin>)>, members: usize) {
         if events.is_empty() {
             return;
         }
@@ -145,7 +148,11 @@ impl Consumers {
         consumers.retain(|queue| {
             left -= 1;
             let Some(queue) = queue.upgrade() else { return false };
-            wakers.extend(if left == 0 { queue.push(events.drain(..)) } else { queue.push(events.iter().cloned()) });
+            wakers.extend(if left == 0 {
+                queue.push(events.drain(..), members)
+            } else {
+                queue.push(events.iter().cloned(), members)
+            });
             true
         });
         drop(consumers);
@@ -171,6 +178,8 @@ struct Waiting {
     events: VecDeque<(Event, Option<EventOrigin>)>,
     /// Total size of the direct messages in `events`, in bytes.
     message_bytes: usize,
+    /// The highest number of members that the node has known.
+    members: usize,
     /// Number of events that have been dropped since the last event was added to `events`.
     missed: u64,
     closed: bool,
@@ -185,7 +194,7 @@ impl Waiting {
         let needed = 1 + usize::from(self.missed > 0);
         let len = message_len(&event);
         let long = self.message_bytes > 0 && self.message_bytes.saturating_add(len) > MESSAGE_BYTES_MAX;
-        if self.events.len() + needed > EVENTS_MAX || (len > 0 && long) {
+        if self.events.len() + needed > queue_limit(EVENTS_MAX, self.members) || (len > 0 && long) {
             self.missed = self.missed.saturating_add(match event {
                 Event::Missed { count } => count,
                 Event::Member { .. } | Event::Conflict { .. } | Event::Rejected { .. } | _ => 1,
@@ -203,8 +212,9 @@ impl Waiting {
 
 impl Queue {
     /// Returns the waker of the consumer if it is waiting for an event.
-    fn push(&self, events: impl Iterator<Item = (Event, Option<EventOrigin>)>) -> Option<Waker> {
+    fn push(&self, events: impl Iterator<Item = (Event, Option<EventOrigin>)>, members: usize) -> Option<Waker> {
         let mut waiting = lock(&self.0);
+        waiting.members = waiting.members.max(members);
         if waiting.events.is_empty() {
             waiting.events.clear(); // Begin again at the start of the ring, which is probably still in the cache.
         }
@@ -256,8 +266,16 @@ mod tests {
         }
     }
 
+    #[test]
+    fn the_join_to_a_large_cluster_fits() {
+        let consumers = Consumers::default();
+        let mut events = consumers.add();
+        consumers.publish(&mut (0..20_000).map(|n| (event(n), None)).collect(), 10_000);
+        assert_eq!(drain(&mut events).len(), 20_000);
+    }
+
     fn publish(consumers: &Consumers, event: Event) {
-        consumers.publish(&mut vec![(event, None)]);
+        consumers.publish(&mut vec![(event, None)], 1);
     }
 
     fn drain(events: &mut Events) -> Vec<Event> {

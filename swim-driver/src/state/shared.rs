@@ -306,7 +306,7 @@ impl<R: Runtime> Shared<R> {
         for (connection, data) in connections {
             data.inspect(|data| connection.write_now(data));
         }
-        self.consumers.publish(&mut events);
+        self.consumers.publish(&mut events, 0);
         self.closed.raise();
         self.stopping.raise();
         self.called.notify(1);

@@ -95,7 +95,7 @@ fn may_stop<R: Runtime>(shared: &Shared<R>, sender: &Sender, deadline: StdInstan
 /// for pending calls, and resolves the names of the seeds if the node requests it.
 fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
     let (mut dials, mut events, mut wakers) = (Vec::new(), EVENTS.take(), Vec::new());
-    let (resolve, counted, has_lost_name) = shared.with_all(|guarded, now| {
+    let (resolve, members, counted, has_lost_name) = shared.with_all(|guarded, now| {
         guarded.node.note_time_of_day(now, since_epoch(&shared.runtime));
         while let Some(action) = guarded.node.poll_stream() {
             dials.extend(guarded.mailboxes.dispatch(action));
@@ -116,7 +116,8 @@ fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
         }
         let resolve = guarded.node.poll_resolve();
         let node = guarded.node.node();
-        (resolve, Changes::count(node.stats()) + node.status_changes(), node.has_lost_name())
+        let members = if events.is_empty() { 0 } else { node.summary().members };
+        (resolve, members, Changes::count(node.stats()) + node.status_changes(), node.has_lost_name())
     });
     if resolve {
         refresh::resolve(shared);
@@ -131,7 +132,7 @@ fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
     }
     // Publish events before waking the calls that wait for replies: when a join returns, the events that it has caused
     // must already be in the event queues.
-    shared.consumers.publish(&mut events);
+    shared.consumers.publish(&mut events, members);
     events.shrink_to(EVENTS_KEPT);
     EVENTS.set(events);
     shared.changes.note(counted, is_change);

@@ -151,7 +151,15 @@ fn two_thousand_worlds_cover_every_pair_of_values() {
 #[test]
 #[ignore = "simulates three days"]
 fn outages_of_days_end_with_exact_reports() {
-    for seed in [32_198, 32_799] {
+    for seed in [32_198, 32_799, 56_799] {
+        assert_eq!(World::generate(seed).run().broken, []);
+    }
+}
+
+/// A query behind a flood; a refutation for a relay that has crashed; a newcomer that cannot get an old event.
+#[test]
+fn worlds_that_have_broken_a_rule() {
+    for seed in [49_362, 56_372, 56_591] {
         assert_eq!(World::generate(seed).run().broken, []);
     }
 }

@@ -8,6 +8,7 @@ mod churn;
 mod clusters;
 mod compare;
 mod conformance;
+mod cost;
 mod crashes;
 mod cursor;
 mod delivery;

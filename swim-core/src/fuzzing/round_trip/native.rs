@@ -13,6 +13,7 @@ use crate::ids::{Generation, Incarnation, LamportTime, NAME_LEN_MAX};
 use crate::swim::members::silences;
 use crate::wire::codec::Codec;
 use crate::wire::message::anti_entropy::{self, Compare, Digest, Fingerprints, Set, Span, Step};
+use crate::wire::message::batch;
 use crate::wire::message::seeding::{History, Seeding};
 use crate::wire::message::tree::{self, Item, PacketId, Range, TreePacket, ZoneId, ZoneRange};
 use crate::wire::message::{
@@ -93,6 +94,12 @@ fn news(input: &mut Bytes<'_>, out: &mut Vec<u8>) -> Kind {
         let zones = input.option(|input| ZoneRange { first: ZoneId(input.u32()), last: ZoneId(input.u32()) });
         Item { range: Range { low, high, zones: zones.unwrap_or(Range::ALL.zones) }, message: input.short() }
     });
+    let mut whole = alloc::vec![crate::wire::message::kind::BATCH];
+    for item in &items {
+        assert!(batch::unpack(item.message).map(<[u8]>::len).sum::<usize>() <= item.message.len());
+        batch::push(&mut whole, item.message);
+    }
+    assert!(batch::unpack(&whole).map(|message| &message[1..]).eq(items.iter().map(|item| item.message)));
     tree::write(id, cluster, &acks, items.iter().copied(), out);
     let back = TreePacket::read(&out[1..]).expect("it has just been written");
     same((back.id, back.cluster, back.acks().collect(), back.items().collect()), (id, cluster, acks, Ok(items)), out);

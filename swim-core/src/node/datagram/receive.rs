@@ -24,7 +24,7 @@ use crate::wire::compound::Parts;
 use crate::wire::envelope::{DatagramError, PartError};
 use crate::wire::framing::StreamError;
 use crate::wire::message::tree::{Item, Range, TreePacket};
-use crate::wire::message::{EarlierPings, Message, PORT_CHECK, Ping, ProbeDigest, generation, kind as swim};
+use crate::wire::message::{EarlierPings, Message, PORT_CHECK, Ping, ProbeDigest, batch, generation, kind as swim};
 use crate::wire::reader::Reader;
 use crate::wire::serf::kind;
 use crate::wire::unpack::{PARTS_AHEAD, Receiver};
@@ -198,6 +198,10 @@ impl Core {
                 self.stats.messages_malformed += 1;
                 return Outcome::Malformed;
             };
+            if batch::is_batch(message) {
+                self.handle_batch(now, message, range);
+                continue;
+            }
             let Some((kind, body)) = message.split_first().filter(|(kind, body)| is_for_all(**kind, body)) else {
                 self.stats.messages_unknown += 1;
                 continue;
@@ -212,6 +216,25 @@ impl Core {
             self.forward(now, message, range, outcome);
         }
         Outcome::Known
+    }
+
+    /// Handles each message of a batch, and forwards the batch as a whole. Only messages that leave at once are in one.
+    fn handle_batch(&mut self, now: Instant, whole: &[u8], range: Range) {
+        let (mut cx, swim, serf) = self.parts(now);
+        let (cx, mut is_new) = (&mut cx, None);
+        serf.handle_changes(cx, swim);
+        for message in batch::unpack(whole) {
+            let [swim::USER, kind::USER_EVENT | kind::LEAVE, ..] = message else {
+                cx.stats.messages_malformed += 1;
+                return;
+            };
+            let outcome = serf.handle_message(cx, swim, &message[1..], Path::Tree);
+            if outcome == Outcome::Malformed {
+                return;
+            }
+            is_new = is_new.max(Some(outcome == Outcome::New));
+        }
+        swim.forward(cx, whole, Urgency::Immediate, range, is_new.map_or(Outcome::Malformed, Outcome::new_if));
     }
 
     /// Sends a message that came along the tree on to the other members in its `range`, if its `outcome` allows that.

@@ -20,7 +20,7 @@ use crate::wire::election;
 use crate::wire::envelope::Envelope;
 use crate::wire::message::anti_entropy::{Compare, Set, Step};
 use crate::wire::message::tree::TreePacket;
-use crate::wire::message::{Accusation, IndirectPing, Message, PORT_CHECK, Ping, StreamMessage, kind};
+use crate::wire::message::{Accusation, IndirectPing, Message, PORT_CHECK, Ping, StreamMessage, batch, kind};
 use crate::wire::reader::Reader;
 use crate::wire::serf::{self, Confirmation, SerfMessage, ValuesUpdate, flag};
 use crate::wire::tunnel::Greeting;
@@ -211,7 +211,9 @@ impl List {
             }
             news.shown("acks", acks.join(","));
         }
-        packet.items().try_for_each(|item| item.map(|item| self.add_nested(item.message)))
+        packet
+            .items()
+            .try_for_each(|item| item.map(|item| batch::unpack(item.message).for_each(|it| self.add_nested(it))))
     }
 
     fn compare(&mut self, body: &[u8]) -> Result<(), MessageError> {

@@ -173,6 +173,8 @@ impl Serf {
 
     fn announce(&mut self, cx: &mut Cx<'_>, swim: &Swim, kind: MemberEvent, id: MemberId) {
         let Self { events, records, member_coalescer, snapshot, clock, .. } = self;
+        // The most so far, because many members may also be forgotten at once.
+        events.members = events.members.max(records.len());
         let slot = cx.roster.slot(id);
         // Update the snapshot before coalescing. It must contain every change, but coalescing drops some changes.
         snapshot.on_member(cx.stats, cx.now, kind, &slot.name, cx.roster.address(id), clock.time());

@@ -17,6 +17,7 @@ use crate::swim::Swim;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
 use crate::wire::message::{Entry, PushPull};
+use crate::wire::serf::event_log::{NO_HEADER, SKIPS_EVENTS};
 use crate::wire::serf::{Clocks, Join, Leave, SerfMessage};
 
 impl Serf {
@@ -44,7 +45,8 @@ impl Serf {
         (len_max, has_events): (usize, bool),
         out: &mut Vec<u8>,
     ) -> u64 {
-        let end = if has_events { Part::None } else { Part::UserEvents };
+        let skips = matches!(self.codec.decode_serf(theirs.user_state), Ok(SerfMessage::PushPull(it)) if it.rest() == SKIPS_EVENTS && it.events.clone().next().is_none());
+        let end = if has_events && !skips { Part::None } else { Part::UserEvents };
         self.encode_parts(now, roster, (len_max, end), &self.needless_for(roster, theirs), out)
     }
 
@@ -84,7 +86,7 @@ impl Serf {
         out: &mut Vec<u8>,
     ) -> u64 {
         let records = || self.records.iter().filter(|(id, _)| skipped.binary_search(id).is_err());
-        let mut logs = self.encode_logs(now, roster);
+        let mut logs = self.encode_logs(now, roster, len_max == 0);
         let len_max = len_max.saturating_sub(logs.len());
         let heads_len = logs.len();
         if len_max > 0 {
@@ -123,7 +125,9 @@ impl Serf {
         let events = events.map(|slot| slot.filter(|_| fitting > Part::UserEvents));
         let events = events.map(|slot| slot.map(|(time, slot)| (time, slot.events())));
         self.codec.encode_serf_push_pull(&self.clocks(), statuses, left, events, out);
-        out.extend_from_slice(&logs[..if fitting > Part::UserEvents { logs.len() } else { heads_len }]);
+        logs.truncate(if fitting > Part::UserEvents { logs.len() } else { heads_len });
+        let skips = logs == [NO_HEADER] && !self.cursor.has_met() && !self.cursor.resumes() && !self.cursor.replays();
+        out.extend_from_slice(if skips { &SKIPS_EVENTS } else { &logs });
         left_out
     }
 

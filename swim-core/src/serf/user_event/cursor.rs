@@ -26,6 +26,8 @@ pub(crate) struct Cursor {
     knows_logs: bool,
     /// The floor for the next process, if it is higher.
     next_floor: LamportTime,
+    /// The highest Lamport time of the [outdated](Self::is_outdated) events that full states have shown.
+    pub(super) last_outdated: LamportTime,
 }
 
 /// Which events from before the join are owed.
@@ -64,6 +66,7 @@ impl Cursor {
             floor,
             knows_logs: false,
             next_floor: floor,
+            last_outdated: floor,
         }
     }
 

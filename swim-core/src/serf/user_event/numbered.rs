@@ -142,10 +142,20 @@ impl Serf {
     }
 
     /// What follows the fields of our state in a full exchange: how far each log has come.
-    pub(in crate::serf) fn encode_logs(&self, now: Instant, roster: &Roster) -> Vec<u8> {
+    ///
+    /// If it `is_brief`, it has only the newest. A joiner tells by their age that the other logs' events are not for it.
+    pub(in crate::serf) fn encode_logs(&self, now: Instant, roster: &Roster, is_brief: bool) -> Vec<u8> {
         let mut out = Vec::new();
         if let Some(logs) = &self.logs {
-            logs.headers(now, roster).for_each(|header| header.write(&mut out));
+            let mut heads: Vec<_> = logs.headers(now, roster).collect();
+            if is_brief && heads.len() > BRIEF_HEADS_MAX {
+                heads.select_nth_unstable_by_key(BRIEF_HEADS_MAX, |head| {
+                    (head.age, head.stamp.name, head.stamp.generation)
+                });
+                heads.truncate(BRIEF_HEADS_MAX);
+                heads.sort_by_key(|head| (head.stamp.name, head.stamp.generation));
+            }
+            heads.iter().for_each(|header| header.write(&mut out));
             out.push(NO_HEADER);
         }
         out
@@ -180,6 +190,11 @@ impl Serf {
         mut events: Vec<(Message<'_>, Header<'_>)>,
         history: History,
     ) {
+        for header in heads.iter().chain(events.iter().map(|(_, header)| header)) {
+            if self.cursor.is_outdated(Position::of(cx.now, header)) {
+                self.cursor.last_outdated = self.cursor.last_outdated.max(header.ltime);
+            }
+        }
         for head in heads.iter().filter(|_| history == History::Skipped) {
             if self.witness_event(cx, head.ltime)
                 && let Some(logs) = &mut self.logs
@@ -310,3 +325,5 @@ impl Serf {
 fn log_of(roster: &Roster, member: MemberId) -> LogId {
     LogId::of(roster.slot(member).name.as_bytes(), roster.generation(member))
 }
+
+const BRIEF_HEADS_MAX: usize = 128;

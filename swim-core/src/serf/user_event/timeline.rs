@@ -10,11 +10,13 @@ use crate::ids::LamportTime;
 pub(super) struct Timeline<T> {
     /// No page is empty.
     pages: BTreeMap<u64, VecDeque<(LamportTime, T)>>,
+    /// The memory of the last page that became empty.
+    spare: VecDeque<(LamportTime, T)>,
 }
 
 impl<T> Timeline<T> {
     pub(super) const fn new() -> Self {
-        Self { pages: BTreeMap::new() }
+        Self { pages: BTreeMap::new(), spare: VecDeque::new() }
     }
 
     pub(super) fn get_mut(&mut self, time: LamportTime) -> Option<&mut T> {
@@ -25,7 +27,7 @@ impl<T> Timeline<T> {
 
     /// Adds a value for a `time` that has none.
     pub(super) fn insert(&mut self, time: LamportTime, value: T) {
-        let page = self.pages.entry(page_of(time)).or_default();
+        let page = self.pages.entry(page_of(time)).or_insert_with(|| core::mem::take(&mut self.spare));
         let (Ok(index) | Err(index)) = find(page, time);
         page.insert(index, (time, value));
     }
@@ -35,7 +37,7 @@ impl<T> Timeline<T> {
         let mut page = self.pages.first_entry().filter(|page| page.get().front().is_some_and(|(at, _)| *at < end))?;
         let earliest = page.get_mut().pop_front();
         if page.get().is_empty() {
-            page.remove();
+            self.spare = page.remove();
         }
         earliest
     }

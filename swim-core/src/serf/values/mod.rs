@@ -10,7 +10,7 @@ pub(crate) mod recorded;
 pub(crate) mod store;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -28,7 +28,7 @@ use crate::swim::Swim;
 use crate::swim::dissemination::Path;
 use crate::time::Instant;
 use crate::timers::Timer;
-use crate::wire::serf::kind;
+use crate::wire::serf::{Entry, ValuesUpdate, kind};
 
 /// The values that a member has published, by key. Cloning is cheap, and later changes do not affect a clone. See
 /// [`Node::set_value`](crate::Node::set_value).
@@ -167,30 +167,22 @@ impl Serf {
         if !self.is_serving() {
             return Err(ValueError::NotAlive);
         }
-        let known = self.records.values.values(self.local);
+        let (is_same, others) = self.records.values.compare(self.local, key, value);
         if let Some(value) = value {
-            let others = known.iter().filter(|(other, _)| *other != key);
-            check_value(&self.config, key, value, others.map(|(key, value)| cost(key, Some(value))).sum())?;
+            check_value(&self.config, key, value, others)?;
         }
-        self.expiries.remove(key);
-        if let Some(lifetime) = lifetime {
-            self.expiries.insert(key.into(), cx.now + lifetime);
-        }
+        self.expiries.set(key, lifetime.map(|lifetime| cx.now + lifetime));
         self.arm_expiry(cx);
-        if known.get(key) == value {
-            return Ok(());
+        if !is_same {
+            self.publish(cx, swim, key, value);
         }
-        self.publish(cx, swim, key, value);
         Ok(())
     }
 
     /// Removes the values whose lifetime has ended.
     pub(crate) fn on_values_expired(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) {
-        let now = cx.now;
-        let over: Vec<Box<str>> =
-            self.expiries.iter().filter(|(_, at)| **at <= now).map(|(key, _)| key.clone()).collect();
-        for key in over {
-            self.expiries.remove(&key);
+        while let Some((_, key)) = self.expiries.by_time.first().filter(|(at, _)| *at <= cx.now).cloned() {
+            self.expiries.set(&key, None);
             if self.is_serving() {
                 self.publish(cx, swim, &key, None);
             }
@@ -199,8 +191,8 @@ impl Serf {
     }
 
     fn arm_expiry(&self, cx: &mut Cx<'_>) {
-        match self.expiries.values().min() {
-            Some(at) => cx.timers.arm(Timer::ValuesExpire, *at),
+        match self.expiries.by_time.first() {
+            Some((at, _)) => cx.timers.arm(Timer::ValuesExpire, *at),
             None => {
                 cx.timers.disarm(Timer::ValuesExpire);
             }
@@ -211,9 +203,15 @@ impl Serf {
         let owner = cx.roster.slot(self.local).name.clone();
         let room = swim.dissemination.body_len_max();
         let message = self.records.values.change_own(self.local, cx.roster.generation(self.local), |published| {
-            let before = published.change(key, value) - 1;
+            let version = published.change(key, value);
             let mut message = Vec::new();
-            published.encode_since(owner.as_bytes(), published.generation, before, &mut message);
+            let entries = [Entry { key, version, value }].into_iter();
+            ValuesUpdate::write(
+                (owner.as_bytes(), published.generation),
+                (version - 1, version),
+                entries,
+                &mut message,
+            );
             if message.len() > room {
                 message.clear();
                 published.encode_version(owner.as_bytes(), &mut message);
@@ -245,7 +243,7 @@ impl Serf {
 
 /// Checks a value against the limits. `others` is the cost of the member's other values. Returns the cost of all.
 pub(crate) fn check_value(config: &Config, key: &str, value: &[u8], others: usize) -> Result<usize, ValueError> {
-    if key.is_empty() || key.len() > KEY_LEN_MAX {
+    if key.is_empty() || key.len() > config.value_key_size_limit.max(KEY_LEN_MAX) {
         return Err(ValueError::Key { len: key.len() });
     }
     if value.len() > config.value_size_limit {
@@ -256,13 +254,27 @@ pub(crate) fn check_value(config: &Config, key: &str, value: &[u8], others: usiz
 }
 
 /// When our own values expire, by key. Values without a limited lifetime are not included.
-pub(super) type Expiries = BTreeMap<Box<str>, Instant>;
+#[derive(Debug, Default)]
+pub(super) struct Expiries {
+    by_key: BTreeMap<Box<str>, Instant>,
+    by_time: BTreeSet<(Instant, Box<str>)>,
+}
+
+impl Expiries {
+    fn set(&mut self, key: &str, at: Option<Instant>) {
+        if let Some((key, earlier)) = self.by_key.remove_entry(key) {
+            self.by_time.remove(&(earlier, key));
+        }
+        self.by_key.extend(at.map(|at| (key.into(), at)));
+        self.by_time.extend(at.map(|at| (at, key.into())));
+    }
+}
 
 /// Why a value was not published. See [`Node::set_value`](crate::Node::set_value).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ValueError {
-    /// The key is empty or longer than 128 bytes.
+    /// The key is empty or longer than 128 bytes and `serf.value_key_size_limit`.
     Key {
         /// Length of the key in bytes.
         len: usize,
@@ -290,7 +302,9 @@ pub enum ValueError {
 impl fmt::Display for ValueError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Key { len } => write!(f, "a key has 1 to {KEY_LEN_MAX} bytes, not {len}"),
+            Self::Key { len } => {
+                write!(f, "a key has 1 to {KEY_LEN_MAX} bytes, not {len}: serf.value_key_size_limit can raise that")
+            }
             Self::TooLong { len, limit } => {
                 write!(f, "value of {len} bytes, at most {limit} are allowed: see serf.value_size_limit")
             }

@@ -64,8 +64,12 @@ impl Published {
 
     /// Lower bound for the encoded length of the keys and values, in bytes.
     pub(super) fn len_min(&self) -> usize {
-        let removed: usize = self.removed.keys().map(|key| cost(key, None)).sum();
-        self.len - removed - KEY_COST * self.values.len()
+        self.values_cost() - KEY_COST * self.values.len()
+    }
+
+    /// What the values cost, without the removed keys.
+    pub(super) fn values_cost(&self) -> usize {
+        self.len - self.removed.keys().map(|key| cost(key, None)).sum::<usize>()
     }
 
     /// Whether others know changes that we do not know.

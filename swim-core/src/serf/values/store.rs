@@ -55,6 +55,13 @@ pub(crate) struct Want {
 }
 
 impl Store {
+    /// Whether a member's key has this value already, and what its other values cost.
+    pub(super) fn compare(&self, id: MemberId, key: &str, value: Option<&[u8]>) -> (bool, usize) {
+        let Some(published) = self.published.get(&id) else { return (value.is_none(), 0) };
+        let known = published.values.get(key);
+        (known == value, published.values_cost() - known.map_or(0, |_| cost(key, known)))
+    }
+
     /// Changes our own values.
     pub(super) fn change_own<T>(
         &mut self,

@@ -32,7 +32,7 @@ use crate::swim::members::table::Table;
 use crate::swim::protocol::Protocol;
 use crate::time::Instant;
 use crate::timers::Timers;
-use crate::wire::message::kind;
+use crate::wire::message::batch;
 use crate::wire::message::tree::{Range, TreePacket};
 
 /// Sends messages to all members, by gossip, along the tree, or both.
@@ -72,6 +72,8 @@ pub(crate) enum Urgency {
     Batched,
     /// It leaves at once.
     Immediate,
+    /// It leaves at once, unless there are many such messages. Then they meet at one member, and go on together.
+    Collected,
     /// It leaves at once, and each receiver may answer it. So a packet holds at most
     /// [`QUERIES_MAX`](reliable::QUERIES_MAX) such messages.
     Query,
@@ -203,7 +205,7 @@ impl Dissemination {
             return Reach::Partial;
         };
         if table.active() > 0 {
-            tree.cover_range(cx, table, &[&[kind::USER], body].concat(), urgency, Range::ALL);
+            tree.originate(cx, table, body, urgency);
         }
         self.reach(table)
     }
@@ -301,16 +303,20 @@ impl Dissemination {
         if !is_gossip_only {
             tree.include(cx, table, member);
         } else if let Some(undelivered) = tree.exclude(cx, table, member) {
-            for delivery in undelivered.deliveries {
+            for message in undelivered.deliveries.iter().flat_map(|delivery| batch::unpack(&delivery.message)) {
                 // Nothing replaces these, unlike updates, of which there is at most one for each member.
                 if self.queue.len() < table.len() + FALLBACKS_MAX {
-                    self.queue.insert_encoded(None, None, &delivery.message);
+                    self.queue.insert_encoded(None, None, message);
                 } else {
                     cx.stats.broadcasts_over_limit += 1;
                 }
             }
             self.gossip.arm(cx, table, config);
         }
+    }
+
+    pub(super) fn send_batch(&mut self, cx: &mut Cx<'_>, table: &Table) {
+        self.tree.iter_mut().for_each(|tree| tree.send_batch(cx, table));
     }
 
     /// Handles a packet that has not been acknowledged in time.
@@ -374,7 +380,7 @@ impl Dissemination {
 
     /// Whether a message of the tree waits to be sent or acknowledged.
     pub(crate) fn has_unacknowledged(&self) -> bool {
-        self.tree.as_ref().is_some_and(|tree| !tree.reliable.is_empty())
+        self.tree.as_ref().is_some_and(|tree| !tree.reliable.is_empty() || tree.has_batch())
     }
 
     /// How long it may take until a new message has reached all members.

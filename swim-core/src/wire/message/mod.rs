@@ -21,6 +21,7 @@
 mod accusation;
 mod alive;
 pub(crate) mod anti_entropy;
+pub(crate) mod batch;
 pub(crate) mod generation;
 mod ping;
 mod push_pull;
@@ -60,6 +61,8 @@ pub mod kind {
     pub const COMPARE: u8 = 15;
     /// Turns a stream into a tunnel for packets (docs/protocol/paths.md). Exists only in the native wire format.
     pub(crate) const TUNNEL: u8 = 16;
+    /// Several messages that travel along the tree as one.
+    pub(crate) const BATCH: u8 = 17;
     pub const LABEL: u8 = 244;
 }
 

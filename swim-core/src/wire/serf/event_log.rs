@@ -87,6 +87,8 @@ impl<'a> Header<'a> {
 
 /// Ends the headers in a full state, and stands for an event without a number.
 pub(crate) const NO_HEADER: u8 = 0;
+/// Ends a full state without logs and events if its sender would discard the recent events in the answer.
+pub(crate) const SKIPS_EVENTS: [u8; 2] = [NO_HEADER, 1];
 
 /// The beginning of a request for events. [`Wanted`] ranges follow until the end of the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

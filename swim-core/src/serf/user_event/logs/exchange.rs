@@ -1,5 +1,6 @@
 //! What we tell other members about our logs: how far each has come, and the events that they ask for.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::Logs;
@@ -22,8 +23,7 @@ impl ReconciledSet for Heads<'_> {
     type Key = LogId;
 
     fn present(&self) -> impl Iterator<Item = (u32, LogId)> {
-        let counts = self.logs.compared(self.now).map(|(id, log)| (id, log.count_until(self.cut)));
-        counts.filter(|(_, count)| *count > 0).map(|(id, count)| (fingerprint(&[&id.0, &count.to_le_bytes()]), id))
+        self.logs.compared(self.now).filter_map(|(id, log)| Some((fingerprint_at(id, log, self.cut)?, id)))
     }
 
     fn gone(&self) -> impl Iterator<Item = (u32, LogId)> {
@@ -40,6 +40,32 @@ impl Heads<'_> {
     }
 }
 
+fn fingerprint_at(id: LogId, log: &Log, cut: LamportTime) -> Option<u32> {
+    Some(log.count_until(cut)).filter(|count| *count > 0).map(|count| fingerprint(&[&id.0, &count.to_le_bytes()]))
+}
+
+/// Lets [`Logs::sum`] hash only the logs that have had events lately.
+#[derive(Debug, Default)]
+pub(super) struct KnownSum {
+    moving: BTreeSet<LogId>,
+    moving_max: usize,
+    /// The sum for all other logs whose last event was sent after `forgotten`.
+    resting: u32,
+    forgotten: Micros,
+    /// From which cut on, and until when, that sum is right.
+    cut_min: LamportTime,
+    until: Micros,
+}
+
+impl KnownSum {
+    /// Must be called before a log gets an event.
+    pub(super) fn take_out(&mut self, id: LogId, log: &Log) {
+        if self.moving.insert(id) && log.done.sent > self.forgotten {
+            self.resting = self.resting.wrapping_sub(fingerprint_at(id, log, log.done.ltime).unwrap_or(0));
+        }
+    }
+}
+
 impl Logs {
     pub(crate) const fn heads(&self, now: Instant, cut: LamportTime) -> Heads<'_> {
         Heads { logs: self, now, cut }
@@ -47,13 +73,32 @@ impl Logs {
 
     /// The sum of the fingerprints of the [`heads`](Self::heads).
     pub(crate) fn sum(&mut self, now: Instant, cut: LamportTime) -> u32 {
-        if let Some((_, _, sum)) = self.known_sum.filter(|(known, until, _)| *known == cut && micros(now) < *until) {
-            return sum;
-        }
-        let sum = self.heads(now, cut).present().map(|(fingerprint, _)| fingerprint).fold(0, u32::wrapping_add);
-        let oldest = self.compared(now).map(|(_, log)| log.done.sent).min();
-        self.known_sum = Some((cut, oldest.map_or(Micros::MAX, |sent| sent + super::COMPARED_FOR), sum));
+        let is_usable =
+            |sum: &KnownSum| sum.cut_min <= cut && micros(now) < sum.until && sum.moving.len() <= sum.moving_max;
+        let known = self.known_sum.take().filter(is_usable).unwrap_or_else(|| self.sum_anew(now, cut));
+        let moving = known.moving.iter().filter_map(|id| {
+            fingerprint_at(*id, self.logs.get(id).filter(|log| log.done.sent > self.forgotten(now))?, cut)
+        });
+        let sum = moving.fold(known.resting, u32::wrapping_add);
+        debug_assert!(
+            self.logs.len() > 1000 || sum == self.heads(now, cut).present().map(|it| it.0).fold(0, u32::wrapping_add)
+        );
+        self.known_sum = Some(known);
         sum
+    }
+
+    fn sum_anew(&self, now: Instant, cut: LamportTime) -> KnownSum {
+        let mut sum = KnownSum { forgotten: self.forgotten(now), until: Micros::MAX, ..KnownSum::default() };
+        for (id, log) in self.compared(now) {
+            if log.done.ltime > cut {
+                sum.moving.insert(id);
+            } else {
+                sum.resting = sum.resting.wrapping_add(fingerprint_at(id, log, cut).unwrap_or(0));
+                sum.cut_min = sum.cut_min.max(log.done.ltime);
+                sum.until = sum.until.min(log.done.sent + super::COMPARED_FOR);
+            }
+        }
+        KnownSum { moving_max: sum.moving.len() + self.logs.len() / 32, ..sum }
     }
 
     /// For each log that members compare or that may go on, the header of the last event that we are done with.
@@ -108,6 +153,10 @@ impl Logs {
         let is_unwanted =
             |at: Position| at.number < wanted.first || at.age(now) > request.age_max && at.ltime < request.replay_from;
         let start = log.retained.partition_point(|entry| is_unwanted(entry.position));
+        let pause = log.pauses.iter().find(|at| at.number >= wanted.first && is_unwanted(**at));
+        if let Some(at) = pause.filter(|_| !is_unwanted(log.dropped)) {
+            push(Found::After(log.header(now, *at)))?;
+        }
         let mut last = None;
         for index in start..=log.retained.len() {
             let before = log.before(index);

@@ -2,6 +2,7 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::ids::{Generation, LamportTime, Name};
 use crate::roster::Roster;
@@ -115,6 +116,9 @@ pub(super) struct Log {
     pub(super) retained: VecDeque<Entry>,
     /// The last event before those.
     pub(super) dropped: Position,
+    /// Of the events before that, the last few after which the sender paused. They tell a newcomer which of the events
+    /// that it cannot get are from before its join, and so are not missed.
+    pub(super) pauses: Vec<Position>,
     /// The number and the fingerprint of the event with which `retained` last became empty.
     pub(super) last_dropped: Option<(u64, u32)>,
     /// The events after `done` that have arrived.
@@ -132,6 +136,7 @@ impl Log {
             is_resumed: false,
             retained: VecDeque::new(),
             dropped: Position::START,
+            pauses: Vec::new(),
             last_dropped: None,
             held: BTreeMap::new(),
         }
@@ -166,6 +171,14 @@ impl Log {
             let first = core::mem::replace(&mut before, number) + 1;
             (first < number).then(|| (first, number - 1))
         })
+    }
+
+    pub(super) fn note_dropped(&mut self, position: Position) {
+        if self.dropped.number > 0 && position.sent - self.dropped.sent > PAUSE_MIN {
+            self.pauses.truncate(PAUSES_MAX - 1);
+            self.pauses.insert(0, self.dropped);
+        }
+        self.dropped = position;
     }
 
     /// Moves on to `position`, without retaining the events up to it.
@@ -204,3 +217,5 @@ impl Log {
 
 /// Approximate memory in bytes that an entry needs in addition to its name and payload.
 pub(super) const ENTRY_OVERHEAD: usize = 112;
+const PAUSE_MIN: Micros = 60_000_000;
+const PAUSES_MAX: usize = 8;

@@ -14,6 +14,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use self::exchange::KnownSum;
 pub(crate) use self::fork::{Fork, ForkStep};
 use self::fork::{Forks, event_fingerprint};
 use self::gaps::Gap;
@@ -47,8 +48,7 @@ pub(crate) struct Logs {
     evicted: Micros,
     swept: Instant,
     credit: Credit,
-    /// The last result of `sum`, with its cut, and the time until which it holds.
-    known_sum: Option<(LamportTime, Micros, u32)>,
+    known_sum: Option<KnownSum>,
     /// When [`on_timer`](Self::on_timer) is due, at the latest.
     wake: Option<Instant>,
     /// How long an event normally takes to reach all members.
@@ -228,10 +228,11 @@ impl Logs {
             && (self.retained_bytes > self.retained_bytes_max || micros(now) - oldest.position.sent > self.retention)
         {
             self.retained_bytes -= oldest.size();
-            log.dropped = oldest.position;
+            let position = oldest.position;
             if log.retained.len() == 1 {
-                log.last_dropped = Some((log.dropped.number, event_fingerprint(&oldest.content.at(log.dropped.ltime))));
+                log.last_dropped = Some((position.number, event_fingerprint(&oldest.content.at(position.ltime))));
             }
+            log.note_dropped(position);
             log.retained.pop_front();
             shrink(&mut log.retained);
             self.retained.pop_front();
@@ -279,7 +280,9 @@ impl Logs {
             if let Some((Head { number, ltime }, has_begun)) = cursor.take_head(id) {
                 // The snapshot does not say when its head was sent. An old log must not pass for a new one, or it would
                 // come back to members that have forgotten it.
-                let sent = if cursor.is_outdated(at) { at.sent } else { micros(now) };
+                // But the head may be a recent event that nobody else has.
+                let is_old = cursor.is_outdated(at) && (number <= at.number || ltime <= cursor.last_outdated);
+                let sent = if is_old { at.sent } else { micros(now) };
                 log.skip_to(Position { number, ltime, sent });
                 (log.has_begun, log.is_resumed, self.known_sum) = (has_begun, true, None);
             }
@@ -405,6 +408,7 @@ impl Logs {
     /// Delivers and retains the next event of a log.
     fn deliver(&mut self, now: Instant, id: LogId, mut entry: Entry) {
         let Some(log) = self.logs.get_mut(&id) else { return };
+        self.known_sum.iter_mut().for_each(|sum| sum.take_out(id, log));
         entry.position.sent = entry.position.sent.max(log.done.sent);
         (log.done, log.known, log.has_begun) = (entry.position, log.known.max(entry.position.number), true);
         log.is_resumed = false;
@@ -413,9 +417,8 @@ impl Logs {
             self.output.push_back(Output::Event(log.origin(entry.position.number), entry.clone()));
         }
         self.retained_bytes += entry.size();
-        log.retained.push_back(entry);
-        self.retained.push_back(id);
-        self.known_sum = None;
+        push(&mut log.retained, entry);
+        push(&mut self.retained, id);
         self.expire(now);
     }
 
@@ -424,10 +427,18 @@ impl Logs {
     }
 }
 
+/// Grows by an eighth. A ring buffer touches all its memory in time, so doubling would exceed the retention by far.
+fn push<T>(queue: &mut VecDeque<T>, item: T) {
+    if queue.len() == queue.capacity() {
+        queue.reserve_exact(queue.len() / 8 + 1);
+    }
+    queue.push_back(item);
+}
+
 /// Gives memory back after a burst.
 fn shrink<T>(queue: &mut VecDeque<T>) {
-    if queue.len() < queue.capacity() / 4 {
-        queue.shrink_to(queue.len() * 2);
+    if queue.len() * 3 < queue.capacity() * 2 {
+        queue.shrink_to(queue.len() + queue.len() / 8);
     }
 }
 
@@ -435,7 +446,8 @@ fn shrink<T>(queue: &mut VecDeque<T>) {
 pub(super) const COMPARED_FOR: Micros = EVENT_RETENTION_MAX.as_micros() as Micros;
 const ALWAYS_NEW_FOR: Micros = 1_000_000;
 const SWEEP_EVERY: Duration = Duration::from_secs(3600);
-pub(super) const LOGS_MAX: usize = 16_384;
+/// A log outlives its sender by two days, so 10 000 senders with a deploy a day need up to 40 000.
+pub(super) const LOGS_MAX: usize = 65_536;
 /// Held events may take this much memory even if little is retained.
 const HELD_BYTES_MIN: usize = 1 << 20;
 /// At most `BURST_MAX` held events are delivered at once, and then one for each `CREDIT_EVERY`, in batches.

@@ -6,7 +6,6 @@ use core::time::Duration;
 
 use crate::cx::Cx;
 use crate::log::log_some;
-use crate::swim::dissemination::Urgency;
 use crate::swim::dissemination::reliable::peer::Peer;
 use crate::swim::dissemination::reliable::{ACKS_MAX, LOSSY, PeerId, QUEUED_BYTES_MAX, Reliable, Sent, WAITING_MAX};
 use crate::time::Instant;
@@ -120,7 +119,7 @@ impl Reliable {
             return;
         }
         peer.waiting.retain(|it| {
-            let is_copy = it.range.low == it.range.high && it.urgency == Urgency::Immediate;
+            let is_copy = it.range.low == it.range.high && it.is_bulk();
             let dropped = if is_copy && peer.len > self.payload_len_max { it.len() } else { 0 };
             (peer.len, self.queued_bytes) = (peer.len - dropped, self.queued_bytes - dropped);
             dropped == 0

@@ -35,6 +35,7 @@ use crate::swim::dissemination::reliable::unresponsive::{RETRY_PAUSE_MIN, Unresp
 use crate::swim::dissemination::{RingPosition, Urgency};
 use crate::time::Instant;
 use crate::timers::{Timer, Timers};
+use crate::wire::message::batch;
 use crate::wire::message::tree::{self, ITEM_OVERHEAD, Item, PACKET_ID_LEN, PacketId, ZoneId};
 
 /// The index of a peer in [`Reliable`]. If the peer is idle, its index may be given to a new peer.
@@ -104,6 +105,11 @@ pub(crate) enum Departure {
 }
 
 impl Sent {
+    /// Whether its messages could go in several packets.
+    fn is_divisible(&self) -> bool {
+        self.deliveries.len() > 1 || self.deliveries.iter().any(|delivery| batch::is_batch(&delivery.message))
+    }
+
     /// The length of the messages, in bytes.
     fn len(&self) -> usize {
         self.deliveries.iter().map(Delivery::len).sum()
@@ -245,8 +251,11 @@ impl Reliable {
             peer.prioritise(cx.now);
             let (mut deliveries, mut queries) = (Vec::with_capacity(peer.waiting.len().min(8)), 0);
             // Leave room for the acks that are sent in the same packet.
-            let reserved = peer.acks.len() * PACKET_ID_LEN + cx.paths.shortfall(cx.now, peer.address);
+            let shortfall = cx.paths.shortfall(cx.now, peer.address);
+            let reserved = peer.acks.len() * PACKET_ID_LEN + shortfall;
             let mut room = self.payload_len_max.saturating_sub(reserved);
+            let batch_len_max = self.payload_len_max.saturating_sub(shortfall);
+            peer.unpack_front(batch_len_max, &mut self.queued_bytes);
             while let Some(next) = peer.waiting.front()
                 && (next.len() <= room || deliveries.is_empty())
                 && deliveries.len() < ITEMS_MAX
@@ -452,7 +461,8 @@ impl Reliable {
             assert_eq!(peer.in_flight, in_flight[id], "packets in flight to {}", peer.address);
             assert_eq!(peer.len, peer.waiting.iter().map(Delivery::len).sum::<usize>());
             queued_bytes += peer.len;
-            assert!(peer.len <= WAITING_MAX && peer.acks.len() <= ACKS_MAX);
+            // An unpacked batch is longer than it was.
+            assert!(peer.len <= WAITING_MAX + 4 * self.payload_len_max && peer.acks.len() <= ACKS_MAX);
             assert_eq!(self.by_address.get(&peer.address), Some(&(id as PeerId)));
             let waits = self.next_delivery(id as PeerId).is_some();
             assert!(

@@ -10,6 +10,7 @@ use crate::path::rtt::RttEstimator;
 use crate::path::window::Window;
 use crate::swim::dissemination::{RingPosition, Urgency};
 use crate::time::Instant;
+use crate::wire::message::batch;
 use crate::wire::message::tree::{ITEM_OVERHEAD, LIMIT_OVERHEAD, PacketId, Range, ZoneId};
 
 /// A message for one member, and the range that this member has to cover with it.
@@ -38,8 +39,8 @@ pub(in crate::swim::dissemination) struct Attempts {
 }
 
 impl Delivery {
-    fn is_bulk(&self) -> bool {
-        self.urgency == Urgency::Immediate
+    pub(super) fn is_bulk(&self) -> bool {
+        matches!(self.urgency, Urgency::Immediate | Urgency::Collected)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -164,6 +165,21 @@ impl Peer {
             let (bulk, others) = self.waiting.drain(..).partition(Delivery::is_bulk);
             self.waiting = others;
             self.waiting.extend(bulk);
+        }
+    }
+
+    /// Replaces a batch at the front of the queue with its messages, if it is longer than `len_max`.
+    #[inline]
+    pub(super) fn unpack_front(&mut self, len_max: usize, queued_bytes: &mut usize) {
+        if self.waiting.front().is_some_and(|first| batch::is_batch(&first.message) && first.len() > len_max)
+            && let Some(whole) = self.waiting.pop_front()
+        {
+            for (index, message) in batch::unpack(&whole.message).enumerate() {
+                let part = Delivery { message: message.into(), ..whole };
+                (self.len, *queued_bytes) = (self.len + part.len(), *queued_bytes + part.len());
+                self.waiting.insert(index, part);
+            }
+            (self.len, *queued_bytes) = (self.len - whole.len(), *queued_bytes - whole.len());
         }
     }
 

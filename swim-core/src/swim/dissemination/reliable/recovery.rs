@@ -10,6 +10,7 @@ use crate::rate::{Backoff, Rounding};
 use crate::swim::dissemination::reliable::congestion::STRAINED_FOR;
 use crate::swim::dissemination::reliable::peer::{Delivery, UNRESPONSIVE_AFTER, Undelivered};
 use crate::swim::dissemination::reliable::{Departure, PeerId, Reliable, Sent, WAITING_MAX};
+use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::message::tree::PacketId;
 
@@ -132,7 +133,7 @@ impl Reliable {
     pub(in crate::swim::dissemination) fn on_timeout(&mut self, cx: &mut Cx<'_>, number: u32) -> Option<Undelivered> {
         let sent = self.sent.get(&number)?;
         let (id, departure, peers) = (sent.to, sent.departure, self.peers.len());
-        if departure == Departure::TooLong && sent.deliveries.len() == 1 {
+        if departure == Departure::TooLong && !sent.is_divisible() {
             return self.abandon(cx, number);
         }
         let (rto, is_datagram) = (self.timeout_of(id, departure), departure == Departure::Datagram);
@@ -148,7 +149,7 @@ impl Reliable {
         let patience = sent.times[0] + if is_datagram { QUEUED_MAX / 2 } else { QUEUED_MAX * (sent.timeouts + 1) };
         if is_loaded && cx.now < patience {
             cx.timers.arm(Timer::Retransmit(number), patience);
-            return None;
+            return self.take_urgent(cx.now, number);
         }
         // Messages for a peer that answers nothing are late as well, but not because we send too much.
         let is_answering = sent.deliveries.first().is_some_and(|first| self.peers[id as usize].last_ack > first.since);
@@ -157,6 +158,7 @@ impl Reliable {
             && !self.is_draining
             && (is_dark || self.pacer.is_on() || has_backlog && !self.pacer.is_loss_random());
         let wire_len = sent.len() + self.overhead(cx);
+        let urgent = if is_congested || is_loaded { self.take_urgent(cx.now, number) } else { None };
         let (sent, peer) = (self.sent.get_mut(&number)?, &mut self.peers[id as usize]);
         let position = peer.position?;
         sent.timeouts += 1;
@@ -169,7 +171,8 @@ impl Reliable {
             self.pacer.on_loss(cx.now, wire_len, (sent.copies - sent.copies_lost).into(), has_backlog);
             sent.copies_lost = sent.copies;
         }
-        let mut undelivered = Undelivered { receiver: position, deliveries: Vec::new(), is_abandoned: false };
+        let mut undelivered =
+            urgent.unwrap_or(Undelivered { receiver: position, deliveries: Vec::new(), is_abandoned: false });
         // Under congestion, a few losses in a row are normal, and sending to more members would only add to it.
         let timeouts = if is_congested || is_loaded { peer.timeouts / 2 } else { sent.timeouts };
         if !is_dark && self.unresponsive.should_reassign(sent.times[0], timeouts, given_up) {
@@ -195,7 +198,7 @@ impl Reliable {
         let room = self.payload_len_max.saturating_sub(cx.paths.shortfall(cx.now, peer.address));
         // Its tunnel may have broken, while the peer's own packets keep the peer from becoming unresponsive.
         let is_overdue = !is_datagram && sent.timeouts >= UNRESPONSIVE_AFTER && cx.now - sent.times[0] >= LATE_MAX;
-        if given_up || is_overdue || is_congested || len > room && sent.deliveries.len() > 1 {
+        if given_up || is_overdue || is_congested || len > room && sent.is_divisible() {
             self.requeue(cx, number);
         } else if !is_datagram {
             cx.timers.arm(Timer::Retransmit(number), cx.now + rto); // TCP does the retransmission.
@@ -208,6 +211,18 @@ impl Reliable {
         }
         self.review_pace(cx);
         Some(undelivered)
+    }
+
+    /// Under congestion it takes seconds to give up on a peer. But if the receiver of this overdue packet is silent while
+    /// another in its zone answers, others take over its queries and messages about members at once.
+    fn take_urgent(&mut self, now: Instant, number: u32) -> Option<Undelivered> {
+        let sent = self.sent.get_mut(&number)?;
+        let peer = Some(&self.peers[sent.to as usize]).filter(|peer| now - peer.last_ack > LATE_MAX)?;
+        self.peers.iter().find(|other| other.zone == peer.zone && other.last_ack > sent.times[0])?;
+        let receiver = peer.position?;
+        let all = sent.deliveries.iter_mut().chain(&mut self.peers[sent.to as usize].waiting);
+        let deliveries = all.filter(|it| !it.is_bulk()).filter_map(|it| it.take_others(receiver)).collect();
+        Some(Undelivered { receiver, deliveries, is_abandoned: false })
     }
 
     /// Puts the messages of a packet back at the front of the peer's queue. They leave with others when the peer

@@ -38,7 +38,15 @@ impl Load {
 
     /// Maximum number of subranges into which a range is divided. With fewer, each receiver gets more of the messages.
     pub(super) fn fanout(&self) -> usize {
-        if self.rate > BUSY_ABOVE { FANOUT_BUSY } else { FANOUT }
+        if self.is_busy() { FANOUT_BUSY } else { FANOUT }
+    }
+
+    pub(super) const fn is_busy(&self) -> bool {
+        self.rate > BUSY_ABOVE
+    }
+
+    pub(super) fn is_worth_collecting(&self, now: Instant) -> bool {
+        self.rate > BATCH_ABOVE && now - self.since < SPAN * 3
     }
 
     /// The number of the current turn, if the members should take turns at forwarding. Rare messages are no load. With
@@ -57,7 +65,7 @@ const BUSY_ABOVE: u32 = 200;
 const BATCH_DELAY_PER_MEMBER: Duration = Duration::from_micros(250);
 const BATCH_DELAY_MAX: Duration = Duration::from_millis(250);
 const FANOUT: usize = 32;
-const FANOUT_BUSY: usize = 4;
+pub(super) const FANOUT_BUSY: usize = 4;
 
 #[cfg(test)]
 mod tests {

@@ -9,12 +9,14 @@
 //! If members have zones, a range is divided by zone first (`zones.rs`).
 //!
 //! `load.rs` sets the number of subranges and the batching delay from the rate of messages. `seen.rs` suppresses
-//! duplicates, and `backlog.rs` keeps recent messages for members that are just joining.
+//! duplicates, and `backlog.rs` keeps recent messages for members that are just joining. `origin.rs` lets
+//! messages share packets.
 
 mod backlog;
 mod hash_ring;
 mod load;
 mod neighbours;
+mod origin;
 mod seen;
 #[cfg(test)]
 mod tests;
@@ -33,7 +35,8 @@ use crate::swim::dissemination::reliable::Reliable;
 use crate::swim::dissemination::reliable::peer::{Attempts, Delivery, Undelivered};
 use crate::swim::dissemination::tree::backlog::Backlog;
 use crate::swim::dissemination::tree::hash_ring::{Fanout, HashRing, Subrange, within};
-use crate::swim::dissemination::tree::load::Load;
+use crate::swim::dissemination::tree::load::{FANOUT_BUSY, Load};
+use crate::swim::dissemination::tree::origin::{LINGER_MAX, OpenBatch};
 use crate::swim::dissemination::tree::seen::{Seen, Sighting};
 use crate::swim::dissemination::tree::zones::{Placement, Zones};
 use crate::swim::dissemination::{RingPosition, Urgency};
@@ -41,8 +44,8 @@ use crate::swim::members::selection::choose_one;
 use crate::swim::members::table::Table;
 use crate::time::Instant;
 use crate::timers::Timers;
-use crate::wire::message::State;
 use crate::wire::message::tree::{LIMIT_OVERHEAD, Range, TreePacket, ZoneId, ring_hash};
+use crate::wire::message::{State, batch};
 
 /// This node's part in the tree broadcast.
 #[derive(Debug)]
@@ -53,6 +56,9 @@ pub(super) struct Tree {
     zones: Zones,
     seen: Seen,
     load: Load,
+    /// Counts only the messages that may be collected.
+    collected: Load,
+    batch: OpenBatch,
     backlog: Backlog,
     /// Members that announce the native protocol, but are kept off the ring: see [`exclude`](Self::exclude).
     gossip_only_peers: Vec<MemberId>,
@@ -73,6 +79,8 @@ impl Tree {
             zones: Zones::default(),
             seen: Seen::new(hash_seed),
             load: Load::default(),
+            collected: Load::default(),
+            batch: OpenBatch::default(),
             backlog: Backlog::default(),
             gossip_only_peers: Vec::new(),
             subranges: Vec::new(),
@@ -99,12 +107,25 @@ impl Tree {
             self.seen.insert(cx.now, &[bounds.as_flattened(), message].concat(), range)
         };
         match sighting {
-            Sighting::First => self.load.count(cx.now),
+            Sighting::First => {
+                self.load.count(cx.now);
+                if urgency == Urgency::Collected {
+                    self.collected.count(cx.now);
+                }
+            }
             Sighting::NewRange => {}
             Sighting::Duplicate => {
                 cx.stats.news_known += 1;
                 return;
             }
+        }
+        // Most members are leaves, and need no copy that they can share.
+        if self.zones.is_empty()
+            && !range.is_limited()
+            && !self.keeps_to_neighbours(cx)
+            && within(self.ring.sorted(), range) == [self.ours]
+        {
+            return self.backlog.add(cx.now, message, urgency, range);
         }
         let message = message.into();
         if let Some(empty) = self.divide(cx, table, &message, urgency, range, None) {
@@ -303,7 +324,13 @@ impl Tree {
     }
 
     fn enqueue(&mut self, cx: &mut Cx<'_>, to: RingPosition, delivery: Delivery) {
-        self.reliable.enqueue(cx, cx.roster.address(to.member), to, self.zones.of(to.member), delivery);
+        let (address, zone) = (cx.roster.address(to.member), self.zones.of(to.member));
+        if !batch::is_batch(&delivery.message) || cx.roster.capabilities(to.member).batches {
+            return self.reliable.enqueue(cx, address, to, zone, delivery);
+        }
+        for message in batch::unpack(&delivery.message) {
+            self.reliable.enqueue(cx, address, to, zone, Delivery { message: message.into(), ..delivery });
+        }
     }
 
     fn belongs_on_ring(&self, roster: &Roster, id: MemberId) -> bool {
@@ -322,7 +349,15 @@ impl Tree {
         except: Option<MemberId>,
     ) -> Option<Range> {
         let is_batched = urgency == Urgency::Batched;
-        let batch_delay = if is_batched { self.batch_delay() } else { Duration::ZERO };
+        let collects = self.collects(cx, urgency);
+        let lingers = collects && range == Range::ALL && except.is_none();
+        let batch_delay = if is_batched {
+            self.batch_delay()
+        } else if lingers {
+            self.batch_delay().min(LINGER_MAX)
+        } else {
+            Duration::ZERO
+        };
         let by_neighbours = self.keeps_to_neighbours(cx);
         let Self { ours, ring, zones, load, reliable, subranges, .. } = self;
         let roster = &*cx.roster;
@@ -330,8 +365,14 @@ impl Tree {
         let good =
             |id| table.state(id) == Some(State::Alive) && !is_dark(id) && !reliable.is_unresponsive(roster.address(id));
         // If our packets are scarce, send to few members, and leave the rest to them.
-        let width = if reliable.is_paced() { FANOUT_PACED } else { load.fanout() };
-        let turn = load.turn().filter(|_| !is_batched && reliable.is_smooth(zones.of(ours.member)));
+        let width = if reliable.is_paced() {
+            FANOUT_PACED
+        } else if collects {
+            FANOUT_BUSY
+        } else {
+            load.fanout()
+        };
+        let turn = load.turn().filter(|_| !is_batched && !collects && reliable.is_smooth(zones.of(ours.member)));
         let fanout = Fanout { width, steady: is_batched, turn, by_neighbours };
         let empty = match zones.applies_to(range) {
             true => zones.divide(range, *ours, except, fanout, good, subranges),

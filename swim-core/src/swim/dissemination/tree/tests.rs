@@ -317,3 +317,16 @@ fn congestion_is_reported_only_to_those_whose_messages_we_forward() {
         assert_eq!(acks, if is_forwarded { vec![0, 7] } else { vec![7] });
     }
 }
+
+#[test]
+fn only_members_that_announce_it_get_batches() {
+    for (features, items) in [(5 | batch::FEATURE, 1), (5, 2)] {
+        let (mut scene, mut whole) = (Scene::new(1), Vec::new());
+        let member = scene.others()[0].member;
+        scene.parts.roster.set_versions(member, Versions { features, ..versions() });
+        [b"a", b"b"].iter().for_each(|body| batch::push(&mut whole, *body));
+        scene.swim.forward(&mut scene.parts.cx(), &whole, Urgency::Immediate, Range::ALL, Outcome::New);
+        let sent = scene.transmit().remove(0).items;
+        assert!(sent.len() == items && sent.iter().flat_map(|(_, it)| batch::unpack(it)).eq(batch::unpack(&whole)));
+    }
+}
