@@ -5,6 +5,7 @@ use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
 
 use swim_core::node::trace::journal::is_kept;
+use swim_core::versions::COMMIT;
 
 use super::Source;
 use super::clock::{Clock, SECOND, Time, length};
@@ -57,8 +58,14 @@ impl Survey {
             }
         }
         let (survey, mut has_changed) = (Self::compare(sources)?, false);
-        for (source, _) in sources.iter_mut().zip(&survey.lanes).filter(|(_, lane)| !lane.is_exact) {
-            has_changed |= source.fall_back(&source.at("this build does not act like the one that has recorded"));
+        // Nothing checks a replay after its last checkpoint. So if one diverges, none that ends abruptly is trusted.
+        let is_other_build = survey.lanes.iter().any(|lane| !lane.is_exact);
+        for (source, lane) in sources.iter_mut().zip(&survey.lanes) {
+            let is_ours =
+                source.replay().is_ok_and(|it| (it.build(), it.commit()) == (env!("CARGO_PKG_VERSION"), COMMIT));
+            if !lane.is_exact || !lane.has_stopped && (is_other_build || !is_ours) {
+                has_changed |= source.fall_back(&source.at("this build may not act like the one that has recorded"));
+            }
         }
         if has_changed { Self::compare(sources) } else { Ok(survey) }
     }
