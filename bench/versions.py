@@ -1,0 +1,83 @@
+#!/usr/bin/env python3
+"""Compares builds of the agent in one run. Needs root, iproute2 and nftables, for a network namespace of its own."""
+
+import argparse
+import os
+import shutil
+import statistics
+import subprocess
+import sys
+import time
+from collections import defaultdict
+from collections.abc import Iterator
+
+sys.dont_write_bytecode = True
+
+import agent
+from agent import Bench
+from tls import process_seconds
+
+Figures = Iterator[tuple[str, float]]
+
+
+def latency(bench: Bench, kind: str) -> Figures:
+    agents, seconds, _ = bench.cluster(kind, 30)
+    yield "30 agents form (ms)", seconds * 1e3
+    time.sleep(1)
+    for percent in (0, 30):
+        chain = "add table inet t; add chain inet t i { type filter hook input priority 0; }"
+        rule = f"add rule inet t i meta l4proto udp numgen random mod 100 < {percent} drop"
+        subprocess.run(["nft", f"{chain}; {rule}"], check=True)
+        for number in range(percent, percent + 25):
+            time.sleep(0.06)
+            yield f"event to the last of 30, {percent} % loss (ms)", bench.user_event(agents, number) * 1e3
+        subprocess.run(["nft", "delete table inet t"], check=True)
+
+
+def cost(bench: Bench, kind: str) -> Figures:
+    (sender, receiver), _, _ = bench.cluster(kind, 2)
+
+    def send(payload: bytes, count: int) -> float:
+        before = process_seconds(sender)
+        for _ in range(count):
+            sender.rpc.call("event", {"Name": "e", "Payload": payload, "Coalesce": False})
+        return (process_seconds(sender) - before) / count * 1e6
+
+    for count in (0, *[bench.options.events // 2] * 2):
+        if count:
+            send(bytes(8), count)
+        sent = receiver.rpc.serf("event_time") // 10_000 * 10_000
+        yield f"resident after about {sent} events of 8 bytes (MiB)", receiver.kibibytes("status", "VmRSS") / 1024
+    for _ in range(5):
+        yield "processor time of an event by RPC, text (us)", send(os.urandom(100).hex().encode(), 2000)
+        yield "the same, binary (us)", send(os.urandom(200), 2000)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("programs", nargs="+", type=os.path.abspath)
+    parser.add_argument("--runs", type=int, default=5, help="clusters of 30 for each program (5)")
+    parser.add_argument("--events", type=int, default=610_000, help="events to fill the memory with; 0 skips the costs")
+    options = parser.parse_args()
+    if os.environ.get("SWIM_BENCH_NETWORK") != "own":
+        os.environ["SWIM_BENCH_NETWORK"] = "own"
+        os.execvp("unshare", ["unshare", "--net", sys.executable, *sys.argv])
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    agent.KINDS.update(dict.fromkeys(options.programs, ["-wire=native"]))
+    bench = Bench({program: program for program in options.programs}, options)
+    samples: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
+    try:
+        for part in [latency] * options.runs + [cost] * (options.events > 0):
+            for program in options.programs:
+                for figure, value in part(bench, program):
+                    samples[figure][program].append(value)
+                bench.kill_all()
+    finally:
+        bench.kill_all()
+        shutil.rmtree(bench.directory, ignore_errors=True)
+    for figure, values in samples.items():
+        print(f"| {figure} |", " | ".join(f"{statistics.median(each):.3g}" for each in values.values()), "|")
+
+
+if __name__ == "__main__":
+    main()
