@@ -72,7 +72,8 @@ impl Core {
             let member = self.importer(now, &ask).unwrap_or(ask.member);
             // A second copy across a border would only delay the first.
             let is_home = self.roster.zone(member) == self.roster.zone(self.swim.local());
-            if is_home || !self.serf.logs.as_ref().is_some_and(|logs| logs.is_on_its_way(now, &ask)) {
+            let runs = |name: &[u8]| self.roster.find(name).is_some_and(|id| self.swim.is_active(id));
+            if is_home || !self.serf.logs.as_ref().is_some_and(|logs| logs.is_on_its_way(now, &ask, runs)) {
                 self.send_ask(now, Ask { member, ..ask });
             }
         }

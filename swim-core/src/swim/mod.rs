@@ -85,6 +85,8 @@ pub(crate) struct Swim {
     checks: Checks,
     /// If there has been no probe tick by this time, we have slept.
     asleep_at: Option<Instant>,
+    /// Until then, packets may have waited in the socket while we slept. Their events would pass for new ones.
+    stale_until: Instant,
     /// `None` except in measurements.
     pub(crate) handoff: Option<Handoff>,
     pub(crate) dissemination: Dissemination,
@@ -195,6 +197,7 @@ impl Swim {
             pings: Pings::default(),
             checks: Checks::default(),
             asleep_at: None,
+            stale_until: Instant::ZERO,
             suspicions: Suspicions::new(hash_seed),
             fingerprints: MemberFingerprints::default(),
             reconciler: Reconciler::new(cx.now),
@@ -471,7 +474,7 @@ impl Swim {
 
     /// See [`Dissemination::refuses`].
     pub(crate) fn refuses_tree_packet(&mut self, cx: &mut Cx<'_>, from: SocketAddr, packet: &TreePacket<'_>) -> bool {
-        self.dissemination.refuses(cx, from, packet)
+        cx.now < self.stale_until || self.dissemination.refuses(cx, from, packet)
     }
 
     /// Must be called when the Serf layer has queued a user event or a query for gossip.

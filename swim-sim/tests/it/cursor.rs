@@ -149,17 +149,18 @@ fn two_thousand_worlds_cover_every_pair_of_values() {
 }
 
 #[test]
-#[ignore = "simulates three days"]
+#[ignore = "simulates days"]
 fn outages_of_days_end_with_exact_reports() {
-    for seed in [32_198, 32_799, 56_799] {
+    for seed in [32_198, 32_799, 56_799, 58_791, 58_799] {
         assert_eq!(World::generate(seed).run().broken, []);
     }
 }
 
-/// A query behind a flood; a refutation for a relay that has crashed; a newcomer that cannot get an old event.
+/// A query behind a flood; a refutation for a relay that has crashed; a newcomer that cannot get an old event; a
+/// refutation in a stuck connection; the last events of a member beyond a border.
 #[test]
 fn worlds_that_have_broken_a_rule() {
-    for seed in [49_362, 56_372, 56_591] {
+    for seed in [49_362, 56_372, 56_591, 58_355, 58_372] {
         assert_eq!(World::generate(seed).run().broken, []);
     }
 }

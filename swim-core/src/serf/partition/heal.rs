@@ -228,7 +228,9 @@ impl Healer {
         let alive = records.len() - records.failed().len() - records.left().len();
         // While the cluster forms, we may be the only member that knows this seed.
         let is_urgent = alone || !seeds.is_empty() && (quick.is_some() || self.seeds.is_forming(cx.now));
-        if candidates == 0 || (!is_urgent && self.rng.below(alive) >= candidates) {
+        // With one try on average, a third of the rounds have none. A seed that has just gone is worth more.
+        let weight = candidates + if seeds.is_empty() || self.ticks > 3 { 0 } else { 2 };
+        if candidates == 0 || (!is_urgent && self.rng.below(alive) >= weight) {
             return;
         }
         let tries = if alone { TRIES_AT_ONCE } else { 1 };

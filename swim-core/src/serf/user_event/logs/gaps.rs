@@ -134,8 +134,10 @@ impl Logs {
     }
 
     /// Whether the tree is working off a backlog, which probably has the events of this request.
-    pub(crate) fn is_on_its_way(&self, now: Instant, ask: &Ask) -> bool {
-        self.filled.is_some_and(|at| now - at < REORDERING_MAX) && ask.waited < REORDERING_LASTS
+    pub(crate) fn is_on_its_way(&self, now: Instant, ask: &Ask, runs: impl Fn(&[u8]) -> bool) -> bool {
+        self.filled.is_some_and(|at| now - at < REORDERING_MAX)
+            && ask.waited < REORDERING_LASTS
+            && ask.wanted.iter().filter_map(|wanted| self.logs.get(&wanted.log)).any(|log| runs(log.name.as_bytes()))
     }
 
     /// Like [`note_progress`](Self::note_progress), if the event has come by itself.

@@ -155,6 +155,10 @@ impl Peer {
 
     pub(super) fn push(&mut self, delivery: Delivery) {
         self.is_out_of_order |= !delivery.is_bulk() && self.waiting.back().is_some_and(Delivery::is_bulk);
+        // A silent peer may have crashed. Others take over only after a timeout, so do not pause before that.
+        if !delivery.is_bulk() && delivery.since - self.last_ack > super::recovery::LATE_MAX {
+            self.window.not_before = Instant::ZERO;
+        }
         self.waiting.push_back(delivery);
     }
 

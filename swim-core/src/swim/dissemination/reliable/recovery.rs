@@ -218,11 +218,13 @@ impl Reliable {
     fn take_urgent(&mut self, now: Instant, number: u32) -> Option<Undelivered> {
         let sent = self.sent.get_mut(&number)?;
         let peer = Some(&self.peers[sent.to as usize]).filter(|peer| now - peer.last_ack > LATE_MAX)?;
-        self.peers.iter().find(|other| other.zone == peer.zone && other.last_ack > sent.times[0])?;
-        let receiver = peer.position?;
+        self.peers.iter().find(|other| other.zone == peer.zone && now - other.last_ack < LATE_MAX)?;
+        // If it has answered before, our connection may be stuck, and a relay can do better.
+        let (receiver, is_abandoned) = (peer.position?, peer.last_ack > Instant::ZERO);
+        let take = if is_abandoned { Delivery::take_all } else { Delivery::take_others };
         let all = sent.deliveries.iter_mut().chain(&mut self.peers[sent.to as usize].waiting);
-        let deliveries = all.filter(|it| !it.is_bulk()).filter_map(|it| it.take_others(receiver)).collect();
-        Some(Undelivered { receiver, deliveries, is_abandoned: false })
+        let deliveries = all.filter(|it| !it.is_bulk()).filter_map(|it| take(it, receiver)).collect::<Vec<_>>();
+        (!deliveries.is_empty()).then_some(Undelivered { receiver, deliveries, is_abandoned })
     }
 
     /// Puts the messages of a packet back at the front of the peer's queue. They leave with others when the peer
@@ -279,7 +281,7 @@ impl Reliable {
 
 /// An ack that arrives after we have stopped waiting for it still counts as a measurement of the round trip if its
 /// packet was first sent at most this long ago.
-const LATE_MAX: Duration = Duration::from_secs(3);
+pub(super) const LATE_MAX: Duration = Duration::from_secs(3);
 /// Under load, a packet in a tunnel times out only once in this time.
 const QUEUED_MAX: Duration = Duration::from_secs(1);
 const FEW_IN_FLIGHT: usize = 3;
