@@ -191,6 +191,9 @@ fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
         (_, None) => Cause::Unknown,
         (false, Some(false)) => Cause::CutOff,
     };
+    // Without the accuser's recording, a partition can look the same.
+    let is_loss_shown = evidence.has_accuser && incoming.arrived + outgoing.arrived < incoming.all + outgoing.all;
+    let cause = if cause == Cause::Loss && !is_loss_shown { Cause::Unknown } else { cause };
     if cause == Cause::Partition && is_pair {
         text += "; without a third member, the fault may be at either end";
     } else if cause == Cause::Partition {
