@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Gives six real agents faults, and checks that `swim-sim replay --why` names each. Each agent has a network namespace of
-# its own. Needs ip and nft.
+# Gives six real agents faults, and checks that `swim-sim replay --why` names each. Each agent has a network namespace
+# of its own. Needs ip and nft.
 #
 #     .ci/incident.sh PROGRAMS DIRECTORY [MODE]
 #

@@ -126,10 +126,10 @@ impl Cluster {
         let (end, mut count, mut useful) = (self.world.now() + time, 0.0, 0);
         let (every, len) =
             if load == "events" { (arg("every", 60.0), arg("len", 100)) } else { (arg("every", 10.0), arg("len", 32)) };
-        while load != "idle" {
+        loop {
             let chance = (1 + self.rng.below(1 << 30)) as f64 / f64::from(1 << 30);
             let next = self.world.now() + Duration::from_secs_f64(-chance.ln() * every / self.hosts.len() as f64);
-            if next > end {
+            if next > end || load == "idle" {
                 break;
             }
             self.world.run_to(next);
@@ -161,7 +161,8 @@ impl Cluster {
         let (mean, packets) =
             (rates.iter().sum::<f64>() / members, (grown["datagrams_sent"] + grown["tunnel_packets_sent"]) as f64);
         println!(
-            "{load}: a member, a second: {mean:.0} B (median {:.0}, busiest {:.0}), {:.1} packets, {:.2} dials, {:.2} comparisons, {:.0} us",
+            "{load}: a member, a second: {mean:.0} B (median {:.0}, busiest {:.0}), {:.1} packets, \
+             {:.2} dials, {:.2} comparisons, {:.0} us",
             quantile(&rates, 0.5),
             quantile(&rates, 1.0),
             packets / each,
@@ -172,7 +173,8 @@ impl Cluster {
         if count > 0.0 {
             let (delays, deliveries) = (sorted(self.delays.take().0.into_iter().map(f64::from)), count * members);
             println!(
-                "   {:.0} messages a second; a delivery: {:.0} B ({:.1} times the content), {:.2} packets, {:.3} repairs, {:.1} us; delay {:.1} ms, p99 {:.1}",
+                "   {:.0} messages a second; a delivery: {:.0} B ({:.1} times the content), {:.2} packets, \
+                 {:.3} repairs, {:.1} us; delay {:.1} ms, p99 {:.1}",
                 count / time,
                 mean * time / count,
                 mean * time / useful,
@@ -283,7 +285,8 @@ impl Cluster {
         let answers = replies.filter(|(_, to, reply)| *to == command && matches!(reply, Reply::Response { .. }));
         let times = sorted(answers.map(|(at, ..)| (*at - start).as_secs_f64() * 1e3));
         println!(
-            "query: {} of {} answers, half after {:.0} ms, the last after {:.0}; {} dials of all in the first second; {}",
+            "query: {} of {} answers, half after {:.0} ms, the last after {:.0}; \
+             {} dials of all in the first second; {}",
             times.len(),
             self.hosts.len(),
             quantile(&times, 0.5),

@@ -45,7 +45,8 @@ impl Serf {
         (len_max, has_events): (usize, bool),
         out: &mut Vec<u8>,
     ) -> u64 {
-        let skips = matches!(self.codec.decode_serf(theirs.user_state), Ok(SerfMessage::PushPull(it)) if it.rest() == SKIPS_EVENTS && it.events.clone().next().is_none());
+        let skips = matches!(self.codec.decode_serf(theirs.user_state), Ok(SerfMessage::PushPull(it))
+            if it.rest() == SKIPS_EVENTS && it.events.clone().next().is_none());
         let end = if has_events && !skips { Part::None } else { Part::UserEvents };
         self.encode_parts(now, roster, (len_max, end), &self.needless_for(roster, theirs), out)
     }

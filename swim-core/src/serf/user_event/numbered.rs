@@ -143,7 +143,7 @@ impl Serf {
 
     /// What follows the fields of our state in a full exchange: how far each log has come.
     ///
-    /// If it `is_brief`, it has only the newest. A joiner tells by their age that the other logs' events are not for it.
+    /// If it `is_brief`, it has only the newest. A joiner tells by their age that other logs' events are not for it.
     pub(in crate::serf) fn encode_logs(&self, now: Instant, roster: &Roster, is_brief: bool) -> Vec<u8> {
         let mut out = Vec::new();
         if let Some(logs) = &self.logs {

@@ -213,8 +213,8 @@ impl Reliable {
         Some(undelivered)
     }
 
-    /// Under congestion it takes seconds to give up on a peer. But if the receiver of this overdue packet is silent while
-    /// another in its zone answers, others take over its queries and messages about members at once.
+    /// Under congestion it takes seconds to give up on a peer. But if the receiver of this overdue packet is silent
+    /// while another in its zone answers, others take over its queries and messages about members at once.
     fn take_urgent(&mut self, now: Instant, number: u32) -> Option<Undelivered> {
         let sent = self.sent.get_mut(&number)?;
         let peer = Some(&self.peers[sent.to as usize]).filter(|peer| now - peer.last_ack > LATE_MAX)?;
