@@ -43,11 +43,11 @@ def cost(bench: Bench, kind: str) -> Figures:
             sender.rpc.call("event", {"Name": "e", "Payload": payload, "Coalesce": False})
         return (process_seconds(sender) - before) / count * 1e6
 
-    for count in (0, *[bench.options.events // 2] * 2):
-        if count:
-            send(bytes(8), count)
-        sent = receiver.rpc.serf("event_time") // 10_000 * 10_000
-        yield f"resident after about {sent} events of 8 bytes (MiB)", receiver.kibibytes("status", "VmRSS") / 1024
+    half = bench.options.events // 2
+    for sent in (0, half, 2 * half):
+        if sent:
+            send(bytes(8), half)
+        yield f"resident after {sent} events of 8 bytes (MiB)", receiver.kibibytes("status", "VmRSS") / 1024
     for _ in range(5):
         yield "processor time of an event by RPC, text (us)", send(os.urandom(100).hex().encode(), 2000)
         yield "the same, binary (us)", send(os.urandom(200), 2000)
