@@ -556,6 +556,7 @@ impl Swim {
             roster,
             seeding,
             receiver: None,
+            is_stale: false,
         }
     }
 

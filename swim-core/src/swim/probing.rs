@@ -228,6 +228,10 @@ impl Swim {
         self.ping_for(cx, PingPurpose::Command(command), member)
     }
 
+    pub(crate) fn is_list_stale(&self, now: Instant) -> bool {
+        self.observer.isolation.is_list_stale(now, self.stall_tolerance())
+    }
+
     /// Sends a ping whose loss has no consequences.
     pub(crate) fn ping_once(&mut self, cx: &mut Cx<'_>, member: MemberId) {
         self.ping_for(cx, PingPurpose::Canvass, member);

@@ -156,6 +156,12 @@ fn outages_of_days_end_with_exact_reports() {
     }
 }
 
+#[test]
+#[ignore = "simulates a hundred members over TCP"]
+fn a_member_that_was_isolated_does_not_raise_the_dead() {
+    assert_eq!(World::generate(65_394).run().broken, []);
+}
+
 /// A query behind a flood; a refutation for a relay that has crashed; a newcomer that cannot get an old event; a
 /// refutation in a stuck connection; the last events of a member beyond a border.
 #[test]

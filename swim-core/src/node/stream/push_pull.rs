@@ -220,7 +220,8 @@ impl Core {
     /// Encodes our full state, which is everything that our SWIM and Serf layers know. What would make the message
     /// longer than receivers accept is left out.
     pub(crate) fn encode_state(&mut self, now: Instant, purpose: Purpose, peer: SocketAddr, out: &mut Vec<u8>) {
-        let left_out = self.encode_full(now, &self.full_state(now).for_peer(peer), purpose, None, out);
+        let members = self.full_state(now).stale_if(!purpose.unites() && self.swim.is_list_stale(now));
+        let left_out = self.encode_full(now, &members.for_peer(peer), purpose, None, out);
         self.stats.state_over_limit += left_out;
     }
 
@@ -265,8 +266,14 @@ impl Core {
             return;
         }
         let purpose = if state.join { Purpose::Join } else { Purpose::Repair };
-        let left_out =
-            self.encode_full(now, &self.full_state(now).for_sender(state), purpose, Some((state, from)), out);
+        let is_stale = from.automatic && !state.entries.is_empty() && self.swim.is_list_stale(now);
+        let left_out = self.encode_full(
+            now,
+            &self.full_state(now).stale_if(is_stale).for_sender(state),
+            purpose,
+            Some((state, from)),
+            out,
+        );
         self.stats.state_over_limit += left_out;
     }
 }

@@ -56,9 +56,16 @@ pub(crate) struct FullState<'a> {
     pub(in crate::swim) seeding: Option<Seeding>,
     /// The receiver, if it would not be listed otherwise. Its entry lets it outdo its earlier process.
     pub(in crate::swim) receiver: Option<MemberId>,
+    /// Whether to leave out the other live members.
+    pub(in crate::swim) is_stale: bool,
 }
 
 impl FullState<'_> {
+    /// The same state, but if it `is_stale`, it vouches only for us. A node that was cut off would believe the rest.
+    pub(crate) fn stale_if(self, is_stale: bool) -> Self {
+        Self { is_stale, ..self }
+    }
+
     /// The same state for a receiver with this address.
     pub(crate) fn for_peer(self, peer: SocketAddr) -> Self {
         let receiver = self.table.iter_departed().find(|id| self.roster.address(*id) == peer && !self.is_listed(*id));
@@ -171,7 +178,8 @@ impl FullState<'_> {
 
     fn is_listed(&self, id: MemberId) -> bool {
         let record = self.table.record(id);
-        record.state.is_some() && !record.is_presumed_dead && !record.is_doubted
+        let is_doubted = record.is_doubted || (self.is_stale && id != self.table.local() && self.table.is_active(id));
+        record.state.is_some() && !record.is_presumed_dead && !is_doubted
     }
 
     /// Appends the first `count` entries, but stops once `out` is longer than `end`. Returns how many entries fit.

@@ -77,6 +77,13 @@ impl Swim {
             .map(|index| &state.entries[index])
             .is_none_or(|entry| entry.state != Some(State::Alive) || entry.incarnation >= self.incarnation(self.local));
         let (was_searching, active) = (self.observer.isolation.is_searching(cx.now, true), self.table.active());
+        if was_searching && has_missed_nothing && active * 2 > state.entries.len() {
+            // Most members are back without this state, so many were cut off, and its sender may know no more than we
+            // do. The rest must speak for themselves, like all that have failed.
+            for id in state.entries.iter().skip(1).filter_map(|entry| cx.roster.find(entry.name)) {
+                self.table.set_presumed_dead(id, false);
+            }
+        }
         // Take our own entry last. What we announce in answer to it then goes to the new members as well.
         for index in (0..state.entries.len()).filter(|index| Some(*index) != own).chain(own) {
             let origin = match index {
