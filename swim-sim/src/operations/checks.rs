@@ -193,10 +193,17 @@ impl Operator<'_> {
         forbid_if(is_quiet, "quiet-restart", self.any(alarmed))
     }
 
+    /// Sends a user event. Like any program, tries again after `TooFast`.
+    pub(super) async fn send(&self, machine: &str, text: &[u8]) -> Checked {
+        let refusal =
+            || self.cluster(machine).user_event(text, None, false).err().map(|error| format!("{machine}: {error}"));
+        self.within("event-once", secs(3), refusal).await
+    }
+
     /// A user event and a query from this machine must reach its whole cluster.
     pub(super) async fn broadcast(&self, machine: &str, text: &[u8]) -> Checked {
         let cluster = self.cluster(machine);
-        cluster.user_event(text, None, false).expect("the event is short");
+        self.send(machine, text).await?;
         if !self.is_clear {
             return Ok(());
         }

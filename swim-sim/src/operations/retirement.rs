@@ -13,13 +13,14 @@ impl Operator<'_> {
     /// The member on this machine sends an event and shuts down, while 5 % of the packets are lost. If it leads, it
     /// begins to leave first.
     pub(super) async fn retire(&self, machine: &str, text: &[u8]) -> Checked {
-        let (cluster, began) = (self.cluster(machine), self.sim.clock());
+        let cluster = self.cluster(machine);
         let leads = self.all.borrow().running[machine].token().is_some();
         let loss = core::mem::replace(&mut self.sim.network().default_link_mut().loss, 0.05);
         // Both calls go on without their futures.
         let cx = &mut Context::from_waker(Waker::noop());
         let _pending = leads.then(|| pin!(cluster.leave()).poll(cx));
-        cluster.user_event(text, None, false).expect("the event is short");
+        self.send(machine, text).await?;
+        let began = self.sim.clock();
         let _pending = pin!(cluster.shutdown()).poll(cx);
         self.wait(ms(990)).await?;
         let leaderless = || self.all.borrow().running.values().all(|it| it.token().is_none());

@@ -1,4 +1,4 @@
-//! Tests which user events a member gets through restarts and days: `docs/protocol/events.md` 4.
+//! Tests which user events a member gets through restarts and days: `docs/protocol/repair.md` 7.
 
 use swim_core::serf::snapshot::Record;
 use swim_core::{LamportTime, UserEvent};
@@ -163,10 +163,10 @@ fn a_member_that_was_isolated_does_not_raise_the_dead() {
 }
 
 /// A query behind a flood; a refutation for a relay that has crashed; a newcomer that cannot get an old event; a
-/// refutation in a stuck connection; the last events of a member beyond a border.
+/// refutation in a stuck connection; the last events of a member beyond a border; an event refused under loss.
 #[test]
 fn worlds_that_have_broken_a_rule() {
-    for seed in [49_362, 56_372, 56_591, 58_355, 58_372] {
+    for seed in [49_362, 56_372, 56_591, 58_355, 58_372, 72_712] {
         assert_eq!(World::generate(seed).run().broken, []);
     }
 }
