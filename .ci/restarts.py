@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Restarts agents that are set up as docs/deployment.md says, under a stream of events. The handler of each agent must
+"""Restarts agents that are set up as docs/operating.md says, under a stream of events. The handler of each agent must
 run once for each event, in order. Needs Linux.
 
     .ci/restarts.py SWIM
@@ -25,7 +25,7 @@ NAMES = ["a", "b", "c", "d", "e"]
 KEY = f"-encrypt={KEYS[0]}"
 TLS = authority.flags("../tls", "{name}")
 LENIENT = "-encrypt-verify-incoming=false"
-# The flags of each round of restarts. The move is that of docs/tls.md.
+# The flags of each round of restarts. The move is that of docs/security.md.
 PLAYS = {
     "restarts": [[KEY]] * 10,
     "move to TLS": [

@@ -58,7 +58,7 @@ def write(program, directory, files):
 
 
 def expected(lines):
-    """The live members and the clocks in a snapshot, whose format is described in docs/compatibility.md."""
+    """The live members and the clocks in a snapshot, whose format is described in docs/protocol/serf.md 13."""
     alive, clocks = set(), {}
     for line in lines:
         if line.startswith("#"):

@@ -49,7 +49,7 @@ def told(program):
 
 
 def compare(released, today, tree):
-    documentation = (Path(tree) / "docs/agent.md").read_text()
+    documentation = "".join(page.read_text() for name in ("agent.md", "settings.md") for page in (Path(tree) / "docs").rglob(name))
     surfaces = []
     for program in (released, today):
         keys = {f"configuration key {key}" for key in configuration_keys(program, documentation)}

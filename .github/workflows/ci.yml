@@ -37,7 +37,7 @@ jobs:
         run: sudo apt-get update && sudo apt-get install -y fish groff zsh
       - if: runner.os != 'macOS'
         run: cargo test --workspace
-      # docs/platforms.md explains what the tests need on macOS.
+      # docs/testing.md explains what the tests need on macOS.
       - if: runner.os == 'macOS'
         run: |
           brew install bash fish

@@ -1,4 +1,4 @@
-# Alerting rules for Prometheus. See docs/metrics.md.
+# Alerting rules for Prometheus. See docs/operating.md.
 groups:
   - name: swim
     rules:
@@ -46,12 +46,12 @@ groups:
         expr: increase(swim_over_limit_total[10m]) > 0
         annotations:
           summary: Messages or members are refused.
-          manual: docs/metrics.md#counters
+          manual: docs/troubleshooting.md#a-counter-of-limits-or-errors-grows
       - alert: SwimSocketOverflow
         expr: increase(swim_socket_errors_total{what="receive_dropped"}[10m]) > 0
         annotations:
           summary: This member reads too slowly. Raise net.core.rmem_max to 2 MiB and restart it, or give it more CPU.
-          manual: docs/metrics.md#counters
+          manual: docs/troubleshooting.md#a-counter-of-limits-or-errors-grows
       - alert: SwimForeignCluster
         expr: increase(swim_foreign_clusters_total[10m]) > 0
         annotations:
@@ -61,19 +61,19 @@ groups:
         expr: increase(swim_user_events_total{outcome="missed"}[10m]) > 0
         annotations:
           summary: This member has missed user events that nobody retains any more.
-          manual: docs/protocol/events.md#3-giving-up
+          manual: docs/troubleshooting.md#events-or-answers-are-missing
       - alert: SwimTlsRefused
         expr: increase(swim_tls_refusals_total[10m]) > 0
         annotations:
           summary: Handshakes are refused. The log has the reason.
-          manual: docs/tls.md#errors
+          manual: docs/troubleshooting.md#tls-refuses-a-connection
       - alert: SwimTlsReloadFails
         expr: increase(swim_tls_reload_errors_total[10m]) > 1
         annotations:
           summary: A new file cannot be used.
-          manual: docs/tls.md#renewing
+          manual: docs/security.md#renewing
       - alert: SwimTlsExpiring
         expr: swim_tls_certificate_expiry_seconds < 7 * 86400 # Choose less for short-lived certificates.
         annotations:
           summary: This member's certificate needs renewing.
-          manual: docs/tls.md#renewing
+          manual: docs/security.md#renewing

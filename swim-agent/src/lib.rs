@@ -34,6 +34,8 @@ mod metrics;
 mod platform;
 mod printable;
 mod program;
+#[cfg(test)]
+mod reference;
 mod rpc;
 mod setting_names;
 mod whole_file;

@@ -1,5 +1,7 @@
 //! Cluster membership, failure detection and cluster-wide messages on async-std.
 //!
+//! **Begin with [the library's guide](swim_driver)**: readiness, values, leaders and events.
+//!
 //! async-std is discontinued in favour of smol. This crate is for programs that already use async-std. New programs
 //! should use `swim-smol`, which has the same API.
 //!

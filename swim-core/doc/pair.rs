@@ -1,6 +1,5 @@
 // Nodes for the examples in the documentation, and a network that connects them without delay. The examples include
-// this file in hidden lines. In a real program, a driver and real sockets take the place of this network. The example
-// at the top of `src/lib.rs` shows everything that such a network has to do.
+// this file in hidden lines. In a real program, a driver and real sockets take the place of this network.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -187,7 +187,7 @@ pub struct Stats {
     pub probes_acked_directly: u64,
     /// Probes answered later than those in `probes_acked_directly`, either by the target or through another member.
     pub probes_acked_late: u64,
-    /// Probes answered only over a stream, which means that datagrams do not get through.
+    /// Probes answered only over a stream, because datagrams do not get through, or the transport is `tcp`.
     pub probes_acked_by_stream: u64,
     /// Probes without an answer.
     pub probes_failed: u64,
@@ -211,7 +211,7 @@ pub struct Stats {
     pub members_silent: u64,
     /// Members that announced that they are degraded: most packets from or to them are lost or arrive late.
     pub members_degraded: u64,
-    /// Number of times that we received nothing from other members for longer than the
+    /// Number of times that no other member answered us for longer than the
     /// [stall tolerance](crate::swim::config::Config::stall_tolerance).
     pub isolations: u64,
     /// Number of times that a member began to lead in an election in which we take part.

@@ -1,5 +1,7 @@
 //! Cluster membership, failure detection and cluster-wide messages on smol.
 //!
+//! **Begin with [the library's guide](swim_driver)**: readiness, values, leaders and events.
+//!
 //! [`Cluster`] is a running member. It runs on smol's global executor ([`smol::spawn`]). When this executor gets its
 //! first task, it starts a background thread, or as many threads as the environment variable `SMOL_THREADS` says. An
 //! application only needs [`smol::block_on`] and can run its own tasks on any executor. A cluster can be started on any

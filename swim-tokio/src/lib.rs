@@ -1,5 +1,7 @@
 //! Cluster membership, failure detection and cluster-wide messages on tokio.
 //!
+//! **Begin with [the library's guide](swim_driver)**: readiness, values, leaders and events.
+//!
 //! [`Cluster`] is a running member. It needs a tokio runtime of either flavour with I/O and time enabled, as with
 //! `#[tokio::main]`. Starting a member returns an error if there is no runtime, and panics if I/O or time is not
 //! enabled. Everything runs on this runtime, except that separate threads write snapshots and traces.

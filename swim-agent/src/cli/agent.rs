@@ -149,15 +149,6 @@ mod tests {
     }
 
     #[test]
-    fn the_documentation_has_every_flag() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/agent.md");
-        let text = std::fs::read_to_string(path).unwrap();
-        for flag in COMMAND.flags.unwrap() {
-            assert!(text.contains(&format!("`-{}`", flag.name)), "docs/agent.md does not have `-{}`", flag.name);
-        }
-    }
-
-    #[test]
     fn bad_values() {
         assert_eq!(parse(&["-tag", "x"]), Err("Error: Invalid tag: 'x'".into()));
         assert_eq!(parse(&["-retry-interval=zz"]), Err("Error: time: invalid duration \"zz\"".into()));

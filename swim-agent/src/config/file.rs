@@ -405,15 +405,6 @@ mod tests {
         }
     }
 
-    #[test]
-    fn the_documentation_has_every_key() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/agent.md");
-        let text = std::fs::read_to_string(path).unwrap().to_lowercase();
-        for key in keys("").chain(keys("mdns")) {
-            assert!(text.contains(&format!("`{key}`")), "docs/agent.md does not have `{key}`");
-        }
-    }
-
     /// The configuration files of the deployment test together contain every key.
     #[test]
     fn the_deployments_have_every_key() {

@@ -1,5 +1,6 @@
 //! Every setting of the agent, once. Its field, default, key in files, flag, help and completion, and the check that
-//! files differ, all follow from its row.
+//! files differ, all follow from its row. So does its line in `docs/reference/settings.md`, to which a doc comment
+//! adds.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -11,6 +12,8 @@ pub(crate) struct Setting {
     /// In lower case. A key inside an object is written `object.key`.
     pub(crate) key: &'static str,
     pub(crate) flag: Option<&'static str>,
+    #[cfg(test)]
+    pub(crate) doc: &'static str,
     pub(crate) meaning: Option<Meaning>,
     pub(crate) field: fn(&mut Settings) -> Field<'_>,
 }
@@ -59,6 +62,7 @@ macro_rules! settings {
     (@flag $other:ident) => { Kind::Text };
     (@first $first:expr $(, $otherwise:expr)?) => { $first };
     ($(
+        $(#[doc = $doc:literal])*
         $field:ident: $kind:ident $(= $default:expr)? $(, key $key:literal)? $(, is $meaning:expr)?
         $(, flag $flag:literal $hint:literal $help:literal)?;
     )*) => {
@@ -77,6 +81,8 @@ macro_rules! settings {
         pub(crate) const SETTINGS: &[Setting] = &[$(Setting {
             key: settings!(@first $($key,)? stringify!($field)),
             flag: settings!(@first $(Some($flag),)? None),
+            #[cfg(test)]
+            doc: concat!($($doc),*),
             meaning: settings!(@first $(Some({ use Meaning::*; $meaning }),)? None),
             field: |settings| Field::$kind(&mut settings.$field),
         },)*];
@@ -90,21 +96,26 @@ macro_rules! settings {
 }
 
 settings! {
+    /// The default port is 7946. `:7946` stands for all interfaces, with IPv4 and IPv6.
     bind: Text = "0.0.0.0", flag "bind" "=0.0.0.0:7946"
         "Address to listen on for the cluster. IPv6: [::1] or [::1]:7946.";
     interface: Text, flag "iface" "=name"
         "Network interface to listen on, in place of -bind. With both, the\ninterface must have the address.";
+    /// Without a port, it has 7946, even if `-bind` has another one.
     advertise: Text, flag "advertise" "=addr" "Address that the other members use, if not that of -bind.";
+    /// An agent on a loopback address finds only those on its machine.
     discover: Text, flag "discover" "=name" "Find the members of this cluster by mDNS, and join them.";
     mdns_interface: Text, key "mdns.interface", flag "mdns-iface" "=name"
         "Network interface for mDNS. Default: that of -iface.";
     mdns_disable_ipv4: Flag, key "mdns.disable_ipv4", flag "mdns-disable-ipv4" "" "Do not use mDNS over IPv4.";
     mdns_disable_ipv6: Flag, key "mdns.disable_ipv6", flag "mdns-disable-ipv6" "" "Do not use mDNS over IPv6.";
+    /// Up to three. Names must then be fully qualified.
     dns_servers: Texts, flag "dns-server" "=addr"
         "Nameserver for SRV records, in place of the system's. May be given\nseveral times.";
     encrypt_key: Secret, flag "encrypt" "=key" "Key that encrypts the cluster's traffic; see keygen.";
     encrypt_verify_incoming: OnFlag, flag "encrypt-verify-incoming" ""
         "With =false, also accept unencrypted packets. Set this while a running\ncluster gets its key.";
+    /// `-encrypt-verify-incoming` must then be false, too.
     encrypt_verify_outgoing: OnFlag, flag "encrypt-verify-outgoing" ""
         "With =false, send unencrypted packets. Set this until all members have\nthe key.";
     event_handlers: Texts, flag "event-handler" "=command"
@@ -119,10 +130,12 @@ settings! {
          are dropped. Default: as many as fit into 32 MiB.";
     handler_skip_busy: Flag, flag "handler-skip-busy" "" "Drop a user event or query while its handler still runs.";
     handler_timeout: Duration, flag "handler-timeout" "=1m" "Time after which a handler is killed. Default: no limit.";
+    /// If the list has the agent's own address, or only another cluster answers, it starts alone and keeps trying.
     start_join: Texts, flag "join" "=addr"
         "Member to join at start; the agent ends if none can be reached.\n\
          _service._tcp.domain stands for the members in its SRV records. May be\n\
          given several times.";
+    /// A JSON list, whose first key encrypts. It keeps its owner and permissions. Excludes `-encrypt`.
     keyring_file: Text, is Written(&[".new"]), flag "keyring-file" "=path"
         "File with the keys of the cluster. Key changes are written to it.";
     log_format: Text = "text", is OneOf(&["text", "json"]), flag "log-format" "=text"
@@ -130,6 +143,7 @@ settings! {
     log_level: Text = "INFO", is OneOf(LOG_LEVELS), flag "log-level" "=info" "trace, debug, info, warn or err.";
     metrics_addr: Text, flag "metrics-addr" "=addr:port"
         "Address at which to serve metrics for Prometheus (/metrics) and the\nlist of members (/).";
+    /// The default is the host's name.
     node_name: Text, flag "node" "=hostname" "Name of this member, unique in the cluster.";
     heal_interval: Interval, flag "heal-interval" "=30s"
         "Time between two attempts to reunite a split cluster; 0 for never.";
@@ -138,6 +152,7 @@ settings! {
     protocol: Number = 5_u64, flag "protocol" "=5" "Version of Serf's protocol to use, 2 to 5.";
     retry_join: Texts, flag "retry-join" "=addr"
         "Member to join, retried until it succeeds. May be given several times.";
+    /// At least 1s.
     retry_interval: Duration, flag "retry-interval" "=30s"
         "Time between two attempts of -retry-join. Without it and\n\
          -retry-max, the first attempts follow after 1s, 2s, 4s and so on.";
@@ -147,6 +162,7 @@ settings! {
         "File in which to record all inputs of this member, for swim-sim replay.";
     rejoin_after_leave: Flag, flag "rejoin" "" "Rejoin the members in the snapshot even after a leave.";
     replay_on_join: Flag, flag "replay" "" "Replay old user events on joining.";
+    /// The key has the opposite meaning, and a later `true` does not undo a `false`.
     disable_compression: Not, key "enable_compression", flag "disable-compression" "" "Do not compress messages.";
     broadcast_timeout: Duration = Some(Duration::from_secs(5)), flag "broadcast-timeout" "=5s"
         "How long leaving and similar commands wait until the message has\nspread.";
@@ -162,12 +178,16 @@ settings! {
     snapshot_path: Text, is Written(&[".compact"]), flag "snapshot" "=path"
         "File that keeps the list of members, to rejoin them after a restart.";
     label: Text, flag "label" "=text" "Name of the cluster. Members with another label, or none, are ignored.";
+    /// The tag is `serf`. If no log daemon listens, the agent does not start.
     enable_syslog: Flag, flag "syslog" "" "Also send the log to the system log.";
+    /// The default depends on the profile.
     stall_tolerance: Duration, flag "stall-tolerance" "=3s"
         "How long a member may stand still without being declared failed.\n\
          Failures are known about a second later. Not used with -wire=serf.";
+    /// Without it, a restart or reload brings back the configured ones. Excludes configured tags.
     tags_file: Text, is Written(&[".new"]), flag "tags-file" "=path"
         "File that keeps the tags set while the agent runs.";
+    /// In a file, an object.
     tags: Tags, flag "tag" " key=value" "Tag of this member. May be given several times.";
     tls_ca: Text, is Read, flag "tls-ca" "=path"
         "PEM file with the CAs of the cluster. With -tls-cert and -tls-key, all\n\
@@ -176,9 +196,11 @@ settings! {
     tls_key: Text, is Read, flag "tls-key" "=path" "PEM file with the private key of this member.";
     tls_crl: Text, is Read, flag "tls-crl" "=path"
         "File with revocation lists. All these files are reloaded if they change.";
+    /// The default is `swim`.
     tls_name: Text, flag "tls-name" "=swim"
         "What makes a certificate a member's: a DNS name, a pattern such as\n\
          *.db.example, a URI such as spiffe://example/db, or several with commas.";
+    /// The default is `only`.
     tls_mode: Text, is OneOf(&["accept", "dial", "only"]), flag "tls-mode" "=only"
         "While a running cluster moves to TLS: accept, then dial, then only.";
     transport: Text = "udp", is OneOf(&["udp", "tcp"]), flag "transport" "=udp"
@@ -192,31 +214,55 @@ settings! {
     zone: Text, flag "zone" "=name"
         "Region or availability zone of this member. Broadcasts enter each zone\nonly once.";
 
+    /// Networks to which the addresses of members must belong, such as `["10.0.0.0/8"]`. By default, all.
     allowed_networks: Texts;
+    /// Maximum length of a datagram, 512 to 65507: at most the path's MTU, less 28 bytes, or 48 with IPv6.
     datagram_len_max: Number;
+    /// On Serf's wire, how long until a failed member may come back at another address. 0 is about half a minute.
     dead_node_reclaim_time: Duration;
+    /// Do not send network coordinates or estimate round trips.
     disable_coordinates: Flag;
+    /// Report a killed agent only after the stall tolerance. Set it on all agents.
     disable_crash_detection: Flag;
+    /// If another node claims this member's name, do not ask the others which one keeps it.
     disable_name_resolution: Flag;
+    /// How long user events are retained for members that have missed them; at most 24h.
     event_retention: Duration;
+    /// Maximum memory for retained user events.
     event_retention_bytes: Number;
+    /// Bytes of memory for the journal, which `swim record` saves: 128 KiB to 64 MiB, by default 1 MiB.
     journal_size_limit: Number;
+    /// Leave gracefully on SIGTERM.
     leave_on_terminate: Flag;
+    /// Maximum number of members, with those that failed or left.
     members_max: Number;
+    /// Maximum bytes of this member's answers, encoded.
     query_response_size_limit: Number;
+    /// Maximum bytes of an outgoing query, encoded.
     query_size_limit: Number;
+    /// Time between two attempts to reach a failed member.
     reconnect_interval: Duration;
+    /// How long a failed member is remembered.
     reconnect_timeout: Duration;
+    /// Maximum bytes of the recording, by default 1 GiB.
     record_size_limit: Number;
+    /// Token that RPC clients must send, by `-rpc-auth` or `SERF_RPC_AUTH`.
     rpc_auth: Secret;
+    /// Do not leave gracefully on SIGINT.
     skip_leave_on_interrupt: Flag;
+    /// Send metrics to this `host:port` over UDP.
     statsd_addr: Text;
+    /// Send metrics to this `host:port` over TCP.
     statsite_addr: Text;
+    /// `KERN`, `USER`, `DAEMON` and so on, to `LOCAL7`.
     syslog_facility: Text = "LOCAL0";
+    /// How long a member that has left is remembered.
     tombstone_timeout: Duration;
+    /// Maximum bytes of an outgoing user event; at most 9216.
     user_event_size_limit: Number;
+    /// Refuse members whose names contain anything but letters, digits, dashes and dots.
     validate_node_names: Flag;
-    // This changes how Serf encodes times in RPC messages, but no RPC message contains a time.
+    /// No effect. It changes how Serf encodes times in RPC messages, but no RPC message contains a time.
     new_time_format: Flag, key "msgpackusenewtimeformat";
 }
 

@@ -1,4 +1,4 @@
-//! Changes this member's values, and the values file if there is one (docs/values.md).
+//! Changes this member's values, and the values file if there is one (docs/agent.md).
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -197,7 +197,7 @@ mod tests {
     /// The example in the manual is what the agent writes.
     #[test]
     fn the_documented_format() {
-        let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/values.md")).unwrap();
+        let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/agent.md")).unwrap();
         let example = manual.split("```json\n").nth(1).unwrap().split("\n```").next().unwrap();
         let kept = decode(example.as_bytes()).unwrap();
         assert_eq!(kept["shards"], Value { bytes: b"1-9".to_vec(), expires: None });

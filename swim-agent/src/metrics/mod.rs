@@ -9,7 +9,7 @@
 //! itself is recorded immediately, through [`Metrics`].
 
 mod memory;
-mod prometheus;
+pub(crate) mod prometheus;
 pub(crate) mod sink;
 
 use core::time::Duration;

@@ -28,19 +28,16 @@ pub(super) fn text(known: &Known, own: &Own) -> String {
             text.value(family.name, counter.label, (counter.read)(known));
         }
     }
-    for (name, help, value) in [
-        (OWN[0], "RPC clients accepted.", own.clients),
-        (OWN[1], "Requests of RPC clients.", own.commands),
-        (OWN[2], "Lines that found no room on their way to statsd or statsite.", own.lines_dropped),
-    ] {
+    let [counters @ .., (handlers, help)] = OWN;
+    for ((name, help), value) in counters.into_iter().zip([own.clients, own.commands, own.lines_dropped]) {
         text.family(name, "counter", help);
         text.value(name, "", value);
     }
-    text.family(OWN[3], "summary", "Runs of event handlers, by what they are for.");
+    text.family(handlers, "summary", help);
     for (filter, (runs, secs)) in &own.handlers {
         let label = format!("handler={}", quoted(filter));
-        text.value(&format!("{}_sum", OWN[3]), &label, secs);
-        text.value(&format!("{}_count", OWN[3]), &label, runs);
+        text.value(&format!("{handlers}_sum"), &label, secs);
+        text.value(&format!("{handlers}_count"), &label, runs);
     }
     text.0
 }
@@ -67,9 +64,13 @@ fn quoted(value: &str) -> String {
     format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
 }
 
-/// Names of the metrics that come from the agent, and not from its cluster member.
-const OWN: [&str; 4] =
-    ["swim_rpc_clients_total", "swim_rpc_commands_total", "swim_metric_lines_dropped_total", "swim_handler_seconds"];
+/// Names and descriptions of the metrics that come from the agent, and not from its cluster member.
+pub(crate) const OWN: [(&str, &str); 4] = [
+    ("swim_rpc_clients_total", "RPC clients accepted."),
+    ("swim_rpc_commands_total", "Requests of RPC clients."),
+    ("swim_metric_lines_dropped_total", "Lines that found no room on their way to statsd or statsite."),
+    ("swim_handler_seconds", "Runs of event handlers, by what they are for."),
+];
 
 #[cfg(test)]
 mod tests {
@@ -131,14 +132,5 @@ mod tests {
             }
         }
         assert!(text.ends_with('\n'));
-    }
-
-    #[test]
-    fn the_documentation_has_every_name_of_the_agents_own() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md");
-        let documented = std::fs::read_to_string(path).unwrap();
-        for name in OWN.iter().chain(&["swim_build_info"]) {
-            assert!(documented.contains(&format!("`{name}`")), "docs/metrics.md does not have `{name}`");
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! Agents that restart, are replaced, or start before their seeds (`docs/protocol/identity.md`).
+//! Agents that restart, are replaced, or start before their seeds (`docs/protocol/membership.md`).
 
 use core::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! Runs the commands in docs/getting-started.md and docs/values.md, as a new user would type them.
+//! Runs the commands in docs/start.md, as a new user would type them.
 #![cfg(unix)]
 
 use core::time::Duration;
@@ -46,12 +46,7 @@ fn comparable(text: &str) -> Vec<String> {
 
 #[test]
 fn getting_started() {
-    follow("getting-started.md", 10);
-}
-
-#[test]
-fn values() {
-    follow("values.md", 8);
+    follow("start.md", 12);
 }
 
 /// Runs the commands of a page, and checks that there are at least `least` of them.

@@ -1,4 +1,4 @@
-//! Finds out when a node that has joined has caught up with its cluster (docs/protocol/values.md).
+//! Finds out when a node that has joined has caught up with its cluster (docs/protocol/repair.md 8).
 //!
 //! The evidence is the digest in an ack. If it equals ours and comes from the member that we have known longest, which
 //! is usually our seed, we have all that this member has. A later member may be as new as we are. In a cluster that

@@ -1,4 +1,4 @@
-//! Sends what the node has accepted before it stops (docs/protocol/news.md).
+//! Sends what the node has accepted before it stops (docs/protocol/broadcast.md).
 
 use core::time::Duration;
 

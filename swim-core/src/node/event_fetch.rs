@@ -1,5 +1,5 @@
-//! Carries the requests for user events that we lack, and their answers (docs/protocol/events.md). A few events travel
-//! in a packet, many in a stream. One request runs at a time.
+//! Carries the requests for user events that we lack, and their answers (docs/protocol/repair.md 4). A few events
+//! travel in a packet, many in a stream. One request runs at a time.
 
 use alloc::vec::Vec;
 use core::time::Duration;

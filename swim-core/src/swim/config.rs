@@ -25,9 +25,9 @@ pub struct Config {
     /// match any of these presets, the tolerance is the minimum length of a suspicion.
     pub stall_tolerance: Option<Duration>,
     /// Whether a process that ends without notice is declared failed at once, and not after the stall tolerance. For
-    /// this, each member holds an idle TCP connection to one other (docs/protocol/crashes.md). It applies only with the
-    /// native wire format, and needs [`stream_probes`](Self::stream_probes). If it is off, this member holds no such
-    /// connection, and its own crash counts as silence.
+    /// this, each member holds an idle TCP connection to one other (docs/protocol/failures.md 9). It applies only with
+    /// the native wire format, and needs [`stream_probes`](Self::stream_probes). If it is off, this member holds no
+    /// such connection, and its own crash counts as silence.
     pub crash_detection: bool,
     /// Time between the starts of two probes. Zero turns probes off. With Serf's wire format, this is also the maximum
     /// length of a probe while the health score is 0 (see
@@ -38,7 +38,8 @@ pub struct Config {
     pub probe_timeout: Duration,
     /// Number of other members that are asked to ping a member that has not answered us (SWIM §3.1, k).
     pub indirect_checks: usize,
-    /// Whether to ping a member over a stream as well if it did not answer by datagram.
+    /// Whether to ping a member over a stream as well if it did not answer by datagram. With the native wire format,
+    /// also whether packets take a tunnel where datagrams do not pass.
     pub stream_probes: bool,
     /// The minimum length of a suspicion, in probe intervals, in clusters of up to 10 members. In larger clusters, this
     /// length is multiplied by the decimal logarithm of the cluster size. With the native wire format, this setting
@@ -139,8 +140,8 @@ pub struct Baseline {
     pub ignore_stale: bool,
     /// If set, all messages to the whole cluster wait for the next gossip tick, and failures are detected by probes and
     /// suspicions, as in memberlist. If not set, members that use the native wire format immediately pass on user
-    /// events, queries, joins and leaves (docs/protocol/news.md), detect failures as described in
-    /// docs/protocol/watch.md, and compare what they know (docs/protocol/repair.md). If not set, members that use
+    /// events, queries, joins and leaves (docs/protocol/broadcast.md), detect failures as described in
+    /// docs/protocol/failures.md, and compare what they know (docs/protocol/repair.md). If not set, members that use
     /// Serf's wire format immediately send a user event or query to a few members, but do so at most once per gossip
     /// interval.
     ///

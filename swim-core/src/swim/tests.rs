@@ -77,7 +77,7 @@ fn addresses_belong_to_the_living() {
 }
 
 /// Under the native protocol, a new address is accepted as soon as the member is dead at its old one, and is a conflict
-/// if the member still answers there (docs/protocol/watch.md 8).
+/// if the member still answers there (docs/protocol/failures.md 7).
 #[test]
 fn new_address_waits_for_a_probe_of_the_old_one() {
     // The ms after which the old address answers, if it does; whether that is a conflict.

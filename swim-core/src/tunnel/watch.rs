@@ -1,5 +1,5 @@
 //! The *watch connection*: an idle tunnel to our successor on the hash ring, which the successor's kernel closes when
-//! its process ends (docs/protocol/crashes.md). `swim/detector/witness/crash.rs` decides what that means.
+//! its process ends (docs/protocol/failures.md 9). `swim/detector/witness/crash.rs` decides what that means.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;

@@ -49,7 +49,7 @@ impl SealVersion {
 #[derive(Clone, Copy)]
 pub(crate) enum Nonce<'a> {
     /// From these random bytes and the message, because the random bytes repeat when a machine is restored from a
-    /// snapshot of its memory (docs/security.md, "Nonces").
+    /// snapshot of its memory (docs/wire-format.md#nonces).
     Synthetic(&'a [u8; NATIVE_NONCE]),
     /// For tests that compare with captured bytes.
     Fixed(&'a [u8; NATIVE_NONCE]),

@@ -72,7 +72,7 @@ pub struct TraceOptions {
 
 impl TraceOptions {
     /// Options for a trace at `path`, with files of 64 MiB and at most 1 GiB in total. That is enough for more than two
-    /// months in a quiet cluster. `docs/replay.md` has the figures for busy ones.
+    /// months in a quiet cluster. `docs/testing-programs.md` has the figures for busy ones.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into(), file_bytes_max: 64 << 20, bytes_max: 1 << 30, move_old: false }
     }

@@ -1,8 +1,8 @@
 //! All counters and gauges that a member has, with their names in Serf and in
 //! Prometheus. The agent and the feature `metrics` both publish them.
 //!
-//! The names for statsd and statsite are Serf's. Metrics that Serf does not have get names that begin with `swim.`. A
-//! test compares the names with `docs/metrics.md`.
+//! The names for statsd and statsite are Serf's. Metrics that Serf does not have get names that begin with `swim.`.
+//! `docs/reference/metrics.md` is generated from these tables.
 
 use std::time::SystemTime;
 
@@ -677,28 +677,5 @@ mod tests {
         let names: Vec<_> = GAUGES.iter().map(|gauge| gauge.name).collect();
         let runs = names.chunk_by(|a, b| a == b).count();
         assert_eq!(runs, names.iter().collect::<BTreeSet<_>>().len(), "gauges with the same name are adjacent");
-    }
-
-    #[test]
-    fn the_documentation_has_every_name() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md");
-        let text = std::fs::read_to_string(path).unwrap();
-        let has = |name: &str| assert!(text.contains(&format!("`{name}`")), "docs/metrics.md does not have `{name}`");
-        for (family, counter) in counters() {
-            has(family.name);
-            // If Serf does not have a counter, `docs/metrics.md` lists it under the name of its field, without the
-            // prefix `swim.`.
-            has(if counter.serf.is_empty() { counter.field } else { counter.serf });
-            if !counter.label.is_empty() {
-                has(counter.label);
-            }
-        }
-        for gauge in GAUGES {
-            has(gauge.name);
-            if !gauge.key.is_empty() {
-                has(gauge.key);
-            }
-        }
-        queues(&Summary::default()).iter().for_each(|(name, _)| has(name));
     }
 }

@@ -2,8 +2,11 @@
 //! own.
 //!
 //! The configurations differ only in the settings of `swim-core`. Where the Lifeguard paper or memberlist differs from
-//! our protocol, `swim-core` has a switch for the difference ([`Baseline`]). `docs/simulator.md` lists the differences
-//! that remain.
+//! our protocol, `swim-core` has a switch for the difference ([`Baseline`]). Two differences remain:
+//!
+//! - A blocked memberlist has encoded the message that waits. Our node encodes it when it is released.
+//! - The paper adds 1 to the health score for a failed probe and 1 for a missed nack. memberlist, and these
+//!   configurations, add the number of missed nacks.
 
 use core::fmt;
 use core::net::SocketAddr;

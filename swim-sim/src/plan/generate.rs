@@ -186,7 +186,7 @@ impl Draw {
     /// Lets other clusters use the addresses of some nodes that stop (`Act::Tenant`). Has its own random numbers, so
     /// that it does not affect the rest of the plan. Plans with Serf's wire format get no such steps: members still
     /// send gossip to the address until they notice that the node has stopped, and with this format, the gossip can
-    /// unite the two clusters (`docs/protocol/identity.md` 3).
+    /// unite the two clusters (`docs/protocol/membership.md` 3).
     fn let_addresses(&mut self, seed: u64) {
         let mut rng = Rng::new(seed ^ TENANTS);
         if self.nodes > 100 || self.setting.serf_wire {

@@ -1,4 +1,4 @@
-//! Tests nodes that adopt the wire format of the first member that they meet (`docs/protocol/identity.md` 4).
+//! Tests nodes that adopt the wire format of the first member that they meet (`docs/protocol/membership.md` 4).
 
 use core::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Two clusters stay apart when a member of one gets an address that used to belong to a member of the other
-//! (`docs/protocol/identity.md`). Only a deliberate join unites them.
+//! (`docs/protocol/membership.md`). Only a deliberate join unites them.
 
 use core::net::SocketAddr;
 use core::time::Duration;

@@ -15,7 +15,7 @@ const SEED: u64 = 96;
 const PINGS_AND_COMPARISONS: [u8; 3] = [0, 2, 15];
 
 /// Forms a cluster. From then on, its member `deaf` sends and receives only pings, acks and comparisons, so it misses
-/// gossip, and the news that members pass on immediately (`docs/protocol/news.md`).
+/// gossip, and the news that members pass on immediately (`docs/protocol/broadcast.md`).
 fn with_deaf(members: usize, seed: u64, deaf: &str) -> TestNet {
     let mut net = TestNet::tuned(members, seed, |config| config.wire.compression = false).converged();
     net.run_for(secs(5));

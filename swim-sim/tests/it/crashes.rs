@@ -1,4 +1,5 @@
-//! Tests that a crashed process is known at once, and that nothing else is taken for one: `docs/protocol/crashes.md`.
+//! Tests that a crashed process is known at once, and that nothing else is taken for one: `docs/protocol/failures.md`
+//! 9.
 
 use core::ops::Range;
 use core::time::Duration;

@@ -1,4 +1,4 @@
-//! Tests that every user event arrives, or is reported as missed: `docs/protocol/events.md`.
+//! Tests that every user event arrives, or is reported as missed: `docs/protocol/repair.md` 4.
 
 use core::ops::Range;
 use core::time::Duration;

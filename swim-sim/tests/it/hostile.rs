@@ -353,7 +353,7 @@ fn fill_the_table(seed: u64, gossip_only: bool) {
     assert!(nobody_failed(&net), "{:?}", net.deaths());
     if !gossip_only {
         // After verdicts without witnesses, the dead keep their places in the table for ten minutes, even if they are
-        // not listed (docs/protocol/watch.md).
+        // not listed (docs/protocol/failures.md).
         net.run_for(secs(600));
     }
     net.start("n7");

@@ -1,5 +1,5 @@
 //! Tests how members immediately pass events, queries and membership changes on to all others, which they do only with
-//! the native wire format. The protocol calls these messages news: see `docs/protocol/news.md`.
+//! the native wire format. The protocol calls these messages news: see `docs/protocol/broadcast.md`.
 
 use core::cell::RefCell;
 use std::rc::Rc;
@@ -212,7 +212,7 @@ fn an_outage_loses_nothing() {
     assert_told_once(&net, &as_strs(&names), 500, "");
 }
 
-/// Members that run 0.1.0 cannot pass events on immediately (`docs/protocol/news.md`), and get everything
+/// Members that run 0.1.0 cannot pass events on immediately (`docs/protocol/broadcast.md`), and get everything
 /// by gossip.
 #[test]
 fn old_members_are_told_by_gossip() {
@@ -277,7 +277,7 @@ fn a_member_may_be_rolled_back() {
     }
 }
 
-/// A member announces that it supports the messages that pass events on immediately (`docs/protocol/news.md`), but
+/// A member announces that it supports the messages that pass events on immediately (`docs/protocol/broadcast.md`), but
 /// neither sends nor acknowledges any. So it gets user events by gossip.
 #[test]
 fn who_never_acknowledges_news_is_told_by_gossip() {

@@ -1,6 +1,6 @@
 //! Creates networks of nodes that detect failures by probes and suspicions, even with the native wire format. By
 //! default, nodes do this only with Serf's wire format. With the native one, a member is declared dead when others
-//! confirm that it is silent (`docs/protocol/watch.md`).
+//! confirm that it is silent (`docs/protocol/failures.md`).
 
 use core::net::SocketAddr;
 

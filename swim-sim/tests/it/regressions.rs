@@ -159,8 +159,8 @@ fn agreement_seed_497() {
 }
 
 /// A member whose packets did not arrive got no acks for the updates that it passed on immediately
-/// (`docs/protocol/news.md`). It wrongly concluded that all other members run an earlier version, which supports only
-/// gossip.
+/// (`docs/protocol/broadcast.md`). It wrongly concluded that all other members run an earlier version, which supports
+/// only gossip.
 #[test]
 fn news_at_once_seed_639() {
     let plan: Plan = r#"{ "seed": 639, "nodes": 6, "setting": {"seeds":true}, "steps": [

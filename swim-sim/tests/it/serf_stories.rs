@@ -31,7 +31,7 @@ fn kinds(net: &TestNet, observer: &str, member: &str) -> Vec<MemberEvent> {
 }
 
 /// A new node has the name of a member. It cannot join, and all members keep the original member in their lists
-/// (docs/protocol/watch.md 8).
+/// (docs/protocol/failures.md 7).
 #[test]
 fn an_impostor_does_not_get_the_name() {
     for codec in CODECS {
@@ -101,7 +101,7 @@ fn the_living_stay() {
     for seed in 0..100 {
         for codec in CODECS {
             // This test needs leave intents that do not reach the member that they are about. That happens now and then
-            // with gossip, but not when members pass intents on immediately (`docs/protocol/news.md`).
+            // with gossip, but not when members pass intents on immediately (`docs/protocol/broadcast.md`).
             let mut net = cluster(8, seed, codec, |config| config.swim.baseline.gossip_only = true);
             net.force_leave("n2", "n4", false);
             assert_eq!(net.status_at("n2", "n4"), Some(Status::Leaving));

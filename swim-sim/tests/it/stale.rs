@@ -1,5 +1,5 @@
-//! Tests that what was true earlier, or elsewhere, decides nothing: `docs/protocol/watch.md` 3 and 5, and
-//! `docs/protocol/restarts.md`.
+//! Tests that what was true earlier, or elsewhere, decides nothing: `docs/protocol/failures.md` 3 and 5, and
+//! `docs/protocol/membership.md` 5.
 
 use core::time::Duration;
 use std::sync::{Arc, Mutex};

@@ -135,7 +135,7 @@ fn death_is_final_and_a_leave_comes_too_late_for_the_dead() {
 /// When a node at another address claims the name of a member, the member keeps the name, whatever the incarnation of
 /// the claim is. The exceptions are members that have left, and members that have been dead for longer than the reclaim
 /// time (docs/protocol/swim.md 3.1, table of addresses). With the native wire format, other rules apply
-/// (docs/protocol/watch.md 8).
+/// (docs/protocol/failures.md 7).
 #[test]
 fn a_name_moves_to_another_address_only_from_the_left_and_the_long_dead() {
     use State::{Alive, Dead, Left, Suspect};

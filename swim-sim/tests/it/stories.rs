@@ -14,7 +14,7 @@ use swim_sim::{TestNet, ms, secs};
 const SEED: u64 = 1;
 
 /// If a member is frozen for no longer than the stall tolerance (how long a member may be silent), no member accuses
-/// it, and it accuses no other member when it resumes (docs/protocol/watch.md).
+/// it, and it accuses no other member when it resumes (docs/protocol/failures.md).
 #[test]
 fn short_stalls_kill_nobody_whatever_the_seed() {
     for seed in 0..40 {
@@ -63,7 +63,7 @@ fn a_silent_member_is_known_dead_by_all_within_the_bound() {
         let mut net = TestNet::lan(N, seed).converged();
         net.power_off("n7");
         let crashed = net.now();
-        // The member before `n7` on the hash ring (`docs/protocol/news.md`) pings `n7` every other second.
+        // The member before `n7` on the hash ring (`docs/protocol/broadcast.md`) pings `n7` every other second.
         net.run_until(|net| net.deaths().len() == N - 1, secs(3) + secs(2) + ms(500));
         for death in net.deaths() {
             assert_eq!(death.member, "n7");
@@ -86,7 +86,7 @@ fn several_crashes_at_once_are_found_out() {
 }
 
 /// A partition of two seconds causes no deaths, because it is shorter than the stall tolerance of three seconds, which
-/// is how long a member may be silent (docs/protocol/watch.md).
+/// is how long a member may be silent (docs/protocol/failures.md).
 #[test]
 fn a_short_partition_kills_nobody() {
     for seed in SEED..SEED + 10 {
@@ -169,8 +169,8 @@ fn loss_kills_nobody() {
 }
 
 /// With a fifth of all packets lost, live members are hardly ever declared dead. Pings are repeated until they are
-/// answered, and other members must confirm that a member is silent (docs/protocol/watch.md 1, 2). The test allows ten
-/// false deaths in five runs of five minutes. At most three members may consider the same member dead, and all must
+/// answered, and other members must confirm that a member is silent (docs/protocol/failures.md 1, 2). The test allows
+/// ten false deaths in five runs of five minutes. At most three members may consider the same member dead, and all must
 /// agree again soon after the loss ends.
 #[test]
 fn heavy_loss_kills_hardly_anybody() {
@@ -214,7 +214,7 @@ fn a_restarted_node_is_accepted_again() {
 
 /// Members forget a failed member at different times, at the earliest 30 s after its death. If it restarts when only
 /// some have forgotten it, those that still remember its death do not make the others declare it failed again
-/// (docs/protocol/watch.md 4).
+/// (docs/protocol/failures.md 4).
 #[test]
 fn who_is_back_while_others_forget_it_does_not_fail_again() {
     for step in 0..80 {
@@ -234,7 +234,7 @@ fn who_is_back_while_others_forget_it_does_not_fail_again() {
 }
 
 /// In a small group that is cut off, each member decides for itself which of the others are dead, and they decide at
-/// different times. None of them learns from another that a dead member is alive (docs/protocol/watch.md 3).
+/// different times. None of them learns from another that a dead member is alive (docs/protocol/failures.md 3).
 #[test]
 fn the_dead_do_not_come_back_in_a_small_group() {
     let mut net = TestNet::lan(33, SEED).converged();

@@ -389,7 +389,7 @@ fn the_end_of_a_recording_is_counted() {
     });
 }
 
-/// The figures of docs/replay.md.
+/// The figures of docs/testing-programs.md.
 #[test]
 fn the_growth_of_a_recording() {
     for (per_second, len, documented) in [(0, 0, 150), (10, 100, 3000), (100, 500, 110_000), (1000, 100, 240_000)] {

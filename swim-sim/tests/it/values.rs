@@ -1,4 +1,4 @@
-//! Tests the values that members publish, in whole clusters: `docs/protocol/values.md`.
+//! Tests the values that members publish, in whole clusters: `docs/protocol/repair.md` 8.
 
 use swim_core::serf::member::Status;
 use swim_core::serf::values::ValueError;

@@ -1,4 +1,4 @@
-//! Tests how members detect failures with the native wire format: `docs/protocol/watch.md`.
+//! Tests how members detect failures with the native wire format: `docs/protocol/failures.md`.
 
 use core::time::Duration;
 
@@ -42,7 +42,7 @@ fn state_of_b(net: &TestNet) -> Option<(State, u32)> {
 
 /// A member that does not answer is pinged repeatedly, also by other members. If the member is still silent after the
 /// stall tolerance (the time that a member may be silent), and enough other members confirm this as witnesses, it is
-/// declared dead, and all members learn of it (docs/protocol/watch.md 1, 2).
+/// declared dead, and all members learn of it (docs/protocol/failures.md 1, 2).
 #[test]
 fn a_silent_member_dies_when_others_confirm_it() {
     let (mut net, b, others) = silent_member(8);
@@ -74,7 +74,7 @@ fn repeated_pings_are_short() {
 }
 
 /// If no other member confirms that `b` is silent, `n1` does not declare `b` dead, however long it gets no answer: the
-/// fault may be at `n1` (docs/protocol/watch.md 2).
+/// fault may be at `n1` (docs/protocol/failures.md 2).
 #[test]
 fn time_alone_kills_nobody() {
     let (mut net, b, others) = silent_member(8);
@@ -88,7 +88,7 @@ fn time_alone_kills_nobody() {
 }
 
 /// A witness is a member that confirms that another one is silent. Each witness counts once, however often it is asked
-/// (docs/protocol/watch.md 2).
+/// (docs/protocol/failures.md 2).
 #[test]
 fn the_same_witness_does_not_count_twice() {
     let (mut net, b, others) = silent_member(8);
@@ -100,14 +100,14 @@ fn the_same_witness_does_not_count_twice() {
     assert!(requests(&others[..2], true) > 4, "they are asked again and again");
     assert_eq!(state_of_b(&net), Some((State::Alive, 1)));
     // When `b` has been silent for five times the stall tolerance (the time that a member may be silent), `n1` declares
-    // `b` dead without enough witnesses, and does not tell the others (docs/protocol/watch.md 3).
+    // `b` dead without enough witnesses, and does not tell the others (docs/protocol/failures.md 3).
     net.run_for(secs(2));
     assert_eq!(state_of_b(&net), Some((State::Dead, 1)));
     assert!(!others.iter().any(is_told_of_death));
 }
 
 /// A member that announces a new incarnation is not declared dead, even if it does not answer pings and other members
-/// confirm that it is silent (docs/protocol/watch.md 2).
+/// confirm that it is silent (docs/protocol/failures.md 2).
 #[test]
 fn a_new_incarnation_voids_the_verdict() {
     let (mut net, b, _) = silent_member(8);
@@ -133,8 +133,8 @@ fn a_blocked_socket_accuses_nobody() {
 }
 
 /// A witness is a member that is asked whether another one is silent. It pings the silent member twice, and then
-/// reports that it got no answer. If the witness could not send its pings, it reports nothing (docs/protocol/watch.md
-/// 2).
+/// reports that it got no answer. If the witness could not send its pings, it reports nothing
+/// (docs/protocol/failures.md 2).
 #[test]
 fn a_blocked_witness_reports_nothing() {
     for blocked in [false, true] {
@@ -155,7 +155,7 @@ fn a_blocked_witness_reports_nothing() {
 
 /// If a node receives nothing from any other member for longer than the stall tolerance (the time that a member may be
 /// silent), it reports to its application that it is isolated. After five times the stall tolerance, it declares all
-/// others dead at the same time, and does not tell them (docs/protocol/watch.md 3).
+/// others dead at the same time, and does not tell them (docs/protocol/failures.md 3).
 #[test]
 fn who_hears_nobody_says_so() {
     let (mut net, b, others) = silent_member(8);
@@ -178,7 +178,7 @@ fn who_hears_nobody_says_so() {
 }
 
 /// A member that hears somebody just before it would give up on all others does not blame them for its own outage
-/// (docs/protocol/watch.md 3).
+/// (docs/protocol/failures.md 3).
 #[test]
 fn after_an_isolation_the_others_get_time_to_answer() {
     let (mut net, _, others) = silent_member(4);
@@ -191,7 +191,7 @@ fn after_an_isolation_the_others_get_time_to_answer() {
 }
 
 /// A member that answers pings over a stream is not declared dead, even if its datagrams are lost
-/// (docs/protocol/watch.md 1).
+/// (docs/protocol/failures.md 1).
 #[test]
 fn contact_by_stream_saves_the_member() {
     let (mut net, b, _) = silent_member(8);
@@ -204,7 +204,7 @@ fn contact_by_stream_saves_the_member() {
 
 /// If a member is declared dead and returns more than once within two minutes, it may be silent for longer before it is
 /// declared dead again: for twice the stall tolerance (the time that a member may be silent), then for four and eight
-/// times (docs/protocol/watch.md 4).
+/// times (docs/protocol/failures.md 4).
 #[test]
 fn a_flapping_member_gets_more_time() {
     let (mut net, b, _) = silent_member(8);
@@ -220,7 +220,7 @@ fn a_flapping_member_gets_more_time() {
 }
 
 /// Members of earlier versions send suspicions. A suspected member that answers pings is not declared dead, even if it
-/// never refutes the suspicion (docs/protocol/watch.md 5).
+/// never refutes the suspicion (docs/protocol/failures.md 5).
 #[test]
 fn a_suspicion_alone_kills_nobody() {
     let (mut net, b, others) = silent_member(8);
@@ -238,7 +238,7 @@ fn a_suspicion_alone_kills_nobody() {
 }
 
 /// If 80 % of what a member sends is lost, all members report it as degraded, not as failed, until the loss ends. No
-/// member is reported as degraded if 40 % of all packets in the network are lost (docs/protocol/watch.md 6).
+/// member is reported as degraded if 40 % of all packets in the network are lost (docs/protocol/failures.md 6).
 #[test]
 fn a_member_that_is_hardly_heard_is_degraded() {
     let conditions = |net: &TestNet, name: &str| -> Vec<(String, bool)> {
@@ -320,7 +320,7 @@ fn a_member_of_a_large_cluster_returns_with_a_new_address() {
 
 /// Members that run 0.1.0 detect failures by probes and suspicions. In a cluster of old and new members,
 /// crashes are still detected within seconds, and no member is declared dead because of a short stall
-/// (docs/protocol/watch.md 5).
+/// (docs/protocol/failures.md 5).
 #[test]
 fn old_and_new_members_detect_failures_together() {
     let is_old = |name: &str| name.ends_with(['1', '3', '5', '7', '9']);
@@ -338,7 +338,7 @@ fn old_and_new_members_detect_failures_together() {
             let before = net.deaths().len();
             net.power_off(name);
             let took = net.run_until(|net| net.deaths().len() == before + left, secs(30));
-            // Members that run 0.1.0 are not on the hash ring (`docs/protocol/news.md`). So the others ping
+            // Members that run 0.1.0 are not on the hash ring (`docs/protocol/broadcast.md`). So the others ping
             // these members only at random, and these members learn of deaths only by gossip.
             assert!(took < secs(12), "seed {seed}: {name} after {took:?}");
         }

@@ -1,4 +1,4 @@
-//! Tests clusters whose members have zones: see `docs/protocol/zones.md`.
+//! Tests clusters whose members have zones: see `docs/protocol/broadcast.md` 7.
 
 use core::cell::{Cell, RefCell};
 use core::net::{IpAddr, SocketAddr};

@@ -1,4 +1,4 @@
-//! The rounds of restarts in docs/tls.md, under a stream of events.
+//! The rounds of restarts in docs/security.md, under a stream of events.
 
 use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;

@@ -96,8 +96,8 @@ impl Node {
     /// address of a new seed, the node tries to reach the seed after about a second, and then again and again until it
     /// succeeds (see `serf.heal_interval`).
     ///
-    /// Seeds also show which clusters are meant to be one (docs/protocol/identity.md). So include our own address if it
-    /// is a seed, and an unspecified address (`0.0.0.0`) if some name has no address yet. Neither is dialled. Put
+    /// Seeds also show which clusters are meant to be one (docs/protocol/membership.md). So include our own address if
+    /// it is a seed, and an unspecified address (`0.0.0.0`) if some name has no address yet. Neither is dialled. Put
     /// addresses that you could not confirm just now last, after `255.255.255.255:0`: they unite no clusters.
     ///
     /// Only the first 256 seeds are used. Duplicates are ignored. If there are new seeds, the call

@@ -164,7 +164,7 @@ impl Core {
                 packet.push(|buf| codec.encode_nack(Nack { seq }, buf));
                 // With the native wire format, add no gossip, because the node that asked us to ping the target may
                 // belong to another cluster. Its request does not contain our name, so it may have been meant for a
-                // member that had our address before (docs/protocol/identity.md, section 3).
+                // member that had our address before (docs/protocol/membership.md 3).
                 Some((to, codec == Codec::Serf))
             }
             Outgoing::User { to } => {
@@ -272,7 +272,7 @@ impl Core {
 
     /// Writes a hash of our cluster's identity in front of gossip. If the receiver's address now belongs to a member of
     /// another cluster, the hash tells that member to ignore the gossip. Gossip that follows a ping in the same packet
-    /// needs no hash, because the ping contains the name of its target (docs/protocol/identity.md, section 3).
+    /// needs no hash, because the ping contains the name of its target (docs/protocol/membership.md 3).
     fn name_cluster(&self, outgoing: &Outgoing, packet: &mut Packet<'_>) {
         // If only user events and queries are waiting to be gossiped, leave the hash out, because the longest of them
         // need the whole packet.

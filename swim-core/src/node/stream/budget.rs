@@ -1,4 +1,4 @@
-//! The *budget*: the share of processor time that requests on accepted streams get (docs/protocol/budgets.md).
+//! The *budget*: the share of processor time that requests on accepted streams get (docs/protocol/paths.md 5).
 //!
 //! The core has no clock, so it estimates the time from the bytes and items that it has handled. While the budget is
 //! spent, cheap messages are still handled at once, and expensive requests wait for their turn. They wait decrypted but
@@ -64,7 +64,8 @@ pub(super) enum Work {
 }
 
 impl Work {
-    /// The estimated processor time. docs/protocol/budgets.md says how the figures were measured.
+    /// The estimated processor time. The prices are fitted to a release build on x86-64: send one kind of encrypted
+    /// request to a node until one has to wait, and read the thread's processor time.
     fn time(self) -> Duration {
         let nanos = |count: usize, each: u64| (count as u64).saturating_mul(each);
         Duration::from_nanos(match self {

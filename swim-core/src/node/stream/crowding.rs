@@ -1,5 +1,5 @@
 //! Chooses the accepted stream that has to go when there is no room for another one, or for more bytes
-//! (docs/protocol/budgets.md).
+//! (docs/protocol/paths.md 5).
 //!
 //! Nothing is known about a peer until its message is complete. If newcomers were refused, an outsider could keep all
 //! places by doing nothing. So a stream is judged by what its source holds, and by how long it has been idle.

@@ -1,4 +1,4 @@
-//! Requests for other members' values that we lack, and our answers to such requests (docs/protocol/values.md).
+//! Requests for other members' values that we lack, and our answers to such requests (docs/protocol/repair.md 8).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

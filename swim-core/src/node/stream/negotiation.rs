@@ -1,5 +1,5 @@
 //! Takes over the wire format of the first member that we meet, if [`Config::adopt_wire`](crate::Config::adopt_wire) is
-//! set (docs/protocol/identity.md, section 4).
+//! set (docs/protocol/membership.md 4).
 //!
 //! If we join a seed, we first ask for its state in our own format. If the seed does not answer, we ask again in the
 //! other format. If another node joins us, we take over the format in which it sends its state.

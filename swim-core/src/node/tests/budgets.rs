@@ -1,4 +1,4 @@
-//! Tests what accepted streams may cost, and which of them gives way (docs/protocol/budgets.md).
+//! Tests what accepted streams may cost, and which of them gives way (docs/protocol/paths.md 5).
 
 use alloc::{format, vec};
 

@@ -1,5 +1,5 @@
 //! Tests that two clusters whose members have the same names do not disturb each other if one cluster reuses an address
-//! of the other (`docs/protocol/identity.md`).
+//! of the other (`docs/protocol/membership.md`).
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Tests of members that get another address while they run (`docs/protocol/watch.md` 9).
+//! Tests of members that get another address while they run (`docs/protocol/failures.md` 8).
 
 use super::*;
 use crate::ids::{Generation, Incarnation};

@@ -1,5 +1,5 @@
 //! Decides whether a node that answers at the address of a seed or of a former member is meant to be in our cluster
-//! (docs/protocol/identity.md). [`Facts`] is what the answer shows, and [`Facts::verdict`] is the rule.
+//! (docs/protocol/membership.md). [`Facts`] is what the answer shows, and [`Facts::verdict`] is the rule.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -296,7 +296,7 @@ const DOUBT: Duration = Duration::from_secs(55);
 mod tests {
     use super::*;
 
-    /// The table in docs/protocol/identity.md.
+    /// The table in docs/protocol/membership.md.
     #[test]
     fn verdicts() {
         use Place::{MetSeed, Other, UnmetSeed};

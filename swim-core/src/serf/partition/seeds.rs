@@ -1,5 +1,5 @@
 //! The seeds of a node, and what it knows about the past of their addresses and of its cluster
-//! (docs/protocol/identity.md).
+//! (docs/protocol/membership.md).
 //!
 //! A seed is *met* once a member has been known at its address, to us or to a node whose state we have merged.
 

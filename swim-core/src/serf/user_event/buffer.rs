@@ -398,7 +398,7 @@ impl Recorded {
 }
 
 /// How late an event may arrive. Other members keep messages for a member that does not answer, but for no longer than
-/// this (docs/protocol/news.md 4).
+/// this (docs/protocol/broadcast.md 4).
 const LATE_MAX: Duration = Duration::from_secs(30);
 /// If the name and the payload of an event together are at most this long, in bytes, its fingerprint depends on its
 /// origin. Such an event fits into a packet. By default, members do not send longer events.

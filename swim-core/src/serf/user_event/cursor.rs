@@ -1,4 +1,4 @@
-//! Which user events this process is owed (docs/protocol/events.md 4): all from its join on, and of the earlier ones,
+//! Which user events this process is owed (docs/protocol/repair.md 7): all from its join on, and of the earlier ones,
 //! those after its place in each sender's log. The snapshot carries these places from one process to the next.
 
 use alloc::collections::BTreeMap;

@@ -1,5 +1,5 @@
 //! Values: key-value pairs that each member publishes about itself, like its tags, but with room for much more data
-//! (docs/protocol/values.md). Only the native wire format has them.
+//! (docs/protocol/repair.md 8). Only the native wire format has them.
 //!
 //! This file contains [`Values`], the type for applications, and the commands. `published.rs` holds the values of one
 //! member, and merges changes that may arrive in any order. `store.rs` holds the values of all members, compares them

@@ -1,4 +1,4 @@
-//! Checks what we have not seen ourselves, or not lately, before it decides anything (docs/protocol/watch.md 5).
+//! Checks what we have not seen ourselves, or not lately, before it decides anything (docs/protocol/failures.md 5).
 //!
 //! That a member was silent is true for one time and one place: its accuser may have been cut off, and the verdict may
 //! have waited in a queue. That a member was alive is as doubtful after we have slept. A *check* pings the member a few

@@ -9,7 +9,7 @@
 //! - `lifeguard.rs` runs one probe at a time, with a fixed timeout. A failed probe starts a suspicion, and a suspicion
 //!   that is not refuted in time ends in death (SWIM §3.1 and §4.2; Lifeguard; docs/protocol/swim.md 4 and 6).
 //! - `witness/` repeats its pings for the *stall tolerance*: the time for which a member may stop responding without
-//!   being declared dead. Then it asks other members to confirm the silence (docs/protocol/watch.md).
+//!   being declared dead. Then it asks other members to confirm the silence (docs/protocol/failures.md).
 //!
 //! `check.rs` checks the verdicts of other members.
 //! `awareness.rs` keeps the health score of a node that may itself be slow, and `ping.rs` the pings outside a probe.
@@ -261,7 +261,7 @@ impl Detector {
     }
 
     /// Handles a suspicion that has not been refuted in time. Returns whether the member is to be declared dead. For
-    /// the witness detector, a suspicion is only a reason to probe (docs/protocol/watch.md 5).
+    /// the witness detector, a suspicion is only a reason to probe (docs/protocol/failures.md 5).
     pub(super) fn on_suspicion_timeout(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, id: MemberId) -> bool {
         match self {
             Self::Lifeguard(_) => true,

@@ -1,4 +1,4 @@
-//! How a message reaches all members (docs/protocol/news.md; docs/protocol/swim.md 9).
+//! How a message reaches all members (docs/protocol/broadcast.md; docs/protocol/swim.md 9).
 //!
 //! There are two ways, and [`Dissemination`] alone chooses between them:
 //!

@@ -1,5 +1,5 @@
 //! Members that come back at another address under their old name, as containers do after a crash
-//! (docs/protocol/watch.md 8).
+//! (docs/protocol/failures.md 7).
 //!
 //! When a name is announced from a new address, it is not clear at first whether the member has moved or whether two
 //! nodes have the same name. To find out, we ping one of the two addresses:

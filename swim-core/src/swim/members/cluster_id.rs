@@ -1,5 +1,5 @@
 //! The identity of a cluster, which keeps two clusters apart when a member of one gets the former address of a member
-//! of the other (docs/protocol/identity.md).
+//! of the other (docs/protocol/membership.md).
 //!
 //! An identity is a random number. The first member of a cluster chooses it, and members that join adopt it. If two
 //! clusters are merged on purpose, the smaller number becomes the identity of the merged cluster.

@@ -1,4 +1,4 @@
-//! Orders the processes that have run under one name (docs/protocol/restarts.md).
+//! Orders the processes that have run under one name (docs/protocol/membership.md 5).
 //!
 //! A process begins with count 1 and a random number. Whenever it learns that the cluster knows another process with
 //! its name and at least its count, it takes the next higher count. So a claim about another process than the known one

@@ -1,6 +1,6 @@
 //! Handles claims about the local member: refutes those that are false or outdated, and takes a higher generation than
-//! our predecessor (SWIM §4.2; docs/protocol/swim.md 3.5; docs/protocol/restarts.md). Also announces a change of our
-//! own address.
+//! our predecessor (SWIM §4.2; docs/protocol/swim.md 3.5; docs/protocol/membership.md 5). Also announces a change of
+//! our own address.
 
 use core::net::{IpAddr, SocketAddr};
 
@@ -14,7 +14,7 @@ use crate::time::Instant;
 use crate::wire::codec::Codec;
 
 impl Swim {
-    /// Announces that we have another address from now on (docs/protocol/watch.md 9). Does nothing after our leave.
+    /// Announces that we have another address from now on (docs/protocol/failures.md 8). Does nothing after our leave.
     pub(crate) fn move_to(&mut self, cx: &mut Cx<'_>, address: SocketAddr) {
         let (former, incarnation) = (self.advertise_canonical(), self.incarnation(self.local).next());
         if self.left || former == SocketAddr::new(address.ip().to_canonical(), address.port()) {

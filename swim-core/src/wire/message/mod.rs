@@ -54,7 +54,8 @@ pub mod kind {
     pub const NACK: u8 = 11;
     pub const CHECKSUM: u8 = 12;
     pub const ERROR: u8 = 13;
-    /// A packet of messages that all members should get (docs/protocol/news.md). Exists only in the native wire format.
+    /// A packet of messages that all members should get (docs/protocol/broadcast.md). Exists only in the native wire
+    /// format.
     pub const NEWS: u8 = 14;
     /// Compares what two members know, and repairs the differences (docs/protocol/repair.md). Exists only in the native
     /// wire format.

@@ -1,5 +1,5 @@
 //! What a node says about its seeds and its past in the header of a push/pull message, so that the other side can tell
-//! whether the two are meant to be one cluster (docs/protocol/identity.md). Only the native wire format has this.
+//! whether the two are meant to be one cluster (docs/protocol/membership.md). Only the native wire format has this.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;

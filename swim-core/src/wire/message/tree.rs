@@ -1,4 +1,4 @@
-//! Packets of the tree broadcast (docs/protocol/news.md), which contain messages that all members should get. Each
+//! Packets of the tree broadcast (docs/protocol/broadcast.md), which contain messages that all members should get. Each
 //! message comes with a range of hashes: the receiver of the packet has to forward the message to the members whose
 //! names hash into this range. The range may be limited to some zones.
 //!

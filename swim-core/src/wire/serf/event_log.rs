@@ -1,5 +1,5 @@
 //! How the native wire format numbers user events, and how a member fetches those that it lacks
-//! (docs/protocol/events.md). Only members that announce [`generation::FEATURE`] read these fields and messages.
+//! (docs/protocol/repair.md 4). Only members that announce [`generation::FEATURE`] read these fields and messages.
 
 use alloc::vec::Vec;
 

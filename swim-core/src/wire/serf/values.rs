@@ -1,4 +1,4 @@
-//! The messages by which members publish values (docs/protocol/values.md). They exist only in the native wire format.
+//! The messages by which members publish values (docs/protocol/repair.md 8). They exist only in the native wire format.
 
 use alloc::vec::Vec;
 

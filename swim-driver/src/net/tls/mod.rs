@@ -1,4 +1,4 @@
-//! Mutual TLS around every connection (docs/tls.md). The node knows nothing of it.
+//! Mutual TLS around every connection (docs/security.md). The node knows nothing of it.
 //!
 //! ```text
 //! options      the settings
@@ -8,6 +8,17 @@
 //! handshakes   bounds the handshakes of peers that have proved nothing yet
 //! explain      the errors of rustls in plain words
 //! ```
+//!
+//! | name | level | fields | meaning |
+//! |---|---|---|---|
+//! | `tls_refused` | WARN | `direction`, `peer`, `reason` | a connection `to` or `from` the peer was refused |
+//! | `tls_not_enforced` | WARN | `mode` | traffic without TLS is accepted too |
+//! | `tls_reloaded` | INFO | `expires` | changed files are in use |
+//! | `tls_reload_failed`, `tls_reload_restored` | WARN, INFO | `error` | a file cannot be used; all can again |
+//! | `tls_certificate_expiring` | WARN | `expires` | our certificate is in the last tenth of its life |
+//! | `tls_certificate_invalid` | ERROR | `reason` | other members refuse our certificate |
+//! | `tls_list_foreign` | WARN | `path` | no CA that we know has signed a revocation list |
+//! | `tls_list_older` | WARN | `path`, `count` | an older or missing list readmits this many certificates |
 
 pub(crate) mod credentials;
 pub(crate) mod explain;

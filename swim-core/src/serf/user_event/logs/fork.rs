@@ -1,5 +1,5 @@
 //! A *fork*: a process that was restored from a snapshot of its memory gives new events the numbers of others
-//! (docs/protocol/restarts.md 5). This file notices that, and finds the events that have to be sent again.
+//! (docs/protocol/membership.md 9). This file notices that, and finds the events that have to be sent again.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;

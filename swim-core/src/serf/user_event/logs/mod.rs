@@ -1,4 +1,4 @@
-//! Numbered user events (docs/protocol/events.md). Each process numbers its events, and each member keeps a *log* for
+//! Numbered user events (docs/protocol/repair.md 4). Each process numbers its events, and each member keeps a *log* for
 //! every such process (`log.rs`). So a member can deliver the events of one sender in order, and knows exactly which it
 //! lacks. `gaps.rs` decides whom to ask for them and when to give up, and `exchange.rs` has what members tell each
 //! other about their logs. This file accepts, delivers and retains the events.

@@ -1,4 +1,4 @@
-//! Declares a member dead at once if its host shows that the process has ended (docs/protocol/crashes.md).
+//! Declares a member dead at once if its host shows that the process has ended (docs/protocol/failures.md 9).
 //!
 //! A *crash check* is a part of a probe. It begins when the target's process seems to have closed a connection without
 //! notice. The check dials the target's port. If that refuses, witnesses dial it too, and send a nack if it refuses

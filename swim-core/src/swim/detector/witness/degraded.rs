@@ -1,6 +1,6 @@
 //! Detects when most of our answers are lost or late, or most pings to us are lost, and then announces to all members
-//! that we are degraded (docs/protocol/watch.md 6). A degraded member is alive, but clients of its application probably
-//! have trouble reaching it as well.
+//! that we are degraded (docs/protocol/failures.md 6). A degraded member is alive, but clients of its application
+//! probably have trouble reaching it as well.
 
 use alloc::collections::VecDeque;
 use core::net::SocketAddr;

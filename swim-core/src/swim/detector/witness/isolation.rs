@@ -1,6 +1,6 @@
 //! Verdicts without enough witnesses. A node is *isolated* while nobody has answered it for the stall tolerance. If it
 //! receives nothing at all, no witness can reach it, so it is eventually *cut off*: it presumes all others dead, and
-//! pings them until one answers again (docs/protocol/watch.md).
+//! pings them until one answers again (docs/protocol/failures.md).
 
 use core::time::Duration;
 

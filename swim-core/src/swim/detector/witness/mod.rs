@@ -1,4 +1,4 @@
-//! The failure detector of the native protocol (docs/protocol/watch.md).
+//! The failure detector of the native protocol (docs/protocol/failures.md).
 //!
 //! A probe repeats its ping until the target answers; `pacing.rs` sets the pauses. After a quarter of the stall
 //! tolerance, relays are asked to ping the target as well. After the whole tolerance, *witnesses* are asked: relays

@@ -1,4 +1,4 @@
-//! The rules of docs/protocol/watch.md, with the default configuration: a stall tolerance of 3 s.
+//! The rules of docs/protocol/failures.md, with the default configuration: a stall tolerance of 3 s.
 
 use core::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! The rules of docs/protocol/news.md, as one node with the default configuration follows them.
+//! The rules of docs/protocol/broadcast.md, as one node with the default configuration follows them.
 
 use alloc::{format, vec};
 

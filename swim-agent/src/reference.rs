@@ -1,0 +1,188 @@
+//! Generates the pages in `docs/reference` from the tables, presets and doc comments in the code.
+
+use core::fmt::Debug;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use swim_driver::Options;
+use swim_driver::metric_table::{COUNTERS, GAUGES, Known, queues};
+
+use crate::config::table::{FLAGS, Field, SETTINGS, Settings};
+use crate::metrics::prometheus::OWN;
+
+const UPDATE: &str = "UPDATE_DOCS=1 cargo test --workspace --lib reference";
+
+#[test]
+fn the_committed_pages_are_the_generated_ones() {
+    let pages =
+        [("settings", settings()), ("options", options()), ("metrics", metrics()), ("log-events", log_events())];
+    for (name, page) in pages {
+        let file = format!("docs/reference/{name}.md");
+        let page = format!("<!-- Generated. Change the code, and run: {UPDATE} -->\n\n{page}");
+        if std::env::var_os("UPDATE_DOCS").is_some() {
+            fs::write(path(&file), &page).unwrap();
+        }
+        assert!(read(&file).lines().eq(page.lines()), "{file} is outdated; run: {UPDATE}");
+    }
+}
+
+fn settings() -> String {
+    let mut page = "# Settings of the agent\n\n[The agent](../agent.md#settings) says how flags and files combine. \
+        The appendix lists\n[those that Serf has](../protocol/agent-rpc.md#3-configuration).\n"
+        .to_owned();
+    page += &head(&["Flag", "Key", "Default", "Meaning"]);
+    for flag in FLAGS.iter().filter(|flag| SETTINGS.iter().all(|setting| setting.flag != Some(flag.name))) {
+        page += &row(&[&code(&format!("-{}", flag.name)), "", "", flag.help]);
+    }
+    let [Options { config, .. }, ..] = presets();
+    let library: BTreeMap<_, _> =
+        [values(&config.wire), values(&config.swim), values(&config.serf)].into_iter().flatten().collect();
+    for (key, setting) in SETTINGS.iter().map(|setting| (setting.key, setting)).collect::<BTreeMap<_, _>>() {
+        let default = match (setting.field)(&mut Settings::defaults()) {
+            Field::Text(text) | Field::Secret(text) => text.clone(),
+            Field::Flag(_) => "false".into(),
+            Field::Not(_) | Field::OnFlag(_) => "true".into(),
+            // What the agent does not set has the library's default.
+            Field::Number(0) | Field::Duration(None) | Field::Interval(None) => {
+                library.get(key).cloned().unwrap_or_default()
+            }
+            Field::Number(number) => number.to_string(),
+            Field::Duration(Some(time)) | Field::Interval(Some(time)) => format!("{time:?}"),
+            Field::Texts(_) | Field::Tags(_) => String::new(),
+        };
+        let flag = FLAGS.iter().find(|flag| setting.flag == Some(flag.name));
+        let meaning = flag.map_or("", |flag| flag.help).replace('_', "\\_") + setting.doc;
+        assert!(!meaning.is_empty(), "{key} needs a doc comment");
+        let flag = flag.map(|flag| format!("-{}", flag.name)).unwrap_or_default();
+        page += &row(&[&code(&flag), &code(key), &default, &meaning]);
+    }
+    page
+}
+
+fn options() -> String {
+    type Part = fn(&Options) -> &dyn Debug;
+    let parts: [(&str, &str, &str, Part); 5] = [
+        ("options", "swim-driver/src/options/mod.rs", "Options", |options| options),
+        ("options.config", "swim-core/src/node/config.rs", "Config", |options| &options.config),
+        ("options.config.wire", "swim-core/src/wire/mod.rs", "Config", |options| &options.config.wire),
+        ("options.config.swim", "swim-core/src/swim/config.rs", "Config", |options| &options.config.swim),
+        ("options.config.serf", "swim-core/src/serf/config.rs", "Config", |options| &options.config.serf),
+    ];
+    let mut page = "# Options of the library\n\nStart from `Options::lan`, `wan` or `local`, and change single fields. \
+        Where these presets differ, the table has all\nthree defaults. In a [file](../../swim-driver/GUIDE.md#start-and-stop), \
+        the keyring is called `keys`, and `seed` and\n`admission` cannot be set.\n"
+        .to_owned();
+    for (title, file, name, part) in parts {
+        page += &format!("\n## `{title}`\n{}", head(&["Field", "Default", "Meaning"]));
+        let presets = presets().map(|preset| values(part(&preset)));
+        for (field, doc) in fields(file, name) {
+            let all = presets.each_ref().map(|values| values.get(&field).map_or("", String::as_str));
+            let default = if all == [all[0]; 3] { all[0].to_owned() } else { all.join(" / ") };
+            page += &row(&[&code(&field), &default, &doc]);
+        }
+    }
+    page
+}
+
+fn metrics() -> String {
+    let mut docs = BTreeMap::from_iter(fields("swim-core/src/stats.rs", "Stats"));
+    docs.extend(fields("swim-driver/src/state/shared.rs", "IoStats"));
+    let tls = fields("swim-driver/src/net/tls_stats.rs", "TlsStats");
+    docs.extend(tls.into_iter().map(|(field, doc)| (format!("tls_{field}"), doc)));
+
+    let mut page = "# Metrics\n\n[Monitoring](../operating.md#monitoring) says how to collect them. \
+        A program reads the fields from `stats()`,\n`io_stats()`, `tls_stats()` and `summary()`. In statsd, \
+        a counter is called `swim.FIELD`, unless the table has\nanother name in parentheses.\n\n## Counters\n"
+        .to_owned();
+    let field = |field: &str, key: &str| {
+        if key.is_empty() || key == format!("swim.{field}") { code(field) } else { format!("`{field}` (`{key}`)") }
+    };
+    let series = |name: &str, label: &str| if label.is_empty() { code(name) } else { format!("`{name}{{{label}}}`") };
+    page += &head(&["Prometheus", "Field", "Counts"]);
+    for family in COUNTERS {
+        for it in family.counters {
+            page += &row(&[&series(family.name, it.label), &field(it.field, &it.key()), &docs[it.field]]);
+        }
+    }
+    page += &format!("\n## Gauges\n{}", head(&["Prometheus", "Field", "statsd", "Meaning"]));
+    for it in GAUGES {
+        page += &row(&[&series(it.name, it.label), &code(it.field), &code(it.key), it.help]);
+    }
+    let queues = queues(&Known::default().summary).map(|(name, _)| code(name)).join(", ");
+    page += &format!("\nEvery 30 s, statsd also gets {queues}.\n");
+    page += &format!("\n## Only in the agent\n{}", head(&["Prometheus", "Meaning"]));
+    page.extend(OWN.map(|(name, help)| row(&[&code(name), help])));
+    page + &row(&["`swim_build_info`", "Always 1, with the label `version`."])
+}
+
+fn log_events() -> String {
+    let mut page = "# Log events\n\nThese names and fields are stable. \"We\" is the member that logs. \
+        Events that others can cause are\n[limited](../limits.md#a-member), \
+        and [Troubleshooting](../troubleshooting.md) has the remedies.\n"
+        .to_owned();
+    page += &head(&["Name", "Level", "Fields", "Meaning"]);
+    let source = read("swim-core/src/log.rs") + &read("swim-driver/src/net/tls/mod.rs");
+    let mut rows: Vec<_> = source.lines().filter_map(|line| line.strip_prefix("//! | `")).collect();
+    rows.sort_unstable();
+    page.extend(rows.iter().map(|row| format!("| `{row}\n")));
+    page
+}
+
+fn presets() -> [Options; 3] {
+    [Options::lan, Options::wan, Options::local].map(|preset| preset("", ([0, 0, 0, 0], 7946).into()))
+}
+
+/// The fields of a struct that are numbers, times, booleans or plain variants, with their values.
+fn values(of: &dyn Debug) -> BTreeMap<String, String> {
+    let text = format!("{of:#?}").replace(": 0ns", ": 0s");
+    let fields = text.lines().filter_map(|line| line.strip_prefix("    ")?.strip_suffix(',')?.split_once(": "));
+    let plain = fields.filter(|(_, value)| *value != "None" && value.chars().all(|c| c.is_alphanumeric() || c == '.'));
+    plain.map(|(field, value)| (field.to_owned(), value.to_owned())).collect()
+}
+
+/// The public fields of the struct `name` in a source file, with their doc comments.
+fn fields(file: &str, name: &str) -> Vec<(String, String)> {
+    let source = read(file);
+    let (_, body) = source.split_once(&format!("pub struct {name} {{")).unwrap();
+    let (mut found, mut doc) = (Vec::new(), String::new());
+    for line in body.lines().take_while(|line| *line != "}").map(str::trim) {
+        doc.extend(line.strip_prefix("///"));
+        if let Some((field, _)) = line.strip_prefix("pub ").and_then(|line| line.split_once(':')) {
+            found.push((field.to_owned(), without_links(&core::mem::take(&mut doc))));
+        }
+    }
+    found
+}
+
+/// Links to items work only in rustdoc.
+fn without_links(doc: &str) -> String {
+    let Some((before, (text, after))) =
+        doc.split_once('[').and_then(|(before, rest)| Some((before, rest.split_once(']')?)))
+    else {
+        return doc.to_owned();
+    };
+    let after = after.strip_prefix('(').and_then(|rest| rest.split_once(')')).map_or(after, |(_, after)| after);
+    format!("{before}{text}{}", without_links(after))
+}
+
+fn head(titles: &[&str]) -> String {
+    format!("\n{}{}|\n", row(titles), "|---".repeat(titles.len()))
+}
+
+fn row(cells: &[&str]) -> String {
+    let cells: Vec<_> = cells.iter().map(|cell| cell.trim().replace('\n', " ").replace('|', "\\|")).collect();
+    format!("| {} |\n", cells.join(" | "))
+}
+
+fn code(text: &str) -> String {
+    if text.is_empty() { String::new() } else { format!("`{text}`") }
+}
+
+fn path(file: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file)
+}
+
+fn read(file: &str) -> String {
+    fs::read_to_string(path(file)).unwrap_or_else(|error| panic!("{file}: {error}"))
+}

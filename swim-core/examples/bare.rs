@@ -1,0 +1,196 @@
+//! Runs two members on plain sockets and threads, without an async runtime. Each member has a loop that does everything
+//! that the core needs.
+//!
+//! ```sh
+//! cargo run -p swim-core --example bare
+//! ```
+//!
+//! The program ends after four seconds. The members are called `left` and `right`. Each prints a line for every member
+//! that joins, including itself, such as `left: member-join right`. At the end it prints how many members it knows:
+//! `left: 2 members`.
+
+use core::error::Error;
+use core::hash::BuildHasher as _;
+use core::net::SocketAddr;
+use core::time::Duration;
+use std::hash::RandomState;
+use std::net::{TcpListener, UdpSocket};
+use std::sync::{Arc, mpsc};
+use std::thread::spawn;
+
+use swim_core::{Config, Event, Instant, Node};
+use threads::{News, Streams};
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let (left, right) = (TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?);
+    let seed = left.local_addr()?;
+    let other = spawn(move || run("right", right, &[seed]).map_err(|error| error.to_string()));
+    run("left", left, &[])?;
+    Ok(other.join().map_err(|_| "the other member panicked")??)
+}
+
+fn run(name: &str, listener: TcpListener, seeds: &[SocketAddr]) -> Result<(), Box<dyn Error>> {
+    // A member has one address for both datagrams and streams.
+    let address = listener.local_addr()?;
+    let socket = Arc::new(UdpSocket::bind(address)?);
+    let (report, news) = mpsc::channel::<News>();
+    let (receiver, receives, accepts) = (socket.clone(), report.clone(), report.clone());
+    spawn(move || threads::receive(&receiver, &receives));
+    spawn(move || threads::accept(&listener, &accepts));
+
+    // This seed is random enough to tell two members apart. With encryption, take all 32 bytes from the operating
+    // system's random generator, because the nonces of the encryption are derived from the seed.
+    let seed = core::array::from_fn(|n| RandomState::new().hash_one(n) as u8);
+    let origin = std::time::Instant::now();
+    let now = || Instant::after_origin(origin.elapsed());
+    let mut node = Node::new(Config::local(name, address), seed, now())?;
+    if !seeds.is_empty() {
+        node.join(now(), seeds, false);
+    }
+
+    let (mut streams, mut datagram) = (Streams::new(), Vec::new());
+    let mut is_stopping = false;
+    while !(is_stopping && node.is_drained(now())) && origin.elapsed() < Duration::from_secs(5) {
+        if origin.elapsed() >= Duration::from_secs(4) && !core::mem::replace(&mut is_stopping, true) {
+            node.drain(now());
+        }
+        // Take all outputs of the node, one kind after the other.
+        while let Some(transmit) = node.poll_transmit(now(), &mut datagram) {
+            let _loss_is_normal = socket.send_to(&datagram, transmit.destination);
+        }
+        while let Some(action) = node.poll_stream() {
+            threads::act(action, &mut streams, report.clone());
+        }
+        while let Some(event) = node.poll_event() {
+            if let Event::Member { kind, member } = event {
+                println!("{name}: {} {}", kind.as_str(), member.name);
+            }
+        }
+        while node.poll_reply().is_some() {} // the result of the join is among these
+
+        // Then wait for input or for the node's next deadline, but at most 0.1 s, so that this program ends in time.
+        let due = node.poll_timeout().map_or(Duration::MAX, |at| at - now());
+        let first = news.recv_timeout(due.min(Duration::from_millis(100))).ok();
+        // Handle all input before the timers: it may contain the ack that keeps a member from being suspected.
+        for tell in first.into_iter().chain(news.try_iter()) {
+            tell(&mut node, now(), &mut streams);
+        }
+        node.handle_timeout(now());
+    }
+    println!("{name}: {} members", node.members().count());
+    Ok(())
+}
+
+/// Uses separate threads for calls that may block for long, so that they do not hold up the main loop. A program in
+/// production should also limit the number of threads, and close connections that hang.
+mod threads {
+    use std::collections::HashMap;
+    use std::io::{self, ErrorKind, Read as _, Write as _};
+    use std::net::{Shutdown, TcpListener, TcpStream, UdpSocket};
+    use std::sync::{Arc, mpsc::Sender};
+    use std::thread::spawn;
+
+    use swim_core::{Instant, Node, StreamAction, StreamFailure, StreamId, StreamInput};
+
+    /// What a thread sends to the main loop: a function that the loop then runs, because only the loop may use the node.
+    pub(crate) type News = Box<dyn FnOnce(&mut Node, Instant, &mut Streams) + Send>;
+    /// The open connections, by the ids that the node uses for them.
+    pub(crate) type Streams = HashMap<StreamId, Arc<TcpStream>>;
+
+    pub(crate) fn receive(socket: &UdpSocket, report: &Sender<News>) {
+        let mut buf = vec![0; 65_535];
+        loop {
+            // An error does not mean that the socket is broken. Windows reports one after each datagram to a closed port.
+            let Ok((len, from)) = socket.recv_from(&mut buf).inspect_err(pause) else { continue };
+            let mut datagram = buf[..len].to_vec();
+            tell(report, move |node, now, _| node.handle_datagram(now, from, &mut datagram).unwrap_or_default());
+        }
+    }
+
+    pub(crate) fn accept(listener: &TcpListener, report: &Sender<News>) {
+        loop {
+            // The peer may have reset the connection already, or the process may have too many open files for a moment.
+            let Ok((stream, from)) = listener.accept().inspect_err(pause) else { continue };
+            let reader = report.clone();
+            tell(report, move |node, now, streams| {
+                if let Some(id) = node.accept_stream(now, from) {
+                    streams.insert(id, read(id, stream, reader));
+                }
+            });
+        }
+    }
+
+    /// Carries out an action that the node has requested for a stream.
+    pub(crate) fn act(action: StreamAction, streams: &mut Streams, report: Sender<News>) {
+        match action {
+            StreamAction::Open { id, peer } => drop(spawn(move || match TcpStream::connect(peer) {
+                Ok(stream) => tell(&report.clone(), move |node, now, streams| {
+                    streams.insert(id, read(id, stream, report));
+                    node.handle_stream(now, id, StreamInput::Opened);
+                }),
+                Err(error) => happened(&report, id, failed(&error)),
+            })),
+            StreamAction::Send { id, data } => {
+                let Some(stream) = streams.get(&id).cloned() else { return };
+                spawn(move || match (&*stream).write_all(&data) {
+                    Ok(()) => happened(&report, id, StreamInput::Sent),
+                    Err(error) => happened(&report, id, failed(&error)),
+                });
+            }
+            // Close only our direction of the connection. The reading thread keeps the connection until the peer has closed
+            // the other direction, because dropping a connection with unread bytes would reset it.
+            StreamAction::Finish { id } => drop(streams.remove(&id).map(|stream| stream.shutdown(Shutdown::Write))),
+            StreamAction::Abort { id } => drop(streams.remove(&id).map(|stream| stream.shutdown(Shutdown::Both))),
+        }
+    }
+
+    fn read(id: StreamId, stream: TcpStream, report: Sender<News>) -> Arc<TcpStream> {
+        let stream = Arc::new(stream);
+        let reader = stream.clone();
+        spawn(move || {
+            let mut chunk = [0; 4096];
+            loop {
+                let data = match (&*reader).read(&mut chunk) {
+                    Ok(0) => return happened(&report, id, StreamInput::Finished),
+                    Ok(len) => chunk[..len].to_vec(),
+                    Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                    Err(error) => return happened(&report, id, failed(&error)),
+                };
+                tell(&report, move |node, now, _| node.handle_stream(now, id, StreamInput::Data(&data)));
+            }
+        });
+        stream
+    }
+
+    /// The node knows of a crash by a connection that was closed, not reset, and by a port that refuses.
+    fn failed(error: &io::Error) -> StreamInput<'static> {
+        StreamInput::Failed(if error.kind() == ErrorKind::ConnectionRefused {
+            StreamFailure::Refused
+        } else if matches!(
+            error.kind(),
+            ErrorKind::ConnectionReset | ErrorKind::ConnectionAborted | ErrorKind::BrokenPipe
+        ) {
+            StreamFailure::Reset
+        } else {
+            StreamFailure::Other
+        })
+    }
+
+    /// Keeps a lasting error from using up a processor.
+    fn pause(_: &io::Error) {
+        std::thread::sleep(core::time::Duration::from_millis(1));
+    }
+
+    fn happened(report: &Sender<News>, id: StreamId, input: StreamInput<'static>) {
+        tell(report, move |node, now, streams| {
+            if let StreamInput::Failed(_) = input {
+                streams.remove(&id);
+            }
+            node.handle_stream(now, id, input);
+        });
+    }
+
+    fn tell(report: &Sender<News>, news: impl FnOnce(&mut Node, Instant, &mut Streams) + Send + 'static) {
+        let _the_loop_may_be_over = report.send(Box::new(news));
+    }
+}
