@@ -67,6 +67,12 @@ impl Cluster {
         let (members, seed) = (arg("n", 100), arg("seed", 1));
         let mut world =
             World::new(seed, Latency::Uniform(Duration::from_micros(250), Duration::from_micros(arg("far", 450))));
+        if std::env::args().nth(1).as_deref() == Some("zones") {
+            let delays = |from: usize| (0..REGIONS).map(|to| ms(30) * from.abs_diff(to) as u32).collect();
+            let mut matrix = Matrix::new((0..REGIONS).map(delays).collect());
+            (0..members).for_each(|slot| matrix.put(address(slot), slot % REGIONS));
+            world.network_mut().set_matrix(Some(matrix));
+        }
         world.set_digesting(false);
         world.set_keeping(false);
         let mut cluster = Self { world, hosts: Vec::new(), keys, rng: Rng::new(seed + 1000), delays: Rc::default() };
@@ -231,10 +237,6 @@ impl Cluster {
 
     /// The members are in five regions in a row, 30 ms apart. Random ones send 60 events, one a second.
     fn zones(&mut self) {
-        let delays = |from: usize| (0..REGIONS).map(|to| ms(30) * from.abs_diff(to) as u32).collect();
-        let mut matrix = Matrix::new((0..REGIONS).map(delays).collect());
-        (0..self.hosts.len()).for_each(|slot| matrix.put(address(slot), slot % REGIONS));
-        self.world.network_mut().set_matrix(Some(matrix));
         self.world.run_for(secs(120));
         self.world.set_keeping(true);
         let across = Rc::new(std::cell::Cell::new(0));
