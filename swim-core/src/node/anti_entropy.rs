@@ -66,7 +66,10 @@ impl Core {
         let (mut cx, swim, _) = self.parts(now);
         swim.set_gossip_only(&mut cx, member, digest.is_none());
         let Some(digest) = digest else { return };
-        if !self.is_other_process(member, &digest) {
+        if self.is_other_process(member, &digest) {
+            // Any member can repair other differences, but only this one can show who it is.
+            self.swim.reconciler.prefer(member, digest);
+        } else {
             let (mut cx, _, serf) = self.parts(now);
             serf.witness_clocks(&mut cx, digest.clocks);
             self.check_incarnation(now, member, digest.incarnation);

@@ -80,6 +80,13 @@ impl Reconciler {
         }
     }
 
+    /// Lets this difference take the place of the one that waits.
+    pub(crate) const fn prefer(&mut self, member: MemberId, digest: Digest) {
+        if self.pending.is_some() {
+            self.pending = Some((member, digest));
+        }
+    }
+
     /// Returns the member whose digest differed from ours, and this digest. Call this when the wait after
     /// [`on_difference`](Self::on_difference) is over. The member may have been forgotten in the meantime.
     pub(crate) fn take_difference(&mut self) -> Option<(MemberId, Digest)> {
