@@ -1,6 +1,8 @@
 //! What saves packets and bytes under load loses nothing.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+use std::collections::BTreeMap;
+
 use swim_core::Event;
 use swim_sim::network::{Fault, Route};
 use swim_sim::rng::Rng;
@@ -53,6 +55,36 @@ fn many_changes_share_packets_and_a_lone_one_leaves_at_once() {
     set(&mut net, "n7", 9);
     net.run_for(ms(10));
     assert!(all_have(&net, "n7", 9));
+}
+
+#[test]
+fn no_change_is_lost_with_its_collector() {
+    for zones in [1, 2] {
+        let zone = move |name: &[u8]| format!("z{}", name[name.len() - 1] % zones);
+        let mut net = TestNet::tuned(60, 4, move |config| config.zone = Some(zone(config.name.as_bytes()))).converged();
+        let mut names = net.names();
+        let before: BTreeMap<_, _> =
+            names.iter().map(|name| (name.clone(), net.stats(name).datagrams_received)).collect();
+        for round in 0..6 {
+            if round == 5 {
+                let received = |name: &String| net.stats(name).datagrams_received - before[name];
+                names.sort_by_key(received);
+                let collector = names.pop().unwrap();
+                assert!(received(&collector) > 2 * received(&names[30]));
+                net.power_off(&collector);
+                net.set_loss(0.02);
+            }
+            for name in &names {
+                net.on(name, |node, now| node.set_value(now, "k", &[round], None)).unwrap();
+                net.run_for(ms(5));
+            }
+        }
+        net.run_for(secs(2)); // Less than the stall tolerance.
+        for (name, owner) in names.iter().flat_map(|name| names.iter().map(move |owner| (name, owner))) {
+            let member = net[&**name].member(owner.as_bytes()).unwrap();
+            assert_eq!(member.values().get("k"), Some(&[5][..]), "{owner} at {name}, {zones} zones");
+        }
+    }
 }
 
 /// Most joiners of a storm get a partial state, which lacks the heads of some logs.
