@@ -78,6 +78,7 @@ impl Core {
         let events = sums.map(|(_, own, theirs)| own != theirs);
         if let (Some((Set::Logs(cut), ..)), Some(false), Some(logs)) = (sums, events, &mut self.serf.logs) {
             logs.confirm_own(now, cut);
+            self.serf.end_event_gossip(&self.roster, &self.swim);
         }
         let values = self.serf.values_sum(&self.roster) != digest.values;
         self.catch_up_by_digest(now, member, digest.members == members, !values);

@@ -4,8 +4,10 @@ use core::time::Duration;
 
 use crate::cx::Cx;
 use crate::log::{log, log_some};
+use crate::roster::Roster;
 use crate::serf::Serf;
 use crate::swim::Swim;
+use crate::swim::dissemination::{Path, Reach};
 use crate::timers::Timer;
 use crate::wire::codec::Codec;
 
@@ -53,6 +55,17 @@ impl Serf {
         let is_long = depth >= self.config.queue_depth_warning;
         if is_long && interval > Duration::ZERO && cx.timers.deadline(Timer::QueueCheck).is_none() {
             cx.timers.arm(Timer::QueueCheck, cx.now + interval);
+        }
+    }
+
+    /// Must be called when another member has turned out to have our user events. Gossip takes minutes for those that
+    /// piled up while the tree was broken. Once it is whole, members that still lack them fetch them sooner.
+    pub(crate) fn end_event_gossip(&mut self, roster: &Roster, swim: &Swim) {
+        if !self.user_events.broadcasts.is_empty()
+            && swim.reach_of(Path::Tree) == Reach::All
+            && self.records.iter().all(|(id, _)| !swim.is_active(id) || roster.capabilities(id).generations)
+        {
+            self.user_events.broadcasts.prune(0);
         }
     }
 
