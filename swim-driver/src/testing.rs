@@ -135,3 +135,10 @@ pub(crate) fn shared() -> Arc<Shared<Scripted>> {
         Traced::new(Config::lan("a", OWN), [7; 32], clock.at(Instant::now()), None).expect("a good configuration");
     Arc::new(Shared::new(Scripted::default(), clock, node, None, None, OWN, (Vec::new(), OWN.port())))
 }
+
+/// Sends this thread's log events to `subscriber`, until the result is dropped.
+pub(crate) fn log_to(subscriber: impl Into<tracing::Dispatch>) -> impl Sized {
+    // While there is only one subscriber, `tracing` turns an event off if a thread without it logs that first.
+    let second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::default());
+    (tracing::dispatcher::set_default(&subscriber.into()), second)
+}

@@ -251,7 +251,7 @@ mod tests {
         ];
         for row @ (codec, probe_timeout, stall_tolerance, expected) in table {
             let log = Log::new(Console::new(), Level::Err, Format::Text, None);
-            let logged = tracing::subscriber::set_default(log.clone());
+            let logged = crate::log::log_to(log.clone());
             let mut config = Config::lan("a", ([127, 0, 0, 1], 7946).into());
             (config.wire.codec, config.swim.probe_timeout) = (codec, probe_timeout);
             config.swim.stall_tolerance = stall_tolerance;

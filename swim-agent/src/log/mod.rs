@@ -370,6 +370,14 @@ fn cut(text: &str, len: usize) -> &str {
 /// Maximum length of a field, in bytes. It is enough for the whole output of a script (8 KiB) and the text around it.
 const FIELD_LEN_MAX: usize = 16 << 10;
 
+/// Sends this thread's log events to `subscriber`, until the result is dropped.
+#[cfg(test)]
+pub(crate) fn log_to(subscriber: impl Into<tracing::Dispatch>) -> impl Sized {
+    // While there is only one subscriber, `tracing` turns an event off if a thread without it logs that first.
+    let second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::default());
+    (tracing::dispatcher::set_default(&subscriber.into()), second)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -278,7 +278,7 @@ mod tests {
         use crate::log::{Format, Level, Log};
 
         let log = Log::new(Console::new(), Level::Info, Format::Text, None);
-        let logged = tracing::subscriber::set_default(log.clone());
+        let logged = crate::log::log_to(log.clone());
         let (sink, queue) = Sink::new();
         // The lines are so long that each one needs its own datagram.
         (0..6).for_each(|_| assert!(sink.push("x".repeat(DATAGRAM_MAX))));

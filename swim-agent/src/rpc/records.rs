@@ -195,7 +195,7 @@ mod tests {
     /// client receives, and the lines that are logged.
     async fn behind(count: u64) -> (Vec<u64>, Vec<String>) {
         let log = Log::new(Console::new(), Level::Err, Format::Text, None);
-        let logged = tracing::subscriber::set_default(log.clone());
+        let logged = crate::log::log_to(log.clone());
         let events = broadcast::Sender::new(STREAM_EVENTS_MAX);
         let receiver = events.subscribe();
         for n in 1..=count {

@@ -115,7 +115,7 @@ mod tests {
     fn a_subscriber_gets_a_message_and_must_not_call_the_member() {
         let (shared, line) = (shared(), Arc::new(Mutex::new(String::new())));
         let update = |calls: bool| {
-            let _default = tracing::subscriber::set_default(Subscriber(calls.then(|| shared.clone()), line.clone()));
+            let _default = crate::testing::log_to(Subscriber(calls.then(|| shared.clone()), line.clone()));
             let tags = [("calls", calls.to_string())].into_iter().collect();
             catch_unwind(AssertUnwindSafe(|| shared.with(|node, now| node.set_tags(now, &tags).is_ok())))
         };

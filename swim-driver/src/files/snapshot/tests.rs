@@ -6,7 +6,6 @@ use futures_lite::future::{block_on, poll_once};
 use swim_core::serf::snapshot::Restored;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id};
-use tracing::subscriber::with_default;
 use tracing::{Event, Metadata, Subscriber, span};
 
 use super::*;
@@ -227,7 +226,8 @@ fn bad_lines_are_shown_up_to_a_limit() {
         let text: String = (0..count).map(|n| format!("bad {n}\nclock: {n}\n")).collect();
         let directory = Directory::with(text.as_bytes());
         let log = Log::default();
-        let opened = with_default(log.clone(), || directory.open());
+        let _logged = crate::testing::log_to(log.clone());
+        let opened = directory.open();
         assert_eq!(opened.records.len(), count);
         let mut expected: Vec<_> = (0..20).map(|n| format!("Unrecognized snapshot line: bad {n}")).collect();
         expected.extend(rest.map(str::to_owned));
