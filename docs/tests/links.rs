@@ -1,4 +1,5 @@
 //! Checks that links in Markdown, and pages that the code names, lead somewhere.
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::fs;
 use std::path::{Path, PathBuf};
