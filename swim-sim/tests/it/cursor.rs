@@ -164,10 +164,10 @@ fn a_member_that_was_isolated_does_not_raise_the_dead() {
 
 /// A query behind a flood; a refutation for a relay that has crashed; a newcomer that cannot get an old event; a
 /// refutation in a stuck connection; the last events of a member beyond a border; an event refused under loss;
-/// a member that answers from another cluster; gossip that has piled up behind NAT, twice.
+/// a member that answers from another cluster; gossip that has piled up behind NAT, twice; a stale list among three.
 #[test]
 fn worlds_that_have_broken_a_rule() {
-    for seed in [49_362, 56_372, 56_591, 58_355, 58_372, 72_712, 75_827, 80_519, 81_569] {
+    for seed in [49_362, 56_372, 56_591, 58_355, 58_372, 72_712, 75_827, 80_519, 81_569, 89_006] {
         assert_eq!(World::generate(seed).run().broken, []);
     }
 }

@@ -17,8 +17,8 @@ pub(crate) struct Isolation {
     wants_canvass: bool,
     /// If we have reported that we are isolated, since when.
     isolated: Option<Instant>,
-    /// The start and the end of the last isolation, unless we were cut off in it.
-    absence: Option<(Instant, Instant)>,
+    /// When the last isolation ended, unless we were cut off in it.
+    absent_until: Option<Instant>,
     /// When we last received something again after an isolation in which nothing had arrived.
     resumed: Option<Instant>,
     /// When we were cut off, or last found a member again after that. `None` if no member is presumed dead.
@@ -57,7 +57,7 @@ impl Isolation {
             canvass: (0, now),
             wants_canvass: false,
             isolated: None,
-            absence: None,
+            absent_until: None,
             resumed: None,
             cut_off: None,
             returned: None,
@@ -78,14 +78,13 @@ impl Isolation {
         self.on_any_message(now);
         (self.answered, self.canvass) = (now, (0, now));
         let since = self.isolated.take()?;
-        self.absence = self.cut_off.is_none().then_some((since, now));
+        self.absent_until = self.cut_off.is_none().then_some(now);
         Some(now - since)
     }
 
-    /// Whether our list is from before a long isolation, and the failures of that time may not be known yet.
+    /// Whether our list is from before an isolation, and the failures of that time may not be known yet.
     pub(crate) fn is_list_stale(&self, now: Instant, tolerance: Duration) -> bool {
-        let absence = self.isolated.map(|since| (since, now)).or(self.absence);
-        absence.is_some_and(|(start, end)| end - start > tolerance * 3 && now - end < tolerance * 2)
+        self.is_isolated() || self.absent_until.is_some_and(|end| now - end < tolerance * 2)
     }
 
     /// When to call [`canvass`](Self::canvass), if a probe has been `overdue` since that time.
