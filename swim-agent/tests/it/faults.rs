@@ -375,8 +375,10 @@ echo 7946 7946 >"$range"
 start c 127.0.0.3
 until_said c 'Failed to join'
 grep -m 1 'Failed to join' c.log
-# Of two, one tries to exchange states with the other; only afterwards is there something to see.
-until grep -q 'Push/Pull with .* failed' a.log b.log; do sleep 0.1; done
+# Members that agree rarely dial, so make them. Neither may blame the other, also not after the stall tolerance.
+"$swim" join -rpc-addr="unix:$PWD/a" 127.0.0.2 2>&1 | grep -q 'cannot assign requested address'
+"$swim" join -rpc-addr="unix:$PWD/b" 127.0.0.1 2>&1 | grep -q 'cannot assign requested address'
+sleep 3
 "$swim" event -coalesce=false -rpc-addr="unix:$PWD/a" hello >/dev/null
 until_said b 'Received event: user-event: hello'
 echo b has heard
