@@ -144,6 +144,5 @@ swim-core.workspace = true
     (driver / "src/released.rs").write_text(Path(__file__).with_name("driver.rs").read_text())
     for name, inside, outside in SUITE:
         path = driver / "src/conformance" / name
-        text = path.read_text()
-        if inside in text:
+        if path.exists() and inside in (text := path.read_text()):
             path.write_text(text.replace(inside, outside))
