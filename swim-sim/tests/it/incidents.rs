@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use core::cell::Cell;
-use core::ops::Range;
 use std::fs;
 use std::rc::Rc;
 
@@ -80,7 +79,7 @@ fn is_true(cause: &str, world: &str, fault: &str) -> bool {
     }
 }
 
-fn explain(seeds: Range<u64>) {
+fn explain(seeds: impl Iterator<Item = u64> + Clone) {
     let (mut wrong, mut unnamed, mut failures) = (Vec::new(), Vec::new(), 0);
     for seed in seeds.clone() {
         let (fault, world) = (FAULTS[seed as usize % 12], ["native", "serf", "tcp"][seed as usize / 12 % 3]);
@@ -122,6 +121,12 @@ const KEYS: &str =
 #[test]
 fn no_cause_is_wrong() {
     explain(144..180);
+}
+
+/// With only some of the recordings, a few packets or their absence were taken for proof.
+#[test]
+fn thin_evidence_names_no_wrong_cause() {
+    explain([208_150_291, 208_150_389, 208_150_652, 208_150_713].into_iter());
 }
 
 #[test]

@@ -72,7 +72,11 @@ pub(super) fn find(evidence: &Evidence<'_>) -> (Cause, String) {
     if !summary.covers(since, until.min(summary.end)) {
         return (outside, "has a gap at this time".to_owned());
     }
-    paused(evidence, lane).unwrap_or_else(|| from_traffic(evidence, lane))
+    match paused(evidence, lane).unwrap_or_else(|| from_traffic(evidence, lane)) {
+        // A lost packet may have begun the doubt, but a member that went on running would have ended it.
+        (Cause::Loss, _) if summary.end < until => after_the_end(evidence, summary, outside),
+        found => found,
+    }
 }
 
 fn after_the_end(evidence: &Evidence<'_>, summary: &Summary, outside: Cause) -> (Cause, String) {
@@ -169,7 +173,8 @@ fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
     let is_pair =
         evidence.has_accuser && asked.is_empty() && judges.len() == 1 && peers.all(|peer| peer == evidence.accuser);
     let heard: BTreeSet<_> = later().filter_map(|entry| Some(entry.ends()?.0)).collect();
-    let is_split = !heard.is_empty() && heard.is_disjoint(&judges);
+    let hears_judge = !heard.is_disjoint(&judges);
+    let is_split = !heard.is_empty() && !hears_judge;
     let (incoming, outgoing) = (Tally::of(evidence, false, &judges), Tally::of(evidence, true, &judges));
     let mut text = format!("shows that it ran, sent {} packets and received {}", sent.len(), received.len());
     for (tally, direction) in [(incoming, "to"), (outgoing, "from")] {
@@ -178,7 +183,9 @@ fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
         }
     }
     let receives = incoming.works().unwrap_or(!received.is_empty());
-    let sends = outgoing.works().or((!received.is_empty()).then_some(is_answered));
+    // Missing answers mean something only if it has asked, and would have heard them.
+    let expects_answer = !heard.is_empty() && sent.iter().any(|entry| entry.find("ping").is_some());
+    let sends = outgoing.works().or((is_answered || expects_answer).then_some(is_answered));
     let cause = match (receives, sends) {
         _ if is_answered && !has_witness && evidence.is_accuser_isolated => Cause::AccuserCutOff,
         _ if evidence.port_refused().is_some() => Cause::Rejected,
@@ -186,9 +193,9 @@ fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
         (false, _) if is_split => Cause::Partition,
         _ if is_pair || is_answered && answering.is_disjoint(&judges) => Cause::Partition,
         _ if is_answered => Cause::Loss,
-        (true, Some(false)) => Cause::NotSending,
+        (true, Some(false)) if hears_judge => Cause::NotSending,
         (false, Some(true)) => Cause::NotReceiving,
-        (_, None) => Cause::Unknown,
+        (_, None) | (true, Some(false)) => Cause::Unknown,
         (false, Some(false)) => Cause::CutOff,
     };
     // Without the accuser's recording, a partition can look the same.
