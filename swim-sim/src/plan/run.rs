@@ -5,7 +5,7 @@ mod network_steps;
 mod nodes;
 mod steps;
 
-use core::cell::RefCell;
+use core::cell::{Cell, RefCell};
 use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use core::panic::AssertUnwindSafe;
@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::panic::catch_unwind;
 use std::rc::Rc;
 
+use swim_core::ids::CommandId;
 use swim_core::serf::config::Life;
 use swim_core::serf::user_event::UserEvent;
 use swim_core::wire::keyring::Key;
@@ -170,6 +171,8 @@ struct Stage<'a> {
     /// The nodes of the other clusters that `let_address` has started, each with the number of the stopped node whose
     /// address its cluster uses.
     tenants: Vec<(u32, HostId)>,
+    /// For each newcomer, its call of `join` that has not ended yet.
+    joins: BTreeMap<HostId, Rc<Cell<Option<CommandId>>>>,
     addresses: u32,
     events: u32,
     values: u32,
@@ -227,6 +230,7 @@ impl<'a> Stage<'a> {
             checks,
             nodes: vec![nobody; plan.nodes as usize + 1],
             tenants: Vec::new(),
+            joins: BTreeMap::new(),
             addresses: 0,
             events: 0,
             values: 0,

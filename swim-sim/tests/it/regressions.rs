@@ -508,6 +508,20 @@ fn no_death_without_cause_without_tunnels() {
     plan.run().unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+/// The plan gave an address to another cluster while a call of `join` was still dialling it.
+#[test]
+fn clusters_stay_apart_during_a_join() {
+    let plan: Plan = r#"{ "seed": 208150619, "nodes": 8, "steps": [
+        {"at":127546,"what":{"Crash":{"node":8}}},
+        {"at":127546,"what":{"Restart":{"node":8,"memory":"Nothing","moved":true}}},
+        {"at":127550,"what":{"Crash":{"node":3}}},
+        {"at":133057,"lasts":495,"what":{"Tenant":{"node":3}}}
+    ] }"#
+        .parse()
+        .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 /// A small version of `swim-sim swarm`, with small clusters and random faults. Each plan runs twice, and both runs must
 /// give the same result.
 #[test]

@@ -1,7 +1,9 @@
 //! Starts, restarts and stops the processes that run under each node name, and joins them to each other.
 
+use core::cell::Cell;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
+use std::rc::Rc;
 
 use swim_core::ids::CommandId;
 use swim_core::node::input::{ExchangeError, Reply};
@@ -36,7 +38,7 @@ impl Stage<'_> {
         } else {
             // A node with a snapshot finds the cluster by itself, but must also stop if a later join is refused.
             let doors = if memory.is_empty() { doors } else { Vec::new() };
-            self.world.run_application(host, Newcomer { doors });
+            self.world.run_application(host, Newcomer { doors, join: self.joins.entry(host).or_default().clone() });
         }
     }
 
@@ -160,10 +162,13 @@ impl Stage<'_> {
         if !running.is_empty() || self.world.tenant(address).is_some() {
             return;
         }
-        // A process that has met nobody yet may still try to join the stopped node. It would then rightly join the new
-        // cluster, so do not start one.
-        let processes = self.nodes.iter().flat_map(|name| &name.running);
-        if processes.filter_map(|host| self.world.node(*host)).any(|node| node.summary().members == 1) {
+        // A process that has met nobody yet, or whose `join` has not ended, may still try to join the stopped node. It
+        // would then rightly join the new cluster, so do not start one.
+        let may_join = |host: &HostId| {
+            self.world.node(*host).is_some_and(|node| node.summary().members == 1)
+                || self.joins.get(host).is_some_and(|join| join.get().is_some())
+        };
+        if self.nodes.iter().flat_map(|name| &name.running).any(may_join) {
             return;
         }
         // The new cluster has a first node at the stopped node's address, and a second one at a fresh address. The
@@ -198,12 +203,13 @@ impl Stage<'_> {
 /// fails, it tries again as long as the node knows no other member.
 struct Newcomer {
     doors: Vec<SocketAddr>,
+    join: Rc<Cell<Option<CommandId>>>,
 }
 
 impl Newcomer {
     fn try_the_doors(&self, desk: &mut Desk<'_>) {
         if !self.doors.is_empty() && desk.node().members().nth(1).is_none() {
-            desk.join(&self.doors, false);
+            self.join.set(Some(desk.join(&self.doors, false)));
         }
     }
 }
@@ -213,7 +219,10 @@ impl Application for Newcomer {
         self.try_the_doors(desk);
     }
 
-    fn on_reply(&mut self, desk: &mut Desk<'_>, _command: CommandId, reply: &Reply) {
+    fn on_reply(&mut self, desk: &mut Desk<'_>, command: CommandId, reply: &Reply) {
+        if matches!(reply, Reply::Done(_)) && self.join.get() == Some(command) {
+            self.join.set(None);
+        }
         if let Reply::SeedFailed(_, ExchangeError::NameTaken(_)) = reply {
             desk.leave(); // Another process has our name.
         } else if let Reply::Done(Err(_)) = reply {
