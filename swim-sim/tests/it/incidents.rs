@@ -79,14 +79,15 @@ fn is_true(cause: &str, world: &str, fault: &str) -> bool {
     }
 }
 
-fn explain(seeds: impl Iterator<Item = u64> + Clone) {
+/// Asks with all recordings of each incident, and with this many random subsets.
+fn explain(seeds: impl Iterator<Item = u64> + Clone, subsets: usize) {
     let (mut wrong, mut unnamed, mut failures) = (Vec::new(), Vec::new(), 0);
     for seed in seeds.clone() {
         let (fault, world) = (FAULTS[seed as usize % 12], ["native", "serf", "tcp"][seed as usize / 12 % 3]);
         let (directory, mut rng) = (Directory::new(&format!("incident-{seed}")), Rng::new(!seed));
         incident(seed, &directory, world, fault);
         directory.write("keys", KEYS);
-        for share in [1.0, 0.6, 0.3] {
+        for share in [1.0].into_iter().chain([0.6, 0.3].into_iter().cycle().take(subsets)) {
             let mut files = Vec::new();
             for name in NAMES.into_iter().chain(["d.old"]).filter(|name| directory.0.join(name).exists()) {
                 let file = if rng.chance(0.7) { format!("{name}.journal") } else { name.to_owned() };
@@ -120,20 +121,28 @@ const KEYS: &str =
 
 #[test]
 fn no_cause_is_wrong() {
-    explain(144..180);
+    explain(144..180, 2);
 }
 
 /// With only some of the recordings, a few packets or their absence were taken for proof.
 #[test]
 fn thin_evidence_names_no_wrong_cause() {
-    explain([208_150_291, 208_150_389, 208_150_652, 208_150_713].into_iter());
+    explain([208_150_291, 208_150_389, 208_150_652, 208_150_713, 208_152_379].into_iter(), 2);
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn no_cause_is_wrong_in_a_thousand() {
     let first = std::env::var("SEED").map_or(0, |seed| seed.parse().unwrap());
-    explain(first..first + 1080);
+    explain(first..first + 1080, 2);
+}
+
+/// A part of the evidence makes a partition look like other faults.
+#[test]
+#[ignore = "takes minutes"]
+fn no_cause_is_wrong_in_any_view_of_a_partition() {
+    let first = std::env::var("SEED").map_or(0, |seed| seed.parse().unwrap());
+    explain((first..first + 2160).filter(|seed| FAULTS[*seed as usize % 12] == "partition"), 20);
 }
 
 #[test]

@@ -123,6 +123,8 @@ fn paused(evidence: &Evidence<'_>, lane: usize) -> Option<(Cause, String)> {
 struct Tally {
     arrived: usize,
     all: usize,
+    /// Whether these are the packets of the chosen peers.
+    only_peers: bool,
 }
 
 impl Tally {
@@ -130,7 +132,7 @@ impl Tally {
     /// Counts only datagrams if there are any, because TCP stalls in both directions if one is cut.
     fn of(evidence: &Evidence<'_>, is_outgoing: bool, peers: &BTreeSet<&str>) -> Self {
         let count = |only_peers: bool, only_datagrams: bool| {
-            let mut tally = Self::default();
+            let mut tally = Self { only_peers, ..Self::default() };
             for entry in evidence.during {
                 let Some((packet, (from, to))) = entry.packet().zip(entry.ends()) else { continue };
                 let (member, peer) = if is_outgoing { (from, to) } else { (to, from) };
@@ -193,10 +195,11 @@ fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
         (false, _) if is_split => Cause::Partition,
         _ if is_pair || is_answered && answering.is_disjoint(&judges) => Cause::Partition,
         _ if is_answered => Cause::Loss,
+        // In a partition, it also hears and reaches some members, but not its judges.
         (true, Some(false)) if hears_judge => Cause::NotSending,
-        (false, Some(true)) => Cause::NotReceiving,
-        (_, None) | (true, Some(false)) => Cause::Unknown,
-        (false, Some(false)) => Cause::CutOff,
+        (false, Some(true)) if outgoing.only_peers => Cause::NotReceiving,
+        (false, Some(false)) if evidence.has_accuser || sent.len() >= ATTEMPTS_MIN => Cause::CutOff,
+        _ => Cause::Unknown,
     };
     // Without the accuser's recording, a partition can look the same.
     let is_loss_shown = evidence.has_accuser && incoming.arrived + outgoing.arrived < incoming.all + outgoing.all;
@@ -212,6 +215,8 @@ fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
     (cause, text)
 }
 
+/// A member that has sent fewer packets may not have tried those that it can still reach.
+const ATTEMPTS_MIN: usize = 12;
 /// A recording is written every five seconds.
 const UNWRITTEN_MAX: Time = 7 * SECOND;
 /// A member that has ended is probed within this time.
