@@ -522,6 +522,25 @@ fn clusters_stay_apart_during_a_join() {
     plan.run().unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+/// A node presumed its only peer dead, but never reported that it was isolated.
+#[test]
+fn return_is_newer_in_a_pair() {
+    let plan: Plan =
+        r#"{ "seed": 59551, "nodes": 2, "setting": {"preset":"Local","seeds":true,"mixed":true}, "steps": [
+        {"at":3000,"lasts":4000,
+         "what":{"Delay":{"latency":{"LogNormal":{"median":{"secs":0,"nanos":640000000},"sigma":0.7}}}}},
+        {"at":5000,"what":{"Jump":{"node":2,"by":12800}}},
+        {"at":5000,"lasts":7750,"what":{"Slow":{"node":2,"service_us":6400}}},
+        {"at":8000,"what":{"SetValue":{"node":1,"key":1,"bytes":14400}}},
+        {"at":10000,"what":{"Send":{"node":2,"to":2,"by_stream":true}}},
+        {"at":11000,"lasts":1050,"what":{"Mtu":{"bytes":950}}},
+        {"at":14000,"lasts":1400,"what":{"Loss":{"rate":0.298828125}}}
+    ] }"#
+            .parse()
+            .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 /// A small version of `swim-sim swarm`, with small clusters and random faults. Each plan runs twice, and both runs must
 /// give the same result.
 #[test]

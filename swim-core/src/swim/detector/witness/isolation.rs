@@ -100,13 +100,17 @@ impl Isolation {
         let rounds = if interval < tolerance { CANVASS_ROUNDS / 2 - 1 } else { CANVASS_ROUNDS };
         let (round, end) = (self.canvass.0, self.answered + tolerance);
         if now >= end && round >= rounds {
-            self.isolated = Some(self.answered);
-            return true;
+            return self.begin();
         }
         let next = now + tolerance / CANVASS_ROUNDS;
         self.canvass = (round + 1, if now < end && round + 1 >= rounds { next.min(end) } else { next });
         self.wants_canvass = true;
         false
+    }
+
+    /// Records that we are isolated. Returns whether that is new.
+    pub(super) const fn begin(&mut self) -> bool {
+        self.isolated.replace(self.answered).is_none()
     }
 
     /// Whether the pings of a round have to be sent.

@@ -517,7 +517,14 @@ impl WitnessDetector {
         // Members of earlier versions cannot be witnesses if no datagrams reach them.
         let has_witness = probe.confirmations() > 0 || cx.paths.iter().any(Search::is_beyond_packets);
         let evidence = Evidence { limit, tolerance: env.stall_tolerance(), others, has_witness };
-        match env.observer.isolation.decide(cx.now, evidence) {
+        let isolation = &mut env.observer.isolation;
+        let decision = isolation.decide(cx.now, evidence);
+        // With the last member, the canvass ends too, even if it still lacks some rounds.
+        let is_last = env.table.active() <= 1 && cx.now - isolation.last_answered() >= evidence.tolerance;
+        if (decision == Unconfirmed::Everybody || decision == Unconfirmed::Target && is_last) && isolation.begin() {
+            env.changes.push_back(Change::Isolated(isolation.last_answered()));
+        }
+        match decision {
             Unconfirmed::Nobody => None,
             Unconfirmed::Target => {
                 self.declare_dead(cx, env, probe.target, probe.incarnation, false).map(Verdict::Dead)

@@ -196,6 +196,19 @@ fn flapping_member_gets_a_longer_tolerance() {
     }
 }
 
+/// With a tolerance below the probe interval, the verdict can come before the last round of the canvass.
+#[test]
+fn one_of_two_reports_its_isolation_before_the_failure() {
+    for hears_others in [false, true] {
+        let mut scene = Scene { hears_others, ..Scene::new(1) };
+        scene.swim.config.probe_interval = Duration::from_secs(6);
+        while scene.swim.poll_change().is_some() {}
+        scene.run(60_000);
+        assert!(scene.is_dead());
+        assert_eq!(scene.swim.poll_change(), Some(Change::Isolated(scene.start)));
+    }
+}
+
 #[test]
 fn isolated_node_reports_it_once_and_then_loses_everybody() {
     let mut scene = Scene { hears_others: false, ..Scene::new(10) };
