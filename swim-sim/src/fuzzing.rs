@@ -214,6 +214,7 @@ mod tests {
     #[ignore = "it takes two minutes"]
     fn overlapping_faults() {
         let mut rng = Rng::new(std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap()));
+        let mut failed = Vec::new();
         for round in 0..3000 {
             let mut bytes: Vec<u8> = (0..37).map(|_| rng.below(256) as u8).collect();
             bytes[1] &= 0x7f;
@@ -222,8 +223,11 @@ mod tests {
             for _ in 0..=rng.below(STEPS_MAX as u64) {
                 bytes.extend([256, gap, 256, 256, 256].map(|bound| rng.below(bound) as u8));
             }
-            assert!(std::panic::catch_unwind(|| cluster(&bytes)).is_ok(), "b\"{}\"", bytes.escape_ascii());
+            if std::panic::catch_unwind(|| cluster(&bytes)).is_err() {
+                failed.push(format!("b\"{}\"", bytes.escape_ascii()));
+            }
         }
+        assert!(failed.is_empty(), "{}", failed.join("\n"));
     }
 
     /// Runs mutated and extended copies of the inputs in the corpus, with a different random seed each day.

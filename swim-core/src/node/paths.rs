@@ -83,7 +83,7 @@ impl Core {
         }
         // A dial that hangs is no stall, unless it may include a handshake of TLS.
         let stream = self.streams.stalled(now, STALL, !self.paths.has_datagrams()).pop().map(|(_, peer)| peer);
-        if let Some(peer) = self.tunnels.stalled(now, STALL / 2).or(stream) {
+        if let Some(peer) = self.tunnels.stalled(now, STALL / 2, self.paths.black_hole.cleared).or(stream) {
             let first = self.paths.black_hole.on_stall(peer);
             self.follow_trials(now, first);
         }

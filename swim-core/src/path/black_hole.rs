@@ -15,6 +15,8 @@ pub(crate) struct BlackHole {
     series: Option<(SocketAddr, u32)>,
     /// No series begins before this time.
     next: Instant,
+    /// When a long trial has last spoken against a black hole. A stall that began before then has another cause.
+    pub(crate) cleared: Instant,
     is_found: bool,
 }
 
@@ -39,6 +41,9 @@ impl BlackHole {
     /// Handles the end of a trial. It `fits` a black hole if a short one was answered, or a long one has timed out.
     pub(crate) fn on_trial(&mut self, now: Instant, fits: bool) -> Option<Next> {
         self.next = now + PAUSE;
+        if !fits && self.series.is_some_and(|(_, ended)| ended % 2 == 1) {
+            self.cleared = now;
+        }
         let (peer, ended) = self.series.take().filter(|_| fits).map(|(peer, ended)| (peer, ended + 1))?;
         self.is_found = ended == TRIALS;
         self.series = (!self.is_found).then_some((peer, ended));

@@ -193,9 +193,9 @@ impl Tunnels {
         }
     }
 
-    /// A peer that has left a question in its tunnel unanswered for this long.
-    pub(crate) fn stalled(&self, now: Instant, time: Duration) -> Option<SocketAddr> {
-        self.open.values().find(|it| it.asked.is_some_and(|asked| now - asked >= time)).map(|it| it.peer)
+    /// A peer that has left a question in its tunnel unanswered for this long. Those before `since` do not count.
+    pub(crate) fn stalled(&self, now: Instant, time: Duration, since: Instant) -> Option<SocketAddr> {
+        self.open.values().find(|it| it.asked.is_some_and(|at| at >= since && now - at >= time)).map(|it| it.peer)
     }
 
     /// Lets the next packets open new tunnels.
