@@ -181,10 +181,10 @@ fn a_failed_join_decides_nothing() {
 }
 
 /// Nodes that have only guessed the native format follow a seed that answers later in Serf's. They do not if one of
-/// their members has a fixed format.
+/// their members has a fixed format, or has published a value.
 #[test]
 fn a_late_seed_on_serfs_wire_is_followed() {
-    for (second, expected) in [("b", Codec::Serf), ("m1", Codec::Native)] {
+    for (second, expected) in [("b", Codec::Serf), ("m1", Codec::Native), ("v", Codec::Native)] {
         let mut net = net(false);
         let late = net.fresh_address();
         let names = ["a", second, "c"];
@@ -192,6 +192,9 @@ fn a_late_seed_on_serfs_wire_is_followed() {
         let seeds = [net.address("a"), net.address(second), late];
         names.iter().for_each(|name| net.set_seeds_at(name, &seeds));
         net.run_until(TestNet::all_agree, secs(10));
+        if second == "v" {
+            net.on(second, |node, now| node.set_value(now, "k", b"v", None)).unwrap();
+        }
         net.start_at("s1", late);
         net.run_for(secs(120));
         assert_eq!(names.map(|name| codec(&net, name)), [expected; 3]);

@@ -122,3 +122,27 @@ const PINGS: u32 = 3;
 const DIAL_ROUND_TRIPS: u32 = 3;
 /// Further checks wait, so that the failure of many members does not fill the pool of tunnels.
 const TUNNELLED_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Parts;
+
+    #[test]
+    fn checks_are_longer_for_a_while_after_a_false_verdict() {
+        let ms = Duration::from_millis;
+        for (ago, goes_on) in [(1000, true), (6000, true), (6001, false)] {
+            let (mut parts, mut checks) = (Parts::new(), Checks::default());
+            let mut swim = parts.cluster(2);
+            let [member, accuser] = [b"m2", b"m3"].map(|name| parts.roster.find(name).unwrap());
+            let (accuser, incarnation) = (parts.roster.slot(accuser).name.clone(), swim.incarnation(member));
+            let hearsay = Hearsay { accuser, incarnation, silence: None, is_on_tree: true };
+            checks.note_misled(parts.now);
+            parts.now += ms(ago);
+            checks.begin(member, swim.next_sequence(), Some(hearsay));
+            checks.running.get_mut(&member).unwrap().waited = ms(200);
+            let patience = Patience { witness: ms(200), rto: ms(10), tolerance: ms(3000) };
+            assert_eq!(checks.go_on(&mut parts.cx(), &mut Pings::default(), member, patience, |_| true), goes_on);
+        }
+    }
+}

@@ -101,6 +101,18 @@ fn deliveries_share_packets_within_limits() {
 }
 
 #[test]
+fn a_full_packet_has_room_for_the_acks() {
+    let mut scene = Scene::new();
+    let ids = Vec::from_iter((1..=100).map(|number| PacketId { number, copy: 1 }));
+    for id in &ids {
+        scene.reliable.on_packet(&mut scene.parts.cx(), address(2), Some(*id));
+        scene.enqueue(2, scene.delivery(100));
+    }
+    scene.run(0);
+    assert_eq!(scene.sent[0].1.acks, ids);
+}
+
+#[test]
 fn deliveries_wait_for_the_window_and_their_batch_delay() {
     #[rustfmt::skip]
     let table = [
