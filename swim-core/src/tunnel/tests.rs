@@ -94,3 +94,14 @@ fn a_full_pool_closes_the_tunnel_that_was_used_least_recently() {
     }
     assert_eq!([1, 2, 3].map(|n| scene.1.choose(peer(n)).is_some()), [true, false, true]);
 }
+
+#[test]
+fn a_stall_needs_a_packet_and_a_question_that_no_trial_has_explained() {
+    let (mut scene, peer, second) = (Scene::new(), address(2), Duration::from_secs(1));
+    let (id, asked) = (scene.accept(peer, peer), scene.0.now);
+    scene.1.send_keepalive(&mut scene.0.cx(), id);
+    assert_eq!(scene.1.stalled(asked + second, second, asked), None);
+    scene.send(peer, b"packet");
+    assert_eq!(scene.1.stalled(asked + second, second, asked), Some(peer));
+    assert_eq!(scene.1.stalled(asked + second * 20, second, asked + second), None);
+}

@@ -79,7 +79,7 @@ impl Tunnels {
             return false;
         }
         if cx.now + time - tunnel.used >= KEEPALIVE {
-            tunnel.used = cx.now;
+            (tunnel.used, tunnel.unanswered) = (cx.now, None);
             self.send_keepalive(cx, id);
         }
         true

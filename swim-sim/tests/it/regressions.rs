@@ -541,26 +541,15 @@ fn return_is_newer_in_a_pair() {
     plan.run().unwrap_or_else(|failure| panic!("{failure}"));
 }
 
-/// A NAT had dropped the watch connection. Until it was replaced, it began a search for a black hole every ten seconds.
+/// A NAT had dropped the watch connection. Its unanswered keepalive began a search for a black hole.
 #[test]
 fn budget_with_a_dead_tunnel() {
-    let plan: NetworkPlan = r#"{ "plan": { "seed": 13925, "nodes": 3, "setting": {"latency":{"Constant":{"secs":0,"nanos":1000000}}}, "steps": [
-        {"at":7000,"what":{"Crash":{"node":2}}},
-        {"at":13500,"lasts":1500,"what":{"Bursts":{"every":2000,"last":6400,"rate":0.62109375}}},
-        {"at":20000,"lasts":900,"what":{"Bandwidth":{"rate":32000,"queue":8000}}},
-        {"at":31500,"lasts":1400,"what":{"Bandwidth":{"rate":2000,"queue":4000}}},
-        {"at":41500,"lasts":1100,"what":{"Bandwidth":{"rate":64000,"queue":2000}}},
-        {"at":43500,"what":{"Jump":{"node":1,"by":51200}}},
-        {"at":52000,"what":{"Restart":{"node":1,"memory":"Nothing","moved":true}}},
-        {"at":54000,"lasts":550,"what":{"Deaf":{"node":2}}},
-        {"at":60500,"lasts":800,"what":{"Reordering":{"rate":0.3,"by":1600}}},
-        {"at":70500,"lasts":4400,"what":{"Mute":{"node":1}}},
-        {"at":84000,"lasts":2650,"what":{"Mute":{"node":1}}},
-        {"at":86500,"what":{"Join":{"node":2,"via":1}}}
+    let plan: NetworkPlan = r#"{ "plan": { "seed": 49206, "nodes": 3, "setting": {"latency":{"Uniform":[{"secs":0,"nanos":10000000},{"secs":0,"nanos":60000000}]},"sealed":true,"seeds":true}, "steps": [
+        {"at":500,"what":{"Crash":{"node":1}}}
     ] }, "network": [
-        {"at":22464,"lasts":27800,"what":{"UdpBlocked":{"on":{"OutOf":1}}}},
-        {"at":71604,"lasts":28970,"what":{"UdpBlocked":{"on":{"Node":3}}}},
-        {"at":98280,"lasts":19444,"what":{"Interrupt":{"node":3,"how":"Forget"}}}
+        {"at":51012,"lasts":20000,"what":{"Mtu":{"on":"All","bytes":1000}}},
+        {"at":51430,"lasts":10500,"what":{"Flood":{"node":2,"per_second":80}}},
+        {"at":95940,"lasts":8056,"what":{"Interrupt":{"node":3,"how":"Forget"}}}
     ] }"#
         .parse()
         .expect("a plan");
