@@ -79,8 +79,15 @@ fn is_true(cause: &str, world: &str, fault: &str) -> bool {
     }
 }
 
-/// Asks with all recordings of each incident, and with this many random subsets.
+/// Like [`ask`], and with all recordings, 19 of 20 causes must be named.
 fn explain(seeds: impl Iterator<Item = u64> + Clone, subsets: usize) {
+    let (unnamed, failures) = ask(seeds, subsets);
+    assert!(unnamed.len() * 20 <= failures, "{}", unnamed.join("\n"));
+}
+
+/// Asks with all recordings of each incident, and with this many random subsets. No answer may be wrong. Returns the
+/// vague answers, and the number of failures.
+fn ask(seeds: impl Iterator<Item = u64> + Clone, subsets: usize) -> (Vec<String>, usize) {
     let (mut wrong, mut unnamed, mut failures) = (Vec::new(), Vec::new(), 0);
     for seed in seeds.clone() {
         let (fault, world) = (FAULTS[seed as usize % 12], ["native", "serf", "tcp"][seed as usize / 12 % 3]);
@@ -112,8 +119,9 @@ fn explain(seeds: impl Iterator<Item = u64> + Clone, subsets: usize) {
         }
     }
     println!("{failures} failures, {} not named, {} wrong", unnamed.len(), wrong.len());
-    assert!(wrong.is_empty() && unnamed.len() * 20 <= failures, "{}\n\n{}", wrong.join("\n"), unnamed.join("\n"));
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     assert!(failures * 10 >= seeds.count() * 9, "most faults are failures");
+    (unnamed, failures)
 }
 
 const KEYS: &str =
@@ -128,6 +136,7 @@ fn no_cause_is_wrong() {
 #[test]
 fn thin_evidence_names_no_wrong_cause() {
     explain([208_150_291, 208_150_389, 208_150_652, 208_150_713, 208_152_379].into_iter(), 2);
+    ask([208_160_383, 208_161_739].into_iter(), 20);
 }
 
 #[test]

@@ -139,9 +139,7 @@ impl Tally {
                 let is_chosen =
                     (!only_peers || peers.contains(peer)) && (!only_datagrams || packet.carrier == "datagram");
                 if packet.is_sent && member == evidence.member && is_chosen {
-                    // TCP delivers what has waited when the fault ends.
-                    let is_timely = matches!(packet.fate, Fate::Arrived { delay, .. } if delay < SECOND);
-                    tally.arrived += usize::from(is_timely);
+                    tally.arrived += usize::from(is_timely(packet.fate));
                     tally.all += usize::from(matches!(packet.fate, Fate::Arrived { .. } | Fate::Lost));
                 }
             }
@@ -160,6 +158,11 @@ impl Tally {
     }
 }
 
+/// TCP delivers what has waited when the fault ends, so a late arrival does not count.
+const fn is_timely(fate: Fate) -> bool {
+    matches!(fate, Fate::Arrived { delay, .. } if delay < SECOND)
+}
+
 /// The member was running, so its packets tell.
 fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
     let ((asked, confirmed), judges) = (evidence.witnesses(), evidence.judges());
@@ -167,7 +170,16 @@ fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
     let own = evidence.during.iter().filter(|entry| entry.lane == lane && entry.ends().is_some());
     let (sent, received): (Vec<_>, Vec<_>) = own.partition(|entry| entry.packet().is_some_and(|packet| packet.is_sent));
     // A packet that was on its way when the fault began proves nothing.
-    let later = || received.iter().filter(|it| (it.time - evidence.since) * 4 > evidence.until - evidence.since);
+    let is_later = |time: Time| (time - evidence.since) * 4 > evidence.until - evidence.since;
+    let later = || received.iter().filter(|it| is_later(it.time));
+    let sent_later = || sent.iter().filter(|it| is_later(it.time));
+    let pings = sent_later().filter(|entry| entry.find("ping").is_some());
+    let pinged: BTreeSet<_> = pings.filter_map(|entry| Some(entry.ends()?.1)).collect();
+    // Silence after a packet that needs no answer does not show that the packet was lost.
+    let may_reach_other = sent_later().filter_map(|it| it.packet().zip(it.ends())).any(|(packet, (_, to))| {
+        let is_open = matches!(packet.fate, Fate::Unknown | Fate::Unrecorded) && !pinged.contains(to);
+        !judges.contains(to) && (is_open || is_timely(packet.fate))
+    });
     let acks = later().filter(|entry| entry.find("ack").is_some());
     let answering: BTreeSet<_> = acks.filter_map(|entry| Some(entry.ends()?.0)).collect();
     let is_answered = !answering.is_empty();
@@ -198,6 +210,7 @@ fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
         // In a partition, it also hears and reaches some members, but not its judges.
         (true, Some(false)) if hears_judge => Cause::NotSending,
         (false, Some(true)) if outgoing.only_peers => Cause::NotReceiving,
+        (false, Some(false)) if may_reach_other => Cause::Unknown,
         (false, Some(false)) if evidence.has_accuser || sent.len() >= ATTEMPTS_MIN => Cause::CutOff,
         _ => Cause::Unknown,
     };
