@@ -204,6 +204,7 @@ impl Serf {
                     self.pass_on_intent(cx, swim, bytes, path);
                     return Outcome::New;
                 }
+                self.report_tie(cx, &join);
             }
             Ok(SerfMessage::UserEvent(event)) => {
                 log_some!(cx, DEBUG, "user_event", event = Escaped(event.name), time = event.ltime);

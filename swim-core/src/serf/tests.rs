@@ -304,6 +304,11 @@ fn a_leave_that_is_not_ours_is_refuted() {
     let mut expected = Vec::new();
     Codec::Native.encode_serf_join(&Join { ltime: LamportTime(42), node: b"me" }, &mut expected);
     assert_eq!(said, [expected]);
+
+    // Members that have missed our join believe a leave with the same time.
+    let leave = Leave { ltime: LamportTime(42), ..leave };
+    scene.serf.handle_leave_intent(&mut scene.parts.cx(), &mut scene.swim, &leave);
+    assert_eq!(scene.serf.records.get(scene.swim.local()).status_time, LamportTime(43));
 }
 
 /// If a snapshot contains Lamport times that no honest cluster can reach, they are ignored. Otherwise, new user events

@@ -138,6 +138,20 @@ fn join_intents_call_off_a_leave_and_revive_nobody() {
     }
 }
 
+/// Otherwise some members of a large cluster list it as leaving for half an hour.
+#[test]
+fn a_member_is_told_of_a_leave_that_ties_with_its_join() {
+    for time in [4, 5, 6] {
+        let (mut net, [x, y, _]) = holding(Some(Status::Leaving));
+        net.run_for(secs(5));
+        let leaves = || x.messages_where(|heard| *heard == y.leave_intent("x", 5)).len();
+        let before = leaves();
+        net.tell(&y, "n1", y.join_intent("x", time));
+        net.run_for(secs(1));
+        assert_eq!(leaves() - before, usize::from(time == 5), "a join at {time}");
+    }
+}
+
 /// The latest intent about an unknown member is remembered, and counts when the member appears (docs/protocol/serf.md
 /// 6.2).
 #[test]

@@ -169,10 +169,11 @@ impl Serf {
             return is_new;
         };
         let record = self.records.get(id);
-        if leave.ltime < record.status_time || leave.ltime == record.status_time && !listed {
+        let is_false = id == self.local && self.leaving == Leaving::No;
+        if leave.ltime < record.status_time || leave.ltime == record.status_time && !listed && !is_false {
             return false;
         }
-        if id == self.local && self.leaving == Leaving::No {
+        if is_false {
             // Another node believes that we want to leave, perhaps because we left in an earlier run. Refute this.
             log_some!(cx, DEBUG, "leave_intent_refuted", time = leave.ltime);
             self.refute_leave(cx, swim);
@@ -248,6 +249,18 @@ impl Serf {
             self.records.set_status(id, Status::Alive);
         }
         true
+    }
+
+    /// Tells a member of a leave that has the same time as its join, so that it refutes the leave. Gossip may not take
+    /// the leave there, because all who have received the join first drop it.
+    pub(crate) fn report_tie(&self, cx: &mut Cx<'_>, &Join { ltime, node }: &Join<'_>) {
+        let Some(id) = self.known(cx, node).filter(|id| *id != self.local) else { return };
+        let record = self.records.get(id);
+        if record.status == Some(Status::Leaving) && record.status_time == ltime {
+            let mut message = Vec::new();
+            self.codec.encode_serf_leave(&Leave { ltime, node, prune: false }, &mut message);
+            cx.outbox.push_user(cx.roster.address(id), message);
+        }
     }
 
     /// Announces to all members, with a join intent, that we have joined.
