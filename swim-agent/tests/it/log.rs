@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 
 use serde_json::Value;
 
-use crate::support::{Agent, Directory, swim};
+use crate::support::{Agent, Directory, reserved, swim};
 
 /// With `-log-format=json`, everything that the agent prints consists of JSON objects, each on a line of its own.
 #[test]
@@ -68,7 +68,8 @@ fn lines_that_others_depend_on() {
     let mut a = start("a", &["-tags-file", &tags, "-config-file", &file]);
     let seed = a.bind.to_string();
     let mut b = start("b", &["-retry-join", &seed]);
-    let mut c = start("c", &["-retry-join", &seed]);
+    let address = format!("-bind={}", reserved());
+    let mut c = start("c", &[&address, "-retry-join", &seed]);
     for agent in [&a, &b, &c] {
         agent.members_until(|members| members.matches(" alive").count() == 3);
     }
@@ -117,7 +118,6 @@ fn lines_that_others_depend_on() {
         b.wait_for(&line);
     }
 
-    let address = format!("-bind={}", c.bind);
     drop(c);
     a.wait_for("[INFO] memberlist: Suspect c has failed, no acks received");
     a.wait_for("[INFO] serf: EventMemberFailed: c 127.0.0.1");
