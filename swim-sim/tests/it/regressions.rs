@@ -556,6 +556,23 @@ fn budget_with_a_dead_tunnel() {
     plan.run().unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+/// A member behind NAT had taken some peers off its ring. It was the only one that gossiped, and missed one of them.
+#[test]
+fn news_at_once_seed_208164045() {
+    let plan: NetworkPlan =
+        r#"{ "plan": { "seed": 208164045, "nodes": 6, "setting": {"preset":"Local","seeds":true}, "steps": [
+        {"at":101441,"lasts":451,"what":{"Bursts":{"every":8000,"last":800,"rate":0.99}}}
+    ] }, "network": [
+        {"at":23811,"lasts":37628,"what":{"UdpBlocked":{"on":"All"}}},
+        {"at":52102,"lasts":119533,"what":{"TcpBlocked":{"on":"All"}}},
+        {"at":55523,"lasts":6143,"what":{"Flood":{"node":5,"per_second":40}}},
+        {"at":116942,"lasts":63693,"what":{"BehindNat":{"node":3}}}
+    ] }"#
+            .parse()
+            .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 /// A small version of `swim-sim swarm`, with small clusters and random faults. Each plan runs twice, and both runs must
 /// give the same result.
 #[test]

@@ -121,6 +121,7 @@ impl Tree {
         }
         // Most members are leaves, and need no copy that they can share.
         if self.zones.is_empty()
+            && self.gossip_only_peers.is_empty()
             && !range.is_limited()
             && !self.keeps_to_neighbours(cx)
             && within(self.ring.sorted(), range) == [self.ours]
@@ -130,6 +131,27 @@ impl Tree {
         let message = message.into();
         if let Some(empty) = self.divide(cx, table, &message, urgency, range, None) {
             self.backlog.add(cx.now, &message, urgency, empty);
+            if range.contains(self.zones.of(self.ours.member), self.ours.hash) {
+                self.relay_to_excluded(cx, table, &message, urgency, empty);
+            }
+        }
+    }
+
+    /// Covers the members in `range` that are off our ring only because their acks do not reach us. The others have
+    /// them on theirs, so they do not gossip, and our gossip alone may miss them.
+    fn relay_to_excluded(
+        &mut self,
+        cx: &mut Cx<'_>,
+        table: &Table,
+        message: &Arc<[u8]>,
+        urgency: Urgency,
+        range: Range,
+    ) {
+        for id in self.gossip_only_peers.clone() {
+            let to = position(cx.roster, id);
+            if cx.roster.capabilities(id).generations && range.contains(ZoneId::of(cx.roster.zone(id)), to.hash) {
+                self.send_via_relay(cx, table, Arc::clone(message), urgency, to, Range::place(to.hash));
+            }
         }
     }
 
@@ -415,7 +437,7 @@ impl Tree {
 
     fn can_relay(&self, roster: &Roster, table: &Table, id: MemberId) -> bool {
         let is_good = table.state(id) == Some(State::Alive) && !self.reliable.is_unresponsive(roster.address(id));
-        is_good && roster.capabilities(id).native
+        is_good && self.belongs_on_ring(roster, id)
     }
 
     /// Asks another member to cover the `range` of a `receiver` that does not answer, because perhaps only our
