@@ -90,6 +90,8 @@ else
     causes=('e:it was paused' 'f:it could not receive')
 fi
 if [[ $mode == record ]]; then
+    # Linux limits the rate of ICMP errors, so the rejected pings could leave none for the one connection.
+    on c sh -c "echo 0 >/proc/sys/net/ipv4/icmp_ratelimit"
     filter c reject
     kill -KILL "${pid[d]}"
     sleep 7
