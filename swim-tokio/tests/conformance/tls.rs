@@ -38,6 +38,13 @@ impl Ca {
         Self(CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap())
     }
 
+    fn below(&self, name: &str, serial: u64) -> Self {
+        let mut parameters = CertificateParams::default();
+        (parameters.is_ca, parameters.serial_number) = (IsCa::Ca(BasicConstraints::Unconstrained), Some(serial.into()));
+        parameters.distinguished_name.push(DnType::CommonName, name);
+        Self(CertifiedIssuer::signed_by(parameters, KeyPair::generate().unwrap(), &self.0).unwrap())
+    }
+
     fn issue(&self, serial: u64) -> Identity {
         self.issue_with(|parameters| parameters.serial_number = Some(serial.into()))
     }
@@ -318,10 +325,8 @@ async fn files_that_cannot_work_are_refused_at_the_start() {
 
 #[tokio::test]
 async fn a_revoked_ca_in_the_bundle_is_no_anchor() {
-    let (root, mut parameters) = (Ca::new("root"), CertificateParams::default());
-    (parameters.is_ca, parameters.serial_number) = (IsCa::Ca(BasicConstraints::Unconstrained), Some(7.into()));
-    parameters.distinguished_name.push(DnType::CommonName, "middle");
-    let middle = Ca(CertifiedIssuer::signed_by(parameters, KeyPair::generate().unwrap(), &root.0).unwrap());
+    let root = Ca::new("root");
+    let middle = root.below("middle", 7);
     let files = Files::new("bundle", &root, &root.issue(1));
     files.write("ca", &(root.0.pem() + &middle.0.pem()));
     let (a, joiner) = (member("a", files.tls()).await, root.unchecked(&middle.issue(1), true));
@@ -329,6 +334,40 @@ async fn a_revoked_ca_in_the_bundle_is_no_anchor() {
     files.write("crl", &root.revoke(&[7]));
     a.reload_tls().await.unwrap();
     assert!(refusal(Some(joiner), &a).await.starts_with("the peer refused our certificate"));
+}
+
+#[tokio::test]
+async fn no_ca_below_a_revoked_one_is_an_anchor() {
+    let root = Ca::new("root");
+    let (region, successor) = (root.below("region", 7), root.below("region", 8));
+    let (site, other) = (region.below("site", 1), successor.below("other", 1));
+    let rack = site.below("rack", 1);
+    let files = Files::new("below", &root, &root.issue(1));
+    files.write("ca", &[&rack, &site, &region, &root, &successor, &other].map(|ca| ca.0.pem()).concat());
+    files.write("crl", &root.revoke(&[7]));
+    for (ca, is_member) in [(&site, false), (&rack, false), (&other, true)] {
+        assert_eq!(accepts(files.tls(), &root, &ca.issue(2)).await, is_member);
+    }
+}
+
+#[tokio::test]
+async fn a_list_applies_if_its_name_or_its_signature_fits() {
+    let (old, new, unknown) = (Ca::new("ours"), Ca::new("ours"), Ca::new("ours"));
+    let mut parameters = CertificateParams::default();
+    parameters.distinguished_name.push(DnType::CommonName, rcgen::DnValue::PrintableString("ours".try_into().unwrap()));
+    let key = KeyPair::from_pem(&old.0.key().serialize_pem()).unwrap();
+    let encoded_otherwise = Ca(CertifiedIssuer::self_signed(parameters, key).unwrap());
+    let files = Files::new("fits", &old, &old.issue(1));
+    files.write("ca", &(old.0.pem() + &new.0.pem()));
+    for (lists, is_member) in [
+        (new.revoke(&[2]), false),
+        (old.revoke(&[]) + &unknown.revoke(&[2]), false),
+        (encoded_otherwise.revoke(&[2]), false),
+        (Ca::new("theirs").revoke(&[2]), true),
+    ] {
+        files.write("crl", &lists);
+        assert_eq!(accepts(files.tls(), &old, &old.issue(2)).await, is_member);
+    }
 }
 
 #[tokio::test]

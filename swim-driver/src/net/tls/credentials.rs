@@ -70,12 +70,16 @@ impl Credentials {
             roots.add(ca.clone()).map_err(|error| files.ca.error(format!("certificate {number} {}", fault(&error))))?;
         }
         let algorithms = provider.signature_verification_algorithms.all;
-        let lists = files.crl.as_ref().map(|file| Lists::read(file, algorithms)).transpose()?.unwrap_or_default();
-        // A bundle may contain intermediate CAs. As anchors, they would be trusted although they are revoked.
-        let is_revoked = |ca| EndEntityCert::try_from(ca).is_ok_and(|ca| lists.name(&ca));
-        let anchors = roots.roots.into_iter().zip(&cas).filter(|(_, ca)| !is_revoked(*ca));
-        let roots = Arc::new(anchors.map(|(anchor, _)| anchor).collect::<RootCertStore>());
         let chain = files.cert.certificates()?;
+        let above_us = chain.iter().skip(1).filter_map(|cert| Some(key_of(&*EndEntityCert::try_from(cert).ok()?)));
+        let keys: Vec<_> =
+            roots.roots.iter().map(|root| root.subject_public_key_info.to_vec()).chain(above_us).collect();
+        let lists =
+            files.crl.as_ref().map(|file| Lists::read(file, algorithms, &keys)).transpose()?.unwrap_or_default();
+        // A bundle may contain intermediate CAs. As anchors, they would be trusted although they are revoked.
+        let anchors = roots.roots.into_iter().zip(lists.spare(&cas, &keys, algorithms));
+        let roots =
+            Arc::new(anchors.filter_map(|(anchor, is_spared)| is_spared.then_some(anchor)).collect::<RootCertStore>());
         let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build();
         let clients = clients.map_err(|error| files.ca.error(error))?;
         let verifier = Arc::new(Verifier { roots, clients, algorithms, lists, names: names.clone() });
@@ -130,19 +134,17 @@ impl Credentials {
     }
 }
 
-/// Verifies the signatures of the lists, as far as we know their CAs. Returns whether one is from no such CA. Fails if
-/// that holds for all lists with the name of one of our own issuers: such a list may be damaged.
+/// Returns whether a list is from none of the CAs that we know. Fails if that holds for all lists with the name of one
+/// of our own issuers: such a list may be damaged.
 fn check_lists(Verifier { roots, lists, .. }: &Verifier, chain: &[CertificateDer<'_>]) -> Result<bool, Error> {
     let chain: Vec<_> = chain.iter().filter_map(|cert| EndEntityCert::try_from(cert).ok()).collect();
-    let roots = roots.roots.iter().map(|root| (&*root.subject, root.subject_public_key_info.to_vec()));
-    let cas: Vec<_> = roots.chain(chain.iter().map(|cert| (cert.subject(), key_of(cert)))).collect();
-    let is_known = |list: &List| cas.iter().any(|(name, key)| *name == list.issuer && list.is_signed_by(key));
-    let mut issuers =
-        chain.iter().map(|cert| cert.issuer()).filter(|issuer| cas.iter().any(|(name, _)| name == issuer));
-    if issuers.any(|issuer| lists.of(issuer).map(is_known).max() == Some(false)) {
+    let cas: Vec<_> =
+        roots.roots.iter().map(|root| &*root.subject).chain(chain.iter().map(|it| it.subject())).collect();
+    let mut issuers = chain.iter().map(|cert| cert.issuer()).filter(|issuer| cas.contains(issuer));
+    if issuers.any(|issuer| lists.of(issuer).map(|list| list.is_verified).max() == Some(false)) {
         return Err(CertRevocationListError::BadSignature.into());
     }
-    Ok(lists.0.iter().map(is_known).min() == Some(false))
+    Ok(lists.0.iter().any(|list| !list.is_verified))
 }
 
 fn provider(settings: &Tls) -> Result<Arc<CryptoProvider>, TlsError> {

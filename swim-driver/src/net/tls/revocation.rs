@@ -1,11 +1,12 @@
 //! Revocation lists. Webpki parses them, but does not apply them: it would take only one list of each CA, skip one that
 //! is published at another URL than the certificate names, and verify its signature in each handshake.
 
+use core::mem::take;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use rustls::pki_types::{CertificateRevocationListDer, SignatureVerificationAlgorithm};
-use webpki::{BorrowedCertRevocationList, Cert, CertRevocationList, VerifiedPath};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, SignatureVerificationAlgorithm};
+use webpki::{BorrowedCertRevocationList, Cert, CertRevocationList, EndEntityCert, VerifiedPath};
 
 use super::files::File;
 use super::options::TlsError;
@@ -25,13 +26,16 @@ pub(super) struct List {
     /// Sorted.
     serials: Vec<Box<[u8]>>,
     algorithms: Algorithms,
+    /// Whether a CA in our own files has signed the list.
+    pub(super) is_verified: bool,
     /// For the key of each trusted CA that has been tried, whether it has signed the list.
     signers: Mutex<BTreeMap<Vec<u8>, bool>>,
 }
 
 impl Lists {
-    pub(super) fn read(file: &File, algorithms: Algorithms) -> Result<Self, TlsError> {
-        let lists = file.revocation_lists()?.into_iter().map(|der| List::parse(der, algorithms));
+    /// `keys` are those of the CAs in our own files.
+    pub(super) fn read(file: &File, algorithms: Algorithms, keys: &[Vec<u8>]) -> Result<Self, TlsError> {
+        let lists = file.revocation_lists()?.into_iter().map(|der| List::parse(der, algorithms, keys));
         lists.collect::<Result<_, _>>().map(Self).map_err(|error| file.error(format!("{LIST_KINDS} ({error})")))
     }
 
@@ -39,20 +43,48 @@ impl Lists {
         self.0.iter().filter(move |list| list.issuer == issuer)
     }
 
-    /// Whether a CA with the name of the certificate's issuer has revoked its serial number.
-    pub(super) fn name(&self, cert: &Cert<'_>) -> bool {
-        self.of(cert.issuer()).any(|list| list.has(cert.serial()))
+    /// Whether any list has the certificate's serial number.
+    pub(super) fn mention(&self, cert: &Cert<'_>) -> bool {
+        self.0.iter().any(|list| list.has(cert.serial()))
     }
 
-    /// Whether a certificate of the path is revoked. A CA's new key may revoke what its old one has issued (RFC 5280,
-    /// 5.1.1.3). But some CAs count from 1 again, so a short serial number has to be listed by the same key.
+    /// Whether a certificate is revoked. `key` is that of its issuer, or empty if we do not know it.
+    ///
+    /// A list applies if its signature fits, because a name has several encodings (RFC 5280, 7.1). It also applies if
+    /// its name fits, because a CA's new key may revoke what its old one has issued (5.1.1.3). But some CAs count from 1
+    /// again with a new key. So if two keys demonstrably have a list each, they keep their short serial numbers apart.
+    fn revoke(&self, cert: &Cert<'_>, key: &[u8]) -> bool {
+        let counts_apart =
+            || cert.serial().len() < RANDOM_SERIAL_LEN && self.of(cert.issuer()).any(|list| list.is_signed_by(key));
+        let mut lists = self.0.iter().filter(|list| list.has(cert.serial()));
+        lists
+            .any(|list| list.is_signed_by(key) || list.issuer == cert.issuer() && !(list.is_verified && counts_apart()))
+    }
+
+    /// Whether a certificate of the path is revoked.
     pub(super) fn break_path(&self, path: &VerifiedPath<'_>) -> bool {
         let certs = [&**path.end_entity()].into_iter().chain(path.intermediate_certificates());
         let keys = path.intermediate_certificates().map(key_of).chain([path.anchor().subject_public_key_info.to_vec()]);
-        certs.zip(keys).any(|(cert, key)| {
-            let mut lists = self.of(cert.issuer()).filter(|list| list.has(cert.serial()));
-            lists.any(|list| cert.serial().len() >= RANDOM_SERIAL_LEN || list.is_signed_by(&key))
-        })
+        certs.zip(keys).any(|(cert, key)| self.revoke(cert, &key))
+    }
+
+    /// For each CA of a bundle, whether it may be a trust anchor: neither it nor a CA above it is revoked. `keys` has
+    /// the key of each.
+    pub(super) fn spare(&self, cas: &[CertificateDer<'_>], keys: &[Vec<u8>], algorithms: Algorithms) -> Vec<bool> {
+        let has_signed = |key: &[u8], ca: &[u8]| verify(ca, key, algorithms) == Some(true);
+        let is_revoked = |ca: &CertificateDer<'_>| {
+            let key = || keys.iter().find(|key| has_signed(key, ca)).map_or(&[][..], Vec::as_slice);
+            EndEntityCert::try_from(ca).is_ok_and(|cert| self.mention(&cert) && self.revoke(&cert, key()))
+        };
+        let mut spared: Vec<_> = cas.iter().map(|ca| !is_revoked(ca)).collect();
+        let mut fallen: Vec<_> = (0..cas.len()).filter(|at| !spared[*at]).collect();
+        while let Some(key) = fallen.pop().map(|at| &keys[at]) {
+            // The same key may have been certified again.
+            if (0..cas.len()).all(|at| !spared[at] || keys[at] != *key) {
+                fallen.extend((0..cas.len()).filter(|at| has_signed(key, &cas[*at]) && take(&mut spared[*at])));
+            }
+        }
+        spared
     }
 
     /// How many entries of the `old` list are gone, although no later list has replaced it.
@@ -67,14 +99,19 @@ impl Lists {
 }
 
 impl List {
-    fn parse(der: CertificateRevocationListDer<'static>, algorithms: Algorithms) -> Result<Self, webpki::Error> {
+    fn parse(
+        der: CertificateRevocationListDer<'static>,
+        algorithms: Algorithms,
+        keys: &[Vec<u8>],
+    ) -> Result<Self, webpki::Error> {
         let list = BorrowedCertRevocationList::from_der(&der)?;
         let serials = list.into_iter().map(|entry| entry.map(|entry| entry.serial_number.into()));
         let mut serials: Vec<Box<[u8]>> = serials.collect::<Result<_, _>>()?;
         serials.sort_unstable();
         let list = CertRevocationList::from(list);
         let (issuer, part) = (list.issuer().to_vec(), list.issuing_distribution_point().map(<[u8]>::to_vec));
-        Ok(Self { der, issuer, part, serials, algorithms, signers: Mutex::default() })
+        let list = Self { der, issuer, part, serials, algorithms, is_verified: false, signers: Mutex::default() };
+        Ok(Self { is_verified: keys.iter().any(|key| list.is_signed_by(key)), ..list })
     }
 
     fn has(&self, serial: &[u8]) -> bool {
@@ -88,19 +125,10 @@ impl List {
     }
 
     /// `key` is the content of a `SubjectPublicKeyInfo`.
-    pub(super) fn is_signed_by(&self, key: &[u8]) -> bool {
-        *lock(&self.signers).entry(key.to_vec()).or_insert_with(|| self.verify(key) == Some(true))
-    }
-
-    fn verify(&self, key: &[u8]) -> Option<bool> {
-        let [list] = fields(&self.der)?;
-        let ([signed, kind, signature], [key_kind, key]) = (fields(list.content)?, fields(key)?);
-        // A bit string begins with the number of unused bits.
-        let (key, signature) = (key.content.strip_prefix(&[0])?, signature.content.strip_prefix(&[0])?);
-        Some(self.algorithms.iter().any(|algorithm| {
-            (&*algorithm.signature_alg_id(), &*algorithm.public_key_alg_id()) == (kind.content, key_kind.content)
-                && algorithm.verify_signature(key, signed.whole, signature).is_ok()
-        }))
+    fn is_signed_by(&self, key: &[u8]) -> bool {
+        *lock(&self.signers)
+            .entry(key.to_vec())
+            .or_insert_with(|| verify(&self.der, key, self.algorithms) == Some(true))
     }
 
     /// `thisUpdate`, in a form that sorts by time: years have two digits until 2049, and then four.
@@ -110,6 +138,18 @@ impl List {
         let [_version, _algorithm, _issuer, time] = fields(signed.content)?;
         Some((time.content.len(), time.content))
     }
+}
+
+/// Whether `key` has signed a list or a certificate.
+fn verify(der: &[u8], key: &[u8], algorithms: Algorithms) -> Option<bool> {
+    let [whole] = fields(der)?;
+    let ([signed, kind, signature], [key_kind, key]) = (fields(whole.content)?, fields(key)?);
+    // A bit string begins with the number of unused bits.
+    let (key, signature) = (key.content.strip_prefix(&[0])?, signature.content.strip_prefix(&[0])?);
+    Some(algorithms.iter().any(|algorithm| {
+        (&*algorithm.signature_alg_id(), &*algorithm.public_key_alg_id()) == (kind.content, key_kind.content)
+            && algorithm.verify_signature(key, signed.whole, signature).is_ok()
+    }))
 }
 
 /// A certificate's key, in the form that a trust anchor has.
