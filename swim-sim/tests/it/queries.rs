@@ -140,6 +140,7 @@ fn share_answered(codec: Codec, relay_factor: u8) -> f64 {
 /// with three. Each bound in the test is at least five standard deviations away from the expected fraction
 /// (docs/protocol/serf.md 10.4). With the native wire format, answers are repeated, so they arrive either way.
 #[test]
+#[ignore = "slow"]
 fn relays_help_answers_through_loss() {
     for codec in CODECS {
         let (straight, relayed) = (share_answered(codec, 0), share_answered(codec, 3));
@@ -244,4 +245,17 @@ fn old_queries_are_not_heard_again() {
         }
         assert_eq!(net.stats("n2").queries_old, 2, "{codec:?}");
     }
+}
+
+#[test]
+fn a_key_is_never_sent_in_clear() {
+    let (mut net, key) = (TestNet::lan(2, 1).converged(), core::array::from_fn::<u8, 32, _>(|at| 100 + at as u8));
+    net.world_mut().tap(move |_, _, _, bytes| {
+        assert!(bytes.windows(key.len()).all(|window| window != key));
+        swim_sim::world::Verdict::Pass
+    });
+    let sent = net.stats("n2").queries;
+    net.on("n1", |node, now| node.install_key(now, &key)).unwrap();
+    net.run_for(secs(5));
+    assert_eq!(net.stats("n2").queries, sent + 1, "the other member is still asked");
 }

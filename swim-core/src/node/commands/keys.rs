@@ -219,7 +219,8 @@ impl Node {
     fn key_command(&mut self, now: Instant, operation: KeyOperation, key: &[u8]) -> Result<CommandId, QueryError> {
         let is_serf = self.config.wire.codec == Codec::Serf;
         let enforced = self.keyring().is_empty() || self.envelope.is_enforcing() || is_serf;
-        let named = KeyRef::new(key);
+        // Without a keyring, the key would travel in clear. The members still say why they cannot take one.
+        let named = KeyRef::new(if self.keyring().is_empty() { &[] } else { key });
         let input = || match operation {
             KeyOperation::Install => Input::InstallKey { key: named },
             KeyOperation::Use => Input::UseKey { key: named },
