@@ -7,11 +7,13 @@ use core::time::Duration;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use swim_tokio::Cluster;
+use swim_driver::Runtime as _;
+use swim_driver::files::Predecessor;
 use swim_tokio::swim_core::serf::config::Life;
 use swim_tokio::swim_core::serf::event::MemberEvent;
 use swim_tokio::swim_core::wire::envelope::DatagramError;
 use swim_tokio::swim_core::{Codec, Event};
+use swim_tokio::{Cluster, Tokio};
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc};
 use tokio::task::JoinHandle;
@@ -124,10 +126,17 @@ impl<'a> Running<'a> {
         console.say("Starting Serf agent...");
         plan.complete()?;
         let settings = plan.settings;
-        let values_file = ValuesFile::read(&settings.values_file)
+        let runtime = Tokio::current().map_err(|error| format!("Failed to start the runtime: {}", io_text(&error)))?;
+        let predecessor = Predecessor::new(&runtime);
+        let values_file = ValuesFile::read(&settings.values_file, predecessor, &runtime)
+            .await
             .map_err(|error| format!("Failed to setup the Serf agent: {error}"))?;
         info!(target: "agent", "Serf agent starting");
-        let cluster = Cluster::start(plan.options)
+        // Wait before the member starts, so that it does not join only to end. `listen` reports what stays in use.
+        for endpoint in [plan.rpc.clone()].into_iter().chain(plan.metrics.map(Endpoint::Tcp)) {
+            _ = predecessor.outwait(&runtime, || endpoint.check_free()).await;
+        }
+        let cluster = Cluster::start_after(predecessor, runtime, plan.options)
             .await
             .map_err(|error| failure::start_text(&error) + dev::hint(launch.dev, &error))?;
         let events = Events::new(cluster.events());

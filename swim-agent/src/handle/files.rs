@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use swim_driver::files::Claim;
 use swim_driver::files::keyring::{self, Fault};
 use swim_driver::files::replace::{self, Readers};
 use swim_tokio::swim_core::serf::tags::Tags;
@@ -44,7 +43,7 @@ pub(crate) fn parse_tags(bytes: &[u8]) -> Result<BTreeMap<String, String>, Strin
 
 /// Replaces a tags file with one that contains `tags`.
 pub(crate) fn write_tags(path: &Path, tags: &Tags) -> Result<(), String> {
-    let written = tags_text(tags).map_err(io::Error::from).and_then(|text| replace(path, &text, None));
+    let written = tags_text(tags).map_err(io::Error::from).and_then(|text| replace(path, &text));
     written.map_err(|error| format!("Failed to write tags file {}: {}", path.display(), io_text(&error)))
 }
 
@@ -83,7 +82,7 @@ pub(crate) fn parse_keyring(path: &Path, bytes: &[u8]) -> Result<Keyring, String
 
 /// Replaces a keyring file, and logs how the result differs from the `earlier` failure.
 pub(crate) fn write_keyring(path: &Path, ring: &Keyring, earlier: Option<&str>) -> Result<(), String> {
-    let (written, path) = (replace(path, keyring::text(ring).as_bytes(), None), path.display());
+    let (written, path) = (replace(path, keyring::text(ring).as_bytes()), path.display());
     let written = written.map_err(|error| format!("Failed to write keyring file {path}: {}", io_text(&error)));
     match &written {
         Ok(()) if earlier.is_some() => {
@@ -102,9 +101,9 @@ pub(crate) fn check_replaceable(path: &Path) -> Result<(), String> {
 }
 
 /// Replaces a file, unless one of another kind is there. The file keeps its permissions.
-pub(super) fn replace(path: &Path, text: &[u8], claim: Option<&mut Claim>) -> io::Result<()> {
+pub(super) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
     check_is_like(path, text)?;
-    replace::replace(path, text, Readers::AsBefore, claim)
+    replace::replace(path, text, Readers::AsBefore)
 }
 
 /// Checks that `path` holds nothing, or a regular file that begins like the JSON in `text`.

@@ -11,8 +11,8 @@ use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use swim_driver::files::replace::followed;
-use swim_driver::files::{Claim, create_private};
-use swim_tokio::{Cluster, SetValueError};
+use swim_driver::files::{Claim, Predecessor, create_private};
+use swim_tokio::{Cluster, SetValueError, Tokio};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tracing::{error, info, warn};
@@ -31,7 +31,7 @@ pub(crate) struct ValuesFile(Option<(PathBuf, Arc<Mutex<Stored>>)>);
 #[derive(Debug)]
 struct Stored {
     kept: Kept,
-    claim: Claim,
+    _claim: Claim,
 }
 
 /// The values in the file, by key.
@@ -46,19 +46,20 @@ pub(crate) struct Value {
 impl ValuesFile {
     /// Claims and reads the file at `path`. If `path` is empty, values are not stored. The error text is
     /// ready to print.
-    pub(crate) fn read(path: &str) -> Result<Self, String> {
+    pub(crate) async fn read(path: &str, predecessor: Predecessor, runtime: &Tokio) -> Result<Self, String> {
         if path.is_empty() {
             return Ok(Self::default());
         }
-        // Only a file that exists can be claimed. If it cannot be created, the first change reports that.
+        let claim = predecessor.outwait(runtime, || Claim::take(path.as_ref())).await;
+        let _claim = claim.map_err(|error| format!("Failed to use values file {path}: {error}"))?;
+        // If it cannot be created, the first change reports that.
         _ = create_private(&followed(path.as_ref()));
-        let claim = Claim::take(path.as_ref()).map_err(|error| format!("Failed to use values file {path}: {error}"))?;
         let kept = match whole_file::read(path.as_ref()) {
             Ok(bytes) => decode(&bytes).map_err(|error| format!("Failed to decode values file {path}: {error}"))?,
             Err(error) if error.kind() == ErrorKind::NotFound => Kept::new(),
             Err(error) => return Err(format!("Failed to read values file: open {path}: {}", io_text(&error))),
         };
-        Ok(Self(Some((path.into(), Arc::new(Mutex::new(Stored { kept, claim }))))))
+        Ok(Self(Some((path.into(), Arc::new(Mutex::new(Stored { kept, _claim }))))))
     }
 
     /// Publishes the values in the file. Must be called before the tasks of `cluster` first run, so that no other
@@ -103,7 +104,7 @@ impl Agent {
         let (path, cluster) = (path.clone(), self.cluster.clone());
         // Use another thread, because a slow disk must not delay probes. It goes on if this future is dropped.
         let changed = spawn_blocking(move || {
-            let Stored { kept, claim } = &mut *stored;
+            let kept = &mut stored.kept;
             let (now, mut changed) = (Timestamp::now(), kept.clone());
             changed.retain(|other, value| *other != key && value.lives_at(now));
             if let Some(bytes) = bytes.clone() {
@@ -111,9 +112,9 @@ impl Agent {
                 changed.insert(key.clone(), Value { bytes, expires });
             }
             // The file comes first, because what others have seen cannot be taken back.
-            write(&path, &changed, claim)?;
+            write(&path, &changed)?;
             if let Err(refusal) = publish(&cluster, &key, bytes.as_deref(), lifetime) {
-                write(&path, kept, claim).unwrap_or_else(|error| error!(target: "agent", "{error}"));
+                write(&path, kept).unwrap_or_else(|error| error!(target: "agent", "{error}"));
                 return Err(refusal.to_string());
             }
             *kept = changed;
@@ -136,8 +137,8 @@ fn publish(
     }
 }
 
-fn write(path: &Path, kept: &Kept, claim: &mut Claim) -> Result<(), String> {
-    let written = encode(kept).map_err(io::Error::from).and_then(|text| files::replace(path, &text, Some(claim)));
+fn write(path: &Path, kept: &Kept) -> Result<(), String> {
+    let written = encode(kept).map_err(io::Error::from).and_then(|text| files::replace(path, &text));
     written.map_err(|error| format!("Failed to write values file {}: {}", path.display(), io_text(&error)))
 }
 

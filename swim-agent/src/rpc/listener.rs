@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::config::address::resolve;
 use crate::io_text::io_text;
-use crate::platform::{UnixListener, allow_restart};
+use crate::platform::{UnixListener, allow_restart, dial_unix};
 
 /// An address for RPC clients: a TCP address such as `127.0.0.1:7373`, or a Unix socket such as `unix:/run/swim.sock`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +28,17 @@ impl Endpoint {
             Some("") => Err(format!("address {text}: missing path of the socket")),
             Some(path) => Ok(Self::Unix(path.into())),
             None => resolve(text, PORT).map(Self::Tcp),
+        }
+    }
+
+    /// Fails with [`io::ErrorKind::AddrInUse`] if another process listens here.
+    pub(crate) fn check_free(&self) -> io::Result<()> {
+        match self {
+            Self::Tcp(address) => bind(*address).map(drop),
+            Self::Unix(path) => match dial_unix(&path.to_string_lossy(), Duration::from_millis(100)) {
+                Ok(_) => Err(io::ErrorKind::AddrInUse.into()),
+                Err(_) => Ok(()),
+            },
         }
     }
 }
@@ -99,15 +110,20 @@ impl Listener {
 
 /// Listens at a TCP address. `[::]` accepts both address families, whatever the system's default is.
 pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = bind(address)?;
+    socket.listen(BACKLOG)?;
+    socket.set_nonblocking(true)?;
+    TcpListener::from_std(socket.into())
+}
+
+fn bind(address: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     allow_restart(&socket)?;
     if address.is_ipv6() && address.ip().is_unspecified() {
         socket.set_only_v6(false)?;
     }
     socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    socket.set_nonblocking(true)?;
-    TcpListener::from_std(socket.into())
+    Ok(socket)
 }
 
 /// Sets options of the socket. Ignores errors, because the connection also works without these options.

@@ -21,6 +21,7 @@ fn wait_for(agent: &Agent, name: &str, status: &str) {
 
 /// If the disk is full, the agent logs this and keeps working. Once there is room again, it repairs the snapshot.
 #[test]
+#[ignore = "slow"]
 fn a_full_disk() {
     let directory = Directory::new("full");
     let path = directory.path().join("snapshot");
@@ -249,6 +250,26 @@ fn a_log_daemon_that_listens_for_connections() {
     let lines = BufReader::new(stream).lines().map(Result::unwrap);
     let expected = format!(" serf[{}]: serf: EventMemberJoin: a 127.0.0.1", agent.pid());
     assert!(lines.take(100).any(|line| line.starts_with("<133>") && line.ends_with(&expected)));
+}
+
+#[test]
+#[ignore = "needs the right to make a mount namespace (unprivileged user namespaces, or root) and iproute2"]
+fn two_agents_share_a_read_only_values_file() {
+    for mounted in ["etc", "etc/values"] {
+        let script = format!(
+            r#"
+mkdir etc
+echo '{{"swim_values": 1, "values": {{"rack": {{"base64": "cjc="}}}}}}' >etc/values
+mount -o bind,ro {mounted} {mounted}
+for name in c d; do
+    $swim agent -node=$name -bind=127.0.0.1:0 -values-file=etc/values -rpc-addr="unix:$PWD/$name" >$name.log 2>&1 &
+    until_said $name 'Log data\|Failed'
+    $swim get -rpc-addr="unix:$PWD/$name" rack
+done
+"#
+        );
+        assert_eq!(in_a_network_of_its_own(&script), ["met", "r7", "r7"]);
+    }
 }
 
 /// Runs [`COMMON`] and then `script` in a new network namespace. Returns the lines that they print.

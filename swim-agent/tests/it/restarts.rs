@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 
-use crate::support::{Agent, Directory, reserved};
+use crate::support::{Agent, Directory, Running, at_once, reserved};
 
 const QUICK: [&str; 2] = ["-retry-interval=1s", "-heal-interval=1s"];
 
@@ -76,4 +76,23 @@ fn handlers_learn_of_joins_and_restarts() {
     a.wait_for("EventMemberRestart: b");
     a.members_until(|_| events().contains("b member-restart"));
     assert!(events().matches("b member-restart").count() == 1 && !events().contains("failed"), "{}", events());
+}
+
+/// The first agent still runs when the second one starts, as after `swim leave; swim agent`.
+#[test]
+fn an_agent_waits_for_the_ports_and_files_of_its_predecessor() {
+    let directory = Directory::new("predecessor");
+    let files = ["-snapshot=", "-values-file=", "-record=", "-rpc-addr=unix:"].into_iter().enumerate();
+    let files = files.map(|(n, flag)| format!("{flag}{}", directory.path().join(n.to_string()).display()));
+    let ports = ["-bind", "-rpc-addr", "-metrics-addr"].map(|flag| format!("{flag}={}", reserved()));
+    at_once(files.chain(ports), |flag| {
+        let start = || Running::start(&["agent", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", &flag]);
+        let mut old = start();
+        old.wait_for("Serf agent running!");
+        let mut new = start();
+        new.wait_for("Starting Serf agent...");
+        std::thread::sleep(core::time::Duration::from_millis(300));
+        drop(old);
+        new.wait_for("Serf agent running!");
+    });
 }

@@ -33,7 +33,8 @@ pub(super) fn crashed_after(path: &Path) -> Option<Duration> {
 #[derive(Debug)]
 pub(super) struct JournalFile {
     path: PathBuf,
-    file: File,
+    /// Closed while it is being replaced, because an SMB share cannot replace an open file.
+    file: Option<File>,
     len: usize,
     pub(super) len_max: usize,
 }
@@ -42,21 +43,22 @@ impl JournalFile {
     /// Creates the journal of a recording that may take `bytes_max` in all.
     pub(super) fn create(recording: &Path, bytes_max: u64) -> io::Result<Self> {
         let (path, len_max) = (path_of(recording), (bytes_max / SHARE).min(LEN_MAX) as usize);
-        Ok(Self { file: create_private(&path)?, path, len: 0, len_max })
+        Ok(Self { file: Some(create_private(&path)?), path, len: 0, len_max })
     }
 
     /// Appends whole segments. If they do not fit, drops old ones.
     pub(super) fn append(&mut self, segments: &[u8]) -> io::Result<()> {
         self.len += segments.len();
-        if self.len <= self.len_max || segments.is_empty() {
-            return self.file.write_all(segments);
+        if let Some(file) = self.file.as_mut().filter(|_| self.len <= self.len_max || segments.is_empty()) {
+            return file.write_all(segments);
         }
+        self.file = None;
         // Somebody may have taken the file away.
         let mut all = fs::read(&self.path).unwrap_or_default();
         all.extend_from_slice(segments);
         let kept = compact(&all, self.len_max / 4 * 3);
-        replace(&self.path, &kept, Readers::Owner, None)?;
-        (self.file, self.len) = (File::options().append(true).open(&self.path)?, kept.len());
+        replace(&self.path, &kept, Readers::Owner)?;
+        (self.file, self.len) = (Some(File::options().append(true).open(&self.path)?), kept.len());
         Ok(())
     }
 }

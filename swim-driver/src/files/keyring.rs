@@ -86,7 +86,7 @@ pub(crate) fn write(path: &Path, keyring: &Keyring) -> io::Result<()> {
         return Err(io::Error::new(ErrorKind::NotFound, "it does not exist, and there is no key to create it with"));
     }
     read(path)?;
-    replace(path, text(keyring).as_bytes(), Readers::Owner, None)
+    replace(path, text(keyring).as_bytes(), Readers::Owner)
 }
 
 /// Like [`write`], and logs the result.

@@ -3,6 +3,7 @@
 //!
 //! `replace.rs` writes the small files, such as that of `keyring.rs`. `snapshot.rs` and `trace.rs` append to theirs.
 
+mod claim;
 pub mod journal;
 pub mod keyring;
 pub(crate) mod platform;
@@ -10,4 +11,5 @@ pub mod replace;
 pub(crate) mod snapshot;
 pub(crate) mod trace;
 
-pub use self::platform::{Claim, NewVersion, create_private, open_shared};
+pub use self::claim::{Claim, Predecessor};
+pub use self::platform::{NewVersion, create_private, open_shared};

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde::de::IgnoredAny;
 use zeroize::Zeroizing;
 
-use crate::files::platform::{Access, Claim, NewVersion, open_locked, open_shared, sync};
+use crate::files::platform::{Access, NewVersion, open_locked, open_shared, sync};
 
 /// Who can read a file that has been replaced. If there was none, only its owner can.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,9 +19,9 @@ pub enum Readers {
 }
 
 /// Replaces a file atomically, or overwrites it in place if it cannot be replaced. The file keeps its owner and its
-/// group, and the caller keeps its `claim`.
-pub fn replace(path: &Path, text: &[u8], readers: Readers, claim: Option<&mut Claim>) -> io::Result<()> {
-    let (path, is_claimed) = (&followed(path), claim.is_some());
+/// group.
+pub fn replace(path: &Path, text: &[u8], readers: Readers) -> io::Result<()> {
+    let path = &followed(path);
     let temporary = new_version_of(path);
     let old = Access::of(path);
     let written = NewVersion::create(&temporary).and_then(|mut new| {
@@ -30,15 +30,12 @@ pub fn replace(path: &Path, text: &[u8], readers: Readers, claim: Option<&mut Cl
                 let is_owned = new.copy_owner(old).is_ok();
                 // If the new file cannot get the owner of the old one, overwrite the old file in place, which keeps its
                 // owner.
-                if !is_owned && write_over(path, text, is_claimed).is_ok() {
+                if !is_owned && write_over(path, text).is_ok() {
                     return new.remove();
                 }
                 if readers == Readers::AsBefore {
                     new.copy_permissions(old, is_owned)?;
                 }
-            }
-            if let Some(claim) = claim {
-                claim.extend(path, new.file()?);
             }
             new.rename(path)
         });
@@ -50,8 +47,9 @@ pub fn replace(path: &Path, text: &[u8], readers: Readers, claim: Option<&mut Cl
     match written {
         // If there is no old file to overwrite, return the first error, which says why the new file could not be
         // created.
-        Err(error) if may_write_over(&error) => write_over(path, text, is_claimed)
-            .map_err(|later| if later.kind() == ErrorKind::NotFound { error } else { later }),
+        Err(error) if may_write_over(&error) => {
+            write_over(path, text).map_err(|later| if later.kind() == ErrorKind::NotFound { error } else { later })
+        }
         written => written,
     }
 }
@@ -120,9 +118,9 @@ pub(crate) fn may_write_over(error: &io::Error) -> bool {
 /// Overwrites a file in place. Does not truncate it first: if the disk were then full, both the old text and the new
 /// one would be lost. If the new text is shorter, spaces fill the rest until the file is cut to its new length. JSON
 /// allows spaces at the end.
-fn write_over(path: &Path, text: &[u8], is_claimed: bool) -> io::Result<()> {
+fn write_over(path: &Path, text: &[u8]) -> io::Result<()> {
     // Members that share the file must not write to it at the same time.
-    let mut file = if is_claimed { OpenOptions::new().write(true).open(path) } else { open_locked(path) }?;
+    let mut file = open_locked(path)?;
     let old_len = usize::try_from(file.metadata()?.len()).unwrap_or_default();
     // Wipe this copy from memory after use, because the text may contain keys.
     let mut padded = Zeroizing::new(vec![b' '; old_len.max(text.len())]);
@@ -140,6 +138,7 @@ const LEFTOVER_LEN_MAX: u64 = 16 << 20;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::files::Claim;
 
     struct Directory(PathBuf);
 
@@ -168,9 +167,9 @@ mod tests {
     fn written_over() {
         let directory = Directory::new("over");
         let path = directory.file("tags.json", "{\"dc\": \"east\", \"role\": \"web\"}");
-        write_over(&path, b"{}", false).unwrap();
+        write_over(&path, b"{}").unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "{}");
-        write_over(&path, b"{\"role\": \"db\"}", false).unwrap();
+        write_over(&path, b"{\"role\": \"db\"}").unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "{\"role\": \"db\"}");
     }
 
@@ -185,7 +184,7 @@ mod tests {
             std::thread::scope(|scope| {
                 for n in 0..4 {
                     let text = texts[n % 2];
-                    scope.spawn(move || write_over(path, text.as_bytes(), false).unwrap());
+                    scope.spawn(move || write_over(path, text.as_bytes()).unwrap());
                 }
             });
             let text = fs::read_to_string(path).unwrap();
@@ -197,13 +196,35 @@ mod tests {
     fn a_claim_outlasts_the_file() {
         let directory = Directory::new("claim");
         let path = directory.file("values.json", "");
-        let mut claim = Claim::take(&path).unwrap();
+        let claim = Claim::take(&path).unwrap();
         for _ in 0..3 {
             assert_eq!(Claim::take(&path).unwrap_err().kind(), ErrorKind::ResourceBusy);
-            replace(&path, b"{}", Readers::AsBefore, Some(&mut claim)).unwrap();
-            write_over(&path, b"[]", true).unwrap();
+            replace(&path, b"{}", Readers::AsBefore).unwrap();
+            write_over(&path, b"[]").unwrap();
         }
         drop(claim);
         assert!(Claim::take(&path).is_ok());
+        assert_eq!(fs::read_dir(&directory.0).unwrap().count(), 1, "nothing else is left");
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_backup_and_a_claim_do_not_meet() {
+        use rustix::fs::{FlockOperation, flock};
+        let directory = Directory::new("backup");
+        let paths = ["snapshot", "snapshot.swim-lock"].map(|name| directory.file(name, ""));
+        let backup = paths.each_ref().map(|path| File::open(path).unwrap());
+        backup.iter().for_each(|file| flock(file, FlockOperation::LockShared).unwrap());
+        let _claim = Claim::take(&paths[0]).unwrap();
+        flock(&backup[0], FlockOperation::NonBlockingLockExclusive).expect("the data itself is not locked");
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_lock_that_cannot_be_made_stops_nobody() {
+        let directory = Directory::new("no-lock");
+        let (path, other) = (directory.file("values", ""), directory.file("values.swim-lock", "notes"));
+        drop([Claim::take(&path).unwrap(), Claim::take(&path).unwrap()]);
+        assert_eq!(fs::read_to_string(other).unwrap(), "notes");
     }
 }

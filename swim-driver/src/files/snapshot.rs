@@ -19,7 +19,8 @@ use swim_core::node::trace::{Sink, Traced};
 use swim_core::serf::snapshot::{Record, Step};
 use tracing::{debug, error, info, warn};
 
-use crate::files::platform::{self, Claim, options_for_append};
+use crate::files::claim::Claim;
+use crate::files::platform::{self, options_for_append};
 use crate::files::replace::{may_write_over, suffixed};
 use crate::sync::lock::lock;
 
@@ -81,10 +82,8 @@ impl SnapshotFile {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
         }
-        options_for_append().create(true).open(path)?;
-        // Until the file is claimed, another member may still replace it.
-        let claim = Claim::take(path)?;
-        let mut file = options_for_append().open(path)?;
+        let _claim = Claim::take(path)?;
+        let mut file = options_for_append().create(true).open(path)?;
         // Resolve links, because a compaction must replace the file itself and not a link to it.
         let path = fs::canonicalize(path)?;
         let mut text = Vec::new();
@@ -101,7 +100,7 @@ impl SnapshotFile {
         let waiting = Waiting { len: complete as u64, ..Waiting::default() };
         let shared = Arc::new(Self { waiting: Mutex::new(waiting), ..Self::default() });
         let len = complete as u64;
-        let writer = Writer { shared: shared.clone(), file, claim, path, len, torn: false, failing: false };
+        let writer = Writer { shared: shared.clone(), file, _claim, path, len, torn: false, failing: false };
         Ok(Opened { file: shared, writer, records })
     }
 
@@ -241,7 +240,7 @@ impl SnapshotFile {
 pub(crate) struct Writer {
     shared: Arc<SnapshotFile>,
     file: File,
-    claim: Claim,
+    _claim: Claim,
     path: PathBuf,
     /// Total size of the complete lines in the file, in bytes.
     len: u64,
@@ -377,7 +376,6 @@ impl Writer {
         // another user has created, and whose target must not be overwritten.
         let _ = fs::remove_file(&beside);
         let mut file = options_for_append().create_new(true).open(&beside)?;
-        self.claim.extend(&self.path, &file);
         let written = platform::copy_access(&self.file, &file, &beside)
             .and_then(|()| file.write_all(lines))
             .and_then(|()| platform::sync(&file, File::sync_all))

@@ -13,8 +13,9 @@ use swim_core::Instant;
 use swim_core::node::trace::{Sink, Traced};
 use tracing::{error, warn};
 
+use crate::files::claim::Claim;
 use crate::files::journal::{self, JournalFile};
-use crate::files::platform::{Claim, create_private};
+use crate::files::platform::create_private;
 use crate::files::replace::suffixed;
 use crate::runtime::Runtime;
 use crate::sync::count;
@@ -96,13 +97,11 @@ pub(crate) struct Files {
 impl Files {
     /// Creates the first file. If the options say so, renames the files of an existing trace first.
     pub(crate) fn create(options: TraceOptions) -> io::Result<Self> {
-        let earlier = Claim::take(&options.path)?;
+        let _claim = Claim::take(&options.path)?;
         if options.move_old && options.path.exists() {
             move_old(&options)?;
         }
         let file = create_nth(&options, 0)?;
-        drop(earlier);
-        let _claim = Claim::take(&options.path)?;
         clear_journal(&options.path)?;
         let journal = JournalFile::create(&options.path, options.bytes_max)?;
         Ok(Self { options, file, journal, _claim, full: 0, bytes: 0, bytes_before: 0 })

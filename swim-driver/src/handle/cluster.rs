@@ -101,7 +101,7 @@ impl<R: Runtime> Cluster<R> {
     /// Those of [`start`](Self::start).
     pub async fn start_on(runtime: R, options: Options) -> Result<Self, StartError> {
         // On the heap, because the future is large, and unoptimised builds copy it in each caller.
-        Box::pin(start(runtime, options)).await
+        Box::pin(start(runtime, options, None)).await
     }
 
     /// Joins a cluster through seeds, which are known members of this cluster. Exchanges the full state with each seed.

@@ -9,9 +9,9 @@ use swim_core::Config;
 use swim_core::node::trace::Traced;
 use swim_core::serf::snapshot::Record;
 
-use crate::files::keyring;
 use crate::files::snapshot::{Opened, SnapshotFile};
 use crate::files::trace::{Files, Trace, TraceSink};
+use crate::files::{Predecessor, keyring};
 use crate::handle::cluster::Cluster;
 use crate::net::bind::{self, BindError, Bound};
 use crate::options::settings;
@@ -28,8 +28,20 @@ use crate::tasks::refresh;
 use crate::tasks::streams::accept;
 use crate::tasks::{StopGuard, TaskGuard};
 
+impl<R: Runtime> Cluster<R> {
+    /// For the agent, which has begun to wait for its predecessor.
+    #[doc(hidden)]
+    pub async fn start_after(predecessor: Predecessor, runtime: R, options: Options) -> Result<Self, StartError> {
+        start(runtime, options, Some(predecessor)).await
+    }
+}
+
 /// See [`Cluster::start`].
-pub(crate) async fn start<R: Runtime>(runtime: R, options: Options) -> Result<Cluster<R>, StartError> {
+pub(crate) async fn start<R: Runtime>(
+    runtime: R,
+    options: Options,
+    predecessor: Option<Predecessor>,
+) -> Result<Cluster<R>, StartError> {
     let Options {
         mut config,
         bind,
@@ -49,14 +61,21 @@ pub(crate) async fn start<R: Runtime>(runtime: R, options: Options) -> Result<Cl
     // With port 0, this member gets any free port, but its seeds probably listen on the usual one.
     let default_port = if bind.port() == 0 { PORT } else { bind.port() };
     let wide = bind::widened(bind, advertise, || runtime.host_addresses()).filter(|_| advertise_host.is_none());
-    let bound = if let Some(wide) = wide
-        && let Ok(bound) = bind::bind(&runtime, wide, config.transport).await
-    {
-        let address = bound.address;
-        tracing::warn!(target: "swim_driver::start", %address, "listening on IPv6 too, for the advertised address");
-        Ok(bound)
-    } else {
-        bind::bind(&runtime, bind, config.transport).await
+    // If nothing hints at a predecessor, the program may be looking for a free port.
+    let may_follow = predecessor.is_some() || snapshot.is_some() || trace.is_some();
+    let predecessor = predecessor.unwrap_or_else(|| Predecessor::new(&runtime));
+    let bound = loop {
+        if let Some(wide) = wide
+            && let Ok(bound) = bind::bind(&runtime, wide, config.transport).await
+        {
+            let address = bound.address;
+            tracing::warn!(target: "swim_driver::start", %address, "listening on IPv6 too, for the advertised address");
+            break Ok(bound);
+        }
+        match bind::bind(&runtime, bind, config.transport).await {
+            Err(error) if may_follow && predecessor.may_release(&runtime, &error.source).await => {}
+            bound => break bound,
+        }
     };
     let Bound { udp: socket, tcp: listener, address } =
         bound.map_err(|BindError { transport, address, source }| StartError::Bind { transport, address, source })?;
@@ -83,7 +102,8 @@ pub(crate) async fn start<R: Runtime>(runtime: R, options: Options) -> Result<Cl
     };
     let (snapshot, writer, records) = match snapshot {
         Some(path) => {
-            let opened = once_free(&runtime, || SnapshotFile::open(&path))
+            let opened = predecessor
+                .outwait(&runtime, || SnapshotFile::open(&path))
                 .await
                 .map_err(|error| StartError::Snapshot(path.clone(), error))?;
             let Opened { file, writer, records } = opened;
@@ -94,7 +114,8 @@ pub(crate) async fn start<R: Runtime>(runtime: R, options: Options) -> Result<Cl
     let (trace, files) = match trace {
         Some(options) => {
             let path = options.path.clone();
-            let files = once_free(&runtime, || Files::create(options.clone()))
+            let files = predecessor
+                .outwait(&runtime, || Files::create(options.clone()))
                 .await
                 .map_err(|error| StartError::Trace(path.clone(), error))?;
             (Some(Arc::new(Trace::default())), Some((path, files)))
@@ -177,18 +198,6 @@ pub(crate) async fn start<R: Runtime>(runtime: R, options: Options) -> Result<Cl
     #[cfg(feature = "metrics")]
     shared.spawn(crate::handle::metrics::publish_until_stopped);
     Ok(cluster)
-}
-
-/// Opens a file. If another member has claimed it, waits a little: that may be our predecessor, which is just ending.
-async fn once_free<T>(runtime: &impl Runtime, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
-    for _ in 0..150 {
-        match open() {
-            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {}
-            opened => return opened,
-        }
-        runtime.sleep_until(runtime.now() + Duration::from_millis(20)).await;
-    }
-    open()
 }
 
 /// Takes the keys from the file, or creates it with those of `config`.

@@ -6,12 +6,23 @@ mod unix;
 #[cfg(windows)]
 mod windows;
 
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
 #[cfg(unix)]
 pub use unix::*;
 #[cfg(windows)]
 pub use windows::*;
 
-fn claimed() -> std::io::Error {
-    let text = "another running member writes this file: give each member its own";
-    std::io::Error::new(std::io::ErrorKind::ResourceBusy, text)
+/// Renames the file `new` from `from` to `to`, where it replaces the file `current`. If this succeeds, `current` is the
+/// new file.
+pub(crate) fn replace_open(current: &mut File, new: File, from: &Path, to: &Path) -> io::Result<()> {
+    // Close the old file first. SMB shares, and Windows apart from NTFS, cannot replace a file that is open.
+    *current = new;
+    replace(from, to).or_else(|error| {
+        // Hide the kind of this error, so that the caller does not go on to overwrite the file through `current`.
+        *current = options_for_append().open(to).map_err(io::Error::other)?;
+        Err(error)
+    })
 }

@@ -5,7 +5,8 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FlockOperation, flock};
+use rustix::fs::{FlockOperation, Mode, OFlags, flock};
+#[cfg(target_vendor = "apple")]
 use rustix::io::Errno;
 use tracing::debug;
 
@@ -55,10 +56,6 @@ impl NewVersion {
         self.file.set_permissions(Permissions::from_mode(mode))
     }
 
-    pub(crate) fn file(&mut self) -> io::Result<&mut File> {
-        Ok(&mut self.file)
-    }
-
     /// Puts the file in the place of the one at `to`.
     pub fn rename(&mut self, to: &Path) -> io::Result<()> {
         replace(&self.path, to)
@@ -70,36 +67,42 @@ impl NewVersion {
     }
 }
 
-/// Keeps other members from using a file, until it is dropped or the process ends. It is a lock on the file itself,
-/// which may be all that two containers share.
-#[derive(Debug, Default)]
-pub struct Claim(Vec<File>);
+/// An empty file that one process at a time can hold. After a crash it stays, and the next process takes it over.
+#[derive(Debug)]
+pub(crate) struct LockFile {
+    file: File,
+    path: PathBuf,
+}
 
-impl Claim {
-    /// Fails only if another member has claimed the file. One that is missing or cannot be locked stays unclaimed.
-    pub fn take(path: &Path) -> io::Result<Self> {
-        // Opening a named pipe would block, and NFS locks only files that are open for writing.
-        let open = || path.is_file().then(|| OpenOptions::new().write(true).open(path).or_else(|_| File::open(path)));
-        let Some(Ok(file)) = open() else { return Ok(Self::default()) };
-        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) if fs::canonicalize(path).is_ok_and(|path| is_at(&file, &path)) => Ok(Self(vec![file])),
-            // Its owner may have replaced the file since we opened it.
-            Ok(()) | Err(Errno::WOULDBLOCK) => Err(super::claimed()),
-            Err(_) => Ok(Self::default()),
+impl LockFile {
+    /// Fails with [`ErrorKind::WouldBlock`] if another process holds it.
+    pub(crate) fn take(path: &Path) -> io::Result<Self> {
+        // NFS locks only files that are open for writing. A named pipe must not block us, nor a link lead elsewhere.
+        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        // The last holder may remove the file between our opening and locking it.
+        for _ in 0..3 {
+            let file = File::from(rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR)?);
+            if !file.metadata().is_ok_and(|found| found.is_file() && found.len() == 0) {
+                break;
+            }
+            // A shared lock is a backup's, and no member's.
+            flock(&file, FlockOperation::NonBlockingLockExclusive)
+                .or_else(|_| flock(&file, FlockOperation::NonBlockingLockShared))?;
+            if is_at(&file, path) {
+                return Ok(Self { file, path: path.to_owned() });
+            }
         }
-    }
-
-    /// Also claims the file `new`, which is about to replace the one at `path`.
-    pub(crate) fn extend(&mut self, path: &Path, new: &File) {
-        self.0.retain(|file| is_at(file, path));
-        self.0.extend(new.try_clone().inspect(lock));
+        Err(ErrorKind::AlreadyExists.into())
     }
 }
 
-impl Drop for Claim {
+impl Drop for LockFile {
     fn drop(&mut self) {
+        if is_at(&self.file, &self.path) {
+            let _ = fs::remove_file(&self.path);
+        }
         // Closing is not enough: a child process that is just starting has a copy of the descriptor.
-        self.0.iter().for_each(|file| _ = flock(file, FlockOperation::Unlock));
+        let _ = flock(&self.file, FlockOperation::Unlock);
     }
 }
 
@@ -126,14 +129,8 @@ pub(crate) fn copy_access(old: &File, new: &File, _new_path: &Path) -> io::Resul
     Ok(())
 }
 
-/// Renames the file `new` from `from` to `to`, where it replaces the file `current`. If this succeeds, `current` is the
-/// new file.
-pub(crate) fn replace_open(current: &mut File, new: File, from: &Path, to: &Path) -> io::Result<()> {
-    replace(from, to).map(|()| *current = new)
-}
-
 /// Renames a file, and waits until the new name is on the disk.
-fn replace(from: &Path, to: &Path) -> io::Result<()> {
+pub(super) fn replace(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     // If the directory cannot be synced, a crash may bring back the old file, which is still valid.
     let directory = to.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));

@@ -104,31 +104,25 @@ impl NewVersion {
         patiently(|| fs::remove_file(&self.path))
     }
 
-    pub(crate) fn file(&mut self) -> io::Result<&mut File> {
+    fn file(&mut self) -> io::Result<&mut File> {
         self.file.as_mut().ok_or_else(|| io::Error::other("the file is closed"))
     }
 }
 
-/// Keeps other members from using a file, until it is dropped or the process ends. It is a second file, because a lock
-/// on the file itself would also keep out readers.
-#[derive(Debug, Default)]
-pub struct Claim {
-    _lock: Option<File>,
+/// An empty file that one process at a time can hold.
+#[derive(Debug)]
+pub(crate) struct LockFile {
+    _file: File,
 }
 
-impl Claim {
-    /// Fails only if another member has claimed the file.
-    pub fn take(path: &Path) -> io::Result<Self> {
-        let mut lock = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned()).into_os_string();
-        lock.push(".swim-lock");
-        match create_lock(lock.as_ref()) {
-            Err(error) if error.raw_os_error() == Some(ERROR_SHARING_VIOLATION) => Err(super::claimed()),
-            created => Ok(Self { _lock: created.ok() }),
+impl LockFile {
+    /// Fails with [`ErrorKind::WouldBlock`] if another process holds it.
+    pub(crate) fn take(path: &Path) -> io::Result<Self> {
+        match create_lock(path) {
+            Err(error) if error.raw_os_error() == Some(ERROR_SHARING_VIOLATION) => Err(ErrorKind::WouldBlock.into()),
+            created => Ok(Self { _file: created? }),
         }
     }
-
-    /// Does nothing: the claim is on the path, whatever file is there.
-    pub(crate) fn extend(&mut self, _path: &Path, _new: &File) {}
 }
 
 /// A file that only one process can have open. The system deletes it when it is closed, also after a crash.
@@ -162,16 +156,9 @@ pub(crate) fn copy_access(old: &File, _new: &File, new_path: &Path) -> io::Resul
     set_access(&mut OpenOptions::new().access_mode(READ_CONTROL | WRITE_DAC).open(new_path)?, &list.to_string_lossy())
 }
 
-/// Renames the file `new` from `from` to `to`, where it replaces the file `current`. If this succeeds, `current` is the
-/// new file.
-pub(crate) fn replace_open(current: &mut File, new: File, from: &Path, to: &Path) -> io::Result<()> {
-    // Close the old file first. Only NTFS, since Windows 10, can replace a file that is open.
-    *current = new;
-    fs::rename(from, to).or_else(|error| {
-        // Hide the kind of this error, so that the caller does not go on to overwrite the file through `current`.
-        *current = options_for_append().open(to).map_err(io::Error::other)?;
-        Err(error)
-    })
+/// Renames a file.
+pub(super) fn replace(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)
 }
 
 /// Waits until `file` is on the disk. `how` is [`File::sync_all`] or [`File::sync_data`].
