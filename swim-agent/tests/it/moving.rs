@@ -24,6 +24,25 @@ fn a_host_with_only_ipv6_or_with_several_addresses() {
     assert_eq!(in_a_network_of_its_own(ADDRESSES), ["met", "joined by IPv6", "the crash is known"]);
 }
 
+#[test]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root), iproute2 and nft"]
+fn a_firewall_may_admit_either_address_of_a_host() {
+    for (source, verdict) in [(3, "drop"), (3, "reject with tcp reset"), (1, "drop")] {
+        let script = format!(
+            r#"
+for n in 1 2 3; do ip address add 10.9.0.$n/24 dev lo; done
+nft 'add table ip t; add chain ip t in {{ type filter hook input priority 0; }}'
+nft 'add rule ip t in ip saddr 10.9.0.{source} ip daddr 10.9.0.2 tcp dport 7946 {verdict}'
+$swim agent -node=c -bind=10.9.0.2 -rpc-addr="unix:$PWD/c" >c.log 2>&1 &
+$swim agent -node=d -bind=10.9.0.3 -rpc-addr="unix:$PWD/d" >d.log 2>&1 &
+until [ -S c ] && [ -S d ]; do sleep 0.1; done
+$swim join -rpc-addr="unix:$PWD/d" 10.9.0.2
+"#
+        );
+        assert_eq!(in_a_network_of_its_own(&script), ["met", "Successfully joined cluster by contacting 1 nodes."]);
+    }
+}
+
 /// Only a watch connection from the advertised address can show the crash within the test's time.
 const ADDRESSES: &str = r#"
 agent="$swim agent -stall-tolerance=10m"

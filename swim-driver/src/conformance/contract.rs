@@ -161,7 +161,8 @@ pub(super) async fn dialling_nobody_is_refused<H: Harness>() {
     let closed = Closed::new();
     let refused = within("connect", current::<H>().connect(closed.address())).await.err().expect("nothing listens");
     assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
-    let dial = crate::Dial { peer: closed.address(), segment_len_max: Some(536), bound: closed.address().ip() };
+    let dial =
+        crate::Dial { peer: closed.address(), segment_len_max: Some(536), source: crate::runtime::dial::Source::Any };
     let refused = within("dial", current::<H>().dial(dial)).await.err().expect("nothing listens");
     assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod bind;
 pub(crate) mod connection;
+pub(crate) mod dialler;
 pub(crate) mod offload;
 pub(crate) mod refusal;
 pub(crate) mod seed;

@@ -6,6 +6,8 @@ use std::net::TcpStream;
 
 use socket2::{Domain, Protocol, Socket, Type};
 
+use crate::runtime::sockets::route_source;
+
 /// A connection to open, and how. See [`Runtime::dial`](crate::Runtime::dial).
 #[derive(Clone, Copy, Debug)]
 pub struct Dial {
@@ -13,8 +15,18 @@ pub struct Dial {
     pub peer: SocketAddr,
     /// The longest TCP segment, if longer ones may not pass.
     pub segment_len_max: Option<usize>,
-    /// The address on which the member listens.
-    pub(crate) bound: IpAddr,
+    pub(crate) source: Source,
+}
+
+/// The address from which a connection leaves.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Source {
+    /// The one that the system chooses.
+    Any,
+    /// This one, unless that fails at once.
+    Bound(IpAddr),
+    /// The one that the system chooses, unless it is this one, which is being tried already.
+    OtherThan(IpAddr),
 }
 
 impl Dial {
@@ -25,11 +37,11 @@ impl Dial {
     ///
     /// If the attempt fails at once.
     pub fn start(self) -> io::Result<TcpStream> {
-        let Self { peer, bound, .. } = self;
-        // A member behind a proxy listens on a loopback address, from which no other host can be reached.
-        let is_usable = !bound.is_unspecified() && !bound.is_loopback() && bound.is_ipv4() == peer.is_ipv4();
-        let from_bound = (is_usable && !peer.ip().is_loopback()).then(|| self.start_from(Some(bound)).ok());
-        from_bound.flatten().map_or_else(|| self.start_from(None), Ok)
+        match self.source {
+            Source::Bound(ip) => self.start_from(Some(ip)).or_else(|_| self.start_from(None)),
+            Source::OtherThan(ip) if route_source(self.peer) == Some(ip) => Err(io::ErrorKind::AlreadyExists.into()),
+            Source::Any | Source::OtherThan(_) => self.start_from(None),
+        }
     }
 
     fn start_from(self, source: Option<IpAddr>) -> io::Result<TcpStream> {

@@ -60,15 +60,17 @@ pub(crate) fn host_addresses() -> Vec<IpAddr> {
         debug!(target: "swim_driver::bind", %error, "cannot list the network interfaces");
         Vec::new()
     });
-    default_route_source().into_iter().chain(interfaces.iter().map(if_addrs::Interface::ip)).collect()
+    route_source((DOCUMENTATION_ADDRESS, 9).into())
+        .into_iter()
+        .chain(interfaces.iter().map(if_addrs::Interface::ip))
+        .collect()
 }
 
-/// The source address of the default route. To find it, connects a datagram socket to a distant address. This sends
-/// nothing, but makes the system choose a source address.
-fn default_route_source() -> Option<IpAddr> {
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
-    socket.connect((DOCUMENTATION_ADDRESS, 9)).ok()?;
-    Some(socket.local_addr().ok()?.ip())
+/// The source address of the route to `peer`. Connecting a datagram socket sends nothing, but makes the system choose.
+pub(crate) fn route_source(peer: SocketAddr) -> Option<IpAddr> {
+    let socket = Socket::new(Domain::for_address(peer), Type::DGRAM, Some(Protocol::UDP)).ok()?;
+    socket.connect(&peer.into()).ok()?;
+    Some(socket.local_addr().ok()?.as_socket()?.ip())
 }
 
 /// Maximum number of TCP connections that wait to be accepted.

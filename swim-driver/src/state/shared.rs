@@ -18,6 +18,7 @@ use swim_core::{Instant, Node};
 use crate::files::snapshot::SnapshotFile;
 use crate::files::trace::{Trace, TraceSink};
 use crate::net::bind::OwnAddresses;
+use crate::net::dialler::Dialler;
 use crate::net::refusal::Refusals;
 use crate::net::tls_stats::TlsStats;
 use crate::runtime::Runtime;
@@ -62,6 +63,7 @@ pub(crate) struct Shared<R> {
     /// The seeds, such as `host:port`, with the last known addresses of each.
     pub(crate) names: Names,
     pub(crate) bound: SocketAddr,
+    pub(crate) dialler: Dialler,
     /// A copy of the node's advertised address, which can be read while the node is locked.
     pub(crate) advertised: Mutex<SocketAddr>,
     /// Maximum time for closing a stream, and for resolving a name.
@@ -124,6 +126,7 @@ impl<R: Runtime> Shared<R> {
             snapshot,
             names: Names::new(seeds, default_port),
             bound,
+            dialler: Dialler::new(bound.ip()),
             advertised: Mutex::new(config.advertise),
             finish_timeout: config.swim.stream_timeout.min(FOREVER),
             guarded: Mutex::new(Guarded {

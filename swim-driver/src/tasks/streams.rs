@@ -106,8 +106,7 @@ pub(crate) fn dial<R: Runtime>(shared: &Arc<Shared<R>>, Dial { id, peer, mailbox
 /// Opens a connection. With TLS, that includes the handshake, which the node must not take for a part of a round trip.
 async fn connect<R: Runtime>(shared: &Arc<Shared<R>>, id: StreamId, peer: SocketAddr) -> io::Result<Connection> {
     let segment_len_max = shared.read(|node| node.segment_len_max(id));
-    let dial = crate::runtime::dial::Dial { peer, segment_len_max, bound: shared.bound.ip() };
-    let stream = Connection::new(shared.runtime.dial(dial).await?);
+    let stream = Connection::new(shared.dialler.dial(&shared.runtime, peer, segment_len_max).await?);
     #[cfg(feature = "tls-no-provider")]
     if let Some(endpoint) = &shared.tls {
         return Box::pin(crate::tasks::tls_stream::connect(shared, endpoint, stream, peer)).await;

@@ -1,0 +1,79 @@
+//! Chooses the address from which connections leave.
+//!
+//! A member that is bound to one address dials from it, so that its peers can tell its crash from that of a proxy. But
+//! that address may not be routed, or a firewall may not admit it. So the address that the system would choose is tried
+//! a moment later, and the first connection wins, as in Happy Eyeballs (RFC 8305).
+
+use core::future::pending;
+use core::net::{IpAddr, SocketAddr};
+use core::time::Duration;
+use std::io;
+use std::sync::Mutex;
+
+use futures_lite::future::or;
+
+use crate::runtime::Runtime;
+use crate::runtime::dial::{Dial, Source};
+use crate::sync::latch::Latch;
+use crate::sync::lock::lock;
+
+#[derive(Debug)]
+pub(crate) struct Dialler {
+    bound: IpAddr,
+    /// The source of the last connection. [`Source::Any`] before the first.
+    last: Mutex<Source>,
+}
+
+impl Dialler {
+    pub(crate) const fn new(bound: IpAddr) -> Self {
+        Self { bound, last: Mutex::new(Source::Any) }
+    }
+
+    pub(crate) async fn dial<R: Runtime>(
+        &self,
+        runtime: &R,
+        peer: SocketAddr,
+        segment_len_max: Option<usize>,
+    ) -> io::Result<R::Stream> {
+        // A member behind a proxy listens on a loopback address, from which no other host can be reached.
+        let is_usable = |ip: IpAddr| !ip.is_unspecified() && !ip.is_loopback() && ip.is_ipv4() == peer.is_ipv4();
+        if !is_usable(self.bound) || peer.ip().is_loopback() {
+            return runtime.dial(Dial { peer, segment_len_max, source: Source::Any }).await;
+        }
+        let dial = |source| async move {
+            runtime.dial(Dial { peer, segment_len_max, source }).await.inspect(|_| *lock(&self.last) = source)
+        };
+        let (began, last) = (runtime.now(), *lock(&self.last));
+        let needs_other = matches!(last, Source::OtherThan(_));
+        let (bound_failed, other_failed) = (Latch::default(), Latch::default());
+        let from_bound = async {
+            let result = dial(Source::Bound(self.bound)).await;
+            if result.is_err() {
+                bound_failed.raise();
+                // If this address is known to work, a refusal is probably a crash, which must be reported soon.
+                let now = runtime.now();
+                let grace = if let Source::Bound(_) = last { (now - began) * 2 + MOMENT } else { GRACE_MAX };
+                or(other_failed.wait(), runtime.sleep_until(now + grace.min(GRACE_MAX))).await;
+            }
+            result
+        };
+        let from_other = async {
+            or(bound_failed.wait(), runtime.sleep_until(began + if needs_other { MOMENT } else { HEAD_START })).await;
+            if runtime.host_addresses().into_iter().any(|ip| ip != self.bound && is_usable(ip)) {
+                match dial(Source::OtherThan(self.bound)).await {
+                    Err(error) if !needs_other || error.kind() != io::ErrorKind::ConnectionRefused => {}
+                    result => return result,
+                }
+            }
+            other_failed.raise();
+            pending().await
+        };
+        Box::pin(or(from_bound, from_other)).await
+    }
+}
+
+/// The connection attempt delay of RFC 8305, and its minimum.
+const HEAD_START: Duration = Duration::from_millis(250);
+const MOMENT: Duration = Duration::from_millis(10);
+/// How long the second attempt may go on after the first has failed.
+const GRACE_MAX: Duration = Duration::from_secs(1);
