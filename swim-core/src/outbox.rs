@@ -71,6 +71,8 @@ pub(crate) enum AckForm {
     Bare,
     /// A digest, and our network coordinate in 32-bit numbers.
     Rounded,
+    /// The same, and the coordinates of some other members, for a member that probes only its neighbours.
+    Relaying,
     /// Our coordinate in 64-bit numbers, for Serf and for members of 0.1.0. With the native wire format,
     /// also a digest.
     Exact,

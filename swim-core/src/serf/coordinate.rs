@@ -7,6 +7,8 @@
 //! 2007. Constants and the order of operations are those of HashiCorp's Serf (`coordinate/client.go`), so that the same
 //! pings give the same floats.
 
+mod relay;
+
 use alloc::vec::Vec;
 use core::array;
 use core::fmt;
@@ -225,6 +227,8 @@ pub(crate) struct Coordinates {
     peers: Vec<Peer>,
     /// Indexed by `MemberId`: the index of the member's entry in `peers`, or `NOWHERE` if it has none.
     by_member: Vec<u32>,
+    /// The index in `peers` of the last coordinate that we have relayed.
+    relayed: usize,
 }
 
 impl Coordinates {
@@ -238,6 +242,7 @@ impl Coordinates {
             resets: 0,
             peers: Vec::new(),
             by_member: Vec::new(),
+            relayed: 0,
         }
     }
 
@@ -282,7 +287,7 @@ impl Coordinates {
         }
     }
 
-    /// The coordinate of `member`, if it is the node itself or has been pinged.
+    /// The coordinate of `member`, if it is the node itself, has been pinged, or another member has relayed it.
     pub(crate) fn get(&self, member: MemberId) -> Option<Coordinate> {
         if member == self.local { Some(self.own) } else { self.find(member).map(|at| self.peers[at].coordinate) }
     }
@@ -362,11 +367,13 @@ struct Peer {
     // 32.
     secs: [u8; 2],
     nanos: [u32; 2],
+    /// When the member has sent the coordinate, in the ticks of `relay.rs`.
+    sent: u16,
 }
 
 impl Peer {
     fn new(member: MemberId) -> Self {
-        Self { coordinate: Coordinate::ORIGIN, member, secs: [NO_SAMPLE; 2], nanos: [0; 2] }
+        Self { coordinate: Coordinate::ORIGIN, member, secs: [NO_SAMPLE; 2], nanos: [0; 2], sent: 0 }
     }
 
     /// Adds the newest round-trip time, which must be at most [`RTT_MAX`]. Returns the median of the last three times
@@ -430,7 +437,7 @@ impl Serf {
         let coordinate = WireCoordinate { vec, error, adjustment, height };
         match form {
             AckForm::Bare => (),
-            AckForm::Rounded => coordinate.write_rounded(out),
+            AckForm::Rounded | AckForm::Relaying => coordinate.write_rounded(out),
             AckForm::Exact => self.codec.encode_coordinate(&coordinate, out),
         }
     }
@@ -462,7 +469,10 @@ impl Serf {
             }
         };
         match other.and_then(|other| coordinates.update(&mut self.coordinate_rng, member, &other, rtt)) {
-            Ok(_moved) => cx.stats.coordinates_zero_rtt += u64::from(rtt.is_zero()),
+            Ok(_moved) => {
+                cx.stats.coordinates_zero_rtt += u64::from(rtt.is_zero());
+                coordinates.take_relayed(cx, &self.records, member, payload);
+            }
             Err(error) => {
                 cx.stats.coordinates_rejected += 1;
                 log_some!(cx, DEBUG, "coordinate_rejected", member = cx.roster.slot(member).name, error = error);

@@ -19,6 +19,14 @@ pub(crate) const STARTS_WITH_VALUES: u32 = 1 << 4;
 pub(crate) const STREAMS_ONLY: u32 = 1 << 5;
 /// The bit with which a process announces that it has restored the values of the one before it.
 pub(crate) const KEEPS_VALUES: u32 = 1 << 6;
+/// Up to this number of members, those without datagrams keep connections to all others.
+pub(crate) const FULL_MESH_MAX: usize = 32;
+
+/// Whether a process may have had values from its start. Members before 0.1.3, which lack batches, do not announce
+/// that they have restored theirs.
+pub(crate) const fn may_bring_values(versions: Versions) -> bool {
+    versions.features & (STARTS_WITH_VALUES | KEEPS_VALUES) != 0 || !Capabilities::of(versions).batches
+}
 
 /// The mechanisms by which a node detects failures and exchanges updates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,6 +98,11 @@ impl Capabilities {
 impl Roster {
     pub(crate) fn capabilities(&self, id: MemberId) -> Capabilities {
         Capabilities::of(self.versions(id))
+    }
+
+    /// Whether the member probably probes only a few neighbours, to save connections.
+    pub(crate) fn keeps_to_neighbours(&self, id: MemberId) -> bool {
+        self.versions(id).features & STREAMS_ONLY != 0 && self.len() > FULL_MESH_MAX
     }
 
     /// The zone that the member announced.

@@ -29,6 +29,7 @@ mod values;
 
 pub(crate) use self::confirmation::Confirmation;
 pub use self::conflict::{MemberTags, MemberView};
+pub(crate) use self::coordinate::RelayedCoordinate;
 pub use self::coordinate::{CoordinateError, DIMENSIONS, WireCoordinate};
 pub use self::direct::{DirectAnswer, DirectMessage, Refusal};
 pub use self::filter::Filter;

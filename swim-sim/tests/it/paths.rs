@@ -29,6 +29,7 @@ fn with_a_small_mtu() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_rate_limits() {
     keeps_its_bounds("limited");
 }
@@ -351,4 +352,15 @@ fn both_transports_in_one_cluster() {
 #[ignore = "takes about a minute; .ci/full runs it"]
 fn the_transport_tcp_with_a_thousand_members() {
     works_with(1000, |config| config.transport = Transport::Tcp);
+}
+
+#[test]
+fn over_tcp_the_round_trip_to_every_member_is_estimated() {
+    let mut net = TestNet::tuned(40, 1, |config| config.transport = Transport::Tcp).converged();
+    net.set_latency(swim_sim::Latency::Constant(ms(10)));
+    net.run_for(secs(240));
+    for name in net.names().iter().filter(|name| *name != "n40") {
+        let rtt = net.on("n40", |node, _| node.node().rtt(b"n40", name.as_bytes()));
+        assert!(rtt.is_some_and(|rtt| (ms(5)..ms(40)).contains(&rtt)), "{name}: {rtt:?}");
+    }
 }

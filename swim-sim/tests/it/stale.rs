@@ -246,3 +246,41 @@ fn an_outdated_list_unites_no_clusters() {
         });
     }
 }
+
+/// Containers are created again, with new names, their old volumes, and no seeds.
+#[test]
+fn renamed_members_find_each_other_by_their_snapshots() {
+    for_seeds(0..6, |seed| {
+        let mut net = TestNet::tuned(3, seed, |config: &mut Config| config.serf.snapshot = true).converged();
+        net.run_for(secs(10));
+        let old = ["n1", "n2", "n3"];
+        let volumes = old.map(|name| net.world().snapshot(net.host(name)).to_vec());
+        let mut addresses = old.map(|name| net.address(name));
+        addresses.rotate_left(seed as usize % 2);
+        old.iter().for_each(|name| net.crash(name));
+        for ((name, volume), address) in ["a", "b", "c"].into_iter().zip(volumes).zip(addresses) {
+            let host = net.start_at(name, address);
+            net.world_mut().restore(host, &volume);
+            net.run_for(secs(2));
+        }
+        assert_eq!(["b", "c"].map(|name| net.status_at("a", name)), [Some(Status::Alive); 2]);
+    });
+}
+
+#[test]
+fn initial_values_are_not_removed_by_a_restart() {
+    for_seeds(0..4, |seed| {
+        let mut net =
+            TestNet::tuned(5, seed, |config| _ = config.values.insert("port".into(), "80".into())).converged();
+        net.on("n5", |node, now| node.set_value(now, "ready", b"yes", None)).unwrap();
+        net.run_for(secs(10));
+        let seen = net.events("n2").len();
+        net.crash("n5");
+        net.restart("n5");
+        net.join("n5", "n1");
+        net.run_for(secs(10));
+        let changes = net.events("n2")[seen..].iter().filter(|(_, event)| matches!(event, Event::Values { .. }));
+        let expected = Event::Values { member: "n5".into(), changed: vec!["ready".into()] };
+        assert_eq!(Vec::from_iter(changes.map(|(_, event)| event)), [&expected]);
+    });
+}

@@ -59,6 +59,7 @@ impl Node {
         let input = || Input::Join { seeds: seeds.into(), replay };
         self.enter(now, input, |core| {
             seeds.iter().for_each(|seed| core.serf.healer.seeds.note_joined(*seed));
+            core.drop_borrowed_identity();
             core.start_join(now, seeds, replay, false)
         })
     }
@@ -126,8 +127,7 @@ impl Node {
             // A snapshot lists its writer, until that leaves.
             let name = Origin::of(core.roster.slot(core.swim.local()).name.as_bytes()).bytes();
             let has_left = records.contains(&Record::Leave) && restored.marks.writer.is_none_or(|it| it.member == name);
-            let is_borrowed = own.is_none() && !has_left && !restored.alive.is_empty();
-            core.serf.healer.seeds.is_borrowed = is_borrowed;
+            core.serf.healer.seeds.is_borrowed = own.is_none() && !has_left && !restored.alive.is_empty();
             // Members that we cannot reach stay in the snapshot file. Without this limit, the file could grow with
             // every restart.
             while restored.alive.len() > core.swim.config().members_max {
@@ -138,8 +138,9 @@ impl Node {
                 log!(core, INFO, "snapshot_leave_ignored", members = restored.alive.len());
             }
             let members: Vec<_> = restored.alive.iter().map(|(name, address)| (name.clone(), *address)).collect();
-            if let Some(id) = restored.cluster.filter(|_| !is_borrowed) {
+            if let Some(id) = restored.cluster {
                 core.swim.restore_cluster(id);
+                core.drop_borrowed_identity();
             }
             core.serf.restore(&mut core.stats, core.roster.slot(core.swim.local()).name.as_bytes(), restored);
             if !members.is_empty() {
@@ -150,6 +151,15 @@ impl Node {
 }
 
 impl Core {
+    /// A snapshot that was written under another name says which cluster is ours only while no seed says so. It may
+    /// come from the disk of another cluster's machine.
+    pub(super) fn drop_borrowed_identity(&mut self) {
+        let seeds = &self.serf.healer.seeds;
+        if seeds.is_borrowed && seeds.points_anywhere() && !seeds.has_met_members() {
+            self.swim.restore_cluster(0);
+        }
+    }
+
     fn start_join(&mut self, now: Instant, seeds: &[SocketAddr], replay: bool, needs_evidence: bool) -> CommandId {
         let id = self.commands.start();
         if self.serf.life() != Life::Alive {

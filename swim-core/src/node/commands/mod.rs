@@ -122,6 +122,7 @@ impl Node {
         self.enter(now, input, |core| {
             let (mut cx, _, serf) = core.parts(now);
             serf.healer.set_seeds(&mut cx, &serf.records, seeds);
+            core.drop_borrowed_identity();
         });
     }
 

@@ -334,6 +334,7 @@ impl Core {
         let is_question = is_native && ping.node.is_empty() && ping.source.node.is_empty();
         let sender = Some(ping.source.node).filter(|_| is_native).and_then(|name| self.roster.find(name));
         let form = match sender {
+            Some(sender) if self.roster.keeps_to_neighbours(sender) => AckForm::Relaying,
             Some(sender) if self.roster.capabilities(sender).native => AckForm::Rounded,
             None if is_native && ping.source.node.is_empty() => AckForm::Bare,
             Some(_) | None => AckForm::Exact,

@@ -147,6 +147,9 @@ impl Core {
                 let digest = if form == AckForm::Bare { None } else { self.digest(now, with_generations, with_logs) };
                 self.ack_payload.clear();
                 self.serf.encode_ack_payload(form, &mut self.ack_payload);
+                if let (AckForm::Relaying, Some(coordinates)) = (form, &mut self.serf.coordinates) {
+                    coordinates.relay(now, &self.roster, packet.room() / 2, &mut self.ack_payload);
+                }
                 let payload = (!self.ack_payload.is_empty()).then(|| Bytes::from(&*self.ack_payload));
                 packet.push(|buf| {
                     codec.encode_ack(&Ack { seq, payload }, buf);

@@ -228,6 +228,9 @@ impl Core {
             self.continue_rejoin(now);
             return;
         }
+        if address == self.roster.address(self.swim.local()) || self.swim.active() == 0 {
+            return self.continue_rejoin(now); // We have that member's address now, and have answered ourselves.
+        }
         log!(self, INFO, "rejoined", member = member, address = address);
         self.end_rejoin(now);
     }

@@ -11,7 +11,7 @@ use crate::serf::event::{Event, MemberEvent};
 use crate::serf::member::{Member, Status};
 use crate::serf::status::intent::Intent;
 use crate::swim::detector::witness::degraded::is_degraded;
-use crate::swim::protocol::KEEPS_VALUES;
+use crate::swim::protocol::may_bring_values;
 use crate::swim::{Change, Swim};
 use crate::wire::message::State;
 
@@ -25,9 +25,10 @@ impl Serf {
     }
 
     pub(crate) fn handle_change(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, change: Change) {
-        // No event may show a new process with the values of the one before.
+        // A process that starts without values must not show those of the one before. If it brings values, they replace
+        // the old ones in one step, so that none seems to be removed in between.
         if let Change::Joined(id) | Change::Updated(id) | Change::Restarted(id) = change
-            && cx.roster.versions(id).features & KEEPS_VALUES == 0
+            && !may_bring_values(cx.roster.versions(id))
             && let Some(changed) = self.records.values.remove_outlived(id, cx.roster.generation(id))
         {
             self.handle_change(cx, swim, change);

@@ -120,6 +120,10 @@ impl WireCoordinate {
     /// run swim 0.1.0 do not understand this form.
     pub(crate) fn write_rounded(&self, out: &mut Vec<u8>) {
         out.push(ROUNDED);
+        self.write_numbers(out);
+    }
+
+    fn write_numbers(&self, out: &mut Vec<u8>) {
         for number in self.vec.iter().chain([&self.error, &self.adjustment, &self.height]) {
             out.extend_from_slice(&(*number as f32).to_le_bytes());
         }
@@ -132,6 +136,37 @@ impl WireCoordinate {
             *number = next()?;
         }
         Ok(Self { vec, error: next()?, adjustment: next()?, height: next()? })
+    }
+}
+
+/// The coordinate of a third member. Any number of them can follow a rounded coordinate.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct RelayedCoordinate<'a> {
+    pub(crate) name: &'a [u8],
+    /// The time since the member itself has sent it, in units of 4 s.
+    pub(crate) age: u16,
+    pub(crate) coordinate: WireCoordinate,
+}
+
+impl<'a> RelayedCoordinate<'a> {
+    /// Appends nothing if the name has more than 255 bytes.
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        let Ok(len) = u8::try_from(self.name.len()) else { return };
+        out.push(len);
+        out.extend_from_slice(self.name);
+        out.extend_from_slice(&self.age.to_le_bytes());
+        self.coordinate.write_numbers(out);
+    }
+
+    /// Those in the payload of an ack.
+    pub(crate) fn all(payload: &'a [u8]) -> impl Iterator<Item = Self> {
+        let mut reader = Reader::new(payload);
+        let is_rounded = reader.u8() == Ok(ROUNDED) && WireCoordinate::read_rounded(&mut reader).is_ok();
+        core::iter::from_fn(move || {
+            let len = reader.u8().ok().filter(|_| is_rounded)?;
+            let (name, age) = (reader.take(len.into()).ok()?, u16::from_le_bytes(reader.array().ok()?));
+            Some(Self { name, age, coordinate: WireCoordinate::read_rounded(&mut reader).ok()? })
+        })
     }
 }
 

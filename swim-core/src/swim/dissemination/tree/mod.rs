@@ -268,7 +268,7 @@ impl Tree {
     }
 
     fn keeps_to_neighbours(&self, cx: &Cx<'_>) -> bool {
-        !cx.paths.has_datagrams() && self.ring.len() > neighbours::FULL_MESH_MAX
+        !cx.paths.has_datagrams() && self.ring.len() > crate::swim::protocol::FULL_MESH_MAX
     }
 
     /// The neighbour whose `turn` it is, if we keep to our neighbours.

@@ -47,5 +47,3 @@ pub(super) fn divide(
 
 /// The number of bits in a digit.
 const DIGIT: u32 = 2;
-/// Up to this number of members, all keep connections to each other.
-pub(super) const FULL_MESH_MAX: usize = 32;

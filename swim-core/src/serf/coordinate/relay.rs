@@ -1,0 +1,55 @@
+//! Passes coordinates on in acks. A member without datagrams probes only its neighbours, and would otherwise have no
+//! estimate for the others (docs/protocol/paths.md 2).
+
+use alloc::vec::Vec;
+
+use super::{Coordinate, Coordinates};
+use crate::cx::Cx;
+use crate::ids::MemberId;
+use crate::roster::Roster;
+use crate::serf::status::records::Records;
+use crate::time::Instant;
+use crate::wire::serf::{RelayedCoordinate, WireCoordinate};
+
+impl Coordinates {
+    /// Appends the next coordinates in turn to the `payload` of an ack, as far as it stays within `len_max`.
+    pub(crate) fn relay(&mut self, now: Instant, roster: &Roster, len_max: usize, payload: &mut Vec<u8>) {
+        for _ in 0..PER_ACK.min(self.peers.len()) {
+            self.relayed = (self.relayed + 1) % self.peers.len();
+            let (peer, len) = (&self.peers[self.relayed], payload.len());
+            let Coordinate { vec, error, adjustment, height } = peer.coordinate;
+            let (name, age) = (roster.slot(peer.member).name.as_bytes(), ticks(now).wrapping_sub(peer.sent));
+            RelayedCoordinate { name, age, coordinate: WireCoordinate { vec, error, adjustment, height } }
+                .write(payload);
+            if payload.len() > len_max {
+                payload.truncate(len);
+            }
+        }
+    }
+
+    /// Takes the coordinates in an ack of `sender` that are newer than ours. They do not move our own.
+    pub(super) fn take_relayed(&mut self, cx: &Cx<'_>, records: &Records, sender: MemberId, payload: &[u8]) {
+        let now = ticks(cx.now);
+        self.peer_mut(sender).sent = now;
+        for RelayedCoordinate { name, age, coordinate } in RelayedCoordinate::all(payload) {
+            let WireCoordinate { vec, error, adjustment, height } = coordinate;
+            // Round up, so that a coordinate never becomes younger on its way.
+            let age = age.saturating_add(1);
+            if let Some(id) = cx.roster.find(name).filter(|id| *id != self.local && records.get(*id).status.is_some())
+                && self.find(id).is_none_or(|at| age < now.wrapping_sub(self.peers[at].sent))
+                && let Ok(coordinate) = Coordinate::from_parts(&vec, error, adjustment, height)
+            {
+                let peer = self.peer_mut(id);
+                (peer.coordinate, peer.sent) = (coordinate, now.wrapping_sub(age));
+            }
+        }
+    }
+}
+
+/// The time in units of 4 s. It wraps after three days, by which time a live member has sent newer coordinates.
+fn ticks(now: Instant) -> u16 {
+    (now.as_nanos() / 4_000_000_000) as u16
+}
+
+/// With so many, a member knows all others about as soon as if it probed them in turn.
+const PER_ACK: usize = 3;
