@@ -49,7 +49,7 @@ impl Case {
             Self::Plain(plan) => say!("{}", plan.to_json()),
             Self::Network(plan) => say!("{}", plan.to_json()),
             Self::Script(script) => say!("{script:?}"),
-            Self::World(world) => say!("{world:?}"),
+            Self::World(world) => say!("{world:?}\n{}", world.to_json()),
         }
     }
 
@@ -73,7 +73,8 @@ impl Case {
             }
             (Self::World(world), _, Some(first)) => {
                 findings.broken.iter().for_each(|broken| say!("{broken}"));
-                say!("{:?}", if runs_max > 0 { world.shrink(first.rule) } else { world });
+                let world = if runs_max > 0 { world.shrink(first.rule) } else { world };
+                say!("{world:?}\n\nfor `swim-sim swarm --worlds --plan FILE`:\n{}", world.to_json());
             }
             _ => {}
         }

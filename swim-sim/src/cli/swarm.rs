@@ -26,7 +26,7 @@ pub(crate) struct Args {
     /// A single seed, instead of a range.
     #[arg(long, conflicts_with = "seeds")]
     seed: Option<u64>,
-    /// A file with a plan of faults in JSON, to run instead of plans made from seeds.
+    /// A file with a plan of faults or a world in JSON, to run instead of those made from seeds.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "seed"])]
     plan: Option<std::path::PathBuf>,
     /// Plays what operators do, such as restarts and moves, and checks the guarantees that programs rely on.
@@ -36,7 +36,7 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with = "operations")]
     networks: bool,
     /// Plays what operators do in a world drawn from the seed: transports, zones, loss, load, network faults and days.
-    #[arg(long, conflicts_with_all = ["plan", "nodes", "operations", "networks"])]
+    #[arg(long, conflicts_with_all = ["nodes", "operations", "networks"])]
     worlds: bool,
     /// A file with known failures, which do not count. Each line has a seed and the rules that its world breaks.
     #[arg(long, value_name = "FILE", requires = "worlds", value_parser = read_known)]
@@ -79,15 +79,14 @@ impl Args {
 }
 
 pub(crate) fn run(args: &Args) -> ExitCode {
-    if args.operations || args.worlds {
-        return swarm(args);
-    }
     if let Some(path) = &args.plan {
         let text = match std::fs::read_to_string(path) {
             Ok(text) => text,
             Err(error) => return refuse(&format!("cannot read {}: {error}", path.display())),
         };
-        let plan = if args.networks {
+        let plan = if args.worlds {
+            text.parse().map(|it| (0, Case::World(it)))
+        } else if args.networks {
             text.parse().map(|it: NetworkPlan| (it.plan().seed, Case::Network(it)))
         } else {
             text.parse().map(|it: Plan| (it.seed, Case::Plain(it)))
@@ -97,7 +96,7 @@ pub(crate) fn run(args: &Args) -> ExitCode {
             Err(error) => refuse(&format!("{}: {error}", path.display())),
         };
     }
-    match args.seed {
+    match args.seed.filter(|_| !args.operations && !args.worlds) {
         Some(seed) => alone(args, seed, args.plan_of(seed)),
         None => swarm(args),
     }
@@ -117,6 +116,10 @@ fn alone(args: &Args, seed: u64, plan: Case) -> ExitCode {
     match plan.run(true) {
         Ok(Findings { outcome: Some(outcome), .. }) => {
             say!("seed {seed}: all rules hold, twice, in {:.2?}; {outcome:?}", began.elapsed());
+            ExitCode::SUCCESS
+        }
+        Ok(Findings { violation: None, broken, .. }) if broken.is_empty() => {
+            say!("all rules hold, in {:.2?}", began.elapsed());
             ExitCode::SUCCESS
         }
         Ok(findings) => {

@@ -5,6 +5,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use serde::{Deserialize, Serialize};
 use swim_driver::{Cluster, Event, EventOrigin, Name, Runtime as _};
 
 use super::checks::NEWS;
@@ -16,7 +17,8 @@ use crate::rng::Rng;
 use crate::{Simulated, ms, secs};
 
 /// The user events that go with each step of a [`Script`](super::Script).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Traffic {
     /// The mean time between two events in the whole cluster.
     pub every: Duration,

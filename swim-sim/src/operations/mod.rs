@@ -4,7 +4,7 @@
 //! checkers see only what programs see. `script.rs` makes a list of steps from a seed, and `operator.rs` carries them
 //! out. `observer.rs` is the program, which checks each event as it comes. `checks.rs` has the rules with a bound,
 //! `delivery.rs` those for user events, and `alarms.rs` those against false alarms. `world.rs` draws the surroundings
-//! of a script, which `surroundings.rs` builds.
+//! of a script, which `surroundings.rs` builds. `saved.rs` writes and reads worlds.
 //!
 //! ```
 //! swim_sim::operations::Script::generate(1).run().expect("all rules hold");
@@ -17,6 +17,7 @@ mod ledger;
 mod observer;
 mod operator;
 mod retirement;
+mod saved;
 mod script;
 mod surroundings;
 mod world;

@@ -3,13 +3,16 @@
 use core::ops::Range;
 use core::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::Traffic;
 use crate::rng::Rng;
 use crate::{ms, secs};
 
 /// A cluster, and what is done to it. Steps name members by their place, `0..members`. After each step all places are
 /// filled again, so any list of steps can be run.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Script {
     /// The seed of the simulation.
     pub seed: u64,
@@ -26,11 +29,12 @@ pub struct Script {
     /// The user events that are sent during each step.
     pub traffic: Option<Traffic>,
     /// What is done, in this order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<Step>,
 }
 
 /// Something that an operator does, or that happens to a cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
     /// These members stop, and are back together after this time.
     Restart(Range<usize>, Stop, Duration, Back),
@@ -54,7 +58,7 @@ pub enum Step {
 }
 
 /// How a process ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stop {
     /// It is killed.
     Crash,
@@ -67,7 +71,7 @@ pub enum Stop {
 }
 
 /// How a member comes back. Seeds always keep their address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Back {
     /// As it was, with its snapshot if it has one.
     Same,
@@ -82,7 +86,7 @@ pub enum Back {
 }
 
 /// What keeps a member from the others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fault {
     /// Its process stands still.
     Pause,

@@ -4,6 +4,8 @@ use core::fmt::Debug;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::{Deserialize, Serialize};
+
 use super::ledger::{Report, report};
 use super::operator::Operator;
 use super::script::{pick, place, step};
@@ -12,13 +14,15 @@ use crate::rng::Rng;
 use crate::shrink::{drop_steps, panic_text};
 use crate::{ms, secs};
 
-/// An operator's script together with its surroundings. Later versions may draw another world from the same seed.
+/// An operator's script together with its surroundings. Later versions may draw another world from the same seed,
+/// so keep a world as [JSON](Self::to_json).
 ///
 /// ```
 /// let report = swim_sim::operations::World::generate(21).run();
 /// assert!(report.applied["event-order"] > 0);
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct World {
     /// Its steps are in `scenes`.
     pub(super) script: Script,
@@ -26,8 +30,9 @@ pub struct World {
     pub(super) scenes: Vec<(Act, Option<Obstacle>)>,
 }
 
-/// The default is that of a bare [`Script`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The default is that of a bare [`Script`]. A new field must change nothing by default, so that saved worlds stay the same.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Setting {
     pub(super) is_drawn: bool,
     pub(super) hours: u64,
@@ -41,7 +46,7 @@ pub(super) struct Setting {
     pub(super) has_one_sender: bool,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Transports {
     #[default]
     Udp,
@@ -49,7 +54,7 @@ pub(super) enum Transports {
     Mixed,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Topology {
     #[default]
     Flat,
@@ -58,7 +63,7 @@ pub(super) enum Topology {
 }
 
 /// How a process finds its cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Start {
     #[default]
     Seeds,
@@ -68,7 +73,7 @@ pub(super) enum Start {
 }
 
 /// What a program calls right after its start.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Call {
     #[default]
     Nothing,
@@ -76,7 +81,7 @@ pub(super) enum Call {
     JoinSeeds,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Act {
     Step(Step),
     /// The zones, or the two halves of a flat network, are cut off from each other.
@@ -90,7 +95,7 @@ pub(super) enum Act {
 }
 
 /// A fault of the network that overlaps with an act.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Obstacle {
     UdpBlocked,
     TcpBlocked,
@@ -157,13 +162,21 @@ impl World {
         report(|| self.play())
     }
 
-    /// Drops each step without which `rule` is still broken.
+    /// Drops each step, and each part of the surroundings, without which `rule` is still broken.
     #[must_use]
     pub fn shrink(mut self, rule: &str) -> Self {
+        let breaks = |world: &Self| world.run().broken.iter().any(|broken| broken.rule == rule);
         drop_steps(self.scenes.clone(), |scenes| {
             let shorter = Self { scenes, ..self.clone() };
-            shorter.run().broken.iter().any(|broken| broken.rule == rule).then(|| self = shorter).is_some()
+            breaks(&shorter).then(|| self = shorter).is_some()
         });
+        for simplify in SIMPLIFICATIONS {
+            let mut simpler = self.clone();
+            simplify(&mut simpler);
+            if simpler != self && breaks(&simpler) {
+                self = simpler;
+            }
+        }
         self
     }
 
@@ -256,6 +269,19 @@ fn act(kind: &str, rng: &mut Rng, &Script { members, seeds, .. }: &Script) -> Ac
         },
     }
 }
+
+const SIMPLIFICATIONS: &[fn(&mut World)] = &[
+    |world| world.scenes.iter_mut().for_each(|scene| scene.1 = None),
+    |world| world.script.traffic = None,
+    |world| world.script.election = false,
+    |world| world.script.coalescing = false,
+    |world| world.setting.transport = Transports::Udp,
+    |world| world.setting.topology = Topology::Flat,
+    |world| world.setting.loss_percent = 0,
+    |world| world.setting.is_wan = false,
+    |world| world.setting.has_key = false,
+    |world| world.setting.call = Call::Nothing,
+];
 
 const ACTS: [&str; 10] =
     ["restart", "roll", "deploy", "other-cluster", "outage", "zone-cut", "cut-restart", "join", "talk", "retire"];

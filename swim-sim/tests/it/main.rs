@@ -57,4 +57,5 @@ mod user_events;
 mod values;
 mod watch;
 mod wire;
+mod worlds;
 mod zones;

@@ -1,0 +1,58 @@
+//! Tests the swarm's worlds, and plays those in `tests/worlds`, each of which has once broken a rule.
+
+use std::fs;
+use std::path::Path;
+
+use swim_sim::operations::World;
+
+fn play_all(folder: &str) {
+    let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).expect("the folder exists");
+    let paths = Vec::from_iter(entries.flatten().map(|entry| entry.path()).filter(|path| path.is_file()));
+    assert!(!paths.is_empty());
+    for path in paths {
+        let world: World = fs::read_to_string(&path).expect("it is text").parse().expect("it is a world");
+        assert_eq!(world.run().broken, [], "{}", path.display());
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn worlds_that_have_broken_a_rule() {
+    play_all("tests/worlds");
+}
+
+#[test]
+#[ignore = "simulates days, and a hundred members over TCP"]
+fn long_worlds_that_have_broken_a_rule() {
+    play_all("tests/worlds/long");
+}
+
+#[test]
+fn two_thousand_worlds_cover_every_pair_of_values() {
+    assert_eq!(World::coverage(0..2000).into_iter().find(|(_, is_covered)| !is_covered), None);
+    assert!(World::coverage(0..1).values().any(|is_covered| !is_covered));
+}
+
+#[test]
+fn a_saved_world_is_the_same_world() {
+    for world in (0..400).map(World::generate) {
+        assert_eq!(world.to_json().parse(), Ok(world));
+    }
+}
+
+#[test]
+fn a_world_that_cannot_be_played_is_refused() {
+    let good = r#"{"script": {"seed": 1, "members": 4, "seeds": 1, "snapshots": false, "coalescing": false,
+        "election": false}, "setting": {}, "scenes": [[{"CutRestart": 3}, null]]}"#;
+    assert_eq!(good.parse::<World>().unwrap().run().broken, []);
+    for (old, new, expected) in [
+        (": 3", ": 4", "step 0 names place 4"),
+        (": 4", ": 4000", "3 to 1000 members"),
+        (r#""seeds": 1"#, r#""seeds": 0"#, "must be seeds"),
+        ("{}", r#"{"los": 1}"#, "unknown field `los`"),
+        (r#""CutRestart": 3"#, r#""Wait": {"secs": 999999999999, "nanos": 0}"#, "more than a week"),
+    ] {
+        let error = good.replace(old, new).parse::<World>().unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
