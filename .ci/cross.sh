@@ -85,7 +85,7 @@ install() { # Debian packages
 
 # These programs run only briefly, so build them quickly, and apart from the usual ones.
 build_quickly() {
-    export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=none CARGO_PROFILE_DEV_OPT_LEVEL=0
+    export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=none CARGO_PROFILE_TEST_OPT_LEVEL=0
     CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")/cross
     export CARGO_TARGET_DIR
 }

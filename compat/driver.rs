@@ -27,6 +27,22 @@ mod errors {
 mod events {
     pub(crate) use ::driver::{EVENTS_MAX, Events};
 }
+mod files {
+    pub(crate) use ::driver::files::journal;
+    pub(crate) use ::driver as trace;
+}
+mod handle {
+    pub(crate) use crate::{change, cluster, errors, keys, query, run_until, watch};
+}
+mod state {
+    pub(crate) use crate::events;
+}
+mod sync {
+    pub(crate) use crate::{latch, lock};
+}
+mod tasks {
+    pub(crate) use crate::join;
+}
 mod flag {
     pub(crate) use crate::shared::Flag;
 }
@@ -53,6 +69,8 @@ mod run_until {
 }
 mod runtime {
     pub(crate) use ::driver::{Listener, Runtime, Udp};
+
+    pub(crate) use crate::bind as sockets;
 }
 mod serve {
     pub(crate) use ::driver::RunError;

@@ -1,4 +1,4 @@
-"""Checks that one agent can open the files of another one: snapshot, keyring, tags, values and recording.
+"""Checks that one agent can open the files of another one: snapshot, keyring, tags, values, recording and journal.
 
 The expected state of the second agent is derived from the files.
 """
@@ -20,7 +20,7 @@ FILES = FIRST_FILES | {"values": "-values-file=values"}
 KEPT = "127.84.0."
 
 
-def write(program, directory, files):
+def write(program, directory, files, with_journal=False):
     """Writes the files of one member of a cluster of four.
 
     The member sees tags, an event, a query and key changes. One of the other members leaves, and one fails.
@@ -47,6 +47,8 @@ def write(program, directory, files):
             c.stop(signal.SIGINT)
             d.end()
             until(lambda: f"{a} sees {a.members()}", lambda: [a.members()[n][0] for n in "cd"] == ["left", "failed"])
+            if with_journal:
+                a.must("record", str(directory / "journal"))
             a.stop()
             a.log.unlink()
         finally:
@@ -123,3 +125,13 @@ def play(replay, directory):
     # Today's protocol may respond differently. The program then reports a difference, and continues.
     if f"\n{inputs} inputs, " not in done.stdout:
         raise Broken(f"recording: {replay} does not read all of its {inputs} inputs: {done.stderr.strip()}")
+
+
+def explain(replay: Path, directory: Path) -> str:
+    """Reads the saved journal and that of the recording. Each must show the leave and the failure of `write`."""
+    for name in ("journal", "recording.journal"):
+        for options, wanted in ((["--timeline"], "member_leave"), (["--why", "d", "--json"], '"cause"')):
+            done = subprocess.run([replay, "replay", directory / name, *options], capture_output=True, text=True)
+            if done.returncode or wanted not in done.stdout:
+                raise Broken(f"{name}: replay {' '.join(options)} lacks {wanted}: {done.stderr.strip()}")
+    return f"the journals of {directory.name} open today"

@@ -23,11 +23,15 @@ LEFT_OUT = [
     "swim-core/tests/allocations.rs",
     "swim-core/tests/documented.rs",
     "swim-core/tests/layers.rs",
+    "swim-driver/tests/layers.rs",
 ]
 
 # In the release, the test suite of the adapters is a module of the driver. Here it becomes a crate that uses today's
 # driver, so code that only a module may contain is replaced. Each entry has the file, the old and the new code.
 SUITE = [
+    # Only the driver can make a `Dial`.
+    ("contract.rs", "let dial = crate::Dial {", "// "),
+    ("contract.rs", ".dial(dial)", ".connect(closed.address())"),
     ("watched.rs", "cluster.shared().runtime.", "cluster.runtime()."),
     ("messages.rs", "from.to_string(), payload)),", "from.to_string(), payload)), _ => {}"),
     ("transport.rs", "QueryAnswer::AllAnswered => panic!", "_ => panic!"),
@@ -115,8 +119,8 @@ def prepare(today, tree):
     root = (today / "Cargo.toml").read_text()
     members = f'members = [\n    "{tree.name}/{HOME}",\n    "{tree.name}/swim-driver",'
     # These packages mostly wait, so build them quickly, without optimisation.
-    profile = "[profile.dev.package]\nreleased = { opt-level = 0 }\nreleased-driver = { opt-level = 0 }"
-    root = root.replace("members = [", members, 1).replace("[profile.dev.package]", profile, 1)
+    profile = "[profile.test.package]\nreleased = { opt-level = 0 }\nreleased-driver = { opt-level = 0 }"
+    root = root.replace("members = [", members, 1).replace("[profile.test.package]", profile, 1)
     (workspace / "Cargo.toml").write_text(root)
     (workspace / "Cargo.lock").write_text((today / "Cargo.lock").read_text())
     for crate in CRATES:

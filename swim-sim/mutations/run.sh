@@ -81,7 +81,7 @@ cd "$scratch/tree"
 # Whether the swarm passes. If not, `found` says which seed breaks which rule.
 swarm() { # name
     local log=$scratch/logs/$1.swarm code=0
-    cargo build --quiet -p swim-sim 2>"$scratch/logs/$1.build" || {
+    cargo build --profile test --quiet -p swim-sim 2>"$scratch/logs/$1.build" || {
         cat "$scratch/logs/$1.build" >&2
         refuse "$1 does not build"
     }
@@ -111,7 +111,8 @@ tests() { # name
     local log=$scratch/logs/$1.tests code=0
     {
         timeout "$test_seconds" cargo test -p swim-core --lib &&
-            timeout "$test_seconds" cargo test -p swim-sim --lib --tests
+            timeout "$test_seconds" cargo test -p swim-sim --lib --tests &&
+            timeout "$test_seconds" .ci/slow-tests -p swim-sim
     } >"$log" 2>&1 || code=$?
     if [[ $code -eq 0 ]]; then
         return 0

@@ -61,8 +61,7 @@ fn documented() -> Vec<(String, String)> {
                 is_code = !is_code;
             } else if is_code {
                 let line = line.strip_prefix("$ ").unwrap_or(line);
-                let line =
-                    line.strip_prefix("cargo run --release -- ").map_or(line.to_owned(), |rest| format!("swim {rest}"));
+                let line = line.strip_prefix("cargo run -- ").map_or(line.to_owned(), |rest| format!("swim {rest}"));
                 found.extend(line.strip_prefix("swim ").map(|line| (page.clone(), line.to_owned())));
             } else {
                 let spans = line.split('`').skip(1).step_by(2);

@@ -39,6 +39,7 @@ fn a_burst_is_handled_in_order() {
 
 /// Thousands of events can wait, and the log has a line for each.
 #[test]
+#[ignore = "slow"]
 fn thousands_of_events_wait() {
     const COUNT: u64 = 5000;
     let _processor = Processor::take();

@@ -28,9 +28,13 @@ over_both! {
     clients_that_stop_halfway_are_left_alone
     #[cfg(unix)] a_thousand_connections
     guessing_the_token_gets_nowhere
+    #[ignore = "slow"]
     six_hundred_streams
+    #[ignore = "slow"]
     a_client_that_never_reads
+    #[ignore = "slow"]
     stopping_in_the_middle_of_a_flood
+    #[ignore = "slow"]
     many_commands_in_one_go
     connections_that_say_nothing
 }

@@ -179,6 +179,7 @@ fn refusals_are_said_once_a_minute() {
 /// A datagram of 64 KiB can contain twenty thousand messages. The agent logs only a limited number of lines about
 /// malformed messages, and then how many lines it has left out. But it logs a line for every user event.
 #[test]
+#[ignore = "slow"]
 fn lines_that_others_bring_about_are_bounded() {
     let mut agent = Agent::start("a", &["--wire", "serf", "-log-level=debug"]);
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();

@@ -49,6 +49,7 @@ fn vacate(net: &mut TestNet, end: End) -> SocketAddr {
 /// Another cluster, of one or two nodes, starts at the address of a member that has left or failed. The old and the new
 /// cluster do not unite, although the address is a seed of the old one.
 #[test]
+#[ignore = "slow"]
 fn a_reused_address_does_not_unite_clusters() {
     for serf_wire in [false, true] {
         for end in [End::Leaves, End::Fails] {

@@ -129,6 +129,7 @@ fn who_is_thought_to_have_left_finds_out() {
 
 /// Members exchange full states to join, and after that only about once an hour.
 #[test]
+#[ignore = "slow"]
 fn a_calm_cluster_exchanges_no_full_states() {
     let mut net = TestNet::lan(40, SEED).converged();
     net.run_for(secs(5));

@@ -89,6 +89,7 @@ fn no_change_is_lost_with_its_collector() {
 
 /// Most joiners of a storm get a partial state, which lacks the heads of some logs.
 #[test]
+#[ignore = "slow"]
 fn joiners_are_not_sent_old_events_and_miss_no_new_one() {
     let (mut net, mut rng) = (TestNet::lan(140, 3).converged(), Rng::new(3));
     let senders = net.names();

@@ -56,6 +56,7 @@ pub(crate) fn assert_rest(net: &mut TestNet) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_that_was_cut_off_gets_all_events_in_order() {
     for (per_second, seconds) in [(50, 20), (1000, 5), (1000, 60), (1, 3500)] {
         let mut net = five(1, |_| ());
@@ -171,6 +172,7 @@ fn a_flood_from_all_members_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn beyond_the_retention_the_count_is_exact() {
     let by_age = |config: &mut Config| config.serf.event_retention = secs(10);
     let by_bytes = |config: &mut Config| config.serf.event_retention_bytes = 160_000;
@@ -331,6 +333,7 @@ fn what_the_swarm_has_found() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn programs_get_each_event_or_a_report_through_outages() {
     for is_forgetful in [false, true] {
         for_seeds(0..3, |seed| {
@@ -342,6 +345,7 @@ fn programs_get_each_event_or_a_report_through_outages() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backlog_crosses_a_narrow_border_and_nothing_is_given_up() {
     let zone = |name: &[u8]| name[name.len() - 1] % 2;
     let mut net =

@@ -29,6 +29,7 @@ async fn watch(all: &Members<'_>, leaders: &[Leader<Simulated>], time: Duration)
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_handover_after_a_leave_takes_under_a_second_despite_loss() {
     stories(200, async |all, rng| {
         let names = &NAMES[..3 + rng.below(3) as usize];
@@ -87,6 +88,7 @@ fn a_leader_with_a_longer_stall_tolerance_is_gone_before_the_next_leads() {
 
 /// Two are a majority of three, and the other three are a majority of five.
 #[test]
+#[ignore = "slow"]
 fn members_with_different_sizes_go_by_the_larger() {
     stories(8, async |all, rng| {
         all.start(&NAMES, rng, |_| {}).await;

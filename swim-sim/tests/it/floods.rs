@@ -103,6 +103,7 @@ fn looks_again(net: &mut TestNet) -> (u64, u64) {
 /// When a node receives far too many user events, it stays within all limits: on events per Lamport time, on the number
 /// and the total size of all events that it remembers, and on the queues for the application and for gossip.
 #[test]
+#[ignore = "slow"]
 fn a_flood_of_user_events_fills_what_there_is_and_no_more() {
     const OF_ONE_TIME: u64 = 1500;
     let (mut net, [y, w]) = flooded(|y, index| y.user_event(&format!("event {index}"), 1 + index / OF_ONE_TIME));
@@ -170,6 +171,7 @@ fn a_flood_of_intents_fills_what_there_is_and_no_more() {
 /// When a node receives far too many queries, it stays within all limits: on queries per datagram, on received queries
 /// that its application can still answer, and on the queues for the application and for gossip.
 #[test]
+#[ignore = "slow"]
 fn a_flood_of_queries_fills_what_there_is_and_no_more() {
     const OF_ONE_TIME: u64 = 100;
     let (mut net, [y, w]) = flooded(|y, index| y.query("load", 1 + index / OF_ONE_TIME, index as u32, 0));

@@ -78,6 +78,7 @@ fn a_partition_of_minutes_heals() {
 /// When Serf's layer has forgotten the failed members, it no longer tries to reconnect to them. A longer partition
 /// still heals, because `heal.rs` keeps the addresses of these members.
 #[test]
+#[ignore = "slow"]
 fn a_partition_longer_than_the_memory_of_serf_heals() {
     for (left, right) in [(2, 2), (5, 3), (20, 20), (1, 7)] {
         let mut net = TestNet::tuned(left + right, SEED, forgetful).converged();
@@ -98,6 +99,7 @@ fn a_partition_longer_than_the_memory_of_serf_heals() {
 /// A long partition heals even if all seeds are in one half and no member remembers failed ones. The other half, which
 /// cannot reach the seeds during the partition, keeps trying and then finds them.
 #[test]
+#[ignore = "slow"]
 fn seeds_in_one_half_are_enough() {
     for (left, right) in [(2, 2), (3, 5), (20, 20)] {
         let tune = |config: &mut Config| {
@@ -123,6 +125,7 @@ fn seeds_in_one_half_are_enough() {
 
 /// A partition of thirty hours heals with the default settings.
 #[test]
+#[ignore = "slow"]
 fn a_partition_of_more_than_a_day_heals() {
     let mut net = TestNet::lan(3, SEED).converged();
     let sides = split(&mut net, 2);
@@ -260,6 +263,7 @@ fn a_seed_that_is_never_there_costs_little() {
 /// attempts, where m is the number of members on the other side. A member that is alone on its side makes min(4, m). A
 /// side makes no attempts once it has found the other side.
 #[test]
+#[ignore = "slow"]
 fn the_traffic_of_a_long_partition_is_bounded() {
     for (left, right) in [(1_u64, 1_u64), (1, 12), (10, 2), (6, 6)] {
         let tune = |config: &mut Config| {

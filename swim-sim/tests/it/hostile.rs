@@ -293,6 +293,7 @@ fn the_living_are_pruned_as_in_serf() {
 /// The table accepts as many as fit, and counts the rest. The real members stay alive. If one of them crashes, this is
 /// detected, although slowly. The invented members fail, are forgotten, and so make room for others (docs/limits.md).
 #[test]
+#[ignore = "slow"]
 fn made_up_members_fill_the_table_and_no_more() {
     for seed in 0..6 {
         for gossip_only in [false, true] {

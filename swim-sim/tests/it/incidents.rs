@@ -128,12 +128,14 @@ const KEYS: &str =
     r#"["AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=", "AgICAgICAgICAgICAgICAgICAgICAgICAgICAgICAgI="]"#;
 
 #[test]
+#[ignore = "slow"]
 fn no_cause_is_wrong() {
     explain(144..180, 2);
 }
 
 /// With only some of the recordings, a few packets or their absence were taken for proof.
 #[test]
+#[ignore = "slow"]
 fn thin_evidence_names_no_wrong_cause() {
     explain([208_150_291, 208_150_389, 208_150_652, 208_150_713, 208_152_379].into_iter(), 2);
     ask([208_160_383, 208_161_739].into_iter(), 20);
@@ -205,6 +207,7 @@ fn outlast(bytes_max: u64, seconds: u64, before: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_recording_goes_on_as_a_journal() {
     outlast(400_000, 4000, 1000);
 }

@@ -106,6 +106,7 @@ fn equal_events_of_two_members_are_told_twice() {
 /// With Serf's wire format, a node that hears of a new event gossips it immediately instead of at the next gossip tick.
 /// It does so at most once per gossip interval.
 #[test]
+#[ignore = "slow"]
 fn on_serfs_wire_most_members_know_events_at_once() {
     let run = |gossip_only| {
         let mut net = TestNet::tuned(100, SEED, move |config| {
@@ -172,6 +173,7 @@ fn loss_costs_milliseconds() {
 /// If a member crashes before it has passed a message on, other members deliver the message to those that should have
 /// got it from the crashed member.
 #[test]
+#[ignore = "slow"]
 fn crashes_lose_nothing() {
     for seed in SEED..SEED + 5 {
         let mut net = cluster(100, seed);

@@ -48,6 +48,7 @@ fn disturb(sim: &Simulation, rng: &mut Rng) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_two_lead_at_once() {
     one_leads(0..10);
 }

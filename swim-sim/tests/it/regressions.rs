@@ -576,6 +576,7 @@ fn news_at_once_seed_208164045() {
 /// A small version of `swim-sim swarm`, with small clusters and random faults. Each plan runs twice, and both runs must
 /// give the same result.
 #[test]
+#[ignore = "slow"]
 fn a_handful_of_seeds() {
     for seed in 0..24 {
         let plan = Plan::generate_for(seed, 3 + seed as u32 % 6);

@@ -91,6 +91,7 @@ fn the_first_scripts_of_the_swarm_keep_all_rules() {
 /// Scripts that have found faults: a stray that was a member, a predecessor that replaced a live process, and a node
 /// that took a look at its own address for contact with others.
 #[test]
+#[ignore = "slow"]
 fn scripts_that_have_found_faults_keep_all_rules() {
     for seed in [1248, 2441, 3738, 3880, 3904] {
         assert_eq!(Script::generate(seed).run(), Ok(()), "seed {seed}");

@@ -96,6 +96,7 @@ fn the_failed_are_made_to_leave() {
 /// it: the others would never stop listing the member as leaving, and its failure would count as a leave
 /// (docs/protocol/serf.md 7, force-leave).
 #[test]
+#[ignore = "slow"]
 fn the_living_stay() {
     let mut late = 0;
     for seed in 0..100 {

@@ -85,6 +85,7 @@ fn a_member_is_never_watched_without_its_initial_values() {
 /// Twenty members join thirty at once, so some get only a part of the members from the seed, and many peers are as new
 /// as they are. The values are set after the start, so nothing announces them.
 #[test]
+#[ignore = "slow"]
 fn synced_members_have_all_values() {
     // Loss, latency in milliseconds, whether values change all the time, and the seconds that it may take.
     for (seed, (loss, latency, changes, limit)) in

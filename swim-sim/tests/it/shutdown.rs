@@ -40,6 +40,7 @@ fn say(cluster: &Cluster<Simulated>, count: usize, len: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn events_arrive() {
     for (setup, loss) in [(native as fn(&mut Options), 0.0), (native, 0.1), (serf, 0.0), (serf, 0.05), (tcp, 0.0)] {
         stories(20, async |all, rng| {
@@ -159,6 +160,7 @@ fn answers_arrive() {
 
 /// The members that it stands for in the tree get the events long before anti-entropy would bring them.
 #[test]
+#[ignore = "slow"]
 fn a_member_that_stops_in_a_flow_of_events_swallows_none() {
     stories(10, async |all, rng| {
         let many: Vec<_> = (0..25).map(|number| format!("m{number}")).collect();

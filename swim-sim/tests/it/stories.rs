@@ -310,6 +310,7 @@ fn a_false_death_is_refuted_at_once() {
 /// In an hour in which nothing happens, there are no suspicions, refutations or failed probes, and no traffic except
 /// probes and full state exchanges (docs/protocol/swim.md 4, 9.1, 10.1).
 #[test]
+#[ignore = "slow"]
 fn a_quiet_hour_is_quiet() {
     const N: u64 = 32;
     let mut net = TestNet::lan(N as usize, SEED).converged();

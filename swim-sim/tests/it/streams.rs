@@ -11,6 +11,7 @@ fn noise(net: &mut TestNet, len: usize) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_burst_is_refused_fails_nobody_and_ends() {
     const RATE: u64 = 31_250;
     for transport in BOTH {

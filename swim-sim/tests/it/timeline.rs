@@ -118,6 +118,7 @@ fn incident(seed: u64, directory: &Directory, adjust: Adjust, fault: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_fault_has_its_explanation() {
     let all = ["crashed", "stopped", "vanished", "paused", "not_receiving", "not_sending", "cut_off", "partition"];
     // If TCP is cut in one direction, it stalls in both.
@@ -391,6 +392,7 @@ fn the_end_of_a_recording_is_counted() {
 
 /// The figures of docs/testing-programs.md.
 #[test]
+#[ignore = "slow"]
 fn the_growth_of_a_recording() {
     for (per_second, len, documented) in [(0, 0, 150), (10, 100, 3000), (100, 500, 110_000), (1000, 100, 240_000)] {
         let directory = Directory::new(&format!("growth-{per_second}"));

@@ -56,6 +56,7 @@ fn a_change_is_at_all_in_milliseconds() {
 /// A value that does not fit into a packet is only announced. Each member then requests it from the member that sent it
 /// the announcement.
 #[test]
+#[ignore = "slow"]
 fn long_values_are_fetched_from_many_members() {
     let mut net = cluster(200);
     let names = net.names();

@@ -138,6 +138,7 @@ fn zones_are_announced_on_serfs_wire_too() {
 /// Members restart one by one, too fast to be declared failed: first into a zone, then into another, then into none.
 /// Meanwhile, the others disagree about their zones.
 #[test]
+#[ignore = "slow"]
 fn changing_zones_under_traffic_loses_nothing() {
     for seed in SEED..SEED + 3 {
         let prefix = Rc::new(RefCell::new(None));
@@ -212,6 +213,7 @@ fn broken_border_is_bypassed_through_a_third_zone() {
 
 /// Messages for the other zones do not wait for the lost one, and its failure is known about as soon as without zones.
 #[test]
+#[ignore = "slow"]
 fn loss_of_a_whole_zone_does_not_hold_up_the_others() {
     let time_to_notice = |has_zones: bool, seed| {
         let mut net = regions(60, seed, move |config| _ = config.zone.take_if(|_| !has_zones));
