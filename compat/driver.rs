@@ -27,8 +27,8 @@ mod errors {
 mod events {
     pub(crate) use ::driver::{EVENTS_MAX, Events};
 }
-mod files {
-    pub(crate) use ::driver::files::journal;
+pub mod files {
+    pub use ::driver::files::*;
     pub(crate) use ::driver as trace;
 }
 mod handle {
