@@ -90,6 +90,28 @@ impl fmt::Debug for Instant {
     }
 }
 
+/// A reading of the system's clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TimeOfDay {
+    pub(crate) since_epoch: Duration,
+    pub(crate) at: Instant,
+}
+
+impl TimeOfDay {
+    /// What the clock shows at a later time, unless it jumps.
+    pub(crate) fn project(self, now: Instant) -> Duration {
+        self.since_epoch.saturating_add(now - self.at)
+    }
+
+    /// By how much the clock has jumped ahead between the `other` reading and this one.
+    pub(crate) fn ahead_of(self, other: Self) -> Duration {
+        let later = self.at.max(other.at);
+        let jump = self.project(later).saturating_sub(other.project(later));
+        // A smaller difference may only mean that the two clocks were not read at the same moment.
+        if jump > Duration::from_millis(50) { jump } else { Duration::ZERO }
+    }
+}
+
 const fn saturate(duration: Duration) -> u64 {
     let nanos = duration.as_nanos();
     if nanos > u64::MAX as u128 { u64::MAX } else { nanos as u64 }

@@ -9,15 +9,16 @@ use std::sync::Arc;
 
 use swim_driver::Runtime as _;
 use swim_driver::files::Predecessor;
+use swim_driver::files::backlog::SUBSCRIBED_WITHIN;
 use swim_tokio::swim_core::serf::config::Life;
 use swim_tokio::swim_core::serf::event::MemberEvent;
 use swim_tokio::swim_core::wire::envelope::DatagramError;
 use swim_tokio::swim_core::{Codec, Event};
 use swim_tokio::{Cluster, Tokio};
 use tokio::net::TcpListener;
-use tokio::sync::{broadcast, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
 
 use crate::agent::notify::Supervisor;
@@ -29,8 +30,9 @@ use crate::config::Settings;
 use crate::discovery::multicast::{self, Multicast};
 use crate::discovery::seeds::Seeds;
 use crate::events::handlers::{Handlers, Policy};
+use crate::events::streams::Streams;
 use crate::events::values::Told;
-use crate::events::{AgentEvent, Events, STREAM_EVENTS_MAX, Source, StreamItem};
+use crate::events::{AgentEvent, Events, Source, StreamItem};
 use crate::handle::files::write_keyring;
 use crate::handle::tags::TagsFile;
 use crate::handle::values::ValuesFile;
@@ -139,6 +141,7 @@ impl<'a> Running<'a> {
         let cluster = Cluster::start_after(predecessor, runtime, plan.options)
             .await
             .map_err(|error| failure::start_text(&error) + dev::hint(launch.dev, &error))?;
+        let backlog = cluster.take_backlog();
         let events = Events::new(cluster.events());
         // The runtime has one thread, so the member has not answered anything yet.
         values_file.restore(&cluster);
@@ -157,7 +160,7 @@ impl<'a> Running<'a> {
             rpc_auth: settings.rpc_auth.clone(),
             history: log.history().clone(),
             metrics: metrics.clone(),
-            events: broadcast::Sender::new(STREAM_EVENTS_MAX),
+            events: Streams::new(backlog.is_some()),
             handlers: plan.handlers.clone(),
             services: plan.services,
             seeds: Seeds::default(),
@@ -172,6 +175,14 @@ impl<'a> Running<'a> {
             tokio::spawn(server::serve(listener, move |request| http::answer(Arc::clone(&agent), request)));
         }
         let handlers = Handlers::start(plan.handlers, policy(&settings), agent.cluster.clone(), agent.metrics.clone());
+        if let Some(backlog) = backlog {
+            handlers.resume(backlog, &agent.events);
+            let agent = Arc::clone(&agent);
+            tokio::spawn(async move {
+                sleep(SUBSCRIBED_WITHIN).await;
+                agent.events.end_start();
+            });
+        }
         let watching = tokio::spawn(watch_events(events, handlers.clone(), Arc::clone(&agent)));
         agent.seeds.replace(&settings, &agent.services, &agent.cluster);
         if !settings.keyring_file.is_empty() {
@@ -233,16 +244,16 @@ impl<'a> Running<'a> {
         if self.agent.cluster.life() != Life::Left {
             warn!(target: "serf", "Shutdown without a Leave");
         }
-        let shutdown = async {
-            self.agent.cluster.shutdown().await;
-            // The next process does not get the events that the snapshot counts as delivered.
-            if !self.settings.snapshot_path.is_empty() {
-                let _ = (&mut self.watching).await;
-                self.handlers.idle().await;
-            }
-        };
         // If the shutdown takes too long, give up: the system closes the sockets anyway when the process exits.
-        let _ = timeout(SHUTDOWN_LIMIT, shutdown).await;
+        let end = Instant::now() + SHUTDOWN_LIMIT;
+        let _ = timeout_at(end, self.agent.cluster.shutdown()).await;
+        if !self.settings.snapshot_path.is_empty() {
+            let _ = timeout(SHUTDOWN_LIMIT, &mut self.watching).await;
+            let _ = timeout_at(end - SCRIPT_START, self.handlers.idle()).await;
+            let unread = self.handlers.take_unread();
+            let _ = timeout_at(end, async { tokio::join!(self.handlers.idle(), self.agent.events.idle()) }).await;
+            self.handlers.save(unread, &self.agent.events);
+        }
         RECEIVED.tell_left_out();
         self.handlers.stop();
         info!(target: "agent", "shutdown complete");
@@ -457,6 +468,7 @@ async fn watch_events(mut events: Events<impl Source>, handlers: Handlers, agent
 
 /// Passes an event to the log, the metrics, the handlers and the RPC clients.
 fn tell(agent: &Agent, handlers: &Handlers, event: Arc<AgentEvent>) {
+    let Some(event) = handlers.take_repeats(event) else { return };
     let line = || format!("Received event: {}", event.describe());
     match &*event {
         AgentEvent::Members { .. } | AgentEvent::Restart(_) => info!(target: "agent", "{}", line()),
@@ -472,8 +484,7 @@ fn tell(agent: &Agent, handlers: &Handlers, event: Arc<AgentEvent>) {
         AgentEvent::Missed { .. } => {} // It has been logged as a warning.
     }
     handlers.handle(&event);
-    // An error only means that no RPC client has subscribed to events.
-    let _ = agent.events.send(event);
+    agent.events.send(event);
 }
 
 type Exits = mpsc::UnboundedReceiver<Exit>;
@@ -482,6 +493,8 @@ type Exits = mpsc::UnboundedReceiver<Exit>;
 const LEAVE_LIMIT: Duration = Duration::from_secs(3);
 /// Time limit for shutting down the cluster member.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(2);
+/// Time for the last script to start and get its input. It goes on after the agent has ended.
+const SCRIPT_START: Duration = Duration::from_millis(250);
 
 #[cfg(all(test, unix))]
 mod tests {
@@ -507,7 +520,7 @@ mod tests {
         let agent = Agent::alone(Options::local("a", ([127, 0, 0, 1], 0).into()), "").await.unwrap();
         let policy = policy(&Settings::default());
         let handlers = Handlers::start(Vec::new(), policy, agent.cluster.clone(), agent.metrics.clone());
-        let mut stream = agent.events.subscribe();
+        let mut stream = agent.events.subscribe(&[]);
         let client = tokio::spawn(async move {
             let mut received = 0;
             while stream.recv().await.is_ok() {
@@ -535,7 +548,7 @@ mod tests {
         let agent = Agent::alone(Options::local("a", ([127, 0, 0, 1], 0).into()), "").await.unwrap();
         let policy = policy(&Settings::default());
         let handlers = Handlers::start(Vec::new(), policy, agent.cluster.clone(), agent.metrics.clone());
-        let (mut stream, (feed, fed)) = (agent.events.subscribe(), mpsc::unbounded_channel());
+        let (mut stream, (feed, fed)) = (agent.events.subscribe(&[]), mpsc::unbounded_channel());
         tokio::spawn(watch_events(Events::new(Fed(fed)), handlers, Arc::clone(&agent)));
         agent.cluster.set("k", "v").unwrap();
         feed.send(Event::Values { member: "a".into(), changed: vec!["k".into()] }).unwrap();

@@ -8,6 +8,7 @@ use core::time::Duration;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use swim_driver::files::backlog::{Backlog, Run, Unread};
 use swim_tokio::Cluster;
 use swim_tokio::swim_core::serf::member::MemberInfo;
 use tokio::sync::mpsc::{Sender, channel};
@@ -17,6 +18,7 @@ use tracing::warn;
 use crate::events::filter::Filter;
 use crate::events::known::Known;
 use crate::events::queue::{NOT_RUNNING, Queue};
+use crate::events::streams::{STREAMS, Streams};
 use crate::events::{AgentEvent, script};
 use crate::metrics::Metrics;
 
@@ -71,12 +73,15 @@ struct Shared {
     queue: Queue,
     /// Empty as long as there are no handlers.
     known: Known,
+    /// Only with a snapshot.
+    backlog: Option<Backlog>,
 }
 
 impl Handlers {
     /// Starts the task that runs the scripts. The task ends when the last clone of the returned value is dropped.
     pub(crate) fn start(list: Vec<Arc<Handler>>, policy: Policy, cluster: Cluster, metrics: Metrics) -> Self {
-        let shared = Arc::new(Mutex::new(Shared { queue: Queue::new(policy, list), known: Known::default() }));
+        let shared =
+            Arc::new(Mutex::new(Shared { queue: Queue::new(policy, list), known: Known::default(), backlog: None }));
         let (wake, mut woken) = channel(1);
         let handlers = Self { shared: Arc::clone(&shared), wake };
         tokio::spawn(async move {
@@ -105,9 +110,61 @@ impl Handlers {
         handlers
     }
 
+    /// Takes over what the earlier process has left, and reports the events that cannot come again.
+    pub(crate) fn resume(&self, mut backlog: Backlog, streams: &Streams) {
+        let (mut lost, missed) = (backlog.take_lost(), |count| Arc::new(AgentEvent::Missed { count, origin: None }));
+        if let Some(count @ 1..) = lost.remove(&STREAMS) {
+            streams.send(missed(count));
+        }
+        if let Some(count @ 1..) = lost.into_values().max() {
+            warn!(target: "agent", "{count} events have waited for an event handler before the restart, and are lost");
+            self.handle(&missed(count));
+        }
+        lock(&self.shared).backlog = Some(backlog);
+    }
+
+    /// If an event comes again after a restart, queues it for the handlers that lack it. Returns what is new of it.
+    pub(crate) fn take_repeats(&self, event: Arc<AgentEvent>) -> Option<Arc<AgentEvent>> {
+        let Shared { queue, backlog, .. } = &mut *lock(&self.shared);
+        let shares = event.user_events().and_then(|(count, origin)| backlog.as_mut()?.share(origin?, count));
+        let Some(mut shares) = shares else { return Some(event) };
+        shares.sort_by_key(|(_, origin, _)| origin.number);
+        let (is_here, mut reported) = (matches!(*event, AgentEvent::User { .. }), 0);
+        self.wake();
+        for (consumer, mut origin, count) in shares {
+            let Some(consumer) = consumer else {
+                return Some(if is_here {
+                    event
+                } else {
+                    Arc::new(AgentEvent::Missed { count, origin: Some(origin) })
+                });
+            };
+            let end = origin.number + count;
+            // Several handlers may lack the same events, which are reported once.
+            if !(is_here && queue.add_repeat(consumer, &event)) && end > reported {
+                origin.number = origin.number.max(core::mem::replace(&mut reported, end));
+                queue.add_event(&Arc::new(AgentEvent::Missed { count: end - origin.number, origin: Some(origin) }));
+            }
+        }
+        None
+    }
+
+    /// Starts no script for the user events that wait, and returns them for [`save`](Self::save).
+    pub(crate) fn take_unread(&self) -> Unread {
+        lock(&self.shared).queue.take_unread()
+    }
+
+    /// Leaves what handlers and streams have not taken to the next process.
+    pub(crate) fn save(&self, mut unread: Unread, streams: &Streams) {
+        if let count @ 1.. = streams.waiting() {
+            unread.insert(STREAMS, [Run::new(None, count)].into());
+        }
+        lock(&self.shared).backlog.iter_mut().for_each(|backlog| backlog.save(core::mem::take(&mut unread)));
+    }
+
     /// Queues the event for the handlers whose filter matches.
     pub(crate) fn handle(&self, event: &Arc<AgentEvent>) {
-        let Shared { queue, known } = &mut *lock(&self.shared);
+        let Shared { queue, known, .. } = &mut *lock(&self.shared);
         if queue.has_handlers() {
             match &**event {
                 AgentEvent::Members { kind, members } => queue.add_changes(*kind, &known.note(*kind, members)),
@@ -126,7 +183,7 @@ impl Handlers {
     /// values of all members, because it is not known which values have changed, and handling a value again does no
     /// harm.
     pub(crate) fn catch_up(&self, members: &[MemberInfo]) {
-        let Shared { queue, known } = &mut *lock(&self.shared);
+        let Shared { queue, known, .. } = &mut *lock(&self.shared);
         if queue.has_handlers() {
             known.catch_up(members).iter().for_each(|(kind, members)| queue.add_changes(*kind, members));
             for owner in members {
@@ -138,7 +195,7 @@ impl Handlers {
 
     /// Replaces the handlers. Running scripts continue. `members` is the current list of members.
     pub(crate) fn replace(&self, list: Vec<Arc<Handler>>, members: Vec<MemberInfo>) {
-        let Shared { queue, known } = &mut *lock(&self.shared);
+        let Shared { queue, known, .. } = &mut *lock(&self.shared);
         if !queue.has_handlers() || list.is_empty() {
             *known = if list.is_empty() { Known::default() } else { Known::new(members) };
         }

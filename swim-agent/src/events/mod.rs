@@ -3,13 +3,14 @@
 //! `swim-core` reports the change of each member separately. As in HashiCorp's Serf, streams and handlers get lists of
 //! members with the same change. `filter` selects events. `handlers` passes them to scripts: `queue` holds the events
 //! that wait, `known` finds changes that were missed, and `script` runs a script. `values` finds the values that are
-//! gone without an event.
+//! gone without an event. `streams` passes events to RPC clients.
 
 pub(crate) mod filter;
 pub(crate) mod handlers;
 mod known;
 mod queue;
 mod script;
+pub(crate) mod streams;
 pub(crate) mod values;
 
 use core::future::ready;
@@ -71,6 +72,15 @@ impl AgentEvent {
             Self::Missed { .. } => "missed",
             Self::Query { .. } => "query",
             Self::Value { .. } => "value",
+        }
+    }
+
+    /// How many user events this is or may stand for, and the origin of the first.
+    pub(crate) fn user_events(&self) -> Option<(u64, Option<&EventOrigin>)> {
+        match self {
+            Self::User { origin, .. } => Some((1, origin.as_ref())),
+            Self::Missed { count, origin } => Some((*count, origin.as_ref())),
+            Self::Members { .. } | Self::Restart(_) | Self::Query { .. } | Self::Value { .. } => None,
         }
     }
 

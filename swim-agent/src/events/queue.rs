@@ -11,6 +11,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use swim_driver::files::backlog::{Consumer, Run, Unread};
 use swim_tokio::swim_core::ids::Name;
 use swim_tokio::swim_core::serf::event::MemberEvent;
 use swim_tokio::swim_core::serf::member::MemberInfo;
@@ -78,10 +79,46 @@ impl Queue {
 
     /// Queues a user event or a query for the handlers whose filter matches.
     pub(crate) fn add_event(&mut self, event: &Arc<AgentEvent>) {
+        self.add_to(0..self.lines.len(), event);
+    }
+
+    /// Queues an event for the one handler that has not taken it in the earlier process. Returns false if that handler
+    /// is gone, or does not take such events.
+    pub(crate) fn add_repeat(&mut self, consumer: Consumer, event: &Arc<AgentEvent>) -> bool {
+        let is_meant = |at: &usize| self.lines[*at].handler.filter.matches(event) && self.consumer(*at) == consumer;
+        (0..self.lines.len()).find(is_meant).map(|at| self.add_to(at..at + 1, event)).is_some()
+    }
+
+    /// Takes out the user events, and the reports of missed ones, for the next process.
+    pub(crate) fn take_unread(&mut self) -> Unread {
+        let consumers: Vec<_> = (0..self.lines.len()).map(|at| self.consumer(at)).collect();
+        let runs = self.lines.iter_mut().map(|line| {
+            let mut runs = VecDeque::new();
+            line.events.retain(|(_, event)| {
+                let Some((count, origin)) = event.user_events() else { return true };
+                runs.push_back(Run::new(origin, count));
+                line.bytes -= cost(event);
+                false
+            });
+            runs
+        });
+        consumers.into_iter().zip(runs).collect()
+    }
+
+    /// The next process knows a handler by its filter, and by its place among those with that filter. The script may
+    /// change. The hash is FNV-1a, and must stay the same.
+    fn consumer(&self, at: usize) -> Consumer {
+        let filter = &self.lines[at].handler.filter;
+        let place = self.lines[..at].iter().filter(|line| line.handler.filter == *filter).count();
+        let mix = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+        format!("{place} {filter}").bytes().fold(0xcbf2_9ce4_8422_2325, mix)
+    }
+
+    fn add_to(&mut self, lines: core::ops::Range<usize>, event: &Arc<AgentEvent>) {
         self.turn += 1;
         self.open = None;
         let cost = cost(event);
-        for line in self.lines.iter_mut().filter(|line| line.handler.filter.matches(event)) {
+        for line in self.lines[lines].iter_mut().filter(|line| line.handler.filter.matches(event)) {
             let waiting = line.events.len() - line.values.len();
             let why = if waiting >= self.policy.queue_max || line.bytes.saturating_add(cost) > BYTES_MAX {
                 "too many events wait for it"

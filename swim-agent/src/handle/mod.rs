@@ -16,7 +16,7 @@ use swim_tokio::swim_core::serf::query::Query;
 use swim_tokio::{Answers, AskError, Cluster, Joined, LeaveError, SeedError, UserEventError};
 #[cfg(any(test, feature = "fuzzing"))]
 use swim_tokio::{Options, StartError};
-use tokio::sync::{broadcast, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
@@ -24,10 +24,8 @@ use crate::config::secret::Secret;
 use crate::discovery::list::List;
 use crate::discovery::seeds::{Origin, Seeds};
 use crate::discovery::srv::{Expanded, Services};
-use crate::events::AgentEvent;
-#[cfg(any(test, feature = "fuzzing"))]
-use crate::events::STREAM_EVENTS_MAX;
 use crate::events::handlers::Handler;
+use crate::events::streams::Streams;
 use crate::handle::tags::TagsFile;
 use crate::handle::values::ValuesFile;
 use crate::log::history::History;
@@ -42,7 +40,7 @@ pub(crate) struct Agent {
     pub(crate) history: History,
     pub(crate) metrics: Metrics,
     /// Sends the cluster's events to the streams of RPC clients.
-    pub(crate) events: broadcast::Sender<Arc<AgentEvent>>,
+    pub(crate) events: Streams,
     /// The event handlers with which the agent was started. The RPC command `stats` shows these, even after a reload
     /// has replaced them.
     pub(crate) handlers: Vec<Arc<Handler>>,
@@ -91,7 +89,7 @@ impl Agent {
             rpc_auth: rpc_auth.to_owned().into(),
             history: History::default(),
             metrics: Metrics::new(None, Vec::new()),
-            events: broadcast::Sender::new(STREAM_EVENTS_MAX),
+            events: Streams::new(false),
             handlers: Vec::new(),
             services: Services::new(Vec::new()),
             seeds: Seeds::default(),

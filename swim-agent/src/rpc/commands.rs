@@ -195,7 +195,7 @@ impl Session {
             Ok(_) | Err(_) => return self.reply(seq, "Invalid event filter", None).await,
         };
         // Subscribe to events before replying, because the client expects every event that happens after the reply.
-        let events = self.agent.events.subscribe();
+        let events = self.agent.events.subscribe(&filters);
         self.reply(seq, "", None).await?;
         let (stop, stopped) = oneshot::channel();
         self.streams.insert(seq, stop);
@@ -322,8 +322,10 @@ impl Session {
         let name = self.fields(&["Name"]).await?.bytes("Name")?;
         let cluster = &self.agent.cluster;
         let member = if name.is_empty() { Some(cluster.local()) } else { cluster.member(&name) };
+        // Decoders refuse a string that is not UTF-8.
+        let encoded = |value: &[u8]| str::from_utf8(value).map_or_else(|_| Value::Bytes(value.to_vec()), Value::text);
         let (error, values) = match &member {
-            Some(member) => ("", member.values.iter().map(|(key, value)| (key, Value::text(value))).collect()),
+            Some(member) => ("", member.values.iter().map(|(key, value)| (key, encoded(value))).collect()),
             None => ("no such member", Vec::new()),
         };
         self.reply(seq, error, Some(Value::map([("Values", Value::map(values))]))).await

@@ -12,11 +12,12 @@ use swim_tokio::EventOrigin;
 use swim_tokio::swim_core::ids::QueryId;
 use swim_tokio::{Answers, QueryAnswer};
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::{broadcast, oneshot};
+use tokio::sync::oneshot;
 use tracing::warn;
 
 use crate::events::AgentEvent;
 use crate::events::filter::Filter;
+use crate::events::streams::Subscription;
 use crate::log::history::Watch;
 use crate::rpc::messages::member_value;
 use crate::rpc::msgpack::Value;
@@ -55,7 +56,7 @@ pub(crate) async fn send_events(
     outgoing: Arc<Outgoing>,
     seq: u64,
     (filters, with_origins): (Vec<Filter>, bool),
-    mut events: broadcast::Receiver<Arc<AgentEvent>>,
+    mut events: Subscription,
     queries: Arc<Mutex<Queries>>,
     mut stop: oneshot::Receiver<Infallible>,
 ) {
@@ -196,13 +197,11 @@ mod tests {
     async fn behind(count: u64) -> (Vec<u64>, Vec<String>) {
         let log = Log::new(Console::new(), Level::Err, Format::Text, None);
         let logged = crate::log::log_to(log.clone());
-        let events = broadcast::Sender::new(STREAM_EVENTS_MAX);
-        let receiver = events.subscribe();
+        let events = crate::events::streams::Streams::new(false);
+        let receiver = events.subscribe(&[]);
         for n in 1..=count {
             let (ltime, name) = (LamportTime(n), b"e"[..].into());
-            events
-                .send(Arc::new(AgentEvent::User { ltime, name, payload: None, coalesce: false, origin: None }))
-                .unwrap();
+            events.send(Arc::new(AgentEvent::User { ltime, name, payload: None, coalesce: false, origin: None }));
         }
         drop(events);
         let (near, mut far) = duplex(1 << 20);

@@ -129,7 +129,8 @@ impl Client {
 }
 
 /// The commands whose replies have a body.
-const BODIES: [&str; 9] = [
+const BODIES: [&str; 10] = [
+    "get-values",
     "join",
     "members",
     "members-filtered",

@@ -45,3 +45,55 @@ fn senders_and_lost_events_are_reported() {
     let metrics = ask(c.banner("Metrics"), "GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n");
     assert_eq!(value(&metrics, r#"swim_user_event_repairs_total{outcome="missed"}"#), Some(count as f64));
 }
+
+/// One handler is stuck at its first event when the agent ends. The client connects after the catch-up.
+#[test]
+fn each_consumer_gets_each_event_once_across_a_restart() {
+    let directory = Directory::new("consumers");
+    let (quick, slow, gate) = (directory.write("quick", ""), directory.write("slow", ""), directory.write("gate", ""));
+    let a = Agent::start("a", &[]);
+    let flags = [
+        format!("-join={}", a.bind),
+        format!("-bind={}", crate::support::reserved()),
+        format!("-snapshot={}", directory.write("snapshot", "")),
+        format!("-event-handler=user=printf $SERF_USER_EVENT >> {quick}"),
+        format!("-event-handler=user=printf $SERF_USER_EVENT >> {slow}; while [ -e {gate} ]; do sleep 0.1; done"),
+        "-handlers-at-once=2".to_owned(),
+    ];
+    let start = || Agent::start("b", &flags.each_ref().map(String::as_str));
+    let subscribe = |agent| {
+        let mut client = Client::shaken(agent);
+        assert_eq!(client.ask("stream", 1, &json!({ "Type": "user,missed" })), Ok(None));
+        client
+    };
+    let send = |name| assert_eq!(a.swim("event", &["-coalesce=false", name]).code, Some(0));
+    let read = |path| std::fs::read_to_string(path).unwrap();
+    let mut b = start();
+    let mut client = Client::shaken(&b);
+    assert_eq!(client.ask("stream", 1, &json!({ "Type": "user" })), Ok(None));
+    ["w", "x", "y"].into_iter().for_each(send);
+    b.members_until(|_| read(&quick) == "wxy" && read(&slow) == "w");
+    b.signal("TERM");
+    b.ended();
+    std::fs::remove_file(&gate).unwrap();
+    send("z");
+    let b = start();
+    b.members_until(|_| read(&quick).ends_with('z') && read(&slow).ends_with('z'));
+    assert_eq!([read(&quick), read(&slow)], ["wxyz"; 2]);
+    assert_eq!(subscribe(&b).record().1["Name"], "z");
+    assert_eq!(subscribe(&b).record().1, json!({ "Event": "missed", "Count": 1 }));
+}
+
+#[test]
+fn a_value_that_is_no_text_comes_as_bytes() {
+    let (a, directory) = (Agent::start("a", &[]), Directory::new("binary-value"));
+    let file = directory.path().join("value");
+    std::fs::write(&file, b"\x96\xff").unwrap();
+    let mut client = Client::shaken(&a);
+    assert_eq!(client.ask("stream", 1, &json!({ "Type": "value" })), Ok(None));
+    a.swim("set", &["bytes", &format!("@{}", file.display())]);
+    a.swim("set", &["text", "abc"]);
+    let bytes = client.record().1["Value"].clone();
+    let values = Client::shaken(&a).ask("get-values", 1, &json!({ "Name": "" }));
+    assert_eq!(values, Ok(Some(json!({ "Values": { "bytes": bytes, "text": "abc" } }))));
+}

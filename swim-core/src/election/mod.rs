@@ -24,7 +24,7 @@ use crate::serf::config::Life;
 use crate::serf::direct::{Delivery, ElectionInput, SendError};
 use crate::serf::member::Status;
 use crate::swim::Swim;
-use crate::time::Instant;
+use crate::time::{Instant, TimeOfDay};
 use crate::timers::Timer;
 use crate::wire::election::{Message, decode, encode};
 
@@ -37,9 +37,16 @@ pub struct Leadership {
     lease: Option<(u64, Instant)>,
     vote: Option<(Name, Instant)>,
     problem: Option<ElectionProblem>,
+    time_of_day: Option<TimeOfDay>,
 }
 
 impl Leadership {
+    /// For the driver, whose handles may be asked before the node has learned of a suspend: `now`, plus the time slept.
+    #[doc(hidden)]
+    pub fn with_sleep(&self, now: Instant, since_epoch: Duration) -> Instant {
+        now + self.time_of_day.map_or(Duration::ZERO, |known| TimeOfDay { since_epoch, at: now }.ahead_of(known))
+    }
+
     /// If this node leads: its fencing token, and when its lease ends unless it is renewed.
     pub fn lease(&self, now: Instant) -> Option<(u64, Instant)> {
         self.lease.filter(|(_, until)| now < *until)
@@ -65,7 +72,7 @@ pub(crate) struct Elections {
     peers: (Vec<Name>, u64),
     rng: Rng,
     /// The time since 1970 at some moment, if the driver has told it.
-    pub(crate) time_of_day: Option<(Duration, Instant)>,
+    pub(crate) time_of_day: Option<TimeOfDay>,
     /// Whether a [`Leadership`] has changed or ended since the driver last asked.
     pub(crate) has_changed: bool,
 }
@@ -153,8 +160,12 @@ impl Elections {
         self.by_name.get(name).map(|participation| &participation.leadership)
     }
 
-    pub(crate) fn time_of_day(&self, now: Instant) -> Option<Duration> {
-        self.time_of_day.map(|(noted, at)| noted.saturating_add(now - at))
+    /// Takes a new reading of the system's clock, which says that we may have `slept`.
+    pub(crate) fn set_time_of_day(&mut self, cx: &mut Cx<'_>, layers: Layers<'_>, new: TimeOfDay, slept: Duration) {
+        self.time_of_day = Some(new);
+        for name in self.by_name.keys().cloned().collect::<Vec<_>>() {
+            self.step(cx, layers, &name, |election, _, _| election.shorten_lease(new.at, slept));
+        }
     }
 
     /// Applies `act` to an election, does what is due in it, and reports what has changed.
@@ -166,7 +177,7 @@ impl Elections {
         act: impl FnOnce(&mut Election, &[Name], &mut Send<'_>),
     ) {
         let (now, records) = (cx.now, serf.records());
-        let token_min = self.time_of_day(now).map_or(0, |time| time.as_micros() as u64);
+        let token_min = self.time_of_day.map_or(0, |time| time.project(now).as_micros() as u64);
         let Some(it) = self.by_name.get_mut(name) else { return };
         let (peers, seen) = &mut self.peers;
         if core::mem::replace(seen, records.changes) != records.changes {
@@ -188,6 +199,7 @@ impl Elections {
             lease: it.election.leads(now),
             vote: it.election.choice(now).map(|(holder, until)| (holder.clone(), until)),
             problem: it.election.participants.problem(now),
+            time_of_day: self.time_of_day,
         };
         if let Some(problem) = leadership.problem().filter(|_| it.warned.is_none_or(|at| now >= at + QUIET)) {
             it.warned = Some(now);

@@ -117,6 +117,16 @@ impl Election {
         self.participants.resize(now, self.lease, self.size);
     }
 
+    /// The voters' clocks may have gone on for this long while ours stood still. Our own vote is left alone.
+    pub(super) fn shorten_lease(&mut self, now: Instant, slept: Duration) {
+        let Some(candidacy) = self.candidacy.as_mut().filter(|_| !slept.is_zero()) else { return };
+        for vote in candidacy.votes.values_mut() {
+            vote.until = now + (vote.until - now).saturating_sub(slept);
+        }
+        // Answers that are on their way are just as old, so ask anew.
+        (candidacy.began, candidacy.next) = (now + TICK, now + TICK);
+    }
+
     /// This member's fencing token, and the time until which it leads. `None` if it does not lead.
     pub(crate) fn leads(&self, now: Instant) -> Option<(u64, Instant)> {
         let (token, chosen) = self.candidacy.as_ref()?.token?;

@@ -233,6 +233,14 @@ pub enum Input<'a> {
     /// The agent has restored its values.
     #[doc(hidden)]
     KeepValues,
+    /// A consumer of the earlier process has not taken some user events.
+    #[doc(hidden)]
+    RewindEvents {
+        #[serde(borrow, with = "serde_bytes")]
+        member: &'a [u8],
+        generation: u64,
+        first: u64,
+    },
 }
 
 impl<'a> Input<'a> {

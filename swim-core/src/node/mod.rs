@@ -11,12 +11,14 @@
 //! - `anti_entropy.rs` finds and repairs the differences in what two members know.
 //! - `catch_up.rs` finds out when a node that has joined has all members and values.
 //! - `event_fetch.rs` fetches the user events that we lack.
+//! - `clock.rs` accounts for the time that a machine has slept.
 //! - `drain.rs` sends what is left before the node stops.
 //! - `strays.rs` counts what comes from other clusters.
 //! - `trace.rs` records the inputs, and replays them.
 
 mod anti_entropy;
 mod catch_up;
+mod clock;
 mod commands;
 pub mod config;
 mod datagram;
@@ -78,7 +80,8 @@ use crate::wire::envelope::{DatagramError, Envelope};
 ///
 /// # What a driver has to do
 ///
-/// - **Time.** Pass the time of a clock that never goes back.
+/// - **Time.** Pass the time of a clock that never goes back. If it can stand still, as in a suspend, also call
+///   [`note_time_of_day`](Self::note_time_of_day) whenever you wake up.
 /// - **Outputs.** After any call, take all that [`poll_transmit`](Self::poll_transmit),
 ///   [`poll_stream`](Self::poll_stream), [`poll_reply`](Self::poll_reply), [`poll_event`](Self::poll_event) and
 ///   [`poll_record`](Self::poll_record) have. Then wait for input, or until [`poll_timeout`](Self::poll_timeout). Only
@@ -547,7 +550,7 @@ impl Node {
         trace::journal::write::advance(&mut self.core, now);
         if self.core.swim.has_slept(now) {
             let (mut cx, swim, _) = self.core.parts(now);
-            swim.wake_up(&mut cx);
+            swim.wake_up(&mut cx, now);
         }
         let result = act(self, given);
         self.settle(now);

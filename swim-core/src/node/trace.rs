@@ -236,6 +236,7 @@ forward! {
     handle_timeout(now: Instant);
     drain(now: Instant);
     keep_values(now: Instant);
+    rewind_events(now: Instant, member: &[u8], generation: u64, first: u64) -> Option<u64>;
     accept_stream(now: Instant, from: SocketAddr) -> Option<StreamId>;
     handle_stream(now: Instant, id: StreamId, input: StreamInput<'_>);
     join(now: Instant, seeds: &[SocketAddr], replay: bool) -> CommandId;

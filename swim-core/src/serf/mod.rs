@@ -349,6 +349,7 @@ impl Serf {
             restored.marks.writer = None;
             self.drop_heads("another member has written it");
         }
+        self.cursor.cluster = restored.cluster.or((!restored.alive.is_empty()).then_some(0));
         self.healer.on_restored(!restored.alive.is_empty(), self.event_clock.time() > LamportTime(1));
         self.snapshot.restore(restored);
     }

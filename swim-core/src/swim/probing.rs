@@ -65,9 +65,10 @@ impl Swim {
     }
 
     /// Checks all members. The others may have forgotten one that has gone, and would take our word that it is alive.
+    /// `woke` is what our clock would show if it had not stood still.
     #[cold]
-    pub(crate) fn wake_up(&mut self, cx: &mut Cx<'_>) {
-        if self.asleep_at.take().is_some_and(|at| cx.now - at > LONG_SLEEP) {
+    pub(crate) fn wake_up(&mut self, cx: &mut Cx<'_>, woke: Instant) {
+        if self.asleep_at.take().is_some_and(|at| woke - at > LONG_SLEEP) {
             self.stale_until = cx.now + STALE_FOR;
         }
         for id in self.table.iter_others(false).filter(|id| self.can_check(cx.roster, *id)).collect::<Vec<_>>() {
@@ -477,7 +478,7 @@ const CANVASS_PINGS: usize = 2;
 /// We do not trust our list after a stall that is longer than the tolerance. Checking a long list is costly, so the
 /// stall must also be this long for each member, or else this long in all.
 const SLEEP_PER_MEMBER: Duration = Duration::from_millis(500);
-pub(crate) const SLEEP_MIN: Duration = Duration::from_secs(60);
+const SLEEP_MIN: Duration = Duration::from_secs(60);
 /// After so long a sleep, tree packets are ignored for a moment. Those that are fresh are sent again.
 const LONG_SLEEP: Duration = Duration::from_secs(3600);
 const STALE_FOR: Duration = Duration::from_millis(200);

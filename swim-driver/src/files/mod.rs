@@ -3,6 +3,7 @@
 //!
 //! `replace.rs` writes the small files, such as that of `keyring.rs`. `snapshot.rs` and `trace.rs` append to theirs.
 
+pub mod backlog;
 mod claim;
 pub mod journal;
 pub mod keyring;

@@ -19,6 +19,7 @@ use swim_core::node::trace::{Sink, Traced};
 use swim_core::serf::snapshot::{Record, Step};
 use tracing::{debug, error, info, warn};
 
+use crate::files::backlog::{self, Unread};
 use crate::files::claim::Claim;
 use crate::files::platform::{self, options_for_append};
 use crate::files::replace::{may_write_over, suffixed};
@@ -32,6 +33,7 @@ pub(crate) struct Opened {
     pub(crate) writer: Writer,
     /// The records that the file contained when it was opened. The node restores its state from them.
     pub(crate) records: Vec<Record<'static>>,
+    pub(crate) unread: Unread,
 }
 
 /// Holds the lines that the node wants to append to the file, until the writer thread takes them. Only
@@ -71,6 +73,10 @@ struct Waiting {
     closed: bool,
     /// Whether the writer has ended.
     ended: bool,
+    /// The lines that follow all of the node's.
+    last_lines: Vec<u8>,
+    /// The path of the file, once all of the node's lines are in it.
+    complete_at: Option<PathBuf>,
 }
 
 impl SnapshotFile {
@@ -82,7 +88,7 @@ impl SnapshotFile {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
         }
-        let _claim = Claim::take(path)?;
+        let claim = Arc::new(Claim::take(path)?);
         let mut file = options_for_append().create(true).open(path)?;
         // Resolve links, because a compaction must replace the file itself and not a link to it.
         let path = fs::canonicalize(path)?;
@@ -100,8 +106,8 @@ impl SnapshotFile {
         let waiting = Waiting { len: complete as u64, ..Waiting::default() };
         let shared = Arc::new(Self { waiting: Mutex::new(waiting), ..Self::default() });
         let len = complete as u64;
-        let writer = Writer { shared: shared.clone(), file, _claim, path, len, torn: false, failing: false };
-        Ok(Opened { file: shared, writer, records })
+        let writer = Writer { shared: shared.clone(), file, claim, path, len, torn: false, failing: false };
+        Ok(Opened { file: shared, writer, records, unread: backlog::parse(&text) })
     }
 
     /// Appends the node's new records to the file, and starts a compaction if one is needed. Call this often, while
@@ -152,6 +158,13 @@ impl SnapshotFile {
         if first {
             self.wake_writer();
         }
+    }
+
+    /// Appends lines after all of the node's, also when the writer has ended.
+    pub(crate) fn append_last(&self, lines: &[u8]) {
+        let mut waiting = lock(&self.waiting);
+        waiting.last_lines.extend_from_slice(lines);
+        waiting.write_last_lines();
     }
 
     /// Whether [`compact`](Self::compact) should be called: the file is too large for `alive` members, or it is
@@ -240,7 +253,7 @@ impl SnapshotFile {
 pub(crate) struct Writer {
     shared: Arc<SnapshotFile>,
     file: File,
-    _claim: Claim,
+    pub(crate) claim: Arc<Claim>,
     path: PathBuf,
     /// Total size of the complete lines in the file, in bytes.
     len: u64,
@@ -335,6 +348,10 @@ impl Writer {
         if let Ok(Some(len)) = rewritten {
             waiting.len_compacted = len;
         }
+        if work.closed {
+            waiting.complete_at = Some(self.path.clone());
+            waiting.write_last_lines();
+        }
         if let Some(sync) = work.sync {
             waiting.syncs_done = sync;
             self.shared.synced.notify(usize::MAX);
@@ -420,6 +437,24 @@ impl Drop for Writer {
 }
 
 impl Waiting {
+    fn write_last_lines(&mut self) {
+        let Some(path) = self.complete_at.as_ref().filter(|_| !self.last_lines.is_empty()) else { return };
+        let lines = core::mem::take(&mut self.last_lines);
+        let written = options_for_append().open(path).and_then(|mut file| {
+            // If the file has changed, it belongs to the next process.
+            if file.metadata()?.len() == self.len {
+                file.write_all(&lines)
+            } else {
+                Err(io::ErrorKind::ResourceBusy.into())
+            }
+        });
+        self.len += lines.len() as u64;
+        if let Err(error) = written {
+            warn!(target: "swim_driver::snapshot", path = %path.display(), %error, "the snapshot cannot note which events are unread");
+            self.complete_at = None;
+        }
+    }
+
     /// Takes everything that the writer has to do. Swaps the buffer `lines` with the lines to append, so that both
     /// buffers keep their capacity.
     fn take(&mut self, lines: &mut Vec<u8>) -> Work {

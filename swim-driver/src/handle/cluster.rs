@@ -277,6 +277,11 @@ impl<R: Runtime> Cluster<R> {
 
     /// Subscribes to the events that occur from now on. Each subscription has its own queue.
     ///
+    /// With a snapshot, the first subscription also gets the user events since the start, if it begins within a minute.
+    /// After an orderly restart, each gets the user events that the one in its place had not read, so subscribe in the
+    /// same order. Any further subscription in that minute begins with an [`Event::Missed`](crate::Event::Missed) if
+    /// there have been user events.
+    ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};
     /// use swim_tokio::Event;
@@ -308,7 +313,7 @@ impl<R: Runtime> Cluster<R> {
         self.shared().with_all(|guarded, _| {
             let events = self.shared().consumers.add();
             if guarded.stopped {
-                self.shared().consumers.close();
+                self.shared().consumers.close(false);
             }
             events
         })

@@ -9,6 +9,7 @@ use swim_core::{ElectionProblem, Instant, Leadership, Name};
 
 use crate::handle::cluster::Cluster;
 use crate::runtime::Runtime;
+use crate::state::clock::since_epoch;
 use crate::state::shared::Shared;
 
 impl<R: Runtime> Cluster<R> {
@@ -25,8 +26,8 @@ impl<R: Runtime> Cluster<R> {
     ///   which usually takes a round trip after the call. They then go by the largest size and the shortest tolerance.
     ///   So change either on one member at a time, while none is cut off. Members of 0.1.1 do not tell their settings,
     ///   and must have the same as all others;
-    /// - clocks run at speeds that differ by less than a tenth, and never stop. The clock of a suspended machine does
-    ///   stop, so after the machine wakes up, its member may believe for a moment that it still leads.
+    /// - clocks run at speeds that differ by less than a tenth, and a machine that wakes from a suspend has the right
+    ///   time of day. Until it has, its member may believe for a moment that it still leads.
     ///
     /// [`Leader::problem`] reports a size of 0, too many participants, and settings that differ.
     ///
@@ -148,7 +149,9 @@ impl<R: Runtime> Leader<R> {
     /// `None` if this member has left or stopped.
     fn read<T>(&self, look: impl FnOnce(&Leadership, Instant) -> T) -> Option<T> {
         // Read the clock under the lock: this member may cease to lead while it waits for that.
-        let found = self.shared.leaderships.read(&self.election, |leadership| look(leadership, self.shared.now()));
+        let found = self.shared.leaderships.read(&self.election, |leadership| {
+            look(leadership, leadership.with_sleep(self.shared.now(), since_epoch(&self.shared.runtime)))
+        });
         found.filter(|_| !self.shared.closed.is_raised())
     }
 

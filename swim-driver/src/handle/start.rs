@@ -9,6 +9,7 @@ use swim_core::Config;
 use swim_core::node::trace::Traced;
 use swim_core::serf::snapshot::Record;
 
+use crate::files::backlog::{Backlog, SUBSCRIBED_WITHIN, Unread};
 use crate::files::snapshot::{Opened, SnapshotFile};
 use crate::files::trace::{Files, Trace, TraceSink};
 use crate::files::{Predecessor, keyring};
@@ -19,6 +20,7 @@ use crate::options::{Options, PORT, StartError};
 use crate::runtime::Runtime;
 use crate::state::clock::{Clock, since_epoch};
 use crate::state::shared::{FOREVER, Shared};
+use crate::sync::cancel::unless;
 use crate::tasks::advertise_host;
 use crate::tasks::drive::drive;
 use crate::tasks::host_address;
@@ -33,6 +35,12 @@ impl<R: Runtime> Cluster<R> {
     #[doc(hidden)]
     pub async fn start_after(predecessor: Predecessor, runtime: R, options: Options) -> Result<Self, StartError> {
         start(runtime, options, Some(predecessor)).await
+    }
+
+    /// For the agent, whose consumers stand behind its one reader. Must be called before the member's tasks run.
+    #[doc(hidden)]
+    pub fn take_backlog(&self) -> Option<Backlog> {
+        self.shared().consumers.take_backlog()
     }
 }
 
@@ -100,16 +108,16 @@ pub(crate) async fn start<R: Runtime>(
         Some(seed) => seed,
         None => fresh_seed(&runtime)?,
     };
-    let (snapshot, writer, records) = match snapshot {
+    let (snapshot, writer, records, unread) = match snapshot {
         Some(path) => {
             let opened = predecessor
                 .outwait(&runtime, || SnapshotFile::open(&path))
                 .await
                 .map_err(|error| StartError::Snapshot(path.clone(), error))?;
-            let Opened { file, writer, records } = opened;
-            (Some(file), Some((path, writer)), records)
+            let Opened { file, writer, records, unread } = opened;
+            (Some(file), Some((path, writer)), records, unread)
         }
-        None => (None, None, Vec::new()),
+        None => (None, None, Vec::new(), Unread::new()),
     };
     let (trace, files) = match trace {
         Some(options) => {
@@ -138,6 +146,11 @@ pub(crate) async fn start<R: Runtime>(
         node.restore(clock.at(runtime.now()), &records);
         drop(records);
     }
+    let backlog = snapshot.clone().zip(writer.as_ref().map(|(_, writer)| writer.claim.clone())).map(|file| {
+        Backlog::new(file, unread, |member, generation, first| {
+            node.rewind_events(clock.at(runtime.now()), member, generation, first)
+        })
+    });
     let has_seeds = !seeds.is_empty();
     let shared = Shared::new(runtime, clock, node, trace, snapshot, address, (seeds, default_port));
     #[cfg(feature = "tls-no-provider")]
@@ -167,6 +180,15 @@ pub(crate) async fn start<R: Runtime>(
         } else {
             shared.spawn(|_| writer.run_as_task());
         }
+    }
+    if let Some(backlog) = backlog {
+        shared.consumers.resume(backlog);
+        shared.spawn(|shared| async move {
+            let waited = shared.runtime.sleep_until(shared.after(SUBSCRIBED_WITHIN));
+            if unless(shared.stopping.wait(), waited).await.is_some() {
+                shared.consumers.end_start();
+            }
+        });
     }
     if socket.is_some() {
         overflow::start(&shared);

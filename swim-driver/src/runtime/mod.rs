@@ -164,7 +164,8 @@ pub trait Runtime: Sized + Send + Sync + 'static {
         Instant::now()
     }
 
-    /// The time of day. It is used only as the lower limit of a new [fencing token](crate::Leader::token).
+    /// The time of day. It is the lower limit of a new [fencing token](crate::Leader::token). If it jumps ahead of
+    /// [`now`](Self::now), the machine may have been suspended.
     fn time_of_day(&self) -> SystemTime {
         SystemTime::now()
     }

@@ -1,15 +1,19 @@
 //! Event queues between a member and its application, one per consumer.
 
+mod consumers;
+
 use core::fmt;
 use core::pin::Pin;
 use core::task::{Context, Poll, Waker};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 
 use futures_core::Stream;
 use swim_core::serf::event::queue_limit;
 use swim_core::{Event, EventOrigin};
 
+pub(crate) use self::consumers::Consumers;
+use crate::files::backlog::{Backlog, Consumer};
 use crate::sync::lock::lock;
 
 /// Maximum number of events queued for one consumer. Further events are dropped and counted.
@@ -123,53 +127,6 @@ impl fmt::Debug for Events {
     }
 }
 
-/// The queues of all consumers.
-#[derive(Debug, Default)]
-pub(crate) struct Consumers(Mutex<Vec<Weak<Queue>>>);
-
-impl Consumers {
-    /// Adds a consumer. Its queue is freed when the returned `Events` is dropped.
-    pub(crate) fn add(&self) -> Events {
-        let queue = Arc::new(Queue::default());
-        let mut consumers = lock(&self.0);
-        consumers.retain(|queue| queue.strong_count() > 0);
-        consumers.push(Arc::downgrade(&queue));
-        Events { queue }
-    }
-
-    /// Empties `events` into the queue of every consumer. All but the last consumer get copies.
-    pub(crate) fn publish(&self, events: &mut Vec<(Event, Option<EventOrigin>)>, members: usize) {
-        if events.is_empty() {
-            return;
-        }
-        let mut wakers = Vec::new();
-        let mut consumers = lock(&self.0);
-        let mut left = consumers.len();
-        consumers.retain(|queue| {
-            left -= 1;
-            let Some(queue) = queue.upgrade() else { return false };
-            wakers.extend(if left == 0 {
-                queue.push(events.drain(..), members)
-            } else {
-                queue.push(events.iter().cloned(), members)
-            });
-            true
-        });
-        drop(consumers);
-        events.clear();
-        // Wake the tasks only after releasing the lock. Waking may drop a task and, with it, the last handle of the
-        // member. Dropping the last handle closes the queues, which takes the same lock.
-        wakers.into_iter().for_each(Waker::wake);
-    }
-
-    /// Closes all queues. Consumers still get the events that are already in their queues.
-    pub(crate) fn close(&self) {
-        let queues = core::mem::take(&mut *lock(&self.0));
-        let wakers: Vec<_> = queues.iter().filter_map(Weak::upgrade).filter_map(|queue| queue.close()).collect();
-        wakers.into_iter().for_each(Waker::wake);
-    }
-}
-
 #[derive(Debug, Default)]
 struct Queue(Mutex<Waiting>);
 
@@ -183,6 +140,10 @@ struct Waiting {
     /// Number of events that have been dropped since the last event was added to `events`.
     missed: u64,
     closed: bool,
+    /// Whether the consumer has ever taken an event.
+    has_read: bool,
+    /// Where the events in the queue are noted as unread, once the member has stopped.
+    saved: Option<(Arc<Backlog>, Consumer)>,
     waker: Option<Waker>,
 }
 
@@ -230,13 +191,16 @@ impl Queue {
 
     fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Option<(Event, Option<EventOrigin>)>> {
         let mut waiting = lock(&self.0);
-        if let Some(event) = waiting.events.pop_front() {
+        let missed = |count| (count > 0).then_some((Event::Missed { count }, None));
+        if let Some(event) = waiting.events.pop_front().or_else(|| missed(core::mem::take(&mut waiting.missed))) {
             waiting.message_bytes -= message_len(&event.0);
+            waiting.has_read = true;
+            if let Some((backlog, consumer)) = &waiting.saved
+                && let count @ 1.. = user_events(&event.0)
+            {
+                backlog.note_read(*consumer, count);
+            }
             return Poll::Ready(Some(event));
-        }
-        if waiting.missed > 0 {
-            let count = core::mem::take(&mut waiting.missed);
-            return Poll::Ready(Some((Event::Missed { count }, None)));
         }
         if waiting.closed {
             return Poll::Ready(None);
@@ -246,6 +210,11 @@ impl Queue {
         }
         Poll::Pending
     }
+}
+
+/// How many user events an event is, or may stand for.
+const fn user_events(event: &Event) -> u64 {
+    if let Event::Missed { count } = event { *count } else { matches!(event, Event::User { .. }) as u64 }
 }
 
 fn message_len(event: &Event) -> usize {
@@ -344,7 +313,7 @@ mod tests {
         drop(second);
         publish(&consumers, event(2));
         assert_eq!(lock(&consumers.0).len(), 1);
-        consumers.close();
+        consumers.close(false);
         assert_eq!(drain(&mut first), [event(1), event(2)]);
         assert_eq!(block_on(first.next()), None);
     }

@@ -22,7 +22,7 @@ use crate::net::dialler::Dialler;
 use crate::net::refusal::Refusals;
 use crate::net::tls_stats::TlsStats;
 use crate::runtime::Runtime;
-use crate::state::clock::Clock;
+use crate::state::clock::{Clock, since_epoch};
 use crate::state::events::Consumers;
 use crate::state::leaderships::Leaderships;
 use crate::state::mailbox::Mailboxes;
@@ -161,6 +161,10 @@ impl<R: Runtime> Shared<R> {
     pub(crate) fn with_all<T>(&self, call: impl FnOnce(&mut Guarded, Instant) -> T) -> T {
         let mut guarded = lock_node(&self.guarded);
         let now = self.now();
+        // After a suspend, any input may be the first.
+        if !guarded.stopped && !self.has_panicked() {
+            guarded.node.note_time_of_day(now, since_epoch(&self.runtime));
+        }
         for name in self.leaderships.take_abandoned().iter().filter(|_| !self.has_panicked()) {
             guarded.node.resign(now, name);
         }
@@ -313,7 +317,7 @@ impl<R: Runtime> Shared<R> {
         self.closed.raise();
         self.stopping.raise();
         self.called.notify(1);
-        self.consumers.close();
+        self.consumers.close(false);
         wakers.into_iter().for_each(Waker::wake);
     }
 }

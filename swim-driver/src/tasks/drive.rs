@@ -14,7 +14,6 @@ use tracing::{error, info, warn};
 use crate::net::bind::from_socket;
 use crate::net::offload::{Offload, Received};
 use crate::runtime::{Runtime, Udp};
-use crate::state::clock::since_epoch;
 use crate::state::member_version::Changes;
 use crate::state::shared::Shared;
 use crate::sync::backoff::Backoff;
@@ -96,12 +95,12 @@ fn may_stop<R: Runtime>(shared: &Shared<R>, sender: &Sender, deadline: StdInstan
 fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
     let (mut dials, mut events, mut wakers) = (Vec::new(), EVENTS.take(), Vec::new());
     let (resolve, members, counted, has_lost_name) = shared.with_all(|guarded, now| {
-        guarded.node.note_time_of_day(now, since_epoch(&shared.runtime));
         while let Some(action) = guarded.node.poll_stream() {
             dials.extend(guarded.mailboxes.dispatch(action));
         }
         if let Some(snapshot) = &shared.snapshot {
             snapshot.follow(&mut guarded.node);
+            shared.consumers.tidy(now);
         }
         while let Some(event) = guarded.node.poll_event_with_origin() {
             events.push(event);

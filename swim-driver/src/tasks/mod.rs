@@ -77,6 +77,7 @@ impl<R: Runtime> TaskGuard<R> {
 impl<R> Drop for TaskGuard<R> {
     fn drop(&mut self) {
         if self.0.tasks.fetch_sub(1, Ordering::AcqRel) == 1 {
+            self.0.consumers.close(true);
             self.0.ended.raise();
         }
     }

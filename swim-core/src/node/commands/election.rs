@@ -1,12 +1,8 @@
 //! The commands and views of elections.
 
-use core::time::Duration;
-
 use crate::election::Leadership;
-use crate::journal::micros;
 use crate::node::Node;
 use crate::node::input::Input;
-use crate::swim::probing::SLEEP_MIN;
 use crate::time::Instant;
 
 impl Node {
@@ -51,26 +47,6 @@ impl Node {
         });
     }
 
-    /// Tells the node the time since 1970. It is the lower limit of a new fencing token, and a replay shows it. Call
-    /// this at the start, and again as often as you like: it has an effect only if the system's clock has jumped.
-    pub fn note_time_of_day(&mut self, now: Instant, since_epoch: Duration) {
-        let expected = self.core.elections.time_of_day(now);
-        if expected.is_none_or(|expected| expected.abs_diff(since_epoch) > CLOCK_JUMP_MIN) {
-            let input = || Input::TimeOfDay { since_epoch };
-            self.enter(now, input, |core| {
-                core.elections.time_of_day = Some((since_epoch, now));
-                if let Some(journal) = &mut core.lines.journal {
-                    journal.set_origin(micros(Instant::after_origin(since_epoch)) as i64 - micros(now) as i64);
-                }
-                // On most systems, the monotonic clock stands still while the machine is suspended.
-                if expected.is_some_and(|expected| since_epoch.saturating_sub(expected) > SLEEP_MIN) {
-                    let (mut cx, swim, _) = core.parts(now);
-                    swim.wake_up(&mut cx);
-                }
-            });
-        }
-    }
-
     /// Whether a [`leadership`](Self::leadership) may have changed since the last call.
     pub fn poll_elections(&mut self) -> bool {
         core::mem::take(&mut self.core.elections.has_changed)
@@ -81,6 +57,3 @@ impl Node {
         self.core.elections.leadership(name.as_bytes())
     }
 }
-
-/// A smaller difference between the clocks may only mean that they were not read at the same moment.
-const CLOCK_JUMP_MIN: Duration = Duration::from_millis(50);

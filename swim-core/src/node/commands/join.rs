@@ -4,7 +4,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use crate::ids::CommandId;
+use crate::ids::{CommandId, Generation};
 use crate::log::log;
 use crate::node::input::{CommandError, ExchangeError, Input, Reply};
 use crate::node::stream::role::{Dial, Initiator};
@@ -13,6 +13,7 @@ use crate::serf::config::Life;
 use crate::serf::snapshot::{Record, Restored};
 use crate::time::Instant;
 use crate::wire::serf::Origin;
+use crate::wire::serf::event_log::Stamp;
 
 #[derive(Debug)]
 pub(crate) struct Join {
@@ -122,6 +123,12 @@ impl Node {
             let mut restored = Restored::default();
             for record in records {
                 restored.apply(record, rejoin_after_leave);
+                // Each process lists itself, also one of a version that writes no cursor. It has not left the file stale.
+                if let (Record::Alive { name, .. }, Some(writer)) = (record, &mut restored.marks.writer)
+                    && core.roster.is_called(core.swim.local(), name)
+                {
+                    writer.count = writer.count.saturating_add(1);
+                }
             }
             let own = restored.alive.remove(core.roster.slot(core.swim.local()).name.as_bytes());
             // A snapshot lists its writer, until that leaves.
@@ -147,6 +154,18 @@ impl Node {
                 core.start_rejoin(now, members);
             }
         });
+    }
+
+    /// For the driver, right after [`restore`](Self::restore). Delivers the user events of one process again from the
+    /// number `first` on, or reports them as missed. Returns the number of the last one that the snapshot counts as
+    /// delivered, or `None` if it knows of none.
+    #[doc(hidden)]
+    pub fn rewind_events(&mut self, now: Instant, member: &[u8], generation: u64, first: u64) -> Option<u64> {
+        let input = || Input::RewindEvents { member, generation, first };
+        self.enter(now, input, |core| {
+            let (mut cx, _, serf) = core.parts(now);
+            serf.rewind(&mut cx, &Stamp { name: member, generation: Generation(generation), number: first })
+        })
     }
 }
 

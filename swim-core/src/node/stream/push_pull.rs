@@ -53,7 +53,9 @@ impl Core {
             StreamMessage::PushPull(state) => {
                 let merged = self.merge(now, &state, from, options);
                 if merged.is_ok() && !self.is_own_state(&state) {
-                    self.swim.join_clusters(from);
+                    let (mut cx, swim, serf) = self.parts(now);
+                    swim.join_clusters(from);
+                    serf.follow_cluster(&mut cx, swim);
                 }
                 merged.map_err(ExchangeError::Merge)
             }
@@ -153,7 +155,7 @@ impl Core {
         from: &FromCluster,
         options: MergeOptions,
     ) -> Result<(), MergeError> {
-        let history = self.history(state, options);
+        let history = self.history(state, from, options);
         let (mut cx, swim, serf) = self.parts(now);
         let is_first = !serf.healer.seeds.has_met_members();
         let merged = swim.merge(&mut cx, state, &from.generations);
@@ -190,7 +192,7 @@ impl Core {
     }
 
     /// Only the history of a cluster that is new to us is skipped. In our own, we may still lack some of it.
-    fn history(&self, state: &PushPull<'_>, options: MergeOptions) -> History {
+    fn history(&self, state: &PushPull<'_>, from: &FromCluster, options: MergeOptions) -> History {
         let is_known = |entry: &Entry<'_>| {
             let member = self.roster.find(entry.name).filter(|id| *id != self.swim.local());
             member.is_some_and(|id| entry.address() == Some(self.roster.address(id)))
@@ -199,7 +201,8 @@ impl Core {
         let is_new = || !cursor.has_met() || !state.entries.iter().any(is_known);
         let is_remembered = || is_remembered_in(&self.roster, &self.swim, state.user_state);
         let was_known = |entry: &Entry<'_>| is_known(entry) || self.serf.snapshot.awaits(entry.name, entry.address());
-        if cursor.resumes() && self.serf.logs.is_some() && (state.entries.iter().any(was_known) || is_remembered()) {
+        let is_ours = || cursor.is_of(&from.ids) || state.entries.iter().any(was_known) || is_remembered();
+        if cursor.resumes() && self.serf.logs.is_some() && is_ours() {
             History::Usual
         } else if cursor.replays() && !options.ignore_old && is_new() {
             History::Replayed

@@ -139,6 +139,7 @@ impl Node {
             Input::Elect { name, size } => self.elect(now, name, size.try_into().unwrap_or(usize::MAX)),
             Input::Resign { name } => self.resign(now, name),
             Input::KeepValues => self.keep_values(now),
+            Input::RewindEvents { member, generation, first } => _ = self.rewind_events(now, member, generation, first),
             Input::Drain => self.drain(now),
             Input::SetSeeds { seeds } => self.set_seeds(now, &seeds),
             Input::HoldHandedOff { waits } => self.hold_handed_off(now, waits),

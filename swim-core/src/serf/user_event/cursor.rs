@@ -4,7 +4,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::logs::{COMPARED_FOR, LOGS_MAX, Micros, Position, micros};
+use super::logs::{COMPARED_FOR, LOGS_MAX, Micros, Position, SLEEP_MAX, micros};
 use crate::ids::{Generation, LamportTime};
 use crate::serf::snapshot::mark::{Head, Marks};
 use crate::time::Instant;
@@ -16,10 +16,15 @@ pub(crate) struct Cursor {
     /// When we first met our cluster; until then, when we started.
     joined: Micros,
     has_met: bool,
+    /// Whether the snapshot knows of a cluster, and its identity, which is 0 if it has none.
+    pub(in crate::serf) cluster: Option<u64>,
+    /// How long after the join the heads are next looked through.
+    next_expiry: Micros,
     past: Past,
     /// Where the snapshot stands in the logs that we have not heard of yet.
     heads: BTreeMap<LogId, Head>,
-    /// We may be done with events before this Lamport time, although no head says so.
+    /// The snapshot does not record every delivered event: some had no number, or their log was evicted. All of those
+    /// are older than this Lamport time.
     floor: LamportTime,
     /// Whether a member has told us its logs, which older versions cannot do. Until then the floor also holds for
     /// events that seem to be new, as does any copy that is still being gossiped.
@@ -61,6 +66,8 @@ impl Cursor {
         Self {
             joined,
             has_met: false,
+            cluster: None,
+            next_expiry: MENTIONED_WITHIN,
             past: Past::None,
             heads: BTreeMap::new(),
             floor,
@@ -178,11 +185,33 @@ impl Cursor {
         }
     }
 
-    /// Forgets the heads that nobody has mentioned for so long that their events are outdated.
-    pub(super) fn expire(&mut self, now: Instant) {
-        if self.has_met && micros(now) - self.joined > COMPARED_FOR {
-            self.heads.clear();
+    /// Forgets the heads that nobody has mentioned, if their events are outdated. Returns whether there were any.
+    ///
+    /// The snapshot has no ages. But members that still have a log with the Lamport time `last_aged` would also have
+    /// mentioned an earlier one, unless it is too old to be compared.
+    pub(super) fn expire(&mut self, now: Instant, last_aged: impl FnOnce() -> Option<LamportTime>) -> bool {
+        let (count, since_join) = (self.heads.len(), micros(now) - self.joined);
+        if self.has_met && count > 0 && since_join > self.next_expiry {
+            self.next_expiry = since_join + COMPARED_FOR / 24;
+            let last_aged = last_aged();
+            self.heads.retain(|_, head| since_join <= COMPARED_FOR && Some(head.ltime) >= last_aged);
         }
+        self.heads.len() < count
+    }
+
+    /// Our clock may have stood still for this long. If it has not, the logs know what was before our join.
+    pub(super) fn on_sleep(&mut self, slept: Micros) {
+        self.joined = (self.joined - slept).max(-SLEEP_MAX);
+    }
+
+    /// Whether we have yet to meet the cluster of our snapshot.
+    pub(super) const fn awaits_cluster(&self) -> bool {
+        self.cluster.is_some() && !self.has_met
+    }
+
+    /// Whether the snapshot is from the cluster with these identities.
+    pub(crate) fn is_of(&self, ids: &[u64]) -> bool {
+        self.cluster.is_some_and(|id| ids.contains(&id))
     }
 
     pub(super) fn heads(&self) -> impl Iterator<Item = (LogId, Head)> {
@@ -202,3 +231,5 @@ const fn after(time: LamportTime) -> LamportTime {
 }
 
 const DRIFT_ONE_IN: Micros = 1000;
+/// After our join, repair takes no longer than this to show us all logs that members compare.
+const MENTIONED_WITHIN: Micros = 60_000_000;

@@ -2,15 +2,17 @@
 //! application, and the buffer of recent events, which serves the members that do not number theirs.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use super::buffer::{Numbered, Verdict, first_in_ring};
-use super::logs::{Ask, Content, Entry, Fork, ForkStep, Logs, Output, Position};
+use super::logs::{Ask, Content, Entry, Fork, ForkStep, Logs, Micros, Output, Position, SLEEP_MAX};
 use super::{History, USER_EVENT_LEN_MAX};
 use crate::cx::Cx;
 use crate::ids::{Generation, Incarnation, MemberId};
 use crate::log::{emit, log_some};
 use crate::roster::Roster;
 use crate::serf::Serf;
+use crate::serf::event::Event;
 use crate::serf::snapshot::mark::Head;
 use crate::swim::Swim;
 use crate::swim::dissemination::Path;
@@ -226,6 +228,13 @@ impl Serf {
                 Output::Event(origin, Entry { position, content, .. }) => {
                     self.tell_user(cx, &content.at(position.ltime), Some(origin));
                 }
+                // The earlier process has counted and coalesced it.
+                Output::Repeat(origin, Entry { position, content, .. }) => {
+                    let (Message { ltime, coalesce, .. }, (name, payload)) =
+                        (content.at(position.ltime), content.parts());
+                    let event = || Event::User { ltime, name: name.into(), payload: payload.map(Into::into), coalesce };
+                    self.events.push_from(cx.stats, Some(origin), event);
+                }
                 Output::Missed(origin, count) => {
                     log_some!(cx, WARN, "user_events_missed", member = origin.member, count = count);
                     cx.stats.user_events_missed = cx.stats.user_events_missed.saturating_add(count);
@@ -272,9 +281,26 @@ impl Serf {
     pub(crate) fn expire_events(&mut self, cx: &Cx<'_>) {
         let Some(logs) = &mut self.logs else { return };
         let buffered = first_in_ring(&self.config, self.event_clock.time());
+        logs.confirm_sleep(cx.now, cx.stats.refutations);
         logs.expire(cx.now);
         logs.sweep(cx.now, cx.roster, buffered, |name| self.healer.misses(name));
-        self.cursor.expire(cx.now);
+        if self.cursor.expire(cx.now, || logs.last_aged(cx.now)) {
+            self.snapshot.rewrite();
+        }
+    }
+
+    /// Our clock may have stood still for this long.
+    pub(crate) fn on_sleep(&mut self, cx: &Cx<'_>, slept: Duration) {
+        let slept = slept.as_micros().min(SLEEP_MAX as u128) as Micros;
+        self.cursor.on_sleep(slept);
+        self.logs.iter_mut().for_each(|logs| logs.on_sleep(cx.now, slept, cx.stats.refutations));
+    }
+
+    /// See [`Logs::rewind`].
+    pub(crate) fn rewind(&mut self, cx: &mut Cx<'_>, first: &Stamp<'_>) -> Option<u64> {
+        let head = self.logs.as_mut()?.rewind(cx.now, &mut self.cursor, first);
+        self.follow_logs(cx);
+        head
     }
 
     /// See [`ProbeDigest::fork`].

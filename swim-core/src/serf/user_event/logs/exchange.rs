@@ -60,7 +60,7 @@ pub(super) struct KnownSum {
 impl KnownSum {
     /// Must be called before a log gets an event.
     pub(super) fn take_out(&mut self, id: LogId, log: &Log) {
-        if self.moving.insert(id) && log.done.sent > self.forgotten {
+        if self.moving.insert(id) && log.sent_min(log.done) > self.forgotten {
             self.resting = self.resting.wrapping_sub(fingerprint_at(id, log, log.done.ltime).unwrap_or(0));
         }
     }
@@ -77,7 +77,7 @@ impl Logs {
             |sum: &KnownSum| sum.cut_min <= cut && micros(now) < sum.until && sum.moving.len() <= sum.moving_max;
         let known = self.known_sum.take().filter(is_usable).unwrap_or_else(|| self.sum_anew(now, cut));
         let moving = known.moving.iter().filter_map(|id| {
-            fingerprint_at(*id, self.logs.get(id).filter(|log| log.done.sent > self.forgotten(now))?, cut)
+            fingerprint_at(*id, self.logs.get(id).filter(|log| log.sent_min(log.done) > self.forgotten(now))?, cut)
         });
         let sum = moving.fold(known.resting, u32::wrapping_add);
         debug_assert!(
@@ -95,7 +95,7 @@ impl Logs {
             } else {
                 sum.resting = sum.resting.wrapping_add(fingerprint_at(id, log, cut).unwrap_or(0));
                 sum.cut_min = sum.cut_min.max(log.done.ltime);
-                sum.until = sum.until.min(log.done.sent + super::COMPARED_FOR);
+                sum.until = sum.until.min(log.sent_min(log.done) + super::COMPARED_FOR);
             }
         }
         KnownSum { moving_max: sum.moving.len() + self.logs.len() / 32, ..sum }
@@ -107,8 +107,9 @@ impl Logs {
         now: Instant,
         roster: &'a Roster,
     ) -> impl Iterator<Item = Header<'a>> {
-        let is_told =
-            move |log: &&Log| log.done.sent > self.forgotten(now) || log.done.number > 0 && log.is_open(roster);
+        let is_told = move |log: &&Log| {
+            log.sent_min(log.done) > self.forgotten(now) || log.done.number > 0 && log.is_open(roster)
+        };
         self.logs.values().filter(is_told).map(move |log| log.header(now, log.done))
     }
 
@@ -172,6 +173,6 @@ impl Logs {
 
     fn compared(&self, now: Instant) -> impl Iterator<Item = (LogId, &Log)> {
         let forgotten = self.forgotten(now);
-        self.logs.iter().filter(move |(_, log)| log.done.sent > forgotten).map(|(id, log)| (*id, log))
+        self.logs.iter().filter(move |(_, log)| log.sent_min(log.done) > forgotten).map(|(id, log)| (*id, log))
     }
 }

@@ -191,12 +191,16 @@ impl Logs {
             if gap.waited < GAP_WAIT_MAX || gap.waited < gap.sender_seen + SENDER_ABSENCE && !gap.is_stuck {
                 return false;
             }
+            if log.rewound().is_some() && cursor.awaits_cluster() {
+                return false;
+            }
+            let rewound = log.rewound().map(|it| Position { number: it.number, ltime: it.ltime, sent: micros(now) });
             // Give up all holes before the events that have been held for a while, or the waits would add up.
             let mut held = log.held.values().map(|entry| entry.position);
             let first = held.next();
             let held = held.take_while(|held| held.age(now) >= REUNION.as_micros() as u64).last().or(first);
             let next = Position { number: log.next(), sent: micros(now), ..log.done };
-            lost = held.map(Position::before).or(gap.passed).or(gap.is_stuck.then_some(next));
+            lost = held.map(Position::before).or(gap.passed).or(gap.is_stuck.then_some(next)).or(rewound);
         }
         match lost {
             Some(lost) => gap.given_up = Some((lost, is_promised(lost))),

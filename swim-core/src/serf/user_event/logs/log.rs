@@ -4,6 +4,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use super::sleep::Doubt;
 use crate::ids::{Generation, LamportTime, Name};
 use crate::roster::Roster;
 use crate::serf::event::EventOrigin;
@@ -30,7 +31,7 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    const START: Self = Self { number: 0, ltime: LamportTime(0), sent: Micros::MIN / 2 };
+    pub(super) const START: Self = Self { number: 0, ltime: LamportTime(0), sent: Micros::MIN / 2 };
 
     pub(crate) fn of(now: Instant, header: &Header<'_>) -> Self {
         let sent = micros(now).saturating_sub_unsigned(header.age).max(Self::START.sent);
@@ -123,6 +124,9 @@ pub(super) struct Log {
     pub(super) last_dropped: Option<(u64, u32)>,
     /// The events after `done` that have arrived.
     pub(super) held: BTreeMap<u64, Entry>,
+    pub(super) doubt: Doubt,
+    /// The head in the snapshot, if `done` has gone back for events that a consumer has not taken.
+    pub(super) rewound_from: Option<Head>,
 }
 
 impl Log {
@@ -139,6 +143,8 @@ impl Log {
             pauses: Vec::new(),
             last_dropped: None,
             held: BTreeMap::new(),
+            doubt: Doubt::default(),
+            rewound_from: None,
         }
     }
 
@@ -147,8 +153,14 @@ impl Log {
         roster.find(self.name.as_bytes()).is_some_and(|id| roster.generation(id).is_same_process(self.generation))
     }
 
-    pub(super) const fn head(&self) -> Head {
-        Head { number: self.done.number, ltime: self.done.ltime }
+    /// Our place for the snapshot, which never goes back.
+    pub(super) fn head(&self) -> Head {
+        self.rewound().unwrap_or(Head { number: self.done.number, ltime: self.done.ltime })
+    }
+
+    /// The head in the snapshot, until we are there again.
+    pub(super) fn rewound(&self) -> Option<Head> {
+        self.rewound_from.filter(|head| head.number > self.done.number)
     }
 
     pub(super) const fn next(&self) -> u64 {
@@ -207,7 +219,7 @@ impl Log {
 
     pub(super) fn header(&self, now: Instant, position: Position) -> Header<'_> {
         let stamp = Stamp { name: self.name.as_bytes(), generation: self.generation, number: position.number };
-        Header { stamp, ltime: position.ltime, age: position.age(now) }
+        Header { stamp, ltime: position.ltime, age: self.age_of(now, position) }
     }
 
     pub(super) fn origin(&self, number: u64) -> EventOrigin {

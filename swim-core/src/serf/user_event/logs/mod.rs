@@ -7,6 +7,7 @@ mod exchange;
 mod fork;
 mod gaps;
 mod log;
+mod sleep;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +22,7 @@ use self::gaps::Gap;
 pub(crate) use self::gaps::{Ask, GAP_WAIT_MAX, Source};
 use self::log::Log;
 pub(in crate::serf) use self::log::{Content, Entry, Micros, Position, micros};
+pub(in crate::serf) use self::sleep::SLEEP_MAX;
 use super::Cursor;
 use crate::ids::{Generation, LamportTime, MemberId, Name};
 use crate::roster::Roster;
@@ -57,6 +59,8 @@ pub(crate) struct Logs {
     reordering: (Duration, Instant),
     /// When the tree has last filled one.
     filled: Option<Instant>,
+    /// When the time of day has jumped, and our refutations until then, while the cluster may still confirm a sleep.
+    woke: Option<(Instant, u64)>,
     output: VecDeque<Output>,
 }
 
@@ -64,6 +68,8 @@ pub(crate) struct Logs {
 #[derive(Debug)]
 pub(super) enum Output {
     Event(EventOrigin, Entry),
+    /// An event that the process before ours has delivered, but that a consumer has not taken.
+    Repeat(EventOrigin, Entry),
     /// This many events are lost, beginning with that of the origin.
     Missed(EventOrigin, u64),
     /// A log has moved on.
@@ -114,18 +120,41 @@ impl Logs {
             settling: SETTLING_MIN,
             reordering: (Duration::ZERO, now),
             filled: None,
+            woke: None,
             output: VecDeque::new(),
         }
     }
 
     /// The head of each log.
     pub(super) fn done(&self) -> impl Iterator<Item = (LogId, Head)> {
-        self.logs.iter().filter(|(_, log)| log.done.number > 0).map(|(id, log)| (*id, log.head()))
+        self.logs.iter().filter(|(_, log)| log.head().number > 0).map(|(id, log)| (*id, log.head()))
     }
 
     /// Lets the cursor decide again about the logs that have not moved since the snapshot.
     pub(super) fn doubt_resumed(&mut self) {
         self.logs.values_mut().for_each(|log| log.has_begun &= !log.is_resumed);
+    }
+
+    /// Goes back in a log of the snapshot, so that the events from `first` on come again. Returns its head there.
+    pub(super) fn rewind(&mut self, now: Instant, cursor: &mut Cursor, first: &Stamp<'_>) -> Option<u64> {
+        let id = LogId::of(first.name, first.generation);
+        let (head, _) = cursor.take_head(id).filter(|_| id != self.own && !self.logs.contains_key(&id))?;
+        let (mut log, number) = (Log::new(first), first.number.clamp(1, head.number) - 1);
+        if number > 0 {
+            log.skip_to(Position { number, ltime: head.ltime, sent: micros(now) });
+        }
+        (log.known, log.rewound_from, log.has_begun, log.is_resumed) = (head.number, Some(head), true, true);
+        self.make_room(now);
+        self.logs.insert(id, log);
+        self.known_sum = None;
+        self.note_gap(now, id, None);
+        Some(head.number)
+    }
+
+    /// The highest Lamport time of the logs that have been silent for half as long as members compare them.
+    pub(super) fn last_aged(&self, now: Instant) -> Option<LamportTime> {
+        let aged = self.logs.values().filter(|log| log.done.sent < micros(now) - COMPARED_FOR / 2);
+        aged.map(|log| log.done.ltime).max()
     }
 
     /// The number for our next event.
@@ -289,6 +318,9 @@ impl Logs {
         }
         let log = self.logs.get_mut(&id)?;
         log.generation = log.generation.max(header.stamp.generation);
+        if !is_here && log.compare_age(at) {
+            self.known_sum = None;
+        }
         // An event is at least as old as any later one.
         if log.is_resumed
             && at.number >= log.done.number
@@ -409,12 +441,13 @@ impl Logs {
     fn deliver(&mut self, now: Instant, id: LogId, mut entry: Entry) {
         let Some(log) = self.logs.get_mut(&id) else { return };
         self.known_sum.iter_mut().for_each(|sum| sum.take_out(id, log));
+        let output = if log.rewound().is_some() { Output::Repeat } else { Output::Event };
         entry.position.sent = entry.position.sent.max(log.done.sent);
         (log.done, log.known, log.has_begun) = (entry.position, log.known.max(entry.position.number), true);
         log.is_resumed = false;
         self.output.push_back(Output::Done(id, log.head()));
         if !entry.is_told {
-            self.output.push_back(Output::Event(log.origin(entry.position.number), entry.clone()));
+            self.output.push_back(output(log.origin(entry.position.number), entry.clone()));
         }
         self.retained_bytes += entry.size();
         push(&mut log.retained, entry);

@@ -36,7 +36,7 @@ fn arrive(logs: &mut Logs, now: Instant, header: &Header<'_>, len: usize) -> boo
 /// The first number and the count of each delivery and each report of missed events; 0 stands for a delivery.
 fn told(logs: &mut Logs) -> Vec<(u64, u64)> {
     let tell = |output| match output {
-        Output::Event(origin, _) => Some((origin.number, 0)),
+        Output::Event(origin, _) | Output::Repeat(origin, _) => Some((origin.number, 0)),
         Output::Missed(origin, count) => Some((origin.number, count)),
         Output::Done(..) | Output::Evicted(_) => None,
     };
@@ -152,4 +152,80 @@ fn an_answer_shows_what_is_not_there() {
     assert_eq!(answer(1, 2, 1000), "after 2");
     assert_eq!(answer(7, 7, 1000), "after 6, 7");
     assert_eq!(answer(9, u64::MAX, 1000), "");
+}
+
+const DAY: u64 = 86_400_000;
+
+fn id(name: &[u8]) -> LogId {
+    LogId::of(name, GENERATION)
+}
+
+/// The age in milliseconds that we tell of the head of `a`, and whether we compare its log.
+fn shown(logs: &Logs, now: Instant) -> (u64, bool) {
+    let head = logs.header(now, id(b"a"), logs.logs[&id(b"a")].done).unwrap();
+    (head.age / 1000, logs.headers(now, &Roster::new(0)).count() == 1)
+}
+
+#[test]
+fn a_jump_of_the_clock_ages_events_as_far_as_the_cluster_confirms() {
+    #[rustfmt::skip]
+    let table = [
+        // jump   refutes  a peer's age    shown
+        (60_000,  false,   None,           (1000, true)),
+        (60_000,  true,    None,           (61_000, true)),
+        (60_000,  false,   Some(61_000),   (61_000, true)),
+        (3 * DAY, false,   None,           (3 * DAY + 1000, false)),
+        (3 * DAY, false,   Some(1000),     (1000, true)),
+    ];
+    for (jump, refutes, age, expected) in table {
+        let (mut logs, now) = (logs(&Config::default()), at(1000));
+        arrive(&mut logs, at(0), &header(b"a", 1), 1);
+        logs.on_sleep(now, jump as Micros * 1000, 0);
+        logs.confirm_sleep(now, refutes.into());
+        if let Some(age) = age {
+            logs.hear_of(now, &mut cursor(), &Header { age: age * 1000, ..header(b"a", 1) }, None, false);
+        }
+        assert_eq!(shown(&logs, now), expected, "{jump} {refutes} {age:?}");
+    }
+}
+
+#[test]
+fn the_tree_is_awaited_only_while_the_sender_runs() {
+    let mut logs = logs(&Config::default());
+    [2, 1, 4].into_iter().for_each(|number| _ = arrive(&mut logs, at(0), &header(b"a", number), 1));
+    let ask = logs.next_ask(at(1000), &cursor(), 1, |_, _| Some(Roster::new(0).admit(b"b"))).unwrap();
+    assert_eq!([true, false].map(|runs| logs.is_on_its_way(at(1000), &ask, |_| runs)), [true, false]);
+}
+
+#[test]
+fn events_of_a_forgotten_log_are_not_reported_as_missed() {
+    let mut logs = logs(&Config::default());
+    logs.evicted = micros(at(1000));
+    arrive(&mut logs, at(2000), &header(b"a", 4), 1);
+    let had = Position::of(at(1000), &header(b"a", 3));
+    logs.note_passed(at(2000), id(b"a"), (Roster::new(0).admit(b"a"), true), had);
+    tick(&mut logs, 2..=40);
+    assert_eq!(told(&mut logs), [(4, 0)]);
+}
+
+#[test]
+fn a_head_from_the_snapshot_is_old_if_a_later_event_is() {
+    for (last_outdated, is_compared) in [(1, true), (3, false)] {
+        let (mut logs, mut cursor) = (logs(&Config::default()), cursor());
+        let heads = [(id(b"a"), Head { number: 2, ltime: LamportTime(2) })].into();
+        cursor.resume(b"own", crate::serf::snapshot::mark::Marks { writer: None, heads }, LamportTime(2));
+        cursor.last_outdated = LamportTime(last_outdated);
+        logs.hear_of(at(0), &mut cursor, &Header { age: 2 * DAY * 1000, ..header(b"a", 1) }, None, true);
+        assert_eq!(shown(&logs, at(0)).1, is_compared);
+    }
+}
+
+#[test]
+fn the_log_of_a_sender_that_may_return_is_kept() {
+    for may_return in [true, false] {
+        let mut logs = logs(&Config::default());
+        arrive(&mut logs, at(0), &header(b"a", 1), 1);
+        logs.sweep(at(3 * DAY), &Roster::new(0), LamportTime(9), |_| may_return);
+        assert_eq!(logs.done().count(), usize::from(may_return));
+    }
 }

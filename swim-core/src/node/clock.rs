@@ -1,0 +1,47 @@
+//! Time that the monotonic clock has not counted (docs/protocol/membership.md 10).
+//!
+//! That clock stands still while a machine is suspended, so the time of day seems to jump ahead. But it also does when
+//! somebody sets it. So a jump has only those effects that are right in both cases:
+//!
+//! | What | After a jump |
+//! |---|---|
+//! | our lease as a leader | is that much shorter |
+//! | the vote that we have given, and all timers | stay as they are |
+//! | the members | are checked, as after a pause |
+//! | our join | is that much longer ago |
+//! | the user events that we have | are that much older, once the cluster confirms it (`logs/sleep.rs`) |
+
+use core::time::Duration;
+
+use crate::journal::micros;
+use crate::node::Node;
+use crate::node::input::Input;
+use crate::time::{Instant, TimeOfDay};
+
+impl Node {
+    /// Tells the node the time since 1970. It is the lower limit of a new fencing token, a replay shows it, and it
+    /// reveals that the machine was suspended. Call this at the start, and whenever your driver wakes up, before the
+    /// other inputs. It has an effect only if the time of day has jumped.
+    pub fn note_time_of_day(&mut self, now: Instant, since_epoch: Duration) {
+        let (known, new) = (self.core.elections.time_of_day, TimeOfDay { since_epoch, at: now });
+        let slept = known.map_or(Duration::ZERO, |known| new.ahead_of(known));
+        if slept.is_zero() && known.is_some_and(|known| known.ahead_of(new).is_zero()) {
+            return;
+        }
+        let input = || Input::TimeOfDay { since_epoch };
+        self.enter(now, input, |core| {
+            if let Some(journal) = &mut core.lines.journal {
+                journal.set_origin(micros(Instant::after_origin(since_epoch)) as i64 - micros(now) as i64);
+            }
+            let (mut cx, layers, elections) = core.election_parts(now);
+            elections.set_time_of_day(&mut cx, layers, new, slept);
+            let (mut cx, swim, serf) = core.parts(now);
+            if !slept.is_zero() {
+                serf.on_sleep(&cx, slept);
+            }
+            if swim.has_slept(now + slept) {
+                swim.wake_up(&mut cx, now + slept);
+            }
+        });
+    }
+}

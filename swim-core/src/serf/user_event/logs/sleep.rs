@@ -1,0 +1,76 @@
+//! The ages of our events after the time of day has jumped ahead (`node/clock.rs`).
+//!
+//! If the machine has slept, they are older than they seem, and would pass for new with members that have forgotten
+//! them. If its clock was only set, they are not, and must stay retained. So each log has a *doubt* until the cluster
+//! settles it. Meanwhile, a log that may be forgotten is treated as forgotten.
+
+use core::time::Duration;
+
+use super::log::{Log, Micros, Position, micros};
+use super::{COMPARED_FOR, Logs};
+use crate::time::Instant;
+
+/// The events of a log up to the number `until` may be older by `slept`.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Doubt {
+    slept: Micros,
+    until: u64,
+}
+
+impl Log {
+    /// The earliest time at which an event may have been sent.
+    pub(super) const fn sent_min(&self, at: Position) -> Micros {
+        at.sent.saturating_sub(if at.number <= self.doubt.until { self.doubt.slept } else { 0 })
+    }
+
+    /// The age of an event, as we tell it to others.
+    pub(super) fn age_of(&self, now: Instant, at: Position) -> u64 {
+        // The buffer of recent events has its own copies of positions. No event is younger than a later one.
+        let later = if at.number <= self.dropped.number { self.dropped } else { self.done };
+        let at = Position { sent: if at.number <= later.number { at.sent.min(later.sent) } else { at.sent }, ..at };
+        let oldest = Position { sent: self.sent_min(at), ..at };
+        if oldest.sent < micros(now) - COMPARED_FOR { oldest.age(now) } else { at.age(now) }
+    }
+
+    /// Settles the doubt if another member tells the age of our last event. Returns whether it did.
+    pub(super) fn compare_age(&mut self, theirs: Position) -> bool {
+        let is_telling = self.doubt.slept > 0 && [theirs.number, self.done.number] == [self.doubt.until; 2];
+        if is_telling {
+            self.settle_doubt(self.done.sent.saturating_sub(theirs.sent).clamp(0, self.doubt.slept));
+        }
+        is_telling
+    }
+
+    fn settle_doubt(&mut self, slept: Micros) {
+        let until = core::mem::take(&mut self.doubt).until;
+        let retained = self.retained.iter_mut().map(|entry| &mut entry.position);
+        let all = retained.chain(&mut self.pauses).chain([&mut self.done, &mut self.dropped]);
+        all.filter(|at| at.number <= until).for_each(|at| at.sent = (at.sent - slept).max(Position::START.sent));
+    }
+}
+
+impl Logs {
+    /// `refutations` is how often we have had to refute our death so far.
+    pub(in crate::serf) fn on_sleep(&mut self, now: Instant, slept: Micros, refutations: u64) {
+        // An earlier jump that nothing has confirmed was no sleep.
+        let adds_up = self.woke.is_some();
+        for log in self.logs.values_mut() {
+            let slept = if adds_up { (log.doubt.slept + slept).min(SLEEP_MAX) } else { slept };
+            log.doubt = Doubt { slept, until: log.done.number };
+        }
+        (self.woke, self.known_sum) = (Some((now, refutations)), None);
+    }
+
+    /// If the others have declared us failed around the jump, we have indeed slept.
+    pub(in crate::serf) fn confirm_sleep(&mut self, now: Instant, refutations: u64) {
+        self.woke.take_if(|(at, _)| now - *at > CONFIRMED_WITHIN);
+        if self.woke.take_if(|(_, before)| refutations > *before).is_some() {
+            self.logs.values_mut().for_each(|log| log.settle_doubt(log.doubt.slept));
+            self.known_sum = None;
+        }
+    }
+}
+
+/// Nothing is remembered for so long, so a longer sleep makes no difference.
+pub(in crate::serf) const SLEEP_MAX: Micros = 1000 * COMPARED_FOR;
+const CONFIRMED_WITHIN: Duration = Duration::from_secs(120);

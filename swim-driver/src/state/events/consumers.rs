@@ -1,0 +1,237 @@
+//! The queues of all readers. With a snapshot, a reader's user events outlast the process (`files/backlog.rs`): the
+//! n-th call of `events` continues where the n-th reader of the earlier process has stopped.
+
+use core::task::Waker;
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, Weak};
+
+use swim_core::{Event, EventOrigin, Instant};
+
+use super::{Events, Queue, user_events};
+use crate::files::backlog::{Backlog, Consumer, Run, SUBSCRIBED_WITHIN, Unread};
+use crate::sync::lock::lock;
+
+type Item = (Event, Option<EventOrigin>);
+
+#[derive(Debug, Default)]
+pub(crate) struct Consumers(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// The readers that are not in `lasting`.
+    plain: Vec<Weak<Queue>>,
+    /// Only with a snapshot.
+    lasting: Option<Lasting>,
+    /// Its queues, from the stop until the snapshot is complete.
+    saved: Vec<Arc<Queue>>,
+}
+
+#[derive(Debug)]
+struct Lasting {
+    backlog: Backlog,
+    /// Empty until they are first needed. A queue exists before its reader, and for a while after it.
+    places: Vec<Place>,
+    /// How many user events there have been. `None` once the start is over.
+    early: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+struct Place {
+    queue: Arc<Queue>,
+    reader: Reader,
+    /// Whether events of the earlier process have come again for it.
+    has_repeats: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Reader {
+    #[default]
+    Expected,
+    Subscribed,
+    /// A program often drops its reader before it leaves and shuts down.
+    Dropped(Instant),
+    Gone,
+}
+
+impl Consumers {
+    pub(crate) fn resume(&self, backlog: Backlog) {
+        lock(&self.0).lasting = Some(Lasting { backlog, places: Vec::new(), early: Some(0) });
+    }
+
+    pub(crate) fn take_backlog(&self) -> Option<Backlog> {
+        lock(&self.0).lasting.take().map(|lasting| lasting.backlog)
+    }
+
+    /// Adds a consumer.
+    pub(crate) fn add(&self) -> Events {
+        let State { plain, lasting, .. } = &mut *lock(&self.0);
+        let queue = lasting.as_mut().and_then(Lasting::subscribe).unwrap_or_else(|| {
+            let queue = Arc::new(Queue::default());
+            plain.retain(|queue| queue.strong_count() > 0);
+            plain.push(Arc::downgrade(&queue));
+            queue
+        });
+        Events { queue }
+    }
+
+    /// Ceases to wait for readers that have not subscribed.
+    pub(crate) fn end_start(&self) {
+        if let Some(lasting) = &mut lock(&self.0).lasting {
+            lasting.early = None;
+            lasting.places().iter_mut().filter(|place| place.reader == Reader::Expected).for_each(Place::vacate);
+        }
+    }
+
+    /// Notices readers that have been dropped, and forgets them after a while.
+    pub(crate) fn tidy(&self, now: Instant) {
+        for place in lock(&self.0).lasting.iter_mut().flat_map(|lasting| &mut lasting.places) {
+            match place.reader {
+                Reader::Subscribed if place.is_free() => place.reader = Reader::Dropped(now),
+                Reader::Dropped(at) if now - at > SUBSCRIBED_WITHIN => place.vacate(),
+                Reader::Expected | Reader::Subscribed | Reader::Dropped(_) | Reader::Gone => {}
+            }
+        }
+    }
+
+    /// Empties `events` into the queue of every consumer. All but the last consumer get copies.
+    pub(crate) fn publish(&self, events: &mut Vec<Item>, members: usize) {
+        if events.is_empty() {
+            return;
+        }
+        let mut wakers = Vec::new();
+        let mut state = lock(&self.0);
+        if let Some(lasting) = &mut state.lasting {
+            lasting.publish(events, members, &mut wakers);
+        }
+        let mut left = state.plain.len();
+        state.plain.retain(|queue| {
+            left -= 1;
+            let Some(queue) = queue.upgrade() else { return false };
+            wakers.extend(if left == 0 {
+                queue.push(events.drain(..), members)
+            } else {
+                queue.push(events.iter().cloned(), members)
+            });
+            true
+        });
+        drop(state);
+        events.clear();
+        // Wake the tasks only after releasing the lock. Waking may drop a task and, with it, the last handle of the
+        // member. Dropping the last handle closes the queues, which takes the same lock.
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
+    /// Saves what is unread, and closes the queues. Those that are saved stay open until the member `has_ended`, because
+    /// a program may exit as soon as its reader ends. Consumers still get the events that are in their queues.
+    pub(crate) fn close(&self, has_ended: bool) {
+        let mut state = lock(&self.0);
+        if let Some(lasting) = state.lasting.take() {
+            state.saved = lasting.save();
+        }
+        let saved = if has_ended { core::mem::take(&mut state.saved) } else { Vec::new() };
+        let queues = core::mem::take(&mut state.plain).into_iter().filter_map(|queue| queue.upgrade()).chain(saved);
+        drop(state);
+        let wakers: Vec<_> = queues.filter_map(|queue| queue.close()).collect();
+        wakers.into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Lasting {
+    /// One for the first reader, and for each that the earlier process had.
+    fn places(&mut self) -> &mut Vec<Place> {
+        if self.places.is_empty() {
+            self.places.push(Place::default());
+            for (index, lost) in self.backlog.take_lost().range(..PLACES_MAX as Consumer) {
+                self.places.resize_with(*index as usize + 1, Place::default);
+                lock(&self.places[*index as usize].queue.0).missed = *lost;
+            }
+        }
+        &mut self.places
+    }
+
+    /// The queue for a new reader, unless all places are taken.
+    fn subscribe(&mut self) -> Option<Arc<Queue>> {
+        let (missed, places) = (self.early.unwrap_or(0), self.places());
+        if !places.iter().any(Place::is_free) && places.len() < PLACES_MAX {
+            places.push(Place { reader: Reader::Gone, ..Place::default() });
+        }
+        let place = places.iter_mut().find(|place| place.is_free())?;
+        if place.reader != Reader::Expected {
+            place.vacate();
+            lock(&place.queue.0).missed = missed;
+        }
+        place.reader = Reader::Subscribed;
+        Some(place.queue.clone())
+    }
+
+    /// Takes the repeated events out of `events`, and gives copies of the others to all places.
+    fn publish(&mut self, events: &mut Vec<Item>, members: usize, wakers: &mut Vec<Waker>) {
+        self.places();
+        let Self { backlog, places, early } = self;
+        *early = early.map(|count| events.iter().map(|(event, _)| user_events(event)).fold(count, u64::saturating_add));
+        // All repeats of a sender come before its new events, so they may go first.
+        events.retain_mut(|item| {
+            let Some(shares) = item.1.as_ref().and_then(|it| backlog.share(it, user_events(&item.0))) else {
+                return true;
+            };
+            for (consumer, origin, count) in shares {
+                let event = if let Event::Missed { .. } = item.0 { Event::Missed { count } } else { item.0.clone() };
+                let Some(consumer) = consumer else {
+                    *item = (event, Some(origin));
+                    return true;
+                };
+                if let Some(place) = usize::try_from(consumer).ok().and_then(|index| places.get_mut(index)) {
+                    place.has_repeats = true;
+                    wakers.extend(place.push(&[(event, Some(origin))], members));
+                }
+            }
+            false
+        });
+        wakers.extend(places.iter().filter_map(|place| place.push(events, members)));
+    }
+
+    /// Notes in the snapshot what is in the queues, and returns them.
+    fn save(self) -> Vec<Arc<Queue>> {
+        let Self { mut backlog, places, early } = self;
+        // No reader may take an event until it has to note that.
+        let mut locked: Vec<_> = places.iter().map(|place| lock(&place.queue.0)).collect();
+        let mut unread = Unread::new();
+        for ((consumer, place), waiting) in (0..).zip(&places).zip(&locked) {
+            // A reader that never reads must not have the same events fetched at each start.
+            let is_idle = place.has_repeats && !waiting.has_read && early.is_none();
+            let run = |(event, origin): &Item| Run::new(origin.as_ref().filter(|_| !is_idle), user_events(event));
+            let mut runs: VecDeque<_> = waiting.events.iter().filter(|it| user_events(&it.0) > 0).map(run).collect();
+            // Even an empty run tells the next process to expect a further reader.
+            if waiting.missed > 0 || consumer > 0 && place.reader != Reader::Gone {
+                runs.push_back(Run::new(None, waiting.missed));
+            }
+            unread.insert(consumer, runs);
+        }
+        backlog.save(unread);
+        let backlog = Arc::new(backlog);
+        (0..).zip(&mut locked).for_each(|(consumer, waiting)| waiting.saved = Some((backlog.clone(), consumer)));
+        places.iter().map(|place| place.queue.clone()).collect()
+    }
+}
+
+impl Place {
+    fn is_free(&self) -> bool {
+        Arc::strong_count(&self.queue) == 1
+    }
+
+    fn vacate(&mut self) {
+        *self = Self { reader: Reader::Gone, ..Self::default() };
+    }
+
+    fn push(&self, events: &[Item], members: usize) -> Option<Waker> {
+        let is_wanted = |(event, _): &&Item| match self.reader {
+            Reader::Subscribed => true,
+            Reader::Expected | Reader::Dropped(_) => user_events(event) > 0,
+            Reader::Gone => false,
+        };
+        self.queue.push(events.iter().filter(is_wanted).cloned(), members)
+    }
+}
+
+/// So many readers at a time keep their events across a restart.
+const PLACES_MAX: usize = 64;
