@@ -2,7 +2,7 @@
 
 use core::cell::RefCell;
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
@@ -40,6 +40,17 @@ pub(super) struct Inbox {
     before: BTreeMap<Sender, u64>,
     /// When a gap has last ended because its sender was out of reach. All holes behind it end with it.
     given_up: BTreeMap<Sender, Instant>,
+    /// The numbers that the second reader has yet to get, if there is one.
+    pub(super) unread: Option<BTreeMap<Sender, VecDeque<u64>>>,
+}
+
+impl Inbox {
+    /// Returns whether the earlier process had a second reader, too.
+    pub(super) fn expect_reader(&mut self) -> bool {
+        let had_one = self.unread.is_some();
+        self.unread.get_or_insert_default();
+        had_one
+    }
 }
 
 /// Sends the share of one of `members` members.
@@ -51,13 +62,13 @@ pub(super) async fn talk(
 ) {
     loop {
         let left = all.borrow().events_left;
-        let idle = (runtime.now() + ms(200)).max(all.borrow().waits_until.unwrap_or(runtime.now()));
-        runtime.sleep_until(if left == 0 { idle } else { runtime.now() + traffic.every * members }).await;
+        let idle = ms(200).max(all.borrow().waits_until.map_or(ms(0), |end| end - runtime.clock()));
+        runtime.sleep_until(runtime.now() + if left == 0 { idle } else { traffic.every * members }).await;
         let mut all = all.borrow_mut();
         if left > 0 && all.events_left > 0 {
             all.events_left -= 1;
             let is_long = all.is_drawn;
-            say(&mut all, cluster, runtime.now(), is_long);
+            say(&mut all, cluster, runtime.clock(), is_long);
         }
     }
 }
@@ -121,6 +132,9 @@ impl Observers {
         let is_overtaken = if self.is_drawn { !is_reached && now - first_sent >= GAP_WAIT } else { is_overtaken };
         let may_miss = !runs || self.is_forgetful || is_overtaken || now - last_sent >= RETENTION;
         let Some(process) = self.running.get_mut(machine) else { return Ok(()) };
+        if let Some(unread) = &mut process.inbox.unread {
+            unread.entry(sender.clone()).or_default().extend(*number..number + count);
+        }
         process.own_events += u64::from(*member == process.name && runs);
         if let Event::User { name, payload: Some(payload), .. } = event
             && let Ok(serial) = <[u8; 8]>::try_from(&**name).map(u64::from_be_bytes)
@@ -177,7 +191,12 @@ impl Operator<'_> {
                 (ours < theirs).then(|| format!("is at event {ours} of {}, and {} at {theirs}", sender.0, other.name))
             })
         };
-        self.within("event-or-missed", CATCH_UP + self.backlog() * 6, || self.any_pair(behind)).await
+        self.within("event-or-missed", CATCH_UP + self.backlog() * 6, || self.any_pair(behind)).await?;
+        let unread = |it: &Process| {
+            let mut all = it.inbox.unread.iter().flatten();
+            all.find_map(|(sender, due)| Some(format!("has not read event {} of {}", due.front()?, sender.0)))
+        };
+        self.within("reader-once", CATCH_UP + self.backlog() * 6, || self.any(unread)).await
     }
 
     /// How long the events of a step may occupy the border.

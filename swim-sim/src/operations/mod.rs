@@ -16,6 +16,7 @@ mod delivery;
 mod ledger;
 mod observer;
 mod operator;
+mod reader;
 mod retirement;
 mod saved;
 mod script;

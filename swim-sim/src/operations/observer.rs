@@ -13,7 +13,8 @@ use std::time::Instant;
 use swim_driver::{Cluster, Event, Leader, Member, MemberEvent, Name, Options, Runtime as _};
 
 use super::delivery::{Inbox, Sender, Traffic, say, talk};
-use super::world::Call;
+use super::reader::read;
+use super::world::{Call, Setting};
 use super::{Broken, forbid, forbid_if};
 use crate::Simulated;
 
@@ -53,6 +54,7 @@ pub(super) struct Observers {
 }
 
 pub(super) struct Launch {
+    pub(super) setting: Setting,
     pub(super) options: Options,
     pub(super) seeds: Vec<String>,
     /// What to call with these seeds, and how long after the start.
@@ -92,10 +94,10 @@ pub(super) fn value_of(member: &Member) -> Option<u64> {
 }
 
 pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtime: Simulated) {
-    let Launch { options, seeds, call: (call, delay), traffic, voters, value } =
+    let Launch { setting, options, seeds, call: (call, delay), traffic, voters, value } =
         all.borrow_mut().launches.remove(&machine).expect("it was launched");
     let (name, side) = (options.config.name.clone(), options.config.tags.get(CLUSTER).unwrap_or_default().to_owned());
-    let (snapshot, fresh) = (options.snapshot.clone(), || (runtime.now(), Inbox::default()));
+    let (snapshot, fresh) = (options.snapshot.clone(), || (runtime.clock(), Inbox::default()));
     let (first_started, inbox) = snapshot.clone().map_or_else(fresh, |path| {
         let mut all = all.borrow_mut();
         let (started, inbox) = all.disks.entry(path).or_insert_with(fresh);
@@ -110,7 +112,7 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
         cluster: cluster.clone(),
         name,
         side,
-        started: runtime.now(),
+        started: runtime.clock(),
         value,
         first_value: value,
         log: Vec::new(),
@@ -127,15 +129,16 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
     all.borrow_mut().running.insert(machine.clone(), process);
     let mut listen = pin!(async {
         while let Some((event, origin)) = events.next_with_origin().await {
-            all.borrow_mut().note(&machine, |all| all.on_delivery(&machine, runtime.now(), &event, origin));
-            all.borrow_mut().note(&machine, |all| all.on_alarm(&machine, runtime.now(), &event));
-            all.borrow_mut().note(&machine, |all| all.on_event(&machine, runtime.now(), event));
+            all.borrow_mut().note(&machine, |all| all.on_delivery(&machine, runtime.clock(), &event, origin));
+            all.borrow_mut().note(&machine, |all| all.on_alarm(&machine, runtime.clock(), &event));
+            all.borrow_mut().note(&machine, |all| all.on_event(&machine, runtime.clock(), event));
         }
     });
     let mut follow = pin!(async {
         while watch.changed().await {
             all.borrow_mut().note(&machine, |all| all.on_list(&machine, watch.members()));
         }
+        cluster.stopped().await;
     });
     let mut join = pin!(async {
         if !delay.is_zero() {
@@ -153,17 +156,20 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
         core::future::pending::<()>().await;
     });
     let mut speak = pin!(async {
-        if all.borrow().is_drawn {
-            say(&mut all.borrow_mut(), &cluster, runtime.now(), false);
+        // What a sleeper can mistake for old is the first event of a sender.
+        if all.borrow().is_drawn && !setting.suspends {
+            say(&mut all.borrow_mut(), &cluster, runtime.clock(), false);
         }
         match traffic {
             Some(traffic) => talk(&all, &cluster, &runtime, traffic).await,
             None => core::future::pending().await,
         }
     });
+    let mut reader = pin!(read(&all, &machine, &cluster, setting.reader));
     core::future::poll_fn(|cx| {
         let _never = join.as_mut().poll(cx);
         let is_over = listen.as_mut().poll(cx).is_ready() || speak.as_mut().poll(cx).is_ready();
+        let _never = reader.as_mut().poll(cx);
         if is_over { Poll::Ready(()) } else { follow.as_mut().poll(cx) }
     })
     .await;
@@ -182,7 +188,7 @@ impl Observers {
         )
     }
 
-    fn note(&mut self, machine: &str, check: impl FnOnce(&mut Self) -> super::Checked) {
+    pub(super) fn note(&mut self, machine: &str, check: impl FnOnce(&mut Self) -> super::Checked) {
         if let Err(Broken { rule, seen }) = check(self) {
             self.broken.get_or_insert(Broken { rule, seen: format!("the member on {machine} {seen}") });
         }

@@ -308,6 +308,10 @@ impl<'a> Operator<'a> {
         let before: BTreeMap<_, _> = self.all.borrow().running.values().map(refutations).collect();
         self.note_cut(&[&machine], None, time);
         match fault {
+            Fault::Pause if self.setting.suspends => {
+                self.sim.partition(&[&[&machine]]);
+                self.sim.suspend(&machine, time);
+            }
             Fault::Pause => self.sim.pause(&machine, time),
             Fault::Cut => self.sim.partition(&[&[&machine]]),
             Fault::Deaf => self.sim.network().deafen(address),
@@ -318,6 +322,10 @@ impl<'a> Operator<'a> {
             }
         }
         self.wait(time / 6).await?;
+        if self.setting.suspends {
+            let sender = self.cluster(&self.places[(place + 2) % self.places.len()].machine);
+            super::delivery::say(&mut self.all.borrow_mut(), &sender, self.sim.clock(), false);
+        }
         if let Some((other, stop)) = meanwhile {
             self.stop(other, stop).await;
         }
@@ -389,7 +397,7 @@ impl<'a> Operator<'a> {
     async fn bring_back(&mut self, index: usize, back: Back) {
         let count = self.next();
         let place = &mut self.places[index];
-        if back != Back::Same {
+        if back != Back::Same && !(back == Back::NewAddress && self.setting.moves_disks) {
             place.disk = count;
         }
         if matches!(back, Back::NewName | Back::Replaced) {
@@ -436,7 +444,15 @@ impl<'a> Operator<'a> {
         self.all.borrow_mut().is_drawn = self.setting.is_drawn;
         // In every other script, some processes are given a larger size.
         let size = self.voters() + usize::from(self.script.seed % 2 == 1 && self.count.is_multiple_of(3));
-        let launch = Launch { options, seeds, call, traffic, voters: votes.then_some(size), value: self.next() };
+        let launch = Launch {
+            setting: self.setting,
+            options,
+            seeds,
+            call,
+            traffic,
+            voters: votes.then_some(size),
+            value: self.next(),
+        };
         self.all.borrow_mut().launches.insert(machine.clone(), launch);
         if self.machines.insert(machine.clone(), number).is_none() {
             let (all, host) = (self.all.clone(), machine.clone());

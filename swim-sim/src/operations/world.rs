@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ledger::{Report, report};
 use super::operator::Operator;
+use super::reader::Reader;
 use super::script::{pick, place, step};
 use super::{Back, Broken, Checked, Fault, RULES, Script, Step, Stop, Traffic};
 use crate::rng::Rng;
@@ -44,6 +45,11 @@ pub(super) struct Setting {
     pub(super) start: Start,
     pub(super) call: Call,
     pub(super) has_one_sender: bool,
+    pub(super) reader: Reader,
+    /// Whether a pause is a suspend, which stops the machine's clock and its network.
+    pub(super) suspends: bool,
+    /// Whether a member that comes back at a new address brings its snapshot.
+    pub(super) moves_disks: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,7 +153,14 @@ impl World {
 
     /// The names of the rules that are checked: [`RULES`], and more. Each has a row in `docs/guarantees.md`.
     pub fn rules() -> impl Iterator<Item = &'static str> {
-        RULES.into_iter().chain(["true-failed", "true-isolated", "true-conflict", "true-missed", "idle-again"])
+        RULES.into_iter().chain([
+            "true-failed",
+            "true-isolated",
+            "true-conflict",
+            "true-missed",
+            "idle-again",
+            "reader-once",
+        ])
     }
 
     /// Each pair of values that can occur together, and whether it does in the world of one of these seeds.
@@ -209,6 +222,9 @@ impl World {
             start: dealer.deal("start", &[Start::Seeds, Start::Snapshot, Start::Both]),
             call: dealer.deal("call", &[Call::Nothing, Call::Join, Call::JoinSeeds]),
             has_one_sender: dealer.deal("one-sender", &[false, false, true]),
+            reader: dealer.deal("reader", &[Reader::None, Reader::Late, Reader::Slow]),
+            suspends: dealer.deal("suspends", &[false, true]),
+            moves_disks: dealer.deal("moves-disks", &[false, true]),
         };
         let every = dealer.deal("event-every", &[None, Some(secs(1)), Some(ms(20)), Some(ms(1))]);
         let is_forgetful = rng.chance(0.15);
@@ -281,6 +297,9 @@ const SIMPLIFICATIONS: &[fn(&mut World)] = &[
     |world| world.setting.is_wan = false,
     |world| world.setting.has_key = false,
     |world| world.setting.call = Call::Nothing,
+    |world| world.setting.reader = Reader::None,
+    |world| world.setting.suspends = false,
+    |world| world.setting.moves_disks = false,
 ];
 
 const ACTS: [&str; 10] =

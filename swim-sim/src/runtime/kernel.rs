@@ -7,6 +7,7 @@
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use core::sync::atomic::{AtomicU64, Ordering};
 use core::task::Waker;
+use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -34,6 +35,8 @@ pub(super) struct Kernel {
     state: Mutex<State>,
     /// The queue of tasks to poll next. It has its own lock, because tasks are woken while `state` is locked.
     ready: Mutex<VecDeque<usize>>,
+    /// For each process that has been suspended: until when, and for how long in all.
+    suspends: Mutex<BTreeMap<Process, (Instant, Duration)>>,
 }
 
 /// Everything that `Kernel` keeps behind one lock. Code that holds the lock must not drop futures, because their
@@ -181,6 +184,7 @@ impl Kernel {
             now: AtomicU64::new(0),
             state: Mutex::new(state),
             ready: Mutex::default(),
+            suspends: Mutex::default(),
         })
     }
 
@@ -199,6 +203,20 @@ impl Kernel {
     /// The virtual time as programs see it.
     pub(super) fn clock(&self) -> StdInstant {
         self.origin + (self.now() - Instant::ZERO)
+    }
+
+    /// The monotonic clock of a process, which stands still during a suspend.
+    pub(super) fn clock_of(&self, process: Process) -> StdInstant {
+        let suspends = self.suspends.lock().unwrap_or_else(PoisonError::into_inner);
+        let (until, slept) = suspends.get(&process).copied().unwrap_or_default();
+        self.origin + (self.now().max(until) - Instant::ZERO - slept)
+    }
+
+    pub(super) fn stop_clock(&self, process: Process, time: Duration) {
+        let mut suspends = self.suspends.lock().unwrap_or_else(PoisonError::into_inner);
+        let ((until, slept), end) = (suspends.entry(process).or_default(), self.now() + time);
+        *slept += end - self.now().max(*until);
+        *until = end.max(*until);
     }
 
     /// The virtual time at which the programs' clock shows `time`.

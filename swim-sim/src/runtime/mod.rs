@@ -144,7 +144,16 @@ impl Simulation {
         }
     }
 
-    /// The virtual time, on the clock that programs see.
+    /// Like [`pause`](Self::pause), but the machine's monotonic clock stands still as well, as on a laptop that sleeps.
+    /// Its time of day goes on. To lose what arrives in the meantime, also [`partition`](Self::partition) the network.
+    pub fn suspend(&self, name: &str, time: Duration) {
+        if let Some(process) = self.process(name) {
+            self.pause_process(process, time);
+            self.outside().kernel.stop_clock(process, time);
+        }
+    }
+
+    /// The virtual time, on the clock that programs see unless they have been suspended.
     pub fn clock(&self) -> std::time::Instant {
         self.outside().now()
     }

@@ -109,6 +109,13 @@ impl Simulated {
     }
 }
 
+impl Simulated {
+    /// The clock of the simulation, which no suspend stops.
+    pub(crate) fn clock(&self) -> StdInstant {
+        self.kernel.clock()
+    }
+}
+
 impl Runtime for Simulated {
     type Udp = SimulatedUdp;
     type Listener = SimulatedListener;
@@ -135,7 +142,11 @@ impl Runtime for Simulated {
     }
 
     async fn sleep_until(&self, deadline: StdInstant) {
-        Sleep { kernel: self.kernel.clone(), until: self.kernel.time_of(deadline), serial: None }.await;
+        // A suspend prolongs the wait.
+        while self.now() < deadline {
+            let until = self.kernel.now() + (deadline - self.now());
+            Sleep { kernel: self.kernel.clone(), until, serial: None }.await;
+        }
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
@@ -155,7 +166,7 @@ impl Runtime for Simulated {
     }
 
     fn now(&self) -> StdInstant {
-        self.kernel.clock()
+        self.kernel.clock_of(self.process)
     }
 
     /// Each simulation begins in 1970.

@@ -142,3 +142,38 @@ fn after_an_outage_of_a_day_no_event_is_both_delivered_and_missed() {
     net.run_for(secs(2 * HOUR));
     assert_heard_or_missed(&net, "n3", 3);
 }
+
+/// A version without a cursor has run in between. It has got no event, so it has only listed itself.
+#[test]
+fn a_quiet_rollback_leaves_the_snapshot_valid() {
+    let mut net = five(8, |_| ());
+    send(&mut net, "n1", 0..3, secs(1));
+    let mut snapshot = stop(&mut net, "n5");
+    resume(&mut net, "n5", &snapshot);
+    snapshot.push(Record::Alive { name: b"n5"[..].into(), address: net.address("n5") });
+    net.crash("n5");
+    send(&mut net, "n1", 3..6, secs(1));
+    resume(&mut net, "n5", &snapshot);
+    assert_heard(&net, "n5", 3..6);
+}
+
+#[test]
+fn a_member_that_restarts_often_forgets_old_senders() {
+    let mut net = TestNet::tuned(2, 9, |config| {
+        (config.serf.snapshot, config.swim.probe_interval) = (true, secs(30));
+    })
+    .converged();
+    send(&mut net, "n1", 0..3, secs(1));
+    // Nobody knows these two senders. The second may be recent.
+    let heads = ["# head: 0000000000000001 1 1", "# head: 0000000000000002 1 3"];
+    let heads = heads.map(|line| Record::parse_line(line.as_bytes()).unwrap().unwrap());
+    let mut snapshot = [stop(&mut net, "n2"), heads.to_vec()].concat();
+    for (hours, kept) in [(1, [true, true]), (13, [false, true])] {
+        let host = net.restart("n2");
+        net.world_mut().restore(host, &snapshot);
+        net.run_for(secs(hours * HOUR));
+        snapshot = net.on("n2", |node, _| node.node().records().map(Record::into_owned).collect());
+        net.crash("n2");
+        assert_eq!(heads.each_ref().map(|head| snapshot.contains(head)), kept);
+    }
+}

@@ -1,0 +1,162 @@
+//! Tests what the readers of a program get across its restarts: `docs/protocol/repair.md` 7.
+#![allow(clippy::unwrap_used, reason = "a test may fail")]
+
+use futures_lite::future::poll_once;
+use swim_driver::{Cluster, EVENTS_MAX, Event, Events, Options};
+use swim_sim::{Simulated, Simulation, ms, run, secs};
+
+struct Scene<'a> {
+    sim: &'a Simulation,
+    disks: std::path::PathBuf,
+}
+
+/// Plays a story with the seed `a`, which has a snapshot like all members.
+fn story(name: &str, play: impl AsyncFnOnce(&Scene<'_>, Cluster<Simulated>)) {
+    let disks = std::env::temp_dir().join(format!("swim-readers-{name}-{}", std::process::id()));
+    std::fs::create_dir_all(&disks).unwrap();
+    run(1, async |sim| {
+        ["a", "b", "c", "d"].iter().for_each(|name| sim.node(name, |_| core::future::pending::<()>()));
+        let scene = Scene { sim, disks: disks.clone() };
+        play(&scene, scene.start("a").await).await;
+    });
+    std::fs::remove_dir_all(disks).unwrap();
+}
+
+impl Scene<'_> {
+    async fn start(&self, name: &str) -> Cluster<Simulated> {
+        self.start_at(name, name, "a").await
+    }
+
+    async fn start_at(&self, machine: &str, name: &str, seed: &str) -> Cluster<Simulated> {
+        let mut options = Options::lan(name, ([0, 0, 0, 0], 7946).into());
+        options.snapshot = Some(self.disks.join(name));
+        let cluster = Cluster::start_on(self.sim.runtime(machine), options).await.unwrap();
+        let _alone = cluster.join(&[seed]).await;
+        self.sim.sleep(secs(5)).await;
+        cluster
+    }
+
+    async fn restart(&self, old: Cluster<Simulated>) -> Cluster<Simulated> {
+        old.shutdown().await;
+        self.start(&old.local().name.to_string()).await
+    }
+
+    /// Sends an event for each letter.
+    async fn send(&self, from: &Cluster<Simulated>, names: &str) {
+        names.bytes().for_each(|name| _ = from.user_event(&[name], None, false).unwrap());
+        self.sim.sleep(ms(100)).await;
+    }
+}
+
+/// Takes up to `most` of the waiting user events. Missed ones are shown as their count in brackets.
+pub(crate) async fn take(events: &mut Events, most: usize) -> String {
+    let mut names = String::new();
+    while names.len() < most
+        && let Some(Some(event)) = poll_once(events.next()).await
+    {
+        if let Event::User { name, .. } = &event {
+            names += str::from_utf8(name).unwrap();
+        } else if let Event::Missed { count } = event {
+            names += &format!("[{count}]");
+        }
+    }
+    names
+}
+
+#[test]
+fn the_first_subscriber_has_a_minute_and_later_ones_are_told() {
+    story("first", async |scene, a| {
+        for (delay, expected) in [(50, ["xyz", "[3]"]), (60, ["", ""])] {
+            scene.start("b").await.shutdown().await;
+            scene.send(&a, "xyz").await;
+            let b = scene.start("b").await;
+            scene.sim.sleep(secs(delay)).await;
+            let (mut first, mut second) = (b.events(), b.events());
+            assert_eq!([take(&mut first, 9).await, take(&mut second, 9).await], expected);
+            b.shutdown().await;
+        }
+    });
+}
+
+#[test]
+fn each_reader_goes_on_where_it_has_stopped() {
+    story("each", async |scene, a| {
+        let b = scene.start("b").await;
+        let [mut quick, mut dropped, mut draining] = [(); 3].map(|()| b.events());
+        scene.send(&a, "uvw").await;
+        assert_eq!(take(&mut dropped, 1).await, "u");
+        drop(dropped);
+        scene.send(&a, "xy").await;
+        assert_eq!(take(&mut quick, 9).await, "uvwxy");
+        b.shutdown().await;
+        assert_eq!(take(&mut draining, 4).await, "uvwx");
+        scene.send(&a, "z").await;
+        // One process reaches nobody, and the next one ends before it subscribes.
+        scene.sim.partition(&[&["b"]]);
+        let b = scene.start("b").await;
+        scene.sim.sleep(secs(40)).await;
+        b.shutdown().await;
+        scene.sim.heal();
+        let mut b = scene.start("b").await;
+        for expected in [["z", "vwxyz", "yz"], [""; 3]] {
+            b = scene.restart(b).await;
+            let mut readers = expected.map(|expected| (b.events(), expected));
+            for (reader, expected) in &mut readers {
+                assert_eq!(take(reader, 9).await, *expected);
+            }
+        }
+    });
+}
+
+#[test]
+fn what_nobody_retains_is_reported_to_the_reader_that_lacks_it() {
+    story("lost", async |scene, a| {
+        let (mut slow, mut quick) = (a.events(), a.events());
+        scene.send(&a, "xyz").await;
+        assert_eq!([take(&mut slow, 1).await, take(&mut quick, 9).await], ["x", "xyz"]);
+        let a = scene.restart(a).await;
+        let (mut slow, mut quick) = (a.events(), a.events());
+        scene.sim.sleep(secs(30)).await;
+        assert_eq!([take(&mut slow, 9).await, take(&mut quick, 9).await], ["[2]", ""]);
+    });
+}
+
+#[test]
+fn a_reader_that_never_reads_holds_nothing_back() {
+    story("idle", async |scene, a| {
+        let b = scene.start("b").await;
+        let _idle = b.events();
+        for _ in 0..=EVENTS_MAX / 100 {
+            scene.send(&a, &"x".repeat(100)).await;
+        }
+        let b = scene.restart(b).await;
+        let _idle = b.events();
+        scene.sim.sleep(secs(60)).await;
+        let b = scene.restart(b).await;
+        assert_eq!((take(&mut b.events(), 9).await, b.stats().user_events_fetched), ("[4100]".into(), 0));
+    });
+}
+
+#[test]
+fn a_crash_repeats_nothing() {
+    story("crash", async |scene, a| {
+        let b = scene.start("b").await;
+        scene.send(&a, "xy").await;
+        let b = scene.restart(b).await;
+        assert_eq!(take(&mut b.events(), 1).await, "x");
+        scene.sim.crash("b");
+        scene.sim.restart("b");
+        assert_eq!(take(&mut scene.start("b").await.events(), 9).await, "");
+    });
+}
+
+#[test]
+fn all_members_may_restart_at_new_addresses() {
+    story("moved", async |scene, a| {
+        scene.start("b").await.shutdown().await;
+        a.shutdown().await;
+        let a = scene.start_at("c", "a", "c").await;
+        scene.send(&a, "x").await;
+        assert_eq!(take(&mut scene.start_at("d", "b", "c").await.events(), 9).await, "x");
+    });
+}
