@@ -1,0 +1,110 @@
+"""A host with an agent that is set up as docs/operating.md says, with its handlers and RPC clients."""
+
+import asyncio
+import json
+import os
+import signal
+import subprocess
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from random import Random
+from time import time as now
+
+import network
+from history import TOLERANCE, History, Process
+from host import SEEDS, VERSION_LEN, Host
+from rpc import Record, Rpc
+
+PACKAGED_SETTINGS = Path(__file__).resolve().parents[2] / "swim-agent/dist/swim.json"
+SECURITY = {"key": ["-keyring-file=keyring"], "tls": ["-tls-ca=ca.pem", "-tls-cert=cert.pem", "-tls-key=key.pem"]}
+ORIGIN = "$SWIM_USER_MEMBER $SWIM_USER_GENERATION $SWIM_USER_NUMBER"
+HANDLERS = {
+    "quick-handler": f"user=echo user $SERF_USER_EVENT {ORIGIN} >> $PROCESS.quick-handler",
+    "slow-handler": f"user=echo user $SERF_USER_EVENT {ORIGIN} >> $PROCESS.slow-handler; exec sleep 0.04",
+    "missed-handler": f"missed=echo missed $SWIM_MISSED_COUNT {ORIGIN} >> $PROCESS.missed-handler",
+}
+
+
+def note_event(process: Process, record: Record) -> None:
+    what = record["Name"] if record["Event"] == "user" else record["Count"]
+    process.write("rpc", record["Event"], what, *(record.get(key, "") for key in ("Member", "Generation", "Number")))
+
+
+def note_value(process: Process, record: Record) -> None:
+    process.write("values", now(), record["Member"], record["Key"], int((record["Value"] or "0")[:VERSION_LEN]))
+
+
+class Agent(Host):
+    is_agent = True
+
+    def __init__(self, history: History, number: int, programs: list[str], handlers: list[str], seed: int) -> None:
+        """`programs` has today's agent, and perhaps that of the last release."""
+        super().__init__(history, number)
+        self.programs, self.random = programs, Random(f"{seed} {number}")
+        self.consumers, self.flags = ["rpc", *handlers], SECURITY[history.security]
+        settings = json.loads(PACKAGED_SETTINGS.read_text().replace("/var/lib/swim/", "")) | {
+            "node_name": self.name,
+            "label": "chaos",
+            "retry_join": SEEDS,
+            "rpc_addr": f"unix:{Path(self.name, 'rpc').resolve()}",
+            "leave_on_terminate": True,
+            "values_file": "values",
+            "stall_tolerance": f"{TOLERANCE}s",
+            "allowed_networks": [network.SUBNET],
+            "log_format": "json",
+            "event_handlers": [HANDLERS[name] for name in (*handlers, "missed-handler")],
+            "handlers_at_once": max(1, len(handlers)),
+        }
+        Path(self.name, "swim.json").write_text(json.dumps(settings))
+
+    async def start(self) -> None:
+        await self.launch(self.programs[self.old], "agent", "-config-file=swim.json", *self.flags)
+        subscriber = await self.connect()
+        await asyncio.sleep(self.random.random())
+        await subscriber.call("stream", partial(note_event, self.process), Type="user,missed", Origins=True)
+        rpc = self.rpc = await self.connect()
+        await rpc.call("stream", partial(note_value, self.process), Type="value")
+        await rpc.call("stream", lambda query: rpc.call("respond", ID=query["ID"], Payload=b"here"), Type="query")
+        self.writer, self.ready = await self.connect(), True
+
+    async def connect(self) -> Rpc:
+        while self.child.returncode is None:
+            with suppress(OSError):
+                return (await asyncio.get_running_loop().create_unix_connection(Rpc, f"{self.name}/rpc"))[1]
+            await asyncio.sleep(0.02)
+        raise RuntimeError(f"{self.process} did not start: {self.process.lines('log')[-1:]}")
+
+    async def run_stranger(self, host: Host, seconds: float) -> None:
+        """Runs this program at the address of a stopped member, as a member of another cluster."""
+        line = [*network.inside(host.name).split(), self.programs[self.old], "agent", "-node=stranger", "-label=other"]
+        stranger = await asyncio.create_subprocess_exec(*line, *self.flags, cwd=host.name, stdout=subprocess.DEVNULL)
+        await asyncio.sleep(seconds)
+        stranger.kill()
+        await stranger.wait()
+
+    def ask_to_leave(self) -> None:
+        self.child.send_signal(self.random.choice((signal.SIGINT, signal.SIGTERM)))
+
+    async def offer_event(self, name: str) -> bool:
+        return not (await self.writer.call("event", Name=name, Payload=os.urandom(150), Coalesce=False))["Error"]
+
+    async def offer_value(self, key: str, value: str) -> bool:
+        return not (await self.writer.call("set-value", Key=key, Value=value.encode()))["Error"]
+
+    async def statuses(self) -> dict[str, str]:
+        return {member["Name"]: member["Status"] for member in (await self.rpc.call("members")).get("Members", [])}
+
+    async def versions(self, member: str) -> dict[str, int]:
+        values = (await self.rpc.call("get-values", Name=member)).get("Values") or {}
+        return {key: int(value[:VERSION_LEN]) for key, value in values.items()}
+
+    async def query(self) -> None:
+        answered: list[str] = []
+
+        def note(record: Record) -> None:
+            if record["Type"] == "response":
+                answered.append(record["From"])
+
+        self.history.queries.append((now(), str(self.process), answered))
+        await self.rpc.call("query", note, Name="q", Timeout=3 * 10**9)

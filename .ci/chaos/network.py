@@ -1,0 +1,72 @@
+"""A network namespace for each host, and a bridge between them that can drop packets."""
+
+import asyncio
+import itertools
+import re
+import subprocess
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+SUBNET = "10.9.0.0/24"
+TABLES = itertools.count()
+
+
+def address(number: int) -> str:
+    return f"10.9.0.{number + 1}"
+
+
+async def shell(script: str) -> None:
+    child = await asyncio.create_subprocess_exec("sh", "-ec", script, stdout=subprocess.DEVNULL)
+    if await child.wait():
+        raise RuntimeError(f"failed: {script}")
+
+
+async def create(hosts: list[str]) -> None:
+    # With a /run of its own, each run can use the same names for its namespaces.
+    await shell("mount -t tmpfs none /run; ip link add br0 type bridge; ip link set br0 up")
+    for number, host in enumerate(hosts):
+        await shell(f"""
+            ip netns add {host}
+            ip link add {host} type veth peer name eth0 netns {host}
+            ip link set {host} master br0 up
+            {inside(host)} ip address add {address(number)}/24 dev eth0
+            {inside(host)} ip link set eth0 up
+            {inside(host)} ip link set lo up
+        """)
+
+
+def inside(host: str) -> str:
+    """The prefix that runs a command on a host."""
+    return f"nsenter --net=/run/netns/{host}"
+
+
+def border(hosts: list[str]) -> tuple[str, str]:
+    """The matches for packets that leave this group, and for those that enter it."""
+    group = "{ " + ", ".join(hosts) + " }"
+    return f"iifname {group} oifname != {group}", f"oifname {group} iifname != {group}"
+
+
+@asynccontextmanager
+async def dropping(*matches: str, also_arp: bool = False) -> AsyncIterator[None]:
+    table = f"bridge t{next(TABLES)}"
+    rules = "".join(f"{'' if also_arp else 'ether type ip'} {match} drop; " for match in matches)
+    await shell(f"nft 'table {table} {{ chain c {{ type filter hook forward priority 0; {rules} }}; }}'")
+    yield
+    await shell(f"nft delete table {table}")
+
+
+async def forget_connections(host: str) -> None:
+    # Not every kernel can do this.
+    await shell(f"{inside(host)} ss --kill --tcp --all 2>/dev/null || true")
+
+
+async def bytes_per_second() -> float:
+    """Measures what all hosts send together."""
+
+    def total() -> int:
+        return sum(map(int, re.findall(r" m\d+: *(\d+)", Path("/proc/net/dev").read_text())))
+
+    before, seconds = total(), 15
+    await asyncio.sleep(seconds)
+    return (total() - before) / seconds

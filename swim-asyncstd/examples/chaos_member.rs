@@ -1,0 +1,124 @@
+//! A member for the chaos test in `.ci/chaos`. It embeds the library as the guide shows, on any of the three runtimes.
+//!
+//! Its files are in the working directory. It takes commands on standard input, and leaves when that ends:
+//!
+//! ```text
+//! event NAME                              replies whether the user event was accepted
+//! set KEY VALUE                           replies whether the value was accepted
+//! members                                 replies NAME=STATUS ...
+//! values NAME                             replies KEY=VERSION ...
+//! ```
+//!
+//! It reports on standard output:
+//!
+//! ```text
+//! reply TEXT                              the reply to the next command
+//! user NAME MEMBER GENERATION NUMBER      the reader has got a user event
+//! missed COUNT [MEMBER GENERATION NUMBER] the reader has got `Event::Missed`
+//! leads TOKEN FROM TO                     it led at some moment between these two times of the system's clock
+//! ```
+
+use core::error::Error;
+use core::time::Duration;
+use std::time::{Instant, UNIX_EPOCH};
+
+use futures_lite::FutureExt as _;
+use swim_driver::{Cluster, Event, Leader, Options, Runtime, Tls};
+
+const USAGE: &str = "usage: tokio|smol|async-std NAME ADDRESS key|tls TOLERANCE_SECONDS VOTERS SEED ...";
+/// Time that the reader needs for a user event. After a burst, events therefore wait for it.
+const WORK: Duration = Duration::from_millis(30);
+/// Each value begins with its version, which has this many digits.
+const VERSION_LEN: usize = 9;
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let [runtime, name, address, security, tolerance, voters, seeds @ ..] = &arguments[..] else {
+        return Err(USAGE.into());
+    };
+    let mut options = Options::lan(name.as_str(), address.parse()?);
+    options.seeds = seeds.to_vec();
+    options.snapshot = Some("snapshot".into());
+    options.rejoin_after_leave = true;
+    options.config.wire.label = "chaos".into();
+    options.config.swim.stall_tolerance = Some(Duration::from_secs(tolerance.parse()?));
+    match security.as_str() {
+        "key" => options.keyring_file = Some("keyring".into()),
+        "tls" => options.tls = Some(Tls::new("ca.pem", "cert.pem", "key.pem")),
+        _ => return Err(USAGE.into()),
+    }
+    let voters = voters.parse()?;
+    match runtime.as_str() {
+        "tokio" => tokio::runtime::Runtime::new()?.block_on(serve::<swim_tokio::Tokio>(options, voters)),
+        "smol" => async_io::block_on(serve::<swim_smol::Smol>(options, voters)),
+        "async-std" => async_std::task::block_on(serve::<swim_asyncstd::AsyncStd>(options, voters)),
+        _ => Err(USAGE.into()),
+    }
+}
+
+async fn serve<R: Runtime>(options: Options, voters: usize) -> Result<(), Box<dyn Error>> {
+    let cluster = Cluster::<R>::start(options).await?;
+    cluster.runtime().spawn(lead(cluster.clone(), cluster.elect("job", voters)));
+
+    let (input_open, input_ended) = async_std::channel::bounded::<()>(1);
+    let commanded = cluster.clone();
+    std::thread::spawn(move || {
+        for line in std::io::stdin().lines().map_while(Result::ok) {
+            println!("reply {}", execute(&commanded, &line));
+        }
+        drop(input_open);
+    });
+
+    // The reader runs in this task, so the process cannot end between taking an event and reporting it.
+    let reading = async {
+        let synced = async {
+            let _ = cluster.synced().await;
+        };
+        synced.or(sleep(&cluster, Duration::from_secs(30))).await;
+        read(&cluster).await;
+        core::future::pending().await
+    };
+    Ok(cluster.run_until(input_ended.recv()).or(reading).await?)
+}
+
+async fn read<R: Runtime>(cluster: &Cluster<R>) {
+    let mut events = cluster.events();
+    while let Some((event, origin)) = events.next_with_origin().await {
+        let origin = origin.map(|it| format!("{} {} {}", it.member, it.generation.0, it.number)).unwrap_or_default();
+        if let Event::User { name, .. } = event {
+            println!("user {} {origin}", name.escape_ascii());
+            sleep(cluster, WORK).await;
+        } else if let Event::Missed { count } = event {
+            println!("missed {count} {origin}");
+        }
+    }
+}
+
+async fn lead<R: Runtime>(cluster: Cluster<R>, leader: Leader<R>) {
+    let time = || UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
+    while leader.elected().await {
+        // The process may be paused at any point, so read the clock before and after the token.
+        while let (from, Some(token), to) = (time(), leader.token(), time()) {
+            println!("leads {token} {from} {to}");
+            sleep(&cluster, Duration::from_millis(50)).await;
+        }
+    }
+}
+
+fn execute<R: Runtime>(cluster: &Cluster<R>, command: &str) -> String {
+    match command.split(' ').collect::<Vec<_>>()[..] {
+        ["event", name] => cluster.user_event(name.as_bytes(), Some(b"payload"), false).is_ok().to_string(),
+        ["set", key, value] => cluster.set(key, value).is_ok().to_string(),
+        ["members"] => cluster.members().iter().map(|it| format!("{}={} ", it.name, it.status.as_str())).collect(),
+        ["values", name] => {
+            let member = cluster.member(name.as_bytes());
+            let values = member.iter().flat_map(|member| member.values.iter());
+            values.map(|(key, value)| format!("{key}={} ", value[..VERSION_LEN].escape_ascii())).collect()
+        }
+        _ => format!("unknown command: {command}"),
+    }
+}
+
+async fn sleep<R: Runtime>(cluster: &Cluster<R>, time: Duration) {
+    cluster.runtime().sleep_until(Instant::now() + time).await;
+}
