@@ -42,10 +42,7 @@ def judge(history: History, findings: Findings) -> None:
         if first.process is not leader and second.start < first.end and first.start < second.end:
             findings.add("one-leader", second.start, f"{second} leads beside {first}")
         elif second.token < first.token or (second.token == first.token and first.process is not leader):
-            suspends = [it for it in history.faults if it.kind == "suspend" and leader.host in it.hosts]
-            slept = any(leader.start < it.start < first.start for it in suspends)
-            circumstance = "leader-was-suspended" if slept else ""
-            findings.add("token-grows", second.start, f"{second} leads after {first}", circumstance=circumstance)
+            findings.add("token-grows", second.start, f"{second} leads after {first}")
     settled = history.troubles[-1][1]
     if not any(term.end > settled + 30 for term in terms):
         findings.add("some-leader", settled, "nobody leads at the end")
