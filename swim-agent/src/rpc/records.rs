@@ -187,7 +187,6 @@ mod tests {
     use tokio::io::{AsyncReadExt, duplex};
 
     use super::*;
-    use crate::events::STREAM_EVENTS_MAX;
     use crate::log::console::Console;
     use crate::log::{Format, Level, Log};
     use crate::rpc::msgpack::Framer;

@@ -146,4 +146,10 @@ mod tests {
             assert_eq!([stream_probes, nacks, checksum], expected, "up to version {max}");
         }
     }
+
+    #[test]
+    fn a_member_of_0_1_2_may_bring_values_without_saying_so() {
+        let brings = |features| may_bring_values(Versions { features, ..Versions::default() });
+        assert!(brings(FEATURE | generation::FEATURE) && !brings(Protocol::Native.features()));
+    }
 }

@@ -312,7 +312,7 @@ mod tests {
         assert_eq!(drain(&mut second), [event(1)]);
         drop(second);
         publish(&consumers, event(2));
-        assert_eq!(lock(&consumers.0).len(), 1);
+        assert_eq!(lock(&consumers.0).plain.len(), 1);
         consumers.close(false);
         assert_eq!(drain(&mut first), [event(1), event(2)]);
         assert_eq!(block_on(first.next()), None);

@@ -36,6 +36,7 @@ impl Host {
         node.note_time_of_day(now, Duration::from_secs(seed.into()));
         if seed % 2 == 1 {
             node.keep_values(now);
+            assert_eq!(node.rewind_events(now, b"a", seed.into(), 1), None, "no snapshot has this log");
         }
         let (queries, before) = Default::default();
         Self { node, is_running: true, queries, last_query: CommandId(0), leave_asked: false, before }

@@ -14,12 +14,12 @@ use crate::sync::lock::lock;
 type Item = (Event, Option<EventOrigin>);
 
 #[derive(Debug, Default)]
-pub(crate) struct Consumers(Mutex<State>);
+pub(crate) struct Consumers(pub(super) Mutex<State>);
 
 #[derive(Debug, Default)]
-struct State {
+pub(super) struct State {
     /// The readers that are not in `lasting`.
-    plain: Vec<Weak<Queue>>,
+    pub(super) plain: Vec<Weak<Queue>>,
     /// Only with a snapshot.
     lasting: Option<Lasting>,
     /// Its queues, from the stop until the snapshot is complete.
