@@ -31,7 +31,7 @@ pub struct World {
     pub(super) scenes: Vec<(Act, Option<Obstacle>)>,
 }
 
-/// The default is that of a bare [`Script`]. A new field must change nothing by default, so that saved worlds stay the same.
+/// The default is that of a bare [`Script`]. A new field must change nothing by default, or saved worlds change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Setting {

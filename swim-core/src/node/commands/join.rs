@@ -123,7 +123,7 @@ impl Node {
             let mut restored = Restored::default();
             for record in records {
                 restored.apply(record, rejoin_after_leave);
-                // Each process lists itself, also one of a version that writes no cursor. It has not left the file stale.
+                // Each process that uses the file lists itself, also one of a version that writes no cursor.
                 if let (Record::Alive { name, .. }, Some(writer)) = (record, &mut restored.marks.writer)
                     && core.roster.is_called(core.swim.local(), name)
                 {

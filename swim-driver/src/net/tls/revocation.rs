@@ -51,8 +51,8 @@ impl Lists {
     /// Whether a certificate is revoked. `key` is that of its issuer, or empty if we do not know it.
     ///
     /// A list applies if its signature fits, because a name has several encodings (RFC 5280, 7.1). It also applies if
-    /// its name fits, because a CA's new key may revoke what its old one has issued (5.1.1.3). But some CAs count from 1
-    /// again with a new key. So if two keys demonstrably have a list each, they keep their short serial numbers apart.
+    /// its name fits, because a CA's new key may revoke what its old one has issued (5.1.1.3). But some CAs count from
+    /// 1 again with a new key. So if two keys demonstrably have a list each, their short serial numbers count apart.
     fn revoke(&self, cert: &Cert<'_>, key: &[u8]) -> bool {
         let counts_apart =
             || cert.serial().len() < RANDOM_SERIAL_LEN && self.of(cert.issuer()).any(|list| list.is_signed_by(key));

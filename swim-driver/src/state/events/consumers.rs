@@ -121,7 +121,7 @@ impl Consumers {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// Saves what is unread, and closes the queues. Those that are saved stay open until the member `has_ended`, because
+    /// Saves what is unread, and closes the queues. The saved ones stay open until the member `has_ended`, because
     /// a program may exit as soon as its reader ends. Consumers still get the events that are in their queues.
     pub(crate) fn close(&self, has_ended: bool) {
         let mut state = lock(&self.0);
