@@ -219,8 +219,7 @@ impl Node {
     fn key_command(&mut self, now: Instant, operation: KeyOperation, key: &[u8]) -> Result<CommandId, QueryError> {
         let is_serf = self.config.wire.codec == Codec::Serf;
         let enforced = self.keyring().is_empty() || self.envelope.is_enforcing() || is_serf;
-        // Without a keyring, the key would travel in clear. The members still say why they cannot take one.
-        let named = KeyRef::new(if self.keyring().is_empty() { &[] } else { key });
+        let (named, is_in_clear) = (KeyRef::new(key), self.keyring().is_empty());
         let input = || match operation {
             KeyOperation::Install => Input::InstallKey { key: named },
             KeyOperation::Use => Input::UseKey { key: named },
@@ -232,6 +231,8 @@ impl Node {
                 return Err(QueryError::NotEnforced);
             }
             let key = match named {
+                // The members still say why they cannot take a key.
+                _ if is_in_clear => alloc::vec![],
                 KeyRef::Id(_) => key.to_vec(),
                 // Invalid bytes may be some other secret, such as a password, so only their length is sent.
                 KeyRef::Unfit(len) => alloc::vec![0; len.into()],
