@@ -73,17 +73,22 @@ pub(super) async fn talk(
     }
 }
 
-/// Sends an event whose name is a serial number, and whose payload begins with the sender's name and a space.
-pub(super) fn say(all: &mut Observers, cluster: &Cluster<Simulated>, now: Instant, is_long: bool) {
+/// Sends an event whose name is a serial number, and whose payload begins with the sender's name and a space. Returns
+/// whether it was accepted.
+pub(super) fn say(all: &mut Observers, cluster: &Cluster<Simulated>, now: Instant, is_long: bool) -> bool {
     let (serial, mut payload) = (all.sent.len() as u64, cluster.local().name.as_bytes().to_vec());
     if is_long {
-        let mut rng = Rng::new(serial);
         payload.push(b' ');
-        payload.extend((0..PADDING / 8).flat_map(|_| rng.next_u64().to_le_bytes()));
+        payload.extend(padding(serial));
     }
     all.sent.push(now);
-    // It is refused if the network does not keep up.
-    let _refused = cluster.user_event(&serial.to_be_bytes(), Some(&payload), false);
+    cluster.user_event(&serial.to_be_bytes(), Some(&payload), false).is_ok()
+}
+
+/// Bytes that cannot be compressed.
+pub(super) fn padding(seed: u64) -> impl Iterator<Item = u8> {
+    let mut rng = Rng::new(seed);
+    (0..PADDING / 8).flat_map(move |_| rng.next_u64().to_le_bytes())
 }
 
 impl Process {
@@ -135,6 +140,7 @@ impl Observers {
         if let Some(unread) = &mut process.inbox.unread {
             unread.entry(sender.clone()).or_default().extend(*number..number + count);
         }
+        process.senders.insert(sender.clone());
         process.own_events += u64::from(*member == process.name && runs);
         if let Event::User { name, payload: Some(payload), .. } = event
             && let Ok(serial) = <[u8; 8]>::try_from(&**name).map(u64::from_be_bytes)
@@ -167,7 +173,7 @@ impl Observers {
 impl Operator<'_> {
     /// Starts the traffic of a step, and lets it get going.
     pub(super) async fn start_traffic(&self, act: &Act) -> Checked {
-        let Some(traffic) = self.script.traffic else { return Ok(()) };
+        let Some(traffic) = self.script.traffic.filter(|_| !matches!(act, Act::UnderLoad(_))) else { return Ok(()) };
         // Enough to keep a narrow border busy when it is back.
         let is_long_cut = matches!(act, Act::ZoneCut(time) if *time > GAP_WAIT);
         self.all.borrow_mut().events_left = traffic.count * if is_long_cut { 6 } else { 1 };
@@ -186,7 +192,7 @@ impl Operator<'_> {
         self.wait(ms(10)).await?;
         let behind = |it: &Process, other: &Process| {
             other.inbox.last.iter().find_map(|(sender, theirs)| {
-                let before = it.inbox.before.get(sender)?;
+                let before = it.inbox.before.get(sender).filter(|_| other.senders.contains(sender))?;
                 let ours = it.inbox.last.get(sender).map_or(before, |last| last.max(before));
                 (ours < theirs).then(|| format!("is at event {ours} of {}, and {} at {theirs}", sender.0, other.name))
             })

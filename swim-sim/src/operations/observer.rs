@@ -85,6 +85,8 @@ pub(super) struct Process {
     /// When the first process with this snapshot started.
     pub(super) first_started: Instant,
     pub(super) inbox: Inbox,
+    /// Those of which this process has got events. Its inbox also has those of earlier processes.
+    pub(super) senders: BTreeSet<Sender>,
     pub(super) own_events: u64,
     newest: BTreeMap<Name, u64>,
 }
@@ -123,6 +125,7 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
         snapshot,
         first_started,
         inbox,
+        senders: BTreeSet::new(),
         own_events: 0,
         newest: BTreeMap::new(),
     };

@@ -147,6 +147,7 @@ impl<'a> Operator<'a> {
     async fn act(&mut self, act: &Act) -> Checked {
         match *act {
             Act::Step(ref step) => return self.step(step).await,
+            Act::UnderLoad(trouble) => self.under_load(trouble).await?,
             Act::Wait(time) => self.wait(time).await?,
             Act::ZoneCut(time) => {
                 self.cut(&self.zone(0), time);
@@ -176,7 +177,7 @@ impl<'a> Operator<'a> {
         Ok(())
     }
 
-    fn cut(&self, machines: &[&str], time: Duration) {
+    pub(super) fn cut(&self, machines: &[&str], time: Duration) {
         self.note_cut(machines, None, time);
         self.sim.partition(&[machines]);
     }

@@ -3,22 +3,27 @@
 use core::pin::pin;
 use core::task::{Context, Waker};
 
+use super::delivery::say;
 use super::observer::Process;
 use super::operator::{OURS, Operator};
-use super::world::Transports;
+use super::world::{Setting, Topology, Transports};
 use super::{Checked, forbid};
 use crate::{ms, secs};
 
 impl Operator<'_> {
-    /// The member on this machine sends an event and shuts down, while 5 % of the packets are lost. If it leads, it
-    /// begins to leave first.
+    /// The member on this machine sends an event and shuts down, after a burst or while 5 % of the packets are lost. If
+    /// it leads, it begins to leave first.
     pub(super) async fn retire(&self, machine: &str, text: &[u8]) -> Checked {
         let cluster = self.cluster(machine);
         let leads = self.all.borrow().running[machine].token().is_some();
-        let loss = core::mem::replace(&mut self.sim.network().default_link_mut().loss, 0.05);
+        let (loss, has_burst) = (self.setting.loss(), self.setting.ends_with_burst && self.is_wide());
+        self.sim.network().default_link_mut().loss = if has_burst { loss } else { 0.05 };
         // Both calls go on without their futures.
         let cx = &mut Context::from_waker(Waker::noop());
         let _pending = leads.then(|| pin!(cluster.leave()).poll(cx));
+        for _ in 0..if has_burst { BURST } else { 0 } {
+            say(&mut self.all.borrow_mut(), &cluster, self.sim.clock(), true);
+        }
         self.send(machine, text).await?;
         let began = self.sim.clock();
         let _pending = pin!(cluster.shutdown()).poll(cx);
@@ -55,4 +60,13 @@ impl Operator<'_> {
         self.sim.network().default_link_mut().loss = loss;
         Ok(())
     }
+
+    /// Whether the network can carry a burst within the second of a shutdown.
+    fn is_wide(&self) -> bool {
+        let Setting { topology, transport, loss_percent, .. } = self.setting;
+        self.is_clear && topology != Topology::NarrowBorder && (loss_percent == 0 || transport == Transports::Udp)
+    }
 }
+
+/// Nearly as many events as a member accepts at once.
+const BURST: u32 = 900;

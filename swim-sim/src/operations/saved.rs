@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use serde::Serialize;
 
+use super::load::Trouble;
 use super::world::Act;
 use super::{Script, Step, World};
 use crate::plan::PlanError;
@@ -54,6 +55,8 @@ fn json(part: &impl Serialize) -> String {
 fn extent(act: &Act) -> (usize, Duration) {
     match *act {
         Act::ZoneCut(time) | Act::Wait(time) | Act::Step(Step::Roll(_, time, _)) => (0, time),
+        Act::UnderLoad(Trouble::Outage(time)) => (0, time),
+        Act::UnderLoad(Trouble::SlowMember(place)) => (place, Duration::ZERO),
         Act::Bridge(place, time) | Act::Step(Step::Move(place, _, time)) => (place, time),
         Act::CutRestart(place)
         | Act::Step(Step::Stranger(place, _) | Step::Join(place) | Step::Talk(place) | Step::Retire(place)) => {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::ledger::{Report, report};
+use super::load::Trouble;
 use super::operator::Operator;
 use super::reader::Reader;
 use super::script::{pick, place, step};
@@ -50,6 +51,8 @@ pub(super) struct Setting {
     pub(super) suspends: bool,
     /// Whether a member that comes back at a new address brings its snapshot.
     pub(super) moves_disks: bool,
+    /// Whether the last event of a member that retires follows a burst.
+    pub(super) ends_with_burst: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,6 +101,7 @@ pub(super) enum Act {
     CutRestart(usize),
     /// Nothing happens.
     Wait(Duration),
+    UnderLoad(Trouble),
 }
 
 /// A fault of the network that overlaps with an act.
@@ -160,6 +164,7 @@ impl World {
             "true-missed",
             "idle-again",
             "reader-once",
+            "jam-ends",
         ])
     }
 
@@ -225,6 +230,7 @@ impl World {
             reader: dealer.deal("reader", &[Reader::None, Reader::Late, Reader::Slow]),
             suspends: dealer.deal("suspends", &[false, true]),
             moves_disks: dealer.deal("moves-disks", &[false, true]),
+            ends_with_burst: dealer.deal("last-burst", &[false, true]),
         };
         let every = dealer.deal("event-every", &[None, Some(secs(1)), Some(ms(20)), Some(ms(1))]);
         let is_forgetful = rng.chance(0.15);
@@ -244,6 +250,12 @@ impl World {
             scenes.push((act(dealer.deal("act", &ACTS), rng, &script), obstacle));
         }
         scenes.swap(0, place(rng, 0..2));
+        let trouble = match dealer.deal("load", &["none", "none", "none", "outage", "slow-member"]) {
+            "outage" => Some(Trouble::Outage(secs(pick(rng, &[3, 10, 30])))),
+            "slow-member" => Some(Trouble::SlowMember(place(rng, 0..members))),
+            _ => None,
+        };
+        scenes.extend(trouble.map(|trouble| (Act::UnderLoad(trouble), None)));
         if hours > 0 {
             let (time, any) = (secs(hours * 3600), place(rng, 0..members));
             let (fault, meanwhile) =
@@ -300,15 +312,17 @@ const SIMPLIFICATIONS: &[fn(&mut World)] = &[
     |world| world.setting.reader = Reader::None,
     |world| world.setting.suspends = false,
     |world| world.setting.moves_disks = false,
+    |world| world.setting.ends_with_burst = false,
 ];
 
 const ACTS: [&str; 10] =
     ["restart", "roll", "deploy", "other-cluster", "outage", "zone-cut", "cut-restart", "join", "talk", "retire"];
 
 /// From which of each 200 seeds on a scale applies, its name, its numbers of members, and the hours that pass.
-const SCALES: [(u64, &str, core::ops::Range<usize>, u64); 7] = [
+const SCALES: [(u64, &str, core::ops::Range<usize>, u64); 8] = [
     (0, "3-6", 3..7, 0),
     (140, "7-12", 7..13, 0),
+    (188, "33-40", 33..41, 0),
     (191, "30", 30..31, 0),
     (194, "100", 100..101, 0),
     (195, "2h", 3..6, 2),
