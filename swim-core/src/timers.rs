@@ -64,7 +64,7 @@ pub(crate) enum Timer {
     RetryPeer,
     /// The pacer allows the next packet of the tree broadcast.
     Pace,
-    /// No more signs of congestion have come, so the application may send again.
+    /// The tree looks at the messages that wait.
     Congestion,
     /// Our batch of user events leaves, although it is not full.
     Batch,

@@ -17,6 +17,7 @@ use crate::ids::{Incarnation, MemberId};
 use crate::log::log;
 use crate::node::Core;
 use crate::node::datagram::receive::is_for_all;
+use crate::node::event_fetch::importers;
 use crate::node::strays::Ignored;
 use crate::serf::values::store::AllValues;
 use crate::swim::anti_entropy::Repair;
@@ -151,7 +152,20 @@ impl Core {
         });
         let events = self.event_sums(now, member, &digest);
         let values = (Set::Values, self.serf.values_sum(&self.roster), digest.values);
-        for (set, own, theirs) in members.into_iter().chain(events).chain([values]) {
+        // What one member brings across a border spreads in its zone, so a few compare for all.
+        let is_abroad = self.roster.zone(member) != self.roster.zone(self.swim.local());
+        let is_strained = self.swim.dissemination.is_strained(now, self.roster.zone(member));
+        let comparing = if is_strained { 1 } else { COMPARING_ABROAD };
+        let lot = if is_abroad { self.jitter.below(self.swim.dissemination.zone_len()) } else { 0 };
+        let is_ours = lot < comparing;
+        if let Some((set, ..)) =
+            events.filter(|(_, own, theirs)| own != theirs && !is_ours && lot < COMPARING_WITH_IMPORTER)
+            && let Some(&importer) = importers(&self.roster, &self.swim).first()
+        {
+            self.stats.compares_started += 1;
+            self.send_sums(now, importer, set);
+        }
+        for (set, own, theirs) in members.into_iter().chain(events.into_iter().chain([values]).filter(|_| is_ours)) {
             if own == theirs {
                 continue;
             }
@@ -434,3 +448,7 @@ const OVERHEAD_MAX: usize = 200;
 /// Maximum number of members, events or value updates that we send in response to one message. The next comparison
 /// finds the remaining ones.
 const ITEMS_MAX: usize = 1024;
+/// How many members of a zone, on average, compare events and values with other zones.
+const COMPARING_ABROAD: usize = 3;
+/// How many compare their events instead with the member that fetches them for the zone.
+const COMPARING_WITH_IMPORTER: usize = 48;

@@ -11,31 +11,34 @@ use crate::node::stream::request;
 use crate::node::stream::role::Role;
 use crate::path::search::Search;
 use crate::rate::Backoff;
-use crate::serf::user_event::logs::{Ask, GAP_WAIT_MAX, Source};
+use crate::roster::Roster;
+use crate::serf::user_event::logs::{Ask, Source};
+use crate::swim::Swim;
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::message::StreamMessage;
 use crate::wire::message::anti_entropy::{self, Set};
-use crate::wire::serf::event_log::{REQUEST_LEN_MAX, WANTED_LEN_MAX};
+use crate::wire::serf::event_log::{IMPORT, REQUEST_LEN_MAX, WANTED_LEN_MAX};
 use crate::wire::serf::kind;
 
 #[derive(Debug)]
 pub(super) struct EventFetch {
     running: Option<Running>,
-    /// How long an answer on a stream may be. It doubles while answers come quickly.
-    room: usize,
+    /// How long an answer on a stream may be, from our zone and from others. It doubles while answers come quickly.
+    rooms: [usize; 2],
     /// Whether the last answer had no room for all that we wanted.
     was_cut_short: bool,
     /// The number of streams that have failed in a row, and when to try the next.
     failures: u32,
     next_stream: Instant,
-    /// When a member of our zone has last sent us events.
-    fed: Instant,
+    /// After a slow answer, the next request waits until then, to leave room for other traffic.
+    rests_until: Instant,
 }
 
 #[derive(Debug)]
 struct Running {
     ask: Ask,
+    is_abroad: bool,
     since: Instant,
     /// When we stop waiting for a packet. `None` for a stream, which has its own timer.
     until: Option<Instant>,
@@ -45,11 +48,11 @@ impl Default for EventFetch {
     fn default() -> Self {
         Self {
             running: None,
-            room: ROOM_INITIAL,
+            rooms: [ROOM_INITIAL, ROOM_MIN],
             was_cut_short: false,
             failures: 0,
             next_stream: Instant::ZERO,
-            fed: Instant::ZERO,
+            rests_until: Instant::ZERO,
         }
     }
 }
@@ -66,18 +69,14 @@ impl Core {
     /// Sends the next request, if one is due.
     fn fetch_events(&mut self, now: Instant) {
         self.event_fetch.running.take_if(|running| running.until.is_some_and(|until| until <= now));
+        let rests_until = Some(self.event_fetch.rests_until).filter(|until| now < *until);
         if self.event_fetch.running.is_none()
+            && rests_until.is_none()
             && let Some(ask) = self.next_ask(now)
         {
-            let member = self.importer(now, &ask).unwrap_or(ask.member);
-            // A second copy across a border would only delay the first.
-            let is_home = self.roster.zone(member) == self.roster.zone(self.swim.local());
-            let runs = |name: &[u8]| self.roster.find(name).is_some_and(|id| self.swim.is_active(id));
-            if is_home || !self.serf.logs.as_ref().is_some_and(|logs| logs.is_on_its_way(now, &ask, runs)) {
-                self.send_ask(now, Ask { member, ..ask });
-            }
+            self.send_ask(now, ask);
         }
-        let until = self.event_fetch.running.as_ref().and_then(|running| running.until);
+        let until = self.event_fetch.running.as_ref().and_then(|running| running.until).or(rests_until);
         let (mut cx, _, serf) = self.parts(now);
         if let Some(until) = until.filter(|until| cx.timers.deadline(Timer::EventLogs).is_none_or(|at| *until < at)) {
             cx.timers.arm(Timer::EventLogs, until);
@@ -86,11 +85,12 @@ impl Core {
     }
 
     fn next_ask(&mut self, now: Instant) -> Option<Ask> {
-        let ranges_max = (self.room_for_step().saturating_sub(REQUEST_LEN_MAX) / WANTED_LEN_MAX).max(1);
+        let ranges_max = (self.room_for_step().saturating_sub(REQUEST_LEN_MAX) / WANTED_LEN_MAX).max(2) - 1;
         let (cx, swim, serf) = self.parts(now);
         let (logs, coordinates) = (serf.logs.as_mut()?, serf.coordinates.as_ref());
         let distance = |id| coordinates.and_then(|all| Some(all.get(id)?.distance_to(&all.own())));
         let is_abroad = |id| cx.roster.zone(id) != cx.roster.zone(swim.local());
+        let mut ranked = None;
         logs.next_ask(now, &serf.cursor, ranges_max, |source, lacking| {
             let is_fit = |id: MemberId| cx.roster.capabilities(id).generations && !lacking.contains(&id);
             let preferred = match source {
@@ -99,6 +99,15 @@ impl Core {
                     let some = swim.choose(cx.targets, NEAREST_OF, is_fit);
                     some.into_iter().min_by_key(|id| (is_abroad(*id), distance(*id).unwrap_or(Duration::MAX)))
                 }
+                Source::Importer(from) if is_abroad(from) => {
+                    let all = ranked.get_or_insert_with(|| importers(cx.roster, swim));
+                    // If congestion holds them up, it would not help if the whole zone joined them.
+                    let waits = all.len() == IMPORTERS
+                        && swim.dissemination.is_strained(now, cx.roster.zone(from))
+                        && cx.targets.below(swim.dissemination.zone_len() * 2) > 0;
+                    return all.iter().find(|id| !lacking.contains(id)).or(all.first().filter(|_| waits)).copied();
+                }
+                Source::Importer(_) => None,
                 Source::Sender(name) => cx.roster.find(name),
                 // A few draws usually find one. If they do not, look at all members.
                 Source::Any => {
@@ -109,43 +118,34 @@ impl Core {
         })
     }
 
-    /// A backlog should cross a border only once. So the member with the lowest name fetches it for its zone, and the
-    /// others ask that member instead, for as long as events keep coming.
-    fn importer(&mut self, now: Instant, ask: &Ask) -> Option<MemberId> {
-        let is_patient = ask.waited.min(now - self.event_fetch.fed) < IMPORT_PAUSE_MAX && ask.waited < GAP_WAIT_MAX;
-        let (cx, swim, _) = self.parts(now);
-        let is_home = |id| cx.roster.zone(id) == cx.roster.zone(swim.local());
-        if ask.count() <= FEW || is_home(ask.member) || !is_patient {
-            return None;
-        }
-        let home = swim.choose(cx.targets, swim.active(), |id| is_home(id) && cx.roster.capabilities(id).generations);
-        let name = |id: &MemberId| &cx.roster.slot(*id).name;
-        home.into_iter().min_by_key(name).filter(|id| name(id) < name(&swim.local()))
-    }
-
     fn send_ask(&mut self, now: Instant, ask: Ask) {
         let (fetch, rto, peer) = (&self.event_fetch, self.swim.dissemination.rto(), self.roster.address(ask.member));
         let Some(logs) = &self.serf.logs else { return };
         let mut request = Vec::new();
+        let wanted = [ask.is_import.then_some(IMPORT).as_slice(), &ask.wanted].concat();
+        let is_abroad = self.roster.zone(ask.member) != self.roster.zone(self.swim.local());
         let is_beyond_packets = self.paths.iter().any(Search::is_beyond_packets);
         let until = if (fetch.was_cut_short || is_beyond_packets || ask.count() > FEW) && now >= fetch.next_stream {
             request = request::begin(kind::EVENTS_WANTED, &self.swim);
-            logs.request(now, &self.serf.cursor, fetch.room).write(&ask.wanted, &mut request);
-            self.start_request(peer, Role::Events, now + STREAM_BACKOFF.pause(fetch.failures) + rto * 4, request);
+            logs.request(now, &self.serf.cursor, fetch.rooms[usize::from(is_abroad)]).write(&wanted, &mut request);
+            // An answer that is given up has taken its bandwidth in vain.
+            let is_strained = self.swim.dissemination.is_strained(now, self.roster.zone(ask.member));
+            let patience = STREAM_BACKOFF.pause(fetch.failures.max(if is_strained { 2 } else { 0 }));
+            self.start_request(peer, Role::Events, now + patience + rto * 4, request);
             None
         } else {
             let room = self.room_for_step().saturating_sub(self.paths.shortfall(now, peer));
-            logs.request(now, &self.serf.cursor, room).write(&ask.wanted, &mut request);
+            logs.request(now, &self.serf.cursor, room).write(&wanted, &mut request);
             self.send_step(ask.member, Set::NO_LOGS, |out| anti_entropy::fetch(&request, out));
             Some(now + self.swim.dissemination.settling_time())
         };
-        self.event_fetch.running = Some(Running { ask, since: now, until });
+        self.event_fetch.running = Some(Running { ask, is_abroad, since: now, until });
     }
 
     /// Answers the request in a packet from `member`.
     pub(super) fn answer_event_packet(&mut self, now: Instant, member: MemberId, request: &[u8]) {
         let (mut answer, room) = (Vec::new(), self.room_for_step());
-        if self.serf.logs.as_ref().is_some_and(|logs| logs.answer(now, request, room, &mut answer)) {
+        if self.answer_request(now, request, room, &mut answer) {
             self.send_step(member, Set::NO_LOGS, |out| anti_entropy::found(&answer, out));
         } else {
             self.stats.messages_malformed += 1;
@@ -153,10 +153,17 @@ impl Core {
     }
 
     /// The answer to a request on a stream, or `None` if the message is not such a request of our cluster.
-    pub(super) fn answer_event_stream(&self, now: Instant, message: &[u8]) -> Option<Vec<u8>> {
+    pub(super) fn answer_event_stream(&mut self, now: Instant, message: &[u8]) -> Option<Vec<u8>> {
         let (is_ours, request) = request::read(kind::EVENTS_WANTED, &self.swim, message)?;
         let mut answer = alloc::vec![kind::EVENTS_FOUND];
-        (is_ours && self.serf.logs.as_ref()?.answer(now, request, ROOM_MAX, &mut answer)).then_some(answer)
+        (is_ours && self.answer_request(now, request, ROOM_MAX, &mut answer)).then_some(answer)
+    }
+
+    fn answer_request(&mut self, now: Instant, request: &[u8], room: usize, out: &mut Vec<u8>) -> bool {
+        let (mut cx, _, serf) = self.parts(now);
+        let is_valid = serf.logs.as_mut().is_some_and(|logs| logs.answer(now, request, room, out));
+        serf.follow_logs(&mut cx);
+        is_valid
     }
 
     /// Handles the answer in a packet from `member`. It may come after we have stopped waiting for it.
@@ -173,12 +180,13 @@ impl Core {
     ) -> Result<(), ExchangeError> {
         let answer = &request::answer(kind::EVENTS_FOUND, answer)?[1..];
         let fetch = &mut self.event_fetch;
-        let Some(Running { ask, since, .. }) = fetch.running.take() else { return Ok(()) };
+        let Some(Running { ask, is_abroad, since, .. }) = fetch.running.take() else { return Ok(()) };
         fetch.failures = 0;
-        if now - since > QUICK + self.swim.dissemination.rto() * 2 {
-            fetch.room = (fetch.room / 2).max(ROOM_MIN);
-        } else if answer.len() > fetch.room / 2 {
-            fetch.room = (fetch.room * 2).min(ROOM_MAX);
+        let room = &mut fetch.rooms[usize::from(is_abroad)];
+        if now - since > QUICK + self.swim.dissemination.rto().min(QUICK * 2) * 2 {
+            (*room, fetch.rests_until) = ((*room / 2).max(ROOM_MIN), now + QUICK);
+        } else if answer.len() > *room / 2 {
+            *room = (*room * 2).min(ROOM_MAX);
         }
         self.take_answer(now, ask.member, answer, Some(&ask));
         Ok(())
@@ -188,7 +196,7 @@ impl Core {
     pub(super) fn on_event_stream_failed(&mut self, now: Instant) {
         let fetch = &mut self.event_fetch;
         fetch.next_stream = now + STREAM_BACKOFF.pause(fetch.failures);
-        (fetch.running, fetch.room, fetch.failures) = (None, ROOM_MIN, fetch.failures.saturating_add(1));
+        (fetch.running, fetch.rooms, fetch.failures) = (None, [ROOM_MIN; 2], fetch.failures.saturating_add(1));
         self.fetch_events(now);
     }
 
@@ -196,20 +204,28 @@ impl Core {
         let (mut cx, _, serf) = self.parts(now);
         let brought = serf.handle_found_events(&mut cx, member, answer, ask);
         self.event_fetch.was_cut_short = brought.is_cut_short;
-        if brought.has_events && self.roster.zone(member) == self.roster.zone(self.swim.local()) {
-            self.event_fetch.fed = now;
-        }
         self.fetch_events(now);
     }
 }
 
-/// If our zone brings us no events for this long, we cross the border ourselves.
-const IMPORT_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// A backlog should cross a border only once. So the members with the lowest names fetch it for their zone: each one
+/// if those before it cannot. Returns those that come before us.
+pub(super) fn importers(roster: &Roster, swim: &Swim) -> Vec<MemberId> {
+    let (own, name) = (swim.local(), |id: &MemberId| &roster.slot(*id).name);
+    let mut all =
+        Vec::from_iter(swim.others().filter(|id| roster.zone(*id) == roster.zone(own) && name(id) < name(&own)));
+    all.retain(|id| roster.capabilities(*id).generations);
+    all.sort_unstable_by_key(name);
+    all.truncate(IMPORTERS);
+    all
+}
+
+const IMPORTERS: usize = 3;
 /// A near member is the nearest of this many.
 const NEAREST_OF: usize = 32;
 /// More events than this are requested on a stream.
 const FEW: u64 = 32;
-/// Limits of [`EventFetch::room`], in bytes. The longest event fits into the minimum.
+/// Limits of [`EventFetch::rooms`], in bytes. The longest event fits into the minimum.
 const ROOM_MIN: usize = 10 << 10;
 const ROOM_INITIAL: usize = 32 << 10;
 const ROOM_MAX: usize = 1 << 20;

@@ -436,7 +436,7 @@ impl Node {
                     Timer::FlushMembers => serf.flush_members(cx),
                     Timer::FlushUserEvents => serf.flush_user_events(cx),
                     Timer::Snapshot => serf.follow_clock(cx),
-                    Timer::TreeFlush(_) | Timer::Pace | Timer::Congestion => {
+                    Timer::TreeFlush(_) | Timer::Pace => {
                         if let Some(reliable) = swim.dissemination.reliable() {
                             reliable.on_timer(cx, timer);
                         }
@@ -444,6 +444,7 @@ impl Node {
                     Timer::Batch => swim.send_batch(cx),
                     Timer::Paths => core.search_paths(now),
                     Timer::RetryPeer => swim.on_retry_peer(cx),
+                    Timer::Congestion => swim.on_review(cx),
                     Timer::Retransmit(number) => swim.on_retransmit(cx, number),
                     Timer::Compare => core.start_comparison(now),
                     Timer::Bootstrap => core.bootstrap_round(now),

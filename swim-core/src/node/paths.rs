@@ -78,19 +78,28 @@ impl Node {
 impl Core {
     /// Must be called at each probe tick.
     pub(super) fn look_for_stalls(&mut self, now: Instant) {
-        if !self.swim.protocol.is_native() || !self.paths.black_hole.is_due(now) {
+        // Congestion explains a stall.
+        if self.swim.dissemination.reliable().is_none_or(|it| it.is_paced() || it.is_strained(now))
+            || !self.paths.black_hole.is_due(now)
+        {
             return;
         }
         // A dial that hangs is no stall, unless it may include a handshake of TLS.
         let stream = self.streams.stalled(now, STALL, !self.paths.has_datagrams()).pop().map(|(_, peer)| peer);
-        if let Some(peer) = self.tunnels.stalled(now, STALL / 2, self.paths.black_hole.cleared).or(stream) {
+        let tunnel = self.tunnels.stalled(now, STALL / 2, self.paths.black_hole.cleared, !self.paths.has_datagrams());
+        if let Some(peer) = tunnel.or(stream) {
             let first = self.paths.black_hole.on_stall(peer);
             self.follow_trials(now, first);
         }
     }
 
     pub(super) fn end_trial(&mut self, now: Instant, fits: bool) {
-        if let Some(next) = self.paths.black_hole.on_trial(now, fits) {
+        let member =
+            self.paths.black_hole.begun_with().and_then(|peer| {
+                self.serf.records().iter().map(|(id, _)| id).find(|id| self.roster.address(*id) == peer)
+            });
+        let is_spared = member.is_some_and(|member| self.spares_border(now, member, 2));
+        if let Some(next) = self.paths.black_hole.on_trial(now, fits && !is_spared) {
             self.follow_trials(now, next);
         }
     }
@@ -183,11 +192,13 @@ impl Core {
             if is_paced && self.paths.change(now, to, now, |search| search.postpone(now)) == Some(true) {
                 continue;
             }
-            // If a border is congested, all members doubt their paths across it, and their questions add up.
+            let is_asked_for = self.paths.get(to).is_some_and(|search| !search.commands.is_empty());
+            if !is_asked_for && self.spares_border(now, member, self.paths.iter().count()) {
+                self.paths.change(now, to, now, |search| search.due = now + SPARING_PAUSE);
+                continue;
+            }
             let is_abroad = self.roster.zone(member) != self.roster.zone(self.swim.local());
-            let is_strained = self.swim.dissemination.reliable().is_some_and(|reliable| reliable.is_strained(now));
-            let sharing = if is_strained { usize::MAX } else { self.swim.active() };
-            if !self.paths.take_round(now, is_paced, if is_abroad { sharing } else { 1 }) {
+            if !self.paths.take_round(now, is_paced, if is_abroad { self.swim.active() } else { 1 }) {
                 break;
             }
             self.run_round(now, to, member);
@@ -200,6 +211,13 @@ impl Core {
             Some(due) => self.timers.arm(Timer::Paths, due),
             None => _ = self.timers.disarm(Timer::Paths),
         }
+    }
+
+    /// Whether to put off one of so many `tests`, which is of the path to this member. If its border is strained, all
+    /// members of our zone have the same doubts, and their tests would keep it so.
+    fn spares_border(&mut self, now: Instant, member: MemberId, tests: usize) -> bool {
+        let tree = &self.swim.dissemination;
+        tree.is_strained(now, self.roster.zone(member)) && self.jitter.below(tree.zone_len() * tests) > 0
     }
 
     fn has_path(&self, member: MemberId) -> bool {
@@ -292,6 +310,7 @@ impl Core {
     }
 }
 
+const SPARING_PAUSE: Duration = Duration::from_secs(3);
 /// The shortest time between two rounds of a search.
 const ROUND_MIN: Duration = Duration::from_millis(50);
 /// A check begins after this time, or up to five times as much.

@@ -38,6 +38,11 @@ impl BlackHole {
         Next::Trial { peer, is_long: false }
     }
 
+    /// The peer of a series that is at its first trial.
+    pub(crate) fn begun_with(&self) -> Option<SocketAddr> {
+        self.series.filter(|(_, ended)| *ended == 0).map(|(peer, _)| peer)
+    }
+
     /// Handles the end of a trial. It `fits` a black hole if a short one was answered, or a long one has timed out.
     pub(crate) fn on_trial(&mut self, now: Instant, fits: bool) -> Option<Next> {
         self.next = now + PAUSE;
@@ -50,6 +55,11 @@ impl BlackHole {
         Some(if self.is_found { Next::Found(peer) } else { Next::Trial { peer, is_long: ended % 2 == 1 } })
     }
 
+    /// The length of a long ping. It fills a usual frame, and a jumbo frame if that has passed but the stalls go on.
+    pub(crate) fn long_ping(&self, now: Instant) -> usize {
+        if self.cleared > Instant::ZERO && now - self.cleared < PAUSE * 6 { 9000 } else { 1500 }
+    }
+
     pub(crate) const fn is_found(&self) -> bool {
         self.is_found
     }
@@ -57,9 +67,23 @@ impl BlackHole {
 
 /// The segment that every path carries (RFC 9293, 3.7.1).
 pub(crate) const SMALL_SEGMENT: usize = 536;
-/// The length of a long ping, which fills even a jumbo frame.
-pub(crate) const LONG_PING: usize = 9000;
 /// A stream without an answer for this long has stalled. A trial gets as long, and a few round trips.
 pub(crate) const STALL: Duration = Duration::from_secs(1);
 const TRIALS: u32 = 7;
 const PAUSE: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_long_ping_that_passes_clears_a_stall() {
+        let now = Instant::ZERO + PAUSE;
+        for (trials, expected) in [(&[false][..], (Instant::ZERO, 1500)), (&[true, false], (now, 9000))] {
+            let mut hole = BlackHole::default();
+            hole.on_stall(crate::testing::address(2));
+            trials.iter().for_each(|fits| _ = hole.on_trial(now, *fits));
+            assert_eq!((hole.cleared, hole.long_ping(now + PAUSE)), expected);
+        }
+    }
+}

@@ -39,9 +39,13 @@ impl RttEstimator {
         self.base = rtt.min(self.base + rtt / 256);
     }
 
+    pub(crate) const fn base(&self) -> Duration {
+        Duration::from_nanos(self.base)
+    }
+
     /// How much of a round trip was spent in queues.
     pub(crate) fn queueing(&self, rtt: Duration) -> Duration {
-        rtt.saturating_sub(Duration::from_nanos(self.base))
+        rtt.saturating_sub(self.base())
     }
 
     /// The retransmission timeout. `None` before the first measurement.

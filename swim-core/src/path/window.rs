@@ -19,7 +19,18 @@ pub(crate) struct Window {
 
 impl Window {
     pub(crate) const fn new() -> Self {
-        Self { packets: PACKETS_MAX, acks: 0, reduced: Instant::ZERO, not_before: Instant::ZERO }
+        Self { packets: PACKETS_INITIAL, acks: 0, reduced: Instant::ZERO, not_before: Instant::ZERO }
+    }
+
+    /// The largest window for a path with this round-trip time. A long path holds more packets than any buffer does.
+    pub(crate) fn widest(rtt: Duration) -> Self {
+        let packets = (rtt.as_micros() / PACKET_GAP.as_micros()).clamp(PACKETS_INITIAL.into(), PACKETS_MAX.into());
+        Self { packets: packets as u8, ..Self::new() }
+    }
+
+    /// A window that is not used says nothing about the path (RFC 5681, 4.1).
+    pub(crate) fn on_idle(&mut self) {
+        self.packets = self.packets.min(PACKETS_INITIAL);
     }
 
     pub(crate) const fn packets(&self) -> usize {
@@ -29,9 +40,9 @@ impl Window {
     /// The window grows only while it `is_limiting`: by one packet for each round trip, or, if there has long been no
     /// congestion, for each ack.
     #[inline]
-    pub(crate) fn on_ack(&mut self, now: Instant, is_limiting: bool) {
+    pub(crate) fn on_ack(&mut self, now: Instant, is_limiting: bool, rtt: Duration) {
         self.not_before = Instant::ZERO;
-        if self.packets == PACKETS_MAX {
+        if self.packets >= if is_limiting { Self::widest(rtt).packets } else { PACKETS_INITIAL } {
             return;
         }
         self.acks += u8::from(is_limiting);
@@ -62,7 +73,11 @@ impl Window {
     }
 }
 
-const PACKETS_MAX: u8 = 16;
+const PACKETS_INITIAL: u8 = 16;
+/// So many fit into the queue of a tunnel.
+const PACKETS_MAX: u8 = 160;
+/// Beyond the initial window, a path gets one packet for each such part of its round trip.
+const PACKET_GAP: Duration = Duration::from_micros(500);
 const CAUTIOUS_FOR: Duration = Duration::from_secs(10);
 /// How often the time between two attempts doubles.
 const BACKOFFS_MAX: u32 = 3;
@@ -91,10 +106,10 @@ mod tests {
             window.on_congestion(at(lost), at(sent), rto, timeouts);
             assert_eq!((window.packets(), window.not_before), (packets, at(next)), "lost at {lost} ms");
         }
-        (0..1 + 2 + 3).for_each(|_| window.on_ack(at(300), true));
-        (0..100).for_each(|_| window.on_ack(at(300), false));
+        (0..1 + 2 + 3).for_each(|_| window.on_ack(at(300), true, Duration::ZERO));
+        (0..100).for_each(|_| window.on_ack(at(300), false, Duration::ZERO));
         assert_eq!((window.packets(), window.not_before), (4, Instant::ZERO));
-        (0..100).for_each(|_| window.on_ack(at(20_000), false));
+        (0..100).for_each(|_| window.on_ack(at(20_000), false, Duration::ZERO));
         assert_eq!(window.packets(), 16);
         window.on_congestion(at(33_000), at(30_000), Duration::from_secs(3), 5);
         assert_eq!(window.not_before, at(34_000));

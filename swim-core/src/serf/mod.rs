@@ -467,7 +467,8 @@ pub(crate) fn urgency(message: &[u8]) -> Urgency {
     match message.first() {
         // A joining member sends these together with its `alive` message, which they must not overtake.
         Some(&(kind::JOIN | kind::VALUES)) => Urgency::Batched,
-        Some(&kind::VALUES_CHANGED) => Urgency::Collected,
+        Some(&kind::VALUES_CHANGED) => Urgency::Value,
+        Some(&kind::USER_EVENT) => Urgency::Event,
         Some(&kind::QUERY) => Urgency::Query,
         Some(_) | None => Urgency::Immediate,
     }

@@ -120,6 +120,14 @@ impl Serf {
         write_origin(self.codec, origin, &mut encoded);
         if self.logs.is_some() {
             self.number_own_event(cx, event, is_told, &mut encoded);
+            // Later events stay behind this one anyway.
+            if let Some(version) = self.records.values.take_own_change() {
+                let len = encoded.len();
+                Header::write_version(version, &mut encoded);
+                if encoded.len() > swim.dissemination.body_len_max() {
+                    encoded.truncate(len);
+                }
+            }
         } else {
             self.handle_user_event(cx, event, origin);
         }
@@ -163,6 +171,12 @@ impl Serf {
                     return false;
                 }
                 let header = Header { stamp, ltime: event.ltime, age: Header::read_age(rest) };
+                if let Some(version) = Header::read_version(rest)
+                    && let Some(sender) = cx.roster.find(stamp.name).filter(|id| is_known(*id))
+                    && self.records.version_of(cx.roster, sender) < version
+                {
+                    self.logs.iter_mut().for_each(|logs| logs.await_values(cx.now, &stamp, version));
+                }
                 self.handle_numbered(cx, event, &header, path)
             }
             None => self.handle_user_event(cx, event, origin),

@@ -311,6 +311,11 @@ impl Swim {
         chosen
     }
 
+    /// The other members that are alive or suspect.
+    pub(crate) fn others(&self) -> impl Iterator<Item = MemberId> {
+        self.table.iter_others(false)
+    }
+
     /// A random active member, other than `except`, with which we run the native protocol.
     pub(crate) fn choose_native(&self, cx: &mut Cx<'_>, except: Option<MemberId>) -> Option<MemberId> {
         choose_one(&self.table, cx.targets, |id| {
@@ -448,6 +453,10 @@ impl Swim {
 
     pub(crate) fn on_retransmit(&mut self, cx: &mut Cx<'_>, number: u32) {
         self.dissemination.on_retransmit(cx, &self.table, number);
+    }
+
+    pub(crate) fn on_review(&mut self, cx: &mut Cx<'_>) {
+        self.dissemination.on_review(cx, &self.table, &self.config);
     }
 
     pub(crate) fn on_retry_peer(&mut self, cx: &mut Cx<'_>) {

@@ -70,6 +70,7 @@ impl Swim {
     pub(crate) fn wake_up(&mut self, cx: &mut Cx<'_>, woke: Instant) {
         if self.asleep_at.take().is_some_and(|at| woke - at > LONG_SLEEP) {
             self.stale_until = cx.now + STALE_FOR;
+            self.dissemination.reliable().into_iter().for_each(|reliable| reliable.clear(cx));
         }
         for id in self.table.iter_others(false).filter(|id| self.can_check(cx.roster, *id)).collect::<Vec<_>>() {
             self.begin_check(cx, id, None);
@@ -182,6 +183,10 @@ impl Swim {
             cx.timers.disarm(Timer::Ping(seq));
             self.on_name_check(cx, true);
         } else if let Some(verdict) = self.detector.on_stream_ack(cx, seq) {
+            // A new connection works, while TCP may wait for many seconds before it tries the old one again.
+            if let Verdict::Alive { member, .. } = verdict {
+                self.drop_stalled_tunnels(cx.roster, member);
+            }
             self.apply(cx, verdict);
         }
     }
@@ -412,7 +417,7 @@ impl Swim {
                     None => {}
                 }
                 if let Some(rtt) = rtt {
-                    self.dissemination.note_rtt(member, rtt);
+                    self.dissemination.note_rtt(cx.now, member, rtt);
                 }
                 answered = rtt.map(|rtt| Answered { member, rtt });
             }

@@ -194,9 +194,10 @@ impl Tunnels {
     }
 
     /// A peer that has left a question in its tunnel unanswered for this long. Those before `since` do not count.
-    pub(crate) fn stalled(&self, now: Instant, time: Duration, since: Instant) -> Option<SocketAddr> {
+    pub(crate) fn stalled(&self, now: Instant, time: Duration, since: Instant, with_dials: bool) -> Option<SocketAddr> {
         // A keepalive alone is too short to vanish in a black hole.
-        let mut in_use = self.open.values().filter(|it| it.unanswered.is_some());
+        let mut in_use =
+            self.open.values().filter(|it| it.unanswered.is_some() && (with_dials || it.state != State::Dialling));
         in_use.find(|it| it.asked.is_some_and(|at| at >= since && now - at >= time)).map(|it| it.peer)
     }
 

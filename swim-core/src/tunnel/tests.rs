@@ -100,8 +100,8 @@ fn a_stall_needs_a_packet_and_a_question_that_no_trial_has_explained() {
     let (mut scene, peer, second) = (Scene::new(), address(2), Duration::from_secs(1));
     let (id, asked) = (scene.accept(peer, peer), scene.0.now);
     scene.1.send_keepalive(&mut scene.0.cx(), id);
-    assert_eq!(scene.1.stalled(asked + second, second, asked), None);
+    assert_eq!(scene.1.stalled(asked + second, second, asked, true), None);
     scene.send(peer, b"packet");
-    assert_eq!(scene.1.stalled(asked + second, second, asked), Some(peer));
-    assert_eq!(scene.1.stalled(asked + second * 20, second, asked + second), None);
+    assert_eq!(scene.1.stalled(asked + second, second, asked, true), Some(peer));
+    assert_eq!(scene.1.stalled(asked + second * 20, second, asked + second, true), None);
 }

@@ -616,6 +616,7 @@ impl<R: Runtime> Cluster<R> {
     /// and for what it has to forward for others. That takes no time if nothing is waiting, usually a few round trips,
     /// and the whole second if a receiver does not answer. Datagram messages are sent once, as always. New calls, such
     /// as [`user_event`](Self::user_event), fail with `Stopped` from the start, and the member ceases to lead.
+    /// Afterwards, [`is_drained`](Self::is_drained) tells whether the second was enough.
     ///
     /// The future resolves when the member's tasks have ended, its sockets are closed, and its trace and snapshot are
     /// written. Commands that are still pending end with an error, and [`Events`] end after the queued events have been

@@ -97,6 +97,21 @@ impl<R: Runtime> Cluster<R> {
         self.shared().read(|node| node.stats().clone())
     }
 
+    /// Whether all that this member has accepted is sent and acknowledged. After [`shutdown`](Self::shutdown), `false`
+    /// means that the network or a receiver did not take it in time, so that some members may never get it.
+    ///
+    /// ```no_run
+    /// # async fn example(cluster: swim_driver::Cluster<impl swim_driver::Runtime>) {
+    /// cluster.shutdown().await;
+    /// if !cluster.is_drained() {
+    ///     eprintln!("the last events may not have arrived");
+    /// }
+    /// # }
+    /// ```
+    pub fn is_drained(&self) -> bool {
+        self.shared().with(|node, now| node.node().is_drained(now))
+    }
+
     /// What this member has observed lately, and around the last failures, without payloads or keys. From a file with
     /// these bytes, `swim-sim replay FILE --why NAME` tells why a member was declared failed. `None` unless
     /// [`Options::journal_bytes_max`](crate::Options::journal_bytes_max) or a trace is set.

@@ -3,6 +3,7 @@
 
 mod adopting;
 mod answers;
+mod borders;
 mod choice;
 mod churn;
 mod clusters;
@@ -31,6 +32,7 @@ mod members;
 mod moved;
 mod networks;
 mod news;
+mod overload;
 mod paths;
 mod probe;
 mod probing;

@@ -63,6 +63,10 @@ impl Members<'_> {
         self.running.borrow()[name].1.iter().filter(|event| is_wanted(event)).count()
     }
 
+    pub(crate) fn log(&self, name: &str) -> Vec<Event> {
+        self.running.borrow()[name].1.clone()
+    }
+
     pub(crate) fn lose(&self, share: f64) {
         self.sim.network().default_link_mut().loss = share;
     }

@@ -205,8 +205,9 @@ fn a_message_that_can_pass_in_no_way_blocks_no_other() {
     net.run_until(|net| all_have(net, "first"), secs(2));
     net.run_for(secs(2));
     publish(&mut net, "n1", 1240);
+    // The event arrives at once, but then waits for 0.6 s for the value before it.
     net.user_event("n1", "later", "");
-    net.run_until(|net| all_have(net, "later"), ms(50));
+    net.run_until(|net| all_have(net, "later"), ms(650));
 }
 
 #[test]

@@ -46,6 +46,7 @@ fn a_change_is_at_all_in_milliseconds() {
     }
     let each = (net.world().datagrams_sent() - sent) as f64 / 1000.0;
     assert!(each < 2.5, "{each} datagrams a member and change");
+    net.run_for(secs(1)); // More changes at this rate would be batched.
     net.on("n7", |node, now| node.remove_value(now, "shards")).unwrap();
     net.run_for(ms(10));
     assert!(all_know(&net, &names, "n7", "shards", None));

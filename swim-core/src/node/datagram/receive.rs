@@ -14,6 +14,7 @@ use crate::path::Carrier;
 use crate::serf;
 use crate::stats::Refusals;
 use crate::swim::detector::witness::degraded::ReceivedPing;
+use crate::swim::dissemination::reliable::borders::SMALL_ZONE;
 use crate::swim::dissemination::{Outcome, Path, Urgency};
 use crate::swim::handoff::{Handoff, Held};
 use crate::swim::members::updates::{Announcement, Origin};
@@ -23,7 +24,7 @@ use crate::wire::codec::{Codec, MessageError};
 use crate::wire::compound::Parts;
 use crate::wire::envelope::{DatagramError, PartError};
 use crate::wire::framing::StreamError;
-use crate::wire::message::tree::{Item, Range, TreePacket};
+use crate::wire::message::tree::{Item, Range, TreePacket, ZoneId};
 use crate::wire::message::{EarlierPings, Message, PORT_CHECK, Ping, ProbeDigest, batch, generation, kind as swim};
 use crate::wire::reader::Reader;
 use crate::wire::serf::kind;
@@ -234,7 +235,7 @@ impl Core {
             }
             is_new = is_new.max(Some(outcome == Outcome::New));
         }
-        swim.forward(cx, whole, Urgency::Immediate, range, is_new.map_or(Outcome::Malformed, Outcome::new_if));
+        swim.forward(cx, whole, Urgency::Event, range, is_new.map_or(Outcome::Malformed, Outcome::new_if));
     }
 
     /// Sends a message that came along the tree on to the other members in its `range`, if its `outcome` allows that.
@@ -333,8 +334,17 @@ impl Core {
         let source = if let Via::OtherSource(source) = via { source } else { from };
         let is_question = is_native && ping.node.is_empty() && ping.source.node.is_empty();
         let sender = Some(ping.source.node).filter(|_| is_native).and_then(|name| self.roster.find(name));
+        let mut has_large_zone = false;
+        if let Some(zone) =
+            sender.map(|id| self.roster.zone(id)).filter(|it| *it != self.roster.zone(self.swim.local()))
+            && let Some(borders) = self.swim.dissemination.borders()
+        {
+            borders.note_heard(now, ZoneId::of(zone));
+            has_large_zone = zone.is_some() && borders.members(ZoneId::of(zone)) > SMALL_ZONE * 2;
+        }
         let form = match sender {
-            Some(sender) if self.roster.keeps_to_neighbours(sender) => AckForm::Relaying,
+            // In a large zone, it has neighbours from which the coordinates need not cross a border.
+            Some(sender) if self.roster.keeps_to_neighbours(sender) && !has_large_zone => AckForm::Relaying,
             Some(sender) if self.roster.capabilities(sender).native => AckForm::Rounded,
             None if is_native && ping.source.node.is_empty() => AckForm::Bare,
             Some(_) | None => AckForm::Exact,

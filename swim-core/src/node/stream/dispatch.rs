@@ -15,7 +15,6 @@ use crate::node::stream::budget::Work;
 use crate::node::stream::limit::Limit;
 use crate::node::stream::push_pull::MergeOptions;
 use crate::node::stream::role::{Purpose, Role};
-use crate::path::black_hole::LONG_PING;
 use crate::swim::dissemination::Path;
 use crate::time::Instant;
 use crate::timers::Timer;
@@ -48,7 +47,7 @@ impl Core {
                 let ping = Ping { seq: self.swim.next_sequence(), node: b"", source: self.swim.source(&self.roster) };
                 codec.encode_stream_ping(&ping, &mut message);
                 let len = message.len();
-                message.resize(if is_long { LONG_PING } else { len }, 0);
+                message.resize(if is_long { self.paths.black_hole.long_ping(now) } else { len }, 0);
                 self.jitter.fill(&mut message[len..]); // So that compression does not remove it.
             }
             Role::PushPull { dial, purpose, .. } => {

@@ -55,10 +55,14 @@ impl Core {
             // if it belongs to a known member.
             let (is_much, from) = (due.len() > FEW || first.tries > 0, first.from);
             let (mut cx, swim, _) = self.parts(now);
-            if first.tries == 2 && due.len() <= FEW && swim.is_active(owner) {
+            // Stay in the zone that has told us, so that the values cross a border about once.
+            let told_by = swim.member_at(cx.roster, from).unwrap_or(swim.local());
+            let is_there = |id| cx.roster.zone(id) == cx.roster.zone(told_by) && cx.roster.capabilities(id).native;
+            if first.tries == 2 && due.len() <= FEW && swim.is_active(owner) && is_there(owner) {
                 self.request_values(now, self.roster.address(owner), due); // Perhaps nobody else has them.
             } else if is_much || !swim.is_native_at(cx.roster, from) {
-                let Some(member) = swim.choose_native(&mut cx, None) else {
+                let there = swim.choose(cx.targets, 1, is_there).pop();
+                let Some(member) = there.or_else(|| swim.choose_native(&mut cx, None)) else {
                     // There is no member to ask, so give up. Once there is one, comparing values with it finds the
                     // missing ones.
                     for (id, want) in due {

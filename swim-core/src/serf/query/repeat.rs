@@ -166,7 +166,15 @@ impl Serf {
             true => (Confirmation::WANTED | Confirmation::OVERDUE, 1),
         };
         let message = self.encode_response(cx, to, flags, payload.as_deref());
-        let wrapped = self.wrap(to, &message);
+        // Repeats in a tunnel wait behind the lost segment or dial, so a late one also takes another way.
+        let is_stuck = response.wait >= STUCK_AFTER.min(response.wait_max)
+            && *is_sent
+            && cx.paths.len_max(cx.now, to.address) == 0;
+        let wrapped = if is_stuck {
+            self.wrap(&Return { relay_factor: 1, ..to.clone() }, &message)
+        } else {
+            self.wrap(to, &message)
+        };
         send(cx, swim, to.address, message);
         if let Ok(Some(wrapped)) = wrapped {
             self.relay(cx, swim, relays.into(), &wrapped);
@@ -186,6 +194,8 @@ const PACKET_INTERVAL: Duration = Duration::from_micros(25);
 const DELAY_SHARE: u32 = 4;
 /// Minimum time to wait for a confirmation, because an asker that gets many responses confirms late.
 const WAIT_MIN: Duration = Duration::from_millis(25);
+/// When the time between repeats has grown to this, TCP has repeated a segment in vain.
+const STUCK_AFTER: Duration = Duration::from_millis(400);
 /// The time between repeats grows to the time until the deadline, divided by this. So the number of repeats grows only
 /// with the logarithm of the timeout, which the asker chooses.
 const WAIT_SHARE: u32 = 8;

@@ -133,6 +133,7 @@ impl Serf {
                     (last, brought.has_events) = (Some(stamp), true);
                 }
                 (Found::Event(..), None) => cx.stats.messages_malformed += 1,
+                (Found::Pending(id), _) => self.logs.iter_mut().for_each(|logs| logs.note_pending(cx.now, id)),
                 (Found::More, _) => brought.is_cut_short = true,
             }
         }

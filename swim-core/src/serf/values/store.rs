@@ -26,6 +26,7 @@ use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::message;
 use crate::wire::reader::{Reader, usize_of};
+use crate::wire::serf::event_log::LogId;
 use crate::wire::serf::{ValuesUpdate, Wanted, kind};
 
 /// The values of all members that have published any.
@@ -40,6 +41,8 @@ pub(crate) struct Store {
     wants: BTreeMap<MemberId, Want>,
     /// Whether we have learned of missing values since [`Serf::has_new_wants`] was last called.
     has_new_wants: bool,
+    /// The version of our own values, if they have changed since our last user event.
+    own_change: Option<u64>,
 }
 
 /// Values that we have to request.
@@ -72,9 +75,13 @@ impl Store {
         let own = self.published.entry(local).or_insert_with(|| Published::new(generation.0));
         let before = own.len;
         let result = change(own);
-        self.len = self.len - before + own.len;
+        (self.len, self.own_change) = (self.len - before + own.len, Some(own.complete));
         self.sum = None;
         result
+    }
+
+    pub(in crate::serf) const fn take_own_change(&mut self) -> Option<u64> {
+        self.own_change.take()
     }
 
     pub(in crate::serf) fn is_empty(&self) -> bool {
@@ -220,6 +227,11 @@ impl Records {
         })
     }
 
+    /// Up to which version we have the values of the current process of a member.
+    pub(in crate::serf) fn version_of(&self, roster: &Roster, id: MemberId) -> u64 {
+        if self.has_values(roster, id) { self.wanted(roster, id).version } else { 0 }
+    }
+
     /// Whether others know changes of a member's values that we do not know.
     pub(crate) fn lacks_values(&self, id: MemberId) -> bool {
         self.values.published.get(&id).is_some_and(Published::lacks)
@@ -311,6 +323,11 @@ impl Serf {
         if !merged.changed.is_empty() {
             let member = cx.roster.slot(owner).name.clone();
             self.events.push(cx.stats, || Event::Values { member, changed: merged.changed });
+        }
+        if let Some(logs) = &mut self.logs {
+            let sender = || LogId::of(update.owner, Generation(update.generation));
+            logs.on_values(cx.now, sender, self.records.version_of(cx.roster, owner));
+            self.follow_logs(cx);
         }
         let is_announced = update.since == update.version;
         if self.want_values(cx, swim, owner, is_announced) && is_announced {

@@ -182,6 +182,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_digest_of_another_process_goes_first() {
+        let (mut parts, mut reconciler) = (crate::testing::Parts::new(), Reconciler::default());
+        let digest = Digest::read(&[0; 64]).unwrap();
+        reconciler.on_difference(&mut parts.cx(), MemberId(1), digest, Duration::ZERO);
+        reconciler.prefer(MemberId(2), digest);
+        reconciler.on_difference(&mut parts.cx(), MemberId(3), digest, Duration::ZERO);
+        assert_eq!(reconciler.take_difference().map(|(member, _)| member), Some(MemberId(2)));
+    }
+
+    #[test]
     fn only_the_same_difference_leads_to_an_exchange() {
         let (mut reconciler, now) = (Reconciler::default(), Instant::after_origin(Duration::from_secs(1000)));
         for _ in 0..TRIES_FREE {

@@ -27,6 +27,8 @@ pub(crate) struct Gossip {
     /// Only used with [`Baseline::buffered_ticks`](crate::swim::config::Baseline::buffered_ticks).
     tick_kept: bool,
     chosen: Vec<MemberId>,
+    /// While the tree reaches all members, a large zone gossips less across its borders.
+    pub(super) crowd: u32,
     /// Whether the node is about to stop.
     pub(super) is_draining: bool,
 }
@@ -39,6 +41,7 @@ impl Gossip {
             hurried: None,
             tick_kept: false,
             chosen: Vec::new(),
+            crowd: 1,
             is_draining: false,
         }
     }
@@ -141,6 +144,10 @@ impl Gossip {
                 Some(State::Left) | None => false,
             }
         });
+        if self.crowd > 1 {
+            let (home, odds) = (cx.roster.zone(table.local()), self.crowd.pow(2) as usize);
+            self.chosen.retain(|id| cx.roster.zone(*id) == home || cx.targets.below(odds) == 0);
+        }
     }
 
     /// The time of the first tick after `now`.
@@ -217,6 +224,7 @@ mod tests {
             hurried: None,
             tick_kept: false,
             chosen: Vec::new(),
+            crowd: 1,
             is_draining: false,
         };
         for (now, next) in [(0, 130), (129, 130), (130, 330), (131, 330), (329, 330), (330, 530), (10_000, 10_130)] {

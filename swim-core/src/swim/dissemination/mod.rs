@@ -27,13 +27,14 @@ use crate::swim::config::Config;
 use crate::swim::dissemination::gossip::Gossip;
 use crate::swim::dissemination::queue::{BroadcastQueue, Notify};
 use crate::swim::dissemination::reliable::Reliable;
+use crate::swim::dissemination::reliable::borders::Borders;
 use crate::swim::dissemination::tree::Tree;
 use crate::swim::members::table::Table;
 use crate::swim::protocol::Protocol;
 use crate::time::Instant;
 use crate::timers::Timers;
 use crate::wire::message::batch;
-use crate::wire::message::tree::{Range, TreePacket};
+use crate::wire::message::tree::{Range, TreePacket, ZoneId};
 
 /// Sends messages to all members, by gossip, along the tree, or both.
 #[derive(Debug)]
@@ -72,8 +73,10 @@ pub(crate) enum Urgency {
     Batched,
     /// It leaves at once.
     Immediate,
-    /// It leaves at once, unless there are many such messages. Then they meet at one member, and go on together.
-    Collected,
+    /// It leaves at once, or joins a batch. If it is late, it is left to repair.
+    Event,
+    /// It is batched in a large and busy cluster. If it is late, its successor replaces it, or it is left to repair.
+    Value,
     /// It leaves at once, and each receiver may answer it. So a packet holds at most
     /// [`QUERIES_MAX`](reliable::QUERIES_MAX) such messages.
     Query,
@@ -127,6 +130,12 @@ pub(crate) enum Outcome {
 struct RingPosition {
     hash: u32,
     member: MemberId,
+}
+
+impl Urgency {
+    const fn is_bulk(self) -> bool {
+        matches!(self, Self::Event | Self::Value)
+    }
 }
 
 impl Outcome {
@@ -271,13 +280,14 @@ impl Dissemination {
     pub(super) fn on_member_change(&mut self, cx: &mut Cx<'_>, table: &Table, id: MemberId) {
         if let Some(tree) = &mut self.tree {
             tree.update_member(cx, table, id);
+            self.gossip.crowd = if tree.spans(table) { tree.reliable.borders.crowd() } else { 1 };
         }
     }
 
     /// Records the round-trip time of a ping.
-    pub(super) fn note_rtt(&mut self, member: MemberId, rtt: Duration) {
+    pub(super) fn note_rtt(&mut self, now: Instant, member: MemberId, rtt: Duration) {
         if let Some(tree) = &mut self.tree {
-            tree.note_rtt(member, rtt);
+            tree.note_rtt(now, member, rtt);
         }
     }
 
@@ -332,8 +342,29 @@ impl Dissemination {
             self.set_gossip_only(cx, table, config, member, true);
         }
         if let Some(tree) = &mut self.tree {
-            tree.on_retry_peer(cx, table);
+            tree.reliable.retry_unresponsive(cx);
         }
+    }
+
+    pub(super) fn on_review(&mut self, cx: &mut Cx<'_>, table: &Table, config: &Config) {
+        // Repair begins with the digest in the ack of a probe, and members before 0.1.2 have no logs of events.
+        let has_logs = |id| cx.roster.capabilities(id).generations;
+        let can_fetch = !config.probe_interval.is_zero() && table.iter_others(false).all(has_logs);
+        self.tree.iter_mut().for_each(|tree| tree.on_review(cx, table, can_fetch));
+    }
+
+    /// The number of members in our zone.
+    pub(crate) fn zone_len(&self) -> usize {
+        self.tree.as_ref().map_or(1, |tree| tree.reliable.borders.zone_len())
+    }
+
+    pub(crate) fn borders(&mut self) -> Option<&mut Borders> {
+        self.tree.as_mut().map(|tree| &mut tree.reliable.borders)
+    }
+
+    /// Whether this is another zone, and its answers have lately waited in a queue, or failed to come.
+    pub(crate) fn is_strained(&self, now: Instant, zone: Option<&str>) -> bool {
+        self.tree.as_ref().is_some_and(|tree| tree.reliable.borders.is_strained(now, ZoneId::of(zone)))
     }
 
     /// Frees memory that was needed only while many messages were being sent.

@@ -76,13 +76,22 @@ impl Swim {
         let is_certain = match Succession::of(cx.roster.generation(id), generation) {
             Succession::NotLater => return Outcome::Known,
             Succession::Later => false, // The process that we know may not have heard of its predecessor yet.
-            Succession::Same | Succession::Unknown => has_ended || self.detector.is_silent(id),
+            Succession::Same | Succession::Unknown => {
+                has_ended || self.detector.is_silent(id) || self.is_crowded_out(cx, id, from)
+            }
         };
         if is_certain || !self.can_check(cx.roster, id) {
             self.believe(cx, id, &hearsay)
         } else {
             Outcome::new_if(self.begin_check(cx, id, Some(hearsay)))
         }
+    }
+
+    /// Whether a member is behind a strained border, and our whole zone would check what one of its own has found.
+    fn is_crowded_out(&mut self, cx: &Cx<'_>, id: MemberId, accuser: &[u8]) -> bool {
+        self.dissemination.is_strained(cx.now, cx.roster.zone(id))
+            && self.dissemination.borders().is_some_and(|borders| borders.crowd() > 1)
+            && cx.roster.find(accuser).is_some_and(|it| cx.roster.zone(it) == cx.roster.zone(self.local))
     }
 
     pub(in crate::swim) fn believe(&mut self, cx: &mut Cx<'_>, id: MemberId, hearsay: &Hearsay) -> Outcome {

@@ -39,6 +39,12 @@ pub(crate) fn unpack(message: &[u8]) -> impl Iterator<Item = &[u8]> {
     }))
 }
 
+/// One message with the effect of two changes of values, if the `newer` one follows directly.
+pub(crate) fn merge(older: &[u8], newer: &[u8]) -> Option<Vec<u8>> {
+    let mut both = alloc::vec![kind::USER];
+    crate::wire::serf::ValuesUpdate::merge(older.get(1..)?, newer.get(1..)?, &mut both).then_some(both)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -79,6 +79,16 @@ impl<'a> Header<'a> {
         if reader.remaining() == 0 { 0 } else { native::read(reader).map_or(0, |(_, age): (u64, u64)| age) }
     }
 
+    /// Appends to the stamp of an event the version of its sender's values, which the event should not overtake.
+    pub(crate) fn write_version(version: u64, out: &mut Vec<u8>) {
+        native::write(&(0_u64, 0_u64, version), out); // Older members read an age of 0.
+    }
+
+    /// Reads that version after [`read_age`](Self::read_age).
+    pub(crate) fn read_version(reader: &mut Reader<'_>) -> Option<u64> {
+        if reader.remaining() == 0 { None } else { native::read(reader).ok() }
+    }
+
     /// Reads a list item: a header, or the byte 0. A header never begins with 0.
     pub(crate) fn read_optional(reader: &mut Reader<'a>) -> Option<Self> {
         if reader.rest().first() == Some(&NO_HEADER) { reader.u8().ok().and(None) } else { Self::read(reader) }
@@ -130,6 +140,8 @@ pub(crate) enum Found<'a> {
     Event(UserEvent<'a>, u64),
     /// The sender has more, but the answer has no room for it.
     More,
+    /// The sender is fetching the next events of this log for its zone. It answers only a request with [`IMPORT`].
+    Pending(LogId),
 }
 
 impl<'a> Found<'a> {
@@ -139,6 +151,7 @@ impl<'a> Found<'a> {
             AFTER => Header::read(reader).map(Self::After),
             EVENT => native::read(reader).ok().map(|(event, age)| Self::Event(event, age)),
             MORE => Some(Self::More),
+            PENDING => native::read(reader).ok().map(Self::Pending),
             _ => None,
         }
     }
@@ -154,6 +167,10 @@ impl<'a> Found<'a> {
                 native::write(&(event, age), out);
             }
             Self::More => out.push(MORE),
+            Self::Pending(log) => {
+                out.push(PENDING);
+                native::write(log, out);
+            }
         }
     }
 }
@@ -161,6 +178,11 @@ impl<'a> Found<'a> {
 const AFTER: u8 = 0;
 const EVENT: u8 = 1;
 const MORE: u8 = 2;
+const PENDING: u8 = 3;
+
+/// As the first range of a request, this asks the receiver to fetch from other zones what it lacks. No log has such
+/// events, so older members skip it.
+pub(crate) const IMPORT: Wanted = Wanted { log: LogId([0; 8]), first: 1, last: 0 };
 
 /// The highest valid sequence number. It leaves room to count on without overflow.
 pub(crate) const NUMBER_MAX: u64 = 1 << 62;

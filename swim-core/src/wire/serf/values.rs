@@ -66,6 +66,19 @@ impl<'a> ValuesUpdate<'a> {
         Ok(Self { owner, generation, since, version, entries })
     }
 
+    /// Appends one update that has the effect of two, if the `newer` one follows directly. All begin with their kind.
+    pub(crate) fn merge(older: &'a [u8], newer: &'a [u8], out: &mut Vec<u8>) -> bool {
+        let read = |bytes: &'a [u8]| Self::read(bytes.get(1..)?).ok().filter(|it| it.since < it.version);
+        let (Some(older), Some(newer)) = (read(older), read(newer)) else { return false };
+        let follows = (older.owner, older.generation, older.version) == (newer.owner, newer.generation, newer.since);
+        if follows {
+            let kept = older.entries.filter(|old| { newer.entries }.all(|new| new.key != old.key));
+            let entries = Vec::from_iter(kept.chain(newer.entries)).into_iter();
+            Self::write((older.owner, older.generation), (older.since, newer.version), entries, out);
+        }
+        follows
+    }
+
     /// Appends an update, beginning with its kind byte.
     pub(crate) fn write<'e>(
         (owner, generation): (&[u8], u64),

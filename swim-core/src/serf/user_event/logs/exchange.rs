@@ -10,7 +10,7 @@ use crate::roster::Roster;
 use crate::swim::anti_entropy::ranges::ReconciledSet;
 use crate::time::Instant;
 use crate::wire::message::anti_entropy::fingerprint;
-use crate::wire::serf::event_log::{Found, Header, LogId, Request, Wanted};
+use crate::wire::serf::event_log::{Found, Header, IMPORT, LogId, Request, Wanted};
 
 /// How far each log had come at a Lamport time, as a set that can be compared with that of another member.
 pub(crate) struct Heads<'a> {
@@ -124,8 +124,9 @@ impl Logs {
     }
 
     /// Appends the answer to a request, of at most `room` bytes. Returns false if the request is malformed.
-    pub(crate) fn answer(&self, now: Instant, request: &[u8], room: usize, out: &mut Vec<u8>) -> bool {
-        let Some((request, mut ranges)) = Request::read(request) else { return false };
+    pub(crate) fn answer(&mut self, now: Instant, request: &[u8], room: usize, out: &mut Vec<u8>) -> bool {
+        let Some((request, ranges)) = Request::read(request) else { return false };
+        let ranges = Vec::from_iter(ranges);
         let end = out.len() + room.min(request.room as usize).saturating_sub(1);
         let mut push = |part: Found<'_>| {
             let len = out.len();
@@ -134,7 +135,10 @@ impl Logs {
             out.truncate(if fits { out.len() } else { len });
             fits.then_some(())
         };
-        if ranges.try_for_each(|wanted| self.answer_range(now, &request, wanted, &mut push)).is_none() {
+        let imported = ranges.strip_prefix(&[IMPORT]).unwrap_or_default();
+        let pending = BTreeSet::from_iter(imported.iter().filter(|it| self.import(now, **it)).map(|it| it.log));
+        let found = ranges.iter().try_for_each(|wanted| self.answer_range(now, &request, *wanted, &mut push));
+        if found.and_then(|()| pending.into_iter().map(Found::Pending).try_for_each(push)).is_none() {
             Found::More.write(out);
         }
         true

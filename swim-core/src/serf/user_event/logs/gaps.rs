@@ -9,7 +9,7 @@ use crate::ids::MemberId;
 use crate::rate::Backoff;
 use crate::serf::user_event::Cursor;
 use crate::time::Instant;
-use crate::wire::serf::event_log::{LogId, Request, Wanted};
+use crate::wire::serf::event_log::{LogId, NUMBER_MAX, Request, Wanted};
 
 /// Our wait for the next event of a log. It begins anew whenever the log moves on.
 #[derive(Debug)]
@@ -17,6 +17,8 @@ pub(super) struct Gap {
     /// When to ask.
     due: Instant,
     tries: u32,
+    /// Until then, the tree seems to be working off a backlog of this log.
+    flows_until: Instant,
     /// How long we had waited at `counted`. The time for which our process stood still is not included.
     waited: Duration,
     counted: Instant,
@@ -25,6 +27,14 @@ pub(super) struct Gap {
     /// A member that probably has the event, and whether it is the next to be asked.
     informant: Option<MemberId>,
     is_informant_next: bool,
+    /// Whether the sender or the informant was in reach at our last look, and had not said that it lacks the event.
+    has_source: bool,
+    /// When a member of our zone has last said that it is fetching the event.
+    pending: Option<Instant>,
+    /// Whether our whole zone seems to lack the event, so that it is little use asking around.
+    is_imported: bool,
+    /// The members of our zone that do not fetch it for us.
+    declined: Vec<MemberId>,
     /// The members that have answered without it.
     lacking: Vec<MemberId>,
     /// Some of them have gone past it. None of those has an event from ours up to this one.
@@ -42,8 +52,8 @@ pub(super) struct Gap {
 pub(crate) struct Ask {
     pub(crate) member: MemberId,
     pub(crate) wanted: Vec<Wanted>,
-    /// How long we have waited for the first of them.
-    pub(crate) waited: Duration,
+    /// Whether the member is to fetch them for our zone.
+    pub(crate) is_import: bool,
 }
 
 /// Whom we would like to ask.
@@ -55,6 +65,8 @@ pub(crate) enum Source<'a> {
     /// The member with this name.
     Sender(&'a [u8]),
     Any,
+    /// The member of our zone that fetches from this one in our place, if that is in another zone.
+    Importer(MemberId),
 }
 
 impl Ask {
@@ -69,11 +81,16 @@ impl Gap {
         Self {
             due,
             tries: 0,
+            flows_until: now,
             waited: Duration::ZERO,
             counted: now,
             sender_seen: Duration::ZERO,
             informant: None,
             is_informant_next: false,
+            has_source: true,
+            pending: None,
+            is_imported: false,
+            declined: Vec::new(),
             lacking: Vec::new(),
             passed: None,
             has_sender_passed: false,
@@ -95,11 +112,19 @@ impl Gap {
                 }
             }
             _ if self.is_informant_next => [informant, any],
+            tries if self.is_imported && tries % 4 < 3 => {
+                [if tries % 4 == 1 { informant.or(sender) } else { sender }, any]
+            }
             0 | 1 => [Some(Source::Near), any],
             tries if tries % 2 == 0 => [sender, any],
             _ => [any, None],
         };
         sources.into_iter().flatten()
+    }
+
+    /// Whether the event is likely to come. If not, each member has to find out for itself that nobody has it.
+    fn is_hopeful(&self) -> bool {
+        self.has_source || self.waited < IMPORT_PAUSE_MAX / 2
     }
 
     fn note_lacking(&mut self, member: MemberId) {
@@ -118,12 +143,34 @@ impl Logs {
             self.gaps.insert(id, Gap::new(now, due));
             self.wake_at(due);
         }
+        // One that has lacked the events may have got them since, unless they are gone.
         if let Some(gap) = self.gaps.get_mut(&id)
-            && informant.is_some_and(|informant| !gap.lacking.contains(&informant))
+            && let Some(member) = informant.filter(|it| gap.passed.is_none() || !gap.lacking.contains(it))
         {
+            [&mut gap.lacking, &mut gap.declined].into_iter().for_each(|all| all.retain(|it| *it != member));
             (gap.informant, gap.is_informant_next, gap.due) = (informant, true, now);
             self.wake_at(now);
         }
+    }
+
+    /// Makes the events that a member of our zone wants our own concern. Returns whether it should wait for us.
+    pub(super) fn import(&mut self, now: Instant, Wanted { log: id, last, .. }: Wanted) -> bool {
+        let Some(log) =
+            self.logs.get_mut(&id).filter(|log| (log.next()..=NUMBER_MAX).contains(&last) && id != self.own)
+        else {
+            return false;
+        };
+        log.known = log.known.max(last);
+        self.note_gap(now, id, None);
+        let Some(gap) = self.gaps.get_mut(&id) else { return false };
+        gap.is_imported = true;
+        let moved = self.fetched.max(gap.pending).map_or(gap.waited, |at| gap.waited.min(now - at));
+        gap.is_hopeful() && moved < IMPORT_PAUSE_MAX
+    }
+
+    /// Handles [`Found::Pending`](crate::wire::serf::event_log::Found::Pending).
+    pub(in crate::serf::user_event) fn note_pending(&mut self, now: Instant, id: LogId) {
+        self.gaps.entry(id).and_modify(|gap| (gap.pending, gap.is_imported) = (Some(now), true));
     }
 
     /// How long to leave a gap to the tree. Under congestion, events overtake each other by seconds, and requests would
@@ -133,21 +180,14 @@ impl Logs {
         self.settling.max(if now - since < REORDERING_LASTS { reordering * 2 } else { Duration::ZERO })
     }
 
-    /// Whether the tree is working off a backlog, which probably has the events of this request.
-    pub(crate) fn is_on_its_way(&self, now: Instant, ask: &Ask, runs: impl Fn(&[u8]) -> bool) -> bool {
-        self.filled.is_some_and(|at| now - at < REORDERING_MAX)
-            && ask.waited < REORDERING_LASTS
-            && ask.wanted.iter().filter_map(|wanted| self.logs.get(&wanted.log)).any(|log| runs(log.name.as_bytes()))
-    }
-
     /// Like [`note_progress`](Self::note_progress), if the event has come by itself.
     pub(super) fn note_filled(&mut self, now: Instant, id: LogId) {
         let waited = self.gaps.get(&id).map(|gap| (gap.waited + (now - gap.counted)).min(REORDERING_MAX));
-        self.filled = waited.map(|_| now).or(self.filled);
         if let Some(waited) = waited.filter(|waited| *waited * 4 > self.patience(now)) {
             self.reordering = (waited.max(self.patience(now) / 2), now);
         }
         self.note_progress(now, id);
+        self.gaps.entry(id).and_modify(|gap| gap.flows_until = now + TICK);
     }
 
     pub(super) fn note_progress(&mut self, now: Instant, id: LogId) {
@@ -157,6 +197,7 @@ impl Logs {
             informant: gap.informant,
             is_informant_next: gap.is_informant_next,
             given_up: gap.given_up,
+            is_imported: gap.is_imported,
             ..Gap::new(now, due)
         };
         self.wake_at(due);
@@ -225,20 +266,28 @@ impl Logs {
         due.sort_unstable();
         let mut ask: Option<Ask> = None;
         for (at, id) in due {
-            if at > now {
+            // A request across a border takes long, so it is for all that our zone lacks.
+            if at > now && !(ask.is_some() && self.gaps.get(&id).is_some_and(|gap| gap.is_imported)) {
                 self.wake_at(at);
-                break;
+                continue;
             }
             let (Some(gap), Some(log)) = (self.gaps.get_mut(&id), self.logs.get(&id)) else { continue };
-            if choose(Source::Sender(log.name.as_bytes()), &gap.lacking).is_some() {
-                gap.sender_seen = gap.waited;
+            if now < gap.flows_until && log.held.is_empty() {
+                continue;
             }
+            let has_sender = choose(Source::Sender(log.name.as_bytes()), &gap.lacking).is_some();
+            gap.sender_seen = if has_sender { gap.waited } else { gap.sender_seen };
+            gap.has_source =
+                has_sender || gap.informant.and_then(|it| choose(Source::Informant(it), &gap.lacking)).is_some();
             let is_given_up = gap.given_up.is_some_and(|(lost, _)| lost.number >= log.next());
             if log.lacking() == 0 || is_given_up || is_full && log.has_next() {
                 continue;
             }
-            let is_left_out =
-                ask.as_ref().is_some_and(|ask| gap.lacking.contains(&ask.member) || ask.wanted.len() >= ranges_max);
+            let is_left_out = ask.as_ref().is_some_and(|ask| {
+                !ask.is_import && gap.lacking.contains(&ask.member)
+                    || gap.declined.contains(&ask.member)
+                    || ask.wanted.len() >= ranges_max
+            });
             let mut member = ask.as_ref().map(|ask| ask.member);
             let is_overdue = gap.waited >= GAP_WAIT_MAX;
             if member.is_none() || gap.passed.is_some() || is_overdue {
@@ -252,8 +301,12 @@ impl Logs {
             let (Some(gap), Some(log), false) = (self.gaps.get(&id), self.logs.get(&id), is_left_out) else { continue };
             let member = member.or_else(|| choose(Source::Any, &[]));
             if let Some(member) = member {
-                let wanted =
-                    &mut ask.get_or_insert_with(|| Ask { member, wanted: Vec::new(), waited: gap.waited }).wanted;
+                let importer = gap.is_hopeful().then(|| choose(Source::Importer(member), &gap.declined)).flatten();
+                if importer.is_some() && ask.is_some() {
+                    continue;
+                }
+                let (member, is_import) = (importer.unwrap_or(member), importer.is_some());
+                let Ask { wanted, .. } = ask.get_or_insert_with(|| Ask { member, wanted: Vec::new(), is_import });
                 let holes = log.holes().take((ranges_max - wanted.len()).min(if is_full { 1 } else { HOLES_MAX }));
                 wanted.extend(holes.map(|(first, last)| Wanted { log: id, first, last }));
             }
@@ -301,11 +354,17 @@ impl Logs {
 
     /// Handles the end of the answer to `ask`. If the member has more, `cut_short` is the log in which it has stopped.
     pub(crate) fn on_answered(&mut self, now: Instant, ask: &Ask, cut_short: Option<LogId>, has_brought_events: bool) {
+        self.fetched = has_brought_events.then_some(now).or(self.fetched);
         for Wanted { log: id, first, .. } in &ask.wanted {
             let (Some(gap), Some(log)) = (self.gaps.get_mut(id), self.logs.get(id)) else { continue };
             let is_still_next = *first == log.next() && !log.has_next();
-            if cut_short.is_none() && is_still_next {
+            if cut_short.is_none() && is_still_next && gap.pending != Some(now) {
                 gap.note_lacking(ask.member);
+                if ask.is_import && !gap.declined.contains(&ask.member) {
+                    gap.declined.push(ask.member);
+                    (gap.due, gap.tries, gap.is_informant_next) =
+                        (now, gap.tries.saturating_sub(1), gap.informant.is_some());
+                }
             } else if cut_short.is_some() && has_brought_events {
                 (gap.due, gap.informant, gap.is_informant_next) = (now, Some(ask.member), true);
             } else if cut_short == Some(*id) {
@@ -319,6 +378,8 @@ impl Logs {
 pub(crate) const GAP_WAIT_MAX: Duration = Duration::from_secs(30);
 /// The sender must have been out of reach for this long, because a congested link can make it look failed.
 const SENDER_ABSENCE: Duration = Duration::from_secs(20);
+/// A member that has got nothing for this long no longer asks its zone to wait for it.
+const IMPORT_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// If this many members lack an event, and so do its sender and our informant, nobody has it.
 const WITNESSES: usize = 16;
 /// How long we wait if it has been dropped. Right after an outage, we may not know which members are alive.

@@ -7,6 +7,7 @@ mod exchange;
 mod fork;
 mod gaps;
 mod log;
+mod order;
 mod sleep;
 #[cfg(test)]
 mod tests;
@@ -19,7 +20,7 @@ use self::exchange::KnownSum;
 pub(crate) use self::fork::{Fork, ForkStep};
 use self::fork::{Forks, event_fingerprint};
 use self::gaps::Gap;
-pub(crate) use self::gaps::{Ask, GAP_WAIT_MAX, Source};
+pub(crate) use self::gaps::{Ask, Source};
 use self::log::Log;
 pub(in crate::serf) use self::log::{Content, Entry, Micros, Position, micros};
 pub(in crate::serf) use self::sleep::SLEEP_MAX;
@@ -57,8 +58,10 @@ pub(crate) struct Logs {
     pub(crate) settling: Duration,
     /// How long the tree has recently taken to fill a gap, and when that was.
     reordering: (Duration, Instant),
-    /// When the tree has last filled one.
-    filled: Option<Instant>,
+    /// When a request has last brought events.
+    fetched: Option<Instant>,
+    /// The events that wait for their sender's values: for which version, and until when.
+    awaited: BTreeMap<(LogId, u64), (u64, Instant)>,
     /// When the time of day has jumped, and our refutations until then, while the cluster may still confirm a sleep.
     woke: Option<(Instant, u64)>,
     output: VecDeque<Output>,
@@ -119,7 +122,8 @@ impl Logs {
             wake: None,
             settling: SETTLING_MIN,
             reordering: (Duration::ZERO, now),
-            filled: None,
+            fetched: None,
+            awaited: BTreeMap::new(),
             woke: None,
             output: VecDeque::new(),
         }
@@ -197,6 +201,7 @@ impl Logs {
             return None;
         }
         if log.held.contains_key(&position.number) {
+            self.note_gap(now, id, informant); // It also has the events before this one.
             return None;
         }
         log.known = log.known.max(position.number);
@@ -214,7 +219,7 @@ impl Logs {
             // However fast events come, a backlog shrinks.
             self.credit.add(2);
         }
-        if is_live && entry.position.number == log.next() {
+        if is_live && entry.position.number == log.next() && !self.awaited.contains_key(&(id, log.next())) {
             let is_complete = entry.position.number == log.known;
             self.deliver(now, id, entry);
             if is_complete && self.gaps.is_empty() {
@@ -318,7 +323,7 @@ impl Logs {
         }
         let log = self.logs.get_mut(&id)?;
         log.generation = log.generation.max(header.stamp.generation);
-        if !is_here && log.compare_age(at) {
+        if log.compare_age(at, is_here) {
             self.known_sum = None;
         }
         // An event is at least as old as any later one.
@@ -414,6 +419,9 @@ impl Logs {
             let lost = self.gaps.get(&id).and_then(|gap| gap.given_up).filter(|(lost, _)| lost.number >= log.next());
             if !log.has_next() && lost.is_none() {
                 return;
+            }
+            if let Some(&(_, until)) = self.awaited.get(&(id, log.next())).filter(|(_, until)| now < *until) {
+                return self.wake_at(until);
             }
             if !self.credit.take(now) {
                 self.wake_at(now + RELEASE_EVERY);

@@ -4,6 +4,7 @@
 //! them. If its clock was only set, they are not, and must stay retained. So each log has a *doubt* until the cluster
 //! settles it. Meanwhile, a log that may be forgotten is treated as forgotten.
 
+use core::cmp::Ordering;
 use core::time::Duration;
 
 use super::log::{Log, Micros, Position, micros};
@@ -32,18 +33,22 @@ impl Log {
         if oldest.sent < micros(now) - COMPARED_FOR { oldest.age(now) } else { at.age(now) }
     }
 
-    /// Settles the doubt if another member tells the age of our last event. Returns whether it did.
-    pub(super) fn compare_age(&mut self, theirs: Position) -> bool {
-        let is_telling = self.doubt.slept > 0 && [theirs.number, self.done.number] == [self.doubt.until; 2];
-        if is_telling {
-            self.settle_doubt(self.done.sent.saturating_sub(theirs.sent).clamp(0, self.doubt.slept));
+    /// Settles the doubt if another member tells the age of our last event, or if a later one is clearly older than that
+    /// seems. An event that `is_here` may have come along the tree, which tells no ages. Returns whether it did.
+    pub(super) fn compare_age(&mut self, theirs: Position, is_here: bool) -> bool {
+        let (Doubt { slept, until }, older) = (self.doubt, self.done.sent.saturating_sub(theirs.sent));
+        match theirs.number.cmp(&self.done.number) {
+            _ if slept == 0 || self.done.number > until => return false,
+            Ordering::Equal if !is_here => self.settle_doubt(older.clamp(0, slept)),
+            Ordering::Greater if older > CONFIRMED_WITHIN.as_micros() as Micros => self.settle_doubt(slept),
+            Ordering::Less | Ordering::Equal | Ordering::Greater => return false,
         }
-        is_telling
+        true
     }
 
     fn settle_doubt(&mut self, slept: Micros) {
         let until = core::mem::take(&mut self.doubt).until;
-        let retained = self.retained.iter_mut().map(|entry| &mut entry.position);
+        let retained = self.retained.iter_mut().chain(self.held.values_mut()).map(|entry| &mut entry.position);
         let all = retained.chain(&mut self.pauses).chain([&mut self.done, &mut self.dropped]);
         all.filter(|at| at.number <= until).for_each(|at| at.sent = (at.sent - slept).max(Position::START.sent));
     }
@@ -56,7 +61,7 @@ impl Logs {
         let adds_up = self.woke.is_some();
         for log in self.logs.values_mut() {
             let slept = if adds_up { (log.doubt.slept + slept).min(SLEEP_MAX) } else { slept };
-            log.doubt = Doubt { slept, until: log.done.number };
+            log.doubt = Doubt { slept, until: log.held.keys().last().copied().unwrap_or(log.done.number) };
         }
         (self.woke, self.known_sum) = (Some((now, refutations)), None);
     }

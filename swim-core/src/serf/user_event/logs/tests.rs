@@ -6,7 +6,7 @@ use super::log::ENTRY_OVERHEAD;
 use super::*;
 use crate::wire::reader::Reader;
 use crate::wire::serf::UserEvent;
-use crate::wire::serf::event_log::{Found, Wanted};
+use crate::wire::serf::event_log::{Found, IMPORT, Wanted};
 
 const GENERATION: Generation = Generation::new(1, 7);
 
@@ -134,7 +134,7 @@ fn an_answer_shows_what_is_not_there() {
         arrive(&mut logs, at(0), &header(b"a", number), 100);
     }
     tick(&mut logs, 0..=30);
-    let answer = |first, last, room| {
+    let mut answer = |first, last, room| {
         let (mut request, mut out, now) = (Vec::new(), Vec::new(), at(30_000));
         logs.request(now, &cursor(), room)
             .write(&[Wanted { log: LogId::of(b"a", GENERATION), first, last }], &mut request);
@@ -144,6 +144,7 @@ fn an_answer_shows_what_is_not_there() {
             Found::After(header) => alloc::format!("after {}", header.stamp.number),
             Found::Event(event, _) => alloc::format!("{}", event.ltime),
             Found::More => "more".into(),
+            Found::Pending(_) => "pending".into(),
         });
         parts.collect::<Vec<_>>().join(", ")
     };
@@ -190,11 +191,12 @@ fn a_jump_of_the_clock_ages_events_as_far_as_the_cluster_confirms() {
 }
 
 #[test]
-fn the_tree_is_awaited_only_while_the_sender_runs() {
+fn a_log_that_the_tree_is_working_off_is_not_fetched() {
     let mut logs = logs(&Config::default());
-    [2, 1, 4].into_iter().for_each(|number| _ = arrive(&mut logs, at(0), &header(b"a", number), 1));
-    let ask = logs.next_ask(at(1000), &cursor(), 1, |_, _| Some(Roster::new(0).admit(b"b"))).unwrap();
-    assert_eq!([true, false].map(|runs| logs.is_on_its_way(at(1000), &ask, |_| runs)), [true, false]);
+    logs.hear_of(at(0), &mut cursor(), &header(b"a", 9), None, false);
+    arrive(&mut logs, at(0), &header(b"a", 1), 1);
+    let asks = [900, 1000].map(|millis| logs.next_ask(at(millis), &cursor(), 1, |_, _| Some(MemberId(1))).is_some());
+    assert_eq!(asks, [false, true]);
 }
 
 #[test]
@@ -228,4 +230,46 @@ fn the_log_of_a_sender_that_may_return_is_kept() {
         logs.sweep(at(3 * DAY), &Roster::new(0), LamportTime(9), |_| may_return);
         assert_eq!(logs.done().count(), usize::from(may_return));
     }
+}
+
+#[test]
+fn an_importer_says_so_while_it_makes_progress() {
+    let mut logs = logs(&Config::default());
+    arrive(&mut logs, at(0), &header(b"a", 1), 1);
+    let [known, unknown] = [b"a", b"b"].map(|name| Wanted { log: LogId::of(name, GENERATION), first: 2, last: 5 });
+    let is_pending = |logs: &mut Logs, millis, wanted: &[Wanted]| {
+        let (mut request, mut answer) = (Vec::new(), Vec::new());
+        logs.request(at(millis), &cursor(), 1000).write(wanted, &mut request);
+        assert!(logs.answer(at(millis), &request, 1000, &mut answer));
+        logs.check();
+        Found::read(&mut Reader::new(&answer)) == Some(Found::Pending(known.log))
+    };
+    assert!(!is_pending(&mut logs, 0, &[known]) && !is_pending(&mut logs, 0, &[IMPORT, unknown]));
+    assert!(is_pending(&mut logs, 0, &[IMPORT, known]));
+    tick(&mut logs, 1..=11);
+    assert!(!is_pending(&mut logs, 11_000, &[IMPORT, known]));
+    tick(&mut logs, 12..=60);
+    assert_eq!((told(&mut logs), logs.gaps.len()), (vec![(1, 0)], 0), "the word of a follower proves no loss");
+}
+
+#[test]
+fn an_event_waits_for_values_but_not_for_good() {
+    for (complete, early) in [(6, 0), (7, 2)] {
+        let mut logs = logs(&Config::default());
+        logs.await_values(at(0), &header(b"a", 1).stamp, 7);
+        (1..=2).for_each(|number| _ = arrive(&mut logs, at(0), &header(b"a", number), 1));
+        logs.on_values(at(1), || LogId::of(b"a", GENERATION), complete);
+        assert_eq!(told(&mut logs).len(), early);
+        tick(&mut logs, 1..=1);
+        assert_eq!(told(&mut logs).len(), 2 - early);
+    }
+}
+
+#[test]
+fn an_event_that_was_sent_during_our_sleep_keeps_its_age() {
+    let (mut logs, slept) = (logs(&Config::default()), 2 * COMPARED_FOR);
+    arrive(&mut logs, at(0), &header(b"a", 1), 1);
+    logs.on_sleep(at(1000), slept, 0);
+    arrive(&mut logs, at(1000), &Header { age: slept as u64, ..header(b"a", 2) }, 1);
+    assert_eq!((told(&mut logs).len(), logs.sum(at(1000), LamportTime(9))), (2, 0), "it is too old to be compared");
 }

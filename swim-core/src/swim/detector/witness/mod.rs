@@ -11,6 +11,7 @@
 //! `isolation.rs` decides when there are too few witnesses, and `flap_damping.rs` gives more time to a member that
 //! keeps coming back. `degraded.rs` looks the other way: it notices when most of our own packets are lost.
 
+mod border;
 pub(super) mod crash;
 pub(crate) mod degraded;
 mod flap_damping;
@@ -40,6 +41,7 @@ use crate::swim::members::selection::{choose, choose_across_zones};
 use crate::swim::members::table::Table;
 use crate::time::Instant;
 use crate::timers::{Timer, Timers};
+use crate::wire::message::tree::ZoneId;
 use crate::wire::message::{EarlierPings, State};
 
 #[derive(Debug, Default)]
@@ -240,6 +242,10 @@ impl WitnessDetector {
             Via::Datagram | Via::OtherSource(_) => (&mut cx.stats.probes_acked_late, first),
         };
         *counter += 1;
+        if let Some(borders) = env.dissemination.borders().filter(|_| cx.packet.from == Some(cx.roster.address(member)))
+        {
+            borders.note_heard(cx.now, ZoneId::of(cx.roster.zone(member)));
+        }
         // If loss has driven the path into a tunnel, TCP hides that loss.
         if !matches!(cx.packet.via, Via::Tunnel { .. }) || !cx.paths.has_just_restored(cx.now) {
             env.observer.degraded.note_probe(if has_digest { 0 } else { probe.pings.saturating_sub(1) });
@@ -297,7 +303,8 @@ impl WitnessDetector {
             cx.stats.unknown_acks += 1;
             return None;
         };
-        if !has_quorum {
+        // The target's zone may have come back since the witnesses were asked.
+        if !has_quorum || self.is_excused(cx, env, self.find(seq)?) {
             return None;
         }
         self.declare_dead(cx, env, target, incarnation, true).map(Verdict::Dead)
@@ -376,12 +383,13 @@ impl WitnessDetector {
     fn retry(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, index: usize) -> Option<Verdict> {
         let (shortest, usual) = self.pacing.pauses(env.stall_tolerance(), env.dissemination.rto());
         let witness_timeout = self.timing(env).timeout;
+        let restraint = self.restraint(cx, env, index);
         let crowd = (self.running.len() as u32 / 4).max(1);
         let probe = &mut self.running[index];
-        let tolerance = env.stall_tolerance() * self.flaps.factor(cx.now, probe.target);
+        let tolerance = env.stall_tolerance() * self.flaps.factor(cx.now, probe.target).max(restraint.tolerance);
         let usual = if degraded::is_degraded(cx.roster, probe.target) { shortest } else { usual };
         let pause = if probe.pings < PINGS_QUICK { usual.min(shortest * 2) } else { usual * crowd };
-        probe.due = cx.now + pause;
+        probe.due = cx.now + pause.max(env.stall_tolerance() / 16 * (restraint.pace - 1));
         let first = probe.first.filter(|_| !probe.is_unsent)?; // Otherwise our own socket is blocked.
         let silence = cx.now - first;
         if silence < tolerance {
@@ -395,15 +403,15 @@ impl WitnessDetector {
             probe.ask_after = silence;
             cx.stats.suspicions += 1;
         }
-        if silence >= probe.ask_after {
+        if silence >= probe.ask_after.max(if probe.is_overdue() { tolerance } else { tolerance / 4 }) {
             if probe.is_overdue() {
-                probe.ask_after = silence + witness_timeout * 3 / 2;
+                probe.ask_after = silence + witness_timeout * 3 / 2 * restraint.pace.min(2);
                 self.ask_witnesses(cx, env, index);
             } else {
-                probe.ask_after += tolerance / 4;
+                probe.ask_after = probe.ask_after.max(tolerance / 4) + tolerance / 4;
                 // If answers wait in long queues, the pings of many relays only make these longer.
                 if env.table.active() <= WITNESSES || silence >= (env.dissemination.rto() * 2).min(tolerance * 3 / 4) {
-                    self.ask_relays(cx, env, index);
+                    self.ask_relays(cx, env, index, restraint.pace);
                 }
             }
         }
@@ -444,11 +452,16 @@ impl WitnessDetector {
     }
 
     /// Asks relays to ping the target. The first time, also tries a stream.
-    fn ask_relays(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, index: usize) {
+    fn ask_relays(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, index: usize, pace: u32) {
         let Probe { seq, target, .. } = self.running[index];
-        choose(env.table, cx.targets, env.config.indirect_checks, false, &mut env.observer.chosen, |id| {
-            id != target && self.may_ask(env.table, id)
-        });
+        choose(
+            env.table,
+            cx.targets,
+            env.config.indirect_checks.div_ceil(pace as usize),
+            false,
+            &mut env.observer.chosen,
+            |id| id != target && self.may_ask(env.table, id),
+        );
         if let Some(at) = self.bridge.filter(|_| self.running[index].stage == Stage::Relays)
             && let Some(bridge) = env.table.iter_others(false).find(|id| cx.roster.address(*id) == at && *id != target)
             && !env.observer.chosen.contains(&bridge)

@@ -6,6 +6,7 @@ use core::time::Duration;
 
 use crate::cx::Cx;
 use crate::log::log_some;
+use crate::swim::dissemination::reliable::decision::Border;
 use crate::swim::dissemination::reliable::peer::Peer;
 use crate::swim::dissemination::reliable::{ACKS_MAX, LOSSY, PeerId, QUEUED_BYTES_MAX, Reliable, Sent, WAITING_MAX};
 use crate::time::Instant;
@@ -13,13 +14,15 @@ use crate::timers::Timer;
 use crate::wire::message::tree::{PacketId, ZoneId};
 
 impl Reliable {
-    /// Whether messages wait so long, or so many are queued, that some would soon be dropped. Messages for unresponsive
-    /// peers do not count.
+    /// Whether a border is congested, or so many messages are queued that some would soon be dropped. Messages for
+    /// unresponsive peers do not count, nor those for a peer that is slow by itself.
     pub(in crate::swim::dissemination) fn is_congested(&self) -> bool {
         if self.congestion.is_some() || self.queued_bytes <= WAITING_MAX / 2 {
             return self.congestion.is_some();
         }
-        let waiting = self.peers.iter().filter(|peer| !peer.is_unresponsive()).map(|peer| peer.len);
+        let is_left_behind = |peer: &Peer| peer.is_slow && self.borders.state(peer.zone) == Border::Open;
+        let waiting =
+            self.peers.iter().filter(|peer| !peer.is_unresponsive() && !is_left_behind(peer)).map(|peer| peer.len);
         let (most, all) = waiting.fold((0, 0), |(most, all), len| (len.max(most), all + len));
         most > WAITING_MAX / 2 || all > QUEUED_BYTES_MAX / 2
     }
@@ -35,7 +38,7 @@ impl Reliable {
     /// Whether packets to the members of a zone pass quickly and without loss. If not, it pays to keep sending to the
     /// same members, because timeouts and windows have adapted to them.
     pub(in crate::swim::dissemination) fn is_smooth(&self, zone: ZoneId) -> bool {
-        !self.pacer.is_on() && self.loss.share() <= LOSSY && self.round_trips.rto_to(zone) <= SMOOTH_RTO_MAX
+        !self.pacer.is_on() && self.loss.share() <= LOSSY && self.borders.rto_to(zone) <= SMOOTH_RTO_MAX
     }
 
     pub(in crate::swim::dissemination) fn has_congestion_to_report(&self) -> bool {
@@ -52,78 +55,17 @@ impl Reliable {
         }
     }
 
-    /// Counts as congested for a while. The notice may travel so many more `hops` towards the origins of messages.
-    pub(super) fn on_congestion(&mut self, cx: &mut Cx<'_>, hops: u8) {
-        self.congestion = Some(hops.min(HOPS_MAX));
-        cx.timers.arm(Timer::Congestion, cx.now + CONGESTED_FOR);
-    }
-
-    /// Must be called when a peer has acknowledged a packet, and when a message has been queued for it.
-    #[inline]
-    pub(super) fn check_queue_age(&mut self, cx: &mut Cx<'_>, id: PeerId) {
-        let peer = &self.peers[id as usize];
-        if peer.waiting.front().is_some_and(|oldest| {
-            peer.last_ack > oldest.since && !peer.is_unresponsive() && peer.delay(cx.now, oldest) > QUEUE_AGE_MAX
-        }) {
-            self.on_congestion(cx, HOPS_MAX);
-        }
-    }
-
     /// Must be called when a packet that was `sent` then has been acknowledged. TCP and long queues hide loss, so delay
     /// counts as congestion too, as in LEDBAT (RFC 6817). This keeps the queues short in which pings wait.
     #[inline]
     pub(super) fn check_delay(&mut self, now: Instant, id: PeerId, sent: Instant, len: usize) {
         let peer = &mut self.peers[id as usize];
         let delay = peer.rtt.queueing(now - sent);
-        let limit = if self.round_trips.is_abroad(peer.zone) { DELAY_MAX / 2 } else { DELAY_MAX };
+        let limit = if peer.is_abroad { DELAY_MAX / 2 } else { DELAY_MAX };
         if delay > limit && !self.is_draining && (peer.len + len) * 2 > self.payload_len_max {
             peer.window.on_delay(now, sent, delay);
             self.strained_until = now + STRAINED_FOR;
         }
-    }
-
-    /// Must be called when a packet for a member of this zone has timed out. Returns whether the zone is *dark*:
-    /// several members there do not answer, and few do, or their answers come late. Its border is then cut or
-    /// congested, and it is no use trying more.
-    pub(super) fn check_zone(&mut self, now: Instant, zone: ZoneId) -> bool {
-        if self.round_trips.is_abroad(zone) {
-            let there = || self.peers.iter().filter(|peer| peer.zone == zone);
-            let silent = there().filter(|peer| peer.timeouts > 0).count();
-            let answering = there().filter(|peer| peer.timeouts == 0 && now - peer.last_ack < DARK_FOR).count();
-            // Through a third zone, there may be a way around the border.
-            let is_detour =
-                |peer: &Peer| peer.zone != zone && self.round_trips.is_abroad(peer.zone) && peer.timeouts == 0;
-            let has_detour = self.peers.iter().any(is_detour);
-            let is_full = self.is_strained(now) && there().any(|peer| now - peer.last_ack < STRAINED_FOR);
-            self.dark.retain(|(other, until)| *other != zone && now < *until);
-            self.dark
-                .extend((silent >= DARK_MIN + answering && !has_detour || is_full).then_some((zone, now + DARK_FOR)));
-        }
-        self.is_dark(now, zone)
-    }
-
-    pub(in crate::swim::dissemination) const fn has_dark(&self) -> bool {
-        !self.dark.is_empty()
-    }
-
-    pub(in crate::swim::dissemination) fn is_dark(&self, now: Instant, zone: ZoneId) -> bool {
-        self.dark.iter().any(|(dark, until)| *dark == zone && now < *until)
-    }
-
-    /// Drops the oldest user events and the like that wait for a single member of another zone. They are copies, made
-    /// while that zone did not answer, and would cross the border once for each member. The zone fetches them once
-    /// instead.
-    pub(super) fn drop_copies(&mut self, id: PeerId) {
-        let peer = &mut self.peers[id as usize];
-        if peer.len <= self.payload_len_max || !self.round_trips.is_abroad(peer.zone) {
-            return;
-        }
-        peer.waiting.retain(|it| {
-            let is_copy = it.range.low == it.range.high && it.is_bulk();
-            let dropped = if is_copy && peer.len > self.payload_len_max { it.len() } else { 0 };
-            (peer.len, self.queued_bytes) = (peer.len - dropped, self.queued_bytes - dropped);
-            dropped == 0
-        });
     }
 
     /// Whether the messages of a packet have been on their way for much longer than a few attempts take.
@@ -136,7 +78,7 @@ impl Reliable {
 
     #[inline]
     pub(super) fn review_pace(&mut self, cx: &mut Cx<'_>) {
-        if self.pacer.review(cx.now, || self.round_trips.rto()) {
+        if self.pacer.review(cx.now, || self.borders.rto()) {
             cx.stats.news_congestions += 1;
             log_some!(cx, INFO, "news_paced", queued = self.queued_bytes);
         }
@@ -177,15 +119,9 @@ impl Reliable {
 
 /// More time in queues is congestion. A single retransmission of TCP takes less. At a border, half of it is.
 const DELAY_MAX: Duration = Duration::from_millis(250);
-const DARK_MIN: usize = 4;
-const DARK_FOR: Duration = Duration::from_millis(1500);
-pub(super) const STRAINED_FOR: Duration = Duration::from_secs(3);
+const STRAINED_FOR: Duration = Duration::from_secs(3);
 const SMOOTH_RTO_MAX: Duration = Duration::from_millis(20);
 /// Messages are a backlog after this time and two retransmission timeouts.
 const BACKLOG_AFTER: Duration = Duration::from_millis(50);
-/// If a message has waited this long for a peer that answers, we are congested.
-const QUEUE_AGE_MAX: Duration = Duration::from_secs(2);
-/// How long we count as congested after the last sign of it.
-const CONGESTED_FOR: Duration = Duration::from_millis(500);
 /// Limits how far a notice travels, so that members which forward for each other do not keep it alive.
-const HOPS_MAX: u8 = 8;
+pub(super) const HOPS_MAX: u8 = 8;

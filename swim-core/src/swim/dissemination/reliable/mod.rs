@@ -1,15 +1,16 @@
 //! Acknowledged datagrams to single members: the edges of the tree.
 //!
 //! A *peer* (`peer.rs`) is an address with a queue of *deliveries*: messages, each with the range that the peer has to
-//! cover. Deliveries for the same peer share a packet. A packet is retransmitted until the peer acknowledges it or is
-//! gone (`recovery.rs`), but more slowly under congestion (`congestion.rs`). A peer whose packets time out several
-//! times in a row is *unresponsive* (`unresponsive.rs`): its deliveries wait, and it is tried again now and then.
-//! Whatever a peer may have missed is returned to the tree as [`Undelivered`].
+//! cover. Deliveries for the same peer share a packet. A packet without an ack is retransmitted (`recovery.rs`), but
+//! more slowly under congestion (`congestion.rs`) and to an *unresponsive* peer (`unresponsive.rs`). `decision.rs` says
+//! which messages are kept, which are returned to the tree as [`Undelivered`], and which are left to repair.
 
+pub(crate) mod borders;
 mod congestion;
+mod decision;
 pub(super) mod peer;
 mod recovery;
-mod round_trips;
+mod review;
 #[cfg(test)]
 mod tests;
 mod unresponsive;
@@ -26,11 +27,13 @@ use crate::cx::Cx;
 use crate::ids::MemberId;
 use crate::outbox::Outgoing;
 use crate::path::pacer::Pacer;
+use crate::path::rtt::RttEstimator;
 use crate::path::window::Window;
-use crate::rate::{Ewma, ONE};
+use crate::rate::{Backoff, Ewma, ONE};
+use crate::swim::dissemination::reliable::borders::Borders;
+use crate::swim::dissemination::reliable::decision::Border;
 use crate::swim::dissemination::reliable::peer::{Delivery, Peer, Undelivered};
 use crate::swim::dissemination::reliable::recovery::BUDGET_INITIAL;
-use crate::swim::dissemination::reliable::round_trips::RoundTrips;
 use crate::swim::dissemination::reliable::unresponsive::{RETRY_PAUSE_MIN, Unresponsive};
 use crate::swim::dissemination::{RingPosition, Urgency};
 use crate::time::Instant;
@@ -61,11 +64,11 @@ pub(crate) struct Reliable {
     congestion: Option<u8>,
     /// Until then, a late ack is more likely to wait in a queue than to be lost.
     strained_until: Instant,
-    /// When a long packet has last crossed a border. While some do, a search would only add to its congestion.
-    passed_abroad: Instant,
-    /// The dark zones, and until when.
-    dark: Vec<(ZoneId, Instant)>,
-    pub(super) round_trips: RoundTrips,
+    /// Some peer has got the messages that were queued before this time.
+    confirmed: Instant,
+    /// Whether all members can fetch events and values. If not, these do not expire.
+    can_fetch: bool,
+    pub(super) borders: Borders,
     /// How many more packets may be retransmitted as soon as they time out. Each ack increases this number. When it is
     /// 0, retransmissions are delayed, which prevents a flood of them during an outage.
     retransmit_budget: u32,
@@ -128,11 +131,11 @@ impl Reliable {
             pacer: Pacer::new(),
             line: VecDeque::new(),
             congestion: None,
-            passed_abroad: Instant::ZERO,
             is_draining: false,
-            dark: Vec::new(),
+            can_fetch: false,
+            confirmed: Instant::ZERO,
             strained_until: Instant::ZERO,
-            round_trips: RoundTrips::new(rto_initial),
+            borders: Borders::new(rto_initial),
             retransmit_budget: BUDGET_INITIAL,
             shrunk: 0,
             loss: Ewma::default(),
@@ -160,12 +163,13 @@ impl Reliable {
     /// How long to wait for an ack before the packet is considered lost, if the peer's own round-trip time is not
     /// known.
     pub(super) fn rto(&self) -> Duration {
-        self.round_trips.rto()
+        self.borders.rto()
     }
 
     /// Records the round-trip time of a ping to a member of this zone.
-    pub(super) fn note_rtt(&mut self, zone: ZoneId, rtt: Duration) {
-        self.round_trips.note_ping(zone, rtt);
+    pub(super) fn note_rtt(&mut self, now: Instant, zone: ZoneId, rtt: Duration) {
+        self.borders.note_ping(zone, rtt);
+        self.borders.note_queueing(now, zone, rtt);
     }
 
     /// Queues a message for the member at `to`.
@@ -181,22 +185,28 @@ impl Reliable {
             cx.stats.news_dropped += 1;
             return;
         };
+        let len_max = self.message_len_max().saturating_sub(tree::LIMIT_OVERHEAD);
         let peer = &mut self.peers[id as usize];
-        (peer.position, peer.zone) = (Some(position), zone);
-        peer.len += delivery.len();
-        self.queued_bytes += delivery.len();
+        (peer.position, peer.zone, peer.is_abroad) = (Some(position), zone, self.borders.is_abroad(zone));
+        // An old measurement may be from another route.
+        if cx.now - peer.last_ack > review::TROUBLE_LASTS
+            && peer.rtt.rto().is_some_and(|old| old.max(RTO_MIN) * 8 < self.borders.rto_to(zone))
+        {
+            peer.rtt = RttEstimator::default();
+        }
         let due = delivery.since + delivery.batch_delay;
         peer.due = if peer.waiting.is_empty() { due } else { peer.due.min(due) };
-        peer.push(delivery);
+        self.queued_bytes -= peer.len;
+        peer.push(delivery, len_max);
         while peer.len > WAITING_MAX
             && let Some(oldest) = peer.waiting.pop_front()
         {
             peer.len -= oldest.len();
-            self.queued_bytes -= oldest.len();
             cx.stats.news_dropped += 1;
         }
-        if self.is_strained(cx.now) {
-            self.check_queue_age(cx, id); // Acks may be rare.
+        self.queued_bytes += peer.len;
+        if peer.waiting.len() == 2 {
+            review::arm_review(cx);
         }
         self.schedule(cx, id);
     }
@@ -207,6 +217,7 @@ impl Reliable {
             return;
         }
         let Some(id) = self.peer(from) else { return };
+        self.borders.note_heard(cx.now, self.peers[id as usize].zone);
         self.mark_responsive(cx, id);
         if let Some(packet_id) = packet_id {
             let peer = &mut self.peers[id as usize];
@@ -226,14 +237,12 @@ impl Reliable {
         }
     }
 
-    /// Handles [`Timer::TreeFlush`], [`Timer::Pace`] and [`Timer::Congestion`].
+    /// Handles [`Timer::TreeFlush`] and [`Timer::Pace`].
     pub(crate) fn on_timer(&mut self, cx: &mut Cx<'_>, timer: Timer) {
         if let Timer::TreeFlush(id) = timer {
             self.flush(cx, id);
-        } else if timer == Timer::Pace {
-            self.serve_line(cx);
         } else {
-            self.congestion = None;
+            self.serve_line(cx);
         }
     }
 
@@ -291,13 +300,17 @@ impl Reliable {
 
     /// Queues a packet in the outbox. If the packet is `important` and many packets are being lost, queues it twice.
     /// Retransmitted packets are important, and so are packets with messages that the receiver has to forward. A second
-    /// copy helps only against random loss, so there is none under congestion or in a tunnel.
+    /// copy helps only against random loss, so there is none under congestion, across a border or in a tunnel.
     fn queue_packet(&mut self, cx: &mut Cx<'_>, peer: PeerId, number: u32, important: bool) {
-        let is_doubled = important && self.loss.share() > LOSSY && !self.pacer.is_overloaded() && {
-            let (sent, address) = (&self.sent[&number], self.peers[peer as usize].address);
-            let is_datagram = cx.paths.len_max(cx.now, address) > sent.len();
-            is_datagram && (self.pacer.is_loss_random() || !self.has_backlog(cx.now, sent))
-        };
+        let is_doubled = important
+            && !self.peers[peer as usize].is_abroad
+            && self.loss.share() > LOSSY
+            && !self.pacer.is_overloaded()
+            && {
+                let (sent, address) = (&self.sent[&number], self.peers[peer as usize].address);
+                let is_datagram = cx.paths.len_max(cx.now, address) > sent.len();
+                is_datagram && (self.pacer.is_loss_random() || !self.has_backlog(cx.now, sent))
+            };
         let copies = if is_doubled { 2 } else { 1 };
         for _ in 0..copies {
             cx.outbox.push(Outgoing::Tree { peer, number });
@@ -356,11 +369,11 @@ impl Reliable {
     /// this, every member would take up some memory.
     pub(super) fn shrink(&mut self, now: Instant) {
         self.pacer.expire(now);
-        self.dark.retain(|(_, until)| now < *until);
         for _ in 0..self.peers.len().min(SHRUNK_PER_CALL) {
             self.shrunk = (self.shrunk + 1) % self.peers.len();
             let peer = &mut self.peers[self.shrunk];
             if peer.is_idle() {
+                peer.window.on_idle();
                 (peer.waiting, peer.acks, peer.given_up) = (VecDeque::new(), Vec::new(), Vec::new());
             }
         }
@@ -373,6 +386,7 @@ impl Reliable {
         let (receiver, deliveries) = (peer.position?, peer.waiting.drain(..).collect());
         let mut undelivered = Undelivered { receiver, deliveries, is_abandoned: false };
         (peer.len, peer.in_flight, peer.window) = (0, 0, Window::new());
+        (peer.is_slow, peer.silent_since) = (false, None);
         self.unresponsive.reset(cx.now, peer);
         cx.timers.disarm(Timer::TreeFlush(id));
         self.sent.retain(|number, sent| {
@@ -396,40 +410,23 @@ impl Reliable {
         }
     }
 
-    /// Sends the next unresponsive peer its deliveries, to see whether it answers. Returns the messages that other
-    /// members have to forward in place of that peer.
-    pub(super) fn retry_unresponsive(&mut self, cx: &mut Cx<'_>) -> Option<Undelivered> {
-        let id = loop {
-            let id = self.unresponsive.next_to_retry(&self.peers)?;
-            let peer = &mut self.peers[id];
-            // Drop old messages. If the peer comes back, it gets their content by anti-entropy.
-            while let Some(oldest) = peer.waiting.front()
-                && cx.now - oldest.since > HELD_FOR
-                && let Some(oldest) = peer.waiting.pop_front()
-            {
-                peer.len -= oldest.len();
-                self.queued_bytes -= oldest.len();
-                cx.stats.news_dropped += 1;
-            }
-            if !peer.waiting.is_empty() {
-                break id;
-            }
-        };
-        let is_dark = self.check_zone(cx.now, self.peers[id].zone);
-        let peer = &mut self.peers[id];
-        let undelivered = peer.position.filter(|_| !is_dark && self.unresponsive.is_at_fault(peer)).map(|receiver| {
-            let deliveries = peer.waiting.iter_mut().filter_map(|delivery| delivery.take_all(receiver)).collect();
-            Undelivered { receiver, deliveries, is_abandoned: false }
-        });
-        self.flush(cx, id as PeerId);
-        self.unresponsive.back_off(cx);
-        undelivered
+    /// Sends the next unresponsive peer its deliveries, to see whether it answers.
+    pub(super) fn retry_unresponsive(&mut self, cx: &mut Cx<'_>) {
+        if let Some(id) = self.unresponsive.next_to_retry(&self.peers) {
+            self.flush(cx, id as PeerId);
+            self.unresponsive.back_off(cx);
+        }
+    }
+
+    /// Drops all messages, because they are hours old but would pass for new.
+    pub(in crate::swim) fn clear(&mut self, cx: &mut Cx<'_>) {
+        (0..self.peers.len()).for_each(|id| _ = self.forget(cx, self.peers[id].address));
     }
 
     pub(in crate::swim) fn drain(&mut self, cx: &mut Cx<'_>) {
         self.is_draining = true;
         for id in 0..self.peers.len() {
-            self.peers[id].window = Window::new();
+            self.peers[id].window = Window::widest(self.rto_of(id as PeerId));
             self.schedule(cx, id as PeerId);
         }
     }
@@ -442,6 +439,20 @@ impl Reliable {
     pub(super) fn is_unresponsive(&self, address: SocketAddr) -> bool {
         self.unresponsive.any()
             && self.by_address.get(&address).is_some_and(|id| self.peers[*id as usize].is_unresponsive())
+    }
+
+    /// Whether the member at this address is a good choice to forward messages. Behind a cut, none is better than the
+    /// first.
+    pub(super) fn is_good(&self, address: SocketAddr, zone: ZoneId) -> bool {
+        let border = self.borders.state(zone);
+        let is_troubled = |peer: &Peer| {
+            peer.is_unresponsive()
+                || peer.is_slow
+                || border == Border::Open && peer.notice.is_some()
+                || peer.is_abroad && peer.silent_since.is_some()
+        };
+        !(border == Border::Cut && self.borders.is_abroad(zone))
+            && self.by_address.get(&address).is_none_or(|id| !is_troubled(&self.peers[*id as usize]))
     }
 
     /// See [`Unresponsive::find_long`].
@@ -478,12 +489,8 @@ impl Reliable {
 
     /// Records that a peer has sent a packet or an ack.
     fn mark_responsive(&mut self, cx: &mut Cx<'_>, id: PeerId) {
-        if self.peers[id as usize].is_unresponsive() {
-            self.drop_copies(id);
-        }
         if self.unresponsive.mark_responsive(cx, &mut self.peers, id as usize) {
             for other in 0..self.peers.len() {
-                self.drop_copies(other as PeerId);
                 self.schedule(cx, other as PeerId);
             }
         }
@@ -529,8 +536,14 @@ impl Reliable {
 
     /// The retransmission timeout: how long to wait for an ack before a packet is sent again.
     fn rto_of(&self, id: PeerId) -> Duration {
-        let rto = |peer: &Peer| peer.rtt.rto().unwrap_or_else(|| self.round_trips.rto_to(peer.zone));
-        self.peers.get(id as usize).map_or_else(|| self.rto(), rto).max(RTO_MIN)
+        let peer = &self.peers[id as usize];
+        let (own, shared) = (peer.rtt.rto(), || self.borders.rto_to(peer.zone));
+        let crowd = || if self.borders.state(peer.zone) == Border::Open { 1 } else { self.borders.crowd() };
+        match peer.is_abroad {
+            // All members fill the queue of a border, so each has to back off as TCP does.
+            true => own.unwrap_or_default().max(shared()).max(ABROAD.pause(peer.timeouts) * crowd()),
+            false => own.unwrap_or_else(shared).max(RTO_MIN),
+        }
     }
 
     /// Returns the peer at an address, and adds it if it is new. If there are too many peers, the new one replaces an
@@ -570,6 +583,8 @@ const ITEMS_MAX: usize = 255;
 pub(crate) const QUERIES_MAX: usize = 16;
 /// Minimum time to wait for an ack before a packet is retransmitted, because a busy machine answers late.
 const RTO_MIN: Duration = Duration::from_millis(5);
+/// The same across a border, where a single packet may take that long to pass.
+const ABROAD: Backoff = Backoff::doubling(Duration::from_millis(50), Duration::from_millis(400));
 /// Maximum total length of the messages that are queued for one peer, in bytes. If it is exceeded, the oldest messages
 /// are dropped.
 const WAITING_MAX: usize = 1 << 20;
@@ -577,8 +592,6 @@ const WAITING_MAX: usize = 1 << 20;
 /// have not been acknowledged yet. A message for several peers counts several times, although it is in memory only
 /// once.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
-/// How long the deliveries for an unresponsive peer are kept.
-const HELD_FOR: Duration = Duration::from_secs(30);
 const PEERS_MAX: usize = 1024;
 /// Number of peers whose memory [`Reliable::shrink`] frees in one call.
 const SHRUNK_PER_CALL: usize = 8;

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use super::decision::{Cargo, Condition, Fate};
 use crate::path::rtt::RttEstimator;
 use crate::path::window::Window;
 use crate::swim::dissemination::{RingPosition, Urgency};
@@ -26,6 +27,8 @@ pub(in crate::swim::dissemination) struct Delivery {
     /// Whether another member may be asked to deliver the message if the receiver does not answer. False if this has
     /// already been done, or if another member has asked us to deliver it.
     pub(crate) may_relay: bool,
+    /// How many members were asked to cover this range before.
+    pub(crate) moves: u8,
     pub(crate) attempts: Attempts,
 }
 
@@ -39,30 +42,17 @@ pub(in crate::swim::dissemination) struct Attempts {
 }
 
 impl Delivery {
-    pub(super) fn is_bulk(&self) -> bool {
-        matches!(self.urgency, Urgency::Immediate | Urgency::Collected)
+    pub(crate) fn new(since: Instant, message: Arc<[u8]>, urgency: Urgency, range: Range) -> Self {
+        let (batch_delay, attempts) = (Duration::ZERO, Attempts::default());
+        Self { message, urgency, range, since, batch_delay, may_relay: false, moves: 0, attempts }
+    }
+
+    pub(super) const fn cargo(&self) -> Cargo {
+        if self.urgency.is_bulk() { Cargo::Bulk } else { Cargo::Urgent }
     }
 
     pub(super) fn len(&self) -> usize {
         ITEM_OVERHEAD + self.message.len() + if self.range.is_limited() { LIMIT_OVERHEAD } else { 0 }
-    }
-
-    /// Changes the delivery so that the receiver only processes the message, and does not forward it. Returns a copy of
-    /// the delivery with its previous range, which somebody else must now cover. `None` if that range contained only
-    /// the receiver's hash.
-    pub(super) fn take_others(&mut self, receiver: RingPosition) -> Option<Self> {
-        // The zones stay, so that the length of the delivery does.
-        let own = Range { zones: self.range.zones, ..Range::place(receiver.hash) };
-        let all = self.clone();
-        (core::mem::replace(&mut self.range, own) != own).then_some(all)
-    }
-
-    /// Like [`take_others`](Self::take_others), but for a receiver that is unresponsive. If another member may still be
-    /// asked to deliver the message, returns the copy even if its range contains only the receiver's hash.
-    pub(super) fn take_all(&mut self, receiver: RingPosition) -> Option<Self> {
-        let before = self.clone();
-        let others = self.take_others(receiver).is_some();
-        (core::mem::take(&mut self.may_relay) || others).then_some(before)
     }
 }
 
@@ -75,6 +65,34 @@ pub(in crate::swim::dissemination) struct Undelivered {
     pub(crate) is_abandoned: bool,
 }
 
+impl Undelivered {
+    pub(super) const fn new(receiver: RingPosition) -> Self {
+        Self { receiver, deliveries: Vec::new(), is_abandoned: false }
+    }
+
+    /// Takes over as much of a delivery as its `fate` says. Returns whether it still has to be sent to the `peer`, which
+    /// is one of so many `members` behind its border.
+    pub(super) fn take(&mut self, delivery: &mut Delivery, fate: Fate, peer: &Peer, members: usize) -> bool {
+        let stays = matches!(fate, Fate::Keep | Fate::Reassign);
+        if matches!(fate, Fate::Keep | Fate::LeaveToRepair) {
+            return stays;
+        }
+        let Range { low, high, zones } = delivery.range;
+        let is_zone = peer.is_abroad && members > 1 && (low, high) == (0, u32::MAX);
+        if is_zone && delivery.moves >= MOVES_MAX && !peer.is_unresponsive() {
+            return stays;
+        }
+        // The zones stay, so that the length of the delivery does.
+        let own = Range { zones, ..Range::place(self.receiver.hash) };
+        if delivery.range != own || delivery.may_relay && peer.is_unresponsive() {
+            self.deliveries.push(Delivery { may_relay: delivery.may_relay && stays, ..delivery.clone() });
+            (delivery.range, delivery.may_relay) = (own, delivery.may_relay && !peer.is_unresponsive());
+        }
+        // The next receiver in that zone passes it on to the peer, so no second copy crosses the border.
+        stays && !is_zone
+    }
+}
+
 /// An address to which we send packets, or acks for the packets that come from there.
 #[derive(Debug)]
 pub(super) struct Peer {
@@ -82,6 +100,15 @@ pub(super) struct Peer {
     /// The member at this address; `None` until we first have a message for it.
     pub(super) position: Option<RingPosition>,
     pub(super) zone: ZoneId,
+    pub(super) is_abroad: bool,
+    /// When the packet was sent whose timeouts have made the peer [`Condition::Silent`].
+    pub(super) silent_since: Option<Instant>,
+    /// Whether messages have expired although it answered.
+    pub(super) is_slow: bool,
+    /// When these two, and the notice, are forgotten.
+    pub(super) troubled_until: Option<Instant>,
+    /// How many more hops its last notice of congestion may travel, and when that came.
+    pub(super) notice: Option<(u8, Instant)>,
     pub(super) waiting: VecDeque<Delivery>,
     /// Whether a query or a message about a member may be waiting behind user events.
     is_out_of_order: bool,
@@ -129,6 +156,11 @@ impl Peer {
             address,
             position: None,
             zone: ZoneId::NONE,
+            is_abroad: false,
+            silent_since: None,
+            is_slow: false,
+            troubled_until: None,
+            notice: None,
             waiting: VecDeque::new(),
             is_out_of_order: false,
             due: Instant::ZERO,
@@ -153,20 +185,47 @@ impl Peer {
         }
     }
 
-    pub(super) fn push(&mut self, delivery: Delivery) {
-        self.is_out_of_order |= !delivery.is_bulk() && self.waiting.back().is_some_and(Delivery::is_bulk);
-        // A silent peer may have crashed. Others take over only after a timeout, so do not pause before that.
-        if !delivery.is_bulk() && delivery.since - self.last_ack > super::recovery::LATE_MAX {
-            self.window.not_before = Instant::ZERO;
+    /// Queues a delivery. A value replaces its predecessor if that is late, and the result has at most `len_max` bytes.
+    pub(super) fn push(&mut self, delivery: Delivery, len_max: usize) {
+        let Delivery { since: now, urgency, range, .. } = delivery;
+        if urgency == Urgency::Value && self.waiting.front().is_some_and(|first| now - first.since > OVERTAKE_AFTER) {
+            let alike = self.waiting.iter_mut().rev().take(super::ITEMS_MAX);
+            for older in alike.filter(|it| it.urgency == urgency && it.range == range) {
+                if let Some(both) = batch::merge(&older.message, &delivery.message).filter(|it| it.len() <= len_max) {
+                    self.len = self.len + both.len() - older.message.len();
+                    (older.message, older.attempts.packet) = (both.into(), 0);
+                    return;
+                }
+            }
         }
+        self.is_out_of_order |= !urgency.is_bulk() && self.waiting.back().is_some_and(|it| it.urgency.is_bulk());
+        self.len += delivery.len();
         self.waiting.push_back(delivery);
+    }
+
+    /// How long the first message has waited, if the peer has acknowledged others in that time.
+    pub(super) fn lag(&self, now: Instant) -> Duration {
+        self.waiting.front().filter(|it| self.last_ack > it.since).map_or(Duration::ZERO, |it| self.delay(now, it))
+    }
+
+    pub(super) fn notice_within(&self, now: Instant, time: Duration) -> Option<u8> {
+        self.notice.filter(|(_, at)| now - *at < time).map(|(hops, _)| hops)
+    }
+
+    pub(super) fn condition(&self, now: Instant) -> Condition {
+        match self.silent_since {
+            _ if self.is_unresponsive() => Condition::Unresponsive,
+            _ if self.is_slow || self.lag(now) > TRIED_FOR / 2 => Condition::Lagging,
+            Some(_) => Condition::Silent,
+            None => Condition::Prompt,
+        }
     }
 
     /// Once the queue is long, lets other messages overtake the bulk data: queries and verdicts have deadlines.
     pub(super) fn prioritise(&mut self, now: Instant) {
         if self.is_out_of_order && self.waiting.front().is_some_and(|first| self.delay(now, first) > OVERTAKE_AFTER) {
             self.is_out_of_order = false;
-            let (bulk, others) = self.waiting.drain(..).partition(Delivery::is_bulk);
+            let (bulk, others) = self.waiting.drain(..).partition(|it| it.urgency.is_bulk());
             self.waiting = others;
             self.waiting.extend(bulk);
         }
@@ -189,7 +248,8 @@ impl Peer {
 
     /// Whether another packet may be sent now. A peer that does not answer gets only one packet at a time.
     pub(super) fn may_send(&self) -> bool {
-        self.in_flight < if self.is_unresponsive() { 1 } else { self.window.packets() }
+        let is_doubtful = self.is_unresponsive() || self.is_abroad && self.silent_since.is_some();
+        self.in_flight < if is_doubtful { 1 } else { self.window.packets() }
     }
 
     /// How long a delivery has been held up, not counting the time in which the peer was unresponsive.
@@ -211,6 +271,10 @@ impl Peer {
     }
 }
 
+/// For how long the tree tries to deliver an event or a value.
+pub(super) const TRIED_FOR: Duration = Duration::from_secs(1);
+/// If a message fails with so many members of another zone, the fault is in the path, and a search has to find it.
+const MOVES_MAX: u8 = 3;
 /// After this many timeouts in a row, a peer is unresponsive.
 pub(super) const UNRESPONSIVE_AFTER: u32 = 6;
 /// In a queue that is shorter than this, all messages keep their order.

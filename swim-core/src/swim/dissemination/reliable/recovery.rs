@@ -1,14 +1,15 @@
 //! What becomes of a packet that has been sent: its ack, or its timeout and retransmission.
 
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::cx::Cx;
 use crate::outbox::Outgoing;
 use crate::rate::{Backoff, Rounding};
-use crate::swim::dissemination::reliable::congestion::STRAINED_FOR;
-use crate::swim::dissemination::reliable::peer::{Delivery, UNRESPONSIVE_AFTER, Undelivered};
+use crate::swim::dissemination::reliable::congestion::HOPS_MAX;
+use crate::swim::dissemination::reliable::decision::{Border, Cargo, Condition, Loss, Retry, fate, retry};
+use crate::swim::dissemination::reliable::peer::{TRIED_FOR, UNRESPONSIVE_AFTER, Undelivered};
+use crate::swim::dissemination::reliable::review::{TROUBLE_LASTS, arm_review};
 use crate::swim::dissemination::reliable::{Departure, PeerId, Reliable, Sent, WAITING_MAX};
 use crate::time::Instant;
 use crate::timers::Timer;
@@ -58,7 +59,8 @@ impl Reliable {
         let first = usize::from(packet_id.copy).checked_sub(1);
         if let Some(at) = first.and_then(|copy| sent.times.get(copy)).filter(|_| packet_id.copy <= sent.copies) {
             let rtt = (cx.now - *at).min(rtt_max);
-            self.round_trips.note_ack(peer.zone, rtt);
+            self.borders.note_ack(peer.zone, rtt);
+            self.borders.note_queueing(cx.now, peer.zone, rtt);
             peer.rtt.note(rtt);
         }
         let is_late = sent.timeouts > 0 && packet_id.copy == 1;
@@ -68,12 +70,10 @@ impl Reliable {
             self.loss.retract();
         }
         self.retransmit_budget = (self.retransmit_budget + BUDGET_PER_ACK).min(BUDGET_MAX);
-        (peer.in_flight, peer.last_ack) = (peer.in_flight - 1, cx.now);
-        peer.window.on_ack(cx.now, !peer.waiting.is_empty());
+        (peer.in_flight, peer.last_ack, peer.silent_since) = (peer.in_flight - 1, cx.now, None);
+        peer.window.on_ack(cx.now, !peer.waiting.is_empty(), peer.rtt.base());
+        self.confirmed = self.confirmed.max(peer.waiting.front().map_or(cx.now, |next| next.since));
         self.queued_bytes -= len;
-        if len * 2 > self.payload_len_max && self.round_trips.is_abroad(peer.zone) {
-            self.passed_abroad = cx.now;
-        }
         if sent.departure == Departure::Datagram {
             let wire_len = len + overhead;
             if core::mem::take(&mut peer.is_doubted) {
@@ -86,19 +86,20 @@ impl Reliable {
             self.check_delay(cx.now, sent.to, sent.times[0], len);
         }
         self.mark_responsive(cx, sent.to);
-        self.check_queue_age(cx, sent.to);
         self.schedule(cx, sent.to);
     }
 
     /// Handles an ack that arrives after we have stopped waiting for it. Such an ack means that the round trip has
     /// become longer. We have to measure it here, because acks that arrive in time show only short round trips.
     fn on_late_ack(&mut self, cx: &mut Cx<'_>, from: SocketAddr, packet_id: PacketId) {
-        if packet_id.number == 0 {
-            return self.on_congestion(cx, packet_id.copy);
-        }
         let Some(id) = self.by_address.get(&from).copied() else { return };
         let peer = &mut self.peers[id as usize];
-        peer.last_ack = cx.now;
+        if packet_id.number == 0 {
+            peer.notice = Some((packet_id.copy.min(HOPS_MAX), cx.now));
+            peer.troubled_until = Some(cx.now + TROUBLE_LASTS);
+            return arm_review(cx);
+        }
+        (peer.last_ack, peer.silent_since) = (cx.now, None);
         self.pacer.on_ack(cx.now, 0, true, false);
         let Some(index) = peer.given_up.iter().position(|(number, _)| *number == packet_id.number) else { return };
         let sent = peer.given_up[index].1;
@@ -107,6 +108,10 @@ impl Reliable {
             && cx.now - at <= LATE_MAX
         {
             peer.rtt.note(cx.now - at); // If it took longer, the member was probably stalled.
+            if peer.is_abroad {
+                self.borders.note_ack(peer.zone, cx.now - at);
+                self.borders.note_queueing(cx.now, peer.zone, cx.now - at);
+            }
             self.loss.retract();
         }
         // Messages that were queued again are at the front.
@@ -119,12 +124,11 @@ impl Reliable {
                 self.queued_bytes -= delivered.len();
             }
         }
-        peer.window.on_ack(cx.now, !peer.waiting.is_empty());
+        peer.window.on_ack(cx.now, !peer.waiting.is_empty(), peer.rtt.base());
         if packet_id.copy == 1 && cx.now - sent <= LATE_MAX {
             self.check_delay(cx.now, id, sent, 0);
         }
         self.mark_responsive(cx, id);
-        self.check_queue_age(cx, id);
         self.schedule(cx, id);
     }
 
@@ -132,99 +136,121 @@ impl Reliable {
     /// in place of the receiver, which may not have received them.
     pub(in crate::swim::dissemination) fn on_timeout(&mut self, cx: &mut Cx<'_>, number: u32) -> Option<Undelivered> {
         let sent = self.sent.get(&number)?;
-        let (id, departure, peers) = (sent.to, sent.departure, self.peers.len());
+        let (id, departure) = (sent.to, sent.departure);
         if departure == Departure::TooLong && !sent.is_divisible() {
             return self.abandon(cx, number);
         }
-        let (rto, is_datagram) = (self.timeout_of(id, departure), departure == Departure::Datagram);
-        // A second copy of much data would wait in the same queue, so do not give up on the first one soon.
-        let is_dark = self.check_zone(cx.now, self.peers[id as usize].zone);
-        let sent = self.sent.get(&number)?;
-        let is_strained = self.is_strained(cx.now);
-        let peer = &self.peers[id as usize];
-        // Elsewhere the ack may be a datagram, and is more likely lost than late.
-        let has_queue = self.round_trips.is_abroad(peer.zone) || cx.paths.is_streams_only(peer.address);
-        let is_busy = !is_datagram && (peer.len > 0 || peer.in_flight > FEW_IN_FLIGHT);
-        let is_loaded = has_queue && (is_dark || is_strained || is_busy);
-        let patience = sent.times[0] + if is_datagram { QUEUED_MAX / 2 } else { QUEUED_MAX * (sent.timeouts + 1) };
-        if is_loaded && cx.now < patience {
-            cx.timers.arm(Timer::Retransmit(number), patience);
-            return self.take_urgent(cx.now, number);
+        arm_review(cx);
+        if let Some(until) = self.queued_until(cx, sent) {
+            cx.timers.arm(Timer::Retransmit(number), until);
+            return None;
         }
+        let timeout = self.timeout_of(id, departure);
+        let retry = retry(departure, self.count_timeout(cx, number, timeout)?);
+        self.doubt_path(cx, number);
+        let undelivered = self.meet_fate(cx.now, number, retry);
+        let (sent, peer) = (self.sent.get(&number)?, &mut self.peers[id as usize]);
+        match retry {
+            Retry::Requeue => self.requeue(cx, number),
+            Retry::BackOff => {
+                peer.window.on_congestion(cx.now, sent.times[0], timeout, peer.timeouts);
+                self.requeue(cx, number);
+            }
+            _ if sent.deliveries.is_empty() => self.requeue(cx, number),
+            Retry::Wait => cx.timers.arm(Timer::Retransmit(number), cx.now + timeout),
+            Retry::Resend if self.retransmit_budget > 0 => {
+                self.retransmit_budget -= 1;
+                self.queue_packet(cx, id, number, true);
+            }
+            Retry::Resend => {
+                let pause = Backoff::doubling(timeout, TRIED_FOR).pause(sent.timeouts);
+                cx.timers.arm(Timer::Retransmit(number), cx.now + pause);
+            }
+        }
+        self.review_pace(cx);
+        undelivered
+    }
+
+    /// Until when a packet in a busy tunnel may just be waiting behind others.
+    fn queued_until(&self, cx: &Cx<'_>, sent: &Sent) -> Option<Instant> {
+        let peer = &self.peers[sent.to as usize];
+        let is_busy = self.is_strained(cx.now) || peer.len > 0 || peer.in_flight > FEW_IN_FLIGHT;
+        // On other paths, the ack may be a datagram, and is more likely lost than late.
+        let has_queue = peer.is_abroad || is_busy && cx.paths.is_streams_only(peer.address);
+        let until = sent.times[0] + TRIED_FOR * (sent.timeouts + 1) / if is_busy { 1 } else { 2 };
+        (sent.departure == Departure::Tunnel && has_queue && cx.now < until).then_some(until)
+    }
+
+    /// Counts the timeout for the packet, its peer and the pacer, and returns its likely reason.
+    fn count_timeout(&mut self, cx: &Cx<'_>, number: u32, timeout: Duration) -> Option<Loss> {
+        let (sent, peers) = (self.sent.get(&number)?, self.peers.len());
         // Messages for a peer that answers nothing are late as well, but not because we send too much.
-        let is_answering = sent.deliveries.first().is_some_and(|first| self.peers[id as usize].last_ack > first.since);
-        let has_backlog = is_answering && self.has_backlog(cx.now, sent);
-        let is_congested = is_datagram
-            && !self.is_draining
-            && (is_dark || self.pacer.is_on() || has_backlog && !self.pacer.is_loss_random());
-        let wire_len = sent.len() + self.overhead(cx);
-        let urgent = if is_congested || is_loaded { self.take_urgent(cx.now, number) } else { None };
-        let (sent, peer) = (self.sent.get_mut(&number)?, &mut self.peers[id as usize]);
-        let position = peer.position?;
+        let is_answering = self.peers[sent.to as usize].last_ack > sent.deliveries.first()?.since;
+        let (has_backlog, wire_len) = (is_answering && self.has_backlog(cx.now, sent), sent.len() + self.overhead(cx));
+        let sent = self.sent.get_mut(&number)?;
+        let (peer, age) = (&mut self.peers[sent.to as usize], cx.now - sent.times[0]);
         sent.timeouts += 1;
-        self.unresponsive.on_timeout(cx.now, peer, rto, sent.times[0], peers);
-        let given_up = peer.is_unresponsive();
-        if is_datagram && !given_up {
+        sent.deliveries.iter_mut().for_each(|it| it.attempts.losses = it.attempts.losses.saturating_add(1));
+        self.unresponsive.on_timeout(cx.now, peer, timeout, sent.times[0], peers);
+        let is_open = self.borders.state(peer.zone) == Border::Open;
+        let loss = if peer.is_unresponsive() || sent.timeouts >= UNRESPONSIVE_AFTER && age >= LATE_MAX {
+            Loss::Outage
+        } else if sent.len() + cx.paths.shortfall(cx.now, peer.address) > self.payload_len_max && sent.is_divisible() {
+            Loss::Length
+        } else if self.is_draining {
+            Loss::Random
+        } else if self.pacer.is_on()
+            || has_backlog && !self.pacer.is_loss_random()
+            || peer.is_slow
+            || peer.is_abroad && !is_open
+        {
+            Loss::Congestion
+        } else {
+            Loss::Random
+        };
+        // The losses of a peer that is slow by itself say nothing about our other paths.
+        if sent.departure == Departure::Datagram && !peer.is_unresponsive() && !(peer.is_slow && is_open) {
             if sent.timeouts == 1 {
                 self.loss.note(true, Rounding::Down);
             }
             self.pacer.on_loss(cx.now, wire_len, (sent.copies - sent.copies_lost).into(), has_backlog);
             sent.copies_lost = sent.copies;
         }
-        let mut undelivered =
-            urgent.unwrap_or(Undelivered { receiver: position, deliveries: Vec::new(), is_abandoned: false });
-        // Under congestion, a few losses in a row are normal, and sending to more members would only add to it.
-        let timeouts = if is_congested || is_loaded { peer.timeouts / 2 } else { sent.timeouts };
-        if !is_dark && self.unresponsive.should_reassign(sent.times[0], timeouts, given_up) {
-            let take = if given_up { Delivery::take_all } else { Delivery::take_others };
-            undelivered.deliveries.extend(sent.deliveries.iter_mut().filter_map(|delivery| take(delivery, position)));
+        // Under congestion, a few losses in a row are normal.
+        if sent.timeouts.max(peer.timeouts / 2) >= 2 || age >= TRIED_FOR / 2 && peer.last_ack < sent.times[0] {
+            peer.silent_since.get_or_insert(sent.times[0]);
+            peer.troubled_until = Some(cx.now + TROUBLE_LASTS);
         }
-        for Delivery { attempts, .. } in &mut sent.deliveries {
-            attempts.losses = attempts.losses.saturating_add(1);
-        }
-        let (first, len) = (sent.deliveries.first()?, sent.len());
-        let is_slow = first.attempts.losses >= 2 && cx.now - first.since >= DOUBT_SLOW && !self.pacer.is_on();
-        let is_explained = is_datagram && is_dark && is_strained && cx.now - self.passed_abroad < LATE_MAX;
-        if !is_explained && (given_up || is_slow || first.attempts.losses >= DOUBT_AFTER_LOSSES) {
-            cx.paths.doubt(cx.now, peer.address, wire_len, cx.now.max(first.since + DOUBT_AFTER));
-            peer.is_doubted = true;
-        }
-        if is_congested {
-            peer.window.on_congestion(cx.now, sent.times[0], rto, peer.timeouts);
-            if has_backlog && self.round_trips.is_abroad(peer.zone) {
-                self.strained_until = cx.now + STRAINED_FOR;
-            }
-        }
-        let room = self.payload_len_max.saturating_sub(cx.paths.shortfall(cx.now, peer.address));
-        // Its tunnel may have broken, while the peer's own packets keep the peer from becoming unresponsive.
-        let is_overdue = !is_datagram && sent.timeouts >= UNRESPONSIVE_AFTER && cx.now - sent.times[0] >= LATE_MAX;
-        if given_up || is_overdue || is_congested || len > room && sent.is_divisible() {
-            self.requeue(cx, number);
-        } else if !is_datagram {
-            cx.timers.arm(Timer::Retransmit(number), cx.now + rto); // TCP does the retransmission.
-        } else if self.retransmit_budget > 0 {
-            self.retransmit_budget -= 1;
-            self.queue_packet(cx, id, number, true);
-        } else {
-            let pause = Backoff::doubling(rto, BUDGET_PAUSE_MAX).pause(sent.timeouts);
-            cx.timers.arm(Timer::Retransmit(number), cx.now + pause);
-        }
-        self.review_pace(cx);
-        Some(undelivered)
+        Some(loss)
     }
 
-    /// Under congestion it takes seconds to give up on a peer. But if the receiver of this overdue packet is silent
-    /// while another in its zone answers, others take over its queries and messages about members at once.
-    fn take_urgent(&mut self, now: Instant, number: u32) -> Option<Undelivered> {
-        let sent = self.sent.get_mut(&number)?;
-        let peer = Some(&self.peers[sent.to as usize]).filter(|peer| now - peer.last_ack > LATE_MAX)?;
-        self.peers.iter().find(|other| other.zone == peer.zone && now - other.last_ack < LATE_MAX)?;
-        // If it has answered before, our connection may be stuck, and a relay can do better.
-        let (receiver, is_abandoned) = (peer.position?, peer.last_ack > Instant::ZERO);
-        let take = if is_abandoned { Delivery::take_all } else { Delivery::take_others };
-        let all = sent.deliveries.iter_mut().chain(&mut self.peers[sent.to as usize].waiting);
-        let deliveries = all.filter(|it| !it.is_bulk()).filter_map(|it| take(it, receiver)).collect::<Vec<_>>();
-        (!deliveries.is_empty()).then_some(Undelivered { receiver, deliveries, is_abandoned })
+    /// Has the path searched if a message is lost again and again.
+    fn doubt_path(&mut self, cx: &mut Cx<'_>, number: u32) {
+        let (sent, overhead) = (&self.sent[&number], self.overhead(cx));
+        let (peer, first, len) = (&mut self.peers[sent.to as usize], &sent.deliveries[0], sent.len() + overhead);
+        let is_slow = cx.now - first.since >= DOUBT_SLOW && !self.pacer.is_on();
+        if peer.is_unresponsive() || first.attempts.losses >= if is_slow { 2 } else { DOUBT_AFTER_LOSSES } {
+            cx.paths.doubt(cx.now, peer.address, len, cx.now.max(first.since + DOUBT_AFTER));
+            peer.is_doubted = true;
+        }
+    }
+
+    /// Applies [`fate`] to the messages of a packet that has timed out.
+    fn meet_fate(&mut self, now: Instant, number: u32, retry: Retry) -> Option<Undelivered> {
+        let id = self.sent.get(&number)?.to as usize;
+        let condition =
+            Some(self.peers[id].condition(now)).filter(|it| *it != Condition::Prompt || self.peers[id].is_abroad)?;
+        let border = self.assess(now, self.peers[id].zone);
+        let (sent, peer) = (self.sent.get_mut(&number)?, &self.peers[id]);
+        let (mut undelivered, members) = (Undelivered::new(peer.position?), self.borders.members(peer.zone));
+        self.queued_bytes -= sent.len();
+        let is_lost = retry != Retry::Wait && self.can_fetch && self.borders.may_leave(now, peer.zone);
+        sent.deliveries.retain_mut(|it| {
+            let cargo = if is_lost && it.urgency.is_bulk() { Cargo::Lost } else { it.cargo() };
+            undelivered.take(it, fate(border, condition, cargo), peer, members)
+        });
+        self.queued_bytes += sent.len();
+        Some(undelivered)
     }
 
     /// Puts the messages of a packet back at the front of the peer's queue. They leave with others when the peer
@@ -282,15 +308,11 @@ impl Reliable {
 /// An ack that arrives after we have stopped waiting for it still counts as a measurement of the round trip if its
 /// packet was first sent at most this long ago.
 pub(super) const LATE_MAX: Duration = Duration::from_secs(3);
-/// Under load, a packet in a tunnel times out only once in this time.
-const QUEUED_MAX: Duration = Duration::from_secs(1);
 const FEW_IN_FLIGHT: usize = 3;
 const GIVEN_UP_MAX: usize = 32;
 pub(super) const BUDGET_INITIAL: u32 = 64;
 const BUDGET_PER_ACK: u32 = 2;
 const BUDGET_MAX: u32 = 256;
-/// A lost packet that waits for the budget keeps its place in the window, so it may hold up all others for this long.
-const BUDGET_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The path is searched when a message has been lost so many times, and has waited for so long.
 const DOUBT_AFTER_LOSSES: u8 = 4;
 const DOUBT_AFTER: Duration = Duration::from_millis(150);

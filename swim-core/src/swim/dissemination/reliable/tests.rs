@@ -10,6 +10,7 @@ struct Scene {
     parts: Parts,
     reliable: Reliable,
     start: Instant,
+    can_fetch: bool,
     /// The packets that were sent, each with the ms since the start.
     sent: Vec<(u128, Transmitted)>,
     /// When a delivery was returned to the tree, and its range.
@@ -20,21 +21,12 @@ impl Scene {
     fn new() -> Self {
         let (parts, mut reliable) = (Parts::new(), Reliable::new(1, Duration::from_millis(10)));
         reliable.set_packet_len_max(PACKET_LEN);
-        Self { start: parts.now, parts, reliable, sent: Vec::new(), undelivered: Vec::new() }
+        Self { start: parts.now, can_fetch: true, parts, reliable, sent: Vec::new(), undelivered: Vec::new() }
     }
 
     /// A delivery of `len` bytes for the whole ring.
     fn delivery(&self, len: usize) -> Delivery {
-        let (message, since) = (vec![0; len].into(), self.parts.now);
-        Delivery {
-            message,
-            urgency: Urgency::Immediate,
-            range: Range::ALL,
-            since,
-            batch_delay: Duration::ZERO,
-            may_relay: true,
-            attempts: peer::Attempts::default(),
-        }
+        Delivery { may_relay: true, ..Delivery::new(self.parts.now, vec![0; len].into(), Urgency::Event, Range::ALL) }
     }
 
     fn enqueue(&mut self, peer: u8, delivery: Delivery) {
@@ -59,12 +51,15 @@ impl Scene {
             self.parts.now = due;
             let (timer, cx) = (self.parts.timers.pop_due(due).unwrap(), &mut self.parts.cx());
             let undelivered = if let Timer::Retransmit(number) = timer {
-                self.reliable.on_timeout(cx, number)
-            } else if timer != Timer::RetryPeer {
-                self.reliable.on_timer(cx, timer);
-                None
+                Vec::from_iter(self.reliable.on_timeout(cx, number))
+            } else if timer == Timer::Congestion {
+                self.reliable.review(cx, self.can_fetch)
+            } else if timer == Timer::RetryPeer {
+                self.reliable.retry_unresponsive(cx);
+                Vec::new()
             } else {
-                self.reliable.retry_unresponsive(cx)
+                self.reliable.on_timer(cx, timer);
+                Vec::new()
             };
             let deliveries = undelivered.into_iter().flat_map(|undelivered| undelivered.deliveries);
             self.undelivered.extend(deliveries.map(|delivery| ((due - self.start).as_millis(), delivery.range)));
@@ -158,29 +153,51 @@ fn packet_is_retransmitted_until_it_is_acknowledged() {
 }
 
 #[test]
-fn ranges_are_reassigned_early_only_if_other_peers_answer() {
+fn ranges_are_reassigned_until_the_fault_seems_to_be_ours() {
+    // A range is returned after two timeouts. The place of its receiver follows when that is unresponsive.
+    for (peers, expected) in [(1, &[(20, Range::ALL), (60, Range::place(0))][..]), (9, &[(20, Range::ALL); 3])] {
+        let mut scene = Scene::new();
+        (0..peers).for_each(|peer| scene.enqueue(peer, scene.delivery(10)));
+        scene.run(1000);
+        assert_eq!(scene.undelivered, expected, "{peers} are silent");
+    }
+}
+
+#[test]
+fn only_what_can_be_fetched_expires() {
     #[rustfmt::skip]
     let table = [
-        // another peer acks; ms and range of what is returned to the tree
-        (true,  &[(20, Range::ALL), (60, Range::place(2))][..]), // first the others in the range, then a relay
-        (false, &[(60, Range::ALL)]),                            // a guess, for only one of the two peers
+        // silent peers; all can fetch; how many of 100 messages are kept for each
+        (Urgency::Event, 1, true,  1..=2),
+        (Urgency::Query, 1, true,  100..=100),
+        (Urgency::Event, 1, false, 100..=100),
+        (Urgency::Event, 5, true,  100..=100), // nobody has got them
     ];
-    for (other_acks, expected) in table {
-        let mut scene = Scene::new();
-        scene.enqueue(2, scene.delivery(10));
-        scene.enqueue(3, scene.delivery(10));
-        scene.run(1);
-        if other_acks {
-            // Keep the timeout at 10 ms, which a measured round trip would change.
-            let id = PacketId {
-                copy: 0,
-                ..scene.sent.iter().find(|(_, sent)| sent.to == address(3)).unwrap().1.id.unwrap()
-            };
-            scene.reliable.on_ack(&mut scene.parts.cx(), address(3), id);
-        }
-        scene.run(1000);
-        assert_eq!(scene.undelivered, expected, "another peer acks: {other_acks}");
+    for (urgency, peers, can_fetch, kept) in table {
+        let mut scene = Scene { can_fetch, ..Scene::new() };
+        (0..100 * peers).for_each(|n| scene.enqueue((n % peers) as u8, Delivery { urgency, ..scene.delivery(990) }));
+        scene.run(3000);
+        assert!(kept.contains(&(scene.reliable.queued_bytes / 1000 / peers)), "{urgency:?}, {peers}, {can_fetch}");
+        scene.reliable.clear(&mut scene.parts.cx());
+        assert!(scene.reliable.is_empty());
     }
+}
+
+#[test]
+fn a_value_replaces_its_late_predecessor() {
+    use crate::wire::serf::{Entry, ValuesUpdate};
+    let mut scene = Scene::new();
+    for (version, key) in (2..).zip(["a", "b", "a", "a"]) {
+        let (mut message, entries) = (vec![0], [Entry { key, version, value: Some(b"v") }].into_iter());
+        ValuesUpdate::write((b"owner", 1), (version - 1, version), entries, &mut message);
+        scene.enqueue(2, Delivery::new(scene.parts.now, message.into(), Urgency::Value, Range::ALL));
+        scene.parts.now = scene.start + Duration::from_millis(300);
+    }
+    scene.reliable.check(&scene.parts.timers);
+    let [only] = scene.reliable.peers[0].waiting.make_contiguous() else { panic!("several wait") };
+    let update = ValuesUpdate::read(&only.message[2..]).unwrap();
+    assert_eq!((update.since, update.version), (1, 5));
+    assert!(update.entries.map(|it| (it.key, it.version)).eq([("b", 3), ("a", 5)]));
 }
 
 #[test]
@@ -231,6 +248,7 @@ fn queue_of_a_peer_is_bounded() {
         assert_eq!((scene.reliable.is_congested(), scene.parts.stats.news_dropped), (is_congested, dropped), "{count}");
         scene.run(0);
         let returned = scene.reliable.forget(&mut scene.parts.cx(), address(2)).unwrap().deliveries.len();
+        scene.run(1000);
         assert_eq!((returned, scene.reliable.queued_bytes, scene.parts.timers.next()), (count.min(fitting), 0, None));
     }
 }
@@ -238,7 +256,7 @@ fn queue_of_a_peer_is_bounded() {
 #[test]
 fn congestion_is_reported_once_beside_other_acks() {
     let (mut scene, id) = (Scene::new(), PacketId { number: 7, copy: 1 });
-    scene.reliable.on_congestion(&mut scene.parts.cx(), 2);
+    scene.reliable.congestion = Some(2);
     scene.reliable.on_packet(&mut scene.parts.cx(), address(2), Some(id));
     (0..2).for_each(|_| scene.reliable.report_congestion(address(2)));
     scene.run(0);

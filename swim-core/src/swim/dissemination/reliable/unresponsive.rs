@@ -21,9 +21,6 @@ pub(super) struct Unresponsive {
     /// Whether more than half of the peers have become unresponsive, and no packet has arrived from any peer since
     /// then. Our own connection is probably broken.
     is_cut_off: bool,
-    /// Whether a peer's ranges have been reassigned although no other peer answered either. Until the next ack, this
-    /// is done only once, because our own connection is probably broken.
-    has_guessed: bool,
     /// Number of attempts to reach unresponsive peers since the pause between them was set back to the shortest.
     retries: u32,
     /// The index of the peer that was tried last.
@@ -37,14 +34,13 @@ impl Unresponsive {
             last_ack: Instant::ZERO,
             last_packet: Instant::ZERO,
             is_cut_off: false,
-            has_guessed: false,
             retries: 0,
             retried: 0,
         }
     }
 
     pub(super) fn on_ack(&mut self, now: Instant) {
-        (self.last_ack, self.has_guessed) = (now, false);
+        self.last_ack = now;
     }
 
     /// Counts the timeout of a packet that was first `sent` to `peer`, which is one of `peers` peers. Timeouts within
@@ -61,15 +57,6 @@ impl Unresponsive {
             peer.changed = now;
             self.is_cut_off |= self.last_packet < sent && self.count * 2 > peers;
         }
-    }
-
-    /// Whether to reassign the ranges of a packet that was first `sent` then, and has now had so many `timeouts`.
-    pub(super) fn should_reassign(&mut self, sent: Instant, timeouts: u32, is_unresponsive: bool) -> bool {
-        // If no peer has sent an ack since then, our own connection is probably broken, and we could not reach other
-        // members either.
-        let others_answer = self.last_ack > sent;
-        (timeouts == REASSIGN_AFTER || is_unresponsive) && others_answer
-            || is_unresponsive && !core::mem::replace(&mut self.has_guessed, true)
     }
 
     /// Records that the peer with this index has sent a packet or an ack. If most peers were unresponsive, our own
@@ -126,18 +113,13 @@ impl Unresponsive {
         self.count > 0
     }
 
-    /// Whether other peers have sent acks since this one became unresponsive.
-    pub(super) fn is_at_fault(&self, peer: &Peer) -> bool {
-        self.last_ack > peer.changed
-    }
-
     /// A member that has been unresponsive for [`GOSSIP_ONLY_AFTER`] while others have sent acks, or whose acks cannot
     /// reach us.
     pub(super) fn find_long(&self, cx: &Cx<'_>, peers: &[Peer]) -> Option<MemberId> {
         // A member with a generation does not run a version without the tree.
         let is_long = |peer: &Peer| {
             let is_old = peer.position.is_some_and(|it| cx.roster.generation(it.member) == Generation::NONE);
-            is_old && self.is_at_fault(peer) && cx.now - peer.changed >= GOSSIP_ONLY_AFTER
+            is_old && self.last_ack > peer.changed && cx.now - peer.changed >= GOSSIP_ONLY_AFTER
         };
         let is_unheard = |peer: &Peer| cx.paths.get(peer.address).is_some_and(Search::is_beyond_packets);
         let mut found = peers.iter().filter(|peer| peer.is_unresponsive() && (is_long(peer) || is_unheard(peer)));
@@ -149,8 +131,6 @@ impl Unresponsive {
     }
 }
 
-/// When a packet has timed out this many times, its ranges are reassigned.
-const REASSIGN_AFTER: u32 = 2;
 /// Shortest pause between two attempts to reach an unresponsive peer.
 pub(super) const RETRY_PAUSE_MIN: Duration = Duration::from_millis(20);
 const RETRY_BACKOFF: Backoff = Backoff::doubling(RETRY_PAUSE_MIN, Duration::from_secs(1));

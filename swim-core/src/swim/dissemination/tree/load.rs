@@ -45,7 +45,7 @@ impl Load {
         self.rate > BUSY_ABOVE
     }
 
-    pub(super) fn is_worth_collecting(&self, now: Instant) -> bool {
+    pub(super) fn is_batching(&self, now: Instant) -> bool {
         self.rate > BATCH_ABOVE && now - self.since < SPAN * 3
     }
 
@@ -65,7 +65,7 @@ const BUSY_ABOVE: u32 = 200;
 const BATCH_DELAY_PER_MEMBER: Duration = Duration::from_micros(250);
 const BATCH_DELAY_MAX: Duration = Duration::from_millis(250);
 const FANOUT: usize = 32;
-pub(super) const FANOUT_BUSY: usize = 4;
+const FANOUT_BUSY: usize = 4;
 
 #[cfg(test)]
 mod tests {

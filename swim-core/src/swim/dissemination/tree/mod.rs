@@ -32,16 +32,17 @@ use crate::ids::MemberId;
 use crate::log::log;
 use crate::roster::Roster;
 use crate::swim::dissemination::reliable::Reliable;
-use crate::swim::dissemination::reliable::peer::{Attempts, Delivery, Undelivered};
+use crate::swim::dissemination::reliable::peer::{Delivery, Undelivered};
 use crate::swim::dissemination::tree::backlog::Backlog;
 use crate::swim::dissemination::tree::hash_ring::{Fanout, HashRing, Subrange, within};
-use crate::swim::dissemination::tree::load::{FANOUT_BUSY, Load};
-use crate::swim::dissemination::tree::origin::{LINGER_MAX, OpenBatch};
+use crate::swim::dissemination::tree::load::Load;
+use crate::swim::dissemination::tree::origin::OpenBatch;
 use crate::swim::dissemination::tree::seen::{Seen, Sighting};
 use crate::swim::dissemination::tree::zones::{Placement, Zones};
 use crate::swim::dissemination::{RingPosition, Urgency};
 use crate::swim::members::selection::choose_one;
 use crate::swim::members::table::Table;
+use crate::swim::protocol::FULL_MESH_MAX;
 use crate::time::Instant;
 use crate::timers::Timers;
 use crate::wire::message::tree::{LIMIT_OVERHEAD, Range, TreePacket, ZoneId, ring_hash};
@@ -56,8 +57,6 @@ pub(super) struct Tree {
     zones: Zones,
     seen: Seen,
     load: Load,
-    /// Counts only the messages that may be collected.
-    collected: Load,
     batch: OpenBatch,
     backlog: Backlog,
     /// Members that announce the native protocol, but are kept off the ring: see [`exclude`](Self::exclude).
@@ -79,13 +78,12 @@ impl Tree {
             zones: Zones::default(),
             seen: Seen::new(hash_seed),
             load: Load::default(),
-            collected: Load::default(),
             batch: OpenBatch::default(),
             backlog: Backlog::default(),
             gossip_only_peers: Vec::new(),
             subranges: Vec::new(),
         };
-        tree.update_zone(roster, ours);
+        tree.update_zone(Instant::ZERO, roster, ours);
         tree
     }
 
@@ -107,12 +105,7 @@ impl Tree {
             self.seen.insert(cx.now, &[bounds.as_flattened(), message].concat(), range)
         };
         match sighting {
-            Sighting::First => {
-                self.load.count(cx.now);
-                if urgency == Urgency::Collected {
-                    self.collected.count(cx.now);
-                }
-            }
+            Sighting::First => self.load.count(cx.now),
             Sighting::NewRange => {}
             Sighting::Duplicate => {
                 cx.stats.news_known += 1;
@@ -185,8 +178,8 @@ impl Tree {
         }
     }
 
-    pub(super) fn on_retry_peer(&mut self, cx: &mut Cx<'_>, table: &Table) {
-        if let Some(undelivered) = self.reliable.retry_unresponsive(cx) {
+    pub(super) fn on_review(&mut self, cx: &mut Cx<'_>, table: &Table, can_fetch: bool) {
+        for undelivered in self.reliable.review(cx, can_fetch) {
             self.reassign(cx, table, undelivered);
         }
     }
@@ -203,11 +196,11 @@ impl Tree {
         let position = position(cx.roster, id);
         if is_active && self.belongs_on_ring(cx.roster, id) {
             let is_new = self.ring.insert(position);
-            if self.update_zone(cx.roster, position) || is_new {
+            if self.update_zone(cx.now, cx.roster, position) || is_new {
                 self.catch_up(cx, table, position);
             }
         } else if self.ring.remove(position) {
-            self.update_zone(cx.roster, position);
+            self.update_zone(cx.now, cx.roster, position);
             if let Some(undelivered) = self.reliable.forget(cx, cx.roster.address(id)) {
                 if table.state(id) == Some(State::Dead) {
                     self.backlog.keep_undelivered(cx.now, &undelivered);
@@ -218,8 +211,8 @@ impl Tree {
     }
 
     /// Records the round-trip time of a ping.
-    pub(super) fn note_rtt(&mut self, member: MemberId, rtt: Duration) {
-        self.reliable.note_rtt(self.zones.of(member), rtt);
+    pub(super) fn note_rtt(&mut self, now: Instant, member: MemberId, rtt: Duration) {
+        self.reliable.note_rtt(now, self.zones.of(member), rtt);
     }
 
     /// Sends what waits for the address `former` to the address that its receiver has now.
@@ -268,7 +261,7 @@ impl Tree {
     }
 
     fn keeps_to_neighbours(&self, cx: &Cx<'_>) -> bool {
-        !cx.paths.has_datagrams() && self.ring.len() > crate::swim::protocol::FULL_MESH_MAX
+        !cx.paths.has_datagrams() && self.ring.len() > FULL_MESH_MAX
     }
 
     /// The neighbour whose `turn` it is, if we keep to our neighbours.
@@ -314,7 +307,8 @@ impl Tree {
 
     /// Updates the zones after a member has joined the ring, has left it, or has announced something. Returns whether
     /// the member is now in another zone.
-    fn update_zone(&mut self, roster: &Roster, position: RingPosition) -> bool {
+    fn update_zone(&mut self, at: Instant, roster: &Roster, position: RingPosition) -> bool {
+        self.reliable.borders.others = self.ring.len() - 1;
         let placement =
             |id| Placement { zone: ZoneId::of(roster.zone(id)), is_aware: roster.capabilities(id).generations };
         let now = self.ring.has(position.member).then(|| placement(position.member));
@@ -328,7 +322,7 @@ impl Tree {
         }
         let [before, now] = [self.zones.place(position, now), now].map(|at| at.map(|placement| placement.zone));
         for zone in [before, now].into_iter().flatten().filter(|zone| *zone != ZoneId::NONE) {
-            self.reliable.round_trips.track(zone, self.zones.has(zone), zone == self.zones.of(self.ours.member));
+            self.reliable.borders.track(at, zone, self.zones.len_of(zone), zone == self.zones.of(self.ours.member));
         }
         before != now
     }
@@ -359,8 +353,8 @@ impl Tree {
         roster.capabilities(id).native && !self.gossip_only_peers.contains(&id)
     }
 
-    /// Divides a range into subranges, and sends the message to one member of each, but never to `except`. Returns the
-    /// rest of the range, if any, in which we know no other member.
+    /// Divides a range into subranges, and sends the message to one member of each, but not to the one that has `failed` to
+    /// cover it after so many others. Returns the rest of the range, if any, in which we know no other member.
     fn divide(
         &mut self,
         cx: &mut Cx<'_>,
@@ -368,33 +362,25 @@ impl Tree {
         message: &Arc<[u8]>,
         urgency: Urgency,
         range: Range,
-        except: Option<MemberId>,
+        failed: Option<(MemberId, u8)>,
     ) -> Option<Range> {
-        let is_batched = urgency == Urgency::Batched;
-        let collects = self.collects(cx, urgency);
-        let lingers = collects && range == Range::ALL && except.is_none();
-        let batch_delay = if is_batched {
-            self.batch_delay()
-        } else if lingers {
-            self.batch_delay().min(LINGER_MAX)
-        } else {
-            Duration::ZERO
+        let (except, moves) = failed.map_or((None, 0), |(member, moves)| (Some(member), moves.saturating_add(1)));
+        // Each sender has a tree of its own, so many changes of values meet only if they take the steady one.
+        let is_merging = urgency == Urgency::Value && self.ring.len() > FULL_MESH_MAX && self.load.is_batching(cx.now);
+        let is_batched = urgency == Urgency::Batched || is_merging;
+        let batch_delay = match is_merging {
+            true if range != Range::ALL => self.batch_delay() / 3,
+            false if is_batched => self.batch_delay(),
+            true | false => Duration::ZERO,
         };
         let by_neighbours = self.keeps_to_neighbours(cx);
         let Self { ours, ring, zones, load, reliable, subranges, .. } = self;
-        let roster = &*cx.roster;
-        let is_dark = |id| reliable.has_dark() && reliable.is_dark(cx.now, ZoneId::of(roster.zone(id)));
-        let good =
-            |id| table.state(id) == Some(State::Alive) && !is_dark(id) && !reliable.is_unresponsive(roster.address(id));
+        let (roster, has_zones) = (&*cx.roster, !zones.is_empty());
+        let zone = |id| if has_zones { ZoneId::of(roster.zone(id)) } else { ZoneId::NONE };
+        let good = |id| table.state(id) == Some(State::Alive) && reliable.is_good(roster.address(id), zone(id));
         // If our packets are scarce, send to few members, and leave the rest to them.
-        let width = if reliable.is_paced() {
-            FANOUT_PACED
-        } else if collects {
-            FANOUT_BUSY
-        } else {
-            load.fanout()
-        };
-        let turn = load.turn().filter(|_| !is_batched && !collects && reliable.is_smooth(zones.of(ours.member)));
+        let width = if reliable.is_paced() { FANOUT_PACED } else { load.fanout() };
+        let turn = load.turn().filter(|_| !is_batched && reliable.is_smooth(zones.of(ours.member)));
         let fanout = Fanout { width, steady: is_batched, turn, by_neighbours };
         let empty = match zones.applies_to(range) {
             true => zones.divide(range, *ours, except, fanout, good, subranges),
@@ -402,30 +388,27 @@ impl Tree {
         };
         // A range without our own position means that we are a relay ourselves.
         let may_relay = range.contains(zones.of(ours.member), ours.hash);
-        let (mut subranges, mut unreachable) = (core::mem::take(subranges), Vec::new());
-        for Subrange { to, mut range } in subranges.drain(..) {
-            let is_full = self.reliable.is_strained(cx.now) && self.reliable.is_dark(cx.now, self.zones.of(to.member));
-            let needs_relay = may_relay
-                && !is_full
-                && self.reliable.is_unresponsive(cx.roster.address(to.member))
-                && match self.is_detour(to, range) {
-                    // Without a relay, the receiver keeps its range, or nobody would cover the rest of its zone.
-                    true => table.iter_others(false).any(|id| self.can_relay(cx.roster, table, id)),
-                    false => !self.has_others(range, to),
-                };
-            if needs_relay && self.is_detour(to, range) {
-                unreachable.push((to, core::mem::replace(&mut range, Range::place(to.hash))));
-            } else if needs_relay {
-                unreachable.push((to, Range::place(to.hash)));
-            }
-            let (message, may_relay) = (Arc::clone(message), may_relay && !needs_relay);
-            let attempts = Attempts::default();
-            self.enqueue(cx, to, Delivery { message, urgency, range, since: cx.now, batch_delay, may_relay, attempts });
+        let mut subranges = core::mem::take(subranges);
+        for Subrange { to, range } in subranges.drain(..) {
+            let mut delivery = Delivery::new(cx.now, Arc::clone(message), urgency, range);
+            let (is_detour, own) = (self.is_detour(to, range), Range::place(to.hash));
+            let is_out_of_reach = self.reliable.is_unresponsive(cx.roster.address(to.member))
+                || is_detour && self.reliable.borders.is_dark(self.zones.of(to.member));
+            let is_relayed = may_relay
+                && is_out_of_reach
+                && (is_detour || !self.has_others(range, to))
+                && self.send_via_relay(
+                    cx,
+                    table,
+                    Arc::clone(message),
+                    urgency,
+                    to,
+                    if is_detour { range } else { own },
+                );
+            delivery.range = if is_relayed && is_detour { own } else { range };
+            self.enqueue(cx, to, Delivery { batch_delay, may_relay: may_relay && !is_relayed, moves, ..delivery });
         }
         self.subranges = subranges;
-        for (receiver, range) in unreachable {
-            self.send_via_relay(cx, table, Arc::clone(message), urgency, receiver, range);
-        }
         empty
     }
 
@@ -435,13 +418,8 @@ impl Tree {
         range.is_limited() && self.is_abroad(receiver.member)
     }
 
-    fn can_relay(&self, roster: &Roster, table: &Table, id: MemberId) -> bool {
-        let is_good = table.state(id) == Some(State::Alive) && !self.reliable.is_unresponsive(roster.address(id));
-        is_good && self.belongs_on_ring(roster, id)
-    }
-
     /// Asks another member to cover the `range` of a `receiver` that does not answer, because perhaps only our
-    /// connection to it is broken.
+    /// connection to it is broken. Returns whether there is one to ask.
     fn send_via_relay(
         &mut self,
         cx: &mut Cx<'_>,
@@ -450,9 +428,14 @@ impl Tree {
         urgency: Urgency,
         receiver: RingPosition,
         range: Range,
-    ) {
+    ) -> bool {
         let roster = &*cx.roster;
-        let is_fit = |id| id != receiver.member && self.can_relay(roster, table, id);
+        let is_good =
+            |id| table.state(id) == Some(State::Alive) && self.reliable.is_good(roster.address(id), self.zones.of(id));
+        let is_fit = |id| id != receiver.member && is_good(id) && self.belongs_on_ring(roster, id);
+        // Any other relay would send a second copy across the same border.
+        let is_strained = self.reliable.borders.is_strained(cx.now, self.zones.of(receiver.member));
+        let may_be_any = !urgency.is_bulk() && !is_strained || !self.is_abroad(receiver.member);
         // At home, stay at home. For another zone, a third one has the best chance of a working route.
         let is_placed_well = |id| match self.is_abroad(receiver.member) {
             true => self.is_abroad(id) && self.zones.of(id) != self.zones.of(receiver.member),
@@ -461,30 +444,21 @@ impl Tree {
         let relay = (!self.zones.is_empty())
             .then(|| choose_one(table, cx.targets, |id| is_fit(id) && is_placed_well(id)))
             .flatten()
-            .or_else(|| choose_one(table, cx.targets, is_fit));
-        let Some(relay) = relay else { return };
+            .or_else(|| may_be_any.then(|| choose_one(table, cx.targets, is_fit))?);
+        let Some(relay) = relay else { return false };
         cx.stats.news_taken_over += 1;
-        let to = position(roster, relay);
-        let delivery = Delivery {
-            message,
-            urgency,
-            range,
-            since: cx.now,
-            batch_delay: Duration::ZERO,
-            may_relay: false,
-            attempts: Attempts::default(),
-        };
-        self.enqueue(cx, to, delivery);
+        self.enqueue(cx, position(roster, relay), Delivery::new(cx.now, message, urgency, range));
+        true
     }
 
     /// Lets other members cover the ranges of a receiver that may not have got its messages.
     fn reassign(&mut self, cx: &mut Cx<'_>, table: &Table, undelivered: Undelivered) {
         let Undelivered { receiver, deliveries, is_abandoned } = undelivered;
         let is_active = table.is_active(receiver.member);
-        for Delivery { message, urgency, range, may_relay, .. } in deliveries {
+        for Delivery { message, urgency, range, may_relay, moves, .. } in deliveries {
             if self.has_others(range, receiver) {
                 cx.stats.news_taken_over += 1;
-                self.divide(cx, table, &message, urgency, range, Some(receiver.member));
+                self.divide(cx, table, &message, urgency, range, Some((receiver.member, moves)));
                 if may_relay && is_active && self.is_detour(receiver, range) {
                     self.send_via_relay(cx, table, message, urgency, receiver, range);
                     continue;

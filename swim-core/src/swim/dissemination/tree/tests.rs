@@ -126,7 +126,7 @@ fn part_of_another_zone_is_covered_although_we_have_handed_it_on() {
     }
     let zone = ZoneId::of(Some("a"));
     let part = Range { zones: ZoneRange { first: zone, last: zone }, ..Range::ALL };
-    for (range, outcome, count) in [(Range::ALL, Outcome::New, 1), (part, Outcome::Known, 3), (part, Outcome::Known, 0)]
+    for (range, outcome, count) in [(Range::ALL, Outcome::New, 1), (part, Outcome::Known, 1), (part, Outcome::Known, 0)]
     {
         scene.swim.forward(&mut scene.parts.cx(), b"hello", Urgency::Immediate, range, outcome);
         assert_eq!(scene.run_without(address(0), Duration::from_millis(10)).len(), count, "{range:?}");
@@ -249,10 +249,10 @@ fn stopping_member_refuses_what_it_would_have_to_forward() {
 }
 
 #[test]
-fn timeout_follows_the_round_trips_of_pings() {
+fn timeout_follows_the_borders_of_pings() {
     let mut scene = Scene::new(3);
     let (member, rtt) = (scene.parts.roster.find(b"m2").unwrap(), Duration::from_millis(800));
-    (0..50).for_each(|_| scene.swim.dissemination.note_rtt(member, rtt));
+    (0..50).for_each(|_| scene.swim.dissemination.note_rtt(scene.parts.now, member, rtt));
     let rto = scene.swim.dissemination.rto();
     assert!((rtt..rtt * 2).contains(&rto), "{rto:?}");
 }
@@ -309,7 +309,11 @@ fn congestion_is_reported_only_to_those_whose_messages_we_forward() {
         scene.broadcast(b"hello", Path::Local);
         scene.run_without(address(0), Duration::from_millis(20));
         let tree = scene.swim.dissemination.tree.as_mut().unwrap();
-        tree.reliable.on_ack(&mut scene.parts.cx(), address(3), PacketId { number: 0, copy: 2 });
+        for (peer, is_congested) in [(3, false), (4, true)] {
+            tree.reliable.on_ack(&mut scene.parts.cx(), address(peer), PacketId { number: 0, copy: 2 });
+            tree.reliable.review(&mut scene.parts.cx(), true);
+            assert_eq!(tree.reliable.is_congested(), is_congested, "one forwarder can be replaced");
+        }
         let range = if is_forwarded { Range::ALL } else { Range::place(tree.ours.hash) };
         crate::wire::message::tree::write(Some(id), 0, &[], [Item { range, message: b"more" }].into_iter(), &mut bytes);
         scene.swim.on_tree_packet(&mut scene.parts.cx(), address(2), &TreePacket::read(&bytes[1..]).unwrap());

@@ -82,6 +82,12 @@ impl Zones {
         occupied.clear();
         occupied.extend(indices.filter(|zone| within(&zones[*zone].places, range).iter().any(|at| is_wanted(&at))));
         let offset = if fan.steady { 0 } else { ours.hash as usize };
+        let hand_over = |group: &[usize], range| {
+            let members = |zone: &usize| rotated(within(&zones[*zone].places, range), offset);
+            let candidates = || rotated(group, offset).flat_map(members).filter(is_wanted);
+            let to = candidates().find(|position| good(position.member)).or_else(|| candidates().next());
+            to.map(|to| Subrange { to: *to, range })
+        };
         let mut left = &occupied[..];
         // If there are more zones than parts, a part has several. Its receiver divides it again, as we do with ours.
         while left.len() > 1 {
@@ -95,17 +101,16 @@ impl Zones {
                     rest = Some((group, range));
                     continue;
                 }
-                let members = |zone: &usize| rotated(within(&zones[*zone].places, range), offset);
-                let candidates = || rotated(group, offset).flat_map(members).filter(is_wanted);
-                let to = candidates().find(|position| good(position.member)).or_else(|| candidates().next());
-                parts.extend(to.map(|to| Subrange { to: *to, range }));
+                parts.extend(hand_over(group, range));
             }
             (left, range) = rest?;
         }
         let Some(zone) = left.first().map(|zone| &zones[*zone]) else { return Some(range) };
-        // We cover another zone if our first choice there does not answer. Each part is a copy across the border.
-        let abroad = Fanout { by_neighbours: false, width: fan.width.min(WIDTH_ABROAD), steady: false, turn: None };
-        hash_ring::divide(&zone.places, range, ours, except, if zone.id == home { fan } else { abroad }, good, parts)
+        if zone.id == home {
+            return hash_ring::divide(&zone.places, range, ours, except, fan, good, parts);
+        }
+        parts.extend(hand_over(left, range));
+        None
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -118,8 +123,8 @@ impl Zones {
         !self.is_empty() && (self.unaware == 0 || range.is_limited())
     }
 
-    pub(super) fn has(&self, zone: ZoneId) -> bool {
-        self.find(zone).is_ok()
+    pub(super) fn len_of(&self, zone: ZoneId) -> usize {
+        self.find(zone).map_or(0, |index| self.zones[index].places.len())
     }
 
     /// The zone of a member of the ring.
@@ -149,8 +154,6 @@ fn rotated<T>(items: &[T], offset: usize) -> impl Iterator<Item = &T> {
 
 /// So many other zones get a message directly however small the fan-out is, because a detour between zones is slow.
 const DIRECT_MIN: usize = 8;
-/// Maximum number of parts into which a range of another zone is divided.
-const WIDTH_ABROAD: usize = 4;
 
 #[cfg(test)]
 mod tests {
@@ -179,7 +182,7 @@ mod tests {
             assert_eq!([Range::ALL, limited].map(|range| zones.applies_to(range)), applies);
         }
         zones.place(position(1), None);
-        assert!(zones.applies_to(Range::ALL) && !zones.has(ZoneId::NONE));
+        assert!(zones.applies_to(Range::ALL) && zones.len_of(ZoneId::NONE) == 0);
     }
 
     proptest! {

@@ -1,0 +1,187 @@
+//! What we know about the way to each zone. Its round-trip time applies to peers whose own has not been measured.
+
+use alloc::collections::BTreeMap;
+use core::time::Duration;
+
+use super::decision::{Border, Census};
+use crate::path::rtt::RttEstimator;
+use crate::time::Instant;
+use crate::wire::message::tree::ZoneId;
+
+/// If a round trip has spent this long in queues, its border counts as strained for some time.
+const QUEUEING_MAX: Duration = Duration::from_millis(100);
+const STRAIN_LASTS: Duration = Duration::from_secs(8);
+pub(crate) const SMALL_ZONE: usize = 8;
+/// Beyond this number of zones, those without members are forgotten.
+const ZONES_KEPT: usize = 64;
+/// Until another zone has been measured, it may be far away (RFC 9002, 6.2.2).
+const RTO_ABROAD: Duration = Duration::from_millis(333);
+
+#[derive(Debug)]
+pub(crate) struct Borders {
+    typical: RttEstimator,
+    by_zone: BTreeMap<ZoneId, Way>,
+    /// The number of other members on the ring.
+    pub(in crate::swim::dissemination) others: usize,
+    /// Our own zone, if we have one.
+    home: Option<ZoneId>,
+    /// How long to wait for an ack while no round trip has been measured yet.
+    rto_initial: Duration,
+}
+
+#[derive(Debug, Default)]
+struct Way {
+    census: Census,
+    members: usize,
+    rtt: RttEstimator,
+    strained_until: Instant,
+    heard: Instant,
+}
+
+impl Borders {
+    pub(super) fn is_abroad(&self, zone: ZoneId) -> bool {
+        zone != ZoneId::NONE && self.home != Some(zone)
+    }
+
+    pub(super) fn new(rto_initial: Duration) -> Self {
+        let by_zone = [(ZoneId::NONE, Way::default())].into();
+        Self { typical: RttEstimator::default(), by_zone, others: usize::MAX, home: None, rto_initial }
+    }
+
+    pub(super) fn zone_after(&self, zone: ZoneId) -> Option<ZoneId> {
+        self.by_zone.range(zone..).nth(1).map(|(zone, _)| *zone)
+    }
+
+    pub(super) fn state(&self, zone: ZoneId) -> Border {
+        self.by_zone.get(&zone).map_or(Border::Open, |way| Border::of(way.census))
+    }
+
+    pub(super) fn set(&mut self, zone: ZoneId, census: Census) -> Border {
+        self.by_zone.entry(zone).and_modify(|way| way.census = census);
+        Border::of(census)
+    }
+
+    /// Whether all that we have lately tried in a zone are silent, so that the route to it may be broken.
+    pub(in crate::swim::dissemination) fn is_dark(&self, zone: ZoneId) -> bool {
+        self.by_zone
+            .get(&zone)
+            .is_some_and(|way| matches!(way.census, Census { prompt: 0, lagging: 0, silent: 1.., .. }))
+    }
+
+    pub(crate) fn is_strained(&self, now: Instant, zone: ZoneId) -> bool {
+        self.is_abroad(zone) && self.by_zone.get(&zone).is_some_and(|way| now < way.strained_until)
+    }
+
+    /// Whether this zone had better fetch what it has missed, and can do so even if we stop.
+    pub(super) fn may_leave(&self, now: Instant, zone: ZoneId) -> bool {
+        self.is_strained(now, zone) && self.zone_len() > 1
+    }
+
+    /// The number of members in our zone.
+    pub(in crate::swim::dissemination) fn zone_len(&self) -> usize {
+        self.home.and_then(|home| self.by_zone.get(&home)).map_or(1, |way| way.members)
+    }
+
+    /// By how much each member of our zone has to hold back at a troubled border, so that all together send as much as
+    /// a small zone would.
+    pub(crate) fn crowd(&self) -> u32 {
+        (self.zone_len() / SMALL_ZONE).clamp(1, 8) as u32
+    }
+
+    /// Records that a member of this zone has sent us something.
+    pub(crate) fn note_heard(&mut self, now: Instant, zone: ZoneId) {
+        self.by_zone.entry(zone).and_modify(|way| way.heard = now);
+    }
+
+    pub(crate) fn silence(&self, now: Instant, zone: ZoneId) -> Duration {
+        self.by_zone.get(&zone).map_or(Duration::ZERO, |way| now - way.heard)
+    }
+
+    /// Records that so many `probes` of members of this zone have had no answer `since` then. If the whole zone is
+    /// silent, all that piles up meanwhile will strain its border.
+    pub(crate) fn note_silence(&mut self, now: Instant, zone: ZoneId, since: Instant, probes: usize) {
+        let is_silent = |way: &&mut Way| way.heard <= since && (probes >= 2 || Border::of(way.census) == Border::Cut);
+        if let Some(way) = self.by_zone.get_mut(&zone).filter(is_silent) {
+            way.strained_until = now + STRAIN_LASTS;
+        }
+    }
+
+    pub(super) fn note_queueing(&mut self, now: Instant, zone: ZoneId, rtt: Duration) {
+        if let Some(way) = self.by_zone.get_mut(&zone).filter(|way| way.rtt.queueing(rtt) > QUEUEING_MAX) {
+            way.strained_until = now + STRAIN_LASTS;
+        }
+    }
+
+    pub(super) fn open_all(&mut self) {
+        self.by_zone.values_mut().for_each(|way| way.census = Census::default());
+    }
+
+    /// The number of members behind the border to a zone. All are behind our own link.
+    pub(crate) fn members(&self, zone: ZoneId) -> usize {
+        self.by_zone.get(&zone).filter(|_| self.is_abroad(zone)).map_or(self.others, |way| way.members)
+    }
+
+    /// Records how many `members` a zone has.
+    pub(in crate::swim::dissemination) fn track(&mut self, now: Instant, zone: ZoneId, members: usize, is_home: bool) {
+        let is_kept = self.crowd() > 1 && self.by_zone.len() < ZONES_KEPT;
+        let way = self.by_zone.entry(zone).or_default();
+        // When a zone is found again, all its members and all of ours announce themselves at once.
+        if way.members == 0 && way.heard > Instant::ZERO {
+            way.strained_until = now + STRAIN_LASTS;
+        }
+        way.members = members;
+        if members == 0 && !is_kept {
+            self.by_zone.remove(&zone);
+        }
+        self.home = self.home.or(is_home.then_some(zone));
+    }
+
+    /// Records the round-trip time of a ping. High values are capped, so that a single member that was stalled does not
+    /// change the estimates much.
+    pub(super) fn note_ping(&mut self, zone: ZoneId, rtt: Duration) {
+        let cap = self.rto_to(zone) * 2;
+        self.by_zone.entry(zone).and_modify(|way| way.rtt.note_ping(rtt.min(cap)));
+        self.typical.note_ping(rtt.min(self.rto() * 2));
+    }
+
+    /// Records the round-trip time of a packet of the tree.
+    pub(super) fn note_ack(&mut self, zone: ZoneId, rtt: Duration) {
+        self.by_zone.entry(zone).and_modify(|way| way.rtt.note(rtt));
+        // Nearly all packets stay at home, so their times are not typical of the members.
+        if self.home != Some(zone) {
+            self.typical.note(rtt);
+        }
+    }
+
+    /// How long to wait for the answer of a typical member.
+    pub(super) fn rto(&self) -> Duration {
+        self.typical.rto().unwrap_or(self.rto_initial)
+    }
+
+    /// How long to wait for the answer of a member of this zone.
+    pub(super) fn rto_to(&self, zone: ZoneId) -> Duration {
+        let guess = || if self.is_abroad(zone) { self.rto().max(RTO_ABROAD) } else { self.rto() };
+        self.by_zone.get(&zone).filter(|_| zone != ZoneId::NONE).and_then(|way| way.rtt.rto()).unwrap_or_else(guess)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_zone_has_its_own_timeout() {
+        let (millis, home, far) = (Duration::from_millis, ZoneId(1), ZoneId(2));
+        let mut trips = Borders::new(millis(10));
+        trips.track(Instant::ZERO, home, 1, true);
+        trips.track(Instant::ZERO, far, 1, false);
+        trips.note_ack(far, millis(200));
+        assert_eq!(trips.rto_to(home), millis(600), "until it has been measured");
+        (0..1000).for_each(|_| trips.note_ack(home, millis(1)));
+        assert!(trips.rto_to(home) < millis(2));
+        assert_eq!([trips.rto_to(far), trips.rto_to(ZoneId::NONE), trips.rto()], [millis(600); 3]);
+        trips.track(Instant::ZERO, far, 0, false);
+        trips.note_ack(far, millis(200));
+        assert!(!trips.by_zone.contains_key(&far), "a late ack does not bring a zone back");
+    }
+}

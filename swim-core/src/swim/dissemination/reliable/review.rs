@@ -1,0 +1,113 @@
+//! While messages wait, looks at all queues a few times a second: finds the state of each border, and lets each late
+//! message meet its fate.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::Reliable;
+use super::congestion::HOPS_MAX;
+use super::decision::{Border, Cargo, Census, Condition, Fate, fate};
+use super::peer::{Delivery, TRIED_FOR, Undelivered};
+use crate::cx::Cx;
+use crate::time::Instant;
+use crate::timers::Timer;
+use crate::wire::message::tree::ZoneId;
+
+impl Reliable {
+    /// Handles [`Timer::Congestion`]. Returns what other members have to forward.
+    pub(in crate::swim::dissemination) fn review(&mut self, cx: &mut Cx<'_>, can_fetch: bool) -> Vec<Undelivered> {
+        let mut next = Some(ZoneId::NONE);
+        while let Some(zone) = next {
+            next = self.borders.zone_after(zone);
+            self.assess(cx.now, zone);
+        }
+        (self.congestion, self.can_fetch) = (None, can_fetch);
+        let undelivered = (0..self.peers.len()).filter_map(|id| self.review_peer(cx, id)).collect();
+        if self.peers.iter().any(|peer| !peer.waiting.is_empty() || peer.troubled_until.is_some()) {
+            arm_review(cx);
+        } else {
+            self.borders.open_all();
+        }
+        undelivered
+    }
+
+    /// Finds out the state of the border to a zone.
+    pub(super) fn assess(&mut self, now: Instant, zone: ZoneId) -> Border {
+        let there = || self.peers.iter().filter(|peer| peer.position.is_some() && peer.zone == zone);
+        let outage = there().filter_map(|peer| peer.silent_since).min().unwrap_or(Instant::ZERO);
+        let members = self.borders.members(zone);
+        let is_strained = self.borders.is_strained(now, zone) && self.borders.silence(now, zone) < TROUBLE_LASTS / 2;
+        let mut census = Census { members, is_strained, ..Census::default() };
+        for peer in there() {
+            census.notices += usize::from(peer.notice_within(now, QUEUE_AGE_MAX * 2).is_some());
+            match peer.condition(now) {
+                Condition::Prompt if peer.last_ack <= outage || now - peer.last_ack > TROUBLE_LASTS => {}
+                Condition::Prompt => census.prompt += 1,
+                Condition::Lagging => census.lagging += 1,
+                Condition::Silent | Condition::Unresponsive => census.silent += 1,
+            }
+        }
+        self.borders.set(zone, census)
+    }
+
+    fn review_peer(&mut self, cx: &mut Cx<'_>, id: usize) -> Option<Undelivered> {
+        let (now, peer) = (cx.now, &mut self.peers[id]);
+        let (border, condition) = (self.borders.state(peer.zone), peer.condition(now));
+        // What has shown the state of a border counts for as long as that state matters.
+        if (border == Border::Open || self.queued_bytes == 0) && peer.troubled_until.take_if(|at| *at <= now).is_some()
+        {
+            (peer.is_slow, peer.silent_since, peer.notice) = (false, None, None);
+            if peer.waiting.is_empty() && peer.in_flight == 0 {
+                self.unresponsive.reset(now, peer);
+            }
+        }
+        if !peer.is_unresponsive() && (border == Border::Congested || !self.can_fetch) {
+            let notice = peer.notice_within(now, TRIED_FOR / 2);
+            self.congestion = self.congestion.max(notice).max((peer.lag(now) > QUEUE_AGE_MAX).then_some(HOPS_MAX));
+        }
+        if border == Border::Congested && peer.notice.is_some() {
+            peer.troubled_until = Some(now); // Another forwarder would do no better.
+        }
+        let may_leave = condition != Condition::Lagging && self.borders.may_leave(now, peer.zone);
+        let mut undelivered = Undelivered::new(peer.position.filter(|_| condition != Condition::Prompt)?);
+        let (mut waiting, members) = (core::mem::take(&mut peer.waiting), self.borders.members(peer.zone));
+        let mut left = waiting.len();
+        waiting.retain_mut(|delivery| {
+            left -= 1;
+            let age = now - delivery.since;
+            // Behind a cut, there may be nobody else from whom to fetch it.
+            let is_fetchable = self.can_fetch && (border != Border::Cut || delivery.since < self.confirmed);
+            let is_expired = delivery.urgency.is_bulk() && age > TRIED_FOR && is_fetchable;
+            let expired = if may_leave && border != Border::Open { Cargo::Lost } else { Cargo::Expired };
+            let fate = match fate(border, condition, if is_expired { expired } else { delivery.cargo() }) {
+                _ if age > HELD_FOR && condition == Condition::Unresponsive => Fate::LeaveToRepair,
+                // The last message stays, to show the peer what it lacks.
+                Fate::LeaveToRepair if left == 0 && !may_leave => Fate::Keep,
+                Fate::Bypass if left == 0 => Fate::Reassign,
+                fate => fate,
+            };
+            if fate == Fate::Bypass && condition == Condition::Lagging {
+                (peer.is_slow, peer.troubled_until) = (true, Some(now + TROUBLE_LASTS));
+            }
+            cx.stats.news_dropped += u64::from(matches!(fate, Fate::Bypass | Fate::LeaveToRepair));
+            undelivered.take(delivery, fate, peer, members)
+        });
+        let len = waiting.iter().map(Delivery::len).sum();
+        self.queued_bytes -= peer.len - len;
+        (peer.waiting, peer.len) = (waiting, len);
+        Some(undelivered).filter(|it| !it.deliveries.is_empty())
+    }
+}
+
+pub(super) fn arm_review(cx: &mut Cx<'_>) {
+    if cx.timers.deadline(Timer::Congestion).is_none() {
+        cx.timers.arm(Timer::Congestion, cx.now + TRIED_FOR / 4);
+    }
+}
+
+/// For how long a peer that was silent or slow is not asked to forward messages.
+pub(super) const TROUBLE_LASTS: Duration = Duration::from_secs(10);
+/// If a message has waited for this long at a congested border, new events are refused.
+const QUEUE_AGE_MAX: Duration = Duration::from_millis(1500);
+/// How long any message for an unresponsive peer is kept.
+const HELD_FOR: Duration = Duration::from_secs(30);
