@@ -8,8 +8,8 @@ pub(crate) mod rules;
 #[cfg(test)]
 mod tests;
 
-use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -67,18 +67,24 @@ impl Leadership {
 /// The elections in which a node takes part.
 #[derive(Debug)]
 pub(crate) struct Elections {
-    by_name: BTreeMap<Box<[u8]>, Participation>,
+    by_name: BTreeMap<Arc<[u8]>, Participation>,
+    by_due: BTreeSet<(Instant, Arc<[u8]>)>,
     /// The other live members in the order of their names, and the count of status changes at which that was true.
     peers: (Vec<Name>, u64),
     rng: Rng,
     /// The time since 1970 at some moment, if the driver has told it.
     pub(crate) time_of_day: Option<TimeOfDay>,
-    /// Whether a [`Leadership`] has changed or ended since the driver last asked.
-    pub(crate) has_changed: bool,
+    /// The elections whose [`Leadership`] has changed since the driver last asked, and those that it was told of then.
+    changed: Changed,
+    pub(crate) polled: Changed,
 }
+
+/// `None` stands for all, so that the names of elections that have ended need not be kept.
+type Changed = Option<BTreeSet<Arc<[u8]>>>;
 
 #[derive(Debug)]
 struct Participation {
+    name: Arc<[u8]>,
     election: Election,
     due: Instant,
     leadership: Leadership,
@@ -94,7 +100,23 @@ type Layers<'a> = (&'a Swim, &'a Serf);
 impl Elections {
     pub(crate) fn new(seed: [u8; 32]) -> Self {
         let rng = Rng::new(seed, Stream::Elections);
-        Self { by_name: BTreeMap::new(), peers: (Vec::new(), 0), rng, time_of_day: None, has_changed: false }
+        Self {
+            by_name: BTreeMap::new(),
+            peers: (Vec::new(), 0),
+            rng,
+            time_of_day: None,
+            by_due: BTreeSet::new(),
+            changed: Some(BTreeSet::new()),
+            polled: None,
+        }
+    }
+
+    pub(crate) fn poll(&mut self) -> bool {
+        let has_changed = self.changed.as_ref().is_none_or(|names| !names.is_empty());
+        if has_changed {
+            self.polled = self.changed.replace(BTreeSet::new());
+        }
+        has_changed
     }
 
     /// Begins to take part in an election, or changes its size.
@@ -104,6 +126,7 @@ impl Elections {
         }
         let (now, own, lease) = (cx.now, &cx.roster.slot(swim.local()).name, swim.config().detection_min(size));
         self.by_name.entry(name.into()).or_insert_with(|| Participation {
+            name: name.into(),
             election: Election::new(own.clone(), self.rng.next_u64() as u32, lease, size, now),
             due: now,
             leadership: Leadership::default(),
@@ -111,16 +134,17 @@ impl Elections {
             warned: None,
             has_complained: false,
         });
-        self.has_changed = true;
+        self.changed.iter_mut().for_each(|names| _ = names.insert(name.into()));
         self.step(cx, layers, name, |election, _, _| election.resize(now, lease, size));
     }
 
     /// Ceases to take part in an election, or in all, and gives the votes back.
     pub(crate) fn resign(&mut self, cx: &mut Cx<'_>, layers: Layers<'_>, only: Option<&[u8]>) {
-        self.has_changed = true;
+        self.changed = None;
         self.by_name.retain(|name, participation| {
             let stays = only.is_some_and(|only| *only != **name);
             if !stays {
+                self.by_due.remove(&(participation.due, name.clone()));
                 participation.election.give_up(cx.now, &mut |to, message| _ = send(cx, layers, to, name, message));
                 participation.log_leader(cx, name);
             }
@@ -131,7 +155,8 @@ impl Elections {
     /// Ceases to take part in all elections, and lets the votes expire.
     pub(crate) fn stop(&mut self) {
         self.by_name.clear();
-        self.has_changed = true;
+        self.by_due.clear();
+        self.changed = None;
     }
 
     #[inline(never)] // see `Core::settle`
@@ -149,11 +174,11 @@ impl Elections {
 
     /// Handles [`Timer::Elections`].
     pub(crate) fn on_timeout(&mut self, cx: &mut Cx<'_>, layers: Layers<'_>) {
-        let due = self.by_name.iter().filter(|(_, it)| it.due <= cx.now).map(|(name, _)| name.clone());
+        let due = self.by_due.iter().take_while(|(due, _)| *due <= cx.now).map(|(_, name)| name.clone());
         for name in due.collect::<Vec<_>>() {
             self.step(cx, layers, &name, |_, _, _| {});
         }
-        self.by_name.values().map(|it| it.due).min().into_iter().for_each(|due| wake_by(cx, due));
+        self.by_due.first().into_iter().for_each(|(due, _)| wake_by(cx, *due));
     }
 
     pub(crate) fn leadership(&self, name: &[u8]) -> Option<&Leadership> {
@@ -179,6 +204,7 @@ impl Elections {
         let (now, records) = (cx.now, serf.records());
         let token_min = self.time_of_day.map_or(0, |time| time.project(now).as_micros() as u64);
         let Some(it) = self.by_name.get_mut(name) else { return };
+        self.by_due.remove(&(it.due, it.name.clone()));
         let (peers, seen) = &mut self.peers;
         if core::mem::replace(seen, records.changes) != records.changes {
             let live = records.iter().filter(|(id, it)| *id != swim.local() && it.status.is_some_and(Status::is_there));
@@ -206,7 +232,10 @@ impl Elections {
             log!(cx, WARN, "election_problem", election = Escaped(name), problem = problem);
         }
         it.due = leadership.lease.map_or(it.due, |(_, until)| until.min(it.due));
-        self.has_changed |= it.leadership != leadership;
+        self.by_due.insert((it.due, it.name.clone()));
+        if let Some(names) = self.changed.as_mut().filter(|_| it.leadership != leadership) {
+            names.insert(it.name.clone());
+        }
         it.leadership = leadership;
         it.log_leader(cx, name);
         wake_by(cx, it.due);

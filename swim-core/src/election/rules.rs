@@ -9,6 +9,8 @@
 //! - For the candidate, a lease begins when it asks for the vote; for the voter, when the request arrives. So the
 //!   candidate stops leading before the voter can vote for another one.
 //! - A member that has just started may have voted before a crash. So it does not vote until a full lease has passed.
+//! - Members stand in the order of their names, a moment apart. So the first usually has all votes before the next
+//!   asks.
 //! - The votes may be split between several candidates. A candidate without a majority gives its votes back when it
 //!   learns of one whose name sorts before its own or that has a majority, or after a whole lease. It then rests for a
 //!   time that differs from member to member, so that the same candidates do not split the votes again.
@@ -261,7 +263,9 @@ impl Election {
     fn review(&mut self, now: Instant) {
         let needed = self.participants.votes_needed(now);
         self.votes_needed = self.votes_needed.max(needed);
-        if !self.has_majority(now)
+        // A higher token shows that another member has had a majority, perhaps while our clock stood still.
+        let is_outdated = self.candidacy.as_ref().and_then(|it| it.token).is_some_and(|(token, _)| token < self.token);
+        if (is_outdated || !self.has_majority(now))
             && let Some(candidacy) = &mut self.candidacy
         {
             candidacy.token = None;
@@ -278,9 +282,15 @@ impl Election {
             self.give_up(now, send);
             return self.stands_at;
         }
-        let stands_at = self.stands_at.max(self.abstains_until).max(self.rests_until);
-        if self.candidacy.is_none() && now < stands_at {
-            return stands_at;
+        if self.candidacy.is_none() {
+            let rank = self.participants.live(peers).take_while(|(name, _)| **name < self.own).count() as u32;
+            // The first has often been the leader, and is leaving. So the second need not wait for it.
+            let rank = rank.saturating_sub(1);
+            let stands_at =
+                self.stands_at.max(self.abstains_until).max(self.rests_until) + self.lease / TURNS * rank.min(TURNS);
+            if now < stands_at {
+                return stands_at;
+            }
         }
         let (run, number) = (self.run, self.number(now));
         self.vote = Some(Vote { holder: self.own.clone(), run, number, until: now + self.lease });
@@ -327,7 +337,8 @@ impl Election {
                     send(name, Message::Seek(terms)); // It may have restarted as 0.1.1, which ignores our requests.
                 }
             }
-            if is_round && asks_all {
+            // A participant that the leader does not ask becomes a candidate, and finds the leader in this way.
+            if is_round && !leads {
                 self.participants.strangers(peers).iter().for_each(|name| send(name, Message::Seek(terms)));
             }
         }
@@ -388,6 +399,9 @@ impl Candidacy {
 /// How many times a candidate or leader asks for votes during one lease. It asks more than once because messages may be
 /// lost.
 const ROUNDS: u32 = 6;
+
+/// How many members get their turn to stand during one lease.
+const TURNS: u32 = 100;
 
 /// How soon a new candidate repeats a request that was not granted. It does so for a third of a lease, less and less
 /// often.

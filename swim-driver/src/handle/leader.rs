@@ -73,6 +73,7 @@ impl<R: Runtime> Cluster<R> {
 pub struct Leader<R: Runtime> {
     shared: Arc<Shared<R>>,
     election: Arc<str>,
+    changed: Arc<event_listener::Event>,
 }
 
 impl<R: Runtime> Leader<R> {
@@ -142,8 +143,7 @@ impl<R: Runtime> Leader<R> {
     }
 
     fn new(shared: &Arc<Shared<R>>, election: Arc<str>) -> Self {
-        shared.leaderships.hold(&election);
-        Self { shared: shared.clone(), election }
+        Self { changed: shared.leaderships.hold(&election), shared: shared.clone(), election }
     }
 
     /// `None` if this member has left or stopped.
@@ -159,7 +159,7 @@ impl<R: Runtime> Leader<R> {
     async fn until(&self, is_reached: impl Fn(Option<u64>) -> bool) -> bool {
         let Self { shared, .. } = self;
         loop {
-            listener!(shared.leaderships.changed => changed);
+            listener!(self.changed => changed);
             let Some((token, until)) = self.read(Leadership::lease).map(Option::unzip) else { return false };
             if is_reached(token) {
                 return true;

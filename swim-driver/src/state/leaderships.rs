@@ -14,7 +14,6 @@ use crate::sync::lock::lock;
 pub(crate) struct Leaderships {
     by_name: Mutex<BTreeMap<Arc<str>, Held>>,
     has_abandoned: AtomicBool,
-    pub(crate) changed: Signal,
 }
 
 #[derive(Debug, Default)]
@@ -23,11 +22,16 @@ struct Held {
     /// Whether the last handle has been dropped, and the node has yet to resign.
     is_abandoned: bool,
     leadership: Option<Leadership>,
+    changed: Arc<Signal>,
 }
 
 impl Leaderships {
-    pub(crate) fn hold(&self, name: &Arc<str>) {
-        lock(&self.by_name).entry(name.clone()).or_default().handles += 1;
+    /// Returns the signal of the election's changes.
+    pub(crate) fn hold(&self, name: &Arc<str>) -> Arc<Signal> {
+        let mut by_name = lock(&self.by_name);
+        let held = by_name.entry(name.clone()).or_default();
+        held.handles += 1;
+        held.changed.clone()
     }
 
     pub(crate) fn release(&self, name: &str) {
@@ -51,8 +55,17 @@ impl Leaderships {
     }
 
     /// Must be called before the node is unlocked: after that, a vote for another member may leave.
-    pub(crate) fn copy(&self, node: &Node) {
-        lock(&self.by_name).iter_mut().for_each(|(name, held)| held.leadership = node.leadership(name).cloned());
+    /// Returns the signals to give afterwards.
+    pub(crate) fn copy(&self, node: &Node) -> Vec<Arc<Signal>> {
+        let mut by_name = lock(&self.by_name);
+        let copy = |name: &str, held: &mut Held| {
+            held.leadership = node.leadership(name).cloned();
+            held.changed.clone()
+        };
+        match node.changed_elections() {
+            Some(names) => names.filter_map(|name| Some(copy(name, by_name.get_mut(name)?))).collect(),
+            None => by_name.iter_mut().map(|(name, held)| copy(name, held)).collect(),
+        }
     }
 
     pub(crate) fn read<T>(&self, name: &str, look: impl FnOnce(&Leadership) -> T) -> Option<T> {

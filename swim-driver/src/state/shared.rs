@@ -170,10 +170,10 @@ impl<R: Runtime> Shared<R> {
         }
         let result = call(&mut guarded, now);
         if guarded.node.poll_elections() {
-            self.leaderships.copy(guarded.node.node());
+            let signals = self.leaderships.copy(guarded.node.node());
             // An executor may run a woken task at once, and that may lock the node.
             drop(guarded);
-            self.leaderships.changed.notify(usize::MAX);
+            signals.iter().for_each(|signal| _ = signal.notify(usize::MAX));
         }
         result
     }

@@ -49,7 +49,13 @@ impl Node {
 
     /// Whether a [`leadership`](Self::leadership) may have changed since the last call.
     pub fn poll_elections(&mut self) -> bool {
-        core::mem::take(&mut self.core.elections.has_changed)
+        self.core.elections.poll()
+    }
+
+    /// For the driver: the elections for which that has last returned true. `None` stands for all.
+    #[doc(hidden)]
+    pub fn changed_elections(&self) -> Option<impl Iterator<Item = &str>> {
+        Some(self.core.elections.polled.as_ref()?.iter().filter_map(|name| core::str::from_utf8(name).ok()))
     }
 
     /// Where this node stands in an election. `None` if it does not take part.
