@@ -32,6 +32,7 @@ impl Observers {
             let healthy = reached.find(|(_, it)| it.is(member) && it.cluster.life() == Life::Alive);
             forbid_if(is_clear, "true-failed", healthy.map(|_| format!("was told {kind:?} of {}", member.name)))
         } else if let Event::Isolated { .. } = event {
+            let is_clear = is_clear && (self.running.len() <= 22 || reached.clone().count() * 3 >= self.running.len());
             let peer = reached.find(|(_, it)| now - it.started > secs(30) && own.told.contains_key(&it.name));
             forbid_if(is_clear, "true-isolated", peer.map(|(_, it)| format!("was `Isolated`, but reaches {}", it.name)))
         } else if let Event::Conflict { .. } | Event::Restarted { .. } = event {

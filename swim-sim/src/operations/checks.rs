@@ -18,7 +18,7 @@ pub(super) const MASS_DETECTION: Duration = secs(20);
 /// For news among members that reach each other.
 pub(super) const NEWS: Duration = secs(10);
 /// For members that only the timers for reconnecting and healing bring together. These choose by chance.
-pub(super) const REUNION: Duration = secs(3600);
+pub(super) const REUNION: Duration = secs(180);
 
 fn is_live(member: &Member) -> bool {
     matches!(member.status, Status::Alive | Status::Leaving)
@@ -110,9 +110,8 @@ impl Operator<'_> {
             self.wait(secs(2)).await?;
             forbid("true-failed", self.any_pair(is_leaving))?;
         }
-        // The timers are the same with every preset. A large cluster that has collapsed is costly to watch.
-        let reunion = if self.setting.is_drawn && self.script.members > 12 { REUNION / 20 } else { REUNION };
-        self.within("one-cluster", reunion / if self.setting.is_wan { 5 } else { 1 }, || self.missing()).await?;
+        // The timers are the same with every preset.
+        self.within("one-cluster", REUNION / if self.setting.is_patient() { 5 } else { 1 }, || self.missing()).await?;
         self.within("true-list", NEWS, || self.ghost()).await?;
         let stale = |it: &Process, other: &Process| {
             let value = it.watched.iter().find(|member| member.name == other.name).and_then(value_of);
@@ -149,7 +148,7 @@ impl Operator<'_> {
             all.running.values().map(|it| it.cluster.stats()).map(|it| it.datagrams_sent + it.tunnel_packets_sent).sum()
         };
         let before = sent();
-        self.wait(secs(if self.setting.is_wan { 100 } else { 20 })).await?;
+        self.wait(secs(if self.setting.is_patient() { 100 } else { 20 })).await?;
         Ok((sent() - before) / self.all.borrow().running.len() as u64)
     }
 

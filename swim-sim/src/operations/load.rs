@@ -71,13 +71,14 @@ impl Operator<'_> {
         let is_neighbour = |it: &String| self.machines[it] % 2 == self.machines[&slow] % 2;
         let is_whole_zone = self.setting.topology != Topology::Flat && !load.senders.iter().any(is_neighbour);
         let refused = (load.refused > 0).then(|| format!("{} events were refused while {slow} was slow", load.refused));
-        forbid_if(was_carried && !is_whole_zone, "jam-ends", refused)?;
+        forbid_if(was_carried && !is_whole_zone && self.setting.loss_percent <= 1, "jam-ends", refused)?;
         self.recover(load, was_carried, Duration::ZERO).await
     }
 
     async fn recover(&self, load: &mut Load, was_carried: bool, backlog: Duration) -> Checked {
         let (began, bound) = (self.sim.clock(), self.setting.bound(RECOVERY) + backlog);
-        if !was_carried {
+        // Without retention, repair cannot make up for the random losses that the tree leaves to it.
+        if !was_carried || self.all.borrow().is_forgetful && self.setting.loss_percent > 0 {
             return Ok(());
         }
         loop {

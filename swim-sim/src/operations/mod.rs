@@ -4,8 +4,8 @@
 //! checkers see only what programs see. `script.rs` makes a list of steps from a seed, and `operator.rs` carries them
 //! out. `observer.rs` is the program, which checks each event as it comes. `checks.rs` has the rules with a bound,
 //! `delivery.rs` those for user events, and `alarms.rs` those against false alarms. `world.rs` draws the surroundings
-//! of a script, which `surroundings.rs` builds. `load.rs` keeps a load going through a fault, and `saved.rs` writes and
-//! reads worlds.
+//! of a script, which `surroundings.rs` builds. `load.rs` keeps a load going through a fault, `spells.rs` lets faults
+//! overlap, and `saved.rs` writes and reads worlds.
 //!
 //! ```
 //! swim_sim::operations::Script::generate(1).run().expect("all rules hold");
@@ -22,6 +22,7 @@ mod reader;
 mod retirement;
 mod saved;
 mod script;
+mod spells;
 mod surroundings;
 mod world;
 

@@ -14,7 +14,7 @@ use swim_driver::{Cluster, Event, Name};
 
 use super::checks::{CRASH_DETECTION, DETECTION, MASS_DETECTION};
 use super::observer::{CLUSTER, Launch, Observers, Process, VALUE, program};
-use super::world::{Act, Call, Obstacle, Setting, Start, World};
+use super::world::{Act, Call, Obstacle, Setting, Start, Unequal, World};
 use super::{Back, Broken, Checked, Fault, Script, Step, Stop, forbid, forbid_if};
 use crate::network::FaultId;
 use crate::rng::Rng;
@@ -133,6 +133,10 @@ impl<'a> Operator<'a> {
                     self.wait(left).await?;
                 }
                 self.settle().await?;
+                if self.script.election && self.setting.is_drawn {
+                    self.within("has-leader", super::spells::ELECTION + self.backlog(), || self.leaderless(&[]))
+                        .await?;
+                }
                 self.catch_up().await
             };
             done.await.map_err(|Broken { rule, seen }| Broken { rule, seen: format!("in step {number}, {seen}") })?;
@@ -148,6 +152,7 @@ impl<'a> Operator<'a> {
         match *act {
             Act::Step(ref step) => return self.step(step).await,
             Act::UnderLoad(trouble) => self.under_load(trouble).await?,
+            Act::Spells(ref spells) => self.cast(spells).await?,
             Act::Wait(time) => self.wait(time).await?,
             Act::ZoneCut(time) => {
                 self.cut(&self.zone(0), time);
@@ -344,7 +349,7 @@ impl<'a> Operator<'a> {
                     failed - began
                 ))
             };
-            forbid_if(self.is_clear, "isolated-first", self.any(early))?;
+            forbid_if(self.is_clear && self.setting.unequal == Unequal::Nothing, "isolated-first", self.any(early))?;
         }
         let returns_quickly = fault == Fault::Cut && self.is_clear && (time <= secs(600) || !self.setting.is_drawn);
         if returns_quickly {
@@ -366,6 +371,10 @@ impl<'a> Operator<'a> {
         Ok(())
     }
 
+    pub(super) fn machine_in(&self, place: usize) -> &str {
+        &self.places[place].machine
+    }
+
     pub(super) fn cluster(&self, machine: &str) -> Cluster<Simulated> {
         self.all.borrow().running[machine].cluster.clone()
     }
@@ -376,8 +385,8 @@ impl<'a> Operator<'a> {
     }
 
     /// How many of the first places take part in an election.
-    fn voters(&self) -> usize {
-        if self.setting.is_drawn { self.places.len().min(7) } else { self.places.len() }
+    pub(super) fn voters(&self) -> usize {
+        if self.setting.is_drawn && !self.setting.all_vote { self.places.len().min(7) } else { self.places.len() }
     }
 
     fn next(&mut self) -> u64 {

@@ -57,6 +57,9 @@ fn extent(act: &Act) -> (usize, Duration) {
         Act::ZoneCut(time) | Act::Wait(time) | Act::Step(Step::Roll(_, time, _)) => (0, time),
         Act::UnderLoad(Trouble::Outage(time)) => (0, time),
         Act::UnderLoad(Trouble::SlowMember(place)) => (place, Duration::ZERO),
+        Act::Spells(ref spells) => spells.iter().fold((0, Duration::ZERO), |(place, time), it| {
+            (it.places.end.saturating_sub(1).max(place), time.max(it.during.start).max(it.during.end))
+        }),
         Act::Bridge(place, time) | Act::Step(Step::Move(place, _, time)) => (place, time),
         Act::CutRestart(place)
         | Act::Step(Step::Stranger(place, _) | Step::Join(place) | Step::Talk(place) | Step::Retire(place)) => {

@@ -7,7 +7,7 @@ use swim_core::{Key, Transport};
 use swim_driver::Options;
 
 use super::operator::Operator;
-use super::world::{Obstacle, Setting, Topology, Transports};
+use super::world::{Obstacle, Setting, Topology, Transports, Unequal};
 use crate::network::{Bandwidth, Fault, Matrix, Route};
 use crate::rng::Rng;
 use crate::{ms, secs};
@@ -15,11 +15,15 @@ use crate::{ms, secs};
 impl Setting {
     /// The options of a member on the machine with this number.
     pub(super) fn options(self, name: &str, machine: usize) -> Options {
-        let preset = if self.is_wan { Options::wan } else { Options::lan };
+        let unequal = if machine % 3 == 1 { self.unequal } else { Unequal::Nothing };
+        let preset = if self.is_wan != (unequal == Unequal::Preset) { Options::wan } else { Options::lan };
         let mut options = preset(name, ([0, 0, 0, 0], 7946).into());
         let config = &mut options.config;
         if self.transport == Transports::Tcp || self.transport == Transports::Mixed && machine.is_multiple_of(3) {
             config.transport = Transport::Tcp;
+        }
+        if unequal == Unequal::Tolerance {
+            config.swim.stall_tolerance = Some(secs(10));
         }
         if self.has_key {
             config.wire.keyring.add(Key::new(&[7; 32]).expect("the length is valid")).expect("it is the first key");
@@ -27,6 +31,11 @@ impl Setting {
         config.zone = (self.topology != Topology::Flat).then(|| format!("zone-{}", machine % 2));
         options.rejoin_after_leave = self.is_drawn;
         options
+    }
+
+    /// Whether some member has a longer stall tolerance than that of the LAN preset.
+    pub(super) fn is_patient(self) -> bool {
+        self.is_wan || self.unequal != Unequal::Nothing
     }
 
     pub(super) fn loss(self) -> f64 {
@@ -37,7 +46,7 @@ impl Setting {
     /// and for a second of retransmissions with each percent of loss.
     pub(super) fn bound(self, on_lan: Duration) -> Duration {
         let round_trip = if self.topology == Topology::Flat { Duration::ZERO } else { BORDER_DELAY * 2 };
-        on_lan * if self.is_wan { 5 } else { 1 } + round_trip * 10 + secs(self.loss_percent.into())
+        on_lan * if self.is_patient() { 5 } else { 1 } + round_trip * 10 + secs(self.loss_percent.into())
     }
 
     /// How long these bytes need to cross the border.

@@ -11,6 +11,7 @@ use super::load::Trouble;
 use super::operator::Operator;
 use super::reader::Reader;
 use super::script::{pick, place, step};
+use super::spells::{self, Spell};
 use super::{Back, Broken, Checked, Fault, RULES, Script, Step, Stop, Traffic};
 use crate::rng::Rng;
 use crate::shrink::{drop_steps, panic_text};
@@ -53,6 +54,18 @@ pub(super) struct Setting {
     pub(super) moves_disks: bool,
     /// Whether the last event of a member that retires follows a burst.
     pub(super) ends_with_burst: bool,
+    pub(super) unequal: Unequal,
+    /// Whether more than seven members may take part in the election.
+    pub(super) all_vote: bool,
+}
+
+/// In what every third machine differs from the others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Unequal {
+    #[default]
+    Nothing,
+    Tolerance,
+    Preset,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,6 +115,7 @@ pub(super) enum Act {
     /// Nothing happens.
     Wait(Duration),
     UnderLoad(Trouble),
+    Spells(Vec<Spell>),
 }
 
 /// A fault of the network that overlaps with an act.
@@ -165,6 +179,7 @@ impl World {
             "idle-again",
             "reader-once",
             "jam-ends",
+            "has-leader",
         ])
     }
 
@@ -231,6 +246,11 @@ impl World {
             suspends: dealer.deal("suspends", &[false, true]),
             moves_disks: dealer.deal("moves-disks", &[false, true]),
             ends_with_burst: dealer.deal("last-burst", &[false, true]),
+            unequal: dealer.deal(
+                "unequal",
+                &[Unequal::Nothing, Unequal::Nothing, Unequal::Nothing, Unequal::Tolerance, Unequal::Preset],
+            ),
+            all_vote: true,
         };
         let every = dealer.deal("event-every", &[None, Some(secs(1)), Some(ms(20)), Some(ms(1))]);
         let is_forgetful = rng.chance(0.15);
@@ -250,6 +270,9 @@ impl World {
             scenes.push((act(dealer.deal("act", &ACTS), rng, &script), obstacle));
         }
         scenes.swap(0, place(rng, 0..2));
+        if dealer.deal("spells", &[false, false, true]) {
+            scenes.push((Act::Spells(spells::draw(rng, members)), None));
+        }
         let trouble = match dealer.deal("load", &["none", "none", "none", "outage", "slow-member"]) {
             "outage" => Some(Trouble::Outage(secs(pick(rng, &[3, 10, 30])))),
             "slow-member" => Some(Trouble::SlowMember(place(rng, 0..members))),
@@ -313,6 +336,7 @@ const SIMPLIFICATIONS: &[fn(&mut World)] = &[
     |world| world.setting.suspends = false,
     |world| world.setting.moves_disks = false,
     |world| world.setting.ends_with_burst = false,
+    |world| world.setting.unequal = Unequal::Nothing,
 ];
 
 const ACTS: [&str; 10] =
