@@ -62,8 +62,38 @@ def detection(bench: Bench, title: str, rules: list[str], runs: int) -> None:
     for _ in range(runs):
         time.sleep(2 + random.random() * 2)
         times.append(fail(bench, agents, rules))
-    print(f"{title}: median {statistics.median(times):.3f} s, {min(times):.3f} to {max(times):.3f}, {runs} runs")
+    report(title, times)
     bench.kill_all()
+
+
+def busy_with_tls(bench: Bench, runs: int) -> None:
+    """Each victim stands still while events arrive, so that it has unread data when it is killed."""
+    subprocess.run([bench.programs[KIND], "tls", "m"], cwd=bench.directory, check=True, capture_output=True)
+    files = {"ca": "ca.pem", "cert": "m.pem", "key": "m-key.pem"}
+    flags = [f"-tls-{flag}={bench.directory}/tls/{name}" for flag, name in files.items()]
+    agents = [bench.start(KIND, *flags)]
+    agents += [bench.start(KIND, *flags, f"-retry-join={agents[0].ip}:{PORT}") for _ in range(29)]
+    for agent in agents:
+        agent.wait_for_rpc()
+    bench.until(agents, lambda agent: agent.rpc.alive() == len(agents))
+    times = []
+    for run in range(runs):
+        time.sleep(3 + random.random())
+        victim = agents.pop(random.randrange(1, len(agents)))
+        victim.process.send_signal(signal.SIGSTOP)
+        for agent in agents:
+            agent.rpc.call("event", {"Name": "tick", "Payload": "", "Coalesce": False})
+        time.sleep(0.3)
+        killed = time.perf_counter()
+        bench.kill(victim)
+        bench.until(agents, lambda agent: agent.rpc.serf("failed") > run)
+        times.append(time.perf_counter() - killed)
+    report("the same for a busy member with TLS", times)
+    bench.kill_all()
+
+
+def report(title: str, times: list[float]) -> None:
+    print(f"{title}: median {statistics.median(times):.3f} s, {min(times):.3f} to {max(times):.3f}, {len(times)} runs")
 
 
 def false_failures(bench: Bench, runs: int) -> None:
@@ -105,6 +135,7 @@ def main() -> None:
             # Agents dial from 127.0.0.1, so the end of a connection cannot be told by its address.
             "tcp flags & (fin | rst) != 0 drop",
         ], 20),
+        "busy": lambda bench: busy_with_tls(bench, 10),
         "false": lambda bench: false_failures(bench, 50),
     }
     parser = argparse.ArgumentParser(description=__doc__)

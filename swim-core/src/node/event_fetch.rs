@@ -108,6 +108,9 @@ impl Core {
                     return all.iter().find(|id| !lacking.contains(id)).or(all.first().filter(|_| waits)).copied();
                 }
                 Source::Importer(_) => None,
+                Source::Abroad => {
+                    swim.choose(cx.targets, swim.active(), is_fit).into_iter().max_by_key(|id| is_abroad(*id))
+                }
                 Source::Sender(name) => cx.roster.find(name),
                 // A few draws usually find one. If they do not, look at all members.
                 Source::Any => {

@@ -256,7 +256,7 @@ impl Node {
             serf,
             elections: Elections::new(seed),
             streams: Streams::new(config.streams_max, config.stream_bytes_max, config.swim.stream_timeout),
-            tunnels: Tunnels::new(config.swim.stream_timeout),
+            tunnels: Tunnels::new(config.swim.stream_timeout, config.swim.probe_interval),
             dials: Dials::default(),
             fetches: Fetches::default(),
             event_fetch: EventFetch::default(),

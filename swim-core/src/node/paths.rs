@@ -15,6 +15,7 @@ use crate::path::Carrier;
 use crate::path::black_hole::{Next, SMALL_SEGMENT, STALL};
 use crate::path::search::{Fault, PathReport, Question, Search, UNLIMITED};
 use crate::swim::dissemination::reliable::Departure;
+use crate::swim::trust::Contact;
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::tunnel::Record;
@@ -227,10 +228,12 @@ impl Core {
     fn run_round(&mut self, now: Instant, to: SocketAddr, member: MemberId) {
         let (full, before) = (self.paths.full(), self.paths.len_max(now, to));
         let timeout = self.swim.dissemination.rto().max(ROUND_MIN);
-        // While we are isolated, the fault is not in single paths.
-        let tolerance = self.swim.stall_tolerance();
-        let cut_after = if self.swim.is_isolated() { Duration::MAX } else { CUT_AFTER_MIN.max(tolerance * 3) };
+        let is_excused = !matches!(self.swim.contact(now), Contact::InTouch | Contact::Unsure);
+        let cut_after = CUT_AFTER_MIN.max(self.swim.stall_tolerance() * 3);
         let round = self.paths.change(now, to, now, |search| {
+            if is_excused {
+                search.excuse(now);
+            }
             let questions = search.next_round(now, to, full, timeout);
             let commands = if search.has_result() { core::mem::take(&mut search.commands) } else { Vec::new() };
             let faults: Vec<_> = core::iter::from_fn(|| search.take_fault(now, cut_after)).collect();

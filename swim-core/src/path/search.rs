@@ -197,6 +197,10 @@ impl Search {
             Question::Datagram(_) => {}
             Question::Source => self.source_answers += 1,
             Question::Stream => {
+                // The rounds in which nothing at all has passed say nothing about datagrams.
+                if self.is_cut() && self.round > NO_WAY_ROUND && self.commands.is_empty() {
+                    (self.round, self.due) = (NARROW_ROUND, now);
+                }
                 (self.has_stream, self.stream_asked) = (true, None);
                 if self.passed == 0 && self.wanted > 0 && self.may_tunnel && self.round > STREAM_ROUND {
                     self.len_max = 0;
@@ -294,7 +298,7 @@ impl Search {
         let has_rounds = self.round > REPORT_ROUND;
         let faults = [
             (Fault::Advertise, has_rounds && self.is_advertise_unreachable()),
-            (Fault::Blocked, has_rounds && self.is_blocked() && !self.is_chosen),
+            (Fault::Blocked, has_rounds && self.is_blocked() && !self.is_chosen && self.source_answers == 0),
             (Fault::Narrow, has_rounds && (1..self.wanted).contains(&self.passed)),
             (Fault::NoStreams, has_rounds && self.passed > 0 && self.has_tried_stream() && !self.has_stream),
             (Fault::Cut, has_rounds && self.is_cut() && now - self.since >= cut_after),
@@ -302,6 +306,13 @@ impl Search {
         let (fault, _) = faults.into_iter().find(|(fault, is_there)| *is_there && !self.reported.contains(fault))?;
         self.reported.push(fault);
         Some(fault)
+    }
+
+    /// The silence so far is not the fault of this path.
+    pub(crate) fn excuse(&mut self, now: Instant) {
+        if self.is_cut() {
+            self.since = now;
+        }
     }
 
     /// Whether a fault has been reported.

@@ -727,3 +727,14 @@ fn implausible_times_are_refused() {
     assert_eq!(scene.status(), Some(Leaving));
     assert!(scene.serf.handle_user_event(&mut scene.parts.cx(), &UserEvent { ltime: old, ..event }, None));
 }
+
+#[test]
+fn a_member_that_returns_after_many_hours_is_asked_for_its_state() {
+    for (hours, asks) in [(1, false), (13, true)] {
+        let mut scene = Scene::with(Failed);
+        scene.parts.now += Duration::from_secs(hours * 3600);
+        scene.alive(6, b"");
+        let mut exchanges = core::iter::from_fn(|| scene.swim.poll_exchange());
+        assert_eq!(exchanges.any(|it| matches!(it, crate::swim::Exchange::PushPull { .. })), asks);
+    }
+}

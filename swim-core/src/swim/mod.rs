@@ -23,6 +23,7 @@ pub(crate) mod protocol;
 pub mod push_pull;
 #[cfg(test)]
 mod tests;
+pub(crate) mod trust;
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -565,7 +566,7 @@ impl Swim {
             roster,
             seeding,
             receiver: None,
-            is_stale: false,
+            contact: trust::Contact::InTouch,
         }
     }
 

@@ -16,12 +16,14 @@ use crate::swim::dissemination::{Path, Update};
 use crate::swim::members::accusations::accusation_by;
 use crate::swim::members::address_change::{AddressChanges, Search};
 use crate::swim::members::generation::Succession;
-use crate::swim::members::silences;
 use crate::swim::members::updates::name_len_max;
+use crate::swim::trust::{Contact, Trust, Weight};
 use crate::swim::{Change, Exchange, Swim};
 use crate::time::Instant;
 use crate::timers::Timer;
-use crate::wire::message::{Accusation, IndirectPing, State, generation};
+use crate::wire::message::tree::mix;
+use crate::wire::message::verdict::{Cause, Grounds};
+use crate::wire::message::{Accusation, IndirectPing, State};
 
 /// A member that has answered the first ping of a probe in time, and the round-trip time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,8 +38,7 @@ impl Swim {
         // To know within the tolerance that we are isolated, we have to ask in its first half.
         let is_too_rare = self.protocol.is_native() && tolerance / 2 < interval && interval < tolerance;
         cx.timers.arm(Timer::ProbeTick, cx.now + if is_too_rare { tolerance / 2 } else { interval });
-        let sleep = SLEEP_PER_MEMBER.saturating_mul(self.table.active() as u32).min(SLEEP_MIN).max(tolerance);
-        self.asleep_at = Some(cx.now + interval + sleep);
+        self.asleep_at = Some(cx.now + interval + tolerance / 2);
         self.dissemination.shrink(cx.now);
         let tick = self.detect(|detector, env| detector.on_tick(cx, env));
         self.finish_tick(cx, tick);
@@ -51,9 +52,14 @@ impl Swim {
                 break;
             }
         }
-        if self.observer.isolation.take_canvass() {
-            for member in self.choose(cx.targets, CANVASS_PINGS, |id| !self.detector.is_probed(id)) {
-                self.ping_once(cx, member);
+        if let Some(round) = self.observer.isolation.take_canvass() {
+            // In a fixed order, so that none is left out by chance, but in another one than the other members use.
+            let (mut all, own) = (Vec::from_iter(self.others()), cx.roster.generation(self.local).process());
+            all.sort_unstable_by_key(|id| mix(id.index() as u32 ^ own));
+            for &member in all.iter().cycle().skip(round * CANVASS_PINGS).take(CANVASS_PINGS.min(all.len())) {
+                if !self.detector.is_probed(member) {
+                    self.ping_once(cx, member);
+                }
             }
         }
     }
@@ -64,14 +70,29 @@ impl Swim {
         self.asleep_at.is_some_and(|at| now > at)
     }
 
-    /// Checks all members. The others may have forgotten one that has gone, and would take our word that it is alive.
+    /// Forgets who was silent before the pause. After a long one, checks all members: the others may have forgotten one
+    /// that has gone, and would take our word that it is alive.
     /// `woke` is what our clock would show if it had not stood still.
     #[cold]
     pub(crate) fn wake_up(&mut self, cx: &mut Cx<'_>, woke: Instant) {
-        if self.asleep_at.take().is_some_and(|at| woke - at > LONG_SLEEP) {
+        let tolerance = self.stall_tolerance();
+        let slept = self.asleep_at.take().map_or(Duration::ZERO, |at| woke - at + tolerance / 2);
+        self.become_unsure(cx.now);
+        self.detector.witness().into_iter().for_each(|witness| witness.end_all(cx));
+        if slept > LONG_SLEEP {
             self.stale_until = cx.now + STALE_FOR;
             self.dissemination.reliable().into_iter().for_each(|reliable| reliable.clear(cx));
         }
+        if slept > SLEEP_PER_MEMBER.saturating_mul(self.table.active() as u32).min(SLEEP_MIN).max(tolerance) {
+            self.check_all(cx);
+        }
+    }
+
+    pub(super) fn become_unsure(&mut self, now: Instant) {
+        self.observer.isolation.worsen(now, self.stall_tolerance(), Contact::Unsure);
+    }
+
+    fn check_all(&mut self, cx: &mut Cx<'_>) {
         for id in self.table.iter_others(false).filter(|id| self.can_check(cx.roster, *id)).collect::<Vec<_>>() {
             self.begin_check(cx, id, None);
         }
@@ -87,31 +108,35 @@ impl Swim {
     pub(super) fn begin_check(&mut self, cx: &mut Cx<'_>, id: MemberId, hearsay: Option<Hearsay>) -> bool {
         let is_new = self.checks.begin(id, self.observer.sequence.next(), hearsay);
         if is_new {
-            self.table.set_doubted(id, true);
+            self.table.set_trust(id, Trust::Doubted);
             self.continue_check(cx, id);
         }
         is_new
     }
 
     pub(super) fn end_check(&mut self, cx: &mut Cx<'_>, id: MemberId) -> Option<Hearsay> {
-        self.table.set_doubted(id, false);
+        self.table.settle(id, Trust::Doubted);
         self.checks.end(cx, &mut self.pings, id)
     }
 
     fn continue_check(&mut self, cx: &mut Cx<'_>, member: MemberId) {
         let Some(timing) = self.detect(|detector, env| detector.witness_timing(env)) else { return };
-        let patience =
-            Patience { witness: timing.timeout, rto: self.dissemination.rto(), tolerance: self.stall_tolerance() };
-        let Self { checks, pings, table, detector, .. } = self;
-        let is_in_touch = |id| table.is_active(id) && !table.record(id).is_doubted && !detector.is_silent(id);
-        if checks.go_on(cx, pings, member, patience, is_in_touch) {
+        let is_long = self.checks.hearsay(member).is_none_or(|it| self.weight(cx, member, it) == Weight::LongCheck);
+        let (rto, tolerance) = (self.dissemination.rto(), self.stall_tolerance());
+        if self.checks.go_on(cx, &mut self.pings, member, Patience { witness: timing.timeout, rto, tolerance, is_long })
+        {
             return;
         }
         self.exchanges.push_back(Exchange::GiveUp { peer: cx.roster.address(member), after: Duration::ZERO });
         if let Some(hearsay) = self.end_check(cx, member) {
             self.believe(cx, member, &hearsay);
+        } else if self.contact(cx.now) == Contact::Outnumbered {
+            let death = self.detect(|detector, env| {
+                detector.witness()?.declare_dead(cx, env, member, env.table.record(member).incarnation, false)
+            });
+            self.presume_dead(cx, death);
         } else {
-            self.table.set_doubted(member, true); // Until a probe has decided.
+            self.table.set_trust(member, Trust::Doubted); // Until a probe has decided.
             self.detect(|detector, env| detector.witness().map(|witness| witness.probe_now(cx, env, member)));
         }
     }
@@ -151,7 +176,7 @@ impl Swim {
             }
             Some(PingPurpose::Check(member)) => {
                 if self.end_check(cx, member).is_some() {
-                    self.checks.note_misled(cx.now);
+                    self.become_unsure(cx.now);
                 }
             }
             Some(PingPurpose::Rival(member, other)) => {
@@ -234,8 +259,8 @@ impl Swim {
         self.ping_for(cx, PingPurpose::Command(command), member)
     }
 
-    pub(crate) fn is_list_stale(&self, now: Instant) -> bool {
-        self.observer.isolation.is_list_stale(now, self.stall_tolerance())
+    pub(crate) fn contact(&self, now: Instant) -> Contact {
+        self.observer.isolation.contact(now, self.stall_tolerance())
     }
 
     /// Sends a ping whose loss has no consequences.
@@ -255,10 +280,11 @@ impl Swim {
                 self.ping_once(cx, member);
             }
         }
-        if !self.observer.isolation.is_searching(cx.now, self.table.active() == 0) {
+        if !self.observer.isolation.is_searching(cx.now, self.table.active() * 2 <= failed.len()) {
             return;
         }
-        let mut presumed: Vec<_> = failed.iter().filter(|id| self.table.record(**id).is_presumed_dead).collect();
+        let mut presumed: Vec<_> =
+            failed.iter().filter(|id| self.table.record(**id).trust == Trust::Presumed).collect();
         if presumed.is_empty() {
             self.observer.isolation.set_searching(cx.now, false);
         }
@@ -274,7 +300,7 @@ impl Swim {
     pub(crate) fn on_foreign_node(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, name: &[u8], generation: Generation) {
         let known = self.table.iter_others(false).chain(self.table.iter_departed());
         for member in known.filter(|id| cx.roster.address(*id) == peer).collect::<Vec<_>>() {
-            self.table.set_presumed_dead(member, false);
+            self.table.settle(member, Trust::Presumed);
             // Pings would never show this failure, because the node answers to the member's name.
             let succession = Succession::of(cx.roster.generation(member), generation);
             if self.table.is_active(member)
@@ -283,7 +309,10 @@ impl Swim {
             {
                 cx.stats.deaths_declared += 1;
                 let incarnation = self.incarnation(member);
-                self.declare_dead(cx, Death { member, incarnation, silence: Duration::ZERO, is_confirmed: true });
+                self.declare_dead(
+                    cx,
+                    Death { member, incarnation, silence: Duration::ZERO, cause: Cause::Ended, is_confirmed: true },
+                );
             }
         }
     }
@@ -357,6 +386,11 @@ impl Swim {
         self.dissemination.successor().filter(|_| self.config.crash_detection && !self.left)
     }
 
+    /// The member that holds such a connection to us.
+    pub(crate) fn watcher(&mut self) -> Option<MemberId> {
+        self.watched().and(self.dissemination.successors().next_back())
+    }
+
     /// Must be called when a connection to `peer` has ended without notice. Many members may see that, so only the one
     /// that watches it probes it at once.
     pub(crate) fn on_connection_lost(&mut self, cx: &mut Cx<'_>, peer: SocketAddr) {
@@ -427,26 +461,36 @@ impl Swim {
                 self.handle_suspect(cx, &accusation, Path::Local);
             }
             Verdict::Dead(death) => self.declare_dead(cx, death),
-            Verdict::CutOff(deaths) => self.presume_dead(cx, deaths),
+            Verdict::CutOff(deaths) => {
+                self.presume_dead(cx, deaths);
+                self.refute_unseen(cx);
+            }
+            Verdict::Outnumbered => {
+                self.check_all(cx);
+                self.refute_unseen(cx);
+            }
         }
         let tick = self.detect(|detector, env| detector.after_verdict(cx, env));
         self.finish_tick(cx, tick);
         answered
     }
 
-    fn presume_dead(&mut self, cx: &mut Cx<'_>, deaths: Vec<Death>) {
+    fn presume_dead(&mut self, cx: &mut Cx<'_>, deaths: impl IntoIterator<Item = Death>) {
         for death in deaths {
             self.declare_dead(cx, death);
-            self.table.set_presumed_dead(death.member, true);
+            self.table.set_trust(death.member, Trust::Presumed);
         }
         self.observer.isolation.set_searching(cx.now, true);
+    }
+
+    /// The others have declared us dead by now. With a higher incarnation, they take us back at once.
+    fn refute_unseen(&mut self, cx: &mut Cx<'_>) {
         if !self.left {
-            // The others have declared us dead by now. With a higher incarnation, they take us back at once.
             self.announce(cx, self.incarnation(self.local).next(), None);
         }
     }
 
-    fn declare_dead(&mut self, cx: &mut Cx<'_>, Death { member, incarnation, silence, is_confirmed }: Death) {
+    fn declare_dead(&mut self, cx: &mut Cx<'_>, Death { member, incarnation, silence, cause, is_confirmed }: Death) {
         self.silences.insert(member, silence);
         self.depart(cx, member, State::Dead, incarnation, None);
         if !is_confirmed {
@@ -456,8 +500,7 @@ impl Swim {
         let (codec, local) = (self.codec, self.local);
         self.broadcast_update(cx, Update::ConfirmedDeath, |roster, out| {
             codec.encode_dead(&accusation_by(roster, local, member, incarnation), out);
-            silences::write(silence, out);
-            generation::write(roster.generation(member), out);
+            Grounds { silence: Some(silence), generation: roster.generation(member), cause }.write(out);
         });
     }
 

@@ -41,6 +41,8 @@ pub(crate) struct Tunnels {
     timeout: Duration,
     /// How long dials have lately taken. If handshakes are slow, starting them anew makes them slower still.
     dial_time: Duration,
+    /// How long an unused tunnel stays open.
+    idle_max: Duration,
     watch: watch::Watch,
 }
 
@@ -53,6 +55,8 @@ struct Tunnel {
     process: Process,
     /// Whether we have put a packet into it.
     is_needed: bool,
+    /// Whether we have tried, so far in vain, to open one of our own beside it.
+    is_dialled_back: bool,
     /// Records to write. Until the peer has accepted the tunnel, those that were written stay here as well.
     queue: Vec<u8>,
     /// Our greeting, until it is written.
@@ -119,8 +123,10 @@ enum State {
 }
 
 impl Tunnels {
-    pub(crate) fn new(timeout: Duration) -> Self {
-        Self { timeout, ..Self::default() }
+    pub(crate) fn new(timeout: Duration, probe_interval: Duration) -> Self {
+        // That is longer than a round of probes through the neighbours.
+        let idle_max = probe_interval.saturating_mul(60).clamp(IDLE_MIN, IDLE_MAX);
+        Self { timeout, idle_max, ..Self::default() }
     }
 
     /// Queues a packet in the tunnel to `peer`, and opens one if necessary. Returns whether there was room for the
@@ -170,6 +176,13 @@ impl Tunnels {
             self.end(cx, id, End::Aborted);
         } else if let Some(tunnel) = self.open.get_mut(&id) {
             tunnel.received = rest.to_vec();
+        }
+    }
+
+    /// Must be called when `peer` has answered a ping. The answer may have come in another tunnel than the ping went.
+    pub(crate) fn on_answer(&mut self, peer: SocketAddr) {
+        if let Some(tunnel) = self.choose(peer).and_then(|id| self.open.get_mut(&id)) {
+            (tunnel.asked, tunnel.unanswered) = (None, None);
         }
     }
 
@@ -268,7 +281,7 @@ impl Tunnels {
             generation::write(ours, &mut own);
         }
         Record::Accepted.write(&own, &mut tunnel.queue);
-        self.add(cx, id, tunnel, cx.now + IDLE_MAX);
+        self.add(cx, id, tunnel, cx.now + self.idle_max);
         self.write(cx, id);
         true
     }
@@ -277,7 +290,7 @@ impl Tunnels {
         let Some(tunnel) = self.open.get(&id) else { return };
         let has_other = tunnel.is_ours && self.usable.contains_key(&(tunnel.peer, false));
         let is_replaced = has_other && tunnel.asked.is_some_and(|asked| cx.now - asked >= STALE_AFTER);
-        let idle_at = tunnel.used + IDLE_MAX;
+        let idle_at = tunnel.used + self.idle_max;
         match tunnel.state {
             State::Waiting => self.dial(cx, id),
             State::Open if cx.now < idle_at && !is_replaced => cx.timers.arm(Timer::Stream(id), idle_at),
@@ -358,7 +371,7 @@ impl Tunnels {
         if let Some(tunnel) = self.open.get_mut(&id).filter(|tunnel| tunnel.state == State::Greeted) {
             (tunnel.state, tunnel.process) = (State::Open, Process::of(generation));
             self.queued -= tunnel.queue.drain(..core::mem::take(&mut tunnel.written)).len();
-            cx.timers.arm(Timer::Stream(id), cx.now + IDLE_MAX);
+            cx.timers.arm(Timer::Stream(id), cx.now + self.idle_max);
         }
     }
 
@@ -513,6 +526,7 @@ impl Tunnel {
             state,
             process,
             is_needed,
+            is_dialled_back: false,
             queue,
             greeting: Vec::new(),
             written,
@@ -548,7 +562,9 @@ const QUEUED_MAX: usize = 8 << 20;
 /// Maximum number of bytes of incomplete records: in each tunnel without a check, and in all tunnels.
 const RECEIVED_FREE: usize = 2 << 10;
 const RECEIVED_MAX: usize = 4 << 20;
-const IDLE_MAX: Duration = Duration::from_secs(60);
+const IDLE_MIN: Duration = Duration::from_secs(60);
+/// Some load balancers forget a connection after four minutes.
+const IDLE_MAX: Duration = Duration::from_secs(200);
 /// How long a question may stay unanswered, in addition to a few round trips, before its tunnel is replaced. TCP
 /// repeats a lost SYN after one second.
 const STALE_AFTER: Duration = Duration::from_secs(2);

@@ -6,7 +6,7 @@ struct Scene(Parts, Tunnels);
 
 impl Scene {
     fn new() -> Self {
-        Self(Parts::new(), Tunnels::new(Duration::from_secs(10)))
+        Self(Parts::new(), Tunnels::new(Duration::from_secs(10), Duration::ZERO))
     }
 
     fn send(&mut self, peer: SocketAddr, packet: &[u8]) -> Option<bool> {

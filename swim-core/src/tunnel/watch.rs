@@ -60,6 +60,18 @@ impl Tunnels {
         }
     }
 
+    /// If all packets to a neighbour on the ring are tunnelled, each side sends in a tunnel of its own. Linux resets
+    /// the connections in which a killed process had unread data, and in its own it has none.
+    pub(crate) fn keep_pair(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, is_fit: IsFit<'_>) {
+        let own = self.usable.get(&(peer, true)).map(|id| self.open[id].state);
+        let Some(theirs) = self.usable.get(&(peer, false)).and_then(|id| self.open.get_mut(id)) else { return };
+        let is_wanted = matches!(theirs.process, Process::Named(_)) && cx.paths.len_max(cx.now, peer) == 0;
+        theirs.is_dialled_back &= own != Some(State::Open);
+        if is_wanted && own.is_none() && !core::mem::replace(&mut theirs.is_dialled_back, true) {
+            self.open_to(cx, peer, is_fit);
+        }
+    }
+
     /// Dials a tunnel without a packet for it, in place of the one that is open.
     fn open_idle(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, is_fit: IsFit<'_>) {
         if let Some(id) = self.choose(peer).filter(|id| self.open[id].state == State::Open) {

@@ -193,3 +193,55 @@ fn the_size_of_a_reaped_member_counts_until_it_is_forced_to_leave() {
         assert!(watch(all, &leaders, secs(15)).await.is_some_and(|(leader, _)| leader < 2));
     });
 }
+
+fn hand_over(size: usize) {
+    stories(2, async |all, rng| {
+        let names = crate::verdicts::names(size);
+        all.start(&names, rng, |_| {}).await;
+        let leaders = elect(all, &names, size);
+        all.sim.sleep(secs(6)).await;
+        let sent = || names.iter().map(|name| all.at(name).stats().datagrams_sent).sum::<u64>();
+        let ((old, _), before) = (leading(&leaders).expect("one leads"), sent());
+        all.at(names[old]).announce_leave();
+        assert!(watch(all, &leaders, secs(1)).await.is_some_and(|(new, _)| new != old));
+        assert!(sent() - before <= 50 * size as u64, "{} packets among {size}", sent() - before);
+    });
+}
+
+#[test]
+fn a_handover_costs_packets_in_proportion_to_the_participants() {
+    [5, 20, 100].into_iter().for_each(hand_over);
+}
+
+#[test]
+fn a_vote_changes_only_its_own_election() {
+    let mut net = swim_sim::TestNet::lan(2, 1).converged();
+    net.on("n1", |node, now| {
+        for name in ["first", "second"] {
+            node.elect(now, name, 2);
+            assert!(node.poll_elections() && node.node().changed_elections().unwrap().eq([name]));
+        }
+    });
+}
+
+#[test]
+fn idle_members_keep_their_connections_with_rare_probes_and_a_missing_participant() {
+    stories(1, async |all, rng| {
+        let names = crate::verdicts::names(60);
+        all.start(&names, rng, |options| {
+            options.config = swim_core::Config::wan(options.config.name.clone(), options.config.advertise);
+            (options.config.transport, options.config.swim.stall_tolerance) =
+                (swim_core::Transport::Tcp, Some(secs(10)));
+        })
+        .await;
+        let _leaders = elect(all, &names[..2], 3);
+        all.sim.sleep(secs(150)).await;
+        let count = || {
+            let dials: u64 = names.iter().map(|name| all.at(name).stats().tunnels_opened).sum();
+            (dials, all.at("a").stats().messages_direct_sent + all.at("b").stats().messages_direct_sent)
+        };
+        let before = count();
+        all.sim.sleep(secs(100)).await;
+        assert!(count().0 - before.0 < 60 && count().1 - before.1 < 150, "from {before:?} to {:?}", count());
+    });
+}

@@ -59,6 +59,7 @@ mod suspicion;
 mod timeline;
 mod user_events;
 mod values;
+mod verdicts;
 mod watch;
 mod wire;
 mod worlds;

@@ -10,15 +10,13 @@ use core::time::Duration;
 use super::{Kind, entry, payload};
 use crate::fuzzing::bytes::Bytes;
 use crate::ids::{Generation, Incarnation, LamportTime, NAME_LEN_MAX};
-use crate::swim::members::silences;
 use crate::wire::codec::Codec;
 use crate::wire::message::anti_entropy::{self, Compare, Digest, Fingerprints, Set, Span, Step};
 use crate::wire::message::batch;
 use crate::wire::message::seeding::{History, Seeding};
 use crate::wire::message::tree::{self, Item, PacketId, Range, TreePacket, ZoneId, ZoneRange};
-use crate::wire::message::{
-    EarlierPings, FromCluster, ProbeDigest, PushPull, PushPullHeader, StreamMessage, generation,
-};
+use crate::wire::message::verdict::{Cause, Grounds};
+use crate::wire::message::{EarlierPings, FromCluster, ProbeDigest, PushPull, PushPullHeader, StreamMessage};
 use crate::wire::reader::Reader;
 use crate::wire::serf::event_log::{self, Found, Header, LogId, NUMBER_MAX, Request, Stamp};
 use crate::wire::serf::{
@@ -218,9 +216,11 @@ fn trailers(input: &mut Bytes<'_>, out: &mut Vec<u8>) -> Kind {
     same(EarlierPings::read(out), Some(earlier), out);
     out.clear();
     let (silence, of) = (Duration::from_millis(input.u32().into()), generation(input));
-    silences::write(silence, out);
-    generation::write(of, out);
-    same((silences::read(out), generation::read(&mut Reader::new(&out[silences::LEN..]))), (Some(silence), of), out);
+    let cause = if input.u64().is_multiple_of(2) { Cause::Silent } else { Cause::Ended };
+    let grounds = Grounds { silence: Some(silence), generation: of, cause };
+    grounds.write(out);
+    let read = Grounds::read(out);
+    same(read, Grounds { cause: if of == Generation::NONE { read.cause } else { cause }, ..grounds }, out);
     Kind::None
 }
 

@@ -266,6 +266,9 @@ impl Core {
             self.stats.requests_over_limit += 1;
             return Outcome::Known;
         }
+        if let (Message::Ack(_), Via::Tunnel { .. }) = (message, self.packet.via) {
+            self.tunnels.on_answer(from);
+        }
         let (mut cx, swim, serf) = self.parts(now);
         let cx = &mut cx;
         if let Message::Ping(_) | Message::Ack(_) = message
@@ -335,9 +338,9 @@ impl Core {
         let is_question = is_native && ping.node.is_empty() && ping.source.node.is_empty();
         let sender = Some(ping.source.node).filter(|_| is_native).and_then(|name| self.roster.find(name));
         let mut has_large_zone = false;
-        if let Some(zone) =
-            sender.map(|id| self.roster.zone(id)).filter(|it| *it != self.roster.zone(self.swim.local()))
-            && let Some(borders) = self.swim.dissemination.borders()
+        let local = self.swim.local();
+        if let Some(borders) = self.swim.dissemination.borders()
+            && let Some(zone) = sender.map(|id| self.roster.zone(id)).filter(|it| *it != self.roster.zone(local))
         {
             borders.note_heard(now, ZoneId::of(zone));
             has_large_zone = zone.is_some() && borders.members(ZoneId::of(zone)) > SMALL_ZONE * 2;

@@ -223,7 +223,7 @@ impl Core {
     /// Encodes our full state, which is everything that our SWIM and Serf layers know. What would make the message
     /// longer than receivers accept is left out.
     pub(crate) fn encode_state(&mut self, now: Instant, purpose: Purpose, peer: SocketAddr, out: &mut Vec<u8>) {
-        let members = self.full_state(now).stale_if(!purpose.unites() && self.swim.is_list_stale(now));
+        let members = self.full_state(now).vouched((!purpose.unites()).then(|| self.swim.contact(now)));
         let left_out = self.encode_full(now, &members.for_peer(peer), purpose, None, out);
         self.stats.state_over_limit += left_out;
     }
@@ -244,7 +244,7 @@ impl Core {
         let is_finding = purpose == Purpose::Unite && self.serf.cursor.has_met() && self.serf.logs.is_some();
         // After a partition, many members exchange their states at once. Their events would clog a narrow link.
         let is_routine = asked.map_or(automatic, |(_, from)| from.automatic && from.seeding.is_some());
-        let spares = is_routine && !self.drain.is_exchanging && self.serf.are_events_fetchable(&self.roster);
+        let spares = is_routine && !self.drain.is_exchanging && self.serf.are_events_fetchable(now, &self.roster);
         let encode = if is_finding || spares { Serf::encode_members } else { Serf::encode_state };
         let left_out = match asked {
             Some((theirs, _)) => self.serf.encode_answer(now, &self.roster, theirs, (room, !spares), &mut user_state),
@@ -269,10 +269,10 @@ impl Core {
             return;
         }
         let purpose = if state.join { Purpose::Join } else { Purpose::Repair };
-        let is_stale = from.automatic && !state.entries.is_empty() && self.swim.is_list_stale(now);
+        let contact = (from.automatic && !state.entries.is_empty()).then(|| self.swim.contact(now));
         let left_out = self.encode_full(
             now,
-            &self.full_state(now).stale_if(is_stale).for_sender(state),
+            &self.full_state(now).vouched(contact).for_sender(state),
             purpose,
             Some((state, from)),
             out,

@@ -113,6 +113,9 @@ impl Core {
             let times = (swim.config().probe_interval, swim.stall_tolerance());
             tunnels.keep_watch(&mut cx, member, times, &|cx, peer| is_fit(cx, swim, peer));
         }
+        for peer in [swim.watched(), swim.watcher()].map(|it| Some(cx.roster.address(it?))).into_iter().flatten() {
+            tunnels.keep_pair(&mut cx, peer, &|cx, peer| is_fit(cx, swim, peer));
+        }
     }
 
     /// Handles a greeting on an accepted stream. An encrypted one counts only if it repeats our challenge. Until then

@@ -14,12 +14,12 @@ use crate::log::Escaped;
 use crate::node::Node;
 use crate::node::input::StreamFailure;
 use crate::node::trace::tap::{Content, Traffic};
-use crate::swim::members::silences;
 use crate::wire::codec::{Codec, MessageError};
 use crate::wire::election;
 use crate::wire::envelope::Envelope;
 use crate::wire::message::anti_entropy::{Compare, Set, Step};
 use crate::wire::message::tree::TreePacket;
+use crate::wire::message::verdict::Grounds;
 use crate::wire::message::{Accusation, IndirectPing, Message, PORT_CHECK, Ping, StreamMessage, batch, kind};
 use crate::wire::reader::Reader;
 use crate::wire::serf::{self, Confirmation, SerfMessage, ValuesUpdate, flag};
@@ -258,7 +258,7 @@ impl List {
             }
             Message::Dead(accusation) => {
                 let dead = self.accusation("dead", accusation);
-                if let Some(silence) = silences::read(more).filter(|silence| !silence.is_zero()) {
+                if let Some(silence) = Grounds::read(more).silence.filter(|silence| !silence.is_zero()) {
                     dead.number("silent_ms", silence.as_millis());
                 }
             }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::buffer::{Numbered, Verdict, first_in_ring};
-use super::logs::{Ask, Content, Entry, Fork, ForkStep, Logs, Micros, Output, Position, SLEEP_MAX};
+use super::logs::{Ask, Content, Entry, Fork, ForkStep, Logs, Micros, Output, Position, SLEEP_MAX, micros};
 use super::{History, USER_EVENT_LEN_MAX};
 use crate::cx::Cx;
 use crate::ids::{Generation, Incarnation, MemberId};
@@ -177,10 +177,14 @@ impl Serf {
     }
 
     /// Whether every member can fetch all our recent events, so that a state for one of them needs only the heads.
-    pub(crate) fn are_events_fetchable(&self, roster: &Roster) -> bool {
+    pub(crate) fn are_events_fetchable(&self, now: Instant, roster: &Roster) -> bool {
         let Some(logs) = &self.logs else { return false };
         let slots = self.user_events.ring(&self.config, self.event_clock.time()).flatten();
-        slots.flat_map(|(_, slot)| slot.numbers()).all(|it| it.is_some_and(|it| logs.retains(it.log, it.position)))
+        // With a short retention, each state of a reunion would otherwise take all recent events across the border.
+        let is_spared = |at: Position| roster.zone(self.local).is_some() && micros(now) - at.sent < SHORT_RETENTION;
+        slots
+            .flat_map(|(_, slot)| slot.numbers())
+            .all(|it| it.is_some_and(|it| logs.retains(it.log, it.position) || is_spared(it.position)))
             && self.records.iter().all(|(id, _)| roster.capabilities(id).generations)
     }
 
@@ -354,3 +358,4 @@ fn log_of(roster: &Roster, member: MemberId) -> LogId {
 }
 
 const BRIEF_HEADS_MAX: usize = 128;
+const SHORT_RETENTION: Micros = 1_800_000_000;

@@ -2,13 +2,13 @@
 
 use alloc::vec::Vec;
 use core::net::IpAddr;
-use core::time::Duration;
 
 use crate::ids::{Generation, MemberId};
 use crate::roster::{Roster, Slot};
 use crate::swim::anti_entropy::ranges::ReconciledSet;
 use crate::swim::members::silences;
 use crate::swim::members::table::Table;
+use crate::swim::trust::Trust;
 use crate::wire::codec::Codec;
 use crate::wire::message::anti_entropy::fingerprint;
 use crate::wire::message::tree::mix;
@@ -89,7 +89,7 @@ impl ReconciledSet for Members<'_> {
 
     fn gone(&self) -> impl Iterator<Item = (u32, MemberId)> {
         let table = self.table;
-        let gone = table.iter().filter(|id| !table.is_active(*id) && !table.record(*id).is_presumed_dead);
+        let gone = table.iter().filter(|id| !table.is_active(*id) && table.record(*id).trust != Trust::Presumed);
         gone.map(|id| (fingerprint_of(self.roster.slot(id)), id))
     }
 }
@@ -125,7 +125,7 @@ impl Members<'_> {
         let Some((state, incarnation)) = table.record(id).last_known() else { return };
         let node = roster.slot(id).name.as_bytes();
         match state {
-            State::Alive | State::Suspect if table.record(id).is_doubted => {}
+            State::Alive | State::Suspect if table.record(id).trust == Trust::Doubted => {}
             State::Alive | State::Suspect => encode_announcement(*codec, roster, table, id, out),
             State::Dead => {
                 let from = roster.slot(table.local()).name.as_bytes();
@@ -133,7 +133,7 @@ impl Members<'_> {
             }
             State::Left => {
                 codec.encode_dead(&Accusation { incarnation, node, from: node }, out);
-                silences::write_about(Duration::ZERO, roster.generation(id), out);
+                silences::write_about(roster.generation(id), out);
             }
         }
     }

@@ -14,6 +14,7 @@ use crate::swim::admission::{Admission, Candidate, Refusal};
 use crate::swim::members::cluster_id::ClusterId;
 use crate::swim::members::selection::choose;
 use crate::swim::members::table::Table;
+use crate::swim::trust::{Contact, Trust, vouches};
 use crate::versions::Versions;
 use crate::wire::codec::Codec;
 use crate::wire::message::seeding::Seeding;
@@ -56,14 +57,13 @@ pub(crate) struct FullState<'a> {
     pub(in crate::swim) seeding: Option<Seeding>,
     /// The receiver, if it would not be listed otherwise. Its entry lets it outdo its earlier process.
     pub(in crate::swim) receiver: Option<MemberId>,
-    /// Whether to leave out the other live members.
-    pub(in crate::swim) is_stale: bool,
+    pub(in crate::swim) contact: Contact,
 }
 
 impl FullState<'_> {
-    /// The same state, but if it `is_stale`, it vouches only for us. A node that was cut off would believe the rest.
-    pub(crate) fn stale_if(self, is_stale: bool) -> Self {
-        Self { is_stale, ..self }
+    /// The same state, but only as far as we vouch for it with this `contact`. A join gets all, and passes `None`.
+    pub(crate) fn vouched(self, contact: Option<Contact>) -> Self {
+        Self { contact: contact.unwrap_or(self.contact), ..self }
     }
 
     /// The same state for a receiver with this address.
@@ -178,8 +178,8 @@ impl FullState<'_> {
 
     fn is_listed(&self, id: MemberId) -> bool {
         let record = self.table.record(id);
-        let is_doubted = record.is_doubted || (self.is_stale && id != self.table.local() && self.table.is_active(id));
-        record.state.is_some() && !record.is_presumed_dead && !is_doubted
+        record.state.is_some()
+            && (id == self.table.local() || vouches(self.contact, record.trust, self.table.is_active(id)))
     }
 
     /// Appends the first `count` entries, but stops once `out` is longer than `end`. Returns how many entries fit.
@@ -201,7 +201,7 @@ impl FullState<'_> {
             port: slot.port,
             meta: Some(Bytes::from(&*slot.meta)),
             incarnation: record.incarnation,
-            state: record.last_known().map(|(state, _)| state).filter(|_| !record.is_presumed_dead),
+            state: record.last_known().map(|(state, _)| state).filter(|_| record.trust != Trust::Presumed),
             versions: Some(self.roster.versions(id)),
         };
         self.codec.push_pull_entry_of(&entry, self.roster.generation(id), out);

@@ -108,8 +108,8 @@ pub(crate) fn differences<C: ReconciledSet>(set: &C, list: &List<'_>) -> Differe
             missing_at_peer.push(key);
         }
     }
+    // We ask for these as well, because a later process with the same name and address has the same fingerprint.
     for (fingerprint, key) in set.gone().filter(listed) {
-        known.push(fingerprint);
         if is_in(&present, fingerprint) {
             missing_at_peer.push(key);
         }
@@ -198,11 +198,11 @@ mod tests {
         let gone = Known { present: [2, 3 << 30].into(), gone: [1].into() };
         assert_eq!(compare(&there, &there, 16, 99), None);
         // The second argument is the asker. If the asker has removed element 1 and the other member still has it, the
-        // asker has to tell the other member (`missing_at_peer`). In the opposite case, the asker has to request the
-        // element (`wanted`).
+        // asker has to tell the other member (`missing_at_peer`). In both cases it requests the element (`wanted`),
+        // because the other member may know something later.
         assert_eq!(
             compare(&there, &gone, 16, 99),
-            Some(Differences { missing_at_peer: [1].into(), wanted: [].into() })
+            Some(Differences { missing_at_peer: [1].into(), wanted: [1].into() })
         );
         assert_eq!(
             compare(&gone, &there, 16, 99),

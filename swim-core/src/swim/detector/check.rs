@@ -10,16 +10,14 @@ use core::time::Duration;
 use crate::cx::Cx;
 use crate::ids::{Incarnation, MemberId, Name, SequenceNumber};
 use crate::swim::detector::ping::{Ping, PingPurpose, Pings};
-use crate::time::Instant;
 use crate::timers::Timer;
+use crate::wire::message::verdict::Grounds;
 
 #[derive(Debug, Default)]
 pub(crate) struct Checks {
     running: BTreeMap<MemberId, Check>,
     /// How many of them ping through a tunnel.
     tunnelled: usize,
-    /// When a verdict has last turned out to be false.
-    misled: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -37,7 +35,7 @@ struct Check {
 pub(crate) struct Hearsay {
     pub(crate) accuser: Name,
     pub(crate) incarnation: Incarnation,
-    pub(crate) silence: Option<Duration>,
+    pub(crate) grounds: Grounds,
     /// Whether the tree takes it to the other members.
     pub(crate) is_on_tree: bool,
 }
@@ -48,6 +46,7 @@ pub(crate) struct Patience {
     pub(crate) witness: Duration,
     pub(crate) rto: Duration,
     pub(crate) tolerance: Duration,
+    pub(crate) is_long: bool,
 }
 
 impl Checks {
@@ -63,25 +62,19 @@ impl Checks {
         false
     }
 
-    /// Sends the next ping. Returns false instead if the member has been silent for long enough. `is_in_touch` says
-    /// whether we have no doubt about a member; if we have one about the accuser, the network may be healing just now.
+    /// Sends the next ping. Returns false instead if the member has been silent for long enough.
     pub(crate) fn go_on(
         &mut self,
         cx: &mut Cx<'_>,
         pings: &mut Pings,
         member: MemberId,
-        Patience { witness, rto, tolerance }: Patience,
-        is_in_touch: impl Fn(MemberId) -> bool,
+        Patience { witness, rto, tolerance, is_long }: Patience,
     ) -> bool {
         let Some(check) = self.running.get_mut(&member) else { return true };
         let address = cx.roster.address(member);
         let needs_tunnel = cx.paths.len_max(cx.now, address) == 0;
         let short = (witness + rto * if needs_tunnel { DIAL_ROUND_TRIPS } else { 0 }).min(tolerance / 5);
-        let is_calm = self.misled.is_none_or(|at| cx.now - at > tolerance * 2);
-        let limit = match &check.hearsay {
-            Some(it) if is_calm && cx.roster.find(it.accuser.as_bytes()).is_some_and(is_in_touch) => short,
-            Some(_) | None => short + tolerance / 2,
-        };
+        let limit = if is_long { short + tolerance / 2 } else { short };
         let (is_unsent, pause) = (pings.is_waiting(check.seq), (short / PINGS).max(check.waited / 2));
         if check.waited + pause / 2 >= limit && !is_unsent {
             return false;
@@ -110,9 +103,8 @@ impl Checks {
         check.hearsay
     }
 
-    /// Must be called when a verdict has turned out to be false. More of them are probably on their way.
-    pub(crate) fn note_misled(&mut self, now: Instant) {
-        self.misled = Some(now);
+    pub(crate) fn hearsay(&self, member: MemberId) -> Option<&Hearsay> {
+        self.running.get(&member)?.hearsay.as_ref()
     }
 }
 
@@ -122,27 +114,3 @@ const PINGS: u32 = 3;
 const DIAL_ROUND_TRIPS: u32 = 3;
 /// Further checks wait, so that the failure of many members does not fill the pool of tunnels.
 const TUNNELLED_MAX: usize = 64;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::Parts;
-
-    #[test]
-    fn checks_are_longer_for_a_while_after_a_false_verdict() {
-        let ms = Duration::from_millis;
-        for (ago, goes_on) in [(1000, true), (6000, true), (6001, false)] {
-            let (mut parts, mut checks) = (Parts::new(), Checks::default());
-            let mut swim = parts.cluster(2);
-            let [member, accuser] = [b"m2", b"m3"].map(|name| parts.roster.find(name).unwrap());
-            let (accuser, incarnation) = (parts.roster.slot(accuser).name.clone(), swim.incarnation(member));
-            let hearsay = Hearsay { accuser, incarnation, silence: None, is_on_tree: true };
-            checks.note_misled(parts.now);
-            parts.now += ms(ago);
-            checks.begin(member, swim.next_sequence(), Some(hearsay));
-            checks.running.get_mut(&member).unwrap().waited = ms(200);
-            let patience = Patience { witness: ms(200), rto: ms(10), tolerance: ms(3000) };
-            assert_eq!(checks.go_on(&mut parts.cx(), &mut Pings::default(), member, patience, |_| true), goes_on);
-        }
-    }
-}

@@ -42,6 +42,7 @@ use crate::swim::{Change, Exchange};
 use crate::time::Instant;
 use crate::timers::{Timer, Timers};
 use crate::wire::message::EarlierPings;
+use crate::wire::message::verdict::Cause;
 
 /// The failure detector of a node.
 #[derive(Debug)]
@@ -98,6 +99,8 @@ pub(super) enum Verdict {
     Dead(Death),
     /// We have long heard from nobody, so all other members count as dead.
     CutOff(Vec<Death>),
+    /// Most of the members that were asked to be witnesses do not answer either.
+    Outnumbered,
 }
 
 /// A member that the witness detector has found dead.
@@ -107,6 +110,7 @@ pub(super) struct Death {
     pub(super) incarnation: Incarnation,
     /// How long the member has been silent.
     pub(super) silence: Duration,
+    pub(super) cause: Cause,
     /// Whether enough witnesses agree. If not, our own connection may be broken, and nobody is told.
     pub(super) is_confirmed: bool,
 }

@@ -11,6 +11,7 @@ use crate::swim::config::Config;
 use crate::swim::members::selection::choose;
 use crate::swim::members::table::Table;
 use crate::swim::protocol::Protocol;
+use crate::swim::trust::Trust;
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::message::State;
@@ -139,7 +140,7 @@ impl Gossip {
                 // Also gossip to members that were declared dead recently. They may in fact be alive, and can then
                 // refute their death.
                 Some(State::Dead) => {
-                    !record.is_presumed_dead && cx.now - record.since <= config.gossip_to_the_dead_time
+                    record.trust != Trust::Presumed && cx.now - record.since <= config.gossip_to_the_dead_time
                 }
                 Some(State::Left) | None => false,
             }

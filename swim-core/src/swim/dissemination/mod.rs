@@ -358,8 +358,9 @@ impl Dissemination {
         self.tree.as_ref().map_or(1, |tree| tree.reliable.borders.zone_len())
     }
 
+    /// `None` if no member has a zone.
     pub(crate) fn borders(&mut self) -> Option<&mut Borders> {
-        self.tree.as_mut().map(|tree| &mut tree.reliable.borders)
+        self.tree.as_mut().map(|tree| &mut tree.reliable.borders).filter(|it| it.has_zones())
     }
 
     /// Whether this is another zone, and its answers have lately waited in a queue, or failed to come.

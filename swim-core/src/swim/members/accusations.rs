@@ -6,21 +6,23 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::cx::Cx;
-use crate::ids::{Generation, Incarnation, MemberId};
+use crate::ids::{Incarnation, MemberId};
 use crate::log::log;
 use crate::outbox::Outgoing;
 use crate::roster::Roster;
 use crate::swim::anti_entropy::members::encode_announcement;
 use crate::swim::detector::check::Hearsay;
+use crate::swim::dissemination::reliable::borders::SMALL_ZONE;
 use crate::swim::dissemination::{Outcome, Path, Reach, Update};
 use crate::swim::members::generation::Succession;
 use crate::swim::members::precedence::supersede;
 use crate::swim::members::silences;
 use crate::swim::members::updates::name_len_max;
+use crate::swim::trust::{Seen, Trust, Weight, weigh};
 use crate::swim::{Change, Swim};
 use crate::timers::Timer;
-use crate::wire::message::{Accusation, State, generation};
-use crate::wire::reader::Reader;
+use crate::wire::message::verdict::{Cause, Grounds};
+use crate::wire::message::{Accusation, State};
 
 impl Swim {
     /// Appends what we know about a member, for the member itself: its last announcement, or that it is dead.
@@ -29,7 +31,7 @@ impl Swim {
             encode_announcement(self.codec, roster, &self.table, id, out);
         } else {
             self.codec.encode_dead(&accusation_by(roster, self.local, id, self.table.record(id).incarnation), out);
-            silences::write_about(Duration::ZERO, roster.generation(id), out);
+            silences::write_about(roster.generation(id), out);
         }
     }
 
@@ -42,11 +44,11 @@ impl Swim {
         more: &[u8],
         path: Path,
     ) -> Outcome {
-        let generation = generation::read(&mut Reader::new(more.get(silences::LEN..).unwrap_or_default()));
+        let grounds = Grounds::read(more);
         if !self.protocol.is_native() || self.left || !cx.roster.is_called(self.local, accusation.node) {
-            return self.weigh_dead(cx, accusation, generation, silences::read(more), path);
+            return self.weigh_dead(cx, accusation, grounds, path);
         }
-        if !self.succeed(cx, generation, accusation.incarnation) {
+        if !self.succeed(cx, grounds.generation, accusation.incarnation) {
             self.handle_dead(cx, accusation);
         }
         // Our broadcast does not reach the accuser if we consider it dead in turn, as after a partition.
@@ -58,47 +60,57 @@ impl Swim {
         Outcome::Known
     }
 
-    /// Decides what to do with the claim that the process with this `generation` has died or left. That a process has
-    /// ended stays true, and is believed at once. That it was silent is checked first.
+    /// Handles the claim that a member has died or left.
     pub(super) fn weigh_dead(
         &mut self,
         cx: &mut Cx<'_>,
         accusation: &Accusation<'_>,
-        generation: Generation,
-        silence: Option<Duration>,
+        grounds: Grounds,
         path: Path,
     ) -> Outcome {
         let Some(id) = self.accused(cx, accusation) else { return Outcome::Known };
         let Accusation { incarnation, node, from } = *accusation;
-        let hearsay = Hearsay { accuser: from.into(), incarnation, silence, is_on_tree: path == Path::Tree };
-        // Only the end of a process is declared long before the stall tolerance is over.
-        let has_ended = from == node || silence.is_some_and(|silence| silence < self.stall_tolerance() / 2);
-        let is_certain = match Succession::of(cx.roster.generation(id), generation) {
-            Succession::NotLater => return Outcome::Known,
-            Succession::Later => false, // The process that we know may not have heard of its predecessor yet.
-            Succession::Same | Succession::Unknown => {
-                has_ended || self.detector.is_silent(id) || self.is_crowded_out(cx, id, from)
+        let grounds = if from == node { Grounds { cause: Cause::Ended, ..grounds } } else { grounds };
+        let hearsay = Hearsay { accuser: from.into(), incarnation, grounds, is_on_tree: path == Path::Tree };
+        match self.weight(cx, id, &hearsay) {
+            Weight::Ignore => Outcome::Known,
+            Weight::ShortCheck | Weight::LongCheck if self.can_check(cx.roster, id) => {
+                Outcome::new_if(self.begin_check(cx, id, Some(hearsay)))
             }
-        };
-        if is_certain || !self.can_check(cx.roster, id) {
-            self.believe(cx, id, &hearsay)
-        } else {
-            Outcome::new_if(self.begin_check(cx, id, Some(hearsay)))
+            Weight::ShortCheck | Weight::LongCheck | Weight::Believe => self.believe(cx, id, &hearsay),
         }
     }
 
-    /// Whether a member is behind a strained border, and our whole zone would check what one of its own has found.
-    fn is_crowded_out(&mut self, cx: &Cx<'_>, id: MemberId, accuser: &[u8]) -> bool {
-        self.dissemination.is_strained(cx.now, cx.roster.zone(id))
-            && self.dissemination.borders().is_some_and(|borders| borders.crowd() > 1)
-            && cx.roster.find(accuser).is_some_and(|it| cx.roster.zone(it) == cx.roster.zone(self.local))
+    pub(in crate::swim) fn weight(
+        &self,
+        cx: &Cx<'_>,
+        id: MemberId,
+        Hearsay { accuser, grounds, .. }: &Hearsay,
+    ) -> Weight {
+        let is_in_touch =
+            |id| self.table.is_active(id) && self.table.record(id).trust == Trust::Firm && !self.detector.is_silent(id);
+        let accuser = cx.roster.find(accuser.as_bytes()).filter(|id| is_in_touch(*id));
+        let seen = match accuser {
+            _ if self.detector.is_silent(id) => Seen::AccusedSilent,
+            Some(accuser) if self.sees_for_us(cx, accuser, id) => Seen::AccusedSilent,
+            Some(_) => Seen::Nothing,
+            None => Seen::AccuserDoubted,
+        };
+        weigh(Succession::of(cx.roster.generation(id), grounds.generation), grounds.cause, self.contact(cx.now), seen)
+    }
+
+    /// Whether the accuser shares with us, and with a large zone, a strained border that all our checks would cross.
+    fn sees_for_us(&self, cx: &Cx<'_>, accuser: MemberId, accused: MemberId) -> bool {
+        self.dissemination.is_strained(cx.now, cx.roster.zone(accused))
+            && self.dissemination.zone_len() >= SMALL_ZONE * 3 / 2
+            && cx.roster.zone(accuser) == cx.roster.zone(self.local)
     }
 
     pub(in crate::swim) fn believe(&mut self, cx: &mut Cx<'_>, id: MemberId, hearsay: &Hearsay) -> Outcome {
         let (node, from) = (cx.roster.slot(id).name.clone(), hearsay.accuser.as_bytes());
         let outcome =
             self.handle_dead(cx, &Accusation { incarnation: hearsay.incarnation, node: node.as_bytes(), from });
-        if let Some(silence) = hearsay.silence.filter(|_| self.table.state(id) == Some(State::Dead)) {
+        if let Some(silence) = hearsay.grounds.silence.filter(|_| self.table.state(id) == Some(State::Dead)) {
             self.silences.insert_reported(id, silence);
         }
         if outcome == Outcome::New && hearsay.is_on_tree && id != self.local {
@@ -238,7 +250,7 @@ impl Swim {
         self.broadcast_update(cx, update, |roster, out| {
             codec.encode_dead(told.unwrap_or(&accusation_by(roster, local, id, incarnation)), out);
             if state == State::Left {
-                silences::write_about(Duration::ZERO, roster.generation(id), out);
+                silences::write_about(roster.generation(id), out);
             }
         });
         let accuser = told.map_or_else(|| cx.roster.slot(local).name.clone(), |told| told.from.into());

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::ids::{Generation, MemberId};
-use crate::wire::message::generation;
+use crate::wire::message::verdict::{Cause, Grounds};
 
 #[derive(Debug, Default)]
 pub(crate) struct Silences(BTreeMap<MemberId, Duration>);
@@ -31,23 +31,8 @@ impl Silences {
     }
 }
 
-/// Length of an encoded silence, in bytes.
-pub(crate) const LEN: usize = 4;
-
-/// Appends a silence to a `dead` message.
-pub(crate) fn write(silence: Duration, out: &mut Vec<u8>) {
-    out.extend_from_slice(&u32::try_from(silence.as_millis()).unwrap_or(u32::MAX).to_le_bytes());
-}
-
-/// Appends a silence and the process that a `dead` message is about, if that is known.
-pub(crate) fn write_about(silence: Duration, process: Generation, out: &mut Vec<u8>) {
-    if process != Generation::NONE {
-        write(silence, out);
-        generation::write(process, out);
-    }
-}
-
-/// Reads a silence from the bytes after the known fields of a `dead` message.
-pub(crate) fn read(more: &[u8]) -> Option<Duration> {
-    more.first_chunk().map(|millis| Duration::from_millis(u32::from_le_bytes(*millis).into()))
+/// Appends the process that a leave or a notice is about, if that is known.
+pub(crate) fn write_about(generation: Generation, out: &mut Vec<u8>) {
+    let silence = (generation != Generation::NONE).then_some(Duration::ZERO);
+    Grounds { silence, generation, cause: Cause::Ended }.write(out);
 }

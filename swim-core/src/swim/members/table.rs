@@ -6,6 +6,7 @@ use core::time::Duration;
 use crate::ids::{Incarnation, MemberId};
 use crate::rng::Rng;
 use crate::roster::push_tight;
+use crate::swim::trust::Trust;
 use crate::time::Instant;
 use crate::wire::message::State;
 
@@ -35,25 +36,15 @@ pub(crate) struct Record {
     /// The last state of a member that has been forgotten, if this record is its tombstone. A tombstone counts for as
     /// long as the Serf layer holds the member's slot.
     buried: Option<State>,
-    /// Whether the member counts as dead only because we were cut off from everybody. Nobody is told about such a
-    /// death.
-    pub(crate) is_presumed_dead: bool,
-    /// Whether a check has begun, and has had no answer yet. If so, we tell nobody that the member is alive.
-    pub(crate) is_doubted: bool,
+    pub(crate) trust: Trust,
     /// When the state last changed.
     pub(crate) since: Instant,
 }
 
 const _: () = assert!(size_of::<Record>() == 16);
 
-const UNKNOWN: Record = Record {
-    incarnation: Incarnation::NONE,
-    state: None,
-    buried: None,
-    is_presumed_dead: false,
-    is_doubted: false,
-    since: Instant::ZERO,
-};
+const UNKNOWN: Record =
+    Record { incarnation: Incarnation::NONE, state: None, buried: None, trust: Trust::Firm, since: Instant::ZERO };
 
 impl Record {
     /// The state and the incarnation, also of a member that has only a tombstone.
@@ -90,7 +81,9 @@ impl Table {
         }
         record.state = Some(state);
         record.since = now;
-        record.is_presumed_dead = false;
+        if record.trust == Trust::Presumed {
+            record.trust = Trust::Firm;
+        }
         if id == self.local {
             return;
         }
@@ -108,12 +101,15 @@ impl Table {
         }
     }
 
-    pub(crate) fn set_presumed_dead(&mut self, id: MemberId, is_presumed_dead: bool) {
-        self.records[id.index()].is_presumed_dead = is_presumed_dead;
+    pub(crate) fn set_trust(&mut self, id: MemberId, trust: Trust) {
+        self.records[id.index()].trust = trust;
     }
 
-    pub(crate) fn set_doubted(&mut self, id: MemberId, is_doubted: bool) {
-        self.records[id.index()].is_doubted = is_doubted;
+    /// Makes a record firm if it has this `trust`.
+    pub(crate) fn settle(&mut self, id: MemberId, trust: Trust) {
+        if self.record(id).trust == trust {
+            self.set_trust(id, Trust::Firm);
+        }
     }
 
     /// Forgets departed members whose state has not changed for longer than `time`, and passes each to `forget`. With
@@ -211,7 +207,7 @@ impl Table {
     /// Drops what only the native protocol keeps.
     pub(crate) fn forget_tombstones(&mut self) {
         for record in &mut self.records {
-            (record.buried, record.is_presumed_dead) = (None, false);
+            (record.buried, record.trust) = (None, Trust::Firm);
         }
     }
 

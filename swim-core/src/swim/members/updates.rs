@@ -20,8 +20,10 @@ use crate::swim::dissemination::{Outcome, Path, Update};
 use crate::swim::members::generation::{Succession, is_plausible};
 use crate::swim::members::precedence::supersede;
 use crate::swim::protocol::{Capabilities, STREAMS_ONLY};
+use crate::swim::trust::Trust;
 use crate::swim::{Change, Swim};
 use crate::wire::codec::Codec;
+use crate::wire::message::verdict::{Cause, Grounds};
 use crate::wire::message::{Accusation, Alive, Entry, PushPull, State, generation};
 
 /// How a claim about a member reached us.
@@ -81,7 +83,7 @@ impl Swim {
             // Most members are back without this state, so many were cut off, and its sender may know no more than we
             // do. The rest must speak for themselves, like all that have failed.
             for id in state.entries.iter().skip(1).filter_map(|entry| cx.roster.find(entry.name)) {
-                self.table.set_presumed_dead(id, false);
+                self.table.settle(id, Trust::Presumed);
             }
         }
         // Take our own entry last. What we announce in answer to it then goes to the new members as well.
@@ -146,7 +148,8 @@ impl Swim {
         }
         match state {
             Some(State::Left) => {
-                _ = self.weigh_dead(cx, &Accusation { incarnation, node, from: node }, generation, None, Path::Repair)
+                let grounds = Grounds { silence: None, generation, cause: Cause::Ended };
+                _ = self.weigh_dead(cx, &Accusation { incarnation, node, from: node }, grounds, Path::Repair);
             }
             Some(_) => self.handle_suspect(cx, &Accusation { incarnation, node, from: local }, Path::Repair),
             None => {}
@@ -268,7 +271,7 @@ impl Swim {
         if have.0 == State::Alive {
             return Some(Outcome::Known);
         }
-        if self.table.record(id).is_presumed_dead {
+        if self.table.record(id).trust == Trust::Presumed {
             return (!matches!(origin, Origin::Informed | Origin::Sender) || alive.incarnation < have.1)
                 .then_some(Outcome::Known);
         }
@@ -396,14 +399,14 @@ impl Swim {
         self.end_suspicion(cx, id);
         self.end_probe(cx, id);
         let is_restart = self.is_restart(cx.roster, id, announcement);
-        if !is_restart && (before == State::Dead || record.is_doubted) {
-            self.checks.note_misled(cx.now);
+        if !is_restart && (before == State::Dead || record.trust == Trust::Doubted) {
+            self.become_unsure(cx.now);
         }
         if before == State::Dead {
             self.silences.forget(id);
             self.drop_stalled_tunnels(cx.roster, id);
             // After a restart, the verdict was right, and the next one must not take longer.
-            if let Some(witness) = self.detector.witness().filter(|_| !record.is_presumed_dead && !is_restart) {
+            if let Some(witness) = self.detector.witness().filter(|_| record.trust != Trust::Presumed && !is_restart) {
                 witness.flaps.record_flap(cx.now, id);
             }
         }

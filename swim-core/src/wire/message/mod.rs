@@ -27,6 +27,7 @@ mod ping;
 mod push_pull;
 pub(crate) mod seeding;
 pub(crate) mod tree;
+pub(crate) mod verdict;
 
 pub use self::accusation::Accusation;
 pub use self::alive::Alive;

@@ -65,6 +65,8 @@ pub(crate) enum Source<'a> {
     /// The member with this name.
     Sender(&'a [u8]),
     Any,
+    /// A member of another zone, or else any.
+    Abroad,
     /// The member of our zone that fetches from this one in our place, if that is in another zone.
     Importer(MemberId),
 }
@@ -113,7 +115,7 @@ impl Gap {
             }
             _ if self.is_informant_next => [informant, any],
             tries if self.is_imported && tries % 4 < 3 => {
-                [if tries % 4 == 1 { informant.or(sender) } else { sender }, any]
+                [if tries % 4 == 1 { informant.or(sender) } else { sender }, Some(Source::Abroad)]
             }
             0 | 1 => [Some(Source::Near), any],
             tries if tries % 2 == 0 => [sender, any],
@@ -226,7 +228,7 @@ impl Logs {
             (log.has_begun || lost.sent > self.evicted) && cursor.is_promised(now, lost, log.has_begun)
         };
         let is_expired = gap.passed.is_some_and(|passed| micros(now) - passed.sent > self.retention);
-        let is_certain = (gap.has_sender_passed || is_expired) && gap.waited >= REUNION;
+        let is_certain = (gap.has_sender_passed || is_expired) && (gap.waited >= REUNION || gap.given_up.is_some());
         let mut lost = gap.passed.filter(|passed| is_certain || !is_promised(*passed));
         if lost.is_none() {
             if gap.waited < GAP_WAIT_MAX || gap.waited < gap.sender_seen + SENDER_ABSENCE && !gap.is_stuck {

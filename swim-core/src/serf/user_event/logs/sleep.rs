@@ -33,8 +33,8 @@ impl Log {
         if oldest.sent < micros(now) - COMPARED_FOR { oldest.age(now) } else { at.age(now) }
     }
 
-    /// Settles the doubt if another member tells the age of our last event, or if a later one is clearly older than that
-    /// seems. An event that `is_here` may have come along the tree, which tells no ages. Returns whether it did.
+    /// Settles the doubt if another member tells the age of our last event, or if a later one is clearly older than
+    /// that seems. An event that `is_here` may have come along the tree, which tells no ages. Returns whether it did.
     pub(super) fn compare_age(&mut self, theirs: Position, is_here: bool) -> bool {
         let (Doubt { slept, until }, older) = (self.doubt, self.done.sent.saturating_sub(theirs.sent));
         match theirs.number.cmp(&self.done.number) {

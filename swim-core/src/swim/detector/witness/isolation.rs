@@ -4,6 +4,7 @@
 
 use core::time::Duration;
 
+use crate::swim::trust::Contact;
 use crate::time::Instant;
 
 #[derive(Debug)]
@@ -12,13 +13,11 @@ pub(crate) struct Isolation {
     heard: Instant,
     /// When another member last answered us, which shows that our packets arrive as well.
     answered: Instant,
-    /// How many rounds of pings to random members have had no answer since then, and when the next one is due.
+    /// How many rounds of pings to other members have had no answer since then, and when the next one is due.
     canvass: (u32, Instant),
     wants_canvass: bool,
-    /// If we have reported that we are isolated, since when.
-    isolated: Option<Instant>,
-    /// When the last isolation ended, unless we were cut off in it.
-    absent_until: Option<Instant>,
+    /// Our contact with the cluster, and when it became so.
+    contact: (Contact, Instant),
     /// When we last received something again after an isolation in which nothing had arrived.
     resumed: Option<Instant>,
     /// When we were cut off, or last found a member again after that. `None` if no member is presumed dead.
@@ -56,8 +55,7 @@ impl Isolation {
             answered: now,
             canvass: (0, now),
             wants_canvass: false,
-            isolated: None,
-            absent_until: None,
+            contact: (Contact::InTouch, now),
             resumed: None,
             cut_off: None,
             returned: None,
@@ -67,7 +65,7 @@ impl Isolation {
 
     /// Records that another member has sent us something.
     pub(crate) fn on_any_message(&mut self, now: Instant) {
-        if self.isolated.is_some_and(|since| now - self.heard >= (now - since) / 2) {
+        if self.is_isolated() && now - self.heard >= (now - self.answered) / 2 {
             self.resumed = Some(now);
         }
         self.heard = now;
@@ -77,22 +75,31 @@ impl Isolation {
     pub(crate) fn on_answer(&mut self, now: Instant) -> Option<Duration> {
         self.on_any_message(now);
         (self.answered, self.canvass) = (now, (0, now));
-        let since = self.isolated.take()?;
-        self.absent_until = self.cut_off.is_none().then_some(now);
+        let (Contact::Isolated, since) = self.contact else { return None };
+        // After we were cut off, our list has only the members that have come back since.
+        self.contact = (if self.cut_off.is_none() { Contact::Returning } else { Contact::InTouch }, now);
         Some(now - since)
     }
 
-    /// Whether our list is from before an isolation, and the failures of that time may not be known yet.
-    pub(crate) fn is_list_stale(&self, now: Instant, tolerance: Duration) -> bool {
-        self.is_isolated() || self.absent_until.is_some_and(|end| now - end < tolerance * 2)
+    pub(crate) fn contact(&self, now: Instant, tolerance: Duration) -> Contact {
+        if self.is_isolated() || now - self.contact.1 < tolerance * 2 { self.contact.0 } else { Contact::InTouch }
+    }
+
+    /// Becomes unsure or outnumbered, unless our contact is worse already. Returns whether it did.
+    pub(crate) fn worsen(&mut self, now: Instant, tolerance: Duration, contact: Contact) -> bool {
+        let is_worse = matches!(self.contact(now, tolerance), Contact::InTouch | Contact::Unsure);
+        if is_worse {
+            self.contact = (contact, now);
+        }
+        is_worse
     }
 
     /// When to call [`canvass`](Self::canvass), if a probe has been `overdue` since that time.
     pub(super) fn canvass_due(&self, overdue: Instant, tolerance: Duration) -> Option<Instant> {
-        self.isolated.is_none().then(|| overdue.max(self.answered + tolerance / 2).max(self.canvass.1))
+        (!self.is_isolated()).then(|| overdue.max(self.answered + tolerance / 2).max(self.canvass.1))
     }
 
-    /// The targets of our probes may all have stopped, so we *canvass*: we ping random members, round after round.
+    /// The targets of our probes may all have stopped, so we *canvass*: we ping other members, round after round.
     /// Returns whether we are isolated from now on. The others lose contact at the same
     /// time as we do, so the tolerance counts from the last answer.
     pub(super) fn canvass(&mut self, now: Instant, tolerance: Duration, interval: Duration) -> bool {
@@ -110,16 +117,16 @@ impl Isolation {
 
     /// Records that we are isolated. Returns whether that is new.
     pub(super) const fn begin(&mut self) -> bool {
-        self.isolated.replace(self.answered).is_none()
+        !matches!(core::mem::replace(&mut self.contact, (Contact::Isolated, self.answered)).0, Contact::Isolated)
     }
 
-    /// Whether the pings of a round have to be sent.
-    pub(crate) fn take_canvass(&mut self) -> bool {
-        core::mem::take(&mut self.wants_canvass)
+    /// The number of the round whose pings have to be sent, if any.
+    pub(crate) fn take_canvass(&mut self) -> Option<usize> {
+        core::mem::take(&mut self.wants_canvass).then_some(self.canvass.0 as usize)
     }
 
     pub(crate) const fn is_isolated(&self) -> bool {
-        self.isolated.is_some()
+        matches!(self.contact.0, Contact::Isolated)
     }
 
     pub(super) const fn last_answered(&self) -> Instant {
@@ -131,9 +138,9 @@ impl Isolation {
         self.cut_off = is_searching.then_some(now);
     }
 
-    /// Whether to ping the members that are presumed dead. Those that stay away while others are back are dead indeed.
-    pub(crate) fn is_searching(&self, now: Instant, is_alone: bool) -> bool {
-        self.cut_off.is_some_and(|last| is_alone || now - last < SEARCH_TIME)
+    /// Whether to ping the members that are presumed dead. Those that stay away while most are back are dead indeed.
+    pub(crate) fn is_searching(&self, now: Instant, are_few: bool) -> bool {
+        self.cut_off.is_some_and(|last| are_few || now - last < SEARCH_TIME)
     }
 
     /// Whether to ask a member that has answered such a ping for its state. One state usually brings all members back.

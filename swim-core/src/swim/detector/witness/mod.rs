@@ -39,10 +39,11 @@ use crate::swim::detector::witness::pacing::{PINGS_MIN, Pacing, WitnessTiming};
 use crate::swim::detector::{Death, Env, Tick, Verdict};
 use crate::swim::members::selection::{choose, choose_across_zones};
 use crate::swim::members::table::Table;
+use crate::swim::trust::Contact;
 use crate::time::Instant;
 use crate::timers::{Timer, Timers};
 use crate::wire::message::tree::ZoneId;
-use crate::wire::message::{EarlierPings, State};
+use crate::wire::message::{EarlierPings, State, verdict};
 
 #[derive(Debug, Default)]
 pub(crate) struct WitnessDetector {
@@ -198,6 +199,12 @@ impl WitnessDetector {
             self.running.remove(index);
             self.arm(cx);
         }
+    }
+
+    /// Ends all probes without a verdict.
+    pub(in crate::swim) fn end_all(&mut self, cx: &mut Cx<'_>) {
+        self.running.clear();
+        self.arm(cx);
     }
 
     /// Retries the probes that are due, up to the first one that ends with a verdict.
@@ -431,6 +438,14 @@ impl WitnessDetector {
         if silence < limit {
             probe.due = probe.due.min(first + limit);
         }
+        // Our probes would take minutes to get through so many members.
+        if silence >= tolerance * OUTNUMBERED_AFTER
+            && probe.witnesses.len() > PROBES_MAX + WITNESS_QUORUM
+            && probe.confirmations() < WITNESS_QUORUM
+            && env.observer.isolation.worsen(cx.now, tolerance, Contact::Outnumbered)
+        {
+            return Some(Verdict::Outnumbered);
+        }
         if silence < limit || probe.pings < PINGS_MIN {
             return None;
         }
@@ -553,7 +568,7 @@ impl WitnessDetector {
     }
 
     /// Ends the probe of a member. Returns its death, unless it no longer has this `incarnation`, and so is alive.
-    fn declare_dead(
+    pub(in crate::swim) fn declare_dead(
         &mut self,
         cx: &mut Cx<'_>,
         env: &mut Env<'_>,
@@ -583,7 +598,8 @@ impl WitnessDetector {
             log!(cx, WARN, "silence_unconfirmed", member = name, confirmations = confirmations);
             env.observer.awareness.apply(1); // Perhaps our own connection is broken.
         }
-        Some(Death { member, incarnation, silence, is_confirmed })
+        let cause = if is_crash { verdict::Cause::Ended } else { verdict::Cause::Silent };
+        Some(Death { member, incarnation, silence, cause, is_confirmed })
     }
 
     fn arm(&self, cx: &mut Cx<'_>) {
@@ -667,6 +683,7 @@ const WITNESSES: usize = 6;
 const WITNESS_QUORUM: usize = 5;
 /// After a silence of this many stall tolerances, a member can be declared dead without a quorum.
 const UNCONFIRMED_AFTER: u32 = 5;
+const OUTNUMBERED_AFTER: u32 = UNCONFIRMED_AFTER - 1;
 /// The same if there are only two other members, and both are silent. Serf, too, decides early in so small a cluster.
 const LAST_OF_THREE_AFTER: u32 = 2;
 /// How often members that have been dead or gone for a long time are removed from the table.

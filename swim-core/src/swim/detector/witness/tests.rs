@@ -338,3 +338,66 @@ fn witness_pings_twice_before_its_nack() {
         assert_eq!((&pinged[..], nacked), (pings, nack_at), "witness: {nack}, free: {is_free}");
     }
 }
+
+#[test]
+fn the_relay_that_has_helped_is_asked_again_but_only_once() {
+    for (others, bridge) in [(4, 3), (4, 4), (4, 5), (40, 7)] {
+        let mut scene = Scene::new(others);
+        scene.run(1100);
+        scene.swim.detector.witness().unwrap().bridge = Some(address(bridge));
+        scene.run(1900);
+        let asked = scene.swim.observer.chosen.iter().filter(|id| scene.parts.roster.address(**id) == address(bridge));
+        assert_eq!(asked.count(), 1);
+    }
+}
+
+#[test]
+fn without_relays_a_tunnelled_probe_tries_further_streams() {
+    for (others, streams) in [(1, 3), (4, 1)] {
+        let mut scene = Scene::new(others);
+        scene.parts.paths.note_choice(address(2), true);
+        scene.run(2999);
+        let exchanges = core::iter::from_fn(|| scene.swim.poll_exchange());
+        assert_eq!(exchanges.filter(|it| matches!(it, Exchange::Probe { .. })).count(), streams);
+    }
+}
+
+#[test]
+fn a_pause_ends_our_probes_and_a_long_one_voids_the_packets_that_have_waited() {
+    let packet = crate::wire::message::tree::TreePacket::read(&[0; 11]).unwrap();
+    for (seconds, is_refused) in [(3, false), (7200, true)] {
+        let mut scene = Scene::new(10);
+        scene.run(2000);
+        scene.swim.on_probe_tick(&mut scene.parts.cx());
+        scene.parts.now += Duration::from_secs(seconds);
+        let (now, swim, cx) = (scene.parts.now, &mut scene.swim, &mut scene.parts.cx());
+        assert!(swim.has_slept(now));
+        swim.wake_up(cx, now);
+        assert!(!swim.detector.is_silent(scene.target));
+        assert_eq!(
+            [5, 6].map(|later| swim.contact(now + Duration::from_secs(later))),
+            [Contact::Unsure, Contact::InTouch]
+        );
+        assert_eq!(swim.refuses_tree_packet(cx, address(3), &packet), is_refused);
+    }
+}
+
+#[test]
+fn a_state_revives_the_presumed_dead_only_while_most_are_missing() {
+    use crate::wire::message::{Entry, PushPull};
+    for (back, active) in [(0, 10), (7, 7)] {
+        let mut scene = Scene { hears_others: false, ..Scene::new(10) };
+        scene.run(15_000);
+        let names = Vec::from_iter((2..12).map(|n| (alloc::format!("m{n}"), address(n))));
+        for (name, at) in &names[..back] {
+            scene.swim.handle_alive(&mut scene.parts.cx(), &alive(name, 2, *at, b""), heard());
+        }
+        let entries = names.iter().map(|(name, at)| {
+            let crate::wire::message::Alive { incarnation, node, ip, port, meta, versions } = alive(name, 1, *at, b"");
+            Entry { name: node, ip, port, meta, incarnation, state: Some(State::Alive), versions }
+        });
+        let state = PushPull { join: false, entries: entries.collect(), user_state: b"" };
+        scene.swim.merge(&mut scene.parts.cx(), &state, &[]).unwrap();
+        assert_eq!(scene.swim.active(), active);
+    }
+}

@@ -36,6 +36,8 @@ struct Way {
     rtt: RttEstimator,
     strained_until: Instant,
     heard: Instant,
+    /// Whether the last answer has hardly waited in a queue.
+    was_quick: bool,
 }
 
 impl Borders {
@@ -46,6 +48,10 @@ impl Borders {
     pub(super) fn new(rto_initial: Duration) -> Self {
         let by_zone = [(ZoneId::NONE, Way::default())].into();
         Self { typical: RttEstimator::default(), by_zone, others: usize::MAX, home: None, rto_initial }
+    }
+
+    pub(in crate::swim::dissemination) fn has_zones(&self) -> bool {
+        self.by_zone.len() > 1
     }
 
     pub(super) fn zone_after(&self, zone: ZoneId) -> Option<ZoneId> {
@@ -72,9 +78,10 @@ impl Borders {
         self.is_abroad(zone) && self.by_zone.get(&zone).is_some_and(|way| now < way.strained_until)
     }
 
-    /// Whether this zone had better fetch what it has missed, and can do so even if we stop.
-    pub(super) fn may_leave(&self, now: Instant, zone: ZoneId) -> bool {
-        self.is_strained(now, zone) && self.zone_len() > 1
+    /// Whether this zone had better fetch what it has missed, and can do so even if we stop. If its queue has
+    /// just been short, a loss may be random, so only a message that `is_late` is left to it.
+    pub(super) fn may_leave(&self, now: Instant, zone: ZoneId, is_late: bool) -> bool {
+        self.is_strained(now, zone) && self.zone_len() > 1 && (is_late || !self.by_zone[&zone].was_quick)
     }
 
     /// The number of members in our zone.
@@ -85,7 +92,7 @@ impl Borders {
     /// By how much each member of our zone has to hold back at a troubled border, so that all together send as much as
     /// a small zone would.
     pub(crate) fn crowd(&self) -> u32 {
-        (self.zone_len() / SMALL_ZONE).clamp(1, 8) as u32
+        ((self.zone_len() + SMALL_ZONE / 2) / SMALL_ZONE).clamp(1, 8) as u32
     }
 
     /// Records that a member of this zone has sent us something.
@@ -102,12 +109,15 @@ impl Borders {
     pub(crate) fn note_silence(&mut self, now: Instant, zone: ZoneId, since: Instant, probes: usize) {
         let is_silent = |way: &&mut Way| way.heard <= since && (probes >= 2 || Border::of(way.census) == Border::Cut);
         if let Some(way) = self.by_zone.get_mut(&zone).filter(is_silent) {
+            way.was_quick = false;
             way.strained_until = now + STRAIN_LASTS;
         }
     }
 
     pub(super) fn note_queueing(&mut self, now: Instant, zone: ZoneId, rtt: Duration) {
-        if let Some(way) = self.by_zone.get_mut(&zone).filter(|way| way.rtt.queueing(rtt) > QUEUEING_MAX) {
+        let Some(way) = self.by_zone.get_mut(&zone) else { return };
+        way.was_quick = way.rtt.queueing(rtt) < QUEUEING_MAX / 2;
+        if way.rtt.queueing(rtt) > QUEUEING_MAX {
             way.strained_until = now + STRAIN_LASTS;
         }
     }

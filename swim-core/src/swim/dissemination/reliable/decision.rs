@@ -47,7 +47,7 @@ impl Border {
             _ if notices >= 2 => Self::Congested,
             (true, 1.., _) => Self::Congested,
             (true, 0, 0) => Self::Cut,
-            (_, 0, _) if is_strained => Self::Congested,
+            (_, 0, _) if is_strained && notices == 0 => Self::Congested,
             (true, 0, 1..) | (false, ..) => Self::Open,
         }
     }
@@ -146,7 +146,7 @@ mod tests {
             assert_eq!(Border::of(census), expected, "{row:?}");
             // The queue may be that of the peer that lags.
             let expected = if lagging == 0 && expected == Border::Open { Border::Congested } else { expected };
-            assert_eq!(Border::of(Census { is_strained: true, ..census }), expected, "{row:?}");
+            assert_eq!(Border::of(Census { is_strained: true, notices: 0, ..census }), expected, "{row:?}");
         }
     }
 

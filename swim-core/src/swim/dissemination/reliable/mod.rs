@@ -388,7 +388,10 @@ impl Reliable {
         (peer.len, peer.in_flight, peer.window) = (0, 0, Window::new());
         (peer.is_slow, peer.silent_since) = (false, None);
         self.unresponsive.reset(cx.now, peer);
-        cx.timers.disarm(Timer::TreeFlush(id));
+        // A member that has left may still be sending what it has accepted, and needs our acks.
+        if peer.acks.is_empty() {
+            cx.timers.disarm(Timer::TreeFlush(id));
+        }
         self.sent.retain(|number, sent| {
             if sent.to == id {
                 cx.timers.disarm(Timer::Retransmit(*number));
@@ -576,7 +579,7 @@ const WINDOW: Duration = Duration::from_millis(5);
 const ACK_WINDOW: Duration = Duration::from_millis(2);
 /// When this many acks are queued for one peer, they are sent without delay. At most [`ACKS_MAX`] can be queued.
 const ACKS_FULL: usize = 24;
-const ACKS_MAX: usize = 128;
+const ACKS_MAX: usize = 200;
 const ITEMS_MAX: usize = 255;
 /// Maximum number of queries in one packet. Receivers ignore further ones, and would never get them again, because they
 /// acknowledge the packet as a whole.

@@ -70,8 +70,8 @@ impl Undelivered {
         Self { receiver, deliveries: Vec::new(), is_abandoned: false }
     }
 
-    /// Takes over as much of a delivery as its `fate` says. Returns whether it still has to be sent to the `peer`, which
-    /// is one of so many `members` behind its border.
+    /// Takes over as much of a delivery as its `fate` says. Returns whether it still has to be sent to the `peer`,
+    /// which is one of so many `members` behind its border.
     pub(super) fn take(&mut self, delivery: &mut Delivery, fate: Fate, peer: &Peer, members: usize) -> bool {
         let stays = matches!(fate, Fate::Keep | Fate::Reassign);
         if matches!(fate, Fate::Keep | Fate::LeaveToRepair) {

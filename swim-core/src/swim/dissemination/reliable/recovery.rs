@@ -193,7 +193,9 @@ impl Reliable {
         sent.deliveries.iter_mut().for_each(|it| it.attempts.losses = it.attempts.losses.saturating_add(1));
         self.unresponsive.on_timeout(cx.now, peer, timeout, sent.times[0], peers);
         let is_open = self.borders.state(peer.zone) == Border::Open;
-        let loss = if peer.is_unresponsive() || sent.timeouts >= UNRESPONSIVE_AFTER && age >= LATE_MAX {
+        let loss = if peer.is_unresponsive()
+            || age >= LATE_MAX * if sent.timeouts >= UNRESPONSIVE_AFTER { 1 } else { 2 }
+        {
             Loss::Outage
         } else if sent.len() + cx.paths.shortfall(cx.now, peer.address) > self.payload_len_max && sent.is_divisible() {
             Loss::Length
@@ -244,7 +246,8 @@ impl Reliable {
         let (sent, peer) = (self.sent.get_mut(&number)?, &self.peers[id]);
         let (mut undelivered, members) = (Undelivered::new(peer.position?), self.borders.members(peer.zone));
         self.queued_bytes -= sent.len();
-        let is_lost = retry != Retry::Wait && self.can_fetch && self.borders.may_leave(now, peer.zone);
+        let is_lost =
+            retry != Retry::Wait && self.can_fetch && self.borders.may_leave(now, peer.zone, peer.timeouts > 1);
         sent.deliveries.retain_mut(|it| {
             let cargo = if is_lost && it.urgency.is_bulk() { Cargo::Lost } else { it.cargo() };
             undelivered.take(it, fate(border, condition, cargo), peer, members)

@@ -38,23 +38,33 @@ impl Reliable {
         let members = self.borders.members(zone);
         let is_strained = self.borders.is_strained(now, zone) && self.borders.silence(now, zone) < TROUBLE_LASTS / 2;
         let mut census = Census { members, is_strained, ..Census::default() };
+        let (mut avoided, mut awaited) = (0, 0);
         for peer in there() {
             census.notices += usize::from(peer.notice_within(now, QUEUE_AGE_MAX * 2).is_some());
             match peer.condition(now) {
                 Condition::Prompt if peer.last_ack <= outage || now - peer.last_ack > TROUBLE_LASTS => {}
                 Condition::Prompt => census.prompt += 1,
+                Condition::Lagging if peer.len == 0 && now - peer.last_ack < TRIED_FOR / 2 => {}
+                Condition::Lagging if peer.is_slow => avoided += 1,
                 Condition::Lagging => census.lagging += 1,
-                Condition::Silent | Condition::Unresponsive => census.silent += 1,
+                Condition::Silent | Condition::Unresponsive => {
+                    census.silent += 1;
+                    awaited += usize::from(peer.in_flight + peer.len > 0);
+                }
             }
         }
+        // Peers that we have turned away from show no congestion, unless those in their place lag as well.
+        census.lagging += if census.lagging == 0 && census.prompt > 0 { avoided.min(1) } else { avoided };
+        census.silent = if census.lagging > 0 { awaited } else { census.silent };
         self.borders.set(zone, census)
     }
 
     fn review_peer(&mut self, cx: &mut Cx<'_>, id: usize) -> Option<Undelivered> {
         let (now, peer) = (cx.now, &mut self.peers[id]);
         let (border, condition) = (self.borders.state(peer.zone), peer.condition(now));
-        // What has shown the state of a border counts for as long as that state matters.
-        if (border == Border::Open || self.queued_bytes == 0) && peer.troubled_until.take_if(|at| *at <= now).is_some()
+        // Silence and notices count for as long as the state that they have shown matters.
+        if (border == Border::Open || peer.is_slow || self.queued_bytes == 0)
+            && peer.troubled_until.take_if(|at| *at <= now).is_some()
         {
             (peer.is_slow, peer.silent_since, peer.notice) = (false, None, None);
             if peer.waiting.is_empty() && peer.in_flight == 0 {
@@ -68,7 +78,7 @@ impl Reliable {
         if border == Border::Congested && peer.notice.is_some() {
             peer.troubled_until = Some(now); // Another forwarder would do no better.
         }
-        let may_leave = condition != Condition::Lagging && self.borders.may_leave(now, peer.zone);
+        let may_leave = condition != Condition::Lagging && self.borders.may_leave(now, peer.zone, true);
         let mut undelivered = Undelivered::new(peer.position.filter(|_| condition != Condition::Prompt)?);
         let (mut waiting, members) = (core::mem::take(&mut peer.waiting), self.borders.members(peer.zone));
         let mut left = waiting.len();
@@ -84,7 +94,7 @@ impl Reliable {
                 // The last message stays, to show the peer what it lacks.
                 Fate::LeaveToRepair if left == 0 && !may_leave => Fate::Keep,
                 Fate::Bypass if left == 0 => Fate::Reassign,
-                fate => fate,
+                fate @ (Fate::Keep | Fate::Reassign | Fate::Bypass | Fate::LeaveToRepair) => fate,
             };
             if fate == Fate::Bypass && condition == Condition::Lagging {
                 (peer.is_slow, peer.troubled_until) = (true, Some(now + TROUBLE_LASTS));

@@ -314,3 +314,14 @@ fn queries_and_verdicts_overtake_a_long_queue() {
         assert!(!is_waiting(&scene) && scene.reliable.peers[0].waiting.len() > 300);
     }
 }
+
+#[test]
+fn a_member_that_has_left_still_gets_its_acks() {
+    let (mut scene, id) = (Scene::new(), PacketId { number: 7, copy: 1 });
+    scene.enqueue(2, scene.delivery(10));
+    scene.run(0);
+    scene.reliable.on_packet(&mut scene.parts.cx(), address(2), Some(id));
+    scene.reliable.forget(&mut scene.parts.cx(), address(2));
+    scene.run(5);
+    assert_eq!(scene.sent[1].1.acks, [id]);
+}

@@ -353,8 +353,9 @@ impl Tree {
         roster.capabilities(id).native && !self.gossip_only_peers.contains(&id)
     }
 
-    /// Divides a range into subranges, and sends the message to one member of each, but not to the one that has `failed` to
-    /// cover it after so many others. Returns the rest of the range, if any, in which we know no other member.
+    /// Divides a range into subranges, and sends the message to one member of each, but not to the one that has
+    /// `failed` to cover it after so many others. Returns the rest of the range, if any, in which we know no other
+    /// member.
     fn divide(
         &mut self,
         cx: &mut Cx<'_>,

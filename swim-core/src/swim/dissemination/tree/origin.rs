@@ -1,5 +1,5 @@
-//! How Serf's messages enter the tree. A lone one leaves at once. Events that follow each other closely become a *batch*,
-//! which is one message for the tree.
+//! How Serf's messages enter the tree. A lone one leaves at once. Events that follow each other closely become a
+//! *batch*, which is one message for the tree.
 
 use alloc::vec::Vec;
 use core::time::Duration;
