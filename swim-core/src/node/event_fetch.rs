@@ -61,6 +61,9 @@ impl Core {
     /// Handles [`Timer::EventLogs`].
     pub(super) fn on_event_logs_timer(&mut self, now: Instant) {
         if let Some(logs) = &mut self.serf.logs {
+            if self.swim.is_mute() {
+                logs.pause_waits(now);
+            }
             logs.on_timer(now);
         }
         self.fetch_events(now);
@@ -130,11 +133,13 @@ impl Core {
         let is_beyond_packets = self.paths.iter().any(Search::is_beyond_packets);
         let until = if (fetch.was_cut_short || is_beyond_packets || ask.count() > FEW) && now >= fetch.next_stream {
             request = request::begin(kind::EVENTS_WANTED, &self.swim);
-            logs.request(now, &self.serf.cursor, fetch.rooms[usize::from(is_abroad)]).write(&wanted, &mut request);
             // An answer that is given up has taken its bandwidth in vain.
             let is_strained = self.swim.dissemination.is_strained(now, self.roster.zone(ask.member));
             let patience = STREAM_BACKOFF.pause(fetch.failures.max(if is_strained { 2 } else { 0 }));
-            self.start_request(peer, Role::Events, now + patience + rto * 4, request);
+            // The member judges the ages of its events when the request arrives, which may be as late as this.
+            let deadline = now + patience + rto * 4;
+            logs.request(deadline, &self.serf.cursor, fetch.rooms[usize::from(is_abroad)]).write(&wanted, &mut request);
+            self.start_request(peer, Role::Events, deadline, request);
             None
         } else {
             let room = self.room_for_step().saturating_sub(self.paths.shortfall(now, peer));

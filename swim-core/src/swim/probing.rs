@@ -417,6 +417,10 @@ impl Swim {
         self.observer.isolation.is_isolated()
     }
 
+    pub(crate) fn is_mute(&self) -> bool {
+        self.observer.isolation.is_mute(self.stall_tolerance())
+    }
+
     /// A sequence number for a ping.
     pub(crate) fn next_sequence(&mut self) -> SequenceNumber {
         self.observer.sequence.next()

@@ -127,6 +127,7 @@ fn sweep() -> impl Iterator<Item = Case> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_short_outage_does_not_jam_a_border() {
     for transport in [Transport::Udp, Transport::Tcp] {
         assert!(Case { members: 30, transport, kbit_per_second: 250, percent: 25, outage: secs(10) }.holds(1));

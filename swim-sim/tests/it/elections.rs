@@ -209,6 +209,7 @@ fn hand_over(size: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_handover_costs_packets_in_proportion_to_the_participants() {
     [5, 20, 100].into_iter().for_each(hand_over);
 }

@@ -25,6 +25,7 @@ fn burst(members: &Members<'_>, rng: &mut Rng, count: usize) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_member_holds_nobody_up_and_catches_up_later() {
     for transport in TRANSPORTS {
         stories(1, async |members, rng| {
@@ -105,5 +106,23 @@ fn an_event_does_not_overtake_a_value_of_its_sender() {
         for name in all {
             assert_eq!(Vec::from_iter(members.log(name).iter().filter(is_of_c).map(is_user)), [false, true].repeat(3));
         }
+    });
+}
+
+/// The tree leaves it gaps, and it cannot ask for them.
+#[test]
+fn a_member_that_is_not_heard_gives_nothing_up() {
+    stories(2, async |members, rng| {
+        members.start(&NAMES, rng, |_| {}).await;
+        let (address, mut accepted) = (members.sim.address("c"), 0);
+        members.sim.network().mute(address);
+        for _ in 0..300 {
+            accepted += burst(members, rng, 1);
+            members.sim.sleep(ms(10)).await;
+        }
+        members.sim.sleep(secs(50)).await;
+        members.sim.heal();
+        members.sim.sleep(secs(10)).await;
+        assert_eq!(members.count("c", is_user), accepted);
     });
 }

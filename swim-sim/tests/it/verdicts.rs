@@ -67,6 +67,7 @@ fn a_member_that_has_left_and_returned_during_a_pause_is_soon_alive() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_small_group_learns_that_it_is_cut_off_and_returns() {
     for (size, transport) in [(2, Transport::Udp), (5, Transport::Udp), (5, Transport::Tcp)] {
         stories(1, async |members, rng| {

@@ -205,6 +205,11 @@ impl Logs {
         self.wake_at(due);
     }
 
+    /// The time until now does not count: the tree leaves gaps to a member that is not heard, which cannot ask either.
+    pub(crate) fn pause_waits(&mut self, now: Instant) {
+        self.gaps.values_mut().for_each(|gap| gap.counted = now);
+    }
+
     /// Delivers what is due, and counts how long each gap has lasted.
     pub(crate) fn on_timer(&mut self, now: Instant) {
         for id in self.gaps.keys().copied().collect::<Vec<_>>() {

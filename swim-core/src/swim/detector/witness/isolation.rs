@@ -129,6 +129,11 @@ impl Isolation {
         matches!(self.contact.0, Contact::Isolated)
     }
 
+    /// Whether we are isolated although others have gone on sending to us.
+    pub(crate) fn is_mute(&self, tolerance: Duration) -> bool {
+        self.is_isolated() && self.heard - self.answered > tolerance * 2 / 3
+    }
+
     pub(super) const fn last_answered(&self) -> Instant {
         self.answered
     }
