@@ -63,7 +63,9 @@ impl DegradedEstimator {
                 self.counted = Some(from);
                 self.weigh(lost.0.into(), OF_OTHERS);
                 if self.loses_inbound {
-                    self.loses_inbound = self.evidence > 0;
+                    // Our own probes may have failed on the way out, which the other estimate takes longer to show.
+                    let repeated = self.latest.iter().filter(|first| first.is_repeated).count();
+                    self.loses_inbound = self.evidence > 0 || repeated * 3 > self.latest.len();
                 } else if self.evidence >= EVIDENCE_ENOUGH && is_troubled {
                     (self.loses_inbound, self.evidence) = (true, EVIDENCE_MAX); // So that luck does not end it.
                 }
