@@ -115,9 +115,10 @@ pub(super) enum Retry {
 
 pub(super) const fn retry(departure: Departure, loss: Loss) -> Retry {
     match (departure, loss) {
+        // A stuck tunnel may still deliver the first copy.
+        (Departure::Datagram, Loss::Congestion) | (Departure::Tunnel, Loss::Outage) => Retry::BackOff,
         (_, Loss::Length | Loss::Outage) => Retry::Requeue,
         (Departure::Tunnel | Departure::TooLong, _) => Retry::Wait,
-        (Departure::Datagram, Loss::Congestion) => Retry::BackOff,
         (Departure::Datagram, Loss::Random) => Retry::Resend,
     }
 }
