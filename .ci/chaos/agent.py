@@ -59,7 +59,8 @@ class Agent(Host):
         Path(self.name, "swim.json").write_text(json.dumps(settings))
 
     async def start(self) -> None:
-        await self.launch(self.programs[self.old], "agent", "-config-file=swim.json", *self.flags)
+        address = [f"-advertise={self.address}"] if self.old else []
+        await self.launch(self.programs[self.old], "agent", "-config-file=swim.json", *self.flags, *address)
         subscriber = await self.connect()
         await asyncio.sleep(self.random.random())
         await subscriber.call("stream", partial(note_event, self.process), Type="user,missed", Origins=True)
@@ -94,6 +95,11 @@ class Agent(Host):
 
     async def statuses(self) -> dict[str, str]:
         return {member["Name"]: member["Status"] for member in (await self.rpc.call("members")).get("Members", [])}
+
+    async def addresses(self) -> dict[str, str]:
+        line = [self.programs[0], "members", "-format=json", f"-rpc-addr=unix:{Path(self.name, 'rpc').resolve()}"]
+        output, _ = await (await asyncio.create_subprocess_exec(*line, stdout=subprocess.PIPE)).communicate()
+        return {member["name"]: member["addr"].partition(":")[0] for member in json.loads(output)["members"]}
 
     async def versions(self, member: str) -> dict[str, int]:
         values = (await self.rpc.call("get-values", Name=member)).get("Values") or {}

@@ -77,7 +77,16 @@ class Cluster:
                 lacking += [f"{host.process} lacks {name}/{it}" for it in versions if seen.get(it, 0) < versions[it]]
             return lacking
 
-        for rule, look, seconds in ("one-cluster", wrong_statuses, 150), ("newest-value", lacking_values, 60):
+        async def wrong_addresses(host: Host) -> list[str]:
+            seen = await host.addresses() if isinstance(host, Agent) else {}
+            wrong = [it.name for it in self.hosts if seen.get(it.name, it.address) != it.address]
+            return [f"{host.process} lists {name} at {seen[name]}" for name in wrong]
+
+        for rule, look, seconds in (
+            ("true-address", wrong_addresses, 150),
+            ("one-cluster", wrong_statuses, 150),
+            ("newest-value", lacking_values, 60),
+        ):
             since = now()
             while wrong := [text for host in self.hosts for text in await look(host)]:
                 if now() > since + seconds:

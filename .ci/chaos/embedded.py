@@ -20,7 +20,7 @@ class Embedded(Host):
     async def start(self) -> None:
         self.published = {}  # Values end with their process.
         settings = [self.history.security, str(TOLERANCE), str(len(RUNTIMES)), *SEEDS]
-        await self.launch(self.program, self.runtime, self.name, f"{self.address}:7946", *settings)
+        await self.launch(self.program, self.runtime, self.name, "0.0.0.0:7946", *settings)
         self.listening = asyncio.create_task(self.listen())
         if not await self.statuses():
             raise RuntimeError(f"{self.process} did not start: {self.process.lines('log')[-1:]}")

@@ -9,10 +9,10 @@ from time import time as now
 import network
 from cluster import Cluster
 from history import NETWORK_FAULTS, TOLERANCE, Fault
-from host import Host
+from host import SEEDS, Host
 
 ONLY_ALONE = ("rotate", "roll")
-FAULTS = [*["restart"] * 5, *["kill", "suspend"] * 2, "power", "hiccup", "pause", "stranger"]
+FAULTS = [*["restart"] * 5, *["kill", "suspend"] * 2, "power", "hiccup", "pause", "stranger", "lease"]
 FAULTS += [*NETWORK_FAULTS, *ONLY_ALONE]
 OVERLAP = 0.5  # The share of rounds with several faults.
 BACKLOG = 120  # More events than a slow consumer can take while its member leaves.
@@ -100,6 +100,12 @@ class Nemesis:
                 victim.thaw()
             case "suspend":
                 await suspend(victim, seconds)
+            case "lease":
+                # Seeds are known by their addresses, and the last release is told its own.
+                if victim.address not in SEEDS and not victim.old:
+                    free = sorted({*map(network.address, range(20, 250))} - {it.address for it in self.cluster.hosts})
+                    victim.address = random.choice(free)
+                await network.renew_lease(victim.name, victim.address, random.choice((0, 2.5, seconds)))
             case "loss":
                 async with network.dropping(f"numgen random mod 100 < {random.choice((5, 10, 25))}"):
                     await asyncio.sleep(15)

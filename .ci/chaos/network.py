@@ -1,4 +1,7 @@
-"""A network namespace for each host, and a bridge between them that can drop packets."""
+"""A network namespace for each host, and a bridge between them that can drop packets.
+
+Each host also has a network of its own with the default route, as a container in an overlay has.
+"""
 
 import asyncio
 import itertools
@@ -33,7 +36,16 @@ async def create(hosts: list[str]) -> None:
             {inside(host)} ip address add {address(number)}/24 dev eth0
             {inside(host)} ip link set eth0 up
             {inside(host)} ip link set lo up
+            {inside(host)} ip link add name eth1 up type bridge
+            {inside(host)} ip address add 172.18.0.{number + 2}/24 dev eth1
+            {inside(host)} ip route add default via 172.18.0.1
         """)
+
+
+async def renew_lease(host: str, address: str, pause: float) -> None:
+    await shell(f"{inside(host)} ip -4 address flush dev eth0")
+    await asyncio.sleep(pause)
+    await shell(f"{inside(host)} ip address add {address}/24 dev eth0")
 
 
 def inside(host: str) -> str:

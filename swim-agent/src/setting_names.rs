@@ -23,6 +23,8 @@ const PHRASES: &[(&str, &str)] = &[
     (" (streams_max)", ""),
     (" (stream_bytes_max)", ""),
     ("swim.allowed_networks", "allowed_networks"),
+    ("`bind` and", "-bind, -iface and"),
+    ("`advertise`", "-advertise"),
     ("swim.members_max", "members_max"),
     ("serf.event_retention ", "event_retention "),
     ("(verify_incoming, verify_outgoing)", "(encrypt_verify_incoming, encrypt_verify_outgoing)"),

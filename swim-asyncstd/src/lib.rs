@@ -167,6 +167,10 @@ impl Listener for Connections {
         let (stream, from) = self.0.accept().await?;
         Ok((Stream::new(stream), from))
     }
+
+    fn dialled_address(stream: &Stream) -> Option<SocketAddr> {
+        stream.0.get_ref().local_addr().ok()
+    }
 }
 
 /// A connection.

@@ -12,7 +12,9 @@ use futures_lite::io::Cursor;
 use swim_core::Config;
 use swim_core::node::trace::Traced;
 
+use crate::net::address::{Choice, Facts, Wanted};
 use crate::runtime::{Listener, Runtime, Udp};
+use crate::state::address::Address;
 use crate::state::clock::Clock;
 use crate::state::shared::Shared;
 use crate::sync::lock::lock;
@@ -133,7 +135,9 @@ pub(crate) fn shared() -> Arc<Shared<Scripted>> {
     let clock = Clock::start(Instant::now());
     let node =
         Traced::new(Config::lan("a", OWN), [7; 32], clock.at(Instant::now()), None).expect("a good configuration");
-    Arc::new(Shared::new(Scripted::default(), clock, node, None, None, OWN, (Vec::new(), OWN.port())))
+    let choice = Choice::new(Wanted::Any, OWN, Vec::new(), &Facts::default()).expect("it is bound");
+    let address = (OWN, Address::new(choice, &[], Vec::new()));
+    Arc::new(Shared::new(Scripted::default(), clock, node, None, None, address, (Vec::new(), OWN.port())))
 }
 
 /// Sends this thread's log events to `subscriber`, until the result is dropped.

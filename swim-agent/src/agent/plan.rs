@@ -80,7 +80,11 @@ impl Plan {
             bind = chosen;
             notice.iter().for_each(|notice| console.say(notice));
         }
-        let advertise = if settings.advertise.is_empty() {
+        let is_network = settings.advertise.contains('/');
+        let advertise = if is_network {
+            settings.advertise.parse::<Network>().map_err(|error| format!("Invalid advertise address: {error}"))?;
+            None
+        } else if settings.advertise.is_empty() {
             None
         } else {
             let advertise = resolve(&settings.advertise, address::PORT);
@@ -111,6 +115,10 @@ impl Plan {
             other => return Err(format!("Unknown profile: {other}")),
         };
         options.advertise = advertise;
+        options.advertise_host = match advertise {
+            Some(resolved) => address::name_to_follow(&settings.advertise, resolved, bind).filter(|_| !launch.dev),
+            None => is_network.then(|| settings.advertise.clone()),
+        };
         if !settings.replay_on_join {
             // The agent's cluster member joins `options.seeds` on its own, in the background. It does not replay user
             // events from before the join, so with `replay_on_join` it gets the seeds only when the agent joins them.

@@ -66,7 +66,7 @@ impl Running<'_> {
     }
 
     /// Applies changes to the log level, the event handlers, the tags, and the settings that decide whether a signal
-    /// makes the agent leave the cluster. If the agent has not joined any member yet, a new list of members to join
+    /// makes the agent leave the cluster. A new list of members to join
     /// applies as well. If the configuration cannot be read or has an invalid event handler, nothing changes. An
     /// unknown log level is reported, and the other settings still apply.
     fn apply(&mut self, fresh: Fresh) {

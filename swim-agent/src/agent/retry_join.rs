@@ -61,21 +61,19 @@ impl RetryJoin {
     }
 
     /// Applies changed settings. If no attempt has succeeded yet, the next attempt follows immediately, with the new
-    /// list of members to join. An agent that is already in a cluster stays in it, and uses the new list only after its
-    /// next start.
+    /// list of members to join. An agent that is already in a cluster stays in it, and its member tries the new
+    /// seeds by itself.
     pub(crate) fn change(&mut self, agent: &Arc<Agent>, settings: &Settings) {
         let plan = Plan::new(settings, self.with_start_join);
         if plan == *self.plan.borrow() {
             return;
         }
         // The task holds the receiver of `plan`. If the channel is closed, the task has ended or was never started.
-        if !self.plan.is_closed() || is_alone(agent) {
-            agent.seeds.replace(settings, &agent.services, &agent.cluster);
-            agent.seeds.publish(&agent.cluster, &[]);
-        }
-        if !self.plan.is_closed() {
-            self.plan.send_replace(plan);
-        } else if is_alone(agent) {
+        let starts = self.plan.is_closed() && is_alone(agent);
+        agent.seeds.replace(settings, &agent.services, &agent.cluster);
+        agent.seeds.publish(&agent.cluster, &[], |_| starts || !self.plan.is_closed());
+        self.plan.send_replace(plan);
+        if starts {
             *self = Self::start(agent, settings, self.with_start_join);
         }
     }

@@ -446,6 +446,8 @@ async fn watch_events(mut events: Events<impl Source>, handlers: Handlers, agent
                             tell(&agent, &handlers, Arc::new(changed));
                         }
                     }
+                    // Nobody has voted, so the name may be free when a supervisor tries again.
+                    Event::NameLost { responses: 0, .. } => agent.exit(Exit::JoinFailed),
                     Event::NameLost { .. } => agent.exit(Exit::NameLost),
                     Event::Conflict { .. } | Event::Rejected { .. } | _ => {}
                 }

@@ -13,7 +13,9 @@ use crate::cli::{Command, Failure, say};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::printable::shown;
 use crate::rpc::client::{ClientError, Question};
-use crate::rpc::paths::{ADVERTISE_UNREACHABLE, BLOCKED, CUT, Finding, NARROW, NO_TUNNELS, Paths, WITHOUT_STREAMS};
+use crate::rpc::paths::{
+    ADDRESS_UNUSABLE, ADVERTISE_UNREACHABLE, BLOCKED, CUT, Finding, NARROW, NO_TUNNELS, Paths, WITHOUT_STREAMS,
+};
 
 pub(crate) const COMMAND: Command = Command {
     name: "reachability",
@@ -82,7 +84,8 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         None | Some(Err(ClientError::Refused(_) | ClientError::Closed)) => Paths::default(),
         Some(Err(error)) => return Err(Failure::Message(format!("Error checking paths: {error}"))),
     };
-    let is_cut_off = paths.findings.iter().any(|finding| matches!(&*finding.fault, CUT | ADVERTISE_UNREACHABLE));
+    let is_cut_off =
+        paths.findings.iter().any(|finding| matches!(&*finding.fault, CUT | ADDRESS_UNUSABLE | ADVERTISE_UNREACHABLE));
     if json {
         let reached = judge(&alive, &heard).is_ok() && duplicates.is_empty() && !is_cut_off;
         let found = Found {
@@ -178,6 +181,11 @@ fn describe(paths: &Paths) -> String {
 
 /// Each fault, with its symptom and its remedy.
 const FAULTS: &[(&str, &str, &str)] = &[
+    (
+        ADDRESS_UNUSABLE,
+        "The host has lost this agent's address, or does not reach the seeds from it:",
+        "Check -advertise, -bind and -iface. The agent's log has the details.",
+    ),
     (
         ADVERTISE_UNREACHABLE,
         "These members hear this agent, but cannot reach it at {advertise}:",

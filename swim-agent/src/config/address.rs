@@ -28,6 +28,16 @@ pub(crate) fn resolve(text: &str, port: u16) -> Result<SocketAddr, String> {
     preferred((host, port).to_socket_addrs().map_err(|_| no_such_host())?).ok_or_else(no_such_host)
 }
 
+/// `text` as the library's `advertise_host`, if it is a host name. The library would refuse a name that has `resolved`
+/// to another version of IP than `bind` has.
+pub(crate) fn name_to_follow(text: &str, resolved: SocketAddr, bind: SocketAddr) -> Option<String> {
+    let host = text.rsplit_once(':').map_or(text, |(host, _)| host);
+    let is_name = !host.is_empty() && !host.contains([':', '[']) && host.parse::<IpAddr>().is_err();
+    let fits = bind.ip().is_unspecified() || bind.is_ipv4() == resolved.is_ipv4();
+    (is_name && fits)
+        .then(|| if resolved.port() == 0 { host.to_owned() } else { format!("{host}:{}", resolved.port()) })
+}
+
 /// Chooses one of the addresses of a host name: as in Go, the first IPv4 address, or else the first address. Many
 /// systems list `::1` first for `localhost`, but clients connect to 127.0.0.1 by default.
 fn preferred(found: impl IntoIterator<Item = SocketAddr>) -> Option<SocketAddr> {
@@ -88,6 +98,15 @@ mod tests {
         for (text, expected) in table {
             let expected = expected.map(|address| address.parse().unwrap()).map_err(str::to_owned);
             assert_eq!(resolve(text, PORT), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn only_names_are_followed() {
+        let follow = |text, port| name_to_follow(text, ([10, 0, 0, 1], port).into(), ([0; 4], 9).into());
+        assert_eq!([follow("pod", PORT), follow("pod:0", 0)], [Some("pod:7946".into()), Some("pod".into())]);
+        for text in ["10.0.0.1", "10.0.0.1:7", "::1", "[::1]", "[::1]:7", ":7"] {
+            assert_eq!(follow(text, 7), None, "{text}");
         }
     }
 

@@ -101,8 +101,9 @@ settings! {
         "Address to listen on for the cluster. IPv6: [::1] or [::1]:7946.";
     interface: Text, flag "iface" "=name"
         "Network interface to listen on, in place of -bind. With both, the\ninterface must have the address.";
-    /// Without a port, it has 7946, even if `-bind` has another one.
-    advertise: Text, flag "advertise" "=addr" "Address that the other members use, if not that of -bind.";
+    /// Without a port, it has 7946, even if `-bind` has another one. A network has the port of `-bind`.
+    advertise: Text, flag "advertise" "=addr"
+        "Address that the other members use, if not that of -bind. Also a\nhost name, or a network such as 10.8.0.0/16.";
     /// An agent on a loopback address finds only those on its machine.
     discover: Text, flag "discover" "=name" "Find the members of this cluster by mDNS, and join them.";
     mdns_interface: Text, key "mdns.interface", flag "mdns-iface" "=name"

@@ -39,10 +39,11 @@ impl Seeds {
         *seeds = (names, origins.into_iter().map(with_source).collect());
     }
 
-    /// Passes all seeds on, with what a join has just `found`.
-    pub(crate) fn publish(&self, cluster: &Cluster, found: &[(Origin, String)]) {
+    /// Passes all seeds on, with what a join has just `found`. The member asks a new source at once, unless that
+    /// `is_asked` by a join.
+    pub(crate) fn publish(&self, cluster: &Cluster, found: &[(Origin, String)], is_asked: impl Fn(&Origin) -> bool) {
         let (names, sources) = &*self.lock();
-        for (origin, source) in sources {
+        for (origin, source) in sources.iter().filter(|(origin, _)| is_asked(origin)) {
             source.enter(found.iter().find(|(of, _)| of == origin).map(|(_, seeds)| seeds.clone()));
         }
         cluster.set_seed_sources(&Vec::from_iter(sources.iter().map(|(_, source)| source.clone())));

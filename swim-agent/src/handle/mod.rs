@@ -58,7 +58,7 @@ pub(crate) struct Agent {
 pub(crate) enum Exit {
     /// The agent has left the cluster because an RPC client requested it.
     Left,
-    /// All attempts to join the members in `-retry-join` have failed.
+    /// All attempts to join the members in `-retry-join` have failed, or a namesake keeps the agent out.
     JoinFailed,
     /// Another member has the same name, and the cluster has voted that the other member keeps the name.
     NameLost,
@@ -114,7 +114,7 @@ impl Agent {
     ) -> Result<Joined, NotJoined> {
         let (mut seeds, mut failed, mut listed) = (seeds.to_vec(), Vec::new(), Vec::new());
         for list in lists {
-            let (found, warning) = list.read().await;
+            let (found, warning) = self.patiently(list.read(), Some(&listed[..]).filter(|_| !replay)).await;
             listed.extend(found.clone().map(|found| (Origin::List(list.clone()), found)));
             match found {
                 Some(found) if found.is_empty() => failed.push(format!("No address in {list}")),
@@ -126,6 +126,17 @@ impl Agent {
             }
         }
         self.join_as(&seeds, failed, replay, Some(listed)).await
+    }
+
+    /// Waits for a source of seeds. If it is slow, the member meanwhile tries those that are `listed` already, and the
+    /// service names.
+    async fn patiently<T>(&self, source: impl Future<Output = T>, listed: Option<&[(Origin, String)]>) -> T {
+        let mut source = core::pin::pin!(source);
+        if let Ok(answer) = tokio::time::timeout(Duration::from_secs(1), &mut source).await {
+            return answer;
+        }
+        listed.inspect(|listed| self.seeds.publish(&self.cluster, listed, |origin| matches!(origin, Origin::List(_))));
+        source.await
     }
 
     /// Replaces the service names among `seeds` with addresses.
@@ -144,12 +155,13 @@ impl Agent {
         listed: Option<Vec<(Origin, String)>>,
     ) -> Result<Joined, NotJoined> {
         info!(target: "agent", "joining: [{}] replay: {replay}", printable(&seeds.join(" ")));
-        let Expanded { seeds, mut failed, mut met_itself, targets } = self.expand(seeds).await;
+        let Expanded { seeds, mut failed, mut met_itself, targets } =
+            self.patiently(self.expand(seeds), listed.as_deref().filter(|_| !replay)).await;
         failed.extend(unlisted);
         let are_configured = listed.is_some();
         if let Some(mut found) = listed {
             found.extend(targets.into_iter().map(|(name, targets)| (Origin::Service(name), targets)));
-            self.seeds.publish(&self.cluster, &found);
+            self.seeds.publish(&self.cluster, &found, |_| true);
         }
         // Log failed lookups even if the join succeeds, because they explain why some members are missing.
         for line in &failed {

@@ -93,7 +93,7 @@ const CORE_LINES: &[(&str, &str, &str)] = &[
     ("path_narrow",          "memberlist", "Long datagrams do not reach {member} at {peer}; the longest that did had {len} bytes. Set datagram_len_max to that length (at least 512), or raise the MTU of the path"),
     ("path_without_streams", "memberlist", "TCP does not pass to {member} at {peer}, although UDP does: joins, state exchanges and long messages to it fail. Open the port for TCP in both directions"),
     ("path_cut",             "memberlist", "Neither UDP nor TCP passes to {member} at {peer}, although it has not been declared failed. Check the routes and firewalls between the two hosts, its -advertise, and any errors of TLS"),
-    ("advertise_unreachable", "memberlist", "{member} at {peer} hears this agent, but cannot reach it at its advertised address {advertise}. Set -advertise to an address that the others can reach, or let UDP to that address through the firewall"),
+    ("advertise_unreachable", "memberlist", "{member} at {peer} hears this agent, but cannot reach it at its advertised address {advertise}. Set -advertise to an address that the others can reach, or let UDP to that address through the firewall, and TCP too"),
     ("path_restored",        "memberlist", "The path to {member} at {peer} works again"),
     ("news_paced",           "memberlist", "The network is congested, sending news more slowly ({queued} bytes wait)"),
     ("suspicion_over",       "memberlist", "Marking {member} as failed, suspect timeout reached ({confirmations} peer confirmations)"),

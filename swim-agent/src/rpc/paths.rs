@@ -35,6 +35,7 @@ pub(crate) struct Finding {
     pub(crate) datagram_len: u64,
 }
 
+pub(crate) const ADDRESS_UNUSABLE: &str = "address_unusable";
 pub(crate) const ADVERTISE_UNREACHABLE: &str = "advertise_unreachable";
 pub(crate) const BLOCKED: &str = "blocked";
 pub(crate) const CUT: &str = "cut";
@@ -51,6 +52,10 @@ impl Paths {
         others.retain(|member| member.status == Status::Alive && member.name != local);
         let advertise = cluster.advertised_address().to_string();
         let mut paths = Self { others: others.len() as u64, advertise, ..Self::default() };
+        if cluster.address_report().1 {
+            let (name, address) = (name_of(&cluster.local()), paths.advertise.clone());
+            paths.findings.push(Finding { name, address, fault: ADDRESS_UNUSABLE.to_owned(), datagram_len: 0 });
+        }
 
         let mut waiting = choose(others, wanted, name_of).into_iter();
         let mut running = JoinSet::new();

@@ -22,8 +22,12 @@ pub(crate) fn stats(agent: &Agent) -> Value {
     let tags = local.tags();
     let handlers: BTreeMap<_, _> =
         agent.handlers.iter().map(|handler| (handler.filter.to_string(), handler.script.clone())).collect();
+    let mut own = BTreeMap::from([("name", local.name.to_string())]);
+    if let (Some(reason), _) = cluster.address_report() {
+        own.extend([("advertise", cluster.advertised_address().to_string()), ("advertise_reason", reason.to_owned())]);
+    }
     let groups: BTreeMap<&str, BTreeMap<&str, String>> = BTreeMap::from([
-        ("agent", BTreeMap::from([("name", local.name.to_string())])),
+        ("agent", own),
         ("event_handlers", handlers.iter().map(|(filter, script)| (filter.as_str(), script.clone())).collect()),
         ("runtime", runtime()),
         ("serf", serf(agent)),

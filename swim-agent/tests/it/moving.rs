@@ -105,3 +105,127 @@ echo "changes: $(cat d.log e.log | grep -c "no longer uses 10.9.0.2")"
 until_said d "user-event: hello"
 echo an event arrives
 "#;
+
+/// Runs a script with the hosts 1 and 2. They share the overlay 10.0.1.0/24. Each also has Docker's bridge, and a
+/// network of its own with the default route.
+fn on_two_hosts(script: &str) {
+    assert_eq!(in_a_network_of_its_own(&[TWO_HOSTS, script, "\necho done"].concat()).last().unwrap(), "done");
+}
+
+const TWO_HOSTS: &str = r#"
+mount -t tmpfs none /run
+ip netns add h1
+ip netns add h2
+ip link add overlay netns h1 type veth peer name overlay netns h2
+for n in 1 2; do
+    ip -n h$n -batch - <<END
+link add eth0 type veth peer name docker0
+address add 172.18.0.$n/24 dev eth0
+address add 172.17.0.1/16 dev docker0
+address add 10.0.1.$n/24 dev overlay
+END
+    for device in lo eth0 docker0 overlay; do ip -n h$n link set $device up; done
+    ip -n h$n route add default via 172.18.0.254
+done
+agent() { # host, flags
+    n=$1 && shift && rm -f m$n
+    nsenter --net=/run/netns/h$n "$swim" agent -node=m$n -rpc-addr="unix:$PWD/m$n" "$@" >m$n.log 2>&1 &
+    until [ -S m$n ]; do sleep 0.1; done
+}
+until_listed() { # host, address, status
+    until "$swim" members -rpc-addr="unix:$PWD/m$1" | grep -q "$2:7946 *${3:-alive}"; do sleep 0.1; done
+}
+"#;
+
+#[test]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+fn agents_meet_in_the_overlay_and_return_to_it() {
+    on_two_hosts(
+        r#"
+agent 1
+agent 2 -retry-join=10.0.1.1
+until_listed 1 10.0.1.2
+until_listed 2 10.0.1.1
+"$swim" info -rpc-addr="unix:$PWD/m2" | grep -q 'advertise_reason = the seeds'
+ip -n h2 address flush dev overlay
+until_listed 1 10.0.1.2 failed
+ip -n h2 address add 10.0.1.2/24 dev overlay
+until_listed 1 10.0.1.2
+if grep -q 172.17 m2.log; then exit 1; fi"#,
+    );
+}
+
+#[test]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+fn an_agent_that_has_lost_its_address_fails_and_says_why() {
+    for flags in ["-iface=overlay", "-advertise=10.0.1.2 -transport=tcp"] {
+        on_two_hosts(&format!(
+            r#"
+agent 1 -advertise=10.0.0.0/8
+agent 2 -retry-join=10.0.1.1 {flags}
+until_listed 1 10.0.1.2
+ip -n h2 address flush dev overlay
+ip -n h2 address add 10.0.1.9/24 dev overlay
+until_listed 1 10.0.1.2 failed
+until_said m2 'lost its address.*-iface'
+if "$swim" reachability -rpc-addr="unix:$PWD/m2"; then exit 1; fi"#
+        ));
+    }
+}
+
+/// The new process answers at the old address, too. Only a watch connection can then show its crash in time.
+#[test]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+fn an_agent_restarts_at_a_second_address_of_its_host() {
+    for transport in ["udp", "tcp"] {
+        on_two_hosts(&format!(
+            r#"
+flags="-stall-tolerance=10m -transport={transport} -join=10.0.1.1"
+ip -n h2 address add 10.0.1.9/24 dev overlay
+agent 1 $flags
+agent 2 $flags
+until_listed 1 10.0.1.2
+kill $! && wait $! || true
+agent 2 $flags -advertise=10.0.1.9
+until_listed 1 10.0.1.9
+sleep 5
+kill -9 $!
+until_listed 1 10.0.1.9 failed"#
+        ));
+    }
+}
+
+#[test]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+fn an_advertised_name_is_followed() {
+    on_two_hosts(
+        r#"
+echo 10.0.1.8 pod >hosts
+mount --bind hosts /etc/hosts
+agent 1 -iface=overlay
+agent 2 -retry-join=10.0.1.1 -advertise=pod
+echo 10.0.1.2 pod >hosts
+until_listed 1 10.0.1.2"#,
+    );
+}
+
+#[test]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+fn a_reload_replaces_a_lost_seed() {
+    on_two_hosts(
+        r#"
+member() {
+    "$swim" agent -node=n$1 -bind=127.0.1.$1 -rpc-addr="unix:$PWD/n$1" -heal-interval=2s -config-file=seeds >n$1.log &
+    until [ -S n$1 ]; do sleep 0.1; done
+}
+echo '{"retry_join": ["127.0.1.1"]}' >seeds
+member 1 && seed=$! && member 2 && rest=$! && member 3 && rest="$rest $!"
+until_said n2 'Join completed' && until_said n3 'Join completed'
+kill -9 $seed
+until_counted n2 failed 1
+echo '{"retry_join": ["127.0.1.9"]}' >seeds
+member 9
+kill -HUP $rest
+until_counted n9 alive 3"#,
+    );
+}

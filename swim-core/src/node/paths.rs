@@ -251,7 +251,7 @@ impl Core {
             self.tunnel(now, to, Record::Packet, &packet);
         }
         self.answer_checks(commands, report);
-        faults.into_iter().for_each(|fault| self.report_fault(now, member, fault, report));
+        faults.into_iter().for_each(|fault| self.report_fault(now, member, fault, report.datagram_len));
         if self.paths.len_max(now, to) != before {
             self.on_path_changed(now, to);
         }
@@ -277,14 +277,26 @@ impl Core {
         debug_assert!(member.is_none() || matches!(search.len_max(), 0 | UNLIMITED), "a narrow path is still searched");
     }
 
-    fn answer_checks(&mut self, commands: Vec<CommandId>, report: PathReport) {
+    fn answer_checks(&mut self, commands: Vec<CommandId>, mut report: PathReport) {
+        let is_undialled = self.tunnels.undialled == Some(self.roster.address(self.swim.local()));
+        report.advertise_unreachable |= is_undialled && report.datagram_len == 0;
         for id in commands {
             self.commands.answered(id, Reply::Path(report));
             self.commands.done(id, Ok(()));
         }
     }
 
-    fn report_fault(&mut self, now: Instant, member: MemberId, fault: Fault, report: PathReport) {
+    /// Handles the word of the member at `peer` that it cannot dial us.
+    pub(super) fn on_undialled(&mut self, now: Instant, peer: SocketAddr) {
+        if let Some(member) = self.swim.member_at(&self.roster, peer)
+            && self.tunnels.on_undialled(self.roster.address(self.swim.local()))
+        {
+            self.report_fault(now, member, Fault::Advertise, 0);
+        }
+    }
+
+    /// `len` is the length of the longest datagram that has passed.
+    fn report_fault(&mut self, now: Instant, member: MemberId, fault: Fault, len: usize) {
         let own = self.roster.address(self.swim.local());
         let (cx, ..) = self.parts(now);
         let (peer, member) = (cx.roster.address(member), &cx.roster.slot(member).name);
@@ -295,7 +307,7 @@ impl Core {
             }
             Fault::Narrow => {
                 cx.stats.paths_narrow += 1;
-                log_some!(cx, WARN, "path_narrow", member = member, peer = peer, len = report.datagram_len);
+                log_some!(cx, WARN, "path_narrow", member = member, peer = peer, len = len);
             }
             Fault::NoStreams => {
                 cx.stats.paths_without_streams += 1;

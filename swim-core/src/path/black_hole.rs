@@ -60,6 +60,11 @@ impl BlackHole {
         if self.cleared > Instant::ZERO && now - self.cleared < PAUSE * 6 { 9000 } else { 1500 }
     }
 
+    /// Whether a stream that times out now may have stalled in a black hole that a new one will avoid.
+    pub(crate) fn explains_timeout(&self, now: Instant) -> bool {
+        self.series.is_some_and(|(_, ended)| ended >= 2) || self.is_found && now < self.next
+    }
+
     pub(crate) const fn is_found(&self) -> bool {
         self.is_found
     }

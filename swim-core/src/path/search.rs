@@ -24,6 +24,7 @@ pub struct PathReport {
     /// before 0.1.2, or [`stream_probes`](crate::swim::config::Config::stream_probes) is off.
     pub stream: Option<bool>,
     /// Whether the member's datagrams reach the address from which ours come, but not the one that we advertise.
+    /// Without datagrams: whether our neighbours cannot dial that address.
     pub advertise_unreachable: bool,
     /// The member's transport. With [`Transport::Tcp`], it is no fault that no datagram passes.
     pub transport: Transport,

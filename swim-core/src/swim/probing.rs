@@ -351,6 +351,18 @@ impl Swim {
         self.search(|changes, search| changes.seek(cx, search, address, incarnation));
     }
 
+    /// Must be called for each ping with our name. If it is our own search for a name holder, the cluster lists us at
+    /// another address of our host. We answer there, so nobody would give that address up, and we go on with it.
+    pub(crate) fn recognise_own_ping(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber, source: Option<SocketAddr>) {
+        if self.address_changes.is_seeking(seq)
+            && source.is_some_and(|it| cx.roster.is_at(self.local, it.ip(), it.port()))
+            && let Some(address) = self.address_changes.on_own_ping(&mut self.pings, seq)
+        {
+            cx.timers.disarm(Timer::Ping(seq));
+            self.move_to(cx, address);
+        }
+    }
+
     /// Records that another member has sent us something.
     pub(crate) fn on_any_message(&mut self, now: Instant) {
         self.observer.isolation.on_any_message(now);

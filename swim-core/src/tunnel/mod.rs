@@ -44,6 +44,8 @@ pub(crate) struct Tunnels {
     /// How long an unused tunnel stays open.
     idle_max: Duration,
     watch: watch::Watch,
+    /// Our address, if a neighbour has said that it cannot dial it, and nobody has dialled it since.
+    pub(crate) undialled: Option<SocketAddr>,
 }
 
 #[derive(Debug)]
@@ -55,8 +57,10 @@ struct Tunnel {
     process: Process,
     /// Whether we have put a packet into it.
     is_needed: bool,
-    /// Whether we have tried, so far in vain, to open one of our own beside it.
-    is_dialled_back: bool,
+    /// In how many probe intervals the peer has used it while we could not open one of our own beside it, and whether
+    /// it has done so in this interval.
+    unpaired: u32,
+    is_heard: bool,
     /// Records to write. Until the peer has accepted the tunnel, those that were written stay here as well.
     queue: Vec<u8>,
     /// Our greeting, until it is written.
@@ -165,7 +169,7 @@ impl Tunnels {
     /// [`keep_unread`](Self::keep_unread).
     pub(crate) fn on_data(&mut self, now: Instant, id: StreamId, data: &[u8]) -> Option<(SocketAddr, Via, Vec<u8>)> {
         let tunnel = self.open.get_mut(&id)?;
-        (tunnel.used, tunnel.asked, tunnel.unanswered) = (now, None, None);
+        (tunnel.used, tunnel.asked, tunnel.unanswered, tunnel.is_heard) = (now, None, None, true);
         tunnel.received.extend_from_slice(data);
         Some((tunnel.peer, Via::Tunnel { connected: tunnel.connected }, core::mem::take(&mut tunnel.received)))
     }
@@ -268,6 +272,7 @@ impl Tunnels {
         ours: Generation,
         is_writing: bool,
     ) -> bool {
+        self.undialled = None;
         if let Some(earlier) = self.usable.get(&(from, false)).copied() {
             self.close(cx, earlier, State::Closing);
         }
@@ -526,7 +531,8 @@ impl Tunnel {
             state,
             process,
             is_needed,
-            is_dialled_back: false,
+            unpaired: 0,
+            is_heard: false,
             queue,
             greeting: Vec::new(),
             written,

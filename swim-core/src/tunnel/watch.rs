@@ -11,7 +11,7 @@ use crate::ids::{Generation, MemberId, StreamId};
 use crate::log::log_some;
 use crate::rate::Backoff;
 use crate::time::Instant;
-use crate::wire::tunnel::Record;
+use crate::wire::tunnel::{CANNOT_DIAL, Record};
 
 #[derive(Debug, Default)]
 pub(crate) struct Watch {
@@ -61,15 +61,30 @@ impl Tunnels {
     }
 
     /// If all packets to a neighbour on the ring are tunnelled, each side sends in a tunnel of its own. Linux resets
-    /// the connections in which a killed process had unread data, and in its own it has none.
+    /// the connections in which a killed process had unread data, and in its own it has none. A neighbour that we
+    /// cannot dial is told so, because its own tunnels hide from it that its address is wrong.
     pub(crate) fn keep_pair(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, is_fit: IsFit<'_>) {
         let own = self.usable.get(&(peer, true)).map(|id| self.open[id].state);
-        let Some(theirs) = self.usable.get(&(peer, false)).and_then(|id| self.open.get_mut(id)) else { return };
-        let is_wanted = matches!(theirs.process, Process::Named(_)) && cx.paths.len_max(cx.now, peer) == 0;
-        theirs.is_dialled_back &= own != Some(State::Open);
-        if is_wanted && own.is_none() && !core::mem::replace(&mut theirs.is_dialled_back, true) {
-            self.open_to(cx, peer, is_fit);
+        let Some(&id) = self.usable.get(&(peer, false)).filter(|_| cx.paths.len_max(cx.now, peer) == 0) else { return };
+        let Some(theirs) = self.open.get_mut(&id) else { return };
+        if own == Some(State::Open) {
+            theirs.unpaired = 0;
+        } else if core::mem::take(&mut theirs.is_heard) || theirs.unpaired == 0 {
+            theirs.unpaired = theirs.unpaired.wrapping_add(1);
+            match (theirs.unpaired, theirs.unpaired % PAIRING_PAUSE) {
+                (PAIRING_TIME, _) => {
+                    self.push(id, Record::Keepalive, &[CANNOT_DIAL]);
+                    self.write(cx, id);
+                }
+                (4 | 7, _) | (_, 1) if own.is_none() => _ = self.open_to(cx, peer, is_fit),
+                _ => {}
+            }
         }
+    }
+
+    /// Handles a neighbour's word that it cannot dial our `address`. Returns whether that is news, and holds for all.
+    pub(crate) fn on_undialled(&mut self, address: SocketAddr) -> bool {
+        self.open.values().all(|tunnel| tunnel.is_ours) && self.undialled.replace(address) != Some(address)
     }
 
     /// Dials a tunnel without a packet for it, in place of the one that is open.
@@ -119,3 +134,6 @@ impl Tunnels {
 /// The longest silence in a tunnel that is to stay open. Firewalls and NATs forget idle connections after minutes.
 const KEEPALIVE: Duration = Duration::from_secs(45);
 const REDIAL: Backoff = Backoff::doubling(Duration::from_secs(1), Duration::from_secs(120));
+/// After so many probe intervals and three dials, a neighbour cannot be dialled. It is tried again after the pause.
+const PAIRING_TIME: u32 = 12;
+const PAIRING_PAUSE: u32 = 60;

@@ -107,6 +107,8 @@ impl Record {
 }
 
 pub(crate) const HEADER_LEN: usize = 3;
+/// The body of a keepalive whose sender cannot dial the receiver's advertised address.
+pub(crate) const CANNOT_DIAL: u8 = 2;
 
 #[cfg(test)]
 #[expect(clippy::indexing_slicing, reason = "a test may panic")]

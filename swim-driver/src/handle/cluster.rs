@@ -24,7 +24,7 @@ use crate::state::events::Events;
 use crate::state::seed_source::SeedSource;
 use crate::state::shared::{CommandFailure, Shared};
 use crate::tasks::join::{JoinError, JoinErrorKind, Joined, Seeds};
-use crate::tasks::{refresh, save_keys};
+use crate::tasks::{address, refresh, save_keys};
 
 /// A running member of a cluster.
 ///
@@ -248,6 +248,7 @@ impl<R: Runtime> Cluster<R> {
         if are_configured {
             refresh::publish(shared, Some(&seeds));
         }
+        address::prepare_for(shared, &Vec::from_iter(seeds.addresses().filter_map(|(_, found)| found.ok()).flatten()));
         for round in 0.. {
             let addresses = seeds.next(round);
             if addresses.is_empty() {

@@ -1,6 +1,8 @@
 //! Starts a member: binds the sockets, opens the files, creates the node, and then starts the tasks.
 
+use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -14,16 +16,18 @@ use crate::files::snapshot::{Opened, SnapshotFile};
 use crate::files::trace::{Files, Trace, TraceSink};
 use crate::files::{Predecessor, keyring};
 use crate::handle::cluster::Cluster;
+use crate::net::address::{Choice, Facts, Reason, Wanted};
 use crate::net::bind::{self, BindError, Bound};
+use crate::net::seed::literal_addresses;
 use crate::options::settings;
 use crate::options::{Options, PORT, StartError};
 use crate::runtime::Runtime;
+use crate::state::address::{Address, facts};
 use crate::state::clock::{Clock, since_epoch};
 use crate::state::shared::{FOREVER, Shared};
 use crate::sync::cancel::unless;
-use crate::tasks::advertise_host;
+use crate::tasks::address;
 use crate::tasks::drive::drive;
-use crate::tasks::host_address;
 use crate::tasks::join::Seeds;
 use crate::tasks::overflow;
 use crate::tasks::refresh;
@@ -35,6 +39,15 @@ impl<R: Runtime> Cluster<R> {
     #[doc(hidden)]
     pub async fn start_after(predecessor: Predecessor, runtime: R, options: Options) -> Result<Self, StartError> {
         start(runtime, options, Some(predecessor)).await
+    }
+
+    /// For the agent: why the member has its address, unless it is bound to it, and whether it is known
+    /// that nobody reaches the member there.
+    #[doc(hidden)]
+    pub fn address_report(&self) -> (Option<&'static str>, bool) {
+        let address = &self.shared().address;
+        let reason = Some(address.with(|choice| choice.reason)).filter(|reason| *reason != Reason::Bound);
+        (reason.map(Reason::as_str), address.is_unreachable())
     }
 
     /// For the agent, whose consumers stand behind its one reader. Must be called before the member's tasks run.
@@ -53,7 +66,7 @@ pub(crate) async fn start<R: Runtime>(
     let Options {
         mut config,
         bind,
-        mut advertise,
+        advertise,
         advertise_host,
         seeds,
         seed,
@@ -68,7 +81,10 @@ pub(crate) async fn start<R: Runtime>(
         options.tls.map(|tls| crate::net::tls::Endpoint::new(tls, &mut config)).transpose().map_err(StartError::Tls)?;
     // With port 0, this member gets any free port, but its seeds probably listen on the usual one.
     let default_port = if bind.port() == 0 { PORT } else { bind.port() };
-    let wide = bind::widened(bind, advertise, || runtime.host_addresses()).filter(|_| advertise_host.is_none());
+    let wanted = Wanted::of(advertise, advertise_host.as_deref());
+    // With a name, `advertise` may tell which version of IP it has.
+    let hint = advertise.map_or_else(|| wanted.clone(), Wanted::Exactly);
+    let wide = bind::widened(bind, &hint, || runtime.host_addresses());
     // If nothing hints at a predecessor, the program may be looking for a free port.
     let may_follow = predecessor.is_some() || snapshot.is_some() || trace.is_some();
     let predecessor = predecessor.unwrap_or_else(|| Predecessor::new(&runtime));
@@ -87,15 +103,12 @@ pub(crate) async fn start<R: Runtime>(
     };
     let Bound { udp: socket, tcp: listener, address } =
         bound.map_err(|BindError { transport, address, source }| StartError::Bind { transport, address, source })?;
-    if let Some(name) = &advertise_host {
-        // A timeout of zero is refused below, with a better message.
-        let patience = config.swim.stream_timeout.clamp(Duration::from_secs(1), FOREVER);
-        let found = advertise_host::resolve(&runtime, name, address, patience).await;
-        advertise = Some(found.map_err(|error| StartError::AdvertiseHost(name.clone(), error))?[0]);
-    }
-    let host = (advertise.is_none() && address.ip().is_unspecified()).then(|| runtime.host_addresses());
-    config.advertise =
-        bind::advertise(advertise, address, || host.clone().unwrap_or_default()).ok_or(StartError::Advertise)?;
+    let host = if address.ip().is_loopback() { Vec::new() } else { runtime.host_addresses() };
+    let mut choice = choose_address(&runtime, wanted, address, &config, &host)
+        .await
+        .map_err(|error| advertise_host.map_or(StartError::Advertise, |name| StartError::AdvertiseHost(name, error)))?;
+    let literal = Vec::from_iter(seeds.iter().flat_map(|it| literal_addresses(it, default_port)).map(|it| it.ip()));
+    config.advertise = choice.address;
     config.serf.snapshot = snapshot.is_some();
     config.serf.rejoin_after_leave = rejoin_after_leave;
     config.validate()?;
@@ -131,6 +144,13 @@ pub(crate) async fn start<R: Runtime>(
         None => (None, None),
     };
 
+    let former = former_members(&config, &records);
+    if choice.is_free() {
+        choice.revise(&facts(host.clone(), literal.into_iter().chain(former.clone())));
+        config.advertise = choice.address;
+    }
+    let may_change = !address.ip().is_loopback() || matches!(choice.wanted, Wanted::Name(_));
+    let address = (address, Address::new(choice, &host, former));
     if config.adopt_wire {
         take_remembered_wire(&mut config, &records);
     }
@@ -196,11 +216,8 @@ pub(crate) async fn start<R: Runtime>(
     if let Some(path) = keyring_file {
         cluster.keep_keys(&path, keyring::store);
     }
-    if let Some(name) = advertise_host {
-        shared.spawn(|shared| advertise_host::follow(shared, name));
-    }
-    if let Some(host) = host {
-        shared.spawn(|shared| host_address::follow(shared, host));
+    if may_change {
+        shared.spawn(address::follow);
     }
     shared.spawn(|shared| async move {
         let _guard = guard;
@@ -220,6 +237,39 @@ pub(crate) async fn start<R: Runtime>(
     #[cfg(feature = "metrics")]
     shared.spawn(crate::handle::metrics::publish_until_stopped);
     Ok(cluster)
+}
+
+async fn choose_address<R: Runtime>(
+    runtime: &R,
+    wanted: Wanted,
+    bound: SocketAddr,
+    config: &Config,
+    host: &[IpAddr],
+) -> io::Result<Choice> {
+    // A timeout of zero is refused later, with a better message.
+    let patience = config.swim.stream_timeout.clamp(Duration::from_secs(1), FOREVER);
+    let named = address::resolve(runtime, &wanted, bound.port(), patience).await?;
+    let lack = match matches!(wanted, Wanted::Name(_)) {
+        true => format!("the name has no address of the same IP version as {}", bound.ip()),
+        false => "this member listens on no address in that network".to_owned(),
+    };
+    let facts = Facts { host: host.to_vec(), named, ..Facts::default() };
+    let allowed = config.swim.allowed_networks.clone().unwrap_or_default();
+    Choice::new(wanted, bound, allowed, &facts).ok_or_else(|| io::Error::other(lack))
+}
+
+/// The addresses of the other members that were alive when the snapshot was last written.
+fn former_members(config: &Config, records: &[Record<'_>]) -> Vec<IpAddr> {
+    let mut members = BTreeMap::new();
+    for record in records {
+        if let Record::Alive { name, address } = record {
+            members.insert(&**name, address.ip());
+        } else if let Record::NotAlive { name } = record {
+            members.remove(&**name);
+        }
+    }
+    members.remove(config.name.as_bytes());
+    members.into_values().collect()
 }
 
 /// Takes the keys from the file, or creates it with those of `config`.
@@ -264,8 +314,6 @@ const JOURNAL_BYTES_MIN: usize = 128 << 10;
 
 #[cfg(test)]
 mod tests {
-    use core::net::SocketAddr;
-
     use swim_core::wire::codec::Codec::{self, Native, Serf};
     use swim_core::wire::keyring::Key;
 

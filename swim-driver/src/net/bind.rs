@@ -1,11 +1,11 @@
-//! Binds a datagram socket and a listening socket to the same port, and chooses the address to advertise to other
-//! members.
+//! Binds a datagram socket and a listening socket to the same port.
 
 use core::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::io;
 
 use swim_core::Transport;
 
+use crate::net::address::{Choice, Facts, Wanted};
 use crate::runtime::Runtime;
 
 /// The sockets of a node, and the address to which they are bound.
@@ -53,20 +53,14 @@ pub(crate) async fn bind<R: Runtime>(
 
 /// If nobody could reach a member on `0.0.0.0`, returns `[::]`, which has both families: the member advertises an IPv6
 /// address, or its `host` has no other.
-pub(crate) fn widened(
-    bind: SocketAddr,
-    advertise: Option<SocketAddr>,
-    host: impl FnOnce() -> Vec<IpAddr>,
-) -> Option<SocketAddr> {
-    let both = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
-    let needs_ipv6 = || match advertise {
-        Some(address) => address.ip().to_canonical().is_ipv6(),
-        None => {
-            let host = host();
-            own_address(bind.ip(), host.clone()).is_none() && own_address(both, host).is_some()
-        }
+pub(crate) fn widened(bind: SocketAddr, wanted: &Wanted, host: impl FnOnce() -> Vec<IpAddr>) -> Option<SocketAddr> {
+    let both = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), bind.port());
+    let needs_ipv6 = || {
+        let facts = Facts { host: host(), ..Facts::default() };
+        let choice = [bind, both].into_iter().find_map(|it| Choice::new(wanted.clone(), it, Vec::new(), &facts));
+        choice.is_some_and(|choice| choice.address.ip().to_canonical().is_ipv6())
     };
-    (bind.is_ipv4() && bind.ip().is_unspecified() && needs_ipv6()).then(|| SocketAddr::new(both, bind.port()))
+    (bind.is_ipv4() && bind.ip().is_unspecified() && needs_ipv6()).then_some(both)
 }
 
 /// The addresses at which this member itself can be reached.
@@ -90,49 +84,6 @@ impl OwnAddresses {
         let is_of_host = || ip.is_unspecified() || ip.is_loopback() || host.contains(&ip);
         let gets = || bound.ip().is_unspecified() && (ip.is_ipv4() || bound.is_ipv6()) && is_of_host();
         address == *advertised || address == *bound || (address.port() == bound.port() && gets())
-    }
-}
-
-/// Returns the address to advertise to other members. If `wanted` is given, this is `wanted`, with the bound port in
-/// place of port 0. Otherwise, it is the bound address. If the bound address is unspecified, such as 0.0.0.0, one of
-/// this host's addresses takes its place, chosen from those that `host` returns.
-pub(crate) fn advertise(
-    wanted: Option<SocketAddr>,
-    bound: SocketAddr,
-    host: impl FnOnce() -> Vec<IpAddr>,
-) -> Option<SocketAddr> {
-    let mut address = wanted.unwrap_or(bound);
-    if address.port() == 0 {
-        address.set_port(bound.port());
-    }
-    if wanted.is_none() && bound.ip().is_unspecified() {
-        address.set_ip(own_address(bound.ip(), host())?);
-    }
-    Some(address)
-}
-
-/// Chooses the address to advertise for sockets that are bound to `unspecified`, which is `0.0.0.0` or `[::]`. `host`
-/// contains the addresses of this host. Prefers private addresses to public ones, and then IPv4 addresses to IPv6
-/// addresses. Of several equally good addresses, takes the first one.
-pub(crate) fn own_address(unspecified: IpAddr, mut host: Vec<IpAddr>) -> Option<IpAddr> {
-    host.retain(|ip| is_reachable(*ip) && (ip.is_ipv4() || unspecified.is_ipv6()));
-    host.into_iter().min_by_key(|ip| (!is_private(*ip), ip.is_ipv6()))
-}
-
-/// Whether the address is private: RFC 1918 and RFC 6598 (carrier-grade NAT) for IPv4, RFC 4193 for IPv6.
-fn is_private(ip: IpAddr) -> bool {
-    match ip {
-        IpAddr::V4(ip) => ip.is_private() || (ip.octets()[0] == 100 && ip.octets()[1] & 0xc0 == 64),
-        IpAddr::V6(ip) => ip.is_unique_local(),
-    }
-}
-
-/// Whether other hosts can reach the address. This is false for an address that is valid only on this host or on one
-/// link. Such an address must not be advertised, even if the host has just started and has no other address yet.
-fn is_reachable(ip: IpAddr) -> bool {
-    match ip {
-        IpAddr::V4(ip) => !(ip.is_unspecified() || ip.is_loopback() || ip.is_link_local() || ip.is_multicast()),
-        IpAddr::V6(ip) => !(ip.is_unspecified() || ip.is_loopback() || ip.is_unicast_link_local() || ip.is_multicast()),
     }
 }
 
@@ -177,7 +128,11 @@ mod tests {
         for row @ (bind, advertise, host, is_widened) in table {
             let host = || host.split(' ').map(|ip| ip.parse().unwrap()).collect();
             let expected = is_widened.then(|| "[::]:7".parse().unwrap());
-            assert_eq!(widened(bind.parse().unwrap(), advertise.parse().ok(), host), expected, "{row:?}");
+            assert_eq!(
+                widened(bind.parse().unwrap(), &Wanted::of(advertise.parse().ok(), None), host),
+                expected,
+                "{row:?}"
+            );
         }
     }
     use crate::runtime::sockets::host_addresses;
@@ -215,44 +170,6 @@ mod tests {
     }
 
     #[test]
-    fn what_is_advertised() {
-        let bound = address("10.1.2.3:7946");
-        assert_eq!(advertise(None, bound, Vec::new).unwrap(), bound);
-        assert_eq!(advertise(Some(address("192.0.2.9:1")), bound, Vec::new).unwrap(), address("192.0.2.9:1"));
-        assert_eq!(advertise(Some(address("192.0.2.9:0")), bound, Vec::new).unwrap(), address("192.0.2.9:7946"));
-        if let Some(found) = advertise(None, address("0.0.0.0:7946"), host_addresses) {
-            assert!(is_reachable(found.ip()) && found.is_ipv4() && found.port() == 7946, "{found}");
-        }
-    }
-
-    #[test]
-    fn the_best_address_of_a_host() {
-        type Row<'a> = (&'a str, &'a [&'a str], Option<&'a str>);
-        let ip = |text: &str| text.parse::<IpAddr>().unwrap();
-        #[rustfmt::skip]
-        let table: [Row<'_>; 10] = [
-            // bound     addresses                                found
-            ("0.0.0.0", &["10.0.0.1", "192.168.0.1", "10.0.0.1"], Some("10.0.0.1")),
-            ("0.0.0.0", &["8.8.8.8", "8.8.8.8", "192.168.0.1"],   Some("192.168.0.1")),
-            ("0.0.0.0", &["8.8.4.4", "8.8.8.8", "8.8.4.4"],       Some("8.8.4.4")),
-            ("0.0.0.0", &["127.0.0.1", "169.254.1.1", "8.8.8.8"], Some("8.8.8.8")),
-            ("0.0.0.0", &["169.254.1.1", "2001:db8::1"],          None),
-            ("::",      &["fe80::1", "2001:db8::1"],              Some("2001:db8::1")),
-            ("::",      &["2001:db8::1", "8.8.8.8"],              Some("8.8.8.8")),
-            ("::",      &["8.8.8.8", "fd00::1"],                  Some("fd00::1")),
-            ("0.0.0.0", &["127.0.0.1"],                           None),
-            ("0.0.0.0", &[],                                      None),
-        ];
-        for (bound, host, expected) in table {
-            assert_eq!(
-                own_address(ip(bound), host.iter().copied().map(ip).collect()),
-                expected.map(ip),
-                "{bound} {host:?}"
-            );
-        }
-    }
-
-    #[test]
     fn addresses_of_the_member_itself() {
         #[rustfmt::skip]
         let table = [
@@ -270,16 +187,6 @@ mod tests {
         for (bound, to, expected) in table {
             let own = OwnAddresses::new(address(bound), address("10.9.9.9:8"), host_addresses);
             assert_eq!(own.contains(address(to)), expected, "{bound} {to}");
-        }
-    }
-
-    #[test]
-    fn private_addresses() {
-        for yes in ["10.0.0.1", "172.31.255.1", "192.168.1.1", "100.64.0.1", "100.127.0.1", "fd00::1"] {
-            assert!(is_private(yes.parse().unwrap()), "{yes}");
-        }
-        for no in ["127.0.0.1", "172.32.0.1", "100.128.0.1", "8.8.8.8", "169.254.1.1", "::1", "fe80::1"] {
-            assert!(!is_private(no.parse().unwrap()), "{no}");
         }
     }
 

@@ -1,8 +1,11 @@
 //! Chooses the address from which connections leave.
 //!
-//! A member that is bound to one address dials from it, so that its peers can tell its crash from that of a proxy. But
-//! that address may not be routed, or a firewall may not admit it. So the address that the system would choose is tried
-//! a moment later, and the first connection wins, as in Happy Eyeballs (RFC 8305).
+//! A member dials from the address that it is bound to or advertises, so that its peers can tell its crash from that of
+//! a proxy. But that address may not be routed, or a firewall may not admit it. So the address that the system would
+//! choose is tried a moment later, and the first connection wins, as in Happy Eyeballs (RFC 8305).
+//!
+//! If the host has lost the member's address, nothing is dialled. Tunnels would keep the member alive at an address at
+//! which programs cannot reach it.
 
 use core::future::pending;
 use core::net::{IpAddr, SocketAddr};
@@ -29,15 +32,18 @@ impl Dialler {
         Self { bound, last: Mutex::new(Source::Any) }
     }
 
+    /// `anchor` is that of the member's [`Choice`](crate::net::address::Choice::anchor).
     pub(crate) async fn dial<R: Runtime>(
         &self,
         runtime: &R,
         peer: SocketAddr,
         segment_len_max: Option<usize>,
+        anchor: Option<IpAddr>,
     ) -> io::Result<R::Stream> {
+        let own = anchor.unwrap_or(self.bound);
         // A member behind a proxy listens on a loopback address, from which no other host can be reached.
         let is_usable = |ip: IpAddr| !ip.is_unspecified() && !ip.is_loopback() && ip.is_ipv4() == peer.is_ipv4();
-        if !is_usable(self.bound) || peer.ip().is_loopback() {
+        if !is_usable(own) || peer.ip().is_loopback() {
             return runtime.dial(Dial { peer, segment_len_max, source: Source::Any }).await;
         }
         let dial = |source| async move {
@@ -47,7 +53,7 @@ impl Dialler {
         let needs_other = matches!(last, Source::OtherThan(_));
         let (bound_failed, other_failed) = (Latch::default(), Latch::default());
         let from_bound = async {
-            let result = dial(Source::Bound(self.bound)).await;
+            let result = dial(Source::Bound(own)).await;
             if result.is_err() {
                 bound_failed.raise();
                 // If this address is known to work, a refusal is probably a crash, which must be reported soon.
@@ -59,8 +65,9 @@ impl Dialler {
         };
         let from_other = async {
             or(bound_failed.wait(), runtime.sleep_until(began + if needs_other { MOMENT } else { HEAD_START })).await;
-            if runtime.host_addresses().into_iter().any(|ip| ip != self.bound && is_usable(ip)) {
-                match dial(Source::OtherThan(self.bound)).await {
+            let host = runtime.host_addresses();
+            if anchor.is_none_or(|ip| host.contains(&ip)) && host.into_iter().any(|ip| ip != own && is_usable(ip)) {
+                match dial(Source::OtherThan(own)).await {
                     Err(error) if !needs_other || error.kind() != io::ErrorKind::ConnectionRefused => {}
                     result => return result,
                 }

@@ -1,5 +1,6 @@
 //! Addresses, sockets, connections and TLS. Nothing here knows the node.
 
+pub(crate) mod address;
 pub(crate) mod bind;
 pub(crate) mod connection;
 pub(crate) mod dialler;

@@ -24,7 +24,7 @@ struct File {
     #[serde(default)]
     preset: Preset,
     bind: Option<SocketAddr>,
-    /// An address, or a host name as in `advertise_host`.
+    /// An address, or a host name or a network as in `advertise_host`.
     advertise: Option<String>,
     advertise_host: Option<String>,
     #[serde(default)]

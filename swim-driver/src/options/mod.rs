@@ -62,11 +62,14 @@ pub struct Options {
     pub bind: SocketAddr,
     /// The address at which other members reach this one. Port 0 stands for the port on which this member listens. If
     /// this is `None`, the member advertises the address on which it listens. If that is unspecified (`0.0.0.0`), it
-    /// advertises an address of this host, preferably a private one, and changes to another one when the host loses it.
+    /// advertises the private address from which it reaches its seeds and members, and changes to another one when the
+    /// host loses it.
     pub advertise: Option<SocketAddr>,
     /// A host name, as `host` or `host:port`, whose address is advertised in place of [`advertise`](Self::advertise).
     /// The default port is the one on which this member listens. The member does not start unless the name can be
     /// resolved. It resolves the name again every ten seconds, and follows it to a new address.
+    ///
+    /// It can also be a network, such as `10.8.0.0/16`. The member then advertises its host's address in that network.
     pub advertise_host: Option<String>,
     /// Seeds that this member joins on its own, in the format of [`join`](crate::Cluster::join). Their names are
     /// resolved in the background, at the start and again later. A seed address at which there is no known member is
@@ -234,7 +237,7 @@ pub enum StartError {
     /// The settings or the files of TLS cannot be used.
     #[cfg(feature = "tls-no-provider")]
     Tls(crate::net::tls::TlsError),
-    /// [`Options::advertise_host`] could not be resolved to a usable address.
+    /// [`Options::advertise_host`] could not be resolved to a usable address, or the host is not in that network.
     AdvertiseHost(String, io::Error),
     /// The keyring file could not be read or created.
     KeyringFile(PathBuf, io::Error),

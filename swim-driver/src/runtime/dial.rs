@@ -23,7 +23,7 @@ pub struct Dial {
 pub(crate) enum Source {
     /// The one that the system chooses.
     Any,
-    /// This one, unless that fails at once.
+    /// This one, unless that fails at once although the host has it.
     Bound(IpAddr),
     /// The one that the system chooses, unless it is this one, which is being tried already.
     OtherThan(IpAddr),
@@ -38,7 +38,10 @@ impl Dial {
     /// If the attempt fails at once.
     pub fn start(self) -> io::Result<TcpStream> {
         match self.source {
-            Source::Bound(ip) => self.start_from(Some(ip)).or_else(|_| self.start_from(None)),
+            Source::Bound(ip) => match self.start_from(Some(ip)) {
+                Err(error) if error.kind() != io::ErrorKind::AddrNotAvailable => self.start_from(None),
+                result => result,
+            },
             Source::OtherThan(ip) if route_source(self.peer) == Some(ip) => Err(io::ErrorKind::AlreadyExists.into()),
             Source::Any | Source::OtherThan(_) => self.start_from(None),
         }

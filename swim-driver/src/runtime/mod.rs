@@ -321,4 +321,10 @@ pub trait Listener: Send + 'static {
     /// Waits for the next connection, and returns it with the address of its peer. Dropping the future must not lose a
     /// connection.
     fn accept(&mut self) -> impl Future<Output = io::Result<(Self::Stream, SocketAddr)>> + Send;
+
+    /// The address that the peer of an accepted connection has dialled, if that is known. On a host with several
+    /// networks, it shows the member at which address it is reached.
+    fn dialled_address(_stream: &Self::Stream) -> Option<SocketAddr> {
+        None
+    }
 }

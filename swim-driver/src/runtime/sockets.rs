@@ -54,16 +54,34 @@ fn ask_buffer(mut size: usize, ask: impl Fn(usize) -> io::Result<()>) -> usize {
     size
 }
 
-/// The addresses of this host. If it has a default route, the source address of that route comes first.
+/// The addresses of this host. If it has a default route, the source address of that route comes first. Addresses
+/// that will soon be gone come last.
 pub(crate) fn host_addresses() -> Vec<IpAddr> {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_else(|error| {
         debug!(target: "swim_driver::bind", %error, "cannot list the network interfaces");
         Vec::new()
     });
+    let mut all = Vec::from_iter(default_route().into_iter().chain(interfaces.iter().map(if_addrs::Interface::ip)));
+    if cfg!(target_os = "linux") && all.iter().filter(|ip| ip.is_ipv6() && !ip.is_loopback()).count() > 1 {
+        let fleeting = fleeting(&std::fs::read_to_string("/proc/net/if_inet6").unwrap_or_default());
+        all.sort_by_key(|ip| fleeting.contains(ip));
+    }
+    all
+}
+
+/// The addresses in Linux's `if_inet6` that have the flag `IFA_F_TEMPORARY` or `IFA_F_DEPRECATED`.
+fn fleeting(table: &str) -> Vec<IpAddr> {
+    let read = |line: &str| {
+        let mut fields = line.split_whitespace().map(|field| u128::from_str_radix(field, 16).ok());
+        let (address, flags) = (fields.next()??, fields.nth(3)??);
+        (flags & (0x01 | 0x20) != 0).then(|| IpAddr::V6(address.into()))
+    };
+    table.lines().filter_map(read).collect()
+}
+
+/// The source address of the default route of IPv4.
+pub(crate) fn default_route() -> Option<IpAddr> {
     route_source((DOCUMENTATION_ADDRESS, 9).into())
-        .into_iter()
-        .chain(interfaces.iter().map(if_addrs::Interface::ip))
-        .collect()
 }
 
 /// The source address of the route to `peer`. Connecting a datagram socket sends nothing, but makes the system choose.

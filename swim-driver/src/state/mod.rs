@@ -2,6 +2,7 @@
 //!
 //! Read `shared.rs` first: it has the node behind its lock, and owns what the other files define.
 
+pub(crate) mod address;
 pub(crate) mod clock;
 pub(crate) mod events;
 pub(crate) mod leaderships;

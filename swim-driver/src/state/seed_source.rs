@@ -1,8 +1,11 @@
 //! A function that finds seeds.
 
 use core::fmt;
+use core::panic::AssertUnwindSafe;
 use core::pin::Pin;
 use std::sync::{Arc, Mutex};
+
+use futures_lite::FutureExt as _;
 
 use crate::sync::lock::lock;
 
@@ -25,7 +28,8 @@ struct Answer {
 
 impl SeedSource {
     /// `find` returns names or addresses as in [`Options::seeds`](crate::Options::seeds), or `None` if it has failed.
-    /// After a failure, the last seeds are still tried, but they unite no clusters.
+    /// After a failure, the last seeds are still tried, but they unite no clusters. A panic counts as a failure, and a
+    /// slow source holds no other one up.
     pub fn new<F>(find: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Option<Vec<String>>> + Send + 'static,
@@ -40,7 +44,8 @@ impl SeedSource {
     }
 
     pub(crate) async fn ask(&self) {
-        self.enter((self.find)().await.map(|seeds| seeds.join(",")));
+        let found = AssertUnwindSafe(async { (self.find)().await }).catch_unwind().await;
+        self.enter(found.ok().flatten().map(|seeds| seeds.join(",")));
     }
 
     pub(super) fn is_asked(&self) -> bool {

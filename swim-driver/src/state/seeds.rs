@@ -3,7 +3,7 @@
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex, Weak};
 
 use swim_core::Instant;
 
@@ -27,8 +27,6 @@ struct State {
     given: Vec<Named>,
     /// Seeds that a join has reached, at most [`KEPT_MAX`], oldest first.
     kept: VecDeque<Named>,
-    /// Whether the names are being resolved at the moment.
-    resolving: bool,
     /// Whether names have been added since the last resolution began.
     has_new_names: bool,
 }
@@ -39,6 +37,16 @@ struct Named {
     addresses: Vec<SocketAddr>,
     /// When the name was last resolved, or the source has last answered.
     found: Option<Instant>,
+    /// Lives as long as a [`Lookup`] of this seed.
+    lookup: Weak<()>,
+}
+
+/// A source to ask, or else a name to resolve. No other lookup of it begins until this one is dropped.
+#[derive(Debug)]
+pub(crate) struct Lookup {
+    pub(crate) source: Option<SeedSource>,
+    pub(crate) text: String,
+    _running: Arc<()>,
 }
 
 impl Named {
@@ -63,7 +71,7 @@ impl Names {
             known.remove(&text).unwrap_or_else(|| {
                 let addresses = literal_addresses(&text, self.default_port);
                 has_new_names |= addresses.is_empty() && !text.is_empty();
-                Named { text, addresses, found: None }
+                Named { text, addresses, ..Named::default() }
             })
         };
         state.given = given.into_iter().map(named).collect();
@@ -103,34 +111,34 @@ impl Names {
             if state.kept.len() >= KEPT_MAX {
                 state.kept.pop_front();
             }
-            state.kept.push_back(Named { text: text.into(), addresses, found: None });
+            state.kept.push_back(Named { text: text.into(), addresses, ..Named::default() });
         }
     }
 
-    /// Returns the sources to ask, and marks the names as being resolved until [`end`](Self::end) is called. `None` if
-    /// there are no seeds or they are being resolved already.
-    pub(crate) fn begin(&self) -> Option<Vec<SeedSource>> {
+    /// Begins a lookup of each source and each name that has none running.
+    pub(crate) fn begin(&self) -> Vec<Lookup> {
+        let State { sources, given, kept, has_new_names } = &mut *lock(&self.state);
+        *has_new_names = false;
+        let sources = sources.iter_mut().flatten().map(|(source, named)| (Some(source.clone()), named));
+        let all = sources.chain(given.iter_mut().chain(kept).map(|named| (None, named)));
+        let begin = |(source, named): (_, &mut Named)| {
+            let running = Arc::new(());
+            named.lookup = Arc::downgrade(&running);
+            Lookup { source, text: named.text.clone(), _running: running }
+        };
+        all.filter(|(_, named)| named.lookup.strong_count() == 0).map(begin).collect()
+    }
+
+    /// Takes the answer of a source, if it has a new one.
+    pub(crate) fn take_answer(&self, now: Instant, source: &SeedSource) -> Option<String> {
         let mut state = lock(&self.state);
-        let sources: Vec<_> = state.sources.iter().flatten().map(|(source, _)| source.clone()).collect();
-        if state.given.len() + state.kept.len() + sources.len() == 0 || core::mem::replace(&mut state.resolving, true) {
-            return None;
+        let (_, named) = state.sources.iter_mut().flatten().find(|(known, _)| known.is(source))?;
+        let text = source.take()?;
+        if text != named.text {
+            named.addresses = literal_addresses(&text, self.default_port);
         }
-        state.has_new_names = false;
-        Some(sources)
-    }
-
-    /// Takes the answers of the sources, and returns all names to resolve.
-    pub(crate) fn texts(&self, now: Instant) -> Vec<String> {
-        let State { sources, given, kept, .. } = &mut *lock(&self.state);
-        for (source, named) in sources.iter_mut().flatten() {
-            let Some(text) = source.take() else { continue };
-            if text != named.text {
-                named.addresses = literal_addresses(&text, self.default_port);
-            }
-            (named.text, named.found) = (text, Some(now));
-        }
-        let answers = sources.iter().flatten().map(|(_, named)| named);
-        given.iter().chain(&*kept).chain(answers).map(|named| named.text.clone()).collect()
+        (named.text, named.found) = (text.clone(), Some(now));
+        Some(text)
     }
 
     /// Stores the new addresses of some names, and returns the known addresses of all, as `Node::set_seeds` wants them.
@@ -152,11 +160,6 @@ impl Names {
         current.extend(Some(outdated).filter(|outdated| outdated.len() > 1).into_iter().flatten());
         current.extend(is_unresolved.then_some(UNRESOLVED));
         current
-    }
-
-    /// Must be called when the names are no longer being resolved, even if resolving them failed or was cancelled.
-    pub(crate) fn end(&self) {
-        lock(&self.state).resolving = false;
     }
 }
 

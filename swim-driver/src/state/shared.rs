@@ -22,6 +22,7 @@ use crate::net::dialler::Dialler;
 use crate::net::refusal::Refusals;
 use crate::net::tls_stats::TlsStats;
 use crate::runtime::Runtime;
+use crate::state::address::Address;
 use crate::state::clock::{Clock, since_epoch};
 use crate::state::events::Consumers;
 use crate::state::leaderships::Leaderships;
@@ -64,8 +65,7 @@ pub(crate) struct Shared<R> {
     pub(crate) names: Names,
     pub(crate) bound: SocketAddr,
     pub(crate) dialler: Dialler,
-    /// A copy of the node's advertised address, which can be read while the node is locked.
-    pub(crate) advertised: Mutex<SocketAddr>,
+    pub(crate) address: Address,
     /// Maximum time for closing a stream, and for resolving a name.
     pub(crate) finish_timeout: Duration,
 }
@@ -99,7 +99,7 @@ impl<R: Runtime> Shared<R> {
         node: Traced<Option<TraceSink>>,
         trace: Option<Arc<Trace>>,
         snapshot: Option<Arc<SnapshotFile>>,
-        bound: SocketAddr,
+        (bound, address): (SocketAddr, Address),
         (seeds, default_port): (Vec<String>, u16),
     ) -> Self {
         let config = node.node().config();
@@ -127,7 +127,7 @@ impl<R: Runtime> Shared<R> {
             names: Names::new(seeds, default_port),
             bound,
             dialler: Dialler::new(bound.ip()),
-            advertised: Mutex::new(config.advertise),
+            address,
             finish_timeout: config.swim.stream_timeout.min(FOREVER),
             guarded: Mutex::new(Guarded {
                 node,
@@ -189,16 +189,7 @@ impl<R: Runtime> Shared<R> {
     }
 
     pub(crate) fn advertised(&self) -> SocketAddr {
-        *lock(&self.advertised)
-    }
-
-    /// Advertises another address, unless the node refuses it.
-    pub(crate) fn set_advertise(&self, address: SocketAddr) {
-        self.call(|node, now| {
-            if node.set_advertise(now, address).is_ok() {
-                *lock(&self.advertised) = node.node().config().advertise;
-            }
-        });
+        self.address.with(|choice| choice.address)
     }
 
     pub(crate) fn own_addresses(&self) -> OwnAddresses {

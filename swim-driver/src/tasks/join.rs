@@ -12,7 +12,7 @@ use futures_lite::future::or;
 use swim_core::node::input::{ExchangeError, Reply};
 use tracing::warn;
 
-use crate::net::bind::{OwnAddresses, from_socket};
+use crate::net::bind::from_socket;
 use crate::net::seed::{parse, parts};
 use crate::runtime::Runtime;
 use crate::state::shared::Shared;
@@ -174,13 +174,22 @@ impl Seeds {
     /// thousands of seeds, and each lookup occupies a thread or waits for one. So at most [`LOOKUPS_MAX`] names are
     /// looked up at a time. A name that is given twice is looked up once.
     pub(crate) async fn resolve<R: Runtime, S: AsRef<str>>(shared: &Shared<R>, seeds: &[S]) -> Self {
+        let own = shared.own_addresses();
+        Self::look_up(shared, seeds, |address| own.contains(address)).await
+    }
+
+    /// Like [`resolve`](Self::resolve), for a caller that knows which addresses lead to this member.
+    pub(super) async fn look_up<R: Runtime, S: AsRef<str>>(
+        shared: &Shared<R>,
+        seeds: &[S],
+        is_own: impl Fn(SocketAddr) -> bool,
+    ) -> Self {
         let names: BTreeSet<&str> = seeds.iter().flat_map(|seed| parts(seed.as_ref())).collect();
         let lookups =
             names.iter().map(|name| look_up(&shared.runtime, name, shared.names.default_port, shared.finish_timeout));
         let found: Found<'_> = names.iter().copied().zip(all(lookups, LOOKUPS_MAX).await).collect();
-        let own = shared.own_addresses();
         let seeds = seeds.iter().map(AsRef::as_ref);
-        Self(seeds.map(|text| Seed { text: text.into(), targets: targets(&found, &own, text) }).collect())
+        Self(seeds.map(|text| Seed { text: text.into(), targets: targets(&found, &is_own, text) }).collect())
     }
 
     /// Each seed with its addresses, those of this member included, or with the reason why it has none.
@@ -336,7 +345,7 @@ type Found<'a> = BTreeMap<&'a str, Result<Vec<SocketAddr>, SeedError>>;
 
 /// The addresses of all parts of a seed. A part that could not be resolved causes an error only if no other part has an
 /// address.
-fn targets(found: &Found<'_>, own: &OwnAddresses, seed: &str) -> Result<Vec<Target>, SeedError> {
+fn targets(found: &Found<'_>, is_own: impl Fn(SocketAddr) -> bool, seed: &str) -> Result<Vec<Target>, SeedError> {
     let (mut targets, mut failure): (Vec<Target>, _) = (Vec::new(), None);
     let mut seen = BTreeSet::new();
     for part in parts(seed) {
@@ -351,7 +360,7 @@ fn targets(found: &Found<'_>, own: &OwnAddresses, seed: &str) -> Result<Vec<Targ
             let address = from_socket(*address);
             // Skip duplicates: some resolvers return each address several times, once per socket type.
             if seen.insert(address) {
-                let result = own.contains(address).then_some(Err(SeedError::Itself));
+                let result = is_own(address).then_some(Err(SeedError::Itself));
                 targets.push(Target { address, tried: false, result });
             }
         }
@@ -417,7 +426,7 @@ pub(super) async fn all<F: Future>(futures: impl Iterator<Item = F>, max: usize)
 }
 
 /// Maximum number of names that one call to `Seeds::resolve` looks up in parallel.
-const LOOKUPS_MAX: usize = 64;
+pub(super) const LOOKUPS_MAX: usize = 64;
 /// Number of addresses of one seed that are tried in the first round of a join.
 const ADDRESSES_AT_ONCE: usize = 4;
 

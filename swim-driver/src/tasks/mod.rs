@@ -2,9 +2,8 @@
 //!
 //! Read `drive.rs` first, the main loop, and then `streams.rs`, which runs a task for each connection.
 
-pub(crate) mod advertise_host;
+pub(crate) mod address;
 pub(crate) mod drive;
-pub(crate) mod host_address;
 pub(crate) mod join;
 pub(crate) mod overflow;
 pub(crate) mod refresh;

@@ -1,8 +1,9 @@
 //! Asks the sources of the seeds, and resolves their host names. The node decides when it needs fresh addresses
 //! (`poll_resolve`), and what to do with them.
 
+use core::net::SocketAddr;
 use core::time::Duration;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use futures_lite::future::or;
 use swim_core::Instant;
@@ -10,25 +11,23 @@ use tracing::debug;
 
 use crate::runtime::Runtime;
 use crate::state::seed_source::SeedSource;
+use crate::state::seeds::Lookup;
 use crate::state::shared::{FOREVER, Shared};
 use crate::sync::cancel::unless;
-use crate::tasks::join::{Seeds, all};
+use crate::sync::lock::lock;
+use crate::tasks::address;
+use crate::tasks::join::{LOOKUPS_MAX, Seeds, all};
 
-/// Resolves the names of all seeds in parallel, in the background, and passes the addresses to the node. Does nothing
-/// if there are no seeds, or if their names are already being resolved.
+/// Looks up all seeds in parallel, in the background, and passes the addresses to the node. Leaves out those whose last
+/// lookup is still running.
 pub(crate) fn resolve<R: Runtime>(shared: &Arc<Shared<R>>) {
-    let Some(sources) = shared.names.begin() else { return };
-    // Create the guard before the task. A runtime that is shutting down may drop the task without ever polling it, and
-    // the resolution must count as ended in that case too.
-    let under_way = UnderWay(shared.clone());
-    shared.spawn(|shared| async move {
-        or(shared.stopping.wait(), resolve_now(&shared, &sources)).await;
-        drop(under_way);
-        resolve_new(&shared);
-    });
+    let lookups = shared.names.begin();
+    if !lookups.is_empty() {
+        shared.spawn(|shared| async move { or(shared.stopping.wait(), resolve_now(&shared, lookups)).await });
+    }
 }
 
-/// Like [`resolve`], but only if there are new names. If a resolution is under way, another one follows it.
+/// Like [`resolve`], but only if there are new names.
 pub(crate) fn resolve_new<R: Runtime>(shared: &Arc<Shared<R>>) {
     if shared.names.has_new_names() && !shared.closed.is_raised() {
         resolve(shared);
@@ -47,56 +46,66 @@ pub(crate) fn set_sources<R: Runtime>(shared: &Arc<Shared<R>>, sources: &[SeedSo
             }
         });
     }
-    shared.names.texts(shared.clock.at(shared.runtime.now()));
+    sources.iter().for_each(|source| _ = shared.names.take_answer(shared.now(), source));
     publish(shared, None);
     resolve_new(shared);
 }
 
-async fn resolve_now<R: Runtime>(shared: &Shared<R>, sources: &[SeedSource]) {
-    let work = async {
-        let asking = all(sources.iter().map(SeedSource::ask), usize::MAX);
-        or(async { _ = asking.await }, async { shared.runtime.sleep_until(shared.after(SOURCE_LIMIT)).await }).await;
-        let asked = shared.clock.at(shared.runtime.now());
-        let seeds = Seeds::resolve(shared, &shared.names.texts(asked)).await;
-        publish_as_of(shared, asked, Some(&seeds));
+/// The node gets the quick answers together, and each slow one as it comes.
+async fn resolve_now<R: Runtime>(shared: &Shared<R>, lookups: Vec<Lookup>) {
+    let quick = &Mutex::new(Some(Vec::new()));
+    let publish_quick = || {
+        let news = lock(quick).take();
+        news.into_iter().for_each(|news| publish_as_of(shared, shared.now(), news));
+    };
+    let run = |lookup: Lookup| async move {
+        let mut text = lookup.text.clone();
+        if let Some(source) = &lookup.source {
+            or(source.ask(), shared.runtime.sleep_until(shared.after(SOURCE_LIMIT))).await;
+            text = shared.names.take_answer(shared.now(), source).unwrap_or(text);
+        }
+        let asked = shared.now();
+        let mut news = news(&Seeds::look_up(shared, &[text], |_| false).await);
+        let is_late = lock(quick).as_mut().map(|quick| quick.append(&mut news)).is_none();
+        drop(lookup);
+        if is_late {
+            publish_as_of(shared, asked, news);
+        }
     };
     let slow = async {
         shared.runtime.sleep_until(shared.after(SLOW)).await;
-        publish(shared, None);
+        publish_quick();
         core::future::pending().await
     };
-    or(work, slow).await;
+    or(all(lookups.into_iter().map(run), LOOKUPS_MAX), slow).await;
+    publish_quick();
 }
 
 /// Passes the addresses of all seeds to the node, including those that have just been `found`.
 pub(crate) fn publish<R: Runtime>(shared: &Shared<R>, found: Option<&Seeds>) {
-    publish_as_of(shared, shared.clock.at(shared.runtime.now()), found);
+    publish_as_of(shared, shared.now(), found.map(news).unwrap_or_default());
 }
 
-fn publish_as_of<R: Runtime>(shared: &Shared<R>, asked: Instant, found: Option<&Seeds>) {
+fn news(found: &Seeds) -> Vec<(String, Vec<SocketAddr>)> {
     let mut news = Vec::new();
-    for (seed, addresses) in found.into_iter().flat_map(Seeds::addresses) {
+    for (seed, addresses) in found.addresses() {
         match addresses {
             Ok(addresses) => news.push((seed.to_owned(), addresses)),
             Err(error) => debug!(target: "swim_driver::seeds::refresh", %seed, %error, "no new addresses"),
         }
     }
+    news
+}
+
+fn publish_as_of<R: Runtime>(shared: &Shared<R>, asked: Instant, news: Vec<(String, Vec<SocketAddr>)>) {
+    address::prepare_for(shared, &shared.names.enter(asked, news));
     // The node recognises only its advertised address, which may differ from those on which the member listens.
     let own = shared.own_addresses();
     let advertised = |address| if own.contains(address) { shared.advertised() } else { address };
     // Read the addresses under the lock of the node, so that an older list cannot replace a newer one.
     shared.call(|node, now| {
-        node.set_seeds(now, &Vec::from_iter(shared.names.enter(asked, news).into_iter().map(advertised)))
+        node.set_seeds(now, &Vec::from_iter(shared.names.enter(asked, Vec::new()).into_iter().map(advertised)))
     });
-}
-
-/// Records, when it is dropped, that the names are no longer being resolved.
-struct UnderWay<R>(Arc<Shared<R>>);
-
-impl<R> Drop for UnderWay<R> {
-    fn drop(&mut self) {
-        self.0.names.end();
-    }
 }
 
 /// The node waits a second for fresh addresses. After this time, it is told to wait longer.
@@ -106,12 +115,9 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
-    use core::net::SocketAddr;
-
     use futures_lite::future::block_on;
 
     use super::*;
-    use crate::state::seeds::Names;
     use crate::testing::{OWN, shared};
 
     fn at(port: u16) -> SocketAddr {
@@ -119,18 +125,15 @@ mod tests {
     }
 
     #[test]
-    fn one_resolution_at_a_time() {
-        assert!(Names::new(Vec::new(), 7946).begin().is_none());
+    fn one_lookup_of_each_name_at_a_time() {
         let shared = shared();
-        shared.names.keep([("a", vec![at(1)])].into_iter());
-        assert!(shared.names.begin().is_some());
-        assert!(shared.names.begin().is_none());
-        drop(UnderWay(shared.clone()));
-        assert!(shared.names.begin().is_some());
-        drop(UnderWay(shared.clone()));
+        shared.names.keep([("a", vec![at(1)]), ("b", vec![at(2)])].into_iter());
+        let running = shared.names.begin().pop();
+        assert_eq!(shared.names.begin().len(), 1);
+        drop(running);
         // The test runtime drops the task without running it.
         resolve(&shared);
-        assert!(shared.names.begin().is_some(), "a task that is dropped has ended");
+        assert_eq!(shared.names.begin().len(), 2, "a task that is dropped has ended");
     }
 
     /// Checks that the node gets the resolved addresses, except its own, as seeds, and opens streams to them.
@@ -139,7 +142,7 @@ mod tests {
         let shared = shared();
         let texts = ["10.0.0.9:7", "no.such.name", "not an address"].map(String::from);
         shared.names.keep(texts.iter().map(|text| (text.as_str(), vec![OWN, at(8)])));
-        block_on(resolve_now(&shared, &[]));
+        block_on(resolve_now(&shared, shared.names.begin()));
         let tried = shared.with(|node, now| {
             // There are no other members, so nothing but the seeds makes the node open a stream this early.
             node.handle_timeout(now + Duration::from_secs(2));

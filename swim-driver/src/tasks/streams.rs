@@ -15,6 +15,7 @@ use swim_core::node::input::{StreamFailure, StreamInput};
 use tracing::{debug, warn};
 
 use crate::files::platform::TOO_MANY_FILES;
+use crate::net::address::Choice;
 use crate::net::bind::from_socket;
 use crate::net::connection::Connection;
 use crate::net::refusal::{Peer, Refusal};
@@ -32,6 +33,8 @@ pub(crate) async fn accept<R: Runtime>(shared: Arc<Shared<R>>, mut listener: R::
         match accepted {
             Ok((stream, from)) => {
                 backoff.reset();
+                let dialled = || Some(R::Listener::dialled_address(&stream)?.ip().to_canonical());
+                shared.address.note_connection(from.ip().to_canonical(), dialled);
                 admit(&shared, Connection::new(stream), from_socket(from));
                 // Let other tasks run. While more connections are waiting, `accept` returns immediately and never
                 // yields, so on smol the other tasks would never run.
@@ -106,7 +109,9 @@ pub(crate) fn dial<R: Runtime>(shared: &Arc<Shared<R>>, Dial { id, peer, mailbox
 /// Opens a connection. With TLS, that includes the handshake, which the node must not take for a part of a round trip.
 async fn connect<R: Runtime>(shared: &Arc<Shared<R>>, id: StreamId, peer: SocketAddr) -> io::Result<Connection> {
     let segment_len_max = shared.read(|node| node.segment_len_max(id));
-    let stream = Connection::new(shared.dialler.dial(&shared.runtime, peer, segment_len_max).await?);
+    let anchor = shared.address.with(Choice::anchor);
+    let stream = Connection::new(shared.dialler.dial(&shared.runtime, peer, segment_len_max, anchor).await?);
+    shared.address.note_connection(peer.ip(), || None);
     #[cfg(feature = "tls-no-provider")]
     if let Some(endpoint) = &shared.tls {
         return Box::pin(crate::tasks::tls_stream::connect(shared, endpoint, stream, peer)).await;

@@ -45,6 +45,7 @@ mod relaying;
 mod replay;
 mod restarts;
 mod schedules;
+mod searching;
 mod serf;
 mod serf_stories;
 mod services;

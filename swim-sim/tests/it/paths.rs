@@ -365,3 +365,32 @@ fn over_tcp_the_round_trip_to_every_member_is_estimated() {
         assert!(rtt.is_some_and(|rtt| (ms(5)..ms(40)).contains(&rtt)), "{name}: {rtt:?}");
     }
 }
+
+#[test]
+fn without_datagrams_a_member_is_told_that_nobody_can_dial_it() {
+    let mut net = TestNet::tuned(3, SEED, |config| config.transport = Transport::Tcp).converged();
+    net.start("hidden");
+    let (host, source) = (net.address("hidden"), net.fresh_address());
+    let nat = net.impose(Route::out_of(host), Fault::BehindNat { host, source });
+    net.join("hidden", "n1");
+    for is_hidden in [true, false] {
+        net.run_for(secs(200));
+        let check = net.on("hidden", |node, now| node.check_path(now, b"n1"));
+        net.run_for(secs(5));
+        let Reply::Path(path) = net.replies("hidden", check)[0].1 else { panic!("no report") };
+        assert_eq!((path.advertise_unreachable, net.stats("hidden").paths_advertise_unreachable), (is_hidden, 1));
+        assert_eq!(net.status_at("n1", "hidden"), Some(Status::Alive));
+        net.lift(nat);
+    }
+    assert_eq!(net.stats("n1").paths_advertise_unreachable, 0);
+}
+
+#[test]
+fn a_single_join_gets_through_a_black_hole() {
+    let mut net = TestNet::tuned(60, SEED, |config| config.wire.compression = false).converged();
+    net.start("new");
+    net.impose(Route::towards(net.address("new")), Fault::BlackHole(1200));
+    let join = net.join("new", "n1");
+    net.run_for(secs(20));
+    assert_eq!(net.replies("new", join).last().unwrap().1, Reply::Done(Ok(())));
+}

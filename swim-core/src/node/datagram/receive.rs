@@ -332,6 +332,8 @@ impl Core {
             log_some!(cx, WARN, "ping_misaddressed", member = Escaped(ping.node), from = from);
             return Outcome::Foreign;
         }
+        let (mut cx, swim, _) = self.parts(now);
+        swim.recognise_own_ping(&mut cx, ping.seq, ping.source.address());
         let is_native = self.swim.protocol.is_native();
         let (via, advertised) = (self.packet.via, ping.source.address());
         let source = if let Via::OtherSource(source) = via { source } else { from };

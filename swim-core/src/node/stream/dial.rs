@@ -125,12 +125,14 @@ impl Core {
     }
 
     /// If a seed has closed the stream without an answer, schedules another attempt and returns true. The seed has
-    /// probably reached its limit for open streams, because other nodes are joining at the same time. Returns false
+    /// probably reached its limit for open streams, because other nodes are joining at the same time. The same
+    /// holds for a stream that has stalled in an MTU black hole. Returns false
     /// after any other error, after too many attempts, or if we are leaving.
     fn dial_later(&mut self, now: Instant, dial: Dial, error: ExchangeError) -> bool {
-        let is_busy = matches!(error, ExchangeError::Closed | ExchangeError::Stream(StreamFailure::Reset));
+        let is_transient = matches!(error, ExchangeError::Closed | ExchangeError::Stream(StreamFailure::Reset))
+            || error == ExchangeError::TimedOut && self.paths.black_hole.explains_timeout(now);
         let DialRetries { times, error } = dial.retries.unwrap_or(DialRetries::first(error));
-        if !dial.initiator.awaits_result() || !is_busy || times >= REDIALS_MAX || self.serf.life() != Life::Alive {
+        if !dial.initiator.awaits_result() || !is_transient || times >= REDIALS_MAX || self.serf.life() != Life::Alive {
             return false;
         }
         let pause = REDIAL.pause(times);

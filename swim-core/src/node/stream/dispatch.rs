@@ -195,6 +195,8 @@ impl Core {
         let codec = envelope.config().codec;
         match message {
             StreamMessage::Ping(ping) if self.is_for_us(&ping) => {
+                let (mut cx, swim, _) = self.parts(now);
+                swim.recognise_own_ping(&mut cx, ping.seq, ping.source.address());
                 let mut answer = Vec::new();
                 codec.encode_stream_ack(&Ack { seq: ping.seq, payload: None }, &mut answer);
                 self.send(envelope, now, id, Side::Acceptor, answer, true);

@@ -130,7 +130,9 @@ impl Core {
     #[inline(never)] // see `Core::settle`
     pub(crate) fn on_name_checked(&mut self, now: Instant, Found { address, lives }: Found) {
         let waiting = core::mem::take(&mut self.dials.awaiting_name_check);
-        let is_joining = waiting.iter().any(|dial| matches!(dial.initiator, Initiator::Join(_)));
+        // An application that keeps trying its seeds can wait for the name. A vote would have nobody to ask.
+        let is_joining =
+            waiting.iter().any(|dial| matches!(dial.initiator, Initiator::Join(_)) || self.serf.healer.is_paced);
         if is_joining {
             self.serf.note_namesake(lives);
         }

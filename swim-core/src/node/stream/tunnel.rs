@@ -15,7 +15,7 @@ use crate::tunnel::{End, Ended};
 use crate::wire::framing::{FrameReader, Side, frame};
 use crate::wire::message::generation;
 use crate::wire::reader::Reader;
-use crate::wire::tunnel::{Greeting, Record};
+use crate::wire::tunnel::{CANNOT_DIAL, Greeting, Record};
 
 impl Node {
     /// Handles what the driver reports about a tunnel.
@@ -52,6 +52,7 @@ impl Node {
                     Some(challenge) => self.greet(now, id, Some(u64::from_le_bytes(*challenge))),
                     None => break,
                 },
+                Some((Record::Keepalive, [CANNOT_DIAL])) => self.core.on_undialled(now, peer),
                 Some((Record::Keepalive, body)) => tunnels.on_keepalive(cx, id, !body.is_empty()),
                 Some((Record::Farewell, _)) => tunnels.on_farewell(id),
                 Some((Record::Closing, _)) => tunnels.on_closing(cx, id),

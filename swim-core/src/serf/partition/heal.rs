@@ -44,6 +44,7 @@ use crate::rng::{Rng, Stream};
 use crate::roster::Roster;
 use crate::serf::config::Config;
 use crate::serf::member::Status;
+use crate::serf::partition::reconnect::RECENT;
 use crate::serf::partition::seeds::{OUTDATED, SEEDS_MAX, Seed, Seeds, is_dialable};
 use crate::serf::reply::ExchangeError;
 use crate::serf::status::records::Records;
@@ -71,7 +72,7 @@ pub(crate) struct Healer {
     /// Number of quick ticks so far.
     quick_ticks: u32,
     /// Whether the application is trying the seeds at a pace of its own, so that we make no quick ticks.
-    is_paced: bool,
+    pub(crate) is_paced: bool,
     /// Why the last attempt to reach a seed has failed, until that is reported or a seed answers.
     failure: Option<ExchangeError>,
     /// When we last warned that no seed can be reached. `None` if one has been reached since.
@@ -243,7 +244,10 @@ impl Healer {
             if sort.is_empty() {
                 return;
             }
-            let peer = sort.swap_remove(rng.below(sort.len()));
+            // Of many former members, the last to be forgotten are the most likely to be only cut off.
+            let is_recent = !from_seeds && sort.len() > RECENT * 2 && rng.below(2) == 0;
+            let skipped = if is_recent { sort.len() - RECENT } else { 0 };
+            let peer = sort.swap_remove(skipped + rng.below(sort.len() - skipped));
             log!(cx, INFO, "healing", peer = peer);
             cx.stats.heals_tried += 1;
             running.push(Attempt { peer, alone, arrivals: *arrivals });

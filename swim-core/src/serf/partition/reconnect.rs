@@ -1,7 +1,10 @@
 //! Tries to reach failed members again (docs/protocol/serf.md 6.4). SWIM forgets failed members after a few seconds, so
 //! it alone would not reunite a cluster after a long network partition.
 
+use core::cmp::Reverse;
+
 use crate::cx::Cx;
+use crate::ids::MemberId;
 use crate::log::log;
 use crate::serf::Serf;
 use crate::serf::config::Life;
@@ -39,12 +42,31 @@ impl Serf {
             return;
         }
         let id = failed[cx.targets.below(failed.len())];
-        let peer = cx.roster.address(id);
-        log!(cx, INFO, "reconnecting", member = cx.roster.slot(id).name, peer = peer);
-        cx.stats.reconnects += 1;
-        swim.exchange_as_joiner(peer);
+        reconnect(cx, swim, id);
+        // The cluster cannot try them all in one round, and machines that are gone for good would hide the rest of it.
+        if failed.len() > others.max(RECENT * 2) {
+            let mut likely = failed.to_vec();
+            likely.retain(|id| self.healer.seeds.contains(cx.roster.address(*id)));
+            if likely.is_empty() || cx.targets.below(3) == 0 {
+                likely = failed.to_vec();
+                likely.sort_by_key(|id| Reverse(self.records.get(*id).leave_time));
+                likely.truncate(others.max(RECENT));
+            }
+            let second = Some(likely[cx.targets.below(likely.len())]).filter(|it| *it != id);
+            second.inspect(|id| reconnect(cx, swim, *id));
+        }
     }
 }
+
+fn reconnect(cx: &mut Cx<'_>, swim: &mut Swim, id: MemberId) {
+    let peer = cx.roster.address(id);
+    log!(cx, INFO, "reconnecting", member = cx.roster.slot(id).name, peer = peer);
+    cx.stats.reconnects += 1;
+    swim.exchange_as_joiner(peer);
+}
+
+/// A search among many members prefers so many of those that were seen last.
+pub(super) const RECENT: usize = 5;
 
 #[cfg(test)]
 mod tests {
@@ -91,7 +113,7 @@ mod tests {
             (9,         1,       70..=130),
             (9,         5,       450..=550),
             (9,         10,      1000..=1000),
-            (3,         20,      1000..=1000),
+            (3,         20,      1900..=2000),
         ];
         for (others, failed, expected) in table {
             let mut scene = scene(others, failed);
@@ -126,6 +148,18 @@ mod tests {
         assert_eq!(tries(&mut scene, 1).len(), 1);
         scene.serf.leave(&mut scene.parts.cx(), &mut scene.swim);
         assert_eq!(tries(&mut scene, 10), [], "we are on our way out");
+    }
+
+    #[test]
+    fn seeds_and_the_last_seen_stand_out_among_many_dead() {
+        let mut scene = scene(3, 200);
+        scene.serf.healer.set_seeds(&mut scene.parts.cx(), &scene.serf.records, &[address(100)]);
+        scene.pass(Duration::from_secs(1));
+        scene.swim.handle_dead(&mut scene.parts.cx(), &accusation("n0", 1, "x"));
+        scene.settle();
+        let tried = tries(&mut scene, 300);
+        let count = |n| tried.iter().filter(|it| **it == Exchange::PushPull { peer: address(n), join: true }).count();
+        assert!(count(100) > 150 && count(2) > 10, "{} and {}", count(100), count(2));
     }
 
     #[test]

@@ -193,6 +193,14 @@ impl AddressChanges {
         self.name_holder.is_some_and(|holder| holder.seq == seq)
     }
 
+    /// Ends the search with this `seq`, because its ping has come back to us. Returns the address that leads to us.
+    pub(in crate::swim) fn on_own_ping(&mut self, pings: &mut Pings, seq: SequenceNumber) -> Option<SocketAddr> {
+        let NameHolder { address, .. } = self.name_holder.take_if(|holder| holder.seq == seq)?;
+        pings.end(seq);
+        self.found = Some(Found { address, lives: false });
+        Some(address)
+    }
+
     /// Once in each search, returns the address to ping over a stream, in case datagrams do not pass.
     pub(in crate::swim) fn take_dial(&mut self) -> Option<SocketAddr> {
         let holder = self.name_holder.as_mut()?;

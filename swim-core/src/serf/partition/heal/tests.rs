@@ -625,3 +625,28 @@ fn only_the_first_attempt_that_finds_members_is_a_join() {
     });
     assert_eq!((joins, healer.poll_attempt()), ([false, true, false], None));
 }
+
+/// If the whole cluster made one attempt on average, a third of the rounds would have none.
+#[test]
+fn a_seed_that_has_just_gone_is_tried_by_three_members() {
+    let mut scene = scene(steady());
+    (2..=11).for_each(|n| scene.there(n, 1));
+    scene.seeds(&[address(2)]);
+    scene.whom();
+    let tries = (2..302).map(|incarnation| {
+        scene.there(2, incarnation);
+        scene.gone(2, incarnation);
+        scene.in_vain().len()
+    });
+    let tries: usize = tries.sum();
+    assert!((65..120).contains(&tries), "one of ten members has tried it in {tries} of 300 rounds");
+}
+
+#[test]
+fn the_last_of_many_remembered_members_are_tried_more_often() {
+    let mut scene = scene(steady());
+    (3..=100).for_each(|n| scene.reaped(n, 1));
+    scene.there(2, 1);
+    let tries = (0..300).flat_map(|_| scene.in_vain()).filter(|peer| *peer == address(100)).count();
+    assert!(tries > 15, "{tries}");
+}

@@ -1,0 +1,155 @@
+use super::*;
+
+/// Reads the addresses of a host. Behind each, `*` marks the default route, `>` a route to a seed or member, and `!` a
+/// connection with a member. An address with `=` belongs to the wanted name instead.
+fn facts(text: &str) -> Facts {
+    let mut facts = Facts::default();
+    for word in text.split_whitespace() {
+        let ip: IpAddr = word.trim_end_matches(['*', '>', '!', '=']).parse().unwrap();
+        facts.host.extend((!word.ends_with('=')).then_some(ip));
+        facts.default_route = facts.default_route.or(word.contains('*').then_some(ip));
+        facts.routes.extend(word.matches('>').map(|_| ip));
+        facts.contacts.extend(word.matches('!').map(|_| ip));
+        facts.named.extend(word.matches('=').map(|_| SocketAddr::new(ip, 7)));
+    }
+    facts
+}
+
+fn start(settings: &str, host: &str) -> Option<Choice> {
+    let get = |key| settings.split(' ').find_map(|setting| setting.strip_prefix(key));
+    let wanted = Wanted::of(get("advertise=").map(|it| it.parse().unwrap()), get("host="));
+    let bound = SocketAddr::new(get("bind=").unwrap_or("0.0.0.0").parse().unwrap(), 7);
+    Choice::new(wanted, bound, Vec::from_iter(get("allowed=").map(|it| it.parse().unwrap())), &facts(host))
+}
+
+/// Each step has the facts, and the address that is advertised afterwards.
+#[track_caller]
+fn follow(settings: &str, steps: &[(&str, &str)]) {
+    let mut choice = start(settings, steps[0].0).unwrap();
+    for (host, expected) in steps {
+        choice.revise(&facts(host));
+        assert_eq!(choice.address.ip().to_string(), *expected, "{host}");
+    }
+}
+
+#[test]
+fn real_hosts() {
+    #[rustfmt::skip]
+    let table = [
+        ("laptop, seeds in the VPN",     "",        "192.168.1.5* 10.8.0.5>",                "10.8.0.5"),
+        ("laptop, seeds at home",        "",        "10.8.0.5* 192.168.1.5>",                "192.168.1.5"),
+        ("laptop, seeds in both",        "",        "192.168.1.5*> 10.8.0.5>>",              "192.168.1.5"),
+        ("server with Docker",           "",        "10.0.0.5*> 172.17.0.1",                 "10.0.0.5"),
+        ("public server, Docker, VPN",   "",        "203.0.113.5* 172.17.0.1 100.64.0.5>",   "100.64.0.5"),
+        ("public server, public seeds",  "",        "203.0.113.5*> 10.0.0.5",                "10.0.0.5"),
+        ("only a public address",        "",        "127.0.0.1 169.254.1.1 203.0.113.5",     "203.0.113.5"),
+        ("overlay",                      "",        "172.18.0.3* 10.0.1.5>",                 "10.0.1.5"),
+        ("seed on the same host",        "",        "10.0.0.5* 127.0.0.1>",                  "10.0.0.5"),
+        ("pod with two stacks",          "bind=::", "10.0.0.5* fd00::5>",                    "10.0.0.5"),
+        ("IPv6 with Docker",             "bind=::", "172.17.0.1 fd00::5>",                   "fd00::5"),
+        ("temporary addresses",          "bind=::", "fd01::5 fd02::5 fd02::9a3f>",           "fd02::5"),
+        ("private before IPv4",          "bind=::", "203.0.113.5* fd00::5",                  "fd00::5"),
+        ("no lease yet",                 "",        "127.0.0.1 169.254.1.1 2001:db8::1",     ""),
+
+        ("allowed public network", "allowed=203.0.113.0/24",     "203.0.113.5* 172.17.0.1", "203.0.113.5"),
+        ("allowed before seeds",   "allowed=10.0.0.0/8",         "172.18.0.3*> 10.0.1.5",   "10.0.1.5"),
+        ("nothing allowed",        "allowed=10.0.0.0/8",         "172.18.0.3*",             "172.18.0.3"),
+        ("a network",              "host=203.0.113.0/24",        "10.0.0.5*> 203.0.113.5",  "203.0.113.5"),
+        ("a missing network",      "host=10.8.0.0/16",           "10.0.0.5*",               ""),
+        ("bound elsewhere",        "host=10.8.0.0/16 bind=::1",  "10.8.0.5 ::1",            ""),
+        ("behind NAT",             "advertise=203.0.113.9:0",    "10.0.0.5*>",              "203.0.113.9"),
+        ("bound",                  "bind=172.17.0.1",            "10.0.0.5*> 172.17.0.1",   "172.17.0.1"),
+
+        ("a name on Debian",       "host=a",               "127.0.1.1= fd00::1= 10.0.0.1=", "10.0.0.1"),
+        ("a name with IPv6",       "host=a bind=::",       "127.0.1.1= fd00::1=",           "fd00::1"),
+        ("a name that is bound",   "host=a bind=10.0.0.2", "10.0.0.1= 10.0.0.2=",           "10.0.0.2"),
+        ("a name without IPv4",    "host=a",               "fd00::1=",                      ""),
+    ];
+    for (name, settings, host, expected) in table {
+        let expected = expected.parse().ok().map(|ip| SocketAddr::new(ip, 7));
+        assert_eq!(start(settings, host).map(|choice| choice.address), expected, "{name}");
+    }
+}
+
+#[test]
+fn a_lost_lease_is_replaced_by_a_new_one_and_not_by_a_bridge() {
+    #[rustfmt::skip]
+    follow("", &[
+        ("10.0.0.1 172.17.0.1",           "10.0.0.1"),
+        ("10.0.0.2* 10.0.0.1 172.17.0.1", "10.0.0.1"),
+        ("",                              "10.0.0.1"),
+        ("172.17.0.1 169.254.0.1",        "10.0.0.1"),
+        ("172.17.0.1 10.0.0.3 10.1.0.3",  "10.0.0.3"),
+        ("10.1.0.3* 172.17.0.1",          "10.1.0.3"),
+    ]);
+}
+
+#[test]
+fn a_member_returns_to_its_vpn() {
+    for (other, meanwhile) in [("203.0.113.5", "10.8.0.5"), ("192.168.1.5", "192.168.1.5")] {
+        #[rustfmt::skip]
+        follow("", &[
+            (&format!("{other}* 172.17.0.1 10.8.0.5>!"),  "10.8.0.5"),
+            (&format!("{other}*> 172.17.0.1 10.8.0.5"),   "10.8.0.5"),
+            (&format!("{other}*>! 172.17.0.1"),           meanwhile),
+            (&format!("{other}*! 172.17.0.1 10.8.0.5>!"), "10.8.0.5"),
+        ]);
+    }
+}
+
+#[test]
+fn a_first_member_learns_where_it_is_joined() {
+    follow("", &[("172.18.0.3* 10.0.1.1", "172.18.0.3"), ("172.18.0.3* 10.0.1.1>!", "10.0.1.1")]);
+    // Containers reach their host at its usual address, although the route to them leaves from the bridge.
+    follow("", &[("10.0.0.5* 172.17.0.1", "10.0.0.5"), ("10.0.0.5*! 172.17.0.1>>!!", "10.0.0.5")]);
+}
+
+#[test]
+fn the_default_is_taken_back_if_the_members_use_its_network() {
+    #[rustfmt::skip]
+    follow("", &[
+        ("10.0.0.5* 10.1.0.5>",      "10.1.0.5"),
+        ("10.0.0.5* 10.1.0.5>!!",    "10.1.0.5"),
+        ("10.0.0.5*>! 10.1.0.5>!!",  "10.1.0.5"),
+        ("10.0.0.5*>!! 10.1.0.5>!!", "10.0.0.5"),
+        ("10.0.0.5* 10.1.0.5>!!",    "10.0.0.5"),
+    ]);
+}
+
+#[test]
+fn a_name_is_followed() {
+    #[rustfmt::skip]
+    follow("host=a", &[
+        ("10.0.0.1=",           "10.0.0.1"),
+        ("10.0.0.5= 10.0.0.1=", "10.0.0.1"),
+        ("127.0.1.1=",          "10.0.0.1"),
+        ("",                    "10.0.0.1"),
+        ("10.0.0.5=",           "10.0.0.5"),
+    ]);
+}
+
+#[test]
+fn only_an_address_of_the_host_can_be_lost() {
+    for (settings, anchor) in [("advertise=10.0.0.5:7", "10.0.0.5"), ("advertise=203.0.113.9:7", "")] {
+        let mut choice = start(settings, "10.0.0.5").unwrap();
+        choice.revise(&facts("10.0.0.6"));
+        assert_eq!(choice.anchor(), anchor.parse().ok());
+    }
+}
+
+#[test]
+fn a_guess_against_the_routes_is_doubted() {
+    for (host, doubt) in [("203.0.113.5*> 172.17.0.1", "203.0.113.5"), ("203.0.113.5*> 10.0.0.5>", "")] {
+        assert_eq!(start("", host).unwrap().doubt(&facts(host)), doubt.parse().ok());
+    }
+}
+
+#[test]
+fn private_addresses() {
+    for yes in ["10.0.0.1", "172.31.255.1", "192.168.1.1", "100.64.0.1", "100.127.0.1", "fd00::1"] {
+        assert!(is_private(yes.parse().unwrap()), "{yes}");
+    }
+    for no in ["127.0.0.1", "172.32.0.1", "100.128.0.1", "8.8.8.8", "169.254.1.1", "::1", "fe80::1"] {
+        assert!(!is_private(no.parse().unwrap()), "{no}");
+    }
+}

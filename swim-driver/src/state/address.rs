@@ -1,0 +1,178 @@
+//! The member's address: gathers the facts for its [`Choice`], and tells the node and the log what follows from them.
+
+use core::net::{IpAddr, SocketAddr};
+use core::time::Duration;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Mutex;
+
+use event_listener::Event as Signal;
+use swim_core::{Codec, Instant, Node, Status};
+use tracing::{info, warn};
+
+use crate::net::address::{Choice, Facts, Reason, is_reachable};
+use crate::runtime::sockets::{default_route, route_source};
+use crate::sync::lock::lock;
+
+#[derive(Debug)]
+pub(crate) struct Address {
+    /// Taken after the lock of the node, if both are needed.
+    state: Mutex<State>,
+    /// Notified when a connection speaks for another address.
+    pub(crate) questioned: Signal,
+}
+
+#[derive(Debug)]
+struct State {
+    choice: Choice,
+    /// The peers of the latest connections, each with an address of ours that it has dialled or is reached from.
+    contacts: VecDeque<(IpAddr, IpAddr)>,
+    seeds: Vec<IpAddr>,
+    /// The members in the snapshot. They count like seeds during the first [`PATIENCE`].
+    former: Vec<IpAddr>,
+    first_check: Option<Instant>,
+    /// Whether there is a choice, and the host has several addresses. Otherwise the routes do not matter.
+    is_open: bool,
+    is_unreachable: bool,
+}
+
+/// The facts of a `host` that wants to reach these `peers`.
+pub(crate) fn facts(host: Vec<IpAddr>, peers: impl IntoIterator<Item = IpAddr>) -> Facts {
+    // A simulated host has one address, so it never meets the routes of the real one.
+    if !has_several(&host) {
+        return Facts { host, ..Facts::default() };
+    }
+    let route = |peer| match host.contains(&peer) {
+        // We are that seed. Its address counts if it is on a network, unlike one that floats between hosts.
+        true => source(neighbour(peer)).filter(|it| *it == peer || it.is_ipv6()),
+        false => source(peer),
+    };
+    let routes = peers.into_iter().take(PEERS_MAX * 3).filter_map(route).collect();
+    Facts { routes, default_route: default_route(), host, ..Facts::default() }
+}
+
+impl Address {
+    pub(crate) fn new(choice: Choice, host: &[IpAddr], mut former: Vec<IpAddr>) -> Self {
+        if choice.reason != Reason::Bound {
+            log(&choice);
+        }
+        former.truncate(PEERS_MAX);
+        let (is_open, contacts, seeds) = (choice.is_free() && has_several(host), VecDeque::new(), Vec::new());
+        let state = State { choice, contacts, seeds, former, first_check: None, is_open, is_unreachable: false };
+        Self { state: Mutex::new(state), questioned: Signal::new() }
+    }
+
+    pub(crate) fn with<T>(&self, look: impl FnOnce(&Choice) -> T) -> T {
+        look(&lock(&self.state).choice)
+    }
+
+    pub(crate) fn is_unreachable(&self) -> bool {
+        lock(&self.state).is_unreachable
+    }
+
+    /// Takes the addresses that the member is about to join. Returns whether they may change the choice.
+    pub(crate) fn note_seeds(&self, seeds: &[SocketAddr]) -> bool {
+        let usable = seeds.iter().filter(|seed| seed.port() != 0 && is_reachable(seed.ip()));
+        let (state, seeds) = (&mut *lock(&self.state), Vec::from_iter(usable.map(SocketAddr::ip).take(PEERS_MAX)));
+        !seeds.is_empty() && core::mem::replace(&mut state.seeds, seeds) != state.seeds && state.is_open
+    }
+
+    /// Records a connection. If we have accepted it, `dialled` returns our end of it.
+    pub(crate) fn note_connection(&self, peer: IpAddr, dialled: impl FnOnce() -> Option<IpAddr>) {
+        let mut state = lock(&self.state);
+        if !state.is_open || !is_reachable(peer) {
+            return;
+        }
+        let mut is_news = false;
+        for local in [source(peer), dialled()].into_iter().flatten().filter(|local| *local != peer) {
+            if !state.contacts.contains(&(peer, local)) {
+                state.contacts.truncate(PEERS_MAX - 1);
+                state.contacts.push_front((peer, local));
+                is_news |= local != state.choice.address.ip();
+            }
+        }
+        drop(state);
+        self.questioned.notify(usize::from(is_news));
+    }
+
+    /// The peers whose routes matter, and [`Facts::contacts`]. Anyone can connect, so only members count.
+    pub(crate) fn peers(&self, node: &Node) -> (Vec<IpAddr>, Vec<IpAddr>) {
+        let state = lock(&self.state);
+        let mut strangers = BTreeSet::from_iter(state.contacts.iter().map(|(peer, _)| *peer));
+        if !strangers.is_empty() {
+            node.members().for_each(|member| _ = strangers.remove(&member.address().ip()));
+        }
+        let (mut peers, contacts): (Vec<_>, _) =
+            state.contacts.iter().copied().filter(|(peer, _)| !strangers.contains(peer)).unzip();
+        peers.extend(state.seeds.iter().chain(&state.former).filter(|_| state.choice.is_free()));
+        (peers, contacts)
+    }
+
+    /// Revises the choice. Returns the address to which the node has to move.
+    pub(crate) fn revise(&self, node: &Node, now: Instant, facts: &Facts) -> Option<SocketAddr> {
+        let (state, listed) = (&mut *lock(&self.state), node.local().address());
+        let is_lost = |choice: &Choice| choice.anchor().filter(|ip| !facts.host.is_empty() && !facts.host.contains(ip));
+        let is_alone = || node.members().filter(|member| member.status() == Status::Alive).nth(1).is_none();
+        let (choice, before) = (&mut state.choice, state.is_unreachable);
+        let former = choice.address;
+        choice.revise(facts);
+        // On Serf's wire, members take a new address only when the old one has stopped answering.
+        if node.config().wire.codec == Codec::Serf
+            && !is_same(choice.address, listed)
+            && facts.host.contains(&listed.ip())
+            && !is_alone()
+        {
+            choice.address = listed;
+        }
+        if choice.address != former {
+            log(choice);
+        }
+        let is_late = now - *state.first_check.get_or_insert(now) >= PATIENCE;
+        state.former.retain(|_| !is_late);
+        let (lost, doubt) = (is_lost(choice), choice.doubt(facts).filter(|_| is_late && is_alone()));
+        match (lost, doubt) {
+            (Some(address), _) if !before => warn!(
+                target: "swim_driver::address", %address, setting = %"`bind` and `advertise`",
+                "nobody can reach this member, because the host has lost its address; check the settings and restart"
+            ),
+            (None, Some(source)) if !before => warn!(
+                target: "swim_driver::address", address = %choice.address, %source, setting = %"`advertise`",
+                "no member answers, and the seeds are not reached from the advertised address; if the others should \
+                 use the source of that route, set it or its network"
+            ),
+            _ => {}
+        }
+        state.is_unreachable = lost.or(doubt).is_some();
+        state.is_open = choice.is_free() && has_several(&facts.host);
+        Some(choice.address).filter(|address| !is_same(*address, listed))
+    }
+}
+
+fn log(choice: &Choice) {
+    info!(target: "swim_driver::address", "advertising {}, because {}", choice.address, choice.reason.as_str());
+}
+
+fn is_same(a: SocketAddr, b: SocketAddr) -> bool {
+    (a.ip().to_canonical(), a.port()) == (b.ip().to_canonical(), b.port())
+}
+
+fn has_several(host: &[IpAddr]) -> bool {
+    let mut reachable = host.iter().filter(|ip| is_reachable(**ip));
+    reachable.next().is_some_and(|first| reachable.any(|ip| ip != first))
+}
+
+fn source(peer: IpAddr) -> Option<IpAddr> {
+    route_source((peer, 9).into())
+}
+
+/// The address next to `ip`, which is in the same network unless that has room for only one host.
+fn neighbour(ip: IpAddr) -> IpAddr {
+    match ip {
+        IpAddr::V4(ip) => IpAddr::V4((ip.to_bits().wrapping_sub(1) ^ 1).wrapping_add(1).into()),
+        IpAddr::V6(ip) => IpAddr::V6((ip.to_bits() ^ 2).into()),
+    }
+}
+
+/// Maximum number of contacts, of seeds and of former members whose routes are looked up.
+const PEERS_MAX: usize = 32;
+/// By this time after the start, members have answered if they can.
+const PATIENCE: Duration = Duration::from_secs(8);

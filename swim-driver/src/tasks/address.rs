@@ -1,0 +1,82 @@
+//! Checks the member's address: at intervals, before it dials new seeds, and after a connection in another network.
+
+use core::net::{IpAddr, SocketAddr};
+use core::time::Duration;
+use std::io;
+use std::sync::Arc;
+
+use futures_lite::future::or;
+use swim_core::Backoff;
+use tracing::debug;
+
+use crate::net::address::{Facts, Wanted};
+use crate::net::bind::from_socket;
+use crate::runtime::Runtime;
+use crate::state::address::facts;
+use crate::state::shared::Shared;
+use crate::tasks::join::look_up;
+
+/// The addresses of the wanted name, if there is one.
+pub(crate) async fn resolve<R: Runtime>(
+    runtime: &R,
+    wanted: &Wanted,
+    port: u16,
+    patience: Duration,
+) -> io::Result<Vec<SocketAddr>> {
+    let Wanted::Name(name) = wanted else { return Ok(Vec::new()) };
+    Ok(look_up(runtime, name, port, patience).await.map_err(io::Error::other)?.into_iter().map(from_socket).collect())
+}
+
+/// Checks the address until the member stops.
+pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>) {
+    let (runtime, wanted) = (&shared.runtime, shared.address.with(|choice| choice.wanted.clone()));
+    let sleep = |pause| runtime.sleep_until(shared.after(pause));
+    let following = async {
+        let (mut pause, mut lookups, mut next_lookup) = (PAUSE, 0_u32, runtime.now());
+        loop {
+            let questioned = async {
+                shared.address.questioned.listen().await;
+                sleep(JOIN_TIME).await;
+            };
+            or(sleep(pause), questioned).await;
+            let mut named = Vec::new();
+            if runtime.now() >= next_lookup {
+                (next_lookup, lookups) = (shared.after(LOOKUPS.pause(lookups)), lookups.saturating_add(1));
+                match resolve(runtime, &wanted, shared.bound.port(), shared.finish_timeout).await {
+                    Ok(found) => named = found,
+                    Err(error) => debug!(target: "swim_driver::advertise_host", %error, "no new address to advertise"),
+                }
+            }
+            let (began, host) = (runtime.now(), runtime.host_addresses());
+            // Listing the addresses takes milliseconds on Windows, and on hosts with many containers.
+            pause = runtime.now().saturating_duration_since(began).saturating_mul(1000).clamp(PAUSE, PAUSE_MAX);
+            check(&shared, host, named);
+        }
+    };
+    or(shared.stopping.wait(), following).await;
+}
+
+/// Must be called before the node dials these seeds, so that it introduces itself with the right address.
+pub(crate) fn prepare_for<R: Runtime>(shared: &Shared<R>, seeds: &[SocketAddr]) {
+    if shared.address.note_seeds(seeds) {
+        check(shared, shared.runtime.host_addresses(), Vec::new());
+    }
+}
+
+fn check<R: Runtime>(shared: &Shared<R>, host: Vec<IpAddr>, named: Vec<SocketAddr>) {
+    let (peers, contacts) = shared.read(|node| shared.address.peers(node));
+    let (facts, now) = (Facts { contacts, named, ..facts(host, peers) }, shared.now());
+    if shared.read(|node| shared.address.revise(node, now, &facts)).is_some() {
+        // Another check may have come in between, so read the choice under the lock of the node.
+        shared.call(|node, now| node.set_advertise(now, shared.advertised()));
+    }
+}
+
+/// Time between two checks. It is less than the stall tolerance of the preset `lan`, so that the member is not declared
+/// failed at its old address.
+const PAUSE: Duration = Duration::from_secs(2);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// The time in which the peer of a new connection usually becomes a member.
+const JOIN_TIME: Duration = Duration::from_millis(200);
+/// The pauses between lookups of the name. At first, it may still have the address of our predecessor.
+const LOOKUPS: Backoff = Backoff::doubling(PAUSE, PAUSE_MAX);
