@@ -129,8 +129,8 @@ pub(crate) enum Change {
 pub(crate) enum Exchange {
     /// A ping over a stream, because the target of a probe has not answered datagrams.
     Probe { seq: SequenceNumber, target: MemberId },
-    /// A ping with our own name over a stream, because no node with that name has answered a datagram at `peer`.
-    NameCheck { seq: SequenceNumber, peer: SocketAddr },
+    /// A ping over a stream, because an accused member, or a node with our name, has not answered packets at `peer`.
+    Check { seq: SequenceNumber, peer: SocketAddr },
     /// A dial that only finds out whether the port refuses, for the probe or the witness's ping with this number.
     PortCheck { seq: SequenceNumber, peer: SocketAddr },
     /// No stream: ends the tunnels in which `peer` has not answered for this long. After an outage, TCP would wait for

@@ -83,7 +83,7 @@ impl Swim {
             self.stale_until = cx.now + STALE_FOR;
             self.dissemination.reliable().into_iter().for_each(|reliable| reliable.clear(cx));
         }
-        if slept > SLEEP_PER_MEMBER.saturating_mul(self.table.active() as u32).min(SLEEP_MIN).max(tolerance) {
+        if slept > SLEEP_PER_MEMBER.saturating_mul(self.table.active() as u32).min(SLEEP_MIN) {
             self.check_all(cx);
         }
     }
@@ -125,6 +125,11 @@ impl Swim {
         let (rto, tolerance) = (self.dissemination.rto(), self.stall_tolerance());
         if self.checks.go_on(cx, &mut self.pings, member, Patience { witness: timing.timeout, rto, tolerance, is_long })
         {
+            if let Some(seq) = self.checks.take_dial(member, tolerance / 4)
+                && !self.dissemination.is_strained(cx.now, cx.roster.zone(member))
+            {
+                self.exchanges.push_back(Exchange::Check { seq, peer: cx.roster.address(member) });
+            }
             return;
         }
         self.exchanges.push_back(Exchange::GiveUp { peer: cx.roster.address(member), after: Duration::ZERO });
@@ -158,12 +163,9 @@ impl Swim {
     pub(crate) fn handle_ack(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber, has_digest: bool) -> Option<Answered> {
         if self.is_isolated() && !cx.paths.has_datagrams() && !self.left && self.table.active() > 0 {
             // The news of our death is stuck in stalled tunnels, so do not wait for it.
-            for member in self.table.iter_others(false).collect::<Vec<_>>() {
-                self.drop_stalled_tunnels(cx.roster, member);
-            }
             self.announce(cx, self.incarnation(self.local).next(), None);
         }
-        self.on_answer(cx.now);
+        self.on_answer(cx);
         if let Some(verdict) = self.detect(|detector, env| detector.on_ack(cx, env, seq, has_digest)) {
             return self.apply(cx, verdict);
         }
@@ -191,7 +193,7 @@ impl Swim {
     }
 
     pub(crate) fn handle_nack(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber) {
-        self.on_answer(cx.now);
+        self.on_answer(cx);
         if let Some(verdict) = self.detect(|detector, env| detector.on_nack(cx, env, seq)) {
             self.apply(cx, verdict);
         }
@@ -199,14 +201,21 @@ impl Swim {
 
     /// The member whose name a ping over a stream carries. `None` if nothing waits for its answer any more.
     pub(crate) fn stream_ping_target(&self, seq: SequenceNumber) -> Option<MemberId> {
-        if self.address_changes.is_seeking(seq) { Some(self.local) } else { self.detector.target(seq) }
+        if self.address_changes.is_seeking(seq) {
+            Some(self.local)
+        } else {
+            self.detector.target(seq).or_else(|| self.checks.target(seq))
+        }
     }
 
     pub(crate) fn handle_stream_ack(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber) {
-        self.on_answer(cx.now);
+        self.on_answer(cx);
         if self.address_changes.is_seeking(seq) {
             cx.timers.disarm(Timer::Ping(seq));
             self.on_name_check(cx, true);
+        } else if let Some(member) = self.checks.target(seq) {
+            self.drop_stalled_tunnels(cx.roster, member);
+            self.handle_ack(cx, seq, false);
         } else if let Some(verdict) = self.detector.on_stream_ack(cx, seq) {
             // A new connection works, while TCP may wait for many seconds before it tries the old one again.
             if let Verdict::Alive { member, .. } = verdict {
@@ -341,7 +350,7 @@ impl Swim {
         } else if purpose == PingPurpose::NameCheck {
             self.on_name_check(cx, false);
             if let Some(peer) = self.address_changes.take_dial().filter(|_| self.config.stream_probes) {
-                self.exchanges.push_back(Exchange::NameCheck { seq, peer });
+                self.exchanges.push_back(Exchange::Check { seq, peer });
             }
         }
     }
@@ -369,9 +378,13 @@ impl Swim {
     }
 
     /// Records that another member has answered us, or has exchanged its state with us.
-    pub(super) fn on_answer(&mut self, now: Instant) {
-        if let Some(after) = self.observer.isolation.on_answer(now) {
-            self.changes.push_back(Change::IsolationOver(after));
+    pub(super) fn on_answer(&mut self, cx: &Cx<'_>) {
+        let Some(after) = self.observer.isolation.on_answer(cx.now) else { return };
+        self.changes.push_back(Change::IsolationOver(after));
+        // TCP has backed off meanwhile, so our refutation would wait for seconds.
+        let is_tunnelled = |id: &MemberId| cx.paths.len_max(cx.now, cx.roster.address(*id)) == 0;
+        for member in self.table.iter_others(false).filter(is_tunnelled).collect::<Vec<_>>() {
+            self.drop_stalled_tunnels(cx.roster, member);
         }
     }
 
@@ -539,8 +552,8 @@ impl Swim {
 const RETURN_PINGS: usize = 3;
 /// Number of members that are pinged in each round of a canvass.
 const CANVASS_PINGS: usize = 2;
-/// We do not trust our list after a stall that is longer than the tolerance. Checking a long list is costly, so the
-/// stall must also be this long for each member, or else this long in all.
+/// We do not trust our list after a stall. Checking a long list is costly, so the stall must be this long for each
+/// member, or else this long in all.
 const SLEEP_PER_MEMBER: Duration = Duration::from_millis(500);
 const SLEEP_MIN: Duration = Duration::from_secs(60);
 /// After so long a sleep, tree packets are ignored for a moment. Those that are fresh are sent again.

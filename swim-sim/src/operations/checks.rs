@@ -19,6 +19,8 @@ pub(super) const MASS_DETECTION: Duration = secs(20);
 pub(super) const NEWS: Duration = secs(10);
 /// For members that only the timers for reconnecting and healing bring together. These choose by chance.
 pub(super) const REUNION: Duration = secs(180);
+/// After a day, only the timer for healing is left, whose pauses have grown to eight minutes.
+const REUNION_OF_FORGOTTEN: Duration = secs(1800);
 
 fn is_live(member: &Member) -> bool {
     matches!(member.status, Status::Alive | Status::Leaving)
@@ -111,7 +113,8 @@ impl Operator<'_> {
             forbid("true-failed", self.any_pair(is_leaving))?;
         }
         // The timers are the same with every preset.
-        self.within("one-cluster", REUNION / if self.setting.is_patient() { 5 } else { 1 }, || self.missing()).await?;
+        let reunion = if self.setting.hours >= 24 { REUNION_OF_FORGOTTEN } else { REUNION };
+        self.within("one-cluster", reunion / if self.setting.is_patient() { 5 } else { 1 }, || self.missing()).await?;
         self.within("true-list", NEWS, || self.ghost()).await?;
         let stale = |it: &Process, other: &Process| {
             let value = it.watched.iter().find(|member| member.name == other.name).and_then(value_of);

@@ -40,7 +40,7 @@ impl Case {
     /// and TCP pauses for up to half a minute.
     fn shortfall(self) -> Duration {
         let is_crowded = (self.members, self.transport, self.kbit_per_second) == (100, Transport::Tcp, 250);
-        secs(if is_crowded && self.outage == secs(3) { 45 } else { 0 })
+        secs(if is_crowded && self.outage == secs(3) { 20 } else { 0 })
     }
 
     /// How long after the outage all is normal again, and how many events were given up.

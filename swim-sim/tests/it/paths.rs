@@ -389,7 +389,7 @@ fn without_datagrams_a_member_is_told_that_nobody_can_dial_it() {
 fn a_single_join_gets_through_a_black_hole() {
     let mut net = TestNet::tuned(60, SEED, |config| config.wire.compression = false).converged();
     net.start("new");
-    net.impose(Route::towards(net.address("new")), Fault::BlackHole(1200));
+    net.impose(Route::towards(net.address("new")).and_back(), Fault::BlackHole(1200));
     let join = net.join("new", "n1");
     net.run_for(secs(20));
     assert_eq!(net.replies("new", join).last().unwrap().1, Reply::Done(Ok(())));

@@ -146,9 +146,14 @@ impl Core {
         self.arm_dial();
     }
 
-    /// Dials a failed or restarted member, unless we are waiting to do so already.
+    /// Dials a failed or restarted member, unless we are waiting to do so already, or are connected. On a narrow link,
+    /// each further exchange would slow the others down, until none ends in time.
     pub(super) fn reconnect(&mut self, now: Instant, peer: SocketAddr) {
-        if !self.dials.redials.iter().any(|(_, dial)| (dial.initiator, dial.peer) == (Initiator::Reconnect, peer)) {
+        let is_same = |dial: &Dial| (dial.initiator, dial.peer) == (Initiator::Reconnect, peer);
+        let mut connected = self.streams.open.values().filter(|stream| stream.opened);
+        if !self.dials.redials.iter().any(|(_, dial)| is_same(dial))
+            && !connected.any(|stream| matches!(&stream.role, Role::PushPull { dial, .. } if is_same(dial)))
+        {
             self.dial(now, Dial::new(Initiator::Reconnect, peer));
         }
     }

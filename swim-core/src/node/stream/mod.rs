@@ -216,7 +216,7 @@ impl Core {
                 let end = self.timers.deadline(Timer::ProbeEnd).unwrap_or(now + self.swim.stall_tolerance());
                 self.open_stream(self.roster.address(target), Role::Probe(seq), end);
             }
-            Exchange::NameCheck { seq, peer } => {
+            Exchange::Check { seq, peer } => {
                 self.open_stream(peer, Role::Probe(seq), now + self.swim.stall_tolerance());
             }
             Exchange::PortCheck { seq, peer } => self.check_port(now, seq, peer),

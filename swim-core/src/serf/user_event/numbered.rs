@@ -179,10 +179,12 @@ impl Serf {
     /// Whether every member can fetch all our recent events, so that a state for one of them needs only the heads.
     pub(crate) fn are_events_fetchable(&self, now: Instant, roster: &Roster) -> bool {
         let Some(logs) = &self.logs else { return false };
-        let slots = self.user_events.ring(&self.config, self.event_clock.time()).flatten();
+        let slots = || self.user_events.ring(&self.config, self.event_clock.time()).flatten();
         // With a short retention, each state of a reunion would otherwise take all recent events across the border.
-        let is_spared = |at: Position| roster.zone(self.local).is_some() && micros(now) - at.sent < SHORT_RETENTION;
-        slots
+        // Many old events would not pass a narrow one within the time of a stream.
+        let (has_zone, are_many) = (roster.zone(self.local).is_some(), slots().count() > OLD_EVENTS_MAX);
+        let is_spared = |at: Position| has_zone && (are_many || micros(now) - at.sent < SHORT_RETENTION);
+        slots()
             .flat_map(|(_, slot)| slot.numbers())
             .all(|it| it.is_some_and(|it| logs.retains(it.log, it.position) || is_spared(it.position)))
             && self.records.iter().all(|(id, _)| roster.capabilities(id).generations)
@@ -359,3 +361,4 @@ fn log_of(roster: &Roster, member: MemberId) -> LogId {
 
 const BRIEF_HEADS_MAX: usize = 128;
 const SHORT_RETENTION: Micros = 1_800_000_000;
+const OLD_EVENTS_MAX: usize = 128;

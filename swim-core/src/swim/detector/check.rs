@@ -28,6 +28,7 @@ struct Check {
     /// The sum of the pauses after its pings. So a stall of our own does not count.
     waited: Duration,
     is_tunnelled: bool,
+    is_dialled: bool,
 }
 
 /// The verdict of another member.
@@ -53,7 +54,8 @@ impl Checks {
     /// Begins a check, unless one runs. Returns whether it does.
     pub(crate) fn begin(&mut self, member: MemberId, seq: SequenceNumber, hearsay: Option<Hearsay>) -> bool {
         let Some(check) = self.running.get_mut(&member) else {
-            self.running.insert(member, Check { seq, hearsay, waited: Duration::ZERO, is_tunnelled: false });
+            self.running
+                .insert(member, Check { seq, hearsay, waited: Duration::ZERO, is_tunnelled: false, is_dialled: false });
             return true;
         };
         if check.hearsay.as_ref().is_none_or(|known| !known.is_on_tree) {
@@ -92,6 +94,17 @@ impl Checks {
             }
         }
         true
+    }
+
+    /// Once in the check of a verdict, `after` this time, returns the number for a ping on a new connection. All pings
+    /// in a tunnel may be waiting behind one lost segment.
+    pub(crate) fn take_dial(&mut self, member: MemberId, after: Duration) -> Option<SequenceNumber> {
+        let check = self.running.get_mut(&member).filter(|it| it.is_tunnelled && it.hearsay.is_some())?;
+        (check.waited > after && !core::mem::replace(&mut check.is_dialled, true)).then_some(check.seq)
+    }
+
+    pub(crate) fn target(&self, seq: SequenceNumber) -> Option<MemberId> {
+        self.running.iter().find(|(_, check)| check.seq == seq).map(|(member, _)| *member)
     }
 
     /// Ends the check of a member, and returns the verdict that it was about.

@@ -368,6 +368,11 @@ impl Dissemination {
         self.tree.as_ref().is_some_and(|tree| tree.reliable.borders.is_strained(now, ZoneId::of(zone)))
     }
 
+    /// For how long we have heard nothing from a zone.
+    pub(crate) fn silence(&self, now: Instant, zone: Option<&str>) -> Duration {
+        self.tree.as_ref().map_or(Duration::ZERO, |tree| tree.reliable.borders.silence(now, ZoneId::of(zone)))
+    }
+
     /// Frees memory that was needed only while many messages were being sent.
     pub(super) fn shrink(&mut self, now: Instant) {
         if let Some(tree) = &mut self.tree {

@@ -71,7 +71,7 @@ impl Swim {
         let local = cx.roster.slot(self.local).name.clone();
         // A look has no entries, and may come from anybody, even from ourselves.
         if state.entries.first().is_some_and(|sender| sender.name != local.as_bytes()) {
-            self.on_answer(cx.now);
+            self.on_answer(cx);
         }
         let own = state.entries.iter().position(|entry| entry.name == local.as_bytes());
         // A node that has not noticed our absence was absent itself, so it can vouch only for its own entry, the first.

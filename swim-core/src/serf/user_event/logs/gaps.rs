@@ -126,7 +126,7 @@ impl Gap {
 
     /// Whether the event is likely to come. If not, each member has to find out for itself that nobody has it.
     fn is_hopeful(&self) -> bool {
-        self.has_source || self.waited < IMPORT_PAUSE_MAX / 2
+        self.has_source && self.passed.is_none() || self.waited < IMPORT_PAUSE_MAX / 2
     }
 
     fn note_lacking(&mut self, member: MemberId) {

@@ -3,7 +3,9 @@
 
 use super::WitnessDetector;
 use crate::cx::Cx;
+use crate::ids::MemberId;
 use crate::swim::detector::Env;
+use crate::swim::dissemination::reliable::borders::SMALL_ZONE;
 use crate::wire::message::tree::ZoneId;
 
 /// By which factors a probe holds back.
@@ -13,6 +15,18 @@ pub(super) struct Restraint {
     pub(super) pace: u32,
     /// Its target gets so much more time. A zone that is heard can judge its members better than we can.
     pub(super) tolerance: u32,
+}
+
+/// Whether to leave the regular probe of a member to its own zone, which is heard through a strained border. The probes
+/// of two large zones can take a third of a narrow link.
+pub(super) fn is_spared(cx: &mut Cx<'_>, env: &mut Env<'_>, id: MemberId) -> bool {
+    let tolerance = env.stall_tolerance();
+    env.dissemination.borders().filter(|borders| borders.crowd() > 1).is_some_and(|borders| {
+        let zone = ZoneId::of(cx.roster.zone(id));
+        let is_strained = borders.is_strained(cx.now, zone) && borders.silence(cx.now, zone) < tolerance;
+        let pace = (borders.crowd() as usize).min(borders.members(zone) / SMALL_ZONE);
+        is_strained && pace > 1 && cx.targets.below(pace * 2) > 0
+    })
 }
 
 impl WitnessDetector {

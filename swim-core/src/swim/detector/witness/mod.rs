@@ -169,8 +169,9 @@ impl WitnessDetector {
             1 => env.dissemination.successor(),
             _ => env.dissemination.neighbour(cx, turn / 2).filter(|_| !turn.is_multiple_of(RANDOM_EVERY)),
         };
-        if let Some(target) = preferred.filter(|id| !self.is_probed(*id)).or_else(|| self.next_unprobed(cx, env.table))
-        {
+        let preferred = preferred.filter(|id| !self.is_probed(*id) && !border::is_spared(cx, env, *id));
+        let other = || self.next_unprobed(cx, env.table).filter(|id| !border::is_spared(cx, env, *id));
+        if let Some(target) = preferred.or_else(other) {
             self.start(cx, env, target, Cause::Tick);
         }
     }

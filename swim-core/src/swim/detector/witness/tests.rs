@@ -219,7 +219,7 @@ fn isolated_node_reports_it_once_and_then_loses_everybody() {
         assert_eq!((reported, scene.swim.active()), (isolations, active), "after {millis} ms");
     }
     assert!(!scene.swim.dissemination.queue.has(scene.target), "nobody is told");
-    scene.swim.on_answer(scene.parts.now);
+    scene.swim.on_answer(&scene.parts.cx());
     assert_eq!(scene.swim.poll_change(), Some(Change::IsolationOver(Duration::from_secs(15))));
 }
 
