@@ -38,14 +38,16 @@ def note_value(process: Process, record: Record) -> None:
 class Agent(Host):
     is_agent = True
 
-    def __init__(self, history: History, number: int, programs: list[str], handlers: list[str], seed: int) -> None:
+    def __init__(
+        self, history: History, number: int, programs: list[str], handlers: list[str], seed: int, label: str = "chaos"
+    ) -> None:
         """`programs` has today's agent, and perhaps that of the last release."""
         super().__init__(history, number)
         self.programs, self.random = programs, Random(f"{seed} {number}")
         self.consumers, self.flags = ["rpc", *handlers], SECURITY[history.security]
         settings = json.loads(PACKAGED_SETTINGS.read_text().replace("/var/lib/swim/", "")) | {
             "node_name": self.name,
-            "label": "chaos",
+            "label": label,
             "retry_join": SEEDS,
             "rpc_addr": f"unix:{Path(self.name, 'rpc').resolve()}",
             "leave_on_terminate": True,

@@ -33,7 +33,7 @@ def read_terms(process: Process) -> list[Term]:
 
 
 def judge(history: History, findings: Findings) -> None:
-    if all(process.is_agent for process in history.processes):
+    if history.play != "faults":
         return
     terms = sorted((term for process in history.processes for term in read_terms(process)), key=lambda it: it.start)
     findings.checked["tokens"] = len({term.token for term in terms})

@@ -7,6 +7,7 @@ from time import time as now
 
 import network
 from agent import SECURITY, Agent
+from bare import Bare
 from cluster import Cluster
 from embedded import RUNTIMES, Embedded
 from history import Fault, History
@@ -80,4 +81,25 @@ async def restarts(history: History, options: Namespace) -> None:
     cluster.freeze()
 
 
-PLAYS = {"faults": faults, "restarts": restarts}
+async def bare(history: History, options: Namespace) -> None:
+    """The example `bare` among three agents, without a key. The system would dial from an address that is not its own."""
+    agents = [Agent(history, number, [options.agent], [], options.seed, label="") for number in range(3)]
+    for agent in agents:
+        agent.flags = []
+    member = Bare(history, len(agents), options.member)
+    cluster, other = Cluster(history, [*agents, member]), network.address(99)
+    await cluster.start()
+    ip = f"{network.inside(member.name)} ip"
+    await network.shell(f"{ip} address add {other}/24 dev eth0; {ip} route replace {network.SUBNET} dev eth0 src {other}")
+    nemesis = Nemesis(cluster, [], Random(options.seed))
+    faults = [(kind, member) for kind in ("restart", "kill", "pause", "suspend", "cut")]
+    async with network.dropping(f"ip saddr {other}"):
+        for kind, victim in [*faults, *(("kill", agent) for agent in agents)]:
+            await asyncio.sleep(REST_SECONDS)
+            async with cluster.trouble():
+                await nemesis.fault(kind, victim, True, nemesis.random)
+    await cluster.drain()
+    cluster.freeze()
+
+
+PLAYS = {"bare": bare, "faults": faults, "restarts": restarts}

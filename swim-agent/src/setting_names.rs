@@ -24,6 +24,7 @@ const PHRASES: &[(&str, &str)] = &[
     (" (stream_bytes_max)", ""),
     ("swim.allowed_networks", "allowed_networks"),
     ("`bind` and", "-bind, -iface and"),
+    (", or a task blocks its runtime: see `Tokio::own_thread`", ""),
     ("`advertise`", "-advertise"),
     ("swim.members_max", "members_max"),
     ("serf.event_retention ", "event_retention "),

@@ -7,7 +7,7 @@
 //!
 //! The program ends after four seconds. The members are called `left` and `right`. Each prints a line for every member
 //! that joins, including itself, such as `left: member-join right`. At the end it prints how many members it knows:
-//! `left: 2 members`.
+//! `left: 2 members`. With the arguments `NAME ADDRESS SEED ...`, it runs one member until standard input ends.
 
 use core::error::Error;
 use core::hash::BuildHasher as _;
@@ -17,19 +17,31 @@ use std::hash::RandomState;
 use std::net::{TcpListener, UdpSocket};
 use std::sync::{Arc, mpsc};
 use std::thread::spawn;
+use std::time::UNIX_EPOCH;
 
 use swim_core::{Config, Event, Instant, Node};
 use threads::{News, Streams};
 
 fn main() -> Result<(), Box<dyn Error>> {
+    if let [name, address, seeds @ ..] = &Vec::from_iter(std::env::args().skip(1))[..] {
+        let seeds = seeds.iter().map(|seed| seed.parse()).collect::<Result<Vec<_>, _>>()?;
+        let input = spawn(|| std::io::stdin().lines().count());
+        return run(name, TcpListener::bind(address)?, &seeds, |_| input.is_finished());
+    }
+    let is_over = |time| time >= Duration::from_secs(4);
     let (left, right) = (TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?);
     let seed = left.local_addr()?;
-    let other = spawn(move || run("right", right, &[seed]).map_err(|error| error.to_string()));
-    run("left", left, &[])?;
+    let other = spawn(move || run("right", right, &[seed], is_over).map_err(|error| error.to_string()));
+    run("left", left, &[], is_over)?;
     Ok(other.join().map_err(|_| "the other member panicked")??)
 }
 
-fn run(name: &str, listener: TcpListener, seeds: &[SocketAddr]) -> Result<(), Box<dyn Error>> {
+fn run(
+    name: &str,
+    listener: TcpListener,
+    seeds: &[SocketAddr],
+    is_over: impl Fn(Duration) -> bool,
+) -> Result<(), Box<dyn Error>> {
     // A member has one address for both datagrams and streams.
     let address = listener.local_addr()?;
     let socket = Arc::new(UdpSocket::bind(address)?);
@@ -43,15 +55,18 @@ fn run(name: &str, listener: TcpListener, seeds: &[SocketAddr]) -> Result<(), Bo
     let seed = core::array::from_fn(|n| RandomState::new().hash_one(n) as u8);
     let origin = std::time::Instant::now();
     let now = || Instant::after_origin(origin.elapsed());
-    let mut node = Node::new(Config::local(name, address), seed, now())?;
+    let mut node = Node::new(Config::lan(name, address), seed, now())?;
+    node.note_time_of_day(now(), UNIX_EPOCH.elapsed()?);
+    node.set_seeds(now(), seeds);
     if !seeds.is_empty() {
         node.join(now(), seeds, false);
     }
 
     let (mut streams, mut datagram) = (Streams::new(), Vec::new());
-    let mut is_stopping = false;
-    while !(is_stopping && node.is_drained(now())) && origin.elapsed() < Duration::from_secs(5) {
-        if origin.elapsed() >= Duration::from_secs(4) && !core::mem::replace(&mut is_stopping, true) {
+    let mut stops_by = None;
+    while stops_by.is_none_or(|deadline| now() < deadline && !node.is_drained(now())) {
+        if stops_by.is_none() && is_over(origin.elapsed()) {
+            stops_by = Some(now() + Duration::from_secs(1));
             node.drain(now());
         }
         // Take all outputs of the node, one kind after the other.
@@ -59,7 +74,7 @@ fn run(name: &str, listener: TcpListener, seeds: &[SocketAddr]) -> Result<(), Bo
             let _loss_is_normal = socket.send_to(&datagram, transmit.destination);
         }
         while let Some(action) = node.poll_stream() {
-            threads::act(action, &mut streams, report.clone());
+            threads::act(action, &node, &mut streams, report.clone());
         }
         while let Some(event) = node.poll_event() {
             if let Event::Member { kind, member } = event {
@@ -71,6 +86,7 @@ fn run(name: &str, listener: TcpListener, seeds: &[SocketAddr]) -> Result<(), Bo
         // Then wait for input or for the node's next deadline, but at most 0.1 s, so that this program ends in time.
         let due = node.poll_timeout().map_or(Duration::MAX, |at| at - now());
         let first = news.recv_timeout(due.min(Duration::from_millis(100))).ok();
+        node.note_time_of_day(now(), UNIX_EPOCH.elapsed()?);
         // Handle all input before the timers: it may contain the ack that keeps a member from being suspected.
         for tell in first.into_iter().chain(news.try_iter()) {
             tell(&mut node, now(), &mut streams);
@@ -84,15 +100,18 @@ fn run(name: &str, listener: TcpListener, seeds: &[SocketAddr]) -> Result<(), Bo
 /// Uses separate threads for calls that may block for long, so that they do not hold up the main loop. A program in
 /// production should also limit the number of threads, and close connections that hang.
 mod threads {
+    use core::net::{IpAddr, SocketAddr};
     use std::collections::HashMap;
     use std::io::{self, ErrorKind, Read as _, Write as _};
     use std::net::{Shutdown, TcpListener, TcpStream, UdpSocket};
     use std::sync::{Arc, mpsc::Sender};
     use std::thread::spawn;
 
+    use socket2::{Domain, Socket, Type};
     use swim_core::{Instant, Node, StreamAction, StreamFailure, StreamId, StreamInput};
 
-    /// What a thread sends to the main loop: a function that the loop then runs, because only the loop may use the node.
+    /// What a thread sends to the main loop: a function that the loop then runs, because only the loop may use the
+    /// node.
     pub(crate) type News = Box<dyn FnOnce(&mut Node, Instant, &mut Streams) + Send>;
     /// The open connections, by the ids that the node uses for them.
     pub(crate) type Streams = HashMap<StreamId, Arc<TcpStream>>;
@@ -100,7 +119,8 @@ mod threads {
     pub(crate) fn receive(socket: &UdpSocket, report: &Sender<News>) {
         let mut buf = vec![0; 65_535];
         loop {
-            // An error does not mean that the socket is broken. Windows reports one after each datagram to a closed port.
+            // An error does not mean that the socket is broken. Windows reports one after each datagram to a closed
+            // port.
             let Ok((len, from)) = socket.recv_from(&mut buf).inspect_err(pause) else { continue };
             let mut datagram = buf[..len].to_vec();
             tell(report, move |node, now, _| node.handle_datagram(now, from, &mut datagram).unwrap_or_default());
@@ -121,15 +141,18 @@ mod threads {
     }
 
     /// Carries out an action that the node has requested for a stream.
-    pub(crate) fn act(action: StreamAction, streams: &mut Streams, report: Sender<News>) {
+    pub(crate) fn act(action: StreamAction, node: &Node, streams: &mut Streams, report: Sender<News>) {
         match action {
-            StreamAction::Open { id, peer } => drop(spawn(move || match TcpStream::connect(peer) {
-                Ok(stream) => tell(&report.clone(), move |node, now, streams| {
-                    streams.insert(id, read(id, stream, report));
-                    node.handle_stream(now, id, StreamInput::Opened);
-                }),
-                Err(error) => happened(&report, id, failed(&error)),
-            })),
+            StreamAction::Open { id, peer } => {
+                let (source, segment_len_max) = (node.local().address().ip(), node.segment_len_max(id));
+                spawn(move || match dial(source, peer, segment_len_max) {
+                    Ok(stream) => tell(&report.clone(), move |node, now, streams| {
+                        streams.insert(id, read(id, stream, report));
+                        node.handle_stream(now, id, StreamInput::Opened);
+                    }),
+                    Err(error) => happened(&report, id, failed(&error)),
+                });
+            }
             StreamAction::Send { id, data } => {
                 let Some(stream) = streams.get(&id).cloned() else { return };
                 spawn(move || match (&*stream).write_all(&data) {
@@ -137,11 +160,23 @@ mod threads {
                     Err(error) => happened(&report, id, failed(&error)),
                 });
             }
-            // Close only our direction of the connection. The reading thread keeps the connection until the peer has closed
-            // the other direction, because dropping a connection with unread bytes would reset it.
+            // Close only our direction of the connection. The reading thread keeps the connection until the peer has
+            // closed the other direction, because dropping a connection with unread bytes would reset it.
             StreamAction::Finish { id } => drop(streams.remove(&id).map(|stream| stream.shutdown(Shutdown::Write))),
             StreamAction::Abort { id } => drop(streams.remove(&id).map(|stream| stream.shutdown(Shutdown::Both))),
         }
+    }
+
+    /// The standard library can choose neither the source address of a connection nor the length of its segments.
+    fn dial(source: IpAddr, peer: SocketAddr, segment_len_max: Option<usize>) -> io::Result<TcpStream> {
+        let socket = Socket::new(Domain::for_address(peer), Type::STREAM, None)?;
+        socket.bind(&SocketAddr::new(source, 0).into())?;
+        if let Some(_len) = segment_len_max {
+            #[cfg(unix)]
+            socket.set_tcp_mss(_len as u32)?;
+        }
+        socket.connect(&peer.into())?;
+        Ok(socket.into())
     }
 
     fn read(id: StreamId, stream: TcpStream, report: Sender<News>) -> Arc<TcpStream> {

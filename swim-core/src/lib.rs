@@ -5,9 +5,17 @@
 //! on any runtime, in a simulator with thousands of other nodes, under a fuzzer or from a recording, and behaves the
 //! same everywhere.
 //!
-//! Most programs should use an adapter such as `swim-tokio`, which connects a node to real sockets. See [`Node`] for
-//! what such a driver has to do, [`Config`] for the settings, [`node::trace`] for recording and replay, and
-//! [`wire`] for the two wire formats.
+//! Most programs should use an adapter such as `swim-tokio`, which connects a node to real sockets.
+//!
+//! | To do this | Use |
+//! |---|---|
+//! | set a member up | [`Config`], [`Tags`], [`Key`] |
+//! | read what it reports | [`Event`], [`MemberInfo`], [`Status`], [`Values`], [`Stats`] |
+//! | divide keys among the members | [`Ring`] |
+//! | write a driver | [`Node`], which lists its duties, with [`Transmit`], [`StreamAction`] and [`StreamInput`] |
+//! | record and replay a run | [`node::trace`] |
+//!
+//! Apart from its settings, [`wire`] is only for tools that read or write packets themselves.
 //!
 //! # A whole driver
 //!

@@ -1,17 +1,24 @@
 //! Simulates whole clusters in one thread, in virtual time.
 //!
+//! | To do this | Use |
+//! |---|---|
+//! | run your program on simulated machines | [`run`], [`Simulation`] and [`Simulated`]; [`runtime`] has an example |
+//! | let it use the tasks and timers of tokio | `with_tokio`, of the feature `tokio` |
+//! | say what must hold | [`Simulation::always`], [`Simulation::when_calm`] |
+//! | let proptest or a fuzzer choose the faults | [`schedule`] |
+//! | try many seeds | [`for_seeds`] |
+//! | add latency, loss and firewalls | [`network`] |
+//! | test with the events of a real incident | [`Recording`] |
+//!
+//! `docs/testing-programs.md` in the repository is the guide.
+//!
+//! # Testing the protocol
+//!
+//! All other items are for tests of the protocol itself.
+//!
 //! `swim-core` is a pure state machine, so a cluster can run without sockets and clocks. `World` keeps the time,
 //! carries the bytes, and calls a node when data arrives or a timer is due. The same seed gives the same run, byte for
 //! byte. The nodes run the real code of `swim-core`; this crate does not reimplement the protocol.
-//!
-//! Read `world/mod.rs` first: it has the clock, the queue of future events and the hosts. `world/streams.rs` has the
-//! streams. `network/` has latency, loss and partitions. `application.rs` is for logic that runs on a node, `script.rs`
-//! for hosts that are not nodes. `puppet.rs` is a script that poses as a member, and `speech.rs` has its messages. The
-//! tests in `tests/` use `test_net/`. `plan/` generates lists of faults from seeds, runs them with the checkers in
-//! `checks/`, and shortens those that break a rule. `experiments/` has measurements, and `report/` shows their results.
-//! `cli/` is the command-line program, and `fuzzing.rs` turns a fuzzer's input into plans. `operations/` plays
-//! what operators do to whole programs, and checks the guarantees. `runtime/` runs such programs, and `schedule/` lets
-//! a fuzzer choose their faults. `recording.rs` opens a member's recording.
 //!
 //! ```
 //! use swim_core::serf::member::Status;
@@ -24,17 +31,31 @@
 //! println!("they know each other after {took:?} of virtual time");
 //! ```
 
+// Read `world/mod.rs` first: it has the clock, the queue of future events and the hosts. `world/streams.rs` has the
+// streams. `network/` has latency, loss and partitions. `application.rs` is for logic that runs on a node, `script.rs`
+// for hosts that are not nodes. `puppet.rs` is a script that poses as a member, and `speech.rs` has its messages. The
+// tests in `tests/` use `test_net/`. `plan/` generates lists of faults from seeds, runs them with the checkers in
+// `checks/`, and shortens those that break a rule. `experiments/` has measurements, and `report/` shows their results.
+// `cli/` is the command-line program, and `fuzzing.rs` turns a fuzzer's input into plans. `operations/` plays
+// what operators do to whole programs, and checks the guarantees. `runtime/` runs such programs, and `schedule/` lets
+// a fuzzer choose their faults. `recording.rs` opens a member's recording.
 pub mod application;
+#[doc(hidden)]
 pub mod checks;
+#[doc(hidden)]
 pub mod digest;
+#[doc(hidden)]
 pub mod experiments;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 pub mod network;
+#[doc(hidden)]
 pub mod operations;
+#[doc(hidden)]
 pub mod plan;
 pub mod puppet;
 mod recording;
+#[doc(hidden)]
 pub mod report;
 pub mod rng;
 pub mod runtime;
@@ -48,6 +69,9 @@ pub mod world;
 pub use crate::network::Latency;
 pub use crate::puppet::{Puppet, Relay};
 pub use crate::recording::Recording;
+#[cfg(feature = "tokio")]
+pub use crate::runtime::with_tokio::with_tokio;
+#[doc(inline)]
 pub use crate::runtime::{Simulated, Simulation, block_on, for_seeds, run};
 pub use crate::speech::{EntrySaid, Said, StreamSaid, VERSIONS};
 pub use crate::test_net::{TestNet, ms, secs};

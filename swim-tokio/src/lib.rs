@@ -4,7 +4,8 @@
 //!
 //! [`Cluster`] is a running member. It needs a tokio runtime of either flavour with I/O and time enabled, as with
 //! `#[tokio::main]`. Starting a member returns an error if there is no runtime, and panics if I/O or time is not
-//! enabled. Everything runs on this runtime, except that separate threads write snapshots and traces.
+//! enabled. Everything runs on this runtime, except that separate threads write snapshots and traces. If your
+//! tasks may block, or your program has no tokio runtime, give the member [a thread of its own](Tokio::own_thread).
 //!
 //! - Members run in real time. With a paused clock (`tokio::time::pause`), each of their sleeps ends immediately, so
 //!   they keep a processor busy. To test a program in virtual time, use `swim-sim`, or the feature `turmoil`.
@@ -43,20 +44,22 @@
 //! }
 //! ```
 
+use core::future::{pending, poll_fn};
 use core::net::SocketAddr;
-use core::pin::Pin;
+use core::pin::{Pin, pin};
 use core::task::{Context, Poll, ready};
 use core::time::Duration;
 use std::io::{self, ErrorKind};
 use std::net::ToSocketAddrs as _;
+use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
 use futures_io::{AsyncRead, AsyncWrite};
 use swim_driver::{Dial, Listener, Runtime, Udp};
 use tokio::io::{Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::runtime::Handle;
-use tokio::task::JoinSet;
+use tokio::runtime::{Builder, Handle};
+use tokio::task::{AbortHandle, JoinSet};
 
 #[cfg(feature = "turmoil")]
 pub mod turmoil;
@@ -89,9 +92,33 @@ pub type Answers = swim_driver::Answers<Tokio>;
 /// The encryption keys of the whole cluster; see [`swim_driver::Keys`].
 pub type Keys<'a> = swim_driver::Keys<'a, Tokio>;
 
-/// The tokio runtime that a cluster was started on, for code that is generic over [`Runtime`].
+/// The tokio runtime of a member. For [`Cluster::start_on`], make one from a [`Handle`], or with
+/// [`own_thread`](Self::own_thread).
 #[derive(Clone, Debug)]
-pub struct Tokio(Handle);
+pub struct Tokio {
+    handle: Handle,
+    _thread: Option<Arc<OwnThread>>,
+}
+
+/// When dropped, ends the task for which the thread runs.
+#[derive(Debug)]
+struct OwnThread(AbortHandle);
+
+impl Drop for OwnThread {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// The runtime needs I/O and time enabled, and a thread that drives it.
+impl From<Handle> for Tokio {
+    fn from(handle: Handle) -> Self {
+        let _context = handle.enter();
+        // This panics if the runtime has no timers. Without this line, the member's task would panic later, unnoticed.
+        drop(tokio::time::sleep(Duration::ZERO));
+        Self { handle: handle.clone(), _thread: None }
+    }
+}
 
 impl Runtime for Tokio {
     type Udp = Datagrams;
@@ -99,27 +126,26 @@ impl Runtime for Tokio {
     type Stream = Stream;
 
     fn current() -> io::Result<Self> {
-        let handle = Handle::try_current().map_err(io::Error::other)?;
-        // This panics if the runtime has no timers. Without this line, the member's task would panic later, unnoticed.
-        drop(tokio::time::sleep(Duration::ZERO));
-        Ok(Self(handle))
+        Handle::try_current().map(Self::from).map_err(io::Error::other)
     }
 
     fn udp(&self, socket: std::net::UdpSocket) -> io::Result<Datagrams> {
+        let _context = self.handle.enter();
         let watched = UdpSocket::from_std(socket.try_clone()?)?;
         Ok(Datagrams { socket, watched })
     }
 
     fn listener(&self, listener: std::net::TcpListener) -> io::Result<Connections> {
+        let _context = self.handle.enter();
         TcpListener::from_std(listener).map(Connections)
     }
 
     async fn connect(&self, peer: SocketAddr) -> io::Result<Stream> {
-        Ok(Stream::new(TcpStream::connect(peer).await?))
+        Ok(Stream::new(self.inside(TcpStream::connect(peer)).await?))
     }
 
     async fn dial(&self, dial: Dial) -> io::Result<Stream> {
-        let stream = TcpStream::from_std(dial.start()?)?;
+        let stream = self.inside(async { TcpStream::from_std(dial.start()?) }).await?;
         stream.writable().await?;
         stream.take_error()?.map_or_else(|| Ok(Stream::new(stream)), Err)
     }
@@ -127,14 +153,14 @@ impl Runtime for Tokio {
     async fn sleep_until(&self, deadline: Instant) {
         let sleep = {
             // Enter this runtime, because the caller may be on another runtime or on none.
-            let _context = self.0.enter();
+            let _context = self.handle.enter();
             tokio::time::sleep_until(deadline.into())
         };
         sleep.await;
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.0.spawn(task);
+        self.handle.spawn(task);
     }
 
     async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
@@ -145,11 +171,60 @@ impl Runtime for Tokio {
 }
 
 impl Tokio {
+    /// Starts a thread for a member, so that nothing that the rest of the program does can hold the member up. The
+    /// thread ends when the member has stopped and its handles are dropped.
+    ///
+    /// The member's methods can then be called on any thread and awaited on any executor.
+    ///
+    /// # Errors
+    ///
+    /// If the system gives no thread or no file descriptors.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use swim_tokio::{Cluster, Options, Tokio};
+    ///
+    /// # futures_lite::future::block_on(async {
+    /// let options = Options::lan("web-1", "127.0.0.1:0".parse()?);
+    /// let cluster = Cluster::start_on(Tokio::own_thread()?, options).await?;
+    /// # cluster.shutdown().await;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # }).unwrap();
+    /// ```
+    pub fn own_thread() -> io::Result<Self> {
+        // The thread builds the runtime itself. If the caller had to drop one after an error, tokio might panic.
+        let (report, started) = mpsc::channel();
+        std::thread::Builder::new().name("swim".into()).spawn(move || {
+            match Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => {
+                    let life = runtime.spawn(pending::<()>());
+                    let _thread = Some(Arc::new(OwnThread(life.abort_handle())));
+                    _ = report.send(Ok(Self { handle: runtime.handle().clone(), _thread }));
+                    _ = runtime.block_on(life);
+                    runtime.shutdown_background();
+                }
+                Err(error) => _ = report.send(Err(error)),
+            }
+        })?;
+        started.recv().map_err(io::Error::other)?
+    }
+
+    /// Polls `work` in the context of this runtime, so that its sockets belong to it and not to the caller's.
+    async fn inside<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        poll_fn(|cx| {
+            let _context = self.handle.enter();
+            work.as_mut().poll(cx)
+        })
+        .await
+    }
+
     /// Runs blocking `work` on a separate thread. If the future is dropped before the work has started, the work is
     /// skipped, so that abandoned look-ups do not fill the queue of the threads for blocking work.
     async fn aside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
         let mut tasks = JoinSet::new();
-        tasks.spawn_blocking_on(work, &self.0);
+        tasks.spawn_blocking_on(work, &self.handle);
         let done = tasks.join_next().await.expect("a task has just been spawned");
         done.map_err(io::Error::other)
     }
@@ -257,13 +332,10 @@ impl AsyncWrite for Stream {
 
 #[cfg(test)]
 mod tests {
-    use core::pin::pin;
     use core::sync::atomic::{AtomicBool, Ordering};
-    use std::sync::Arc;
     use std::sync::mpsc::channel;
 
     use futures_lite::future::poll_once;
-    use tokio::runtime::Builder;
 
     use super::*;
 
@@ -276,7 +348,7 @@ mod tests {
     #[test]
     fn work_that_nobody_waits_for_is_not_begun() {
         let runtime = Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
-        let tokio = Tokio(runtime.handle().clone());
+        let tokio = Tokio { handle: runtime.handle().clone(), _thread: None };
         let (go_on, told) = channel::<()>();
         let begun = Arc::new(AtomicBool::new(false));
         runtime.block_on(async {

@@ -128,7 +128,7 @@ impl Runtime for Turmoil {
 
     fn now(&self) -> Instant {
         // Each simulated host has its own clock. Enter the runtime of this host, because the caller may be outside it.
-        let _context = self.0.0.enter();
+        let _context = self.0.handle.enter();
         tokio::time::Instant::now().into_std()
     }
 

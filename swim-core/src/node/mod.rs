@@ -89,6 +89,8 @@ use crate::wire::envelope::{DatagramError, Envelope};
 ///   request to rewrite the snapshot. If seeds are host names, also call [`poll_resolve`](Self::poll_resolve).
 /// - **Input comes before timers.** Pass what has arrived before you call [`handle_timeout`](Self::handle_timeout).
 ///   After a stall, the ack that saves a member may be waiting in the socket.
+/// - **Dial from the advertised address** if the host has it. A peer takes a connection from another address for that
+///   of a proxy, and learns nothing from its end. Also apply [`segment_len_max`](Self::segment_len_max).
 /// - **Report a refused dial** as [`StreamFailure::Refused`](crate::StreamFailure::Refused), and no other error.
 /// - **Tell an orderly close from a reset.** A read of 0 bytes is [`StreamInput::Finished`], and a reset is
 ///   [`StreamFailure::Reset`](crate::StreamFailure::Reset). A closed connection and a refusing port together are how
@@ -97,7 +99,7 @@ use crate::wire::envelope::{DatagramError, Envelope};
 ///   write waits, and set no time limit of your own: the node ends them.
 /// - **Stopping.** Call [`drain`](Self::drain) first, or the others take the end for a crash.
 ///
-/// The example `bare` does this with the standard library alone.
+/// The example `bare` does this on plain threads.
 ///
 /// # Determinism
 ///

@@ -94,7 +94,8 @@ impl<R: Runtime> Cluster<R> {
     }
 
     /// Like [`start`](Self::start), but on this `runtime`, and without a call of [`Runtime::current`]. So a runtime of
-    /// your own can bring state for one member, such as a listener that it shares with your service.
+    /// your own can bring state for one member, such as a listener that it shares with your service. With
+    /// `swim-tokio`, pass `handle.into()` for a tokio `Handle`, or `Tokio::own_thread()?`.
     ///
     /// # Errors
     ///

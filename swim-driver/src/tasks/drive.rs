@@ -20,6 +20,7 @@ use crate::sync::backoff::Backoff;
 use crate::sync::count;
 use crate::tasks::refresh;
 use crate::tasks::sender::{Sender, drain_into_tunnels};
+use crate::tasks::stalls::Stalls;
 use crate::tasks::streams;
 
 /// Runs the main loop until the member stops. A member with the transport tcp has no `socket`.
@@ -27,6 +28,7 @@ pub(crate) async fn drive<R: Runtime>(shared: Arc<Shared<R>>, socket: Option<R::
     let mut sender = Sender::default();
     let offload = socket.as_ref().and_then(Udp::system_socket).and_then(Offload::enable);
     let mut receiver = Receiver { offload, ..Receiver::default() };
+    let mut stalls = Stalls::new(shared.read(|node| node.config().swim.stall_tolerance));
     loop {
         // Start listening for calls to the node before reading its output, so that a call between the reading and the
         // wait below still wakes the loop.
@@ -67,6 +69,7 @@ pub(crate) async fn drive<R: Runtime>(shared: Arc<Shared<R>>, socket: Option<R::
         )
         .await;
 
+        stalls.note_wake(deadline, shared.runtime.now());
         // Handle received datagrams before timers that are due. Otherwise a member could be suspected although its ack
         // is already waiting in the socket.
         let more = socket.as_ref().is_some_and(|socket| receiver.receive(&shared, socket));

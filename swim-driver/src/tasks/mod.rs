@@ -9,6 +9,7 @@ pub(crate) mod overflow;
 pub(crate) mod refresh;
 pub(crate) mod save_keys;
 pub(crate) mod sender;
+mod stalls;
 pub(crate) mod streams;
 #[cfg(feature = "tls-no-provider")]
 pub(crate) mod tls_reload;

@@ -25,6 +25,9 @@ pub(super) type Process = usize;
 /// A task that runs on behalf of a process.
 pub(super) type BoxedTask = core::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
 
+/// A task that runs tasks of its own: whether any of them is ready, and its waker.
+type Executor = (Box<dyn Fn() -> bool + Send>, Waker);
+
 /// State that the sockets and the executor share.
 #[derive(Debug)]
 pub(super) struct Kernel {
@@ -52,6 +55,7 @@ pub(super) struct State {
     pub(super) local: BTreeMap<(Instant, u64), Local>,
     pub(super) actions: VecDeque<(Process, Action)>,
     pub(super) spawned: VecDeque<(Process, BoxedTask)>,
+    pub(super) executors: BTreeMap<u64, Executor>,
     pub(super) random: Rng,
     serial: u64,
 }
@@ -176,6 +180,7 @@ impl Kernel {
             local: BTreeMap::new(),
             actions: VecDeque::new(),
             spawned: VecDeque::new(),
+            executors: BTreeMap::new(),
             random: Rng::new(seed),
             serial: 0,
         };
@@ -237,7 +242,11 @@ impl Kernel {
     }
 
     pub(super) fn next_ready(&self) -> Option<usize> {
-        self.ready.lock().unwrap_or_else(PoisonError::into_inner).pop_front()
+        let next = || self.ready.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+        next().or_else(|| {
+            self.lock().executors.values().filter(|(has_work, _)| has_work()).for_each(|(_, task)| task.wake_by_ref());
+            next()
+        })
     }
 }
 

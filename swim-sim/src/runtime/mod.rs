@@ -34,11 +34,14 @@
 //! `kernel.rs` has the state of the machines, and `sockets.rs` the runtime with its sockets. `wire.rs` connects the
 //! machines to the network in [`World`](crate::World), and `tasks.rs` is the executor.
 
+mod invariants;
 mod kernel;
 mod seeds;
 mod sockets;
 mod tasks;
 mod wire;
+#[cfg(feature = "tokio")]
+pub(crate) mod with_tokio;
 
 use core::cell::RefMut;
 use core::net::SocketAddr;

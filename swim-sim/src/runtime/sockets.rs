@@ -44,7 +44,15 @@ impl Simulated {
             }
         }
         let _leave = Leave(CURRENT.replace(Some(self.clone())));
-        poll()
+        // The highest level, so that no filter lets a line through without it.
+        let time = || self.kernel.now() - Instant::ZERO;
+        tracing::error_span!("machine", name = %self.name(), time = %format_args!("{:.3}s", time().as_secs_f64()))
+            .in_scope(poll)
+    }
+
+    fn name(&self) -> String {
+        let own = self.ip();
+        self.kernel.lock().names.iter().find(|(_, ip)| **ip == own).map(|(name, _)| name.clone()).unwrap_or_default()
     }
 
     /// The address of this machine.

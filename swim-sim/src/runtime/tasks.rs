@@ -14,6 +14,7 @@ use std::task::Wake;
 
 use swim_core::Instant;
 
+use super::invariants::Invariants;
 use super::kernel::{Action, Kernel, Machine, Process, ip};
 use super::sockets::{LOOPBACK, Simulated};
 use super::wire::{Card, PORTS};
@@ -28,6 +29,7 @@ pub struct Simulation {
     tasks: RefCell<Tasks>,
     /// The time from which [`WAIT_MAX`] is counted: when the test was last polled, or the end of its current sleep.
     waits_since: Cell<Instant>,
+    pub(super) invariants: Invariants,
 }
 
 pub(super) type Program = dyn Fn(Simulated) -> Pin<Box<dyn Future<Output = ()>>>;
@@ -39,6 +41,8 @@ struct Tasks {
     processes: BTreeMap<Process, Running>,
     tasks: BTreeMap<usize, Task>,
     started: usize,
+    /// The number of addresses that machines have given up.
+    moves: usize,
 }
 
 struct Node {
@@ -148,7 +152,13 @@ impl Simulation {
         let mut seeds = Rng::new(seed);
         let (mut world, kernel) = (World::new(seeds.next_u64(), latency), Kernel::new(seeds.next_u64()));
         world.set_datagram_overhead(PORTS);
-        Self { kernel, world: RefCell::new(world), tasks: RefCell::default(), waits_since: Cell::new(Instant::ZERO) }
+        Self {
+            kernel,
+            world: RefCell::new(world),
+            tasks: RefCell::default(),
+            waits_since: Cell::new(Instant::ZERO),
+            invariants: Invariants::default(),
+        }
     }
 
     /// Runs all tasks until `test` completes. To poll `test`, calls `enter` with a function that polls it once. `enter`
@@ -175,6 +185,10 @@ impl Simulation {
                 polls += 1;
                 assert!(polls < POLLS_MAX, "virtual time does not advance, because tasks keep waking each other");
             }
+            if polls > 0 {
+                self.check_always();
+                self.carry_out();
+            }
             self.advance();
             polls = 0;
         }
@@ -197,11 +211,20 @@ impl Simulation {
     pub(super) fn add(&self, name: &str, program: Rc<Program>) {
         let mut tasks = self.tasks.borrow_mut();
         assert!(!tasks.nodes.contains_key(name), "there already is a machine {name:?}");
-        let ip = ip(tasks.nodes.len());
+        let ip = ip(tasks.nodes.len() + tasks.moves);
         self.kernel.lock().names.insert(name.to_owned(), ip);
         tasks.nodes.insert(name.to_owned(), Node { ip, program, process: None });
         drop(tasks);
         self.start(name);
+    }
+
+    /// Gives a stopped machine, and its name, an address that none has had.
+    pub(crate) fn renumber(&self, name: &str) {
+        let Tasks { nodes, moves, .. } = &mut *self.tasks.borrow_mut();
+        let ip = ip(nodes.len() + *moves);
+        *moves += 1;
+        nodes.entry(name.to_owned()).and_modify(|node| node.ip = ip);
+        self.kernel.lock().names.insert(name.to_owned(), ip);
     }
 
     pub(super) fn start(&self, name: &str) {

@@ -1,6 +1,6 @@
 //! Catches the panic of a run without printing it, and tells whether two runs have failed in the same way.
 
-use core::cell::RefCell;
+use core::cell::{Cell, RefCell};
 use core::fmt;
 use core::panic::AssertUnwindSafe;
 use std::panic::{self, PanicHookInfo};
@@ -20,24 +20,40 @@ pub(super) struct Failure {
 thread_local! {
     /// The panics of the run that this thread is catching. `None` outside of such a run.
     static CAUGHT: RefCell<Option<Vec<Failure>>> = const { RefCell::new(None) };
+    /// The message of this thread's last panic.
+    static LAST: Cell<Option<String>> = const { Cell::new(None) };
+}
+
+fn install_hook() {
+    // The hook is shared by all threads, so it stays in place and decides by the thread. It must come before the
+    // hook of libfuzzer-sys, which aborts the process.
+    static HOOK: Once = Once::new();
+    if cfg!(panic = "unwind") {
+        HOOK.call_once(|| {
+            let usual = panic::take_hook();
+            panic::set_hook(Box::new(move |info| {
+                _ = LAST.try_with(|last| last.set(Some(panic_text(info.payload()))));
+                if !Failure::note(info) {
+                    usual(info);
+                }
+            }));
+        });
+    }
+}
+
+/// Calls `run`, and panics if anything in it has panicked, even if an executor has caught that.
+#[cfg(feature = "tokio")]
+pub(crate) fn fail_on_any_panic<T>(run: impl FnOnce() -> T) -> T {
+    install_hook();
+    LAST.set(None);
+    let outcome = run();
+    LAST.take().map_or(outcome, |message| panic::resume_unwind(Box::new(message)))
 }
 
 impl Failure {
     /// Calls `run`, and returns its panic.
     pub(super) fn catch(run: impl FnOnce()) -> Option<Self> {
-        // The hook is shared by all threads, so it stays in place and decides by the thread. It must come before the
-        // hook of libfuzzer-sys, which aborts the process.
-        static HOOK: Once = Once::new();
-        if cfg!(panic = "unwind") {
-            HOOK.call_once(|| {
-                let usual = panic::take_hook();
-                panic::set_hook(Box::new(move |info| {
-                    if !Self::note(info) {
-                        usual(info);
-                    }
-                }));
-            });
-        }
+        install_hook();
         let outer = CAUGHT.replace(Some(Vec::new()));
         let outcome = panic::catch_unwind(AssertUnwindSafe(run));
         let caught = CAUGHT.replace(outer).unwrap_or_default();

@@ -22,6 +22,9 @@ use crate::ms;
 pub struct Faults {
     machines: Vec<&'static str>,
     actions: Vec<&'static str>,
+    has_bursts: bool,
+    /// With churn: the machines that do not run at first.
+    spares: Option<Vec<&'static str>>,
 }
 
 impl Faults {
@@ -33,7 +36,7 @@ impl Faults {
     /// Unless there are 1 to 192 machines.
     pub fn new(machines: &[&'static str]) -> Self {
         assert!((1..=usize::from(KIND)).contains(&machines.len()), "faults need 1 to {KIND} machines");
-        Self { machines: machines.to_vec(), actions: Vec::new() }
+        Self { machines: machines.to_vec(), actions: Vec::new(), has_bursts: false, spares: None }
     }
 
     /// Adds actions of the test's own, such as a request or a deployment: see [`Schedule::play_with`].
@@ -48,11 +51,31 @@ impl Faults {
         self
     }
 
+    /// Lets half of the steps follow the one before within 0.2 s, so that a program sees several changes as one. Also
+    /// adds [calms](Step::Settle), in which the result is checked.
+    #[must_use]
+    pub fn with_bursts(self) -> Self {
+        Self { has_bursts: true, ..self }
+    }
+
+    /// Lets machines be added, replaced and moved to new addresses. The test creates the `spares` like the other
+    /// machines, and [powers them off](crate::Simulation::power_off) at once.
+    ///
+    /// # Panics
+    ///
+    /// If that makes more than 192 machines.
+    #[must_use]
+    pub fn with_churn(self, spares: &[&'static str]) -> Self {
+        Self { machines: Self::new(&[&self.machines, spares].concat()).machines, spares: Some(spares.to_vec()), ..self }
+    }
+
     /// The schedule that a fuzzer's input stands for. Every input is valid. If a byte is changed, inserted or removed,
-    /// all but the seed or the steps at that place stay the same.
+    /// all but the seed or the steps at that place stay the same. With churn, later steps may then choose other
+    /// machines.
     pub fn schedule(&self, bytes: &[u8]) -> Schedule {
         let (seed, records) = bytes.split_at(bytes.iter().take_while(|byte| !is_kind(**byte)).count());
         let seed = seed.iter().take(4).rev().fold(0, |seed, byte| seed * u64::from(KIND) + u64::from(*byte));
+        let mut down = self.spares.clone().unwrap_or_default();
         let steps = records.chunk_by(|_, next| !is_kind(*next)).take(RECORDS_MAX).flat_map(|record| {
             // A missing byte follows from the one before. With a fixed value, most faults would hit the same machine.
             let mut byte = 0;
@@ -60,8 +83,19 @@ impl Faults {
                 byte = record.get(at).copied().unwrap_or((u32::from(byte) * 101 % 191) as u8) % KIND;
                 byte
             });
-            let wait = Some(duration(wait)).filter(|wait| !wait.is_zero());
-            self.step(kind, machine.into(), how).into_iter().chain(wait.map(Step::Wait))
+            let wait = match wait % 8 {
+                0 if self.has_bursts => Some(Step::Settle),
+                1..=4 if self.has_bursts => Some(Step::Wait(ms(wait.into()))),
+                _ => Some(duration(wait)).filter(|wait| !wait.is_zero()).map(Step::Wait),
+            };
+            let step = self.step(kind, machine.into(), how, &down);
+            if let Some(Step::Crash(name) | Step::PowerOff(name) | Step::Replace(name, _)) = step {
+                down.push(name);
+            }
+            if let Some(Step::Restart(name) | Step::Add(name) | Step::Move(name) | Step::Replace(_, name)) = step {
+                down.retain(|it| *it != name);
+            }
+            step.into_iter().chain(wait)
         });
         Schedule::new(seed, steps)
     }
@@ -80,10 +114,15 @@ impl Faults {
         (proptest::num::u32::ANY, records).prop_map(schedule).no_shrink()
     }
 
-    fn step(&self, kind: u8, machine: usize, how: u8) -> Option<Step> {
+    fn step(&self, kind: u8, machine: usize, how: u8, down: &[&'static str]) -> Option<Step> {
         let after = |places: usize| self.machines[(machine + places) % self.machines.len()];
         let (name, others) = (after(0), self.machines.len() - 1);
+        let is_churn = self.spares.is_some() && kind >= 48;
+        let spare = || Some(down[usize::from(how).checked_rem(down.len())?]);
         Some(match kind % 16 {
+            0..2 if is_churn => Step::Add(spare()?),
+            2..6 if is_churn => Step::Move(name),
+            _ if is_churn => Step::Replace((0..=others).map(after).find(|it| !down.contains(it))?, spare()?),
             0 => Step::Crash(name),
             1 => Step::PowerOff(name),
             2 | 3 => Step::Restart(name),

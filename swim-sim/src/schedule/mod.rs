@@ -28,20 +28,20 @@
 //! Faults::new(&MACHINES).schedule(bytes).check(no_member_stops);
 //! ```
 //!
-//! This file has the steps and plays them. `faults.rs` reads them from bytes, `shrink.rs` shortens a schedule that
-//! fails, `failure.rs` catches and compares the panics, and `paste.rs` prints the test.
+//! This file has the steps, and `player.rs` plays them. `faults.rs` reads them from bytes, `shrink.rs` shortens a
+//! schedule that fails, `failure.rs` catches and compares the panics, and `paste.rs` prints the test.
 
-mod failure;
+pub(crate) mod failure;
 mod faults;
 mod paste;
+mod player;
 mod shrink;
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
 
 use self::failure::Failure;
 pub use self::faults::Faults;
+use self::player::Player;
 use crate::Simulation;
 use crate::runtime::run_silently;
 
@@ -56,8 +56,8 @@ pub struct Schedule {
     pub steps: Vec<Step>,
 }
 
-/// One step of a [`Schedule`]. Machines are given by their names. Only [`Wait`](Self::Wait), and perhaps an
-/// [`Action`](Self::Action), takes time.
+/// One step of a [`Schedule`]. Machines are given by their names. Only [`Wait`](Self::Wait), [`Settle`](Self::Settle)
+/// and perhaps an [`Action`](Self::Action) take time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Step {
@@ -86,6 +86,14 @@ pub enum Step {
     /// An action of the test's own, and the machine for it: see [`Schedule::play_with`]. It is left out while the
     /// program on that machine is stopped or paused.
     Action(&'static str, &'static str),
+    /// The program starts on this machine, unless it runs there.
+    Add(&'static str),
+    /// The first machine crashes, and is not restarted at the end. The second is added.
+    Replace(&'static str, &'static str),
+    /// The program is killed, and starts again at a new address, to which the machine's name then resolves.
+    Move(&'static str),
+    /// The network is healed, and nothing happens until all checks of [`Simulation::when_calm`] have run.
+    Settle,
 }
 
 impl Schedule {
@@ -96,7 +104,7 @@ impl Schedule {
 
     /// Carries out the steps. Then ends all faults: heals the network, restarts the programs that the steps have
     /// stopped, and waits for the end of all pauses. So after any schedule, a test can demand that its program
-    /// recovers.
+    /// recovers. A restart may hide a bug, so also use [`Simulation::when_calm`] and [`Simulation::always`].
     ///
     /// # Panics
     ///
@@ -113,52 +121,11 @@ impl Schedule {
     ///
     /// If a step names a machine that does not exist.
     pub async fn play_with(&self, sim: &Simulation, mut act: impl AsyncFnMut(&'static str, &'static str)) {
-        let usual_loss = sim.network().default_link_mut().loss;
-        let heal = || {
-            sim.heal();
-            sim.network().default_link_mut().loss = usual_loss;
-        };
-        let (mut stopped, mut paused_until) = (BTreeSet::new(), BTreeMap::<_, Instant>::new());
+        let mut player = Player::new(sim);
         for step in &self.steps {
-            match *step {
-                Step::Wait(time) => sim.sleep(time).await,
-                Step::Crash(name) => {
-                    sim.crash(name);
-                    stopped.insert(name);
-                }
-                Step::PowerOff(name) => {
-                    sim.power_off(name);
-                    stopped.insert(name);
-                }
-                Step::Restart(name) => {
-                    sim.crash(name);
-                    sim.restart(name);
-                    stopped.remove(name);
-                    paused_until.remove(name);
-                }
-                Step::Pause(name, time) => {
-                    sim.pause(name, time);
-                    let until = paused_until.entry(name).or_insert(sim.clock());
-                    *until = (sim.clock() + time).max(*until);
-                }
-                Step::Partition(ref group) => sim.partition(&[group]),
-                Step::Cut(from, to) => sim.network().cut(sim.address(from), sim.address(to)),
-                Step::Deafen(name) => sim.network().deafen(sim.address(name)),
-                Step::Mute(name) => sim.network().mute(sim.address(name)),
-                Step::Loss(percent) => sim.network().default_link_mut().loss = f64::from(percent.min(100)) / 100.0,
-                Step::Heal => heal(),
-                Step::Action(action, name) => {
-                    if sim.is_running(name) && paused_until.get(name).is_none_or(|until| *until <= sim.clock()) {
-                        act(action, name).await;
-                    }
-                }
-            }
+            player.take(step, &mut act).await;
         }
-        heal();
-        stopped.into_iter().filter(|name| !sim.is_running(name)).for_each(|name| sim.restart(name));
-        if let Some(last) = paused_until.into_values().max() {
-            sim.sleep(last.saturating_duration_since(sim.clock())).await;
-        }
+        player.finish().await;
     }
 
     /// Runs `test` once, in a simulation with this schedule's seed. The test must [`play`](Self::play) the schedule.

@@ -55,6 +55,10 @@ fn source(step: &Step) -> String {
         | Step::Mute(_)
         | Step::Loss(_)
         | Step::Heal
+        | Step::Add(_)
+        | Step::Replace(..)
+        | Step::Move(_)
+        | Step::Settle
         | Step::Action(..) => format!("{step:?}"),
     }
 }

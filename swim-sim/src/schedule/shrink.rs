@@ -92,6 +92,10 @@ fn simpler(step: &Step) -> Vec<Step> {
         | Step::Deafen(_)
         | Step::Mute(_)
         | Step::Heal
+        | Step::Add(_)
+        | Step::Replace(..)
+        | Step::Move(_)
+        | Step::Settle
         | Step::Action(..) => Vec::new(),
     }
 }

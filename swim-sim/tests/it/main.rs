@@ -40,6 +40,7 @@ mod programs;
 mod push_pull;
 mod queries;
 mod readers;
+mod recipe;
 mod regressions;
 mod relaying;
 mod replay;
