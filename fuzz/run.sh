@@ -42,9 +42,10 @@ if $sanitize; then
     flags+=' -Zsanitizer=address'
     built=target/asan
 fi
-bins=()
+# Build only the crates that these targets need.
+bins=(--no-default-features --features link-libfuzzer)
 for target in "$@"; do
-    bins+=(--bin "$target")
+    bins+=(--bin "$target" --features "$(sed -n "/^name = \"$target\"/,/^$/s/^required-features = ..\(.*\)..$/\1/p" Cargo.toml)")
 done
 RUSTFLAGS=$flags cargo build --quiet --release --target "$host" --target-dir "$built" "${bins[@]}"
 

@@ -24,7 +24,8 @@ use swim_core::fuzzing::stream::Streams;
 const USAGE: &str = "\
 usage: loop [--inputs N] [--seconds N] [--threads N] [--state FILE] [--seed N]    goes on where FILE says
        loop --repeat INDEX [--seed N]                                             runs one input, and shows it
-       loop --bodies SECONDS [--seed N]                                           every body for so long";
+       loop --bodies SECONDS [--seed N]                                           every body for so long
+       loop --corpora FOLDER                                                      each input in FOLDER/corpus once";
 
 struct Arguments {
     inputs: u64,
@@ -37,6 +38,14 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
+    if let [option, folder] = &Vec::from_iter(std::env::args().skip(1))[..]
+        && option == "--corpora"
+    {
+        for (target, body) in targets() {
+            Material::corpus(Path::new(folder), target).iter().for_each(|bytes| body(bytes));
+        }
+        return ExitCode::SUCCESS;
+    }
     let Some(arguments) = arguments(std::env::args().skip(1)) else {
         eprintln!("{USAGE}");
         return ExitCode::from(2);
@@ -56,20 +65,24 @@ fn main() -> ExitCode {
     run(&arguments, &material)
 }
 
-/// Runs the fuzz targets of this build one after the other, each for the duration `lasts`.
-fn bodies(arguments: &Arguments, material: &Material, lasts: Duration) {
+fn targets() -> Vec<(&'static str, swim_core::fuzzing::Body)> {
     let targets = swim_core::fuzzing::TARGETS.iter();
     #[cfg(feature = "sim")]
     let targets = targets.chain(swim_sim::fuzzing::TARGETS);
     #[cfg(feature = "agent")]
     let targets = targets.chain(swim_agent::fuzzing::TARGETS);
+    targets.copied().collect()
+}
+
+/// Runs the fuzz targets of this build one after the other, each for the duration `lasts`.
+fn bodies(arguments: &Arguments, material: &Material, lasts: Duration) {
     let ordinary = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         ordinary(info);
         INPUT.with_borrow(|bytes| eprintln!("the input: b\"{}\"", bytes.escape_ascii()));
         std::process::exit(101);
     }));
-    for (target, body) in targets {
+    for (target, body) in targets() {
         let files = Material::corpus(Path::new(env!("CARGO_MANIFEST_DIR")), target);
         let (began, done) = (Instant::now(), AtomicU64::new(0));
         thread::scope(|scope| {

@@ -89,7 +89,15 @@ use crate::wire::tunnel::Record;
 /// | 11     | stream  |                        | This open stream ends, fails, or makes progress. The high bits,      |
 /// |        |         |                        | modulo 5, also select which of these happens.                        |
 /// | 12     | peer    |                        | The node joins the peer.                                             |
-/// | 13     |         | string                 | The string becomes the value of the node's only tag.                 |
+/// | 13     | 0 to 7  | string                 | The string becomes the value of the node's only tag.                 |
+/// | 13     | 8       | n(u8)                  | The node keeps a journal of 256n bytes, which is read at the end.    |
+/// | 13     | 9       | peer(u8), peer(u8)     | The peers become the seeds of the node.                              |
+/// | 13     | 10      | n(u8)                  | The time of day is 2^(n mod 32) seconds ahead, as after a suspend.   |
+/// | 13     | 11      |                        | The application reads all that the node shows.                       |
+/// | 13     | 12      | any(u8), how(u8)       | Any of the nodes restarts. By the bits of `how`, it has its snapshot |
+/// |        |         |                        | (0), coalesces events (1), and asks for its first event again (2).   |
+/// | 13     | 13, 14  | any(u8)                | Its memory is saved (13) or restored (14), if the run is recorded.   |
+/// | 13     | 15      | n(u8)                  | Only n datagrams pass between nodes in each 64 ms. With 0, all do.   |
 /// | 14     | 0 to 13 | name                   | The node pings the member with this name.                            |
 /// | 14     | 14      | name, size(u8)         | The node takes part in this election.                                |
 /// | 14     | 15      | name                   | The node resigns from it.                                            |
@@ -136,7 +144,8 @@ pub(super) fn play(bytes: &[u8]) -> End {
 pub(super) fn record(bytes: &[u8]) -> Vec<u8> {
     let mut input = Bytes(bytes);
     let mut run = steps(Setting::take(&mut input).recorded(), &mut input);
-    run.network.hosts.swap_remove(0).node.into_sink().unwrap_or_default()
+    let host = run.network.hosts.swap_remove(0);
+    host.node.into_sink().or(host.memory).unwrap_or_default()
 }
 
 fn steps(setting: Setting, input: &mut Bytes<'_>) -> Run {
@@ -197,6 +206,15 @@ impl Run {
                     network.report(stream.end, event);
                 }
             }
+            13 if which == 15 => network.faults.rate = input.u8(),
+            13 if which >= 12 => {
+                let index = usize::from(input.u8()) % network.hosts.len();
+                match which {
+                    12 => network.restart(index, input.u8()),
+                    13 => network.hosts[index].save_memory(),
+                    _ => network.restore_memory(index),
+                }
+            }
             _ => network.hosts[0].command(now, what, which, input),
         }
     }
@@ -242,7 +260,8 @@ impl Run {
 
     /// Replays the trace, if the run was recorded, and checks that the node ends in the same state.
     fn finish(mut self) -> End {
-        let node = self.network.hosts.swap_remove(0).node;
+        let mut node = self.network.hosts.swap_remove(0).node;
+        node.save_journal(self.network.now).inspect(|journal| super::journal::run(journal));
         let end = End { members: node.node().members().count(), stats: node.node().stats().clone() };
         if let Some(trace) = node.into_sink() {
             let keyring = self.network.setting.config(0, peer(1)).wire.keyring;

@@ -163,7 +163,7 @@ fn the_node_corpus_reaches_the_native_protocol() {
     }
     reached!(news_packets news_repeats compares_started compares_mended user_events_fetched values_received);
     reached!(values_requests tunnels_opened tunnel_packets_received paths_blocked paths_narrow crashes_detected);
-    reached!(leader_changes);
+    reached!(leader_changes foreign_clusters news_congestions heals_tried);
     reached!(member_restarts member_failures member_leaves query_responses messages_direct_received messages_malformed);
 }
 

@@ -202,6 +202,20 @@ impl<S: Sink> Traced<S> {
     }
 }
 
+#[cfg(any(test, feature = "fuzzing"))]
+impl Traced<Option<Vec<u8>>> {
+    /// The trace so far.
+    pub(crate) fn recorded(&mut self) -> Option<Vec<u8>> {
+        self.checkpoint();
+        self.sink.clone()
+    }
+
+    /// Goes on from the state of a replay, like a machine that is restored from a snapshot of its memory.
+    pub(crate) fn resume(&mut self, replay: Replay<'_>) {
+        (self.node, self.sink) = (replay.node, None);
+    }
+}
+
 /// Passes the recorded bytes to the sink at the end of each call. This happens even after a panic, because the input
 /// that caused the panic is the most interesting one.
 struct Flushed<'a, S: Sink>(&'a mut Traced<S>);

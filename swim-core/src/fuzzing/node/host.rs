@@ -5,10 +5,10 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::setting::{MEMBERS_MAX, key, peer};
+use super::setting::{MEMBERS_MAX, key, keys, peer};
 use crate::fuzzing::bytes::Bytes;
 use crate::ids::{CommandId, KeyringChange, QueryId};
-use crate::node::trace::Traced;
+use crate::node::trace::{Replay, Traced};
 use crate::serf::direct::Delivery;
 use crate::serf::member::Status;
 use crate::serf::query::Query;
@@ -16,11 +16,15 @@ use crate::serf::snapshot::Record;
 use crate::serf::tags::Tags;
 use crate::serf::user_event::UserEvent;
 use crate::swim::dissemination::FALLBACKS_MAX;
-use crate::{Config, Event, Instant};
+use crate::{Config, Event, EventOrigin, Instant, Keyring, Ring};
 
 pub(super) struct Host {
     pub(super) node: Traced<Option<Vec<u8>>>,
     pub(super) is_running: bool,
+    /// The trace up to the moment at which the memory was saved.
+    pub(super) memory: Option<Vec<u8>>,
+    /// The first user event that the application has taken.
+    pub(super) first_event: Option<EventOrigin>,
     /// Queries reported to the application and not yet answered, oldest first.
     queries: VecDeque<QueryId>,
     last_query: CommandId,
@@ -39,7 +43,16 @@ impl Host {
             assert_eq!(node.rewind_events(now, b"a", seed.into(), 1), None, "no snapshot has this log");
         }
         let (queries, before) = Default::default();
-        Self { node, is_running: true, queries, last_query: CommandId(0), leave_asked: false, before }
+        Self {
+            node,
+            is_running: true,
+            memory: None,
+            first_event: None,
+            queries,
+            last_query: CommandId(0),
+            leave_asked: false,
+            before,
+        }
     }
 
     /// Takes a step that is a command, and ignores any other. Commands may be refused, so their errors are ignored.
@@ -47,6 +60,12 @@ impl Host {
         match what {
             7 => self.operate(now, which, input),
             12 => _ = self.node.join(now, &[peer(which)], which & 1 == 0),
+            13 if which == 8 => self.node.keep_journal(now, 256 * usize::from(input.u8())),
+            13 if which == 9 => self.node.set_seeds(now, &[peer(input.u8()), peer(input.u8())]),
+            13 if which == 10 => {
+                self.node.note_time_of_day(now, now - Instant::ZERO + Duration::from_secs(1 << (input.u8() % 32)));
+            }
+            13 if which == 11 => self.look(now),
             13 => {
                 let tags: Tags = core::str::from_utf8(input.short()).iter().map(|value| ("tag", *value)).collect();
                 let _ = self.node.set_tags(now, &tags);
@@ -60,7 +79,8 @@ impl Host {
     }
 
     pub(super) fn take_event(&mut self) -> bool {
-        let event = self.node.poll_event();
+        let (event, origin) = self.node.poll_event_with_origin().unzip();
+        self.first_event = self.first_event.take().or(origin.flatten());
         if let Some(Event::Query { id, .. }) = event {
             self.queries.push_back(id);
         }
@@ -93,6 +113,29 @@ impl Host {
 
     pub(super) fn address(&self) -> SocketAddr {
         self.node.node().local().address()
+    }
+
+    pub(super) fn save_memory(&mut self) {
+        self.memory = self.node.recorded().or(self.memory.take());
+    }
+
+    /// `keyring` is the one with which the node has started.
+    pub(super) fn restore_memory(&mut self, keyring: Keyring) {
+        let Some(trace) = &self.memory else { return };
+        let mut replay = Replay::new(trace, keyring, None).expect("it was recorded here").with_keys(keys());
+        replay.run().expect("what was recorded can be replayed");
+        self.node.resume(replay);
+        (self.is_running, self.before) = (true, Default::default());
+    }
+
+    /// Other members decide what these calls meet.
+    fn look(&self, now: Instant) {
+        let node = self.node.node();
+        let members = Vec::from_iter(node.members().map(|member| member.to_info()));
+        for member in &members {
+            _ = (member.tags(), member.tag("tag"), node.rtt(node.local().name().as_bytes(), member.name.as_bytes()));
+        }
+        _ = (Ring::new(&members).owner("key").is_some(), node.is_congested(), node.is_drained(now));
     }
 
     fn operate(&mut self, now: Instant, which: u8, input: &mut Bytes<'_>) {

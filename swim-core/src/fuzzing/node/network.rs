@@ -40,7 +40,19 @@ pub(super) struct Faults {
     /// One bit for each host. Only hosts with equal bits reach each other.
     pub(super) sides: u8,
     pub(super) refuses_streams: bool,
+    /// How many datagrams pass in each period, unless it is 0; the current period, and how many it has had.
+    pub(super) rate: u8,
+    used: (u128, u8),
     pub(super) damages: Damages,
+}
+
+impl Faults {
+    /// Counts a datagram, and returns whether it exceeds the rate.
+    fn is_over_rate(&mut self, now: Instant) -> bool {
+        let period = (now - Instant::ZERO).as_millis() / 64;
+        self.used = (period, if self.used.0 == period { self.used.1.saturating_add(1) } else { 1 });
+        self.rate > 0 && self.used.1 > self.rate
+    }
 }
 
 /// One end of a stream: the index of a host, and its id for the stream.
@@ -73,7 +85,8 @@ impl Network {
     /// Starts one of the other nodes, in place of its predecessor.
     pub(super) fn start(&mut self, index: usize, address: SocketAddr) {
         self.starts = self.starts.wrapping_add(1);
-        let mut host = Host::new(self.setting.config(index, address), SEED ^ self.starts, self.now, false);
+        let mut host =
+            Host::new(self.setting.config(index, address), SEED ^ self.starts, self.now, self.setting.is_recorded());
         if self.setting.others_join() {
             host.node.join(self.now, &[self.hosts[0].address()], true);
         }
@@ -82,6 +95,35 @@ impl Network {
             self.hosts[index] = host;
         } else {
             self.hosts.push(host);
+        }
+    }
+
+    /// Restarts any node, which joins nobody by itself. [`run`](super::run) has the bits of `how`.
+    pub(super) fn restart(&mut self, index: usize, how: u8) {
+        self.stop(index);
+        self.starts = self.starts.wrapping_add(1);
+        let old = &self.hosts[index];
+        let mut config = self.setting.config(index, old.address());
+        if how & 2 != 0 {
+            let (serf, periods) = (&mut config.serf, (Duration::from_secs(3), Duration::from_secs(1)));
+            (serf.coalesce_period, serf.quiescent_period) = periods;
+            (serf.user_coalesce_period, serf.user_quiescent_period) = periods;
+        }
+        let mut host = Host::new(config, SEED.wrapping_add(self.starts), self.now, self.setting.is_recorded());
+        if how & 1 != 0 {
+            host.node.restore(self.now, &Vec::from_iter(old.node.node().records()));
+        }
+        if let Some(first) = old.first_event.as_ref().filter(|_| how & 4 != 0) {
+            host.node.rewind_events(self.now, first.member.as_bytes(), first.generation.0, first.number);
+        }
+        self.hosts[index] = host;
+    }
+
+    /// Sets a node back to the moment at which its memory was saved.
+    pub(super) fn restore_memory(&mut self, index: usize) {
+        if self.hosts[index].memory.is_some() {
+            self.stop(index);
+            self.hosts[index].restore_memory(self.setting.config(index, peer(1)).wire.keyring);
         }
     }
 
@@ -187,7 +229,11 @@ impl Network {
             };
             let is_lost = self.faults.losses > 0 || self.faults.too_long.is_some_and(|len| datagram.len() >= len);
             self.faults.losses = self.faults.losses.saturating_sub(1);
-            if !is_lost && self.hosts[to].is_running && self.are_connected(index, to) {
+            if !is_lost
+                && !self.faults.is_over_rate(self.now)
+                && self.hosts[to].is_running
+                && self.are_connected(index, to)
+            {
                 if to == 0 {
                     self.faults.damages.datagram(&mut self.peers, &mut datagram);
                 }

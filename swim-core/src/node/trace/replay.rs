@@ -19,7 +19,7 @@ use crate::wire::keyring::{Key, KeyId, Keyring};
 /// A replay of a trace: a new node gets the same inputs as the recorded node.
 #[derive(Debug)]
 pub struct Replay<'t> {
-    node: Node,
+    pub(super) node: Node,
     keys: Vec<Key>,
     rest: &'t [u8],
     /// Length of the whole trace in bytes.
@@ -260,7 +260,8 @@ impl<'t> Replay<'t> {
     /// assert_eq!(Replay::new(&trace, Keyring::new(), None)?.run()?, 1);
     /// // The last bytes are a hash of the outputs.
     /// *trace.last_mut().expect("it is not empty") ^= 1;
-    /// assert_eq!(Replay::new(&trace, Keyring::new(), None)?.run(), Err(ReplayError::Diverged { agreed: 0, inputs: 1 }));
+    /// assert_eq!(Replay::new(&trace, Keyring::new(), None)?.run(), Err(ReplayError::Diverged { agreed: 0, inputs: 1
+    /// }));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn run(&mut self) -> Result<u64, ReplayError> {
@@ -323,7 +324,8 @@ impl<'t> Replay<'t> {
         &self.build
     }
 
-    /// The [commit](crate::versions::COMMIT) of the build that recorded the trace, if it knew it. See [`Replay::build`].
+    /// The [commit](crate::versions::COMMIT) of the build that recorded the trace, if it knew it. See
+    /// [`Replay::build`].
     pub fn commit(&self) -> Option<&str> {
         self.commit.as_deref()
     }
