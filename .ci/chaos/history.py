@@ -7,7 +7,7 @@ from pathlib import Path
 from time import time as now
 
 TOLERANCE = 5  # The stall tolerance of all members, in seconds.
-NETWORK_FAULTS = ("cut", "deaf", "mute", "partition", "loss")
+NETWORK_FAULTS = ("cut", "deaf", "mute", "partition", "loss", "lease")
 
 
 @dataclass(eq=False)

@@ -12,7 +12,7 @@ from history import NETWORK_FAULTS, TOLERANCE, Fault
 from host import SEEDS, Host
 
 ONLY_ALONE = ("rotate", "roll")
-FAULTS = [*["restart"] * 5, *["kill", "suspend"] * 2, "power", "hiccup", "pause", "stranger", "lease"]
+FAULTS = [*["restart"] * 5, *["kill", "suspend"] * 2, "power", "hiccup", "pause", "stranger"]
 FAULTS += [*NETWORK_FAULTS, *ONLY_ALONE]
 OVERLAP = 0.5  # The share of rounds with several faults.
 BACKLOG = 120  # More events than a slow consumer can take while its member leaves.
