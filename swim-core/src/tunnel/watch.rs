@@ -61,8 +61,10 @@ impl Tunnels {
     }
 
     /// If all packets to a neighbour on the ring are tunnelled, each side sends in a tunnel of its own. Linux resets
-    /// the connections in which a killed process had unread data, and in its own it has none. A neighbour that we
-    /// cannot dial is told so, because its own tunnels hide from it that its address is wrong.
+    /// the connections in which a killed process had unread data, and in its own it has none.
+    ///
+    /// We dial in the first, fourth and seventh probe interval. If all three fail, we tell the neighbour. It could not
+    /// notice a wrong address by itself, because all its packets pass in the tunnels that it has opened.
     pub(crate) fn keep_pair(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, is_fit: IsFit<'_>) {
         let own = self.usable.get(&(peer, true)).map(|id| self.open[id].state);
         let Some(&id) = self.usable.get(&(peer, false)).filter(|_| cx.paths.len_max(cx.now, peer) == 0) else { return };
