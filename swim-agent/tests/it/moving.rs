@@ -157,6 +157,28 @@ if grep -q 172.17 m2.log; then exit 1; fi"#,
 
 #[test]
 #[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+fn hosts_that_share_two_networks_keep_their_addresses() {
+    for (is_strict, wire) in [(0, "native"), (1, "native"), (1, "serf")] {
+        on_two_hosts(&format!(
+            r#"
+ip link add lan netns h1 type veth peer name lan netns h2
+for n in 1 2; do
+    ip -n h$n address add 10.0.0.$n/24 dev lan
+    ip -n h$n link set lan up
+    ip -n h$n route replace default via 10.0.0.254
+    nsenter --net=/run/netns/h$n sh -c 'echo {is_strict} >/proc/sys/net/ipv4/conf/all/rp_filter'
+done
+for n in 1 2; do agent $n -retry-join=10.0.1.1 -retry-join=10.0.1.2 -wire={wire}; done
+until_counted m1 alive 2
+sleep 3
+until_listed 1 10.0.0.2
+until_listed 2 10.0.0.1"#
+        ));
+    }
+}
+
+#[test]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
 fn an_agent_that_has_lost_its_address_fails_and_says_why() {
     for flags in ["-iface=overlay", "-advertise=10.0.1.2 -transport=tcp"] {
         on_two_hosts(&format!(

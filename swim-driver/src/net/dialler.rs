@@ -32,22 +32,25 @@ impl Dialler {
         Self { bound, last: Mutex::new(Source::Any) }
     }
 
-    /// `anchor` is that of the member's [`Choice`](crate::net::address::Choice::anchor).
+    /// `anchor` is that of the member's [`Choice`](crate::net::address::Choice::anchor). Also returns the source
+    /// that has won.
     pub(crate) async fn dial<R: Runtime>(
         &self,
         runtime: &R,
         peer: SocketAddr,
         segment_len_max: Option<usize>,
         anchor: Option<IpAddr>,
-    ) -> io::Result<R::Stream> {
+    ) -> io::Result<(R::Stream, Source)> {
         let own = anchor.unwrap_or(self.bound);
         // A member behind a proxy listens on a loopback address, from which no other host can be reached.
         let is_usable = |ip: IpAddr| !ip.is_unspecified() && !ip.is_loopback() && ip.is_ipv4() == peer.is_ipv4();
         if !is_usable(own) || peer.ip().is_loopback() {
-            return runtime.dial(Dial { peer, segment_len_max, source: Source::Any }).await;
+            return Ok((runtime.dial(Dial { peer, segment_len_max, source: Source::Any }).await?, Source::Any));
         }
         let dial = |source| async move {
-            runtime.dial(Dial { peer, segment_len_max, source }).await.inspect(|_| *lock(&self.last) = source)
+            let stream = runtime.dial(Dial { peer, segment_len_max, source }).await?;
+            *lock(&self.last) = source;
+            io::Result::Ok((stream, source))
         };
         let (began, last) = (runtime.now(), *lock(&self.last));
         let needs_other = matches!(last, Source::OtherThan(_));

@@ -79,6 +79,13 @@ fn fleeting(table: &str) -> Vec<IpAddr> {
     table.lines().filter_map(read).collect()
 }
 
+/// The addresses of the bridges that Docker, Podman, CNI, libvirt, LXC and LXD make for their guests.
+pub(crate) fn bridges() -> Vec<IpAddr> {
+    let names = ["docker", "br-", "podman", "cni", "virbr", "lxcbr", "lxdbr"];
+    let all = if_addrs::get_if_addrs().into_iter().flatten();
+    all.filter(|it| names.iter().any(|name| it.name.starts_with(name))).map(|it| it.ip()).collect()
+}
+
 /// The source address of the default route of IPv4.
 pub(crate) fn default_route() -> Option<IpAddr> {
     route_source((DOCUMENTATION_ADDRESS, 9).into())
@@ -98,3 +105,15 @@ const BUFFER: usize = 2 << 20;
 const BUFFER_LEAST: usize = 64 << 10;
 /// An address that is reserved for documentation (RFC 5737). No host has it, so packets to it take the default route.
 const DOCUMENTATION_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn temporary_and_deprecated_addresses_are_fleeting() {
+        let table = "fd000000000000000000000000000001 02 40 00 80     eth0\n\
+                     fd000000000000000000000000000002 02 40 00 01     eth0\n\
+                     fd000000000000000000000000000003 02 40 00 a0     eth0\n\
+                     damaged\n";
+        assert_eq!(format!("{:?}", super::fleeting(table)), "[fd00::2, fd00::3]");
+    }
+}

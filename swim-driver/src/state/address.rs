@@ -10,7 +10,8 @@ use swim_core::{Codec, Instant, Node, Status};
 use tracing::{info, warn};
 
 use crate::net::address::{Choice, Facts, Reason, is_reachable};
-use crate::runtime::sockets::{default_route, route_source};
+use crate::runtime::dial::Source;
+use crate::runtime::sockets::{bridges, default_route, route_source};
 use crate::sync::lock::lock;
 
 #[derive(Debug)]
@@ -33,6 +34,8 @@ struct State {
     /// Whether there is a choice, and the host has several addresses. Otherwise the routes do not matter.
     is_open: bool,
     is_unreachable: bool,
+    /// See [`Facts::has_fallen_back`].
+    has_fallen_back: bool,
 }
 
 /// The facts of a `host` that wants to reach these `peers`.
@@ -47,7 +50,7 @@ pub(crate) fn facts(host: Vec<IpAddr>, peers: impl IntoIterator<Item = IpAddr>) 
         false => source(peer),
     };
     let routes = peers.into_iter().take(PEERS_MAX * 3).filter_map(route).collect();
-    Facts { routes, default_route: default_route(), host, ..Facts::default() }
+    Facts { routes, default_route: default_route(), bridges: bridges(), host, ..Facts::default() }
 }
 
 impl Address {
@@ -57,7 +60,16 @@ impl Address {
         }
         former.truncate(PEERS_MAX);
         let (is_open, contacts, seeds) = (choice.is_free() && has_several(host), VecDeque::new(), Vec::new());
-        let state = State { choice, contacts, seeds, former, first_check: None, is_open, is_unreachable: false };
+        let state = State {
+            choice,
+            contacts,
+            seeds,
+            former,
+            first_check: None,
+            is_open,
+            is_unreachable: false,
+            has_fallen_back: false,
+        };
         Self { state: Mutex::new(state), questioned: Signal::new() }
     }
 
@@ -76,14 +88,22 @@ impl Address {
         !seeds.is_empty() && core::mem::replace(&mut state.seeds, seeds) != state.seeds && state.is_open
     }
 
-    /// Records a connection. If we have accepted it, `dialled` returns our end of it.
-    pub(crate) fn note_connection(&self, peer: IpAddr, dialled: impl FnOnce() -> Option<IpAddr>) {
+    /// Records a connection that we have dialled. Returns whether it is the first that could not leave from our address.
+    pub(crate) fn note_dial(&self, peer: IpAddr, source: Source) -> bool {
+        let bound = if let Source::Bound(ip) = source { Some(ip) } else { None };
+        self.note_connection(peer, || bound)
+            && bound.is_none()
+            && !core::mem::replace(&mut lock(&self.state).has_fallen_back, true)
+    }
+
+    /// Records a connection, whose end on this host is `local`. Returns whether it matters for the choice.
+    pub(crate) fn note_connection(&self, peer: IpAddr, local: impl FnOnce() -> Option<IpAddr>) -> bool {
         let mut state = lock(&self.state);
-        if !state.is_open || !is_reachable(peer) {
-            return;
-        }
+        let route = (state.is_open && is_reachable(peer)).then(|| source(peer));
+        // A connection within this host proves nothing.
+        let Some(route) = route.filter(|route| *route != Some(peer)) else { return false };
         let mut is_news = false;
-        for local in [source(peer), dialled()].into_iter().flatten().filter(|local| *local != peer) {
+        for local in [route, local()].into_iter().flatten().filter(|local| *local != peer) {
             if !state.contacts.contains(&(peer, local)) {
                 state.contacts.truncate(PEERS_MAX - 1);
                 state.contacts.push_front((peer, local));
@@ -92,6 +112,7 @@ impl Address {
         }
         drop(state);
         self.questioned.notify(usize::from(is_news));
+        true
     }
 
     /// The peers whose routes matter, and [`Facts::contacts`]. Anyone can connect, so only members count.
@@ -108,27 +129,26 @@ impl Address {
     }
 
     /// Revises the choice. Returns the address to which the node has to move.
-    pub(crate) fn revise(&self, node: &Node, now: Instant, facts: &Facts) -> Option<SocketAddr> {
+    pub(crate) fn revise(&self, node: &Node, now: Instant, facts: Facts) -> Option<SocketAddr> {
         let (state, listed) = (&mut *lock(&self.state), node.local().address());
-        let is_lost = |choice: &Choice| choice.anchor().filter(|ip| !facts.host.is_empty() && !facts.host.contains(ip));
         let is_alone = || node.members().filter(|member| member.status() == Status::Alive).nth(1).is_none();
+        let is_late = now - *state.first_check.get_or_insert(now) >= PATIENCE;
+        let is_binding = node.config().wire.codec == Codec::Serf && state.is_open && !(is_late && is_alone());
+        let facts = &Facts { has_fallen_back: state.has_fallen_back, is_binding, ..facts };
+        let is_lost = |choice: &Choice| choice.anchor().filter(|ip| !facts.host.is_empty() && !facts.host.contains(ip));
         let (choice, before) = (&mut state.choice, state.is_unreachable);
         let former = choice.address;
         choice.revise(facts);
-        // On Serf's wire, members take a new address only when the old one has stopped answering.
-        if node.config().wire.codec == Codec::Serf
-            && !is_same(choice.address, listed)
-            && facts.host.contains(&listed.ip())
-            && !is_alone()
-        {
-            choice.address = listed;
-        }
         if choice.address != former {
             log(choice);
         }
-        let is_late = now - *state.first_check.get_or_insert(now) >= PATIENCE;
         state.former.retain(|_| !is_late);
-        let (lost, doubt) = (is_lost(choice), choice.doubt(facts).filter(|_| is_late && is_alone()));
+        let (lost, doubt) = (
+            is_lost(choice),
+            choice.doubt(facts).filter(|_| {
+                is_late && (is_binding && facts.has_fallen_back && !facts.contacts.is_empty() || is_alone())
+            }),
+        );
         match (lost, doubt) {
             (Some(address), _) if !before => warn!(
                 target: "swim_driver::address", %address, setting = %"`bind` and `advertise`",
@@ -136,7 +156,7 @@ impl Address {
             ),
             (None, Some(source)) if !before => warn!(
                 target: "swim_driver::address", address = %choice.address, %source, setting = %"`advertise`",
-                "no member answers, and the seeds are not reached from the advertised address; if the others should \
+                "neither members nor seeds are reached from the advertised address; if the others should \
                  use the source of that route, set it or its network"
             ),
             _ => {}

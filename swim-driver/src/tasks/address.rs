@@ -12,6 +12,7 @@ use tracing::debug;
 use crate::net::address::{Facts, Wanted};
 use crate::net::bind::from_socket;
 use crate::runtime::Runtime;
+use crate::runtime::dial::Source;
 use crate::state::address::facts;
 use crate::state::shared::Shared;
 use crate::tasks::join::look_up;
@@ -63,10 +64,17 @@ pub(crate) fn prepare_for<R: Runtime>(shared: &Shared<R>, seeds: &[SocketAddr]) 
     }
 }
 
+/// Must be called before the node gets a connection that has been dialled from `source`, for the same reason.
+pub(crate) fn prepare_to_speak<R: Runtime>(shared: &Shared<R>, peer: IpAddr, source: Source) {
+    if shared.address.note_dial(peer, source) {
+        check(shared, shared.runtime.host_addresses(), Vec::new());
+    }
+}
+
 fn check<R: Runtime>(shared: &Shared<R>, host: Vec<IpAddr>, named: Vec<SocketAddr>) {
     let (peers, contacts) = shared.read(|node| shared.address.peers(node));
     let (facts, now) = (Facts { contacts, named, ..facts(host, peers) }, shared.now());
-    if shared.read(|node| shared.address.revise(node, now, &facts)).is_some() {
+    if shared.read(|node| shared.address.revise(node, now, facts)).is_some() {
         // Another check may have come in between, so read the choice under the lock of the node.
         shared.call(|node, now| node.set_advertise(now, shared.advertised()));
     }

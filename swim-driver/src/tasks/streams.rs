@@ -25,6 +25,7 @@ use crate::state::shared::Shared;
 use crate::sync::backoff::Backoff;
 use crate::sync::cancel::unless;
 use crate::sync::count;
+use crate::tasks::address;
 
 /// Accepts connections until this member stops.
 pub(crate) async fn accept<R: Runtime>(shared: Arc<Shared<R>>, mut listener: R::Listener) {
@@ -110,8 +111,9 @@ pub(crate) fn dial<R: Runtime>(shared: &Arc<Shared<R>>, Dial { id, peer, mailbox
 async fn connect<R: Runtime>(shared: &Arc<Shared<R>>, id: StreamId, peer: SocketAddr) -> io::Result<Connection> {
     let segment_len_max = shared.read(|node| node.segment_len_max(id));
     let anchor = shared.address.with(Choice::anchor);
-    let stream = Connection::new(shared.dialler.dial(&shared.runtime, peer, segment_len_max, anchor).await?);
-    shared.address.note_connection(peer.ip(), || None);
+    let (stream, source) = shared.dialler.dial(&shared.runtime, peer, segment_len_max, anchor).await?;
+    let stream = Connection::new(stream);
+    address::prepare_to_speak(shared, peer.ip(), source);
     #[cfg(feature = "tls-no-provider")]
     if let Some(endpoint) = &shared.tls {
         return Box::pin(crate::tasks::tls_stream::connect(shared, endpoint, stream, peer)).await;

@@ -28,9 +28,16 @@ pub(crate) struct Facts {
     /// The source addresses of its default route, and of its routes to the seeds and to some members.
     pub(crate) default_route: Option<IpAddr>,
     pub(crate) routes: Vec<IpAddr>,
-    /// For each member with which we have had a connection: the source of the route to it, and the address that it has
-    /// dialled.
+    /// For each member with which we have had a connection: the source of the route to it, and our end of the
+    /// connection.
     pub(crate) contacts: Vec<IpAddr>,
+    /// Whether a peer could not be dialled from our address, but from another one.
+    pub(crate) has_fallen_back: bool,
+    /// Its addresses on bridges for containers. A dial from there passes through NAT, so its success proves nothing.
+    pub(crate) bridges: Vec<IpAddr>,
+    /// Whether a move could be neither completed nor undone: on Serf's wire, members take a new address only when the
+    /// old one has stopped answering.
+    pub(crate) is_binding: bool,
     /// The addresses of the wanted name, if it has just been resolved.
     pub(crate) named: Vec<SocketAddr>,
 }
@@ -122,7 +129,11 @@ impl Choice {
     /// A route that leaves from another address, if none leaves from the one that we have guessed.
     pub(crate) fn doubt(&self, facts: &Facts) -> Option<IpAddr> {
         let is_guess = self.reason == Reason::Default && self.proven.is_empty();
-        facts.routes.iter().copied().find(|ip| is_guess && is_reachable(*ip))
+        facts
+            .routes
+            .iter()
+            .copied()
+            .find(|ip| is_guess && is_reachable(*ip) && (facts.has_fallen_back || !is_private(*ip)))
     }
 
     pub(crate) fn revise(&mut self, facts: &Facts) {
@@ -144,7 +155,11 @@ impl Choice {
         let present = Some(current).filter(|ip| candidates.contains(ip));
         self.default = self.default.filter(|ip| candidates.contains(ip) && present.is_some());
 
-        let contacts = |ip: IpAddr| uses(&facts.contacts, ip);
+        let is_local =
+            |ip: &IpAddr| facts.bridges.contains(ip) && facts.default_route != Some(*ip) && !facts.routes.contains(ip);
+        let contacts = |ip: IpAddr| if is_local(&ip) { 0 } else { uses(&facts.contacts, ip) };
+        // Routes alone do not speak against the default, because the hosts may share both networks.
+        let is_untried = self.default == present && !facts.has_fallen_back && facts.contacts.is_empty();
         // On a host with two stacks, seeds with IPv6 addresses say nothing against IPv4.
         let routes = |ip: IpAddr| match facts.default_route == Some(current) && ip.is_ipv6() {
             true => 0,
@@ -153,6 +168,7 @@ impl Choice {
         let is_used = |ip: &IpAddr| contacts(*ip) + routes(*ip) > 0;
         let is_new = |ip: &IpAddr| facts.default_route == Some(*ip) || !self.passed_over.contains(ip);
         let preferences = [
+            present.filter(|ip| (is_untried || facts.is_binding) && !is_local(ip)),
             self.default.filter(|ip| contacts(*ip) >= contacts(current).max(1)),
             self.proven.iter().copied().find(|ip| candidates.contains(ip)),
             self.default.into_iter().chain(present).find(is_used),

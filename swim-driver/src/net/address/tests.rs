@@ -1,10 +1,12 @@
 use super::*;
 
 /// Reads the addresses of a host. Behind each, `*` marks the default route, `>` a route to a seed or member, and `!` a
-/// connection with a member. An address with `=` belongs to the wanted name instead.
+/// connection with a member. An address with `=` belongs to the wanted name instead. Dials pass only from the source
+/// of their route, unless the text ends with a full stop. 172.17.0.1 is Docker's bridge.
 fn facts(text: &str) -> Facts {
-    let mut facts = Facts::default();
-    for word in text.split_whitespace() {
+    let mut facts =
+        Facts { has_fallen_back: !text.ends_with('.'), bridges: vec![[172, 17, 0, 1].into()], ..Facts::default() };
+    for word in text.trim_end_matches('.').split_whitespace() {
         let ip: IpAddr = word.trim_end_matches(['*', '>', '!', '=']).parse().unwrap();
         facts.host.extend((!word.ends_with('=')).then_some(ip));
         facts.default_route = facts.default_route.or(word.contains('*').then_some(ip));
@@ -44,6 +46,9 @@ fn real_hosts() {
         ("public server, public seeds",  "",        "203.0.113.5*> 10.0.0.5",                "10.0.0.5"),
         ("only a public address",        "",        "127.0.0.1 169.254.1.1 203.0.113.5",     "203.0.113.5"),
         ("overlay",                      "",        "172.18.0.3* 10.0.1.5>",                 "10.0.1.5"),
+        ("two networks that work",       "",        "10.0.0.5* 10.0.1.5>.",                  "10.0.0.5"),
+        ("the same, and a public one",   "",        "203.0.113.5* 10.0.0.5 10.0.1.5>.",      "10.0.0.5"),
+        ("Docker masquerades our dials", "",        "203.0.113.5* 172.17.0.1! 10.0.1.5>!.",  "10.0.1.5"),
         ("seed on the same host",        "",        "10.0.0.5* 127.0.0.1>",                  "10.0.0.5"),
         ("pod with two stacks",          "bind=::", "10.0.0.5* fd00::5>",                    "10.0.0.5"),
         ("IPv6 with Docker",             "bind=::", "172.17.0.1 fd00::5>",                   "fd00::5"),
@@ -114,6 +119,15 @@ fn the_default_is_taken_back_if_the_members_use_its_network() {
         ("10.0.0.5*>!! 10.1.0.5>!!", "10.0.0.5"),
         ("10.0.0.5* 10.1.0.5>!!",    "10.0.0.5"),
     ]);
+}
+
+#[test]
+fn on_serfs_wire_a_member_stays_and_doubts() {
+    let mut choice = start("", "172.18.0.3* 10.0.1.5>.").unwrap();
+    assert_eq!(choice.doubt(&facts("172.18.0.3* 10.0.1.5>.")), None);
+    let facts = Facts { is_binding: true, ..facts("172.18.0.3* 10.0.1.5>!") };
+    choice.revise(&facts);
+    assert_eq!((choice.address.ip(), choice.doubt(&facts)), (facts.host[0], Some(facts.host[1])));
 }
 
 #[test]
