@@ -135,9 +135,15 @@ impl Participants {
         if is_done {
             // A member may have ceased to take part, or have restarted with other settings.
             let (are_too_many, ours) = (self.live(peers).count() >= self.size.max(1), (self.size, self.lease));
+            let is_doubted =
+                |it: &Participant| are_too_many || it.terms.is_some_and(|terms| (terms.size, terms.lease) != ours);
+            // If all checked on all in each round, the traffic would grow with the square of their number.
+            let doubted = self.live(peers).filter(|(_, it)| is_doubted(it)).count();
+            let pause = self.lease.saturating_mul(doubted.saturating_sub(CHECKED_MAX) as u32) / 2;
+            let full = asked.len() + CHECKED_MAX;
             self.known.retain(|name, participant| {
-                let disagrees = participant.terms.is_some_and(|terms| (terms.size, terms.lease) != ours);
-                if (are_too_many || disagrees) && peers.binary_search(name).is_ok() {
+                let is_due = asked.len() < full && participant.heard.is_none_or(|heard| now - heard >= pause);
+                if is_due && is_doubted(participant) && peers.binary_search(name).is_ok() {
                     participant.unanswered += 1;
                     asked.push(name.clone());
                 }
@@ -214,6 +220,9 @@ const SEEKS: u32 = 200;
 
 /// How many times during one lease to look for new members, and to check on participants that are too many or disagree.
 const CHECKS: u32 = 6;
+
+/// Maximum number of participants that are checked at a time.
+const CHECKED_MAX: usize = 8;
 
 /// A live member that has answered no check for ten leases does not take part any more.
 const UNANSWERED_MAX: u32 = 10 * CHECKS;

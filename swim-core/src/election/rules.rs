@@ -161,7 +161,7 @@ impl Election {
 
     /// Ends this member's candidacy and gives all votes back. After a pause, the member may become a candidate again.
     pub(crate) fn give_up(&mut self, now: Instant, send: &mut Send<'_>) {
-        let Some(Candidacy { votes, .. }) = self.candidacy.take() else { return };
+        let Some(Candidacy { votes, token, .. }) = self.candidacy.take() else { return };
         self.vote.take_if(|vote| vote.holder == self.own);
         self.rests_until = now + self.lease / 3 + self.lease / 96 * (self.run % 64) as u32;
         // A request may have left at this very moment, and a `Release` gives back only earlier ones.
@@ -169,7 +169,7 @@ impl Election {
         // Notify the voters first, because there may not be room for all messages. Also notify the other participants,
         // because they may have voted without our knowledge: their answers may be lost or late.
         let others = self.participants.known.keys().filter(|name| !votes.contains_key(*name));
-        let copies = (1..RELEASES).flat_map(|_| votes.keys());
+        let copies = (1..RELEASES).flat_map(|_| votes.keys().take(token.map_or(SPARE, |_| usize::MAX)));
         votes.keys().chain(others).chain(copies).for_each(|peer| send(peer, Message::Release { run, number }));
     }
 
@@ -319,7 +319,6 @@ impl Election {
         let is_hurried = !leads && now - candidacy.last_led < lease / 3;
         let is_round = now >= candidacy.next;
         if is_round || is_hurried && now >= candidacy.retry {
-            candidacy.retry = now + RETRY.max((now - candidacy.last_led) / 4);
             if is_round {
                 (candidacy.next, candidacy.rounds) = (now + lease / ROUNDS, candidacy.rounds + 1);
             }
@@ -327,16 +326,26 @@ impl Election {
             let number = (now.max(since) - self.origin).as_nanos() as u64;
             // A leader rarely asks members that have never voted for it, because they may no longer take part.
             let asks_all = !leads || candidacy.rounds.is_multiple_of(ROUNDS / 2);
-            for (name, participant) in self.participants.live(peers) {
-                let vote = candidacy.votes.get(name);
-                let has_voted = vote.is_some_and(|vote| vote.asked >= since && now < vote.until);
-                if is_round && vote.is_some() || asks_all && !has_voted {
+            let has_voted =
+                |name: &Name| candidacy.votes.get(name).is_some_and(|vote| vote.asked >= since && now < vote.until);
+            // The others probably vote for a rival, or are behind a link that more requests would only congest.
+            let missing = self.votes_needed.saturating_sub(candidacy.votes.keys().filter(|it| has_voted(it)).count());
+            let mut quota = if leads { usize::MAX } else { missing * 2 + SPARE };
+            let (mut all, mut asked) = (Vec::from_iter(self.participants.live(peers)), 0);
+            let first = candidacy.rounds.saturating_sub(1) as usize * SPARE * 2 % all.len().max(1);
+            all.rotate_left(first);
+            for (name, participant) in all {
+                let is_courted = asks_all && !has_voted(name) && quota > 0;
+                quota -= usize::from(is_courted);
+                if is_round && candidacy.votes.contains_key(name) || is_courted {
                     send(name, Message::Ask { run, number, terms: participant.terms.and(terms) });
+                    asked += 1;
                 }
-                if is_round && asks_all && !has_voted && !is_hurried && participant.terms.is_some() {
+                if is_round && is_courted && !is_hurried && participant.terms.is_some() && asked <= SPARE * 2 {
                     send(name, Message::Seek(terms)); // It may have restarted as 0.1.1, which ignores our requests.
                 }
             }
+            candidacy.retry = now + (RETRY * (1 + asked / SPARE / 2) as u32).max((now - candidacy.last_led) / 4);
             // A participant that the leader does not ask becomes a candidate, and finds the leader in this way.
             if is_round && !leads {
                 self.participants.strangers(peers).iter().for_each(|name| send(name, Message::Seek(terms)));
@@ -404,13 +413,16 @@ const ROUNDS: u32 = 6;
 const TURNS: u32 = 100;
 
 /// How soon a new candidate repeats a request that was not granted. It does so for a third of a lease, less and less
-/// often.
+/// often, and less often if it has asked many.
 const RETRY: Duration = Duration::from_millis(40);
+
+/// A candidate asks this many members, and two for each vote that it lacks.
+const SPARE: usize = 8;
 
 /// Orders two things that happen at the same reading of the clock.
 const TICK: Duration = Duration::from_nanos(1);
 
-/// How many copies of a `Release` each voter gets. A member that leaves cannot repeat it later.
+/// How many copies of a `Release` each voter of a leader gets. A member that leaves cannot repeat it later.
 const RELEASES: u32 = 4;
 
 #[cfg(test)]

@@ -215,6 +215,20 @@ fn a_handover_costs_packets_in_proportion_to_the_participants() {
 }
 
 #[test]
+fn unequal_settings_cost_packets_in_proportion_to_the_participants() {
+    stories(1, async |all, rng| {
+        let names = crate::verdicts::names(40);
+        all.start(&names, rng, |_| {}).await;
+        let _leaders = [elect(all, &names[..20], 40), elect(all, &names[20..], 41)];
+        all.sim.sleep(secs(8)).await;
+        let sent = || names.iter().map(|name| all.at(name).stats().datagrams_sent).sum::<u64>();
+        let before = sent();
+        all.sim.sleep(secs(20)).await;
+        assert!(sent() - before <= 15 * 20 * 40, "{} packets", sent() - before);
+    });
+}
+
+#[test]
 fn a_vote_changes_only_its_own_election() {
     let mut net = swim_sim::TestNet::lan(2, 1).converged();
     net.on("n1", |node, now| {
