@@ -114,6 +114,8 @@ impl Gap {
                 }
             }
             _ if self.is_informant_next => [informant, any],
+            // There is little hope, so most witnesses need not be behind the border.
+            tries if self.is_imported && self.has_sender_passed && tries % 4 > 0 => [Some(Source::Near), any],
             tries if self.is_imported && tries % 4 < 3 => {
                 [if tries % 4 == 1 { informant.or(sender) } else { sender }, Some(Source::Abroad)]
             }
@@ -126,7 +128,7 @@ impl Gap {
 
     /// Whether the event is likely to come. If not, each member has to find out for itself that nobody has it.
     fn is_hopeful(&self) -> bool {
-        self.has_source && self.passed.is_none() || self.waited < IMPORT_PAUSE_MAX / 2
+        self.has_source && self.passed.is_none() || self.waited < IMPORT_PAUSE_MAX / 2 && !self.has_sender_passed
     }
 
     fn note_lacking(&mut self, member: MemberId) {
