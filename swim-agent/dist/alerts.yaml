@@ -3,17 +3,26 @@ groups:
   - name: swim
     rules:
       - alert: SwimMemberFailed
-        expr: max(swim_members{status="failed"}) > 0
+        # A failed member is listed for a day. The alert ends after half an hour.
+        expr: max(swim_members{status="failed"})
+          > min_over_time((max(swim_members{status="failed"}) or vector(0))[30m:1m])
         for: 5m
         annotations:
-          summary: A host or an agent is down.
+          summary: A host or an agent is down. Run `swim why` on any agent.
           manual: docs/troubleshooting.md#a-member-has-failed
       - alert: SwimClusterSplit
         expr: max(swim_members{status="alive"}) != min(swim_members{status="alive"})
+          or count(swim_members{status="alive"}) > min(swim_members{status="alive"})
         for: 5m
         annotations:
           summary: The cluster has split, or an agent is alone.
           manual: docs/troubleshooting.md#two-clusters-instead-of-one
+      - alert: SwimAgentsDown
+        expr: absent(swim_members)
+        for: 5m
+        annotations:
+          summary: No agent can be scraped, so none can report the others.
+          manual: docs/troubleshooting.md#the-agent-does-not-start
       - alert: SwimDegraded
         expr: swim_health_score > 0 or swim_degraded == 1
         for: 5m
@@ -24,7 +33,7 @@ groups:
         expr: swim_paths_degraded > 0
         for: 5m
         annotations:
-          summary: UDP, TCP or long datagrams do not pass between this member and another. Its log names the remedy.
+          summary: UDP, TCP or long packets do not pass between this member and another. Its log names the remedy.
           manual: docs/troubleshooting.md#warnings-about-the-network
       - alert: SwimPathCut
         expr: increase(swim_path_faults_total{fault=~"cut|advertise_unreachable"}[10m]) > 0
@@ -58,7 +67,7 @@ groups:
           summary: Another cluster is at the address of a seed or of a former member.
           manual: docs/troubleshooting.md#warnings-about-seeds-and-other-clusters
       - alert: SwimEventsLost
-        expr: increase(swim_user_events_total{outcome="missed"}[10m]) > 0
+        expr: increase(swim_user_event_repairs_total{outcome="missed"}[10m]) > 0
         annotations:
           summary: This member has missed user events that nobody retains any more.
           manual: docs/troubleshooting.md#events-or-answers-are-missing

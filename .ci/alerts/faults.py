@@ -1,0 +1,171 @@
+"""The faults, each with the alerts that it has to raise. Without any, none may fire."""
+
+import base64
+import os
+import signal
+import socket
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from scene import Scene, drop, repeat
+
+Fault = Callable[[Scene], None]
+FAULTS: dict[str, tuple[Fault, set[str]]] = {}
+TLS = ("-tls-ca=tls/ca.pem", "-tls-cert=tls/m.pem", "-tls-key=tls/m-key.pem")
+
+
+def raises(*alerts: str) -> Callable[[Fault], Fault]:
+    return lambda fault: FAULTS.setdefault(fault.__name__, (fault, {f"Swim{it}" for it in alerts}))[0]
+
+
+def new_key() -> str:
+    return f"-encrypt={base64.b64encode(os.urandom(32)).decode()}"
+
+
+def send_event(scene: Scene, number: int, size: int = 400) -> None:
+    scene.command(number, f"event -coalesce=false e {os.urandom(size // 2).hex()} || true")
+
+
+def roll(scene: Scene, *flags: str) -> None:
+    def start(number: int) -> None:
+        snapshot = f"-snapshot={number}.snapshot"
+        scene.start(number, *flags, "-retry-join=10.9.0.2", snapshot, "-rejoin", leave_on_terminate=True)
+
+    for number in range(1, 5):
+        start(number)
+    for number, agent in list(scene.agents.items()):
+        scene.await_members(4)
+        agent.terminate()
+        agent.wait()
+        send_event(scene, number % 4 + 1)
+        start(number)
+    scene.await_members(4)
+    time.sleep(5)
+
+
+@raises()
+def rolling_restart(scene: Scene) -> None:
+    roll(scene, new_key())
+
+
+@raises()
+def rolling_restart_with_tls(scene: Scene) -> None:
+    scene.command(1, "tls m")
+    roll(scene, *TLS)
+
+
+@raises("MemberFailed")
+def lost_machine(scene: Scene) -> None:
+    scene.cluster(4)
+    scene.agents[4].kill()
+    time.sleep(8)
+    assert "SwimMemberFailed" not in scene.fired(minutes=40, within=5), "the alert ends"
+
+
+@raises("AgentsDown")
+def all_dead(scene: Scene) -> None:
+    scene.cluster(2)
+    for agent in scene.agents.values():
+        agent.kill()
+
+
+@raises("ClusterSplit")
+def each_alone(scene: Scene) -> None:
+    for number in range(1, 5):
+        scene.start(number, seed=9)
+
+
+@raises("ClusterSplit")
+def equal_halves(scene: Scene) -> None:
+    for number in range(1, 5):
+        scene.start(number, seed=2 - number % 2)
+    scene.await_members(2)
+
+
+@raises("Degraded")
+def lossy_host(scene: Scene) -> None:
+    scene.cluster(4)
+    drop("ip saddr 10.9.0.4 numgen random mod 100 < 70")
+
+
+@raises("PathDegraded")
+def udp_blocked(scene: Scene) -> None:
+    scene.cluster(3)
+    drop("ip daddr 10.9.0.3 udp dport 7946")
+
+
+@raises("PathDegraded")
+def black_hole_under_tls(scene: Scene) -> None:
+    scene.command(1, "tls m")
+    scene.cluster(3, *TLS, user_event_size_limit=2000)
+    drop("ip length > 1000")
+    repeat(partial(send_event, scene, 1, 1200), 2)
+
+
+@raises("PathCut")
+def two_cannot_talk(scene: Scene) -> None:
+    scene.cluster(4)
+    drop("ip saddr { 10.9.0.3, 10.9.0.4 } ip daddr { 10.9.0.3, 10.9.0.4 }")
+
+
+@raises("Congested")
+def narrow_link(scene: Scene) -> None:
+    scene.cluster(4)
+    drop("ip saddr 10.9.0.1 limit rate over 8 kbytes/second")
+    repeat(partial(send_event, scene, 1), 0.01)
+
+
+@raises("PacketsRejected")
+def wrong_key(scene: Scene) -> None:
+    scene.cluster(4, new_key(), "-stall-tolerance=10s")
+    scene.agents[4].terminate()
+    scene.agents[4].wait()
+    scene.start(4, new_key())
+
+
+@raises("OverLimit")
+def too_many_members(scene: Scene) -> None:
+    scene.cluster(2, members_max=2)
+    scene.start(3)
+
+
+@raises("SocketOverflow")
+def full_socket(scene: Scene) -> None:
+    scene.cluster(1)
+    scene.agents[1].send_signal(signal.SIGSTOP)
+    with socket.socket(type=socket.SOCK_DGRAM) as udp:
+        for _ in range(10_000):
+            udp.sendto(bytes(1000), ("10.9.0.1", 7946))
+    scene.agents[1].send_signal(signal.SIGCONT)
+
+
+@raises("ForeignCluster")
+def address_goes_to_another_cluster(scene: Scene) -> None:
+    scene.cluster(3, reconnect_interval="2s")
+    scene.agents[3].kill()
+    scene.start(4, seed=4)
+    time.sleep(5)
+    scene.start(3, "-node=other", seed=4)
+
+
+@raises("EventsLost")
+def outage_beyond_the_retention(scene: Scene) -> None:
+    scene.cluster(3, event_retention="1s", event_retention_bytes=1000)
+    drop("ip saddr 10.9.0.3", "ip daddr 10.9.0.3")
+    for _ in range(600):
+        send_event(scene, 1)
+    time.sleep(6)
+    drop()
+
+
+@raises("TlsRefused", "TlsReloadFails", "TlsExpiring")
+def bad_certificates(scene: Scene) -> None:
+    scene.command(1, "tls -days=3 m")
+    scene.command(1, "tls -dir=other m")
+    scene.cluster(2, *TLS)
+    scene.start(3, *(flag.replace("=tls/", "=other/") for flag in TLS))
+    Path("tls/m.pem").write_text("damaged")
+    # Some series exist only with datagrams.
+    scene.start(4, seed=4)

@@ -1,0 +1,98 @@
+"""Agents on the loopback interface of a namespace, a scraper, and the alerts that follow from its samples."""
+
+import json
+import re
+import subprocess
+import time
+from collections.abc import Callable
+from contextlib import closing, suppress
+from http.client import HTTPConnection, HTTPException
+from pathlib import Path
+from threading import Thread
+
+RULES = Path(__file__).resolve().parents[2] / "swim-agent/dist/alerts.yaml"
+SELECTORS = re.findall(r"\b(swim_\w+)(\{.*?\})?", RULES.read_text())
+Scrape = dict[str, str]
+
+
+def shell(script: str) -> None:
+    subprocess.run(["sh", "-ec", script], check=True, stdout=subprocess.DEVNULL)
+
+
+def drop(*matches: str) -> None:
+    """Replaces the firewall's rules. Scrapes always pass."""
+    rules = "tcp dport 9100 accept; tcp sport 9100 accept; " + "".join(f"{match} drop; " for match in matches)
+    shell(f"nft 'flush ruleset; table ip t {{ chain c {{ type filter hook input priority 0; {rules} }}; }}'")
+
+
+def repeat(action: Callable[[], object], pause: float) -> None:
+    def loop() -> None:
+        while True:
+            action()
+            time.sleep(pause)
+
+    Thread(target=loop, daemon=True).start()
+
+
+class Scene:
+    def __init__(self, swim: str) -> None:
+        self.swim = swim
+        self.agents: dict[int, subprocess.Popen[bytes]] = {}
+        self.scrapes: list[Scrape] = []
+        shell("ip link set lo mtu 1500 gso_max_segs 1 up; for n in $(seq 9); do ip address add 10.9.0.$n dev lo; done")
+        repeat(self.scrape, 1)
+
+    def start(self, number: int, *flags: str, seed: int = 1, **settings: object) -> None:
+        ip = f"10.9.0.{number}"
+        Path(f"{number}.json").write_text(json.dumps(settings))
+        line = [self.swim, "agent", f"-node=m{number}", f"-bind={ip}", f"-retry-join=10.9.0.{seed}", *flags]
+        line += [f"-rpc-addr=unix:{number}.rpc", f"-metrics-addr={ip}:9100", f"-config-file={number}.json"]
+        self.agents[number] = subprocess.Popen(line, stdout=subprocess.DEVNULL)
+
+    def cluster(self, count: int, *flags: str, **settings: object) -> None:
+        for number in range(1, count + 1):
+            self.start(number, *flags, seed=1, **settings)
+        self.await_members(count)
+
+    def await_members(self, count: int) -> None:
+        for number in self.agents:
+            self.command(number, f"ready -members={count} -timeout=2m")
+        self.await_scrape()
+
+    def await_scrape(self) -> None:
+        wanted = len(self.scrapes) + 2
+        while len(self.scrapes) < wanted:
+            time.sleep(0.1)
+
+    def command(self, number: int, line: str) -> None:
+        shell(f"SERF_RPC_ADDR=unix:{number}.rpc '{self.swim}' {line}")
+
+    def scrape(self) -> None:
+        series, names = {}, {name for name, _ in SELECTORS}
+        for number in list(self.agents):
+            with suppress(OSError, HTTPException), closing(HTTPConnection(f"10.9.0.{number}", 9100, timeout=5)) as http:
+                http.request("GET", "/metrics")
+                lines = re.findall(r"(?m)^(\w+)(?:\{(.*)\})? (\S+)$", http.getresponse().read().decode())
+                series |= {f'{it}{{instance="m{number}",{labels}}}': value for it, labels, value in lines if it in names}
+        self.scrapes.append(series)
+
+    def missing_series(self) -> list[str]:
+        served = set().union(*self.scrapes)
+        wanted = [f"{name}{{.*" + re.sub(r'=~?"(.*?)"', r'="(\1)"', labels.strip("{}")) for name, labels in SELECTORS]
+        return [it for it in wanted if not any(re.match(it, series) for series in served)]
+
+    def fired(self, minutes: int = 12, within: int = 60) -> set[str]:
+        """The alerts `within` the last of so many more `minutes`, if all stays as it is. Scrapes count as 5 s apart."""
+        self.await_scrape()
+        scrapes = self.scrapes + self.scrapes[-1:] * minutes * 12
+        series = [
+            {"series": name, "values": " ".join(it.get(name, "stale") for it in scrapes)} for name in set().union(*scrapes)
+        ]
+        query = {"expr": f'max_over_time(ALERTS{{alertstate="firing"}}[{within}m])', "eval_time": f"{len(scrapes) * 5}s"}
+        test = {"interval": "5s", "input_series": series, "promql_expr_test": [query]}
+        Path("test.json").write_text(json.dumps({"rule_files": [str(RULES)], "tests": [test]}))
+        # The test expects no alert, so promtool prints those that it has got.
+        done = subprocess.run(["promtool", "test", "rules", "test.json"], capture_output=True, text=True, check=False)
+        names = set(re.findall(r'alertname="(\w+)"', done.stdout + done.stderr))
+        assert names or done.returncode == 0, done.stderr
+        return names
