@@ -6,13 +6,14 @@ import os
 import signal
 import subprocess
 from contextlib import suppress
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 from random import Random
 from time import time as now
 
 import network
-from history import TOLERANCE, History, Process
+from history import TOLERANCE, Fault, History, Process
 from host import SEEDS, VERSION_LEN, Host
 from rpc import Record, Rpc
 
@@ -98,10 +99,27 @@ class Agent(Host):
     async def statuses(self) -> dict[str, str]:
         return {member["Name"]: member["Status"] for member in (await self.rpc.call("members")).get("Members", [])}
 
-    async def addresses(self) -> dict[str, str]:
-        line = [self.programs[0], "members", "-format=json", f"-rpc-addr=unix:{Path(self.name, 'rpc').resolve()}"]
+    async def command(self, name: str, *arguments: str) -> Record:
+        """The output of a command, which is empty if that has failed."""
+        line = [self.programs[0], name, "-format=json", f"-rpc-addr=unix:{Path(self.name, 'rpc').resolve()}", *arguments]
         output, _ = await (await asyncio.create_subprocess_exec(*line, stdout=subprocess.PIPE)).communicate()
-        return {member["name"]: member["addr"].partition(":")[0] for member in json.loads(output)["members"]}
+        return json.loads(output or "{}")
+
+    async def addresses(self) -> dict[str, str]:
+        return {it["name"]: it["addr"].partition(":")[0] for it in (await self.command("members"))["members"]}
+
+    async def explain(self, fault: Fault) -> None:
+        """Asks why the victim of a fault has failed, if any agent has logged that it has."""
+        member, began = fault.hosts[0], now()
+
+        def is_since_fault(record: Record) -> bool:
+            return datetime.fromisoformat(record["time"]).timestamp() >= fault.start
+
+        lines = [line for it in self.history.running(fault.start, began) if it.is_agent for line in it.lines("log")]
+        if any(is_since_fault(json.loads(line)) for line in lines if f"EventMemberFailed: {member} " in line):
+            said = await self.command("why", f"-save=why-{len(self.history.causes)}", member)
+            cause = said["cause"] if said and is_since_fault(said) else "none"
+            self.history.causes.append((fault.end, fault.kind, cause, now() - began, f"{self.process} says {said}"))
 
     async def versions(self, member: str) -> dict[str, int]:
         values = (await self.rpc.call("get-values", Name=member)).get("Values") or {}

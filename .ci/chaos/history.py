@@ -60,6 +60,8 @@ class History:
     faults: list[Fault] = field(default_factory=list)
     troubles: list[tuple[float, float]] = field(default_factory=list)  # From a round of faults until all has settled.
     queries: list[tuple[float, str, list[str]]] = field(default_factory=list)  # Time, asker, and who has answered.
+    # The end and the kind of a fault, the cause that was given, the seconds that this took, and the whole answer.
+    causes: list[tuple[float, str, str, float, str]] = field(default_factory=list)
     broken: list[tuple[str, float, str]] = field(default_factory=list)  # Rule, time and text, found while running.
 
     def save(self) -> None:

@@ -10,11 +10,11 @@ import network
 from cluster import Cluster
 from history import NETWORK_FAULTS, TOLERANCE, Fault
 from host import SEEDS, Host
+from judge_causes import TRUE
 
 ONLY_ALONE = ("rotate", "roll")
 FAULTS = [*["restart"] * 5, *["kill", "suspend"] * 2, "power", "hiccup", "pause", "stranger"]
 FAULTS += [*NETWORK_FAULTS, *ONLY_ALONE]
-OVERLAP = 0.5  # The share of rounds with several faults.
 BACKLOG = 120  # More events than a slow consumer can take while its member leaves.
 
 
@@ -44,9 +44,9 @@ class Nemesis:
             with self.recorded("suspend", [victim.name], alone=True):
                 await suspend(victim, now() - victim.process.start + 15)
 
-    async def round(self) -> None:
+    async def round(self, overlap: float) -> None:
         kinds = [next(self.first)]
-        if kinds[0] not in ONLY_ALONE and self.random.random() < OVERLAP:
+        if kinds[0] not in ONLY_ALONE and self.random.random() < overlap:
             kinds += [next(self.further) for _ in range(self.random.randint(1, 3))]
         spared = list(self.cluster.hosts)
         async with self.cluster.trouble(), asyncio.TaskGroup() as tasks:
@@ -57,6 +57,8 @@ class Nemesis:
                 random = Random(self.random.random())
                 alone = len(kinds) == 1
                 tasks.create_task(self.roll(random) if kind == "roll" else self.fault(kind, victim, alone, random))
+        if len(kinds) == 1 and kinds[0] in TRUE:
+            await random.choice([it for it in self.cluster.agents if not it.old]).explain(self.history.faults[-1])
 
     async def roll(self, random: Random) -> None:
         """Restarts some agents in turn. Beside the last release, each is upgraded or rolled back."""

@@ -44,7 +44,7 @@ async def faults(history: History, options: Namespace) -> None:
         await nemesis.opening()
     while now() + REST_SECONDS < end:
         await asyncio.sleep(REST_SECONDS)
-        await nemesis.round()
+        await nemesis.round(options.overlap)
     await load
 
     await asyncio.sleep(REPAIR_SECONDS)

@@ -51,9 +51,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
+          # A pod that cannot join stops the rollout. One that has been ready stays so, also in a partition.
           readinessProbe:
             exec:
-              command: [swim, info]
+              command: [swim, ready, -timeout=2s]
+            timeoutSeconds: 5
           volumeMounts:
             - name: config
               mountPath: /etc/swim

@@ -40,6 +40,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     options.seeds = seeds.to_vec();
     options.snapshot = Some("snapshot".into());
     options.rejoin_after_leave = true;
+    options.journal_bytes_max = 1 << 20;
     options.config.wire.label = "chaos".into();
     options.config.swim.stall_tolerance = Some(Duration::from_secs(tolerance.parse()?));
     match security.as_str() {

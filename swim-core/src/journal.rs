@@ -11,6 +11,7 @@
 //! kinds of entries, and fields at the end of the head. Readers skip both.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt::{Display, Write as _};
@@ -107,20 +108,30 @@ pub(crate) struct Journal {
     aftermath_until: u64,
     /// The chosen messages of the packet that is being sent or received.
     pub(crate) messages: Vec<u8>,
+    /// The peers of which a packet has been sampled since this time.
+    sampled: (BTreeSet<SocketAddr>, u64),
 }
 
 #[derive(Debug)]
 struct Closed<B> {
     number: u64,
     end: u64,
+    origin: i64,
     incident: Option<u64>,
     is_kept: bool,
     bytes: B,
 }
 
 impl<B> Closed<B> {
-    const fn new(head: &Head, bytes: B) -> Self {
-        Self { number: head.number, end: head.span.1, incident: head.incident, is_kept: false, bytes }
+    fn new(head: &Head, bytes: B) -> Self {
+        Self {
+            number: head.number,
+            end: head.span.1,
+            origin: head.origin.unwrap_or(0),
+            incident: head.incident,
+            is_kept: false,
+            bytes,
+        }
     }
 }
 
@@ -144,10 +155,10 @@ fn evict<B: AsRef<[u8]>>(all: &mut Vec<Closed<B>>, len_max: usize) -> usize {
 
 impl Journal {
     pub(crate) fn new(head: Head, len_max: usize, prelude: u64) -> Self {
-        let (entries, closed, messages) = Default::default();
+        let (entries, closed, messages, sampled) = Default::default();
         // What a process meets first may explain why the one before it has failed.
         let (aftermath_until, head) = (head.born + prelude, Head { incident: Some(head.born), ..head });
-        Self { head, entries, closed, len: 0, len_max, prelude, aftermath_until, messages }
+        Self { head, entries, closed, len: 0, len_max, prelude, aftermath_until, messages, sampled }
     }
 
     /// Sets the time of the following entries. Notes a stall if a timer was `due` long before.
@@ -212,6 +223,14 @@ impl Journal {
         start
     }
 
+    /// Whether this is the first call for `peer` in the current [`SAMPLE_INTERVAL`].
+    pub(crate) fn is_sampled(&mut self, peer: SocketAddr) -> bool {
+        if self.head.span.1 - self.sampled.1 >= SAMPLE_INTERVAL {
+            self.sampled = (BTreeSet::new(), self.head.span.1);
+        }
+        self.sampled.0.insert(peer)
+    }
+
     /// Where the next entry would begin.
     pub(crate) const fn position(&self) -> (u64, usize) {
         (self.head.number, self.entries.len())
@@ -243,12 +262,49 @@ impl Journal {
     /// Closes the open segment, and appends all from number `first` on. Returns the number of the next one.
     pub(crate) fn export(&mut self, first: u64, out: &mut Vec<u8>) -> u64 {
         self.close();
-        for Closed { bytes, .. } in &self.closed[self.closed.partition_point(|it| it.number < first)..] {
-            out.extend_from_slice(&bytes[..BODY_AT - 4]);
-            out.extend_from_slice(&crc32fast::hash(&bytes[BODY_AT..]).to_le_bytes());
-            out.extend_from_slice(&bytes[BODY_AT..]);
-        }
+        self.closed[self.closed.partition_point(|it| it.number < first)..].iter().for_each(|it| it.write(out));
         self.head.number
+    }
+
+    /// At most `len_max` bytes: the present, and the segments nearest to the failures that were `ages` ago. Without
+    /// ages, the latest segments that report the failure of the member `about`, or of any if that is empty.
+    pub(crate) fn excerpt(&mut self, about: &[u8], ages: &[u64], len_max: usize) -> Vec<u8> {
+        self.add(kind::SAVED, |_| {});
+        self.close();
+        let report = [&b"\0member_failed\0member\0"[..], about, if about.is_empty() { b"" } else { b"\0" }].concat();
+        // By the time of day, which goes on during a suspend.
+        let now = self.head.span.1.saturating_add_signed(self.head.origin.unwrap_or(0));
+        let age_of = |it: &Closed<_>| now.saturating_sub(it.end.saturating_add_signed(it.origin));
+        let (mut ranked, mut searched) = (Vec::new(), 0);
+        for (index, it) in self.closed.iter().enumerate().rev() {
+            let (begin, end) = (self.closed[..index].last().map_or(u64::MAX, age_of), age_of(it));
+            let near = ages.iter().filter(|age| age.saturating_sub(begin) <= AFTERMATH);
+            let distance = near.map(|age| end.saturating_sub(*age)).min().filter(|time| *time <= self.prelude);
+            // The node stands still meanwhile, so a long journal is searched only in part.
+            let is_searched = ages.is_empty() && it.incident.is_some() && searched < len_max * 8;
+            searched += if is_searched { it.bytes.len() } else { 0 };
+            let has_report =
+                is_searched && it.bytes.windows(report.len()).any(|part| part[1] == b'm' && part == report);
+            ranked.extend((has_report || ranked.is_empty()).then_some(0).or(distance).map(|rank| (rank, it)));
+        }
+        ranked.sort_by_key(|(rank, _)| *rank);
+        let mut len = 0;
+        ranked.retain(|(_, it)| {
+            len += it.bytes.len();
+            len <= len_max
+        });
+        ranked.sort_by_key(|(_, it)| it.number);
+        let mut out = Vec::new();
+        ranked.iter().for_each(|(_, it)| it.write(&mut out));
+        out
+    }
+}
+
+impl Closed<Box<[u8]>> {
+    fn write(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.bytes[..BODY_AT - 4]);
+        out.extend_from_slice(&crc32fast::hash(&self.bytes[BODY_AT..]).to_le_bytes());
+        out.extend_from_slice(&self.bytes[BODY_AT..]);
     }
 }
 
@@ -277,6 +333,8 @@ pub(crate) mod kind {
 pub const MAGIC: &[u8; 8] = b"swimjrn1";
 /// In microseconds. Shorter delays are usual on a busy machine.
 pub const STALL_MIN: u64 = 200_000;
+/// In this many microseconds, one packet from each tunnel is noted even if it is not about liveness.
+pub const SAMPLE_INTERVAL: u64 = 250_000;
 const STALL_INCIDENT: u64 = 2_000_000;
 const AFTERMATH: u64 = 5_000_000;
 /// Log events that come with the failure of another member, or of this one.

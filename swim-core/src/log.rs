@@ -86,7 +86,7 @@
 //! | `query_ack_not_relayed` | WARN | `member`, `time` | with the relay header, the ack is too long |
 //! | `query_answer_not_relayed` | WARN | `member`, `time` | with the relay header, the answer is too long |
 //! | `query_response` | DEBUG | `member`, `time` | an ack or an answer to a query arrived, expected or not |
-//! | `query_response_unmatched` | WARN | `member`, `time` | an ack or an answer matches no running query of ours |
+//! | `query_response_unmatched` | INFO | `member`, `time` | an ack or an answer matches no running query of ours |
 //! | `query_response_over_limit` | WARN | `member`, `time` | many more acks or answers arrived than there are members |
 //! | `query_response_relayed` | DEBUG | `to` | we relayed an ack or an answer for another member |
 //! | `key_query` | INFO | `name`, `operation`, `member` | a member asked us to list or change the keys |

@@ -5,6 +5,9 @@
 // Each folder uses only those below it in `tests/layers.rs`. Log events name their targets, which filters rely on.
 #[cfg(feature = "conformance")]
 pub mod conformance;
+#[cfg(feature = "explain")]
+#[doc(hidden)]
+pub mod explain;
 #[doc(hidden)]
 pub mod files;
 #[cfg(feature = "fuzzing")]

@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// From the bottom up.
 const LAYERS: [&str; 8] = ["sync", "runtime", "net", "files", "options", "state", "tasks", "handle"];
-const OTHERS: [&str; 4] = ["conformance", "fuzzing.rs", "lib.rs", "testing.rs"];
+const OTHERS: [&str; 5] = ["conformance", "explain", "fuzzing.rs", "lib.rs", "testing.rs"];
 
 #[test]
 fn imports_point_downward() {

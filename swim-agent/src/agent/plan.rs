@@ -127,6 +127,7 @@ impl Plan {
         options.snapshot = (!settings.snapshot_path.is_empty()).then(|| settings.snapshot_path.clone().into());
         options.rejoin_after_leave = settings.rejoin_after_leave;
         options.trace = trace(&settings);
+        options.disable_journal_sharing = settings.disable_journal_sharing;
         options.journal_bytes_max = match settings.journal_size_limit {
             0 => JOURNAL_BYTES,
             limit => limit.min(JOURNAL_BYTES_MAX) as usize,

@@ -34,6 +34,7 @@ use crate::events::streams::Streams;
 use crate::events::values::Told;
 use crate::events::{AgentEvent, Events, Source, StreamItem};
 use crate::handle::files::write_keyring;
+use crate::handle::ready::Joins;
 use crate::handle::tags::TagsFile;
 use crate::handle::values::ValuesFile;
 use crate::handle::{Agent, Exit, failure};
@@ -164,6 +165,7 @@ impl<'a> Running<'a> {
             handlers: plan.handlers.clone(),
             services: plan.services,
             seeds: Seeds::default(),
+            joins: Joins::default(),
             tags_file: TagsFile::new(&settings.tags_file),
             values_file,
             chooses_wire: settings.wire == "auto",

@@ -22,14 +22,17 @@ pub(crate) const RPC_AUTH: Flag = Flag {
 
 /// Connects to the agent whose address is given by a flag, by the environment, or by default.
 pub(crate) fn connect(parsed: &Parsed) -> Result<Client<Box<dyn Stream>>, Failure> {
-    let auth = given(parsed, "rpc-auth", "SERF_RPC_AUTH").unwrap_or_default();
-    Client::connect(&address(parsed), &auth)
+    Client::connect(&address(parsed), &token(parsed))
         .map_err(|error| Failure::Message(format!("Error connecting to Serf agent: {error}")))
 }
 
 /// The address of the agent: from the flag, from the environment variable, or the default.
 pub(crate) fn address(parsed: &Parsed) -> String {
     given(parsed, "rpc-addr", "SERF_RPC_ADDR").unwrap_or_else(|| "127.0.0.1:7373".to_owned())
+}
+
+pub(crate) fn token(parsed: &Parsed) -> String {
+    given(parsed, "rpc-auth", "SERF_RPC_AUTH").unwrap_or_default()
 }
 
 fn given(parsed: &Parsed, flag: &str, variable: &str) -> Option<String> {

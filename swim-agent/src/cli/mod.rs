@@ -25,6 +25,7 @@ mod monitor;
 mod output;
 mod query;
 mod reachability;
+mod ready;
 mod record;
 mod rtt;
 mod set;
@@ -34,6 +35,7 @@ pub(crate) mod tls;
 #[cfg(feature = "top")]
 mod top;
 mod version;
+mod why;
 
 use std::borrow::Cow;
 use std::ffi::OsString;
@@ -88,6 +90,7 @@ const COMMANDS: &[&Command] = &[
     &monitor::COMMAND,
     &query::COMMAND,
     &reachability::COMMAND,
+    &ready::COMMAND,
     &record::COMMAND,
     &rtt::COMMAND,
     &set::COMMAND,
@@ -97,6 +100,7 @@ const COMMANDS: &[&Command] = &[
     #[cfg(feature = "top")]
     &top::COMMAND,
     &version::COMMAND,
+    &why::COMMAND,
 ];
 
 /// Runs the program with the arguments of the process.

@@ -1,6 +1,6 @@
 //! The command `record`.
 
-use std::io::Write as _;
+use std::io::{IsTerminal as _, Write as _, stdout};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -8,7 +8,7 @@ use swim_driver::files::create_private;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure};
+use crate::cli::{Command, Failure, complain};
 use crate::config::flags::Parsed;
 
 pub(crate) const COMMAND: Command = Command {
@@ -17,9 +17,9 @@ pub(crate) const COMMAND: Command = Command {
     usage: "[options] file",
     about: "\
 Saves what the agent has observed lately, and around the last failures, in a
-new file. It has names, addresses and tags, but no payloads or keys.
-`swim-sim replay *.journal --why NAME` tells from the journals of several
-members why one was declared failed.
+new file, or with - on standard output. It has names, addresses and tags, but
+no payloads or keys. `swim-sim replay` shows it as a timeline. To learn why a
+member was declared failed, use the command why.
 
 Example:  record web-1.journal",
     flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),
@@ -32,8 +32,19 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         return Err(Failure::Usage("Exactly one file must be specified."));
     };
     let json = wants_json(parsed)?;
-    let journal = connect(parsed)?.journal();
-    let journal = journal.map_err(|error| Failure::Message(format!("Error fetching the journal: {error}")))?;
+    let fetch =
+        || connect(parsed)?.journal().map_err(|error| Failure::Message(format!("Error fetching the journal: {error}")));
+    if ["-", "/dev/stdout"].contains(&file.as_str()) {
+        // An error must not end up in the file to which the output goes.
+        return match fetch().and_then(|journal| print(&journal)) {
+            Err(Failure::Message(text)) => {
+                complain(&text);
+                Ok(ExitCode::FAILURE)
+            }
+            result => result.map(|()| ExitCode::SUCCESS),
+        };
+    }
+    let journal = fetch()?;
     // An existing file may be the only evidence of an earlier incident.
     create_private(Path::new(file))
         .and_then(|mut new| new.write_all(&journal))
@@ -41,4 +52,13 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let result = serde_json::json!({ "file": file, "bytes": journal.len() });
     report(json, &result, &format!("Saved {} bytes in {file}", journal.len()))?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn print(journal: &[u8]) -> Result<(), Failure> {
+    let mut out = stdout().lock();
+    if out.is_terminal() {
+        return Err(Failure::Message("A journal is not text: redirect the output to a file".into()));
+    }
+    (out.write_all(journal).and_then(|()| out.flush()))
+        .map_err(|error| Failure::Message(format!("Error writing the output: {error}")))
 }

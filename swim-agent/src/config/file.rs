@@ -256,7 +256,8 @@ mod tests {
             "values_file": "f",
             "seeds_command": "m",
             "seeds_file": "f",
-            "record_path": "q", "record_size_limit": 9, "journal_size_limit": 8, "label": "r", "heal_interval": "0s",
+            "record_path": "q", "record_size_limit": 9, "journal_size_limit": 8,
+            "disable_journal_sharing": true, "label": "r", "heal_interval": "0s",
             "dead_node_reclaim_time": "4s", "datagram_len_max": 10, "allowed_networks": ["s"], "members_max": 11,
             "tls_ca": "ca", "tls_cert": "cert", "tls_crl": "crl", "tls_key": "key", "tls_mode": "mode", "tls_name": "name",
             "transport": "tcp", "zone": "z"
@@ -335,6 +336,7 @@ mod tests {
             record_path: "q".into(),
             record_size_limit: 9,
             journal_size_limit: 8,
+            disable_journal_sharing: true,
             dns_servers: vec!["m".into()],
             discover: "o".into(),
             mdns_interface: "p".into(),

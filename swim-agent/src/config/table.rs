@@ -225,6 +225,8 @@ settings! {
     disable_coordinates: Flag;
     /// Report a killed agent only after the stall tolerance. Set it on all agents.
     disable_crash_detection: Flag;
+    /// Do not give parts of the journal to other members, which ask for them for `swim why`.
+    disable_journal_sharing: Flag;
     /// If another node claims this member's name, do not ask the others which one keeps it.
     disable_name_resolution: Flag;
     /// How long user events are retained for members that have missed them; at most 24h.

@@ -5,6 +5,7 @@
 
 pub(crate) mod failure;
 pub(crate) mod files;
+pub(crate) mod ready;
 pub(crate) mod tags;
 pub(crate) mod values;
 
@@ -26,6 +27,7 @@ use crate::discovery::seeds::{Origin, Seeds};
 use crate::discovery::srv::{Expanded, Services};
 use crate::events::handlers::Handler;
 use crate::events::streams::Streams;
+use crate::handle::ready::{Joins, Outcome};
 use crate::handle::tags::TagsFile;
 use crate::handle::values::ValuesFile;
 use crate::log::history::History;
@@ -46,6 +48,7 @@ pub(crate) struct Agent {
     pub(crate) handlers: Vec<Arc<Handler>>,
     pub(crate) services: Services,
     pub(crate) seeds: Seeds,
+    pub(crate) joins: Joins,
     pub(crate) tags_file: TagsFile,
     pub(crate) values_file: ValuesFile,
     /// Whether the agent chooses the wire format itself, because the setting `wire` is `auto` (the default).
@@ -93,6 +96,7 @@ impl Agent {
             handlers: Vec::new(),
             services: Services::new(Vec::new()),
             seeds: Seeds::default(),
+            joins: Joins::default(),
             tags_file: TagsFile::default(),
             values_file: ValuesFile::default(),
             chooses_wire,
@@ -193,6 +197,11 @@ impl Agent {
             }
         };
         warn!(target: "agent", "error joining: {text}");
+        self.joins.note(if met_itself && met_only_itself && are_configured {
+            Outcome::First
+        } else {
+            Outcome::Failed(text.clone())
+        });
         Err(NotJoined { text, met_itself, met_only_itself, met_foreign })
     }
 

@@ -25,6 +25,7 @@ enum Page {
     Script,
     Members,
     Metrics,
+    Ready,
     Targets,
 }
 
@@ -36,6 +37,7 @@ impl Page {
             "/page.js" => Self::Script,
             "/members" => Self::Members,
             "/metrics" => Self::Metrics,
+            "/ready" => Self::Ready,
             "/targets" => Self::Targets,
             _ => return None,
         })
@@ -44,7 +46,7 @@ impl Page {
 
 pub(crate) async fn answer(agent: Arc<Agent>, request: Request) -> Response {
     let Some(page) = Page::at(request.path()) else {
-        return Response::error("404 Not Found", "the pages are /, /members, /metrics and /targets");
+        return Response::error("404 Not Found", "the pages are /, /members, /metrics, /ready and /targets");
     };
     if !matches!(request.method(), "GET" | "HEAD") {
         return Response::not_allowed();
@@ -60,7 +62,21 @@ pub(crate) async fn answer(agent: Arc<Agent>, request: Request) -> Response {
         Page::Script => fixed(JAVASCRIPT, include_str!("page/page.js")),
         Page::Members => json(members::list(&agent, &request).await),
         Page::Targets => json(targets::list(&agent, &request).await),
+        Page::Ready => match members_wanted(&request) {
+            Ok(members) => match agent.ready(members).await {
+                Ok(()) => fixed(TEXT, "ready\n"),
+                Err(reason) => Response::error("503 Service Unavailable", &reason),
+            },
+            Err(reason) => Response::error("400 Bad Request", &reason),
+        },
         Page::Metrics => Response::ok(TEXT_FORMAT, Cow::Owned(agent.metrics.exposition(&agent.cluster).into_bytes())),
+    }
+}
+
+fn members_wanted(request: &Request) -> Result<u64, String> {
+    match request.parameters(&["members"])?.text("members") {
+        "" => Ok(0),
+        text => text.parse().map_err(|_| format!("{text:?} is not a number of members")),
     }
 }
 
@@ -75,6 +91,7 @@ const HTML: &[&str] = &[
     NO_CACHE,
     NO_SNIFFING,
 ];
+const TEXT: &[&str] = &["Content-Type: text/plain; charset=utf-8\r\n", NO_CACHE, NO_SNIFFING];
 const CSS: &[&str] = &["Content-Type: text/css; charset=utf-8\r\n", NO_CACHE, NO_SNIFFING];
 const JAVASCRIPT: &[&str] = &["Content-Type: text/javascript; charset=utf-8\r\n", NO_CACHE, NO_SNIFFING];
 /// Prometheus refuses lists of targets with any other content type.
@@ -127,6 +144,8 @@ mod tests {
             ("GET /members?status=alive%7Cfailed", "200 OK",                 "application/json"),
             ("GET /targets?port=9100",             "200 OK",                 "application/json"),
             ("GET /metrics?any=%",                 "200 OK",                 "text/plain; version=0.0.4; charset=utf-8"),
+            ("GET /ready?members=1",               "503 Service Unavailable", "text/plain; charset=utf-8"),
+            ("GET /ready?members=-1",              "400 Bad Request",        "text/plain; charset=utf-8"),
             ("GET /members/",                      "404 Not Found",          "text/plain; charset=utf-8"),
             ("GET /../members",                    "404 Not Found",          "text/plain; charset=utf-8"),
             ("POST /favicon.ico",                  "404 Not Found",          "text/plain; charset=utf-8"),

@@ -12,6 +12,7 @@ use swim_tokio::swim_core::serf::coordinate::Coordinate;
 
 use crate::io_text::io_text;
 use crate::platform;
+use crate::rpc::journals::Collection;
 use crate::rpc::listener::unix_path;
 use crate::rpc::messages::{DecodeError, Fields, KeyReply, Member, RequestHeader, ResponseHeader, text, text_map};
 use crate::rpc::msgpack::{Framer, Value};
@@ -213,6 +214,18 @@ impl<S: Read + Write> Client<S> {
     pub(crate) fn journal(&mut self) -> Result<Vec<u8>, ClientError> {
         self.request("get-journal", None)?;
         Ok(Fields::new(self.read()?, &["Journal"])?.bytes("Journal")?)
+    }
+
+    pub(crate) fn collect_journals(&mut self, name: &str) -> Result<Collection, ClientError> {
+        self.request("collect-journals", Some(Value::map([("Name", Value::text(name))])))?;
+        Ok(Collection::decode(self.read()?)?)
+    }
+
+    /// Why the agent is not ready, unless it is.
+    pub(crate) fn unready(&mut self, members: u64) -> Result<Option<String>, ClientError> {
+        self.request("ready", Some(Value::map([("Members", Value::Unsigned(members))])))?;
+        let mut reply = Fields::new(self.read()?, &["Ready", "Reason"])?;
+        Ok(if reply.flag("Ready")? { None } else { Some(reply.text("Reason")?) })
     }
 
     /// Checks the paths to other members. If the agent checks only a sample, that has the first members of `include`.

@@ -13,6 +13,7 @@ use zeroize::Zeroizing;
 use crate::config::key;
 use crate::events::filter::Filter as EventFilter;
 use crate::log::Level;
+use crate::rpc::journals::Collection;
 use crate::rpc::messages::{Fields, KeyReply, member_value};
 use crate::rpc::msgpack::Value;
 use crate::rpc::paths::Paths;
@@ -48,6 +49,8 @@ pub(super) enum Command {
     GetValues,
     CheckPaths,
     GetJournal,
+    CollectJournals,
+    Ready,
 }
 
 impl Command {
@@ -78,6 +81,8 @@ impl Command {
             "get-values" => Self::GetValues,
             "check-paths" => Self::CheckPaths,
             "get-journal" => Self::GetJournal,
+            "collect-journals" => Self::CollectJournals,
+            "ready" => Self::Ready,
             _ => return None,
         })
     }
@@ -132,6 +137,18 @@ impl Session {
             Command::SetValue => self.set_value(seq).await?,
             Command::GetValues => self.get_values(seq).await?,
             Command::CheckPaths => self.check_paths(seq).await?,
+            Command::CollectJournals => {
+                let name = self.fields(&["Name"]).await?.bytes("Name")?;
+                let collection = Collection::gather(&self.agent.cluster, &name).await;
+                self.reply(seq, "", Some(collection.value())).await?;
+            }
+            Command::Ready => {
+                let members = self.fields(&["Members"]).await?.unsigned("Members")?;
+                let reason = self.agent.ready(members).await.err();
+                let body =
+                    [("Ready", Value::Bool(reason.is_none())), ("Reason", Value::text(reason.unwrap_or_default()))];
+                self.reply(seq, "", Some(Value::map(body))).await?;
+            }
             Command::GetJournal => {
                 let journal = Value::Bytes(self.agent.cluster.journal().unwrap_or_default());
                 self.reply(seq, "", Some(Value::map([("Journal", journal)]))).await?;

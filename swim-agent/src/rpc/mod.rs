@@ -9,6 +9,7 @@
 pub(crate) mod client;
 mod commands;
 pub(crate) mod filter;
+pub(crate) mod journals;
 pub(crate) mod listener;
 pub(crate) mod messages;
 pub(crate) mod msgpack;

@@ -49,6 +49,7 @@ mod pages;
 mod paths;
 #[cfg(unix)]
 mod printable;
+mod ready;
 #[cfg(unix)]
 mod record;
 #[cfg(unix)]
@@ -76,6 +77,8 @@ mod unix_socket;
 mod values;
 #[cfg(unix)]
 mod watch;
+#[cfg(unix)]
+mod why;
 #[cfg(unix)]
 mod wrong_files;
 mod zones;

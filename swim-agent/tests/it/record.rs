@@ -144,6 +144,13 @@ fn the_client_saves_the_journal_of_any_agent() {
     let mut entries = segments(&saved).flat_map(|segment| segment.entries());
     assert!(entries.any(|(_, entry)| matches!(entry, Entry::Log(_, "member_failed", _))) && is_private(&path));
     assert_eq!((save(), &fs::read(&path).unwrap()), (Some(1), &saved), "no file is overwritten");
+
+    let print = |rpc: &str| crate::support::command(&["record", &format!("-rpc-addr={rpc}"), "-"]).output().unwrap();
+    let printed = print(&a.rpc).stdout;
+    assert!(printed.starts_with(&saved));
+    assert_eq!(segments(&printed).map(|segment| segment.bytes.len()).sum::<usize>(), printed.len());
+    let failed = print(&format!("unix:{}", path.with_extension("none").display()));
+    assert!(failed.stdout.is_empty() && !failed.stderr.is_empty() && !failed.status.success());
 }
 
 fn is_private(path: &Path) -> bool {

@@ -89,7 +89,8 @@ impl Node {
             | Role::PortCheck(_)
             | Role::Trial { .. }
             | Role::Fetch(_)
-            | Role::Events => false,
+            | Role::Events
+            | Role::Journal(_) => false,
         });
         let has_broadcast = swim.dissemination.has_unacknowledged()
             || serf.has_unsent(now)

@@ -241,6 +241,20 @@ pub enum Input<'a> {
         generation: u64,
         first: u64,
     },
+    #[doc(hidden)]
+    FetchJournal {
+        #[serde(borrow, with = "serde_bytes")]
+        to: &'a [u8],
+        #[serde(borrow, with = "serde_bytes")]
+        about: &'a [u8],
+        ages: Vec<u64>,
+    },
+    #[doc(hidden)]
+    AnswerJournal {
+        id: StreamId,
+        #[serde(borrow, with = "serde_bytes")]
+        excerpt: &'a [u8],
+    },
 }
 
 impl<'a> Input<'a> {

@@ -87,6 +87,7 @@ impl Net {
                         node.handle_datagram(now, from, &mut buf).ok();
                     }
                 }
+                self.nodes.get_mut(&from).unwrap().share_journal(now, true);
                 while let Some(action) = self.nodes.get_mut(&from).unwrap().poll_stream() {
                     quiet = false;
                     self.stream(from, action);

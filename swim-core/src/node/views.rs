@@ -281,7 +281,13 @@ impl Node {
             event_queue: serf.event_queue_len(),
             query_queue: serf.query_queue_len(),
             coordinate_resets: serf.coordinates().map(Coordinates::resets),
-            paths_degraded: self.core.paths.iter().filter(|search| search.is_degraded()).count(),
+            paths_degraded: self
+                .core
+                .paths
+                .iter()
+                .filter(|search| search.is_degraded())
+                .count()
+                .max(self.core.paths.black_hole.is_found().into()),
             tunnels: self.core.tunnels.len(),
             sealed: self.envelope.is_sealing(),
         }

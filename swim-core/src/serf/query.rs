@@ -327,7 +327,7 @@ impl Serf {
             if swim.protocol.is_native() && response.flags & Confirmation::OVERDUE != 0 {
                 return; // An earlier copy may have come in time.
             }
-            log_some!(cx, WARN, "query_response_unmatched", member = Escaped(response.from), time = response.ltime);
+            log_some!(cx, INFO, "query_response_unmatched", member = Escaped(response.from), time = response.ltime);
             cx.stats.query_responses_unmatched += 1;
             return;
         };

@@ -18,6 +18,7 @@ mod direct;
 pub(crate) mod event_log;
 mod fields;
 mod filter;
+pub(crate) mod journal;
 mod keys;
 mod list;
 mod push_pull;
@@ -76,6 +77,8 @@ pub mod kind {
     pub(crate) const EVENTS_WANTED: u8 = 16;
     pub(crate) const EVENTS_FOUND: u8 = 17;
     pub(crate) const QUERY_CONFIRMATION: u8 = 18;
+    pub(crate) const JOURNAL_WANTED: u8 = 19;
+    pub(crate) const JOURNAL_FOUND: u8 = 20;
 }
 
 /// A message of Serf, the layer above the membership protocol.

@@ -6,6 +6,8 @@
 pub(crate) mod change;
 pub(crate) mod cluster;
 pub(crate) mod errors;
+#[cfg(feature = "explain")]
+mod journals;
 pub(crate) mod keys;
 pub(crate) mod leader;
 #[doc(hidden)]

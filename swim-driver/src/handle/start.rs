@@ -172,7 +172,8 @@ pub(crate) async fn start<R: Runtime>(
         })
     });
     let has_seeds = !seeds.is_empty();
-    let shared = Shared::new(runtime, clock, node, trace, snapshot, address, (seeds, default_port));
+    let mut shared = Shared::new(runtime, clock, node, trace, snapshot, address, (seeds, default_port));
+    shared.shares_journal = !options.disable_journal_sharing;
     #[cfg(feature = "tls-no-provider")]
     let shared = shared.with_tls(tls);
     let shared = Arc::new(shared);

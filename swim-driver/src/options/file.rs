@@ -37,6 +37,8 @@ struct File {
     #[serde(default)]
     journal_bytes_max: usize,
     #[serde(default)]
+    disable_journal_sharing: bool,
+    #[serde(default)]
     tags: BTreeMap<String, String>,
     #[serde(default)]
     values: BTreeMap<String, String>,
@@ -99,6 +101,7 @@ impl File {
         options.advertise_host = self.advertise_host.or(self.advertise.filter(|_| options.advertise.is_none()));
         options.seeds = self.seeds;
         options.journal_bytes_max = self.journal_bytes_max;
+        options.disable_journal_sharing = self.disable_journal_sharing;
         options.snapshot = self.snapshot;
         options.keyring_file = self.keyring_file;
         options.rejoin_after_leave = self.rejoin_after_leave;

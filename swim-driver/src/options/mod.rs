@@ -92,6 +92,8 @@ pub struct Options {
     /// How much memory the [journal](crate::Cluster::journal) may take, in bytes. Less than 128 KiB counts as that.
     /// With 0, the default, only a member with a `trace` has a journal.
     pub journal_bytes_max: usize,
+    /// Do not give parts of the journal to other members, which ask for them for `swim why`.
+    pub disable_journal_sharing: bool,
     /// The snapshot file, in which this member keeps a list of the other members, so that it can rejoin them after a
     /// restart. The file is created if it is missing. Each member needs its own file.
     pub snapshot: Option<PathBuf>,
@@ -159,6 +161,7 @@ impl Options {
             seed: None,
             trace: None,
             journal_bytes_max: 0,
+            disable_journal_sharing: false,
             snapshot: None,
             keyring_file: None,
             rejoin_after_leave: false,
@@ -196,6 +199,7 @@ impl fmt::Debug for Options {
             .field("seeds", seeds)
             .field("trace", trace)
             .field("journal_bytes_max", &self.journal_bytes_max)
+            .field("disable_journal_sharing", &self.disable_journal_sharing)
             .field("snapshot", snapshot)
             .field("keyring_file", keyring_file)
             .field("rejoin_after_leave", rejoin_after_leave)

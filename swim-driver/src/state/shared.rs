@@ -60,6 +60,7 @@ pub(crate) struct Shared<R> {
     #[cfg(feature = "tls-no-provider")]
     pub(crate) tls: Option<Arc<crate::net::tls::Endpoint>>,
     pub(crate) trace: Option<Arc<Trace>>,
+    pub(crate) shares_journal: bool,
     pub(crate) snapshot: Option<Arc<SnapshotFile>>,
     /// The seeds, such as `host:port`, with the last known addresses of each.
     pub(crate) names: Names,
@@ -123,6 +124,7 @@ impl<R: Runtime> Shared<R> {
             #[cfg(feature = "tls-no-provider")]
             tls: None,
             trace,
+            shares_journal: false,
             snapshot,
             names: Names::new(seeds, default_port),
             bound,

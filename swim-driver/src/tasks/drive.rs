@@ -98,6 +98,7 @@ fn may_stop<R: Runtime>(shared: &Shared<R>, sender: &Sender, deadline: StdInstan
 fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
     let (mut dials, mut events, mut wakers) = (Vec::new(), EVENTS.take(), Vec::new());
     let (resolve, members, counted, has_lost_name) = shared.with_all(|guarded, now| {
+        guarded.node.share_journal(now, shared.shares_journal);
         while let Some(action) = guarded.node.poll_stream() {
             dials.extend(guarded.mailboxes.dispatch(action));
         }

@@ -68,13 +68,11 @@ fn incident(seed: u64, directory: &Directory, world: &'static str, fault: &str) 
 }
 
 /// Whether a cause is true of a fault, even if it is not the whole truth.
-fn is_true(cause: &str, world: &str, fault: &str) -> bool {
+fn is_true(cause: &str, fault: &str) -> bool {
     match (cause, fault) {
         ("ended", "crashed") | ("wrong_key", "missed_rotation") | ("cut_off", "rejected") => true,
         ("ended" | "stopped", "stopped" | "wrong_key" | "missed_rotation") => true,
         ("rejected" | "not_receiving", "rejected_incoming") => true,
-        // If TCP is cut in one direction, it stalls in both.
-        ("cut_off", "not_receiving" | "not_sending") => world == "tcp",
         _ => cause == fault,
     }
 }
@@ -107,7 +105,7 @@ fn ask(seeds: impl Iterator<Item = u64> + Clone, subsets: usize) -> (Vec<String>
             for (n, line) in text(&output.stdout).lines().enumerate() {
                 let said: Value = serde_json::from_str(line).unwrap();
                 let cause = said["cause"].as_str().unwrap();
-                if cause != "unknown" && !is_true(cause, world, fault) {
+                if cause != "unknown" && !is_true(cause, fault) {
                     wrong.push(format!("{case}: {said}"));
                 }
                 if share == 1.0 && n == 0 {
@@ -186,6 +184,30 @@ fn a_flood_displaces_nothing_and_leaves_no_payload() {
 
     printed(&directory, &NAMES, &["--why=d", "--html=page"]);
     assert!(fs::read_to_string(directory.0.join("page")).unwrap().contains(r#""focus":[21"#));
+}
+
+#[test]
+fn a_reboot_is_named_from_two_saves_of_each_journal() {
+    for (is_reboot, cause) in [(true, "rebooted"), (false, "unknown")] {
+        let directory = Directory::new(&format!("reboot-{cause}"));
+        run(1, async |sim| {
+            let adjust = |options: &mut Options| (options.trace, options.journal_bytes_max) = (None, 128 << 10);
+            let scene = Scene::start(sim, &directory, adjust).await;
+            directory.write("earlier", scene.member("a").journal().unwrap());
+            sim.partition(&[&["d"]]);
+            sim.sleep(secs(15)).await;
+            if is_reboot {
+                sim.restart("d");
+            }
+            sim.heal();
+            sim.sleep(secs(40)).await;
+            // A restart after its return explains nothing.
+            sim.restart("d");
+            sim.sleep(secs(5)).await;
+            NAMES.iter().for_each(|name| _ = directory.write(name, scene.member(name).journal().unwrap()));
+        });
+        assert_eq!(objects(&directory, &[&["earlier"], &NAMES[..]].concat(), &["--why=d"])[0]["cause"], cause);
+    }
 }
 
 /// A member is paused `before` the end, long after the recordings have reached their limit.

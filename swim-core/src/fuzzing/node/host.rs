@@ -72,6 +72,11 @@ impl Host {
             }
             14 if which == 14 => self.node.elect(now, input.text(), input.u8().into()),
             14 if which == 15 => self.node.resign(now, input.text()),
+            14 if which == 13 => {
+                let (to, about, ages) = (input.short(), input.short(), input.short());
+                let ages = Vec::from_iter(ages.iter().map(|age| u64::MAX >> (age % 64)));
+                let _ = self.node.fetch_journal(now, to, about, &ages);
+            }
             14 => _ = self.node.ping(now, input.short()),
             15 => self.say(now, which, input),
             _ => {}

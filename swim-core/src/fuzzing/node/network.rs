@@ -246,6 +246,7 @@ impl Network {
     /// Does what a host wants done with streams, and returns the number of actions. Every write is over at once.
     fn act(&mut self, index: usize) -> usize {
         let (mut writing, mut count) = (Vec::new(), 0);
+        self.hosts[index].node.share_journal(self.now, true);
         while let Some(action) = self.hosts[index].node.poll_stream() {
             count += 1;
             match action {

@@ -65,7 +65,9 @@ impl Core {
                 self.stats.messages_direct_sent += u64::from(matches!(role, Role::Message(_)));
                 codec.encode_stream_user(&self.streams.take_pending_message(id), &mut message);
             }
-            Role::Events => codec.encode_stream_user(&self.streams.take_pending_message(id), &mut message),
+            Role::Events | Role::Journal(_) => {
+                codec.encode_stream_user(&self.streams.take_pending_message(id), &mut message)
+            }
         }
         self.send(envelope, now, id, Side::Dialler, message, false);
     }
@@ -140,6 +142,10 @@ impl Core {
                     Ok(()) => _ = self.finish(id),
                     Err(error) => self.abort(now, id, error),
                 },
+                Role::Journal(command) => {
+                    self.finish(id);
+                    self.take_journal(command, &decoded);
+                }
                 Role::Fetch(number) => match self.handle_found(now, &decoded) {
                     Ok(()) => {
                         self.finish(id);
@@ -244,6 +250,9 @@ impl Core {
                 if bytes.first() != Some(&serf::kind::DIRECT) {
                     self.streams.budget.spend(now, Work::Fetch(bytes.len()));
                 }
+                if self.take_journal_request(envelope, now, id, bytes) {
+                    return;
+                }
                 let answer = match codec.decode_serf(bytes) {
                     Ok(SerfMessage::Direct(message)) => Some(self.take_direct(now, &message)),
                     _ if codec == Codec::Native => {
@@ -280,6 +289,7 @@ impl Core {
             Role::Accepted | Role::Probe(_) | Role::PortCheck(_) => {}
             Role::PushPull { dial, purpose, .. } => self.on_dial_failed(now, dial, purpose, error),
             Role::Fetch(number) => self.fetch_over(now, number),
+            Role::Journal(command) => self.commands.done(command, Err(CommandError::Exchange(error))),
             Role::Events => self.on_event_stream_failed(now),
             Role::Message(command) => self.direct_over(
                 command,

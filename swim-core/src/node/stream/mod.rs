@@ -11,6 +11,7 @@
 //! - `verify.rs` looks at a node first, if it may belong to another cluster.
 //! - `negotiation.rs` finds the wire format of the cluster.
 //! - `request.rs` carries a request and its answer, such as those of `fetch.rs` for the values of other members.
+//! - `journal.rs` fetches parts of other members' journals, and shares ours.
 //! - `tunnel.rs` connects the node to its tunnels, the only streams that stay open.
 
 mod budget;
@@ -18,6 +19,7 @@ mod crowding;
 pub(super) mod dial;
 mod dispatch;
 pub(super) mod fetch;
+mod journal;
 mod limit;
 pub(super) mod negotiation;
 mod push_pull;
@@ -61,6 +63,7 @@ pub(super) struct Streams {
     bytes_max: usize,
     timeout: Duration,
     budget: Budget,
+    journal_requests: journal::Requests,
     /// The peers about whose streams we have warned.
     limited: Reported,
 }
@@ -112,6 +115,7 @@ impl Streams {
             bytes_max,
             timeout,
             budget: Budget::default(),
+            journal_requests: journal::Requests::default(),
             limited: Reported::new(REFUSED_MAX),
         }
     }

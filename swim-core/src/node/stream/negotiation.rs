@@ -154,7 +154,8 @@ impl Core {
             | Role::PushPull { .. }
             | Role::Message(_)
             | Role::Fetch(_)
-            | Role::Events => None,
+            | Role::Events
+            | Role::Journal(_) => None,
         }
     }
 

@@ -25,6 +25,8 @@ pub(crate) enum Role {
     Fetch(u64),
     /// A request for user events that we lack.
     Events,
+    /// A request for a part of a member's journal.
+    Journal(CommandId),
 }
 
 /// Who wants a full state exchange, and with whom. Several streams may be opened for it, one after the other, each with
@@ -45,7 +47,7 @@ impl Role {
         match self {
             Self::PushPull { dial, .. } => !matches!(dial.initiator, Initiator::Reconnect),
             Self::Message(_) | Self::Fetch(_) | Self::Events => true,
-            Self::Accepted | Self::Probe(_) | Self::PortCheck(_) | Self::Trial { .. } => false,
+            Self::Accepted | Self::Probe(_) | Self::PortCheck(_) | Self::Trial { .. } | Self::Journal(_) => false,
         }
     }
 }

@@ -249,3 +249,26 @@ fn messages_are_not_configured_to_be_too_long() {
     config.serf.message_size_limit += 1;
     assert_eq!(config.validate(), Err(ConfigError::MessageSizeLimit((16 << 20) + 1)));
 }
+
+#[test]
+fn only_members_get_a_journal_and_not_too_often() {
+    let mut net = two(|_| {});
+    let ask = |net: &mut Net| {
+        let now = net.now;
+        let id = net.node(1).fetch_journal(now, b"n2", b"", &[0]).unwrap();
+        net.settle();
+        net.replies(1, id)
+    };
+    let refused = |why| [Reply::Done(Err(CommandError::Refused(why)))];
+    assert_eq!(ask(&mut net), refused(Refusal::Other), "it keeps none");
+    let now = net.now;
+    net.node(2).keep_journal(now, 1 << 20);
+    let answered = (0..200).take_while(|_| matches!(ask(&mut net)[0], Reply::Response { .. })).count();
+    assert!((40..=80).contains(&answered), "{answered}");
+    assert_eq!(ask(&mut net), refused(Refusal::Full));
+    net.run(Duration::from_secs(1));
+    assert!(matches!(ask(&mut net)[0], Reply::Response { .. }));
+
+    *net.node(2) = Net::new([config(2, wire::Config::native())]).nodes.into_values().next().unwrap();
+    assert_eq!(ask(&mut net), refused(Refusal::Stranger));
+}

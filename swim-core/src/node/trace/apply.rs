@@ -140,6 +140,8 @@ impl Node {
             Input::Resign { name } => self.resign(now, name),
             Input::KeepValues => self.keep_values(now),
             Input::RewindEvents { member, generation, first } => _ = self.rewind_events(now, member, generation, first),
+            Input::FetchJournal { to, about, ages } => _ = self.fetch_journal(now, to, about, &ages),
+            Input::AnswerJournal { id, excerpt } => self.answer_journal(now, id, excerpt),
             Input::Drain => self.drain(now),
             Input::SetSeeds { seeds } => self.set_seeds(now, &seeds),
             Input::HoldHandedOff { waits } => self.hold_handed_off(now, waits),

@@ -320,6 +320,8 @@ impl List {
             (Codec::Native, [kind::VALUES_FOUND, ..]) => _ = self.add("values_found"),
             (Codec::Native, [kind::EVENTS_WANTED, ..]) => _ = self.add("events_wanted"),
             (Codec::Native, [kind::EVENTS_FOUND, ..]) => _ = self.add("events_found"),
+            (Codec::Native, [kind::JOURNAL_WANTED, ..]) => _ = self.add("journal_wanted"),
+            (Codec::Native, [kind::JOURNAL_FOUND, ..]) => _ = self.add("journal_found"),
             (Codec::Native, [kind::QUERY_CONFIRMATION, body @ ..]) => {
                 let Confirmation { ltime, to, .. } = Confirmation::decode(body)?;
                 self.add("query_confirmation").number("time", ltime.0).text("member", to);

@@ -4,12 +4,11 @@ use core::fmt::Write as _;
 use core::time::Duration;
 use std::io::{self, Write};
 
-use swim_core::Event;
 use swim_core::node::input::{Input, StreamAction, StreamInput};
 use swim_core::node::trace::{Output, Replay, ReplayError, Step};
 use swim_core::versions::COMMIT;
+use swim_driver::explain::entry::{event_text, printable};
 
-use super::entry::printable;
 use crate::cli::Failure;
 
 #[derive(Debug, Default, clap::Args)]
@@ -155,19 +154,6 @@ fn action_text(action: &StreamAction) -> String {
     match action {
         StreamAction::Send { id, data } => format!("{id:?}: {} bytes", data.len()),
         action => format!("{action:?}"),
-    }
-}
-
-#[expect(clippy::wildcard_enum_match_arm, reason = "rare kinds are printed with `Debug`")]
-pub(super) fn event_text(event: &Event) -> String {
-    match event {
-        Event::Member { kind, member } => format!("{} {} {}", kind.as_str(), member.name, member.address),
-        Event::User { ltime, name, payload, .. } => {
-            let len = payload.as_ref().map_or(0, |payload| payload.len());
-            format!("user {} at {}, {len} bytes", name.escape_ascii(), ltime.0)
-        }
-        Event::Query { name, payload, .. } => format!("query {name}, {} bytes", payload.len()),
-        event => format!("{event:?}"),
     }
 }
 

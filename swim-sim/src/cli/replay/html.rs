@@ -6,10 +6,10 @@ use std::io::{Read as _, Write as _};
 use std::path::Path;
 
 use serde_json::{Value, json};
+use swim_driver::explain::entry::{Class, Entry, Fate, Fields as _, Note, What};
+use swim_driver::explain::survey::Survey;
+use swim_driver::explain::why::Explanation;
 
-use super::entry::{Class, Entry, Fate, Fields as _, Note, What};
-use super::survey::Survey;
-use super::why::Explanation;
 use crate::cli::{Failure, at};
 
 pub(super) struct Page<'a> {

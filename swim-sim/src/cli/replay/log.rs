@@ -3,11 +3,10 @@
 use core::cell::RefCell;
 use core::fmt;
 
+use swim_driver::explain::entry::{Class, Note, printable};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
-
-use super::entry::{Class, Note, printable};
 
 thread_local! {
     static CAUGHT: RefCell<Vec<Note>> = const { RefCell::new(Vec::new()) };

@@ -1,29 +1,29 @@
 //! `swim-sim replay`: shows and checks what recorded members received and did.
 //!
-//! `check.rs` goes through one recording input by input. The other files make a timeline of any number of them:
-//! `lane/` turns a recording into the entries of `entry.rs`, with the log events from `log.rs`. `survey.rs` replays
-//! all once, to align their clocks and to find out which packets have arrived. `timeline.rs` replays them again,
-//! merged, and passes the entries to the output, to `why.rs` or to `html.rs`. `clock.rs` writes and reads times.
+//! `check.rs` goes through one recording input by input. `timeline.rs` makes a timeline of any number of them with
+//! `swim_driver::explain`, and prints it or passes it to `html.rs`. For that, `replayed.rs` turns the inputs of a
+//! recording into entries, with the log events from `log.rs`.
 
 mod check;
-mod clock;
-mod entry;
 mod html;
 mod keys;
-mod lane;
 mod log;
-mod survey;
+mod replayed;
 mod timeline;
-mod why;
 
 use std::io::{self, BufWriter, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use swim_core::node::trace::journal::segments;
 use swim_core::node::trace::{Replay, ReplayError};
+use swim_driver::explain::clock::Time;
+use swim_driver::explain::lane::Inputs;
+use swim_driver::explain::{self, Source as _};
 use swim_sim::Recording;
 
 use self::check::Check;
+use self::replayed::Replayed;
 use self::timeline::Timeline;
 use super::Failure;
 
@@ -58,7 +58,7 @@ impl Args {
             if !self.files[..n].contains(path) && !self.files.iter().any(|first| continues(path, first)) {
                 let mut recording = Recording::open(path).map_err(|error| error.to_string())?.with_keys(keys.clone());
                 let (journal, uses_inputs) = recording.take_journal();
-                sources.push(Source { path: path.clone(), recording, journal: journal.leak(), uses_inputs });
+                add(&mut sources, Source { path: path.clone(), recording, journal: journal.leak(), uses_inputs });
             }
         }
         let out = &mut BufWriter::new(io::stdout().lock());
@@ -82,7 +82,6 @@ impl Args {
 struct Source {
     path: PathBuf,
     recording: Recording,
-    /// Entries borrow the names of log events from it.
     journal: &'static [u8],
     /// If false, only the journal is read.
     uses_inputs: bool,
@@ -108,10 +107,38 @@ impl Source {
         }
         can
     }
+}
 
-    fn at(&self, fault: &str) -> Failure {
-        format!("{}: {fault}", self.path.display())
+impl explain::Source for Source {
+    fn name(&self) -> String {
+        self.path.display().to_string()
     }
+
+    fn journal(&self) -> &'static [u8] {
+        self.journal
+    }
+
+    fn inputs(&self, lane: usize, decodes_from: Time, is_exact: bool) -> Result<Option<Box<dyn Inputs + '_>>, Failure> {
+        let Some(mut replayed) = self.uses_inputs.then(|| Replayed::new(self, lane)).transpose()? else {
+            return Ok(None);
+        };
+        (replayed.decodes_from, replayed.summary.is_exact) = (decodes_from, is_exact);
+        Ok(Some(Box::new(replayed)))
+    }
+}
+
+/// Adds a source. Journals of one process become one, because each may have segments that the other lacks.
+fn add(sources: &mut Vec<Source>, new: Source) {
+    let process = |it: &Source| segments(it.journal).next().map(|it| (it.head.run, it.head.member, it.head.born));
+    let is_same = |it: &&mut Source| {
+        !(it.uses_inputs && new.uses_inputs) && process(it).is_some() && process(it) == process(&new)
+    };
+    let Some(same) = sources.iter_mut().find(is_same) else { return sources.push(new) };
+    let journal = [same.journal, new.journal].concat().leak();
+    if new.uses_inputs {
+        *same = new;
+    }
+    same.journal = journal;
 }
 
 /// Whether `path` is a later file of the recording that begins in `first`.

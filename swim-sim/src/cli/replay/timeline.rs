@@ -1,17 +1,18 @@
 //! Merges recordings into one timeline, and prints the chosen part of it.
 
-use core::cmp::Reverse;
 use core::convert::Infallible;
-use std::collections::BinaryHeap;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use super::clock::{Moment, Time};
-use super::entry::{Entry, Fate, What, printable};
+use swim_core::versions::COMMIT;
+use swim_driver::explain::Source as _;
+use swim_driver::explain::clock::{Moment, Time};
+use swim_driver::explain::entry::{Entry, printable};
+use swim_driver::explain::merged::Merged;
+use swim_driver::explain::survey::Survey;
+use swim_driver::explain::why::{Explanation, Inquiry};
+
 use super::html::Page;
-use super::lane::Lane;
-use super::survey::Survey;
-use super::why::{Explanation, Inquiry};
 use super::{Source, log};
 use crate::cli::Failure;
 
@@ -58,7 +59,7 @@ impl Timeline {
         out: &mut impl Write,
     ) -> Result<io::Result<Vec<Failure>>, Failure> {
         log::catch();
-        let survey = Survey::of(sources)?;
+        let survey = survey(sources)?;
         let sources = &*sources;
         survey.remarks.iter().for_each(|remark| eprintln!("swim-sim: {remark}"));
         let resolve = |moment: Option<Moment>, none| moment.map_or(Ok(none), |moment| survey.clock.resolve(moment));
@@ -151,51 +152,21 @@ impl Timeline {
     }
 }
 
-/// The entries of all lanes in the order of their corrected times, and with the fates of their packets.
-struct Merged<'a> {
-    survey: &'a Survey,
-    /// Each with its next entry, and the fates of its further packets.
-    lanes: Vec<(Lane<'a>, Option<Entry>, &'a [Fate])>,
-    /// If the clock of a simulation gives both ends of a packet the same time, the sender comes first.
-    order: BinaryHeap<Reverse<(Time, bool, usize)>>,
-}
-
-impl<'a> Merged<'a> {
-    fn new(sources: &'a [Source], survey: &'a Survey, decodes_from: Time) -> Result<Self, Failure> {
-        let mut merged = Self { survey, lanes: Vec::new(), order: BinaryHeap::new() };
-        for (number, source) in sources.iter().enumerate() {
-            let decodes_from = decodes_from.saturating_sub(survey.shifts[number]);
-            let lane = Lane::new(source, number, decodes_from, survey.lanes[number].is_exact)?;
-            merged.lanes.push((lane, None, &survey.fates[number]));
-            merged.advance(number);
+/// Takes the journal of each recording that cannot be replayed exactly.
+fn survey(sources: &mut [Source]) -> Result<Survey, Failure> {
+    for source in &mut *sources {
+        if let Some(reason) = source.replay().err() {
+            source.fall_back(&reason);
         }
-        Ok(merged)
     }
-
-    /// Prepares the next entry of a lane, and returns the one before.
-    fn advance(&mut self, number: usize) -> Option<Entry> {
-        let (lane, next, fates) = &mut self.lanes[number];
-        let Some(mut entry) = lane.next() else { return next.take() };
-        entry.time += self.survey.shifts[number];
-        self.survey.name_peer(&mut entry);
-        if let What::Packet(packet) = &mut entry.what
-            && packet.hash.is_some()
-        {
-            packet.fate = fates.split_off_first().copied().unwrap_or(Fate::Unknown);
-            if let Fate::Arrived { lane, .. } = packet.fate {
-                packet.peer = Some(self.survey.lanes[lane].member.clone());
-            }
+    let (survey, mut has_changed) = (Survey::of(sources)?, false);
+    // Nothing checks a replay after its last checkpoint. So if one diverges, none that ends abruptly is trusted.
+    let is_other_build = survey.lanes.iter().any(|lane| !lane.is_exact);
+    for (source, lane) in sources.iter_mut().zip(&survey.lanes) {
+        let is_ours = source.replay().is_ok_and(|it| (it.build(), it.commit()) == (env!("CARGO_PKG_VERSION"), COMMIT));
+        if !lane.is_exact || !lane.has_stopped && (is_other_build || !is_ours) {
+            has_changed |= source.fall_back(&source.at("this build may not act like the one that has recorded"));
         }
-        self.order.push(Reverse((entry.time, entry.packet().is_some_and(|packet| !packet.is_sent), number)));
-        next.replace(entry)
     }
-}
-
-impl Iterator for Merged<'_> {
-    type Item = Entry;
-
-    fn next(&mut self) -> Option<Entry> {
-        let Reverse((.., number)) = self.order.pop()?;
-        self.advance(number)
-    }
+    if has_changed { Survey::of(sources) } else { Ok(survey) }
 }

@@ -7,7 +7,8 @@
 //! event:           bincode { its number among all events, event }
 //! ```
 //!
-//! Messages are in their wire format. Only those about liveness are kept, and packets without any are left out.
+//! Messages are in their wire format. Only those about liveness are kept, and packets without any are left out, except
+//! for a sample of those that arrive in tunnels.
 //!
 //! For `swim-driver` and `swim-sim` only. The format is stable, but this interface is not.
 
@@ -19,7 +20,7 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 
 pub use super::events::{events_of, run_of};
-pub use crate::journal::{Head, MAGIC, STALL_MIN, Segment, compact, segments};
+pub use crate::journal::{Head, MAGIC, SAMPLE_INTERVAL, STALL_MIN, Segment, compact, segments};
 use crate::journal::{kind, split_short};
 pub use crate::log::meaning;
 use crate::node::trace::describe::{self, Description};

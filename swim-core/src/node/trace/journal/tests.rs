@@ -7,6 +7,10 @@ use crate::{Config, Instant};
 
 /// The journal of a node that refuses a packet each second, and logs a failure in the given seconds.
 fn journal(seconds: u64, failures: &[u64], len_max: usize) -> Vec<u8> {
+    node_with(seconds, failures, len_max).save_journal(Instant::ZERO).unwrap()
+}
+
+fn node_with(seconds: u64, failures: &[u64], len_max: usize) -> Traced<()> {
     let (address, mut now) = (([10, 0, 0, 1], 7946).into(), Instant::ZERO);
     let mut node = Traced::new(Config::lan("a", address), [7; 32], now, ()).unwrap();
     node.keep_journal(now, len_max);
@@ -20,7 +24,7 @@ fn journal(seconds: u64, failures: &[u64], len_max: usize) -> Vec<u8> {
             node.node.core.lines.journal.as_mut().unwrap().log("INFO", "member_failed", &[("member", &second)]);
         }
     }
-    node.save_journal(now).unwrap()
+    node
 }
 
 fn seconds(journal: &[u8]) -> Vec<u64> {
@@ -85,4 +89,16 @@ fn version_1_is_read() {
     let Some((_, Event::Member { kind, member })) = all.last() else { panic!("{all:?}") };
     assert_eq!((kind.as_str(), &*member.name.to_string()), ("member-failed", "b"));
     assert_eq!(fingerprint(b"a packet of any length"), [22, 0, 90, 117, 85, 207]);
+}
+
+#[test]
+fn an_excerpt_has_the_wanted_failures_within_its_limit() {
+    let mut node = node_with(20_000, &[3000, 9000], usize::MAX);
+    let mut excerpt = |ages: &[u64]| node.journal_excerpt(Instant::ZERO, b"", ages).unwrap();
+    let has = |journal: &[u8]| [3000, 6000, 9000].map(|second| seconds(journal).contains(&second));
+    assert_eq!(has(&excerpt(&[])), [true, false, true]);
+    assert_eq!(has(&excerpt(&[17_000_000_000, u64::MAX])), [true, false, false]);
+    let most = excerpt(&Vec::from_iter((0..64).map(|n| n * 300_000_000)));
+    assert!((250 << 10..=256 << 10).contains(&most.len()), "{}", most.len());
+    assert!(matches!(segments(&most).last().unwrap().entries().last(), Some((_, Entry::Saved))));
 }

@@ -9,12 +9,14 @@ use core::time::Duration;
 use serde::Serialize;
 
 use super::{fingerprint, flag};
+use crate::ids::CommandId;
 use crate::journal::{Head, Journal, kind as entry, micros};
 use crate::log::Escaped;
 use crate::node::Core;
 use crate::node::input::StreamFailure;
 use crate::node::trace::events::{Encoded, Refusal};
-use crate::node::trace::{Sink, Traced};
+use crate::node::trace::{Flushed, Sink, Traced};
+use crate::serf::direct::SendError;
 use crate::serf::event::Event;
 use crate::serf::values::Values;
 use crate::time::Instant;
@@ -23,6 +25,7 @@ use crate::wire::envelope::DatagramError;
 use crate::wire::message::tree::TreePacket;
 use crate::wire::message::{Ack, Alive, Message, kind};
 use crate::wire::reader::Reader;
+use crate::wire::serf::journal::{AGES_MAX, EXCERPT_LEN_MAX};
 
 #[doc(hidden)]
 impl<S: Sink> Traced<S> {
@@ -60,6 +63,28 @@ impl<S: Sink> Traced<S> {
         journal.add(entry::SAVED, |_| {});
         journal.export(0, &mut bytes);
         Some(bytes)
+    }
+
+    /// Asks a member for the segments around the failures that were `ages` microseconds ago. Without ages, asks for
+    /// those that report the failure of the member with the escaped name `about`, or of any.
+    pub fn fetch_journal(
+        &mut self,
+        now: Instant,
+        to: &[u8],
+        about: &[u8],
+        ages: &[u64],
+    ) -> Result<CommandId, SendError> {
+        Flushed(self).0.node.fetch_journal(now, to, about, ages)
+    }
+
+    /// The same part of our own journal.
+    pub fn journal_excerpt(&mut self, now: Instant, about: &[u8], ages: &[u64]) -> Option<Vec<u8>> {
+        Some(advance(&mut self.node.core, now)?.excerpt(about, &ages[..ages.len().min(AGES_MAX)], EXCERPT_LEN_MAX))
+    }
+
+    /// Answers such requests of other members. Must be called before the stream actions are taken.
+    pub fn share_journal(&mut self, now: Instant, is_allowed: bool) {
+        Flushed(self).0.node.share_journal(now, is_allowed);
     }
 
     /// Notes why a connection has failed. The node knows nothing of TLS.
@@ -146,7 +171,8 @@ impl Journal {
         if let Some(error) = refusal {
             self.messages = encoded(&Refusal(error));
         }
-        if !self.messages.is_empty() {
+        // If one direction fails, TCP stalls in both. Only the first packets show which, whatever they carry.
+        if !self.messages.is_empty() || is_tunnelled && self.is_sampled(from) {
             let flags = flags(codec, is_tunnelled) | refusal.map_or(0, |_| flag::REFUSED);
             let start = self.packet(flags, from, arrival.fingerprint);
             self.move_back(start, arrival.position);

@@ -11,12 +11,12 @@ use swim_core::node::trace::journal::{self, fingerprint};
 use swim_core::node::trace::tap::{Content, Traffic};
 use swim_core::node::trace::{Output, Replay, ReplayError, Step};
 use swim_core::{Instant, Member, Node, Status};
+use swim_driver::explain::clock::{Time, micros};
+use swim_driver::explain::entry::{Class, Entry, Fate, Name, Note, Packet, What, event_text, printable};
+use swim_driver::explain::lane::{Inputs, Summary, clock_jump, hash_of, stall};
 
-use super::{Summary, clock_jump, hash_of, stall};
 use crate::cli::Failure;
-use crate::cli::replay::check::{build, cut_off_text, damage_text, event_text};
-use crate::cli::replay::clock::{Time, micros};
-use crate::cli::replay::entry::{Class, Entry, Fate, Name, Note, Packet, What, printable};
+use crate::cli::replay::check::{build, cut_off_text, damage_text};
 use crate::cli::replay::{Source, log};
 
 /// The entries of one recording, at the times of its own clock.
@@ -175,6 +175,12 @@ impl<'a> Replayed<'a> {
         self.summary.faults.extend(fault);
         self.summary.inputs_end = Some(self.summary.end);
         self.is_over = true;
+    }
+}
+
+impl Inputs for Replayed<'_> {
+    fn summary(&self) -> &Summary {
+        &self.summary
     }
 }
 

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use swim_core::node::trace::describe::Description;
 
 use super::{Explanation, list};
-use crate::cli::replay::clock::{SECOND, Time, length};
-use crate::cli::replay::entry::{Entry, Fields as _};
-use crate::cli::replay::survey::Survey;
+use crate::explain::clock::{SECOND, Time, length};
+use crate::explain::entry::{Entry, Fields as _};
+use crate::explain::survey::Survey;
 
 pub(super) struct Evidence<'a> {
     pub(super) survey: &'a Survey,

@@ -5,45 +5,46 @@ use core::net::SocketAddr;
 use std::rc::Rc;
 
 use serde_json::{Map, Value, json};
+use swim_core::Event;
 use swim_core::node::trace::describe::Description;
 
 use super::clock::{Clock, SECOND, Time, length};
 
 /// A member's name, escaped for printing.
-pub(super) type Name = Rc<str>;
+pub type Name = Rc<str>;
 
 #[derive(Clone, Debug)]
-pub(super) struct Entry {
-    pub(super) time: Time,
+pub struct Entry {
+    pub time: Time,
     /// The number of the recording, and the member that has made it.
-    pub(super) lane: usize,
-    pub(super) member: Name,
-    pub(super) what: What,
+    pub lane: usize,
+    pub member: Name,
+    pub what: What,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum What {
+pub enum What {
     Packet(Packet),
     Note(Note),
 }
 
 /// A packet, the message of a stream, or the end of a connection.
 #[derive(Clone, Debug)]
-pub(super) struct Packet {
-    pub(super) is_sent: bool,
-    pub(super) address: SocketAddr,
-    pub(super) peer: Option<Name>,
-    pub(super) carrier: &'static str,
-    pub(super) len: usize,
+pub struct Packet {
+    pub is_sent: bool,
+    pub address: SocketAddr,
+    pub peer: Option<Name>,
+    pub carrier: &'static str,
+    pub len: usize,
     /// The same at both ends. `None` for the end of a connection.
-    pub(super) hash: Option<u64>,
-    pub(super) messages: Vec<Description>,
-    pub(super) fate: Fate,
+    pub hash: Option<u64>,
+    pub messages: Vec<Description>,
+    pub fate: Fate,
 }
 
 /// What the recording at the other end says about a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub enum Fate {
     /// There is none.
     Unknown,
     /// It does not cover this time.
@@ -57,14 +58,14 @@ pub(super) enum Fate {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Note {
-    pub(super) class: Class,
-    pub(super) about: Description,
-    pub(super) text: String,
+pub struct Note {
+    pub class: Class,
+    pub about: Description,
+    pub text: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Class {
+pub enum Class {
     /// A log event of this level.
     Log(&'static str),
     /// An event for the application.
@@ -76,11 +77,11 @@ pub(super) enum Class {
 }
 
 impl Note {
-    pub(super) fn new(class: Class, kind: &'static str, text: impl Into<String>) -> Self {
+    pub fn new(class: Class, kind: &'static str, text: impl Into<String>) -> Self {
         Self { class, about: Description { kind, fields: Vec::new() }, text: text.into() }
     }
 
-    pub(super) fn with(mut self, field: &'static str, value: impl Into<Value>) -> Self {
+    pub fn with(mut self, field: &'static str, value: impl Into<Value>) -> Self {
         self.about.fields.push((field, value.into()));
         self
     }
@@ -88,13 +89,13 @@ impl Note {
 
 impl Packet {
     /// The peer's name or, if that is unknown, its address.
-    pub(super) fn other_end(&self) -> String {
+    pub fn other_end(&self) -> String {
         self.peer.as_deref().map_or_else(|| self.address.to_string(), str::to_owned)
     }
 }
 
 impl Fate {
-    pub(super) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Unknown => "unknown",
             Self::Unrecorded => "unrecorded",
@@ -105,7 +106,7 @@ impl Fate {
 }
 
 /// Access to the fields of a message or a note.
-pub(super) trait Fields {
+pub trait Fields {
     fn get(&self, name: &str) -> Option<&Value>;
 
     fn text(&self, name: &str) -> Option<&str> {
@@ -128,30 +129,30 @@ impl Fields for Description {
 }
 
 impl Entry {
-    pub(super) const fn packet(&self) -> Option<&Packet> {
+    pub const fn packet(&self) -> Option<&Packet> {
         if let What::Packet(packet) = &self.what { Some(packet) } else { None }
     }
 
     /// The messages of a packet, or what a note is about.
-    pub(super) fn items(&self) -> &[Description] {
+    pub fn items(&self) -> &[Description] {
         match &self.what {
             What::Packet(packet) => &packet.messages,
             What::Note(note) => core::slice::from_ref(&note.about),
         }
     }
 
-    pub(super) fn find(&self, kind: &str) -> Option<&Description> {
+    pub fn find(&self, kind: &str) -> Option<&Description> {
         self.items().iter().find(|item| item.kind == kind)
     }
 
     /// The sender and the receiver of a packet, if both are known.
-    pub(super) fn ends(&self) -> Option<(&str, &str)> {
+    pub fn ends(&self) -> Option<(&str, &str)> {
         let packet = self.packet().filter(|packet| packet.hash.is_some())?;
         let (member, peer) = (&*self.member, packet.peer.as_deref()?);
         Some(if packet.is_sent { (member, peer) } else { (peer, member) })
     }
 
-    pub(super) const fn class(&self) -> &'static str {
+    pub const fn class(&self) -> &'static str {
         match &self.what {
             What::Packet(_) => "packet",
             What::Note(Note { class: Class::Log(_), .. }) => "log",
@@ -161,19 +162,19 @@ impl Entry {
         }
     }
 
-    pub(super) fn has_kind(&self, kind: &str) -> bool {
+    pub fn has_kind(&self, kind: &str) -> bool {
         let is_lost = self.packet().is_some_and(|packet| packet.fate == Fate::Lost);
         kind == self.class() || kind == "lost" && is_lost || self.find(kind).is_some()
     }
 
     /// Whether the member has recorded this entry, is at the other end, or is what it is about.
-    pub(super) fn concerns(&self, member: &str) -> bool {
+    pub fn concerns(&self, member: &str) -> bool {
         *self.member == *member
             || self.packet().is_some_and(|packet| packet.peer.as_deref() == Some(member))
             || self.items().iter().any(|item| item.is_about(member))
     }
 
-    pub(super) fn json(&self, clock: Clock) -> Value {
+    pub fn json(&self, clock: Clock) -> Value {
         let fields = |item: &Description| -> Map<String, Value> {
             item.fields.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect()
         };
@@ -233,7 +234,7 @@ impl Display for What {
 }
 
 /// Escapes the characters that control a terminal, or the direction of text (Unicode's `Bidi_Control`).
-pub(super) fn printable(text: String) -> String {
+pub fn printable(text: String) -> String {
     let is_unsafe = |c: char| {
         c.is_control()
             || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
@@ -242,6 +243,19 @@ pub(super) fn printable(text: String) -> String {
         return text;
     }
     text.chars().map(|c| if is_unsafe(c) { c.escape_default().to_string() } else { c.to_string() }).collect()
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "rare kinds are printed with `Debug`")]
+pub fn event_text(event: &Event) -> String {
+    match event {
+        Event::Member { kind, member } => format!("{} {} {}", kind.as_str(), member.name, member.address),
+        Event::User { ltime, name, payload, .. } => {
+            let len = payload.as_ref().map_or(0, |payload| payload.len());
+            format!("user {} at {}, {len} bytes", name.escape_ascii(), ltime.0)
+        }
+        Event::Query { name, payload, .. } => format!("query {name}, {} bytes", payload.len()),
+        event => format!("{event:?}"),
+    }
 }
 
 /// Fields, each after a space.

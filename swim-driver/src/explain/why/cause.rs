@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 
 use super::evidence::Evidence;
-use super::list;
-use crate::cli::replay::clock::{SECOND, Time, length};
-use crate::cli::replay::entry::{Entry, Fate, Fields as _};
-use crate::cli::replay::lane::Summary;
+use super::{list, stalled};
+use crate::explain::clock::{SECOND, Time, length};
+use crate::explain::entry::{Entry, Fate, Fields as _};
+use crate::explain::lane::Summary;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
     Crashed,
     Stopped,
     Vanished,
+    Rebooted,
     Ended,
     Paused,
     NotReceiving,
@@ -35,6 +36,7 @@ impl Cause {
             Self::Crashed => ("crashed", "it had crashed"),
             Self::Stopped => ("stopped", "it had shut down without leaving"),
             Self::Vanished => ("vanished", "it fell silent, and its recording ends"),
+            Self::Rebooted => ("rebooted", "it fell silent, and came back as a new process"),
             Self::Ended => ("ended", "its process had ended"),
             Self::Paused => ("paused", "it was paused"),
             Self::NotReceiving => ("not_receiving", "it could not receive"),
@@ -77,6 +79,15 @@ pub(super) fn find(evidence: &Evidence<'_>) -> (Cause, String) {
         (Cause::Loss, _) if summary.end < until => after_the_end(evidence, summary, outside),
         found => found,
     }
+}
+
+/// What it would mean if the member came back as a new process. `None` if the old one has shown signs of life.
+pub(super) fn if_restarted(evidence: &Evidence<'_>) -> Option<Cause> {
+    let Evidence { survey, since, member, .. } = *evidence;
+    let has_run =
+        survey.lanes.iter().any(|lane| *lane.member == *member && lane.start <= since && since + SECOND < lane.end);
+    let is_silent = evidence.last_heard().is_none_or(|heard| heard.time < since + SECOND);
+    (is_silent && !has_run).then(|| if evidence.port_refused().is_some() { Cause::Ended } else { Cause::Rebooted })
 }
 
 fn after_the_end(evidence: &Evidence<'_>, summary: &Summary, outside: Cause) -> (Cause, String) {
@@ -159,7 +170,7 @@ impl Tally {
 }
 
 /// TCP delivers what has waited when the fault ends, so a late arrival does not count.
-const fn is_timely(fate: Fate) -> bool {
+pub(super) const fn is_timely(fate: Fate) -> bool {
     matches!(fate, Fate::Arrived { delay, .. } if delay < SECOND)
 }
 
@@ -200,10 +211,12 @@ fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
     // Missing answers mean something only if it has asked, and would have heard them.
     let expects_answer = !heard.is_empty() && sent.iter().any(|entry| entry.find("ping").is_some());
     let sends = outgoing.works().or((is_answered || expects_answer).then_some(is_answered));
+    let has_datagrams = sent.iter().filter_map(|entry| entry.packet()).any(|packet| packet.carrier == "datagram");
     let cause = match (receives, sends) {
         _ if is_answered && !has_witness && evidence.is_accuser_isolated => Cause::AccuserCutOff,
         _ if evidence.port_refused().is_some() => Cause::Rejected,
         (true, Some(true)) => Cause::Loss,
+        _ if !is_answered && !is_pair && !has_datagrams => stalled::find(evidence, may_reach_other),
         (false, _) if is_split => Cause::Partition,
         _ if is_pair || is_answered && answering.is_disjoint(&judges) => Cause::Partition,
         _ if is_answered => Cause::Loss,
@@ -222,7 +235,9 @@ fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
     } else if cause == Cause::Partition {
         text += &format!("; it still heard {}", list(heard.difference(&judges).copied()));
     }
-    if sends.is_none() {
+    if cause == Cause::Unknown && !has_datagrams && !is_answered {
+        text += "; its connections stalled, which TCP does if the network fails in either direction";
+    } else if sends.is_none() {
         text += "; only the others' recordings would tell whether it could send";
     }
     (cause, text)

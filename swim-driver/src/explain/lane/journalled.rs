@@ -7,9 +7,8 @@ use swim_core::Event;
 use swim_core::node::trace::journal::{self, Entry as Kept, Head, Segment};
 
 use super::{Summary, clock_jump, hash_of, stall};
-use crate::cli::replay::check::{build, event_text};
-use crate::cli::replay::clock::Time;
-use crate::cli::replay::entry::{Class, Entry, Fate, Name, Note, Packet, What, printable};
+use crate::explain::clock::Time;
+use crate::explain::entry::{Class, Entry, Fate, Name, Note, Packet, What, event_text, printable};
 
 pub(super) struct Journalled {
     segments: std::vec::IntoIter<Segment<'static>>,
@@ -48,7 +47,7 @@ impl Journalled {
                 (end, clock_jump(start - end))
             }
             None if head.number == 0 => {
-                let text = format!("starts at {}, version {}", head.address, build(&head.build, None));
+                let text = format!("starts at {}, version {}", head.address, head.build.escape_debug());
                 (start, Some(Note::new(Class::Process, "start", text)))
             }
             Some(_) | None => (start, Some(Note::new(Class::Process, "gap", "the journal goes on after a gap"))),

@@ -1,8 +1,7 @@
-//! Turns one recording into entries: from its inputs as far as they go (`replayed.rs`), and then from its journal
+//! Turns one recording into entries: from its inputs as far as they go, and then from its journal
 //! (`journalled.rs`).
 
 mod journalled;
-mod replayed;
 
 use core::iter::Peekable;
 use core::net::SocketAddr;
@@ -11,57 +10,61 @@ use serde_json::Value;
 use swim_core::node::trace::journal::STALL_MIN;
 
 use self::journalled::Journalled;
-use self::replayed::Replayed;
 use super::Source;
 use super::clock::{Time, length};
 use super::entry::{Class, Entry, Name, Note, What, printable};
-use crate::cli::Failure;
+use crate::explain::Failure;
+
+/// The entries of a replay.
+pub trait Inputs: Iterator<Item = Entry> {
+    fn summary(&self) -> &Summary;
+}
 
 /// The entries of one recording, at the times of its own clock.
-pub(super) struct Lane<'a> {
+pub struct Lane<'a> {
     number: usize,
-    replayed: Option<Replayed<'a>>,
+    replayed: Option<Box<dyn Inputs + 'a>>,
     /// The next entry of `replayed`.
     held: Option<Entry>,
     journalled: Peekable<Journalled>,
     of_journal: Option<Summary>,
-    pub(super) summary: Summary,
+    pub summary: Summary,
     is_over: bool,
 }
 
 /// What is known about a recording as a whole. It is complete when the lane has ended.
 #[derive(Clone, Debug)]
-pub(super) struct Summary {
-    pub(super) member: Name,
-    pub(super) address: SocketAddr,
+pub struct Summary {
+    pub member: Name,
+    pub address: SocketAddr,
     /// The start of the process, and the end of the recording.
-    pub(super) start: Time,
-    pub(super) end: Time,
+    pub start: Time,
+    pub end: Time,
     /// The times that it covers. A journal may have gaps.
-    pub(super) spans: Vec<(Time, Time)>,
+    pub spans: Vec<(Time, Time)>,
     /// Up to here, it has all packets, and not only those about liveness.
-    pub(super) inputs_end: Option<Time>,
-    pub(super) has_time_of_day: bool,
+    pub inputs_end: Option<Time>,
+    pub has_time_of_day: bool,
     /// Whether the member has begun to shut down.
-    pub(super) has_stopped: bool,
+    pub has_stopped: bool,
     /// Whether it was taken from a process that went on running.
-    pub(super) is_copy: bool,
+    pub is_copy: bool,
     /// Whether this build does what the member did. Otherwise only the inputs are facts.
-    pub(super) is_exact: bool,
-    pub(super) faults: Vec<Failure>,
+    pub is_exact: bool,
+    pub faults: Vec<Failure>,
 }
 
 impl Summary {
     /// Whether both are of one process, though one may have been copied earlier.
-    pub(super) fn is_same_run(&self, other: &Self) -> bool {
+    pub fn is_same_run(&self, other: &Self) -> bool {
         (&self.member, self.start) == (&other.member, other.start) && (self.has_time_of_day || self.end == other.end)
     }
 
-    pub(super) fn covers(&self, from: Time, to: Time) -> bool {
+    pub fn covers(&self, from: Time, to: Time) -> bool {
         self.spans.iter().any(|(start, end)| *start <= from && to <= *end)
     }
 
-    pub(super) fn shift(&mut self, by: Time) {
+    pub fn shift(&mut self, by: Time) {
         let spans = self.spans.iter_mut().flat_map(|(start, end)| [start, end]);
         spans.chain([&mut self.start, &mut self.end]).chain(&mut self.inputs_end).for_each(|time| *time += by);
     }
@@ -69,13 +72,10 @@ impl Summary {
 
 impl<'a> Lane<'a> {
     /// Replayed packets before `decodes_from` are not decoded. `is_exact` is false if the replay is known to diverge.
-    pub(super) fn new(source: &'a Source, number: usize, decodes_from: Time, is_exact: bool) -> Result<Self, Failure> {
-        let mut replayed = source.uses_inputs.then(|| Replayed::new(source, number)).transpose()?;
-        if let Some(replayed) = &mut replayed {
-            (replayed.decodes_from, replayed.summary.is_exact) = (decodes_from, is_exact);
-        }
-        let (journalled, of_journal) = Journalled::new(source.journal, number);
-        let summary = replayed.as_ref().map(|it| &it.summary).or(of_journal.as_ref()).cloned();
+    pub fn new(source: &'a impl Source, number: usize, decodes_from: Time, is_exact: bool) -> Result<Self, Failure> {
+        let replayed = source.inputs(number, decodes_from, is_exact)?;
+        let (journalled, of_journal) = Journalled::new(source.journal(), number);
+        let summary = replayed.as_ref().map(|it| it.summary()).or(of_journal.as_ref()).cloned();
         let summary = summary.ok_or_else(|| source.at("no segment of the journal can be read"))?;
         Ok(Self {
             number,
@@ -91,7 +91,7 @@ impl<'a> Lane<'a> {
     fn next_replayed(&mut self) -> Option<Entry> {
         let replayed = self.replayed.as_mut()?;
         self.held = self.held.take().or_else(|| replayed.next());
-        let time = self.held.as_ref().map_or(replayed.summary.end, |entry| entry.time);
+        let time = self.held.as_ref().map_or(replayed.summary().end, |entry| entry.time);
         // The replay has all that the journal has, except what only the driver knows.
         while let Some(entry) = self.journalled.next_if(|entry| entry.time <= time) {
             if entry.find("tls_refused").is_some() {
@@ -100,7 +100,7 @@ impl<'a> Lane<'a> {
         }
         if self.held.is_none() {
             let summary = &mut self.summary;
-            *summary = self.replayed.take()?.summary;
+            *summary = self.replayed.take()?.summary().clone();
             summary.spans.push((summary.start, summary.end));
             if let Some(journal) = self.of_journal.take().filter(|journal| journal.end > summary.end) {
                 let later = journal.spans.into_iter().filter(|(_, end)| *end > summary.end);
@@ -143,18 +143,18 @@ impl Iterator for Lane<'_> {
     }
 }
 
-fn stall(min: Time, max: Time) -> Note {
+pub fn stall(min: Time, max: Time) -> Note {
     let text = format!("stands still for {} to {}", length(min), length(max));
     Note::new(Class::Process, "stall", text).with("min_us", min).with("max_us", max)
 }
 
-fn clock_jump(jump: Time) -> Option<Note> {
+pub fn clock_jump(jump: Time) -> Option<Note> {
     let text = || format!("the clock jumps by {}: it was set, or the machine suspended", length(jump));
     (jump.unsigned_abs() > STALL_MIN).then(|| Note::new(Class::Process, "clock_jump", text()).with("us", jump))
 }
 
 /// The length of a packet, and the hash by which its two ends are matched.
-fn hash_of(carrier: &str, [low, high, a, b, c, d]: [u8; 6]) -> (usize, u64) {
+pub fn hash_of(carrier: &str, [low, high, a, b, c, d]: [u8; 6]) -> (usize, u64) {
     let hash = u64::from_le_bytes([low, high, a, b, c, d, (carrier == "tunnel").into(), 0]);
     (u16::from_le_bytes([low, high]).into(), hash)
 }

@@ -7,18 +7,18 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 /// In microseconds. A moment counts from 1970, or from the start of a recording that lacks the time of day.
-pub(super) type Time = i64;
+pub type Time = i64;
 
-pub(super) const SECOND: Time = 1_000_000;
+pub const SECOND: Time = 1_000_000;
 const DAY: Time = 86_400 * SECOND;
 
 /// Limits the result to 2000 years, so that sums cannot overflow, whatever a damaged file contains.
-pub(super) fn micros(duration: Duration) -> Time {
+pub fn micros(duration: Duration) -> Time {
     duration.as_micros().min(1 << 56) as Time
 }
 
 /// A length of time, with about three digits.
-pub(super) fn length(time: Time) -> String {
+pub fn length(time: Time) -> String {
     match time.abs() {
         ..10_000 => format!("{:.2} ms", time as f64 / 1e3),
         10_000..SECOND => format!("{} ms", time / 1000),
@@ -27,35 +27,35 @@ pub(super) fn length(time: Time) -> String {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Clock {
+pub struct Clock {
     /// When the first recording begins.
-    pub(super) start: Time,
-    pub(super) has_time_of_day: bool,
+    pub start: Time,
+    pub has_time_of_day: bool,
 }
 
 impl Clock {
-    pub(super) fn seconds(self, time: Time) -> f64 {
+    pub fn seconds(self, time: Time) -> f64 {
         (time - self.start) as f64 / 1e6
     }
 
     /// `None` if the time of day is unknown.
-    pub(super) fn timestamp(self, time: Time) -> Option<Timestamp> {
+    pub fn timestamp(self, time: Time) -> Option<Timestamp> {
         Timestamp::from_microsecond(time).ok().filter(|_| self.has_time_of_day)
     }
 
     /// The time of day in UTC, or the seconds since the start.
-    pub(super) fn show(self, time: Time) -> String {
+    pub fn show(self, time: Time) -> String {
         match self.timestamp(time) {
             Some(timestamp) => timestamp.strftime("%H:%M:%S%.6f").to_string(),
             None => format!("{:.6}", self.seconds(time)),
         }
     }
 
-    pub(super) fn date(self, time: Time) -> Option<String> {
+    pub fn date(self, time: Time) -> Option<String> {
         Some(format!("{}, UTC", TimeZone::UTC.to_datetime(self.timestamp(time)?).date()))
     }
 
-    pub(super) fn resolve(self, moment: Moment) -> Result<Time, &'static str> {
+    pub fn resolve(self, moment: Moment) -> Result<Time, &'static str> {
         match moment {
             Moment::Since(time) => Ok(self.start + time),
             _ if !self.has_time_of_day => Err("these recordings lack the time of day: give seconds since their start"),
@@ -71,7 +71,7 @@ impl Clock {
 
 /// A time on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Moment {
+pub enum Moment {
     Since(Time),
     OfDay(Time),
     At(Time),

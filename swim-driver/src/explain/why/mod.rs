@@ -1,10 +1,11 @@
 //! Explains why a member was declared failed. This file finds the failures in a timeline. `evidence.rs` collects what
 //! the others have seen before one of them, and `cause.rs` what the member's own recording adds. `refusal.rs` looks
-//! for keys and certificates that did not match.
+//! for keys and certificates that did not match, and `stalled.rs` for the direction in which TCP has failed.
 
 mod cause;
 mod evidence;
 mod refusal;
+mod stalled;
 
 use core::fmt::Write as _;
 use core::net::SocketAddr;
@@ -19,7 +20,7 @@ use super::entry::{Entry, Fields as _, Name, Packet, What};
 use super::survey::Survey;
 
 /// Reads a timeline for the failures of one member.
-pub(super) struct Inquiry<'a> {
+pub struct Inquiry<'a> {
     name: &'a str,
     survey: &'a Survey,
     /// The entries of the last minutes that can matter.
@@ -35,17 +36,20 @@ pub(super) struct Inquiry<'a> {
 
 /// One failure, as all recordings report it.
 #[derive(Debug)]
-pub(super) struct Explanation {
-    member: String,
+pub struct Explanation {
+    pub member: String,
     /// The time of the first report, and the accuser that it names.
-    pub(super) time: Time,
-    accuser: String,
+    pub time: Time,
+    pub accuser: String,
     /// Whether the accuser has found too few witnesses, and so has told nobody.
     is_unconfirmed: bool,
     other_accusers: BTreeSet<String>,
     /// By lane.
     reports: BTreeMap<usize, Report>,
     returned: Option<Time>,
+    /// Whether it has returned as a new process, and the cause that would follow from that.
+    has_restarted: bool,
+    if_restarted: Option<Cause>,
     /// When the member began to miss answers.
     since: Time,
     cause: Cause,
@@ -61,13 +65,13 @@ struct Report {
 }
 
 impl<'a> Inquiry<'a> {
-    pub(super) fn new(name: &'a str, survey: &'a Survey) -> Self {
+    pub fn new(name: &'a str, survey: &'a Survey) -> Self {
         let answered = survey.lanes.iter().map(|lane| lane.start).collect();
         let addresses = survey.lanes.iter().map(|lane| (lane.member.clone(), lane.address)).collect();
         Self { name, survey, recent: VecDeque::new(), answered, addresses, failures: Vec::new(), examined: 0 }
     }
 
-    pub(super) fn observe(&mut self, entry: &Entry) {
+    pub fn observe(&mut self, entry: &Entry) {
         // Wait a little, because the accuser's own entries may come a moment after the first report.
         self.examine(entry.time - SECOND);
         let about = |kind| entry.find(kind).filter(|item| item.is_about(self.name));
@@ -76,6 +80,9 @@ impl<'a> Inquiry<'a> {
         } else if about("member_join").is_some() {
             let reported = self.failures.iter_mut().rev().find(|failure| failure.reports.contains_key(&entry.lane));
             reported.into_iter().for_each(|failure| _ = failure.returned.get_or_insert(entry.time));
+        } else if about("member_restart").is_some() {
+            let is_return = |failure: &&mut Explanation| failure.returned.is_none_or(|at| entry.time - at < SECOND);
+            self.failures.last_mut().filter(is_return).into_iter().for_each(|failure| failure.has_restarted = true);
         }
         if entry.packet().is_some_and(|packet| !packet.is_sent) && entry.find("ack").is_some() {
             self.answered[entry.lane] = entry.time;
@@ -102,8 +109,17 @@ impl<'a> Inquiry<'a> {
         }
     }
 
-    pub(super) fn finish(mut self) -> Vec<Explanation> {
+    pub fn finish(mut self) -> Vec<Explanation> {
         self.examine(Time::MAX);
+        let starts =
+            Vec::from_iter(self.survey.lanes.iter().filter(|lane| *lane.member == *self.name).map(|lane| lane.start));
+        for failure in &mut self.failures {
+            let is_between = |start: &Time| failure.returned.is_some_and(|at| (failure.since..=at).contains(start));
+            if let Some(cause) = failure.if_restarted.filter(|_| failure.has_restarted || starts.iter().any(is_between))
+            {
+                failure.cause = cause;
+            }
+        }
         self.failures
     }
 
@@ -112,7 +128,11 @@ impl<'a> Inquiry<'a> {
         let is_unconfirmed = at_once.any(|it| it.lane == entry.lane && it.find("silence_unconfirmed").is_some());
         let report = Report { by: entry.member.clone(), time: entry.time, answered: self.answered[entry.lane] };
         match self.failures.iter_mut().rev().find(|failure| failure.is_unconfirmed == is_unconfirmed) {
-            Some(failure) if entry.time - failure.time < SPREAD_MAX && !failure.reports.contains_key(&entry.lane) => {
+            Some(failure)
+                if entry.time - failure.time < SPREAD_MAX
+                    && failure.returned.is_none_or(|at| entry.time - at < 2 * SECOND)
+                    && !failure.reports.contains_key(&entry.lane) =>
+            {
                 failure.reports.insert(entry.lane, report);
                 failure.other_accusers.extend((accuser != failure.accuser).then(|| accuser.to_owned()));
             }
@@ -124,6 +144,8 @@ impl<'a> Inquiry<'a> {
                 other_accusers: BTreeSet::new(),
                 reports: BTreeMap::from([(entry.lane, report)]),
                 returned: None,
+                has_restarted: false,
+                if_restarted: None,
                 since: entry.time,
                 cause: Cause::Unknown,
                 lines: Vec::new(),
@@ -138,15 +160,22 @@ impl<'a> Inquiry<'a> {
             let mut lines = evidence.lines();
             let cause = refusal.as_ref().map_or(cause, |(cause, _)| *cause);
             lines.extend(refusal.map(|(_, text)| ("refused", text)).into_iter().chain([("its recording", own)]));
-            (failure.since, failure.cause, failure.lines) = (evidence.since, cause, lines);
+            let if_restarted = cause::if_restarted(&evidence).filter(|_| cause == Cause::Unknown);
+            (failure.since, failure.cause, failure.lines, failure.if_restarted) =
+                (evidence.since, cause, lines, if_restarted);
             self.examined += 1;
         }
     }
 }
 
 impl Explanation {
+    /// Whether the cluster was told, or the member of this lane has reported it.
+    pub fn matters_to(&self, lane: usize) -> bool {
+        !self.is_unconfirmed || self.reports.contains_key(&lane)
+    }
+
     /// The time that a page shows first.
-    pub(super) const fn surroundings(&self) -> (Time, Time) {
+    pub const fn surroundings(&self) -> (Time, Time) {
         (self.since - SECOND, self.time + SECOND)
     }
 
@@ -166,7 +195,7 @@ impl Explanation {
         lines
     }
 
-    pub(super) fn text(&self, clock: Clock) -> String {
+    pub fn text(&self, clock: Clock) -> String {
         let Self { member, time, cause, .. } = self;
         let date = clock.date(*time).map_or_else(|| " s".to_owned(), |date| format!(" ({date})"));
         let mut text = format!("{member} was declared failed at {}{date}: {}\n", clock.show(*time), cause.words().1);
@@ -176,7 +205,7 @@ impl Explanation {
         text
     }
 
-    pub(super) fn json(&self, clock: Clock) -> Value {
+    pub fn json(&self, clock: Clock) -> Value {
         let lines = self.all_lines(clock).into_iter().map(|(label, line)| (label.replace(' ', "_"), line.into()));
         json!({
             "member": self.member,

@@ -8,8 +8,8 @@ use swim_core::wire::framing::StreamError;
 
 use super::cause::Cause;
 use super::evidence::Evidence;
-use crate::cli::replay::clock::SECOND;
-use crate::cli::replay::entry::{Entry, Fields as _, Name};
+use crate::explain::clock::SECOND;
+use crate::explain::entry::{Entry, Fields as _, Name};
 
 /// The cause, and the last refusal. Refusals between the member and others do not count: those may be the odd ones.
 pub(super) fn find(evidence: &Evidence<'_>, addresses: &BTreeMap<Name, SocketAddr>) -> Option<(Cause, String)> {

@@ -5,25 +5,24 @@ use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
 
 use swim_core::node::trace::journal::is_kept;
-use swim_core::versions::COMMIT;
 
 use super::Source;
 use super::clock::{Clock, SECOND, Time, length};
 use super::entry::{Entry, Fate, Name, What};
 use super::lane::{Lane, Summary};
-use crate::cli::Failure;
+use crate::explain::Failure;
 
 #[derive(Debug)]
-pub(super) struct Survey {
+pub struct Survey {
     /// With corrected times.
-    pub(super) lanes: Vec<Summary>,
+    pub lanes: Vec<Summary>,
     /// What to add to the times of each lane.
-    pub(super) shifts: Vec<Time>,
+    pub shifts: Vec<Time>,
     /// For each lane, the fates of its packets in their order. Empty if there is only one lane.
-    pub(super) fates: Vec<Vec<Fate>>,
-    pub(super) clock: Clock,
+    pub fates: Vec<Vec<Fate>>,
+    pub clock: Clock,
     /// What the reader should know about the times.
-    pub(super) remarks: Vec<String>,
+    pub remarks: Vec<String>,
     /// The recorded members by their first addresses. A node that joins knows its seed only by the address.
     addresses: BTreeMap<SocketAddr, Name>,
 }
@@ -50,29 +49,9 @@ impl End {
 }
 
 impl Survey {
-    /// Takes the journal of each recording that cannot be replayed exactly.
-    pub(super) fn of(sources: &mut [Source]) -> Result<Self, Failure> {
-        for source in &mut *sources {
-            if let Some(reason) = source.replay().err() {
-                source.fall_back(&reason);
-            }
-        }
-        let (survey, mut has_changed) = (Self::compare(sources)?, false);
-        // Nothing checks a replay after its last checkpoint. So if one diverges, none that ends abruptly is trusted.
-        let is_other_build = survey.lanes.iter().any(|lane| !lane.is_exact);
-        for (source, lane) in sources.iter_mut().zip(&survey.lanes) {
-            let is_ours =
-                source.replay().is_ok_and(|it| (it.build(), it.commit()) == (env!("CARGO_PKG_VERSION"), COMMIT));
-            if !lane.is_exact || !lane.has_stopped && (is_other_build || !is_ours) {
-                has_changed |= source.fall_back(&source.at("this build may not act like the one that has recorded"));
-            }
-        }
-        if has_changed { Self::compare(sources) } else { Ok(survey) }
-    }
-
-    fn compare(sources: &[Source]) -> Result<Self, Failure> {
+    pub fn of(sources: &[impl Source]) -> Result<Self, Failure> {
         // Only its messages tell whether a packet is to be expected in a journal.
-        let has_journal = sources.len() > 1 && sources.iter().any(|source| !source.journal.is_empty());
+        let has_journal = sources.len() > 1 && sources.iter().any(|source| !source.journal().is_empty());
         let decodes_from = if has_journal { Time::MIN } else { Time::MAX };
         let lanes = sources.iter().enumerate().map(|(number, source)| Lane::new(source, number, decodes_from, true));
         let lanes: Vec<_> = lanes.collect::<Result<_, _>>()?;
@@ -107,7 +86,7 @@ impl Survey {
             }
             survey.fates.push(vec![Fate::Unknown; ends.len() - first]);
             if let Some(same) = survey.lanes.iter().position(|known| known.is_same_run(&lane.summary)) {
-                let same = sources[same].path.display();
+                let same = sources[same].name();
                 return Err(sources[survey.lanes.len()].at(&format!("{same} is the same recording; give one of them")));
             }
             survey.lanes.push(lane.summary);
@@ -125,7 +104,7 @@ impl Survey {
     }
 
     /// Packets get lost, but none arrives that was not sent. So if most do, the recordings do not belong together.
-    fn find_strangers(&mut self, ends: &[End], sources: &[Source]) {
+    fn find_strangers(&mut self, ends: &[End], sources: &[impl Source]) {
         let mut counts: BTreeMap<(usize, usize), (usize, usize)> = BTreeMap::new();
         for end in ends.iter().filter(|end| !end.is_sent && self.lanes[end.lane].is_exact) {
             let is_sender = |lane: &Summary| {
@@ -139,7 +118,7 @@ impl Survey {
         }
         for ((lane, sender), (unsent, all)) in counts {
             if unsent >= UNSENT_MIN && unsent * 2 > all {
-                let other = sources[sender].path.display();
+                let other = sources[sender].name();
                 self.lanes[lane].faults.push(format!(
                     "{other} did not send {unsent} of the {all} packets from its member, so it seems to be of another \
                      cluster or run, and what follows from comparing the two is wrong"
@@ -148,7 +127,7 @@ impl Survey {
         }
     }
 
-    pub(super) fn name_peer(&self, entry: &mut Entry) {
+    pub fn name_peer(&self, entry: &mut Entry) {
         if let What::Packet(packet) = &mut entry.what
             && packet.peer.is_none()
         {
@@ -159,7 +138,7 @@ impl Survey {
     /// Finds the `shifts`, and returns for each lane whether its times can be trusted. Like NTP, assumes that packets
     /// take equally long in both directions. As that is not certain, corrects a clock only if packets would otherwise
     /// arrive before they are sent.
-    fn align(&mut self, ends: &[End], sources: &[Source]) -> Vec<bool> {
+    fn align(&mut self, ends: &[End], sources: &[impl Source]) -> Vec<bool> {
         let mut samples: BTreeMap<(usize, usize), Vec<Time>> = BTreeMap::new();
         let fits = |end: &End, other: &End| end.peer.as_ref().is_none_or(|peer| *peer == self.lanes[other.lane].member);
         for alike in ends.chunk_by(|a, b| a.hash == b.hash) {

@@ -1,0 +1,86 @@
+//! The command `ready`.
+
+use core::time::Duration;
+use std::process::ExitCode;
+use std::sync::mpsc;
+use std::thread;
+use std::time::Instant;
+
+use crate::cli::connection::{RPC_ADDR, RPC_AUTH, address, token};
+use crate::cli::format::{FORMAT, report, wants_json};
+use crate::cli::{Command, Failure};
+use crate::config::flags::{Flag, Kind, Parsed};
+use crate::printable::shown_lines;
+use crate::rpc::client::{Client, ClientError};
+
+pub(crate) const COMMAND: Command = Command {
+    name: "ready",
+    synopsis: "Waits until the agent has joined its cluster",
+    usage: "[options]",
+    about: "\
+Succeeds once the agent has joined a cluster and has its members and values,
+or has found that it is its own only seed. It then stays ready, also if it is
+cut off later. Otherwise the command says why not, and fails.
+
+Example:  ready -members=3 -timeout=1m",
+    flags: Some(&[
+        FORMAT,
+        Flag {
+            name: "members",
+            kind: Kind::Int,
+            hint: "=n",
+            help: "Also require this many live members, with the agent itself.",
+        },
+        RPC_ADDR,
+        RPC_AUTH,
+        Flag {
+            name: "timeout",
+            kind: Kind::Duration,
+            hint: "=5s",
+            help: "How long to wait. With 0s, the agent is asked once.",
+        },
+    ]),
+    prefix: "",
+    run,
+};
+
+fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
+    let json = wants_json(parsed)?;
+    let members = u64::try_from(parsed.int("members").unwrap_or(0))
+        .map_err(|_| Failure::Usage("The number of members cannot be negative."))?;
+    if !parsed.rest.is_empty() {
+        return Err(Failure::Usage("This command takes no arguments."));
+    }
+    let (address, token, (sender, answers)) = (address(parsed), token(parsed), mpsc::channel());
+    // In a thread, so that the time limit also holds if the agent hangs. The agent may not be listening yet.
+    thread::spawn(move || {
+        let ask = || -> Result<(), ClientError> {
+            let mut client = Client::connect(&address, &token)?;
+            while sender.send(client.unready(members)?).is_ok() {
+                thread::sleep(PAUSE);
+            }
+            Ok(())
+        };
+        while let Err(error) = ask() {
+            let is_final = matches!(error, ClientError::Refused(_));
+            if sender.send(Some(format!("the agent cannot be asked: {error}"))).is_err() || is_final {
+                break;
+            }
+            thread::sleep(PAUSE);
+        }
+    });
+    let (began, timeout) = (Instant::now(), parsed.duration("timeout").unwrap_or(TIMEOUT));
+    let first = answers.recv_timeout(if timeout.is_zero() { TIMEOUT } else { timeout });
+    let mut reason = first.unwrap_or_else(|_| Some("the agent does not answer".into()));
+    while reason.is_some()
+        && let Ok(answer) = answers.recv_timeout(timeout.saturating_sub(began.elapsed()))
+    {
+        reason = answer;
+    }
+    let text = reason.as_ref().map_or_else(|| "Ready".into(), |reason| format!("Not ready: {}", shown_lines(reason)));
+    report(json, &serde_json::json!({ "ready": reason.is_none(), "reason": reason }), &text)?;
+    Ok(if reason.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+const PAUSE: Duration = Duration::from_millis(100);

@@ -1,0 +1,132 @@
+//! The command `why`.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::Path;
+use std::process::ExitCode;
+
+use serde_json::json;
+use swim_driver::explain::Source;
+use swim_driver::explain::clock::{Clock, Time};
+use swim_driver::explain::entry::printable;
+use swim_driver::explain::merged::Merged;
+use swim_driver::explain::survey::Survey;
+use swim_driver::explain::why::{Explanation, Inquiry};
+use swim_driver::files::create_private;
+
+use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
+use crate::cli::format::{FORMAT, report, wants_json};
+use crate::cli::{Command, Failure};
+use crate::config::flags::{Flag, Kind, Parsed};
+use crate::io_text::io_text;
+use crate::printable::shown;
+use crate::rpc::journals::{Collection, LISTED_MAX};
+
+pub(crate) const COMMAND: Command = Command {
+    name: "why",
+    synopsis: "Explains why a member was declared failed",
+    usage: "[options] [name]",
+    about: "\
+Explains the latest failure of a member, from the journals of the member, its
+accuser and a few others. Without a name, lists the last ten failures with
+their causes. It works on any agent, and says whom that could not ask.
+
+Example:  why web-2",
+    flags: Some(&[
+        FORMAT,
+        RPC_ADDR,
+        RPC_AUTH,
+        Flag {
+            name: "save",
+            kind: Kind::Text,
+            hint: "=path",
+            help: "Directory in which to save the journals, for `swim-sim replay`.",
+        },
+    ]),
+    prefix: "",
+    run,
+};
+
+struct Fetched {
+    member: String,
+    journal: &'static [u8],
+}
+
+impl Source for Fetched {
+    fn name(&self) -> String {
+        self.member.clone()
+    }
+
+    fn journal(&self) -> &'static [u8] {
+        self.journal
+    }
+}
+
+fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
+    let name = match parsed.rest.as_slice() {
+        [] => "",
+        [name] => name,
+        _ => return Err(Failure::Usage("At most one member may be specified.")),
+    };
+    let json = wants_json(parsed)?;
+    let Collection { failed, journals, unasked } = (connect(parsed)?.collect_journals(name))
+        .map_err(|error| Failure::Message(format!("Error fetching the journals: {error}")))?;
+    let sources = Vec::from_iter(journals.into_iter().map(|(member, bytes)| Fetched { member, journal: bytes.leak() }));
+    if let Some(path) = parsed.text("save") {
+        save(&sources, Path::new(path))
+            .map_err(|error| Failure::Message(format!("Error saving in {path}: {}", io_text(&error))))?;
+    }
+    let (mut failures, clock) = explain(&sources, failed).map_err(Failure::Message)?;
+    failures.drain(..failures.len().saturating_sub(if name.is_empty() { LISTED_MAX } else { 1 }));
+
+    let mut lines = Vec::new();
+    for failure in &failures {
+        lines.extend(failure.text(clock).lines().take(if name.is_empty() { 1 } else { usize::MAX }).map(str::to_owned));
+    }
+    if failures.is_empty() {
+        lines.push(format!(
+            "The journals have no failure of {}",
+            if name.is_empty() { "any member".into() } else { shown(name) }
+        ));
+    }
+    lines.extend(unasked.iter().map(|(member, reason)| format!("Could not ask {}: {}", shown(member), shown(reason))));
+    let mut result = match failures.last() {
+        _ if name.is_empty() => json!({ "failures": Vec::from_iter(failures.iter().map(|it| it.json(clock))) }),
+        Some(failure) => failure.json(clock),
+        None => return Err(Failure::Message(lines.join("\n"))),
+    };
+    (result["asked"], result["unasked"]) = (sources.iter().map(Source::name).collect(), json!(unasked));
+    report(json, &result, &lines.join("\n"))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The failures of these members, the latest last.
+fn explain(sources: &[Fetched], members: Vec<String>) -> Result<(Vec<Explanation>, Clock), String> {
+    let (survey, members) = (Survey::of(sources)?, Vec::from_iter(members.into_iter().map(printable)));
+    let mut inquiries = Vec::from_iter(members.iter().map(|member| Inquiry::new(member, &survey)));
+    for entry in Merged::new(sources, &survey, Time::MIN)? {
+        inquiries.iter_mut().for_each(|inquiry| inquiry.observe(&entry));
+    }
+    let mut failures = Vec::from_iter(inquiries.into_iter().flat_map(Inquiry::finish));
+    // A member that is cut off lists all others as failed.
+    if failures.iter().any(|failure| failure.matters_to(0)) {
+        failures.retain(|failure| failure.matters_to(0));
+    }
+    failures.sort_by_key(|failure| failure.time);
+    Ok((failures, survey.clock))
+}
+
+/// Names the files after their members, as far as that is safe. None is overwritten.
+fn save(sources: &[Fetched], directory: &Path) -> io::Result<()> {
+    fs::create_dir_all(directory)?;
+    for Fetched { member, journal } in sources {
+        let name: String = member.chars().take(100).map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
+        let mut files = (1_u64..).map(|n| create_private(&directory.join(format!("{name}-{n}.journal"))));
+        if let Some(file) =
+            files.find(|file| !file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists))
+        {
+            file?.write_all(journal)?;
+        }
+    }
+    Ok(())
+}

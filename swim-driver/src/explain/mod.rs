@@ -1,0 +1,43 @@
+//! Makes one timeline of several members' journals, and explains their failures. It serves `swim why` and
+//! `swim-sim replay`, and is not covered by semantic versioning.
+//!
+//! `lane/` turns one [`Source`] into the entries of `entry.rs`. `survey.rs` reads all once, to align their clocks and
+//! to find out which packets have arrived. `merged.rs` reads them again, in the order of time, for `why/`. `clock.rs`
+//! writes and reads times.
+#![allow(missing_debug_implementations, reason = "no program gets these types")]
+
+pub mod clock;
+pub mod entry;
+pub mod lane;
+pub mod merged;
+pub mod survey;
+pub mod why;
+
+use self::clock::Time;
+use self::lane::Inputs;
+
+/// An error, ready to print.
+pub type Failure = String;
+
+/// What one process has recorded.
+pub trait Source {
+    /// What messages call it.
+    fn name(&self) -> String;
+
+    /// Entries borrow the names of log events from it.
+    fn journal(&self) -> &'static [u8];
+
+    /// The replay of its inputs, if it has any. The arguments are those of [`Lane::new`](lane::Lane::new).
+    fn inputs(
+        &self,
+        _lane: usize,
+        _decodes_from: Time,
+        _is_exact: bool,
+    ) -> Result<Option<Box<dyn Inputs + '_>>, Failure> {
+        Ok(None)
+    }
+
+    fn at(&self, fault: &str) -> Failure {
+        format!("{}: {fault}", self.name())
+    }
+}
