@@ -112,6 +112,7 @@
 //! | `seeds_unreachable` | WARN | `seeds`, `error` | no seed answers: check their names and addresses |
 //! | `namesake_refused` | WARN | `peer` | a new node has our name; its join fails |
 //! | `wire_adopted` | INFO | `wire` | we switched to the wire format of a seed, or of the first member that we met |
+//! | `wire_changed` | INFO | `members` | we changed to the native wire format, together with the cluster |
 //! | `query_unreadable` | WARN | `name`, `time` | a part of a query cannot be read, so we do not pass the query on |
 //! | `queue_long` | WARN | `queue`, `depth` | many of Serf's messages are waiting to be gossiped |
 //! | `queue_over_limit` | WARN | `queue`, `depth`, `limit` | a queue is full: the most often sent were dropped |

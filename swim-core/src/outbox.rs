@@ -62,6 +62,8 @@ pub(crate) enum Outgoing {
     Question { to: SocketAddr, question: Question },
     /// The ack to such a ping. It travels as the ping did.
     Answer { to: SocketAddr, seq: SequenceNumber, carrier: Carrier },
+    /// Tells a member, in Serf's wire format, that the cluster has left that format.
+    WireNotice { member: MemberId },
 }
 
 /// What an ack contains apart from its sequence number.
@@ -223,6 +225,7 @@ impl Outbox {
             | Outgoing::Notice { .. }
             | Outgoing::Question { .. }
             | Outgoing::Answer { .. }
+            | Outgoing::WireNotice { .. }
             | Outgoing::Tree { .. } => None,
         }
     }

@@ -36,6 +36,7 @@ pub use crate::handle::metric_table;
 pub use crate::handle::query::{Answers, QueryAnswer};
 pub use crate::handle::run_until::RunError;
 pub use crate::handle::watch::Watch;
+pub use crate::handle::wire::WireError;
 #[cfg(feature = "tls-no-provider")]
 pub use crate::net::tls::{Tls, TlsError};
 pub use crate::net::tls_stats::{TlsMode, TlsStats};

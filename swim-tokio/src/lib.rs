@@ -71,7 +71,7 @@ pub use swim_driver::{
     KeysError, LamportTime, LeaveError, Life, MESSAGE_BYTES_MAX, Member, MemberEvent, MemberValue, MessageError, Name,
     Options, PathReport, PingError, Query, QueryAnswer, QueryId, Ring, RunError, SeedError, SeedFailure, SeedSource,
     SetTagsError, SetValueError, StartError, Stats, Status, Summary, Tags, TraceOptions, Transport, UserEvent,
-    UserEventError, ValueError, Values, WEIGHT_MAX,
+    UserEventError, ValueError, Values, WEIGHT_MAX, WireError,
 };
 #[cfg(feature = "tls-no-provider")]
 pub use swim_driver::{Tls, TlsError, rustls};

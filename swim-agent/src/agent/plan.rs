@@ -213,7 +213,15 @@ pub(crate) fn configure(options: &mut Options, settings: &Settings) -> Result<()
         other => return Err(format!("Unknown transport: {other}. There are: udp, tcp")),
     };
     config.adopt_wire = settings.wire == "auto" && config.transport == Transport::Udp;
-    config.wire.label = Label::from(settings.label.as_str());
+    config.allow_wire_change = config.adopt_wire;
+    let label = Label::from(settings.label.as_str());
+    (config.wire.label, config.wire.second_label) = match settings.label_mode.as_str() {
+        "" | "only" => (label, None),
+        "accept" | "send" if label.is_empty() => return Err("-label-mode needs -label".to_owned()),
+        "accept" => (Label::default(), Some(label)),
+        "send" => (label, Some(Label::default())),
+        other => return Err(format!("Unknown label mode: {other}. There are: accept, send, only")),
+    };
     config.wire.compression = !settings.disable_compression;
     config.wire.verify_incoming = settings.encrypt_verify_incoming.unwrap_or(true);
     config.wire.verify_outgoing = settings.encrypt_verify_outgoing.unwrap_or(true);

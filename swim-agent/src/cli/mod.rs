@@ -36,6 +36,7 @@ pub(crate) mod tls;
 mod top;
 mod version;
 mod why;
+mod wire;
 
 use std::borrow::Cow;
 use std::ffi::OsString;
@@ -101,6 +102,7 @@ const COMMANDS: &[&Command] = &[
     &top::COMMAND,
     &version::COMMAND,
     &why::COMMAND,
+    &wire::COMMAND,
 ];
 
 /// Runs the program with the arguments of the process.

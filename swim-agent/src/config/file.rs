@@ -257,7 +257,7 @@ mod tests {
             "seeds_command": "m",
             "seeds_file": "f",
             "record_path": "q", "record_size_limit": 9, "journal_size_limit": 8,
-            "disable_journal_sharing": true, "label": "r", "heal_interval": "0s",
+            "disable_journal_sharing": true, "label": "r", "label_mode": "send", "heal_interval": "0s",
             "dead_node_reclaim_time": "4s", "datagram_len_max": 10, "allowed_networks": ["s"], "members_max": 11,
             "tls_ca": "ca", "tls_cert": "cert", "tls_crl": "crl", "tls_key": "key", "tls_mode": "mode", "tls_name": "name",
             "transport": "tcp", "zone": "z"
@@ -286,6 +286,7 @@ mod tests {
             tls_crl: "crl".into(),
             tls_key: "key".into(),
             tls_mode: "mode".into(),
+            label_mode: "send".into(),
             tls_name: "name".into(),
             transport: "tcp".into(),
             zone: "z".into(),

@@ -179,6 +179,9 @@ settings! {
     snapshot_path: Text, is Written(&[".compact"]), flag "snapshot" "=path"
         "File that keeps the list of members, to rejoin them after a restart.";
     label: Text, flag "label" "=text" "Name of the cluster. Members with another label, or none, are ignored.";
+    /// The default is `only`.
+    label_mode: Text, is OneOf(&["accept", "send", "only"]), flag "label-mode" "=only"
+        "While a running cluster gets a label: accept, then send, then only.";
     /// The tag is `serf`. If no log daemon listens, the agent does not start.
     enable_syslog: Flag, flag "syslog" "" "Also send the log to the system log.";
     /// The default depends on the profile.

@@ -145,6 +145,7 @@ const CORE_LINES: &[(&str, &str, &str)] = &[
     ("address_changed",      "memberlist", "This host no longer uses {former}, advertising {address} from now on"),
     ("namesake_refused",     "serf",       "refused {peer}, which tried to join with the name of this node"),
     ("wire_adopted",         "agent",      "Wire format: {wire}, as the first member met has it"),
+    ("wire_changed",         "agent",      "Wire format: native, to which this cluster of {members} has changed"),
     ("query_unreadable",     "serf",       "failed to understand query {name}, not passing it on"),
     ("coordinate_rejected",  "serf",       "rejected coordinate from {member}: {error}"),
     ("user_event",           "serf",       "messageUserEventType: {event}"),

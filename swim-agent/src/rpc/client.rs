@@ -221,6 +221,13 @@ impl<S: Read + Write> Client<S> {
         Ok(Collection::decode(self.read()?)?)
     }
 
+    /// The wire format after an attempt to `change` it, or without one, and what stands in the way, by member.
+    pub(crate) fn wire(&mut self, change: bool) -> Result<(String, BTreeMap<String, String>), ClientError> {
+        self.request("wire", Some(Value::map([("Change", Value::Bool(change))])))?;
+        let mut reply = Fields::new(self.read()?, &["Wire", "Obstacles"])?;
+        Ok((reply.text("Wire")?, reply.text_map("Obstacles")?))
+    }
+
     /// Why the agent is not ready, unless it is.
     pub(crate) fn unready(&mut self, members: u64) -> Result<Option<String>, ClientError> {
         self.request("ready", Some(Value::map([("Members", Value::Unsigned(members))])))?;

@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::sync::{Arc, PoisonError};
 
+use swim_tokio::swim_core::Codec;
 use swim_tokio::swim_core::serf::coordinate::Coordinate;
 use swim_tokio::swim_core::serf::query::{Query, RespondError};
 use swim_tokio::{AnswerError, KeyReport, Keys, KeysError};
@@ -51,6 +52,7 @@ pub(super) enum Command {
     GetJournal,
     CollectJournals,
     Ready,
+    Wire,
 }
 
 impl Command {
@@ -83,6 +85,7 @@ impl Command {
             "get-journal" => Self::GetJournal,
             "collect-journals" => Self::CollectJournals,
             "ready" => Self::Ready,
+            "wire" => Self::Wire,
             _ => return None,
         })
     }
@@ -142,6 +145,7 @@ impl Session {
                 let collection = Collection::gather(&self.agent.cluster, &name).await;
                 self.reply(seq, "", Some(collection.value())).await?;
             }
+            Command::Wire => self.wire(seq).await?,
             Command::Ready => {
                 let members = self.fields(&["Members"]).await?.unsigned("Members")?;
                 let reason = self.agent.ready(members).await.err();
@@ -346,6 +350,17 @@ impl Session {
             None => ("no such member", Vec::new()),
         };
         self.reply(seq, error, Some(Value::map([("Values", Value::map(values))]))).await
+    }
+
+    async fn wire(&mut self, seq: u64) -> Result<(), SessionError> {
+        let (changes, cluster) = (self.fields(&["Change"]).await?.flag("Change")?, &self.agent.cluster);
+        let obstacles = match changes {
+            true => cluster.use_native_wire().await.err().map(|error| error.obstacles).unwrap_or_default(),
+            false => cluster.wire_obstacles().await,
+        };
+        let wire = Value::text(if cluster.config().wire.codec == Codec::Serf { "serf" } else { "native" });
+        let obstacles = Value::map(obstacles.iter().map(|(member, text)| (member.as_bytes(), Value::text(text))));
+        self.reply(seq, "", Some(Value::map([("Obstacles", obstacles), ("Wire", wire)]))).await
     }
 
     async fn check_paths(&mut self, seq: u64) -> Result<(), SessionError> {

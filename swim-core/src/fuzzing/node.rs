@@ -98,7 +98,8 @@ use crate::wire::tunnel::Record;
 /// |        |         |                        | (0), coalesces events (1), and asks for its first event again (2).   |
 /// | 13     | 13, 14  | any(u8)                | Its memory is saved (13) or restored (14), if the run is recorded.   |
 /// | 13     | 15      | n(u8)                  | Only n datagrams pass between nodes in each 64 ms. With 0, all do.   |
-/// | 14     | 0 to 12 | name                   | The node pings the member with this name.                            |
+/// | 14     | 0 to 11 | name                   | The node pings the member with this name.                            |
+/// | 14     | 12      |                        | The cluster changes to the native wire format.                       |
 /// | 14     | 13      | name, about, ages      | It asks that member for its journal. Each byte of `ages` is one.     |
 /// | 14     | 14      | name, size(u8)         | The node takes part in this election.                                |
 /// | 14     | 15      | name                   | The node resigns from it.                                            |

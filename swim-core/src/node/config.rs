@@ -57,6 +57,10 @@ pub struct Config {
     /// which only Serf's wire format allows.
     #[serde(default)]
     pub adopt_wire: bool,
+    /// Whether to take part when the running cluster changes from Serf's wire format to the native one.
+    /// [`adopt_wire`](Self::adopt_wire) includes this.
+    #[serde(default)]
+    pub allow_wire_change: bool,
     /// Whether packets travel in datagrams, or only on TCP connections. [`Transport::Tcp`] needs the native wire
     /// format, and [`adopt_wire`](Self::adopt_wire) then has no effect. Members with different transports form one
     /// cluster if they all run 0.1.2 or later.
@@ -101,6 +105,7 @@ impl Config {
             zone: None,
             wire: wire::Config::native(),
             adopt_wire: false,
+            allow_wire_change: false,
             transport: Transport::Udp,
             swim: swim::config::Config::lan(),
             serf: serf::config::Config::default(),

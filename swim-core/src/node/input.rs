@@ -255,6 +255,8 @@ pub enum Input<'a> {
         #[serde(borrow, with = "serde_bytes")]
         excerpt: &'a [u8],
     },
+    #[doc(hidden)]
+    LeaveSerfsWire,
 }
 
 impl<'a> Input<'a> {

@@ -13,6 +13,7 @@
 //! - `event_fetch.rs` fetches the user events that we lack.
 //! - `clock.rs` accounts for the time that a machine has slept.
 //! - `drain.rs` sends what is left before the node stops.
+//! - `wire_change.rs` leaves Serf's wire format together with the cluster.
 //! - `strays.rs` counts what comes from other clusters.
 //! - `trace.rs` records the inputs, and replays them.
 
@@ -33,6 +34,7 @@ mod stream;
 mod tests;
 pub mod trace;
 mod views;
+mod wire_change;
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -51,7 +53,7 @@ use crate::node::datagram::receive::Reading;
 use crate::node::datagram::report_limit::{self, Reported};
 use crate::node::drain::Drain;
 use crate::node::event_fetch::EventFetch;
-use crate::node::input::{Input, StreamInput};
+use crate::node::input::{CommandError, Input, StreamInput};
 use crate::node::strays::Strays;
 use crate::node::stream::Streams;
 use crate::node::stream::dial::Dials;
@@ -61,6 +63,7 @@ use crate::node::trace::recorder::Recorder;
 use crate::node::trace::tap::{Content, Tap};
 use crate::outbox::Outbox;
 use crate::path::{Paths, Transport};
+use crate::rate::RateLimit;
 use crate::rng::{Rng, Stream};
 use crate::roster::Roster;
 use crate::serf::Serf;
@@ -149,6 +152,8 @@ struct Core {
     /// meet.
     wire_choice: WireChoice,
     first_contact: Option<FirstContact>,
+    /// Limits the answers to datagrams in the wire format that the cluster has left.
+    reminders: RateLimit<64>,
     /// Whether every node that we can talk to has our label, and this is not empty.
     has_label: bool,
     strays: Strays,
@@ -267,7 +272,8 @@ impl Node {
             drain: Drain::default(),
             wire_choice: if adopts_wire { WireChoice::Open } else { WireChoice::Settled },
             first_contact: None,
-            has_label: config.wire.label.header_len() > 0,
+            reminders: RateLimit::default(),
+            has_label: config.wire.label.header_len() > 0 && config.wire.second_label.is_none(),
             strays: Strays::default(),
             rejected: Reported::new(report_limit::REJECTED_MAX),
             refused: Reported::new(report_limit::REFUSED_MAX),
@@ -286,7 +292,9 @@ impl Node {
             tap: None,
         };
         core.settle(now);
-        Ok(Self { config, envelope, core, recorder: None })
+        let mut node = Self { config, envelope, core, recorder: None };
+        node.review_consent();
+        Ok(node)
     }
 
     /// Processes a received datagram. The datagram is decrypted in place, so do not use the contents of the buffer
@@ -429,7 +437,7 @@ impl Node {
                     Timer::PendingQuery(id) => serf.on_pending_query_timeout(id),
                     Timer::Response(ltime, id, is_answer) => serf.on_response_due(cx, swim, (ltime, id, is_answer)),
                     Timer::Leave => core.continue_leave(now),
-                    Timer::Update => core.commands.updates_timed_out(),
+                    Timer::Update => core.commands.end_updates(Err(CommandError::TimedOut)),
                     Timer::Prune(member) => serf.on_prune(cx, swim, member),
                     Timer::Reap => serf.on_reap(cx, swim),
                     Timer::Reconnect => serf.on_reconnect(cx, swim),
@@ -563,15 +571,19 @@ impl Node {
     /// Lets the SWIM and Serf layers handle all pending changes. Only then carries out the key changes that members
     /// have requested, because keys must not change while a datagram is being read.
     fn settle(&mut self, now: Instant) {
-        let Self { envelope, core, .. } = self;
-        core.settle(now);
-        while core.serf.has_key_tasks() {
+        if let Some(identity) = self.core.serf.wire_change.due.take() {
+            self.change_wire(now, identity, wire_change::NOTICES);
+        }
+        self.core.settle(now);
+        while self.core.serf.has_key_tasks() {
+            let Self { envelope, core, .. } = self;
             let (mut cx, swim, serf) = core.parts(now);
             // Without enforced encryption, requests to list or change keys are refused. With Serf's wire format, they
             // are accepted even then, because Serf agents also change keys while encryption is still being rolled out.
             let enforced = envelope.is_enforcing() || swim.codec() == Codec::Serf;
             serf.run_key_tasks(&mut cx, swim, envelope.keyring_mut(), enforced);
             core.settle(now);
+            self.review_consent();
         }
     }
 }

@@ -30,6 +30,8 @@ pub mod tags;
 mod tests;
 pub mod user_event;
 pub mod values;
+#[doc(hidden)]
+pub mod wire_change;
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -62,6 +64,7 @@ use crate::serf::user_event::Cursor;
 use crate::serf::user_event::UserEvents;
 use crate::serf::user_event::logs::Logs;
 use crate::serf::values::Expiries;
+use crate::serf::wire_change::WireChange;
 use crate::stats::Stats;
 use crate::swim::Swim;
 use crate::swim::dissemination::queue::{BroadcastQueue, Notify, retransmit_limit};
@@ -93,6 +96,7 @@ pub(crate) struct Serf {
     pub(crate) cursor: Cursor,
     queries: Queries,
     keys: Keys,
+    pub(crate) wire_change: WireChange,
     name_conflict: NameConflict,
     leaving: Leaving,
     pub(crate) member_coalescer: MemberCoalescer,
@@ -129,6 +133,7 @@ impl Serf {
             cursor: Cursor::new(cx.now),
             queries: Queries::new(),
             keys: Keys::default(),
+            wire_change: WireChange::default(),
             name_conflict: NameConflict::None,
             leaving: Leaving::No,
             member_coalescer: MemberCoalescer::new(
@@ -179,6 +184,10 @@ impl Serf {
         }
         if let (Codec::Native, [kind::QUERY_CONFIRMATION, body @ ..]) = (self.codec, bytes) {
             return self.handle_confirmation(cx, body);
+        }
+        if let (Codec::Serf, [kind::WIRE_NOTICE, body @ ..]) = (self.codec, bytes) {
+            self.handle_wire_notice(cx, body);
+            return Outcome::Known;
         }
         let reader = &mut Reader::new(bytes);
         match self.codec.decode_serf_from(reader) {
@@ -304,6 +313,25 @@ impl Serf {
         for queue in [&mut self.intents, &mut self.queries.broadcasts, &mut self.user_events.broadcasts] {
             *queue = BroadcastQueue::default();
         }
+    }
+
+    /// Like [`switch_wire`](Self::switch_wire) to the native format, but goes on with the gossip of user events. They
+    /// have no numbers, so only the slow comparison of recent events would make up for them.
+    pub(crate) fn leave_serfs_wire(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) {
+        let mut waiting = Vec::new();
+        self.user_events.broadcasts.fill(1, usize::MAX, |message| {
+            waiting.push(message.to_vec());
+            usize::MAX
+        });
+        self.switch_wire(cx, Codec::Native);
+        for message in waiting {
+            if let Ok(SerfMessage::UserEvent(event)) = Codec::Serf.decode_serf(&message) {
+                let mut encoded = Vec::new();
+                Codec::Native.encode_serf_user_event(&event, &mut encoded);
+                self.queue_user_event(cx, swim, &encoded);
+            }
+        }
+        self.follow_cluster(cx, swim);
     }
 
     pub(crate) fn poll_finished(&mut self) -> Option<Notify> {

@@ -48,7 +48,7 @@ use crate::swim::dissemination::queue::{Notify, retransmit_limit};
 use crate::swim::dissemination::{Dissemination, Outcome, Path, Reach, Update, Urgency};
 use crate::swim::handoff::Handoff;
 use crate::swim::members::address_change::AddressChanges;
-use crate::swim::members::cluster_id::ClusterId;
+use crate::swim::members::cluster_id::{ClusterId, is_of_changed_wire};
 use crate::swim::members::selection::{choose, choose_one};
 use crate::swim::members::silences::Silences;
 use crate::swim::members::suspicion::Suspicions;
@@ -264,7 +264,7 @@ impl Swim {
     }
 
     /// Changes the wire format, and queues a new announcement of this node in that format. Once the node has met
-    /// another member, it may only change to Serf's format.
+    /// another member, this is enough only for a change to Serf's format.
     pub(crate) fn switch_wire(&mut self, cx: &mut Cx<'_>, codec: Codec) {
         self.codec = codec;
         self.protocol = Protocol::of(codec, &self.config);
@@ -284,6 +284,32 @@ impl Swim {
             cx.roster.set_generation(self.local, Generation::new(1, cx.jitter.next_u64() as u32));
         }
         self.announce(cx, self.incarnation(self.local), None);
+    }
+
+    /// Changes to the native format together with all `members`. Until they announce themselves, they have no generation.
+    pub(crate) fn leave_serfs_wire(&mut self, cx: &mut Cx<'_>, identity: u64, members: impl Iterator<Item = MemberId>) {
+        cx.timers.disarm(Timer::ProbeDirect);
+        cx.timers.disarm(Timer::ProbeEnd);
+        cx.roster.slot_mut(self.local).ip = Some(self.advertise.ip().to_canonical());
+        self.switch_wire(cx, Codec::Native);
+        self.cluster_id.restore(identity);
+        for id in members.filter(|id| *id != self.local).collect::<Vec<_>>() {
+            cx.roster.set_versions(id, Versions { features: self.protocol.features(), ..cx.roster.versions(id) });
+            if self.table.is_active(id) {
+                self.note_fingerprint(cx.roster, id);
+                self.dissemination.on_member_change(cx, &self.table, id);
+            }
+        }
+        self.on_answer(cx);
+    }
+
+    /// Must follow [`leave_serfs_wire`](Self::leave_serfs_wire) once the tree knows the length of its packets.
+    pub(crate) fn announce_generation(&mut self, cx: &mut Cx<'_>) {
+        self.announce(cx, self.incarnation(self.local).next(), None);
+    }
+
+    pub(crate) fn has_left_serfs_wire(&self) -> bool {
+        is_of_changed_wire(self.cluster_id.get())
     }
 
     pub(crate) fn local(&self) -> MemberId {
@@ -347,7 +373,7 @@ impl Swim {
     /// Whether we and all other live members have only guessed the native wire format.
     pub(crate) fn is_wire_guessed(&self, roster: &Roster) -> bool {
         let mut members = core::iter::once(self.local).chain(self.table.iter_others(false));
-        members.all(|id| roster.versions(id).features & ADOPTS_WIRE != 0)
+        !self.has_left_serfs_wire() && members.all(|id| roster.versions(id).features & ADOPTS_WIRE != 0)
     }
 
     /// Number of other members that are alive or suspect.

@@ -63,6 +63,8 @@ pub struct Config {
     /// The cluster's label: a name that is sent at the start of datagrams and streams. It may have at most
     /// [`Label::LEN_MAX`] bytes. If it is empty, no label is sent.
     pub label: Label,
+    /// Another label that is accepted, while a running cluster changes its label. An empty one stands for none.
+    pub second_label: Option<Label>,
     /// Set this to true if a proxy removes the label from incoming traffic. The node then treats traffic without a
     /// label as if it had the node's own label, and refuses traffic with a label, except for replies on streams that
     /// the node has opened. Outgoing traffic still has the label.
@@ -94,6 +96,7 @@ impl Config {
         Self {
             codec: Codec::Native,
             label: Label::default(),
+            second_label: None,
             skip_inbound_label_check: false,
             keyring: Keyring::new(),
             verify_incoming: true,
@@ -127,7 +130,7 @@ impl Config {
     /// assert_eq!(config.validate(), Err(ConfigError::LabelTooLong));
     /// ```
     pub fn validate(&self) -> Result<(), ConfigError> {
-        if self.label.as_bytes().len() > Label::LEN_MAX {
+        if self.second_label.iter().chain([&self.label]).any(|label| label.as_bytes().len() > Label::LEN_MAX) {
             return Err(ConfigError::LabelTooLong);
         }
         if self.codec == Codec::Native && self.keyring.keys().any(|key| key.as_bytes().len() != 32) {
@@ -140,6 +143,11 @@ impl Config {
             return Err(ConfigError::DatagramLen);
         }
         Ok(())
+    }
+
+    /// Tries to read something with our label, and then with the second. If both fail, the first error counts.
+    fn with_labels<T, E>(&self, mut read: impl FnMut(&Label) -> Result<T, E>) -> Result<T, E> {
+        read(&self.label).or_else(|error| self.second_label.as_ref().and_then(|second| read(second).ok()).ok_or(error))
     }
 
     /// The cipher for outgoing traffic; `None` if outgoing traffic is not encrypted.

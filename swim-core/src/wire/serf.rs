@@ -79,6 +79,8 @@ pub mod kind {
     pub(crate) const QUERY_CONFIRMATION: u8 = 18;
     pub(crate) const JOURNAL_WANTED: u8 = 19;
     pub(crate) const JOURNAL_FOUND: u8 = 20;
+    /// Only on Serf's wire.
+    pub(crate) const WIRE_NOTICE: u8 = 21;
 }
 
 /// A message of Serf, the layer above the membership protocol.

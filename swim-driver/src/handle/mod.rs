@@ -22,3 +22,4 @@ pub(crate) mod tls;
 pub(crate) mod values;
 pub(crate) mod views;
 pub(crate) mod watch;
+pub(crate) mod wire;

@@ -7,9 +7,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use swim_core::Config;
 use swim_core::node::trace::Traced;
 use swim_core::serf::snapshot::Record;
+use swim_core::{Codec, Config};
 
 use crate::files::backlog::{Backlog, SUBSCRIBED_WITHIN, Unread};
 use crate::files::snapshot::{Opened, SnapshotFile};
@@ -151,7 +151,7 @@ pub(crate) async fn start<R: Runtime>(
     }
     let may_change = !address.ip().is_loopback() || matches!(choice.wanted, Wanted::Name(_));
     let address = (address, Address::new(choice, &host, former));
-    if config.adopt_wire {
+    if config.adopt_wire || config.allow_wire_change && config.wire.codec == Codec::Serf {
         take_remembered_wire(&mut config, &records);
     }
     Seeds::warn_of_malformed(&seeds, default_port);
@@ -294,7 +294,7 @@ fn take_remembered_wire(config: &mut Config, records: &[Record<'_>]) {
     let named =
         records.iter().rev().find_map(|record| if let Record::Wire(codec) = record { Some(*codec) } else { None });
     let Some(codec) = named else { return };
-    let mut remembered = Config { adopt_wire: false, ..config.clone() };
+    let mut remembered = Config { adopt_wire: false, allow_wire_change: true, ..config.clone() };
     remembered.wire.codec = codec;
     if remembered.validate().is_ok() {
         *config = remembered;
@@ -315,7 +315,7 @@ const JOURNAL_BYTES_MIN: usize = 128 << 10;
 
 #[cfg(test)]
 mod tests {
-    use swim_core::wire::codec::Codec::{self, Native, Serf};
+    use swim_core::wire::codec::Codec::{Native, Serf};
     use swim_core::wire::keyring::Key;
 
     use super::*;

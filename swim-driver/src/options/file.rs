@@ -46,6 +46,8 @@ struct File {
     keys: Keys,
     zone: Option<String>,
     adopt_wire: Option<bool>,
+    #[serde(default)]
+    allow_wire_change: bool,
     transport: Option<Transport>,
     #[cfg(feature = "tls-no-provider")]
     tls: Option<crate::net::tls::Tls>,
@@ -115,6 +117,7 @@ impl File {
         config.values = self.values.into_iter().map(|(key, value)| (key, value.into())).collect();
         config.zone = self.zone;
         config.adopt_wire = self.adopt_wire.unwrap_or(config.adopt_wire);
+        config.allow_wire_change = self.allow_wire_change;
         config.transport = self.transport.unwrap_or(config.transport);
         config.streams_max = self.streams_max.unwrap_or(config.streams_max);
         config.stream_bytes_max = self.stream_bytes_max.unwrap_or(config.stream_bytes_max);
@@ -150,10 +153,11 @@ fn changed<T: Serialize + DeserializeOwned>(from: &T, section: Map<String, Value
 /// Changes the setting `key`. Errors call it `place`.
 fn change(settings: &mut Value, key: &str, new: Value, place: &str) -> Result<(), String> {
     let Some(old) = settings.get_mut(key) else { return Err(format!("there is no setting {place}")) };
-    let is_duration = old.get("nanos").is_some() || (old.is_null() && key != "allowed_networks");
+    let is_duration =
+        old.get("nanos").is_some() || (old.is_null() && !["allowed_networks", "second_label"].contains(&key));
     let failed = |error: &dyn Display| format!("{place}: {error}");
     *old = match (key, new) {
-        ("label", Value::String(label)) => encoded(&Label::from(&*label)),
+        ("label" | "second_label", Value::String(label)) => encoded(&Label::from(&*label)),
         ("codec" | "seal_version", Value::String(choice)) => Value::String(capitalized(&choice)),
         ("allowed_networks", Value::Array(networks)) => {
             let networks = networks.iter().map(|network| network.as_str().unwrap_or_default().parse::<Network>());

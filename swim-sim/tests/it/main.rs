@@ -64,5 +64,6 @@ mod values;
 mod verdicts;
 mod watch;
 mod wire;
+mod wire_change;
 mod worlds;
 mod zones;

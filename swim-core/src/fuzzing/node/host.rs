@@ -72,6 +72,7 @@ impl Host {
             }
             14 if which == 14 => self.node.elect(now, input.text(), input.u8().into()),
             14 if which == 15 => self.node.resign(now, input.text()),
+            14 if which == 12 => self.node.leave_serfs_wire(now),
             14 if which == 13 => {
                 let (to, about, ages) = (input.short(), input.short(), input.short());
                 let ages = Vec::from_iter(ages.iter().map(|age| u64::MAX >> (age % 64)));

@@ -49,9 +49,9 @@ impl Commands {
         }
     }
 
-    pub(super) fn updates_timed_out(&mut self) {
+    pub(super) fn end_updates(&mut self, result: Result<(), CommandError>) {
         while let Some(id) = self.updates.pop_front() {
-            self.done(id, Err(CommandError::TimedOut));
+            self.done(id, result);
         }
     }
 

@@ -99,7 +99,10 @@ impl Core {
             DatagramError::LabelMissing | DatagramError::LabelWrong | DatagramError::LabelMalformed => {
                 &mut self.stats.datagrams_wrong_label
             }
-            DatagramError::ForeignWire => &mut self.stats.datagrams_foreign_wire,
+            DatagramError::ForeignWire => {
+                self.remind_sender(now, from);
+                &mut self.stats.datagrams_foreign_wire
+            }
             DatagramError::NotSealed | DatagramError::NotOpened | DatagramError::SealedWithoutKeys => {
                 &mut self.stats.datagrams_not_opened
             }

@@ -28,6 +28,11 @@ impl Core {
     ) -> Option<Transmit> {
         loop {
             let outgoing = self.outbox.pop()?;
+            if let Outgoing::WireNotice { member } = outgoing
+                && let Some(transmit) = self.transmit_wire_notice(envelope, member, buf)
+            {
+                return Some(transmit);
+            }
             let checksum = self.checksum(&outgoing);
             let mut packet = envelope.begin(buf, checksum);
             let Some((destination, piggyback)) = self.write(codec, now, &outgoing, &mut packet) else { continue };
@@ -100,6 +105,7 @@ impl Core {
                 }
                 let (mut cx, swim, _) = self.parts(now);
                 swim.ping_sent(&mut cx, seq);
+                self.remind_probed(target);
                 // The target cannot tell who has sent a repeated ping, so it would ignore gossip.
                 Some((self.roster.address(target), !suspected && !is_repeat))
             }
@@ -230,6 +236,7 @@ impl Core {
                 self.push_notice(member, packet);
                 Some((to, false))
             }
+            Outgoing::WireNotice { .. } => None,
             Outgoing::Events { to, .. } => {
                 self.serf.fill_events(&mut self.stats, room_for_user(packet), |message| push_user(packet, message));
                 Some((to, false))
@@ -299,6 +306,7 @@ impl Core {
             | Outgoing::Events { .. }
             | Outgoing::Question { .. }
             | Outgoing::Answer { .. }
+            | Outgoing::WireNotice { .. }
             | Outgoing::Tree { .. } => false,
         };
         if !names_receiver {
@@ -346,7 +354,7 @@ impl Core {
             | Outgoing::Compare { .. }
             | Outgoing::Notice { .. }
             | Outgoing::Question { .. }
-            | Outgoing::Answer { .. }
+            | Outgoing::Answer { .. } | Outgoing::WireNotice { .. }
             | Outgoing::Tree { .. } => false,
         }
     }

@@ -117,7 +117,7 @@ impl Core {
                 Role::PushPull { dial, purpose, alone } => {
                     let from = FromCluster::read(envelope.config().codec, message);
                     match purpose {
-                        Purpose::DetectWire(codec) => self.handle_detect_reply(now, id, dial, codec, &decoded),
+                        Purpose::DetectWire(codec) => self.handle_detect_reply(now, id, dial, codec, &decoded, &from),
                         Purpose::VerifyCluster => self.handle_verify_reply(now, id, dial, &decoded, &from),
                         Purpose::Join | Purpose::Unite | Purpose::Rejoin | Purpose::Repair => {
                             let options = MergeOptions {

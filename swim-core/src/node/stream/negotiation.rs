@@ -5,7 +5,8 @@
 //! other format. If another node joins us, we take over the format in which it sends its state.
 //!
 //! Nodes that all take over formats have only guessed the native one. So if a seed then answers in Serf's format, they
-//! follow it, although they know each other already.
+//! follow it, although they know each other already. A cluster that has left Serf's format on purpose does not, and
+//! a member that has missed that change follows as soon as it dials another.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -17,6 +18,7 @@ use crate::node::stream::Stream;
 use crate::node::stream::role::{Dial, DialRetries, Initiator, Purpose, Role};
 use crate::node::{Core, Node, fit};
 use crate::serf::config::Life;
+use crate::swim::members::cluster_id::is_of_changed_wire;
 use crate::time::Instant;
 use crate::wire;
 use crate::wire::codec::Codec;
@@ -113,7 +115,7 @@ impl Node {
         }
     }
 
-    fn envelope_in(&self, codec: Codec) -> Result<Envelope, wire::ConfigError> {
+    pub(in crate::node) fn envelope_in(&self, codec: Codec) -> Result<Envelope, wire::ConfigError> {
         Envelope::new(wire::Config { codec, ..self.envelope.config().clone() })
     }
 
@@ -136,7 +138,12 @@ impl Stream {
     /// arrived before `data`.
     fn becomes_foreign(&self, envelope: &Envelope, data: &[u8]) -> bool {
         self.role == Role::Accepted
-            && self.reader.buffered() <= envelope.config().label.header_len()
+            && envelope
+                .config()
+                .second_label
+                .iter()
+                .chain([&envelope.config().label])
+                .any(|label| self.reader.buffered() <= label.header_len())
             && self.reader.clone().push_frame(envelope, data) == Err(StreamError::ForeignWire)
     }
 }
@@ -169,6 +176,7 @@ impl Core {
         dial: Dial,
         codec: Codec,
         message: &StreamMessage<'_>,
+        from: &FromCluster,
     ) {
         match message {
             // We have reached ourselves, for example through a load balancer. So this answer does not say which wire
@@ -176,6 +184,16 @@ impl Core {
             StreamMessage::PushPull(state) if self.is_own_state(state) => {
                 self.finish(id);
                 self.on_seed_result(now, dial, Ok(()));
+            }
+            StreamMessage::PushPull(state)
+                if self.wire_choice != WireChoice::Open
+                    && self.may_leave_serfs_wire()
+                    && has_changed_wire(from)
+                    && self.would_merge(now, id, dial, state, from) =>
+            {
+                self.finish(id);
+                self.serf.wire_change.due = from.ids.first().copied();
+                self.dial_at(now, Dial::new(dial.initiator, dial.peer));
             }
             StreamMessage::PushPull(state) => {
                 self.finish(id);
@@ -193,7 +211,8 @@ impl Core {
 
     /// Handles a whole message in the other wire format, on a stream that a peer has opened. We take over that format
     /// only if the peer is joining us at the request of its application, and not if it is automatically looking for
-    /// members of its own cluster. This method is not called for messages that we cannot decrypt or read.
+    /// members of its own cluster, unless that has left Serf's format: we may have restarted with an old guess. This
+    /// method is not called for messages that we cannot decrypt or read.
     pub(crate) fn on_foreign_wire(
         &mut self,
         now: Instant,
@@ -202,7 +221,7 @@ impl Core {
         message: &StreamMessage<'_>,
         from: &FromCluster,
     ) {
-        let joins = matches!(message, StreamMessage::PushPull(state) if !state.entries.is_empty() && !from.automatic);
+        let joins = matches!(message, StreamMessage::PushPull(state) if !state.entries.is_empty() && !from.automatic || has_changed_wire(from));
         if joins && self.wire_choice == WireChoice::Open {
             self.first_contact = Some(FirstContact { codec, peer, kind: ContactKind::Joins(id, bytes.to_vec()) });
         } else {
@@ -225,7 +244,10 @@ impl Core {
             && !matches!(error, ExchangeError::Stream(failure) if failure != StreamFailure::Reset);
         let asked = self.swim.codec();
         let is_open = purpose == Purpose::DetectWire(asked) && self.wire_choice == WireChoice::Open;
-        let may = is_there && (is_open || purpose == Purpose::VerifyCluster && self.follows_wire_of(dial.peer, None));
+        let may_be_behind =
+            self.may_leave_serfs_wire() && dial.retries.is_none() && !matches!(purpose, Purpose::DetectWire(_));
+        let may = is_there
+            && (is_open || may_be_behind || purpose == Purpose::VerifyCluster && self.follows_wire_of(dial.peer, None));
         if may {
             let retries = dial.retries.or(Some(DialRetries::first(error)));
             self.dial_for(now, Dial { retries, ..dial }, Purpose::DetectWire(other(asked)));
@@ -238,6 +260,10 @@ impl Core {
         let is_guess = self.wire_choice == WireChoice::Settled && self.swim.is_wire_guessed(&self.roster);
         is_guess && self.serf.life() == Life::Alive && self.serf.healer.follows_wire_of(&self.serf.records, seed, name)
     }
+}
+
+fn has_changed_wire(from: &FromCluster) -> bool {
+    from.ids.first().copied().is_some_and(is_of_changed_wire)
 }
 
 pub(crate) const fn other(codec: Codec) -> Codec {

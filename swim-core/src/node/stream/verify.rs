@@ -133,6 +133,20 @@ impl Core {
         (facts.is_known || facts.lists_known) && (!is_new || self.serf.healer.may_be_taken_by(peer, facts))
     }
 
+    /// Whether the node that has answered a look with this state is in our cluster, or in one that we would join.
+    pub(super) fn would_merge(
+        &self,
+        now: Instant,
+        id: StreamId,
+        dial: Dial,
+        state: &PushPull<'_>,
+        from: &FromCluster,
+    ) -> bool {
+        let facts = self.facts_for(now, id, dial, Peer { address: dial.peer, state, from });
+        let is_joining = self.swim.active() == 0 && matches!(dial.initiator, Initiator::Join(_));
+        is_joining || facts.is_known || !matches!(facts.verdict(), Verdict::Wait | Verdict::Doubt | Verdict::Apart)
+    }
+
     fn facts(&self, now: Instant, peer: Peer<'_>) -> Facts {
         let is_in_snapshot = |name: &[u8], address| self.is_rejoining(name, address);
         Facts {

@@ -142,6 +142,7 @@ impl Node {
             Input::RewindEvents { member, generation, first } => _ = self.rewind_events(now, member, generation, first),
             Input::FetchJournal { to, about, ages } => _ = self.fetch_journal(now, to, about, &ages),
             Input::AnswerJournal { id, excerpt } => self.answer_journal(now, id, excerpt),
+            Input::LeaveSerfsWire => self.leave_serfs_wire(now),
             Input::Drain => self.drain(now),
             Input::SetSeeds { seeds } => self.set_seeds(now, &seeds),
             Input::HoldHandedOff { waits } => self.hold_handed_off(now, waits),

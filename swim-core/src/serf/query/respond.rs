@@ -14,6 +14,7 @@ use crate::serf::event::Event;
 use crate::serf::member::Status;
 use crate::serf::query::keys::KeyOperation;
 use crate::serf::status::name_conflict;
+use crate::serf::wire_change;
 use crate::swim::Swim;
 use crate::swim::dissemination::reliable::QUERIES_MAX;
 use crate::timers::Timer;
@@ -88,6 +89,7 @@ impl Serf {
     fn handle_internal_query(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, to: Return, name: &[u8], payload: &[u8]) {
         match name {
             PING => {} // The asker only wants the ack.
+            wire_change::QUERY => self.respond_internally(cx, swim, &to, &[self.wire_change.consent as u8]),
             name_conflict::QUERY => self.answer_conflict(cx, swim, &to, payload),
             _ => match KeyOperation::from_query(name) {
                 Some(operation) => self.queue_key_task(cx, to, operation, payload),

@@ -109,6 +109,15 @@ impl ClusterId {
     }
 }
 
+/// The identity of a cluster that leaves Serf's wire format. Its form shows that, and being small, it outlasts merges.
+pub(crate) const fn of_changed_wire(hash: u32) -> u64 {
+    1 << 32 | hash as u64
+}
+
+pub(crate) const fn is_of_changed_wire(id: u64) -> bool {
+    id >> 32 == 1
+}
+
 pub(crate) fn hash_of(id: u64) -> u32 {
     mix((id ^ id >> 32) as u32)
 }

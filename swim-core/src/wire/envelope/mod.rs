@@ -106,8 +106,9 @@ impl Envelope {
         if datagram.is_empty() {
             return Err(DatagramError::Empty);
         }
-        let start =
-            config.label.strip(datagram, config.skip_inbound_label_check)?.ok_or(DatagramError::LabelMalformed)?;
+        let start = config
+            .with_labels(|label| label.strip(datagram, config.skip_inbound_label_check))?
+            .ok_or(DatagramError::LabelMalformed)?;
         let plain_left = datagram_plain_max(datagram.len());
         let inner = datagram.get_mut(start..).unwrap_or_default();
         let Opened { content, sealed, lz4 } = match config.codec {

@@ -16,6 +16,7 @@ use crate::wire::Config;
 use crate::wire::checksum::{self, crc32};
 use crate::wire::cipher::{self, Aad, Nonce};
 use crate::wire::compress::Compressor;
+use crate::wire::label::Label;
 
 /// Unwraps a datagram whose label header has been removed: checks the flags, and then decrypts the rest or verifies its
 /// checksum. The content may still be compressed.
@@ -64,10 +65,12 @@ pub(in crate::wire) fn open_body(
     body: &mut [u8],
 ) -> Result<Range<usize>, DatagramError> {
     if flags & FLAG_SEALED != 0 {
-        let mut aad = aad(config);
-        aad.push(head);
-        aad.push(tail);
-        return Ok(cipher::open_native(&config.keyring, aad.as_bytes(), body)?);
+        return config.with_labels(|label| {
+            let mut aad = aad(label);
+            aad.push(head);
+            aad.push(tail);
+            Ok(cipher::open_native(&config.keyring, aad.as_bytes(), body)?)
+        });
     }
     let (crc, content) = body.split_first_chunk::<{ checksum::LEN }>().ok_or(DatagramError::Checksum)?;
     if crc32(&[head, content]) != *crc {
@@ -153,7 +156,7 @@ pub(super) fn finish(config: &Config, buf: &mut Vec<u8>, places: Places, lz4: bo
         set(buf, content_at.saturating_sub(checksum::LEN), &crc);
         return true;
     };
-    let mut aad = aad(config);
+    let mut aad = aad(&config.label);
     aad.push(head);
     cipher::seal_native(cipher, nonce, aad.as_bytes(), buf, seal_at)
 }
@@ -165,11 +168,11 @@ pub(super) fn overhead(config: &Config) -> usize {
 
 /// The beginning of the data that is authenticated but not encrypted: the label header as this node would send it.
 /// Receivers authenticate the label header even if a proxy has removed it from the datagram.
-pub(in crate::wire) fn aad(config: &Config) -> Aad {
+pub(in crate::wire) fn aad(label: &Label) -> Aad {
     let mut aad = Aad::new();
-    if let Some(head) = config.label.header_head() {
+    if let Some(head) = label.header_head() {
         aad.push(&head);
-        aad.push(config.label.as_bytes());
+        aad.push(label.as_bytes());
     }
     aad
 }

@@ -25,7 +25,7 @@ pub(super) fn open<'a>(config: &Config, inner: &'a mut [u8]) -> Result<Opened<'a
     let (content, sealed) = if config.keyring.is_empty() {
         (0..inner.len(), false)
     } else {
-        match cipher::open_serf(&config.keyring, config.label.as_bytes(), inner) {
+        match config.with_labels(|label| cipher::open_serf(&config.keyring, label.as_bytes(), inner)) {
             Ok(content) => (content, true),
             Err(OpenError::NoKey) if !config.verify_incoming => (0..inner.len(), false),
             // No key can decrypt the datagram. If the first byte is a message kind of 2 or higher, the datagram is not

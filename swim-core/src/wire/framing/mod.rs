@@ -221,7 +221,7 @@ impl FrameReader {
                 // have opened.
                 let is_labelled_reply = self.side == Side::Acceptor && self.buf.first() == Some(&kind::LABEL);
                 let skip_check = config.skip_inbound_label_check && !is_labelled_reply;
-                match config.label.strip(&self.buf, skip_check)? {
+                match config.with_labels(|label| label.strip(&self.buf, skip_check))? {
                     Some(len) => len,
                     None => return Ok(None),
                 }

@@ -62,7 +62,7 @@ pub(super) fn frame(config: &Config, side: Side, message: Vec<u8>, nonce: Nonce<
         out.extend_from_slice(&content);
         return out;
     };
-    let mut aad = aad(config);
+    let mut aad = aad(&config.label);
     aad.push(&head);
     aad.push(&tail(side));
     let seal_at = out.len();

@@ -54,11 +54,13 @@ impl FrameReader {
         let Some(head) = received.first_chunk::<SEALED_HEAD_LEN>().copied() else { return Ok(None) };
         let Some(len) = announced_len(&head, SEALED_HEAD_LEN, received)? else { return Ok(None) };
         let mut message = self.take(start.saturating_add(SEALED_HEAD_LEN), len)?;
-        let mut aad = Aad::new();
-        aad.push(&head);
-        aad.push(config.label.as_bytes());
         let tag = tag_of(&message);
-        let plain = cipher::open_serf(&config.keyring, aad.as_bytes(), &mut message)?;
+        let plain = config.with_labels(|label| {
+            let mut aad = Aad::new();
+            aad.push(&head);
+            aad.push(label.as_bytes());
+            cipher::open_serf(&config.keyring, aad.as_bytes(), &mut message)
+        })?;
         message.truncate(plain.end);
         message.drain(..plain.start);
         match message.first() {

@@ -1,0 +1,135 @@
+#!/usr/bin/env python3
+"""Follows docs/migrating.md with real agents, under a stream of events: ten of Serf become a native cluster, which
+then gets a label.
+
+    .ci/migration.py SWIM
+
+Needs `serf`, `ip`, and root or user namespaces.
+"""
+
+import base64
+import json
+import os
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from threading import Event, Thread
+
+SWIM, MEMBERS = os.path.abspath(sys.argv[1]), range(1, 11)
+HANDLER = "echo $SERF_EVENT ${SERF_USER_EVENT:--} $(date +%s.%N) >>$SERF_SELF_NAME.events"
+agents: dict[int, subprocess.Popen[bytes]] = {}
+sent: list[str] = []
+
+
+def swim(member: int, command: str, *arguments: str, check: bool = True) -> str:
+    line = [SWIM, command, f"-rpc-addr=127.0.0.{member}:7373", *arguments]
+    return subprocess.run(line, check=check, stdout=subprocess.PIPE, text=True).stdout
+
+
+def wait(what: str, holds: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + 120
+    while not holds():
+        assert time.monotonic() < deadline, what
+        time.sleep(0.1)
+
+
+def start(member: int, program: str, *flags: str) -> None:
+    if member in agents:
+        agents[member].send_signal(signal.SIGINT)
+        agents[member].wait()
+    line = [program, "agent", f"-node=m{member}", f"-bind=127.0.0.{member}", f"-rpc-addr=127.0.0.{member}:7373", *flags]
+    line += [f"-keyring-file=m{member}.keys", f"-snapshot=m{member}.snapshot", "-rejoin", f"-event-handler=*={HANDLER}"]
+    agents[member] = subprocess.Popen([*line, "-retry-join=127.0.0.1"], stdout=subprocess.DEVNULL)
+    wait("one cluster", lambda: all(swim(it, "members", check=False).count("alive") == len(agents) for it in agents))
+
+
+def handled(member: int) -> list[list[str]]:
+    return [line.split() for line in Path(f"m{member}.events").read_text().splitlines()]
+
+
+def arrivals(name: str) -> list[float]:
+    return [float(at) for member in MEMBERS for _, event, at in handled(member) if event == name]
+
+
+def send(member: int) -> str:
+    sent.append(name := f"e{len(sent)}")
+    swim(member, "event", "-coalesce=false", name)
+    return name
+
+
+@contextmanager
+def stream(sender: int, arrives: bool = True) -> Iterator[None]:
+    """Sends events meanwhile. Each handler must run once for each, if the wire promises that it `arrives`."""
+    first, done = len(sent), Event()
+
+    def talk() -> None:
+        while not done.wait(0.2):
+            send(sender)
+
+    (thread := Thread(target=talk, daemon=True)).start()
+    yield
+    assert thread.is_alive(), "an event was refused"
+    done.set()
+    thread.join()
+    wait("all events", lambda: not arrives or all(len(arrivals(name)) == len(MEMBERS) for name in sent[first:]))
+
+
+def delay() -> str:
+    """The median time from the first handler of an event to the last."""
+    names = []
+    for member in [*MEMBERS] * 2:
+        names.append(send(member))
+        time.sleep(0.5)
+    wait("the events", lambda: all(len(arrivals(name)) == len(MEMBERS) for name in names))
+    return f"{statistics.median(max(it) - min(it) for it in map(arrivals, names)) * 1000:.0f} ms"
+
+
+def main() -> None:
+    short, long = (base64.b64encode(os.urandom(size)).decode() for size in (16, 32))
+    for member in MEMBERS:
+        Path(f"m{member}.keys").write_text(json.dumps([short]))
+        start(member, "serf")
+    print("Serf:", delay())
+    for member in MEMBERS:
+        if member == MEMBERS[-1]:
+            assert f"m{member}: it is a Serf agent" in swim(1, "wire", "native", check=False)
+        with stream(member % 10 + 1, arrives=False):
+            start(member, SWIM)
+    print("swim on Serf's wire:", delay())
+    assert swim(1, "wire", "native", check=False).count("16 or 24 bytes") == len(MEMBERS)
+
+    before = [sum(kind != "user" for kind, *_ in handled(it)) for it in MEMBERS]
+    with stream(2):
+        for step in f"-install={long}", f"-use={long}", f"-remove={short}":
+            swim(1, "keys", step)
+        time.sleep(1)
+        swim(1, "wire", "native")
+        time.sleep(5)
+    assert before == [sum(kind != "user" for kind, *_ in handled(it)) for it in MEMBERS], "a handler saw the change"
+    print("native:", delay())
+
+    os.symlink(SWIM, "serf")
+    for mode in "accept", "send", "only":
+        for member in MEMBERS:
+            with stream(member % 10 + 1):
+                start(member, "./serf", "-label=blue", f"-label-mode={mode}")
+    for member in MEMBERS:
+        names = [name for kind, name, _ in handled(member) if kind == "user"]
+        assert len(names) == len(set(names)) and "native" in swim(member, "wire").splitlines()[0], member
+        assert not any(kind == "query" for kind, *_ in handled(member)), member
+    print(f"passed, with {len(sent)} events")
+
+
+if os.getpid() != 1 or "MIGRATION_INSIDE" not in os.environ:
+    inside = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child", "env", "MIGRATION_INSIDE=1"]
+    os.execvp("unshare", [*inside, sys.executable, *sys.argv])
+subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+with tempfile.TemporaryDirectory() as folder:
+    os.chdir(folder)
+    main()

@@ -1,0 +1,46 @@
+//! The command `wire`.
+
+use std::process::ExitCode;
+
+use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
+use crate::cli::format::{FORMAT, report, wants_json};
+use crate::cli::{Command, Failure};
+use crate::config::flags::Parsed;
+use crate::printable::shown;
+
+pub(crate) const COMMAND: Command = Command {
+    name: "wire",
+    synopsis: "Shows the wire format, or changes it to the native one",
+    usage: "[options] [native]",
+    about: "\
+Shows the wire format of the cluster and, if that is Serf's, what stands in
+the way of the native one. With the argument native, changes the whole running
+cluster if every member agrees, and otherwise nothing. The only way back is to
+restart all members with -wire=serf.
+
+Example:  wire native",
+    flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),
+    prefix: "",
+    run,
+};
+
+fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
+    let changes = match parsed.rest.as_slice() {
+        [] => false,
+        [wire] if wire == "native" => true,
+        _ => return Err(Failure::Usage("A running cluster can change only to the wire format native.")),
+    };
+    let json = wants_json(parsed)?;
+    let (wire, obstacles) = connect(parsed)?
+        .wire(changes)
+        .map_err(|error| Failure::Message(format!("Error asking the members: {error}")))?;
+    let mut text = format!("Wire format: {}", shown(&wire));
+    if !obstacles.is_empty() {
+        text += "\nThese members stand in the way of the native one:";
+        text.extend(obstacles.iter().map(|(member, reason)| format!("\n  {}: {}", shown(member), shown(reason))));
+    } else if wire == "serf" {
+        text += "\nAll members can change to the native one";
+    }
+    report(json, &serde_json::json!({ "wire": wire, "obstacles": obstacles }), &text)?;
+    Ok(if changes && wire != "native" { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}

@@ -1,0 +1,126 @@
+//! Takes a running cluster from Serf's wire format to the native one (docs/protocol/membership.md 4).
+//!
+//! Nothing leads back, so members need not agree on a moment. One that has changed sends a notice to each member that
+//! seems not to have. One that was away for long finds out by itself, in `stream/negotiation.rs`.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use crate::ids::{Generation, MemberId};
+use crate::log::log;
+use crate::node::input::{Input, Transmit};
+use crate::node::stream::negotiation::WireChoice;
+use crate::node::{Core, Node, fit};
+use crate::outbox::Outgoing;
+use crate::serf::config::Life;
+use crate::serf::wire_change::Consent;
+use crate::swim::members::cluster_id::of_changed_wire;
+use crate::time::Instant;
+use crate::wire::codec::Codec;
+use crate::wire::envelope::Envelope;
+use crate::wire::message::anti_entropy::fingerprint;
+use crate::wire::message::kind;
+
+impl Node {
+    /// For the driver, once all members have given their [`Consent`].
+    #[doc(hidden)]
+    pub fn leave_serfs_wire(&mut self, now: Instant) {
+        self.enter_with(
+            now,
+            (),
+            |recorder, ()| recorder.input(now, &Input::LeaveSerfsWire),
+            |node, ()| {
+                // If two members begin at once, they should choose the same identity.
+                let Core { swim, roster, .. } = &node.core;
+                let first =
+                    swim.others().chain([swim.local()]).map(|id| (&roster.slot(id).name, roster.address(id))).min();
+                node.change_wire(
+                    now,
+                    of_changed_wire(fingerprint(&[alloc::format!("{first:?}").as_bytes()])),
+                    usize::MAX,
+                );
+            },
+        );
+    }
+
+    /// Must be called at the start, and when the keys have changed.
+    pub(super) fn review_consent(&mut self) {
+        self.core.serf.wire_change.consent = match self.config.adopt_wire || self.config.allow_wire_change {
+            true if self.config.swim.baseline.gossip_only => Consent::FixedWire,
+            true if self.envelope_in(Codec::Native).is_err() => Consent::ShortKey,
+            true => Consent::Given,
+            false => Consent::FixedWire,
+        };
+    }
+
+    /// Changes to the native format if we may, and sends a notice to so many members.
+    #[cold]
+    pub(super) fn change_wire(&mut self, now: Instant, identity: u64, notices: usize) {
+        let Some(envelope) = self.envelope_in(Codec::Native).ok().filter(|_| self.core.may_leave_serfs_wire()) else {
+            return;
+        };
+        self.core.settle(now);
+        log!(self.core, INFO, "wire_changed", members = self.core.swim.active() + 1);
+        (self.envelope, self.config.wire.codec, self.core.wire_choice) = (envelope, Codec::Native, WireChoice::Settled);
+        let (mut cx, swim, serf) = self.core.parts(now);
+        let told =
+            if notices < swim.active() { swim.choose(cx.targets, notices, |_| true) } else { swim.others().collect() };
+        told.into_iter().for_each(|member| cx.outbox.push(Outgoing::WireNotice { member }));
+        swim.leave_serfs_wire(&mut cx, identity, serf.records().iter().map(|(id, _)| id));
+        fit(&mut self.envelope, swim, serf);
+        swim.announce_generation(&mut cx);
+        serf.leave_serfs_wire(&mut cx, swim);
+        self.core.commands.end_updates(Ok(()));
+    }
+}
+
+impl Core {
+    pub(super) fn may_leave_serfs_wire(&self) -> bool {
+        self.swim.codec() == Codec::Serf
+            && self.serf.wire_change.consent == Consent::Given
+            && self.serf.life() == Life::Alive
+    }
+
+    /// Sends a notice to a member that we probe, if it has not announced itself in the native format.
+    pub(super) fn remind_probed(&mut self, member: MemberId) {
+        if self.swim.has_left_serfs_wire()
+            && self.roster.generation(member) == Generation::NONE
+            && self.roster.capabilities(member).generations
+        {
+            self.outbox.push_answer(Outgoing::WireNotice { member });
+        }
+    }
+
+    /// Answers a datagram in Serf's format with a notice, if it comes from a member.
+    pub(super) fn remind_sender(&mut self, now: Instant, from: SocketAddr) {
+        if self.swim.has_left_serfs_wire() && self.reminders.take(now) {
+            let there = self.serf.records().iter().map(|(id, _)| id).filter(|id| self.roster.address(*id) == from);
+            if let Some(member) = there.filter(|id| *id != self.swim.local()).max_by_key(|id| self.swim.is_active(*id))
+            {
+                self.outbox.push_answer(Outgoing::WireNotice { member });
+            }
+        }
+    }
+
+    #[cold]
+    pub(super) fn transmit_wire_notice(
+        &mut self,
+        ours: &Envelope,
+        member: MemberId,
+        buf: &mut Vec<u8>,
+    ) -> Option<Transmit> {
+        // The member may have been forgotten while the socket was blocked.
+        self.roster.slot(member).ip.filter(|_| self.paths.has_datagrams())?;
+        let mut envelope = Envelope::new(crate::wire::Config { codec: Codec::Serf, ..ours.config().clone() }).ok()?;
+        let mut packet = envelope.begin(buf, false);
+        packet.push(|out| {
+            out.push(kind::USER);
+            self.serf.encode_wire_notice(&self.roster, self.swim.cluster_id.get(), member, out);
+        });
+        packet.finish(&mut self.datagram_nonces);
+        Some(Transmit { destination: self.roster.address(member) })
+    }
+}
+
+/// How many notices a member sends when it follows. Those of the first member may have been lost.
+pub(super) const NOTICES: usize = 4;

@@ -1,0 +1,146 @@
+//! Changes a running cluster from Serf's wire format to the native one.
+
+use core::fmt;
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use swim_core::serf::wire_change::{Consent, QUERY};
+use swim_core::{Codec, Name, Query, Status};
+
+use crate::handle::cluster::Cluster;
+use crate::handle::query::QueryAnswer;
+use crate::runtime::Runtime;
+
+/// Why [`Cluster::use_native_wire`] has changed nothing.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct WireError {
+    /// The members that stand in the way, each with a text for people: the reason and its remedy.
+    pub obstacles: Vec<(Name, String)>,
+}
+
+impl fmt::Display for WireError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the wire format cannot change")?;
+        self.obstacles.iter().try_for_each(|(member, text)| write!(f, "; {member}: {text}"))
+    }
+}
+
+impl core::error::Error for WireError {}
+
+/// What a member has sent in answer to our queries.
+#[derive(Clone, Copy, Debug, Default)]
+struct Heard {
+    acks: u32,
+    consent: Option<u8>,
+}
+
+impl<R: Runtime> Cluster<R> {
+    /// Changes the whole running cluster from Serf's wire format to the native one, if every member agrees. A program
+    /// agrees if it has set [`allow_wire_change`](swim_core::Config::allow_wire_change) or `adopt_wire`. No member is
+    /// reported as joined or gone, and user events go on. Queries that are running may lose answers.
+    ///
+    /// Returns when all live members have changed, or after some seconds. A member that has missed the change follows
+    /// when it next meets the cluster. If the future is dropped, either no member changes, or all do.
+    ///
+    /// # Errors
+    ///
+    /// If a member has failed, does not answer, or cannot change.
+    ///
+    /// ```no_run
+    /// # async fn example(cluster: swim_tokio::Cluster) -> Result<(), Box<dyn std::error::Error>> {
+    /// cluster.use_native_wire().await?;
+    /// cluster.set("shards", "1-9")?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn use_native_wire(&self) -> Result<(), WireError> {
+        let (shared, obstacles) = (self.shared(), self.wire_obstacles().await);
+        if self.is_native() {
+            return Ok(());
+        }
+        if !obstacles.is_empty() {
+            return Err(WireError { obstacles });
+        }
+        shared.call(|node, now| node.leave_serfs_wire(now));
+        if !self.is_native() {
+            return Err(WireError {
+                obstacles: vec![(self.local().name, "it is stopping. Ask another member".into())],
+            });
+        }
+        let (deadline, is_awaited) =
+            (shared.after(SPREAD_MAX), |it: crate::Member| it.status == Status::Alive && it.generation.is_none());
+        while shared.runtime.now() < deadline && self.members().into_iter().any(is_awaited) {
+            shared.runtime.sleep_until(shared.after(SPREAD_MAX / 50)).await;
+        }
+        Ok(())
+    }
+
+    /// For the agent: asks all members, and returns the [`WireError::obstacles`].
+    #[doc(hidden)]
+    pub async fn wire_obstacles(&self) -> Vec<(Name, String)> {
+        let mut heard = BTreeMap::<Name, Heard>::new();
+        for _ in 0..ROUNDS {
+            let members = self.members();
+            let is_open = |name| heard.get(name).is_none_or(|it: &Heard| it.consent.is_none() && it.acks < ACKS_MAX);
+            let open = Vec::from_iter(
+                members
+                    .iter()
+                    .filter(|it| it.status == Status::Alive && is_open(&it.name))
+                    .map(|it| it.name.as_bytes()),
+            );
+            if open.is_empty() || self.is_native() {
+                break;
+            }
+            let pace = self.config().swim.gossip_interval.clamp(Duration::from_millis(200), Duration::from_secs(2));
+            let filter_nodes =
+                if open.iter().map(|name| name.len() + 2).sum::<usize>() <= FILTER_LEN_MAX { &open[..] } else { &[] };
+            let timeout = Some(pace * 5 * (members.len().ilog10() + 1));
+            let query =
+                Query { name: QUERY, filter_nodes, request_ack: true, relay_factor: 1, timeout, ..Query::default() };
+            let mut answers = match self.query(query) {
+                Ok(answers) => answers.until_all_answered(),
+                Err(error) => return vec![(self.local().name, format!("it cannot ask the others: {error}"))],
+            };
+            while let Some(answer) = answers.next().await {
+                match answer {
+                    QueryAnswer::Ack { from } => heard.entry(from).or_default().acks += 1,
+                    QueryAnswer::Response { from, payload } => {
+                        heard.entry(from).or_default().consent = payload.first().copied()
+                    }
+                    QueryAnswer::AllAnswered => {}
+                }
+            }
+        }
+        let members = if self.is_native() { Vec::new() } else { self.members() };
+        let text = |it: &crate::Member| obstacle(it.status, heard.get(&it.name).copied().unwrap_or_default());
+        members.iter().filter_map(|it| Some((it.name.clone(), text(it)?.to_owned()))).collect()
+    }
+
+    fn is_native(&self) -> bool {
+        self.shared().read(|node| node.config().wire.codec == Codec::Native)
+    }
+}
+
+const fn obstacle(status: Status, Heard { acks, consent }: Heard) -> Option<&'static str> {
+    Some(match (status, consent) {
+        (Status::Left, _) => return None,
+        (Status::Failed, _) => "it has failed. Bring it back, or force it to leave",
+        (Status::Leaving, _) => "it is leaving. Wait until it has left",
+        (_, Some(consent)) if consent == Consent::Given as u8 => return None,
+        (_, Some(consent)) if consent == Consent::ShortKey as u8 => {
+            "it has a key of 16 or 24 bytes. Install and use a key of 32 bytes, and remove the others"
+        }
+        (_, Some(_)) => "its wire format is fixed. Restart it without -wire=serf, or a program with allow_wire_change",
+        (_, None) if acks > 1 => "it is a Serf agent, or a version before 0.1.4. Replace or upgrade it",
+        (_, None) => "it does not answer. Check the network, and try again",
+    })
+}
+
+/// Serf's wire repeats neither a query nor its answer.
+const ROUNDS: u32 = 6;
+/// A member that has acknowledged so many queries without an answer does not know them.
+const ACKS_MAX: u32 = 3;
+/// If the names of the members to ask are longer than this, all are asked.
+const FILTER_LEN_MAX: usize = 256;
+const SPREAD_MAX: Duration = Duration::from_secs(5);
