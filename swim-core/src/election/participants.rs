@@ -79,7 +79,7 @@ pub(super) struct Participant {
     pub(super) terms: Option<Terms>,
     /// `run` and `number` of its last `Release`, unless it has asked for votes again.
     pub(super) released: Option<(u64, u64)>,
-    heard: Option<Instant>,
+    pub(super) heard: Option<Instant>,
     /// How often it has been asked since then whether it still takes part.
     unanswered: u32,
 }
@@ -139,7 +139,8 @@ impl Participants {
                 |it: &Participant| are_too_many || it.terms.is_some_and(|terms| (terms.size, terms.lease) != ours);
             // If all checked on all in each round, the traffic would grow with the square of their number.
             let doubted = self.live(peers).filter(|(_, it)| is_doubted(it)).count();
-            let pause = self.lease.saturating_mul(doubted.saturating_sub(CHECKED_MAX) as u32) / 2;
+            let unpaused = if are_too_many || self.known.len() <= CHECKED_MAX { CHECKED_MAX } else { 0 };
+            let pause = self.lease.saturating_mul(doubted.saturating_sub(unpaused) as u32) / 2;
             let full = asked.len() + CHECKED_MAX;
             self.known.retain(|name, participant| {
                 let is_due = asked.len() < full && participant.heard.is_none_or(|heard| now - heard >= pause);

@@ -14,12 +14,14 @@
 //! - The votes may be split between several candidates. A candidate without a majority gives its votes back when it
 //!   learns of one whose name sorts before its own or that has a majority, or after a whole lease. It then rests for a
 //!   time that differs from member to member, so that the same candidates do not split the votes again.
+//! - A member that gives up again and again probably cannot hear the leader. Among many participants, it then always
+//!   rests, and asks only a few until it gets votes.
 //! - A candidate that has gained a majority chooses its *fencing token*: higher than any that it or its voters know,
 //!   and at least the time of day, which helps if they have all forgotten. It then asks again, and leads only when a
 //!   majority has answered a request with the token. So the majority of the next leader includes a member that knows
 //!   it.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -47,6 +49,8 @@ pub(crate) struct Election {
     stands_at: Instant,
     /// After giving up a candidacy, this member does not become a candidate again before this time.
     rests_until: Instant,
+    /// When this member has last given up without a majority, and when before that.
+    defeats: [Option<Instant>; 2],
     pub(super) participants: Participants,
     /// How many other members have to vote for this one. Changed only by [`review`](Self::review).
     votes_needed: usize,
@@ -77,6 +81,7 @@ struct Candidacy {
     /// How many times this member has asked for votes, without the repetitions.
     rounds: u32,
     votes: BTreeMap<Name, Granted>,
+    asked: BTreeSet<Name>,
     /// The fencing token, and when it was chosen. `None` unless this member has had a majority ever since.
     token: Option<(u64, Instant)>,
 }
@@ -106,6 +111,7 @@ impl Election {
             candidacy: None,
             stands_at: now + lease,
             rests_until: now,
+            defeats: [None; 2],
             participants: Participants::new(size, lease, now),
             votes_needed: size / 2,
             token: 0,
@@ -161,7 +167,9 @@ impl Election {
 
     /// Ends this member's candidacy and gives all votes back. After a pause, the member may become a candidate again.
     pub(crate) fn give_up(&mut self, now: Instant, send: &mut Send<'_>) {
-        let Some(Candidacy { votes, token, .. }) = self.candidacy.take() else { return };
+        let Some(Candidacy { votes, asked, token, .. }) = self.candidacy.take() else { return };
+        let tells_all = token.is_some() || !self.keeps_losing(now);
+        self.defeats = if token.is_some() { [None; 2] } else { [Some(now), self.defeats[0]] };
         self.vote.take_if(|vote| vote.holder == self.own);
         self.rests_until = now + self.lease / 3 + self.lease / 96 * (self.run % 64) as u32;
         // A request may have left at this very moment, and a `Release` gives back only earlier ones.
@@ -169,6 +177,7 @@ impl Election {
         // Notify the voters first, because there may not be room for all messages. Also notify the other participants,
         // because they may have voted without our knowledge: their answers may be lost or late.
         let others = self.participants.known.keys().filter(|name| !votes.contains_key(*name));
+        let others = others.filter(|name| tells_all || asked.contains(*name));
         let copies = (1..RELEASES).flat_map(|_| votes.keys().take(token.map_or(SPARE, |_| usize::MAX)));
         votes.keys().chain(others).chain(copies).for_each(|peer| send(peer, Message::Release { run, number }));
     }
@@ -241,8 +250,10 @@ impl Election {
                 // The holder takes part, too, even if its own messages have been lost.
                 let known = peers.iter().find(|peer| peer.as_bytes() == holder);
                 let known = known.map(|name| self.participants.known.entry(name.clone()).or_default());
-                // If it has given up, the voter is about to learn that as well.
-                let is_rival = known.is_none_or(|holder| holder.released.is_none());
+                // If it has given up, the voter is about to learn that as well. But if that was long ago, it has stood
+                // again, and its requests do not reach us.
+                let is_recent = |heard: Instant| now - heard < self.lease;
+                let is_rival = known.is_none_or(|it| it.released.is_none() || !it.heard.is_some_and(is_recent));
                 if is_rival && !self.has_majority(now) && holder < self.own.as_bytes() {
                     self.give_up(now, send);
                 }
@@ -250,7 +261,10 @@ impl Election {
             Message::Release { run, number } => {
                 let is_meant = |vote: &mut Vote| vote.holder == *from && vote.run == run && vote.number < number;
                 if self.vote.take_if(is_meant).is_some() {
-                    (self.stands_at, self.rests_until) = (now + TICK * 2, now);
+                    self.stands_at = now + TICK * 2;
+                    if terms.is_none_or(|terms| terms.has_majority) || !self.keeps_losing(now) {
+                        self.rests_until = now;
+                    }
                 }
             }
             Message::Seek(_) => send(from, Message::Here(self.terms(now))),
@@ -308,6 +322,7 @@ impl Election {
     /// Asks for votes if that is due, or gives up. Returns when to call again.
     fn ask(&mut self, now: Instant, peers: &[Name], send: &mut Send<'_>) -> Instant {
         let (leads, terms, run) = (self.leads(now).is_some(), self.terms(now), self.run);
+        let keeps_losing = self.keeps_losing(now);
         let Some(candidacy) = &mut self.candidacy else { return now };
         if leads {
             candidacy.last_led = now;
@@ -330,7 +345,8 @@ impl Election {
                 |name: &Name| candidacy.votes.get(name).is_some_and(|vote| vote.asked >= since && now < vote.until);
             // The others probably vote for a rival, or are behind a link that more requests would only congest.
             let missing = self.votes_needed.saturating_sub(candidacy.votes.keys().filter(|it| has_voted(it)).count());
-            let mut quota = if leads { usize::MAX } else { missing * 2 + SPARE };
+            let hoped_for = if keeps_losing { missing.min(candidacy.votes.len() * 2) } else { missing };
+            let mut quota = if leads { usize::MAX } else { hoped_for * 2 + SPARE };
             let (mut all, mut asked) = (Vec::from_iter(self.participants.live(peers)), 0);
             let first = candidacy.rounds.saturating_sub(1) as usize * SPARE * 2 % all.len().max(1);
             all.rotate_left(first);
@@ -339,6 +355,7 @@ impl Election {
                 quota -= usize::from(is_courted);
                 if is_round && candidacy.votes.contains_key(name) || is_courted {
                     send(name, Message::Ask { run, number, terms: participant.terms.and(terms) });
+                    candidacy.asked.extend((!leads).then(|| name.clone()));
                     asked += 1;
                 }
                 if is_round && is_courted && !is_hurried && participant.terms.is_some() && asked <= SPARE * 2 {
@@ -373,6 +390,10 @@ impl Election {
         }
     }
 
+    fn keeps_losing(&self, now: Instant) -> bool {
+        self.participants.known.len() > SPARE && self.defeats[1].is_some_and(|at| now - at < self.lease * 3)
+    }
+
     fn has_majority(&self, now: Instant) -> bool {
         self.majority_until(now, self.origin).is_some()
     }
@@ -400,8 +421,9 @@ impl Election {
 }
 
 impl Candidacy {
-    const fn new(now: Instant) -> Self {
-        Self { began: now, last_led: now, next: now, retry: now, rounds: 0, votes: BTreeMap::new(), token: None }
+    fn new(now: Instant) -> Self {
+        let (votes, asked) = (BTreeMap::new(), BTreeSet::new());
+        Self { began: now, last_led: now, next: now, retry: now, rounds: 0, votes, asked, token: None }
     }
 }
 

@@ -229,6 +229,26 @@ fn unequal_settings_cost_packets_in_proportion_to_the_participants() {
 }
 
 #[test]
+fn members_that_cannot_hear_the_leader_cause_no_storm() {
+    stories(2, async |all, rng| {
+        let mut names = crate::verdicts::names(40);
+        all.start(&names, rng, |_| {}).await;
+        names.sort_unstable();
+        let leaders = elect(all, &names, 40);
+        assert_eq!(watch(all, &leaders, secs(8)).await.map(|(index, _)| index), Some(0));
+        let leader = all.sim.address(names[0]);
+        for deaf in Vec::from_iter(names[1..5].iter().map(|name| all.sim.address(name))) {
+            all.sim.network().cut(leader, deaf);
+        }
+        all.sim.sleep(secs(15)).await;
+        let sent = || names.iter().map(|name| all.at(name).stats().datagrams_sent).sum::<u64>();
+        let before = sent();
+        assert!(watch(all, &leaders, secs(20)).await.is_some());
+        assert!(sent() - before <= 12 * 20 * 40, "{} packets", sent() - before);
+    });
+}
+
+#[test]
 fn a_vote_changes_only_its_own_election() {
     let mut net = swim_sim::TestNet::lan(2, 1).converged();
     net.on("n1", |node, now| {
