@@ -95,11 +95,14 @@ impl Core {
     }
 
     pub(super) fn end_trial(&mut self, now: Instant, fits: bool) {
-        let member =
-            self.paths.black_hole.begun_with().and_then(|peer| {
-                self.serf.records().iter().map(|(id, _)| id).find(|id| self.roster.address(*id) == peer)
-            });
-        let is_spared = member.is_some_and(|member| self.spares_border(now, member, 2));
+        let is_spared = self.paths.black_hole.short_trial(now).is_some_and(|(peer, took)| {
+            let member = self.serf.records().iter().map(|(id, _)| id).find(|id| self.roster.address(*id) == peer);
+            member.is_some_and(|member| match took {
+                None => self.spares_border(now, member, 2),
+                // A full queue drops long segments as well. A trial has up to three round trips.
+                Some(took) => self.swim.dissemination.has_queued(self.roster.zone(member), took / 3),
+            })
+        });
         if let Some(next) = self.paths.black_hole.on_trial(now, fits && !is_spared) {
             self.follow_trials(now, next);
         }

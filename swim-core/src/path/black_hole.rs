@@ -38,9 +38,10 @@ impl BlackHole {
         Next::Trial { peer, is_long: false }
     }
 
-    /// The peer of a series that is at its first trial.
-    pub(crate) fn begun_with(&self) -> Option<SocketAddr> {
-        self.series.filter(|(_, ended)| *ended == 0).map(|(peer, _)| peer)
+    /// The peer of a running short trial and, unless it is the first, how long it has taken.
+    pub(crate) fn short_trial(&self, now: Instant) -> Option<(SocketAddr, Option<Duration>)> {
+        let (peer, ended) = self.series.filter(|(_, ended)| ended % 2 == 0)?;
+        Some((peer, (ended > 0).then(|| now + PAUSE - self.next)))
     }
 
     /// Handles the end of a trial. It `fits` a black hole if a short one was answered, or a long one has timed out.

@@ -368,6 +368,10 @@ impl Dissemination {
         self.tree.as_ref().is_some_and(|tree| tree.reliable.borders.is_strained(now, ZoneId::of(zone)))
     }
 
+    pub(crate) fn has_queued(&self, zone: Option<&str>, rtt: Duration) -> bool {
+        self.tree.as_ref().is_some_and(|tree| tree.reliable.borders.has_queued(ZoneId::of(zone), rtt))
+    }
+
     /// For how long we have heard nothing from a zone.
     pub(crate) fn silence(&self, now: Instant, zone: Option<&str>) -> Duration {
         self.tree.as_ref().map_or(Duration::ZERO, |tree| tree.reliable.borders.silence(now, ZoneId::of(zone)))

@@ -122,6 +122,12 @@ impl Borders {
         }
     }
 
+    /// Whether such a round trip to another zone has been held up at the border.
+    pub(crate) fn has_queued(&self, zone: ZoneId, rtt: Duration) -> bool {
+        let way = self.by_zone.get(&zone).filter(|way| self.is_abroad(zone) && way.rtt.rto().is_some());
+        way.is_some_and(|way| way.rtt.queueing(rtt) > QUEUEING_MAX)
+    }
+
     pub(super) fn open_all(&mut self) {
         self.by_zone.values_mut().for_each(|way| way.census = Census::default());
     }

@@ -124,6 +124,8 @@ pub(super) struct Peer {
     pub(super) last_data_sent: Instant,
     pub(super) last_sent: Instant,
     pub(super) last_ack: Instant,
+    /// When the newest event or value that the peer has acknowledged was queued.
+    pub(super) served: Instant,
     pub(super) rtt: RttEstimator,
     pub(super) window: Window,
     /// Whether we have reported a doubt about the path since the last ack.
@@ -170,6 +172,7 @@ impl Peer {
             last_data_sent: Instant::ZERO,
             last_sent: Instant::ZERO,
             last_ack: Instant::ZERO,
+            served: Instant::ZERO,
             rtt: RttEstimator::default(),
             window: Window::new(),
             is_doubted: false,
@@ -203,9 +206,11 @@ impl Peer {
         self.waiting.push_back(delivery);
     }
 
-    /// How long the first message has waited, if the peer has acknowledged others in that time.
+    /// How long the first message has waited, if the peer has acknowledged others in that time. One that was lost
+    /// and overtaken says nothing about the length of the queue.
     pub(super) fn lag(&self, now: Instant) -> Duration {
-        self.waiting.front().filter(|it| self.last_ack > it.since).map_or(Duration::ZERO, |it| self.delay(now, it))
+        let first = self.waiting.front().filter(|it| self.last_ack > it.since);
+        first.map_or(Duration::ZERO, |it| self.delay(now, it).min(now - self.served))
     }
 
     pub(super) fn notice_within(&self, now: Instant, time: Duration) -> Option<u8> {

@@ -72,6 +72,8 @@ impl Reliable {
         self.retransmit_budget = (self.retransmit_budget + BUDGET_PER_ACK).min(BUDGET_MAX);
         (peer.in_flight, peer.last_ack, peer.silent_since) = (peer.in_flight - 1, cx.now, None);
         peer.window.on_ack(cx.now, !peer.waiting.is_empty(), peer.rtt.base());
+        let bulk = sent.deliveries.iter().find(|it| it.urgency.is_bulk());
+        peer.served = bulk.map_or(peer.served, |it| it.since.max(peer.served));
         self.confirmed = self.confirmed.max(peer.waiting.front().map_or(cx.now, |next| next.since));
         self.queued_bytes -= len;
         if sent.departure == Departure::Datagram {

@@ -45,7 +45,9 @@ impl Reliable {
                 Condition::Prompt if peer.last_ack <= outage || now - peer.last_ack > TROUBLE_LASTS => {}
                 Condition::Prompt => census.prompt += 1,
                 Condition::Lagging if peer.len == 0 && now - peer.last_ack < TRIED_FOR / 2 => {}
-                Condition::Lagging if peer.is_slow => avoided += 1,
+                Condition::Lagging if peer.is_slow => {
+                    avoided += usize::from(now - peer.last_data_sent < TROUBLE_LASTS / 2)
+                }
                 Condition::Lagging => census.lagging += 1,
                 Condition::Silent | Condition::Unresponsive => {
                     census.silent += 1;
@@ -53,7 +55,7 @@ impl Reliable {
                 }
             }
         }
-        // Peers that we have turned away from show no congestion, unless those in their place lag as well.
+        // Peers that we have just turned away from show no congestion, unless those in their place lag as well.
         census.lagging += if census.lagging == 0 && census.prompt > 0 { avoided.min(1) } else { avoided };
         census.silent = if census.lagging > 0 { awaited } else { census.silent };
         self.borders.set(zone, census)
