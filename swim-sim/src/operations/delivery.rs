@@ -190,11 +190,19 @@ impl Operator<'_> {
         self.all.borrow_mut().events_left = 0;
         self.all.borrow_mut().troubled_since = None;
         self.wait(ms(10)).await?;
+        // The log of a sender that has ended is compared for only a day.
+        let is_forgotten = |sender| {
+            let all = self.all.borrow();
+            let last = all.sent_by.get(&sender).and_then(|times| times.last());
+            last.is_some_and(|at| self.sim.clock() - *at > secs(24 * 3600))
+                && all.running.values().all(|it| it.sender().as_ref() != Some(&sender))
+        };
         let behind = |it: &Process, other: &Process| {
             other.inbox.last.iter().find_map(|(sender, theirs)| {
                 let before = it.inbox.before.get(sender).filter(|_| other.senders.contains(sender))?;
                 let ours = it.inbox.last.get(sender).map_or(before, |last| last.max(before));
-                (ours < theirs).then(|| format!("is at event {ours} of {}, and {} at {theirs}", sender.0, other.name))
+                (ours < theirs && !is_forgotten(sender.clone()))
+                    .then(|| format!("is at event {ours} of {}, and {} at {theirs}", sender.0, other.name))
             })
         };
         self.within("event-or-missed", CATCH_UP + self.backlog() * 6, || self.any_pair(behind)).await?;
