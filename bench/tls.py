@@ -23,6 +23,7 @@ sys.dont_write_bytecode = True
 
 import agent
 from agent import ROOT, RPC_PORT, Bench, Unusable
+from delay import DelayedPath
 
 KEY = "-encrypt=HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8="
 KINDS = {
@@ -82,7 +83,7 @@ def figures(bench: Bench) -> None:
 def loss(bench: Bench) -> None:
     """Needs nftables."""
     for percent in (1, 5, 30):
-        for kind in ("key", "TLS"):
+        for kind in ["key", "TLS"] + ["older TLS"] * bool(bench.options.old):
             agents, _, _ = bench.cluster(kind, 20)
             for number in range(40):
                 bench.user_event(agents, number)  # This opens the connections.
@@ -97,6 +98,32 @@ def loss(bench: Bench) -> None:
                 times.append(bench.user_event(agents, number) * 1e3)
             subprocess.run(["nft", "delete table inet t"], check=True)
             print(f"{percent} % loss, {kind}: event to the last of 20 in {statistics.median(times):.0f} ms", flush=True)
+            bench.kill_all()
+
+
+def tcp_counter(name: str) -> int:
+    names, values = (it.split() for it in pathlib.Path("/proc/net/snmp").read_text().splitlines() if it[:4] == "Tcp:")
+    return int(values[names.index(name)])
+
+
+def repeats(bench: Bench) -> None:
+    """Counts retransmissions on a path that loses nothing, so that all are needless."""
+    pairs = [("TLS", "TLS")] + [("TLS", "older TLS"), ("older TLS", "older TLS")] * bool(bench.options.old)
+    path = DelayedPath()
+    for path.delay in (0.0, 0.04, 0.08):
+        for pair in pairs:
+            agents = []
+            for host, kind in enumerate(pair, 1):
+                agents.append(bench.start(kind, f"-bind=10.9.0.{host}", f"-advertise=10.9.1.{host}", "-retry-join=10.9.1.1"))
+                agents[-1].wait_for_rpc()
+            bench.until(agents, lambda member: member.rpc.serf("members") == 2)
+            time.sleep(2)
+            before, sent = tcp_counter("RetransSegs"), path.packets
+            for number in range(40):
+                time.sleep(0.2)
+                bench.user_event(random.sample(agents, 2), number)
+            repeated, sent = tcp_counter("RetransSegs") - before, path.packets - sent
+            print(f"{path.delay * 1e3:.0f} ms each way, {' and '.join(pair)}: {repeated} of {sent} repeated", flush=True)
             bench.kill_all()
 
 
@@ -180,10 +207,11 @@ def capture(bench: Bench) -> None:
 
 
 def main() -> None:
-    parts = {"capture": capture, "figures": figures, "loss": loss, "starved": starved}
+    parts = {"capture": capture, "figures": figures, "loss": loss, "repeats": repeats, "starved": starved}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", action="append", choices=parts, help="only this part; may be given several times")
     parser.add_argument("--swim", default=ROOT / "target/release/swim", metavar="PATH", help="path of swim")
+    parser.add_argument("--old", type=os.path.abspath, metavar="PATH", help="an older swim, for loss and repeats")
     options = parser.parse_args()
     if not os.access(options.swim, os.X_OK):
         raise Unusable(f"there is no {options.swim}. Build it: cargo build --release; or: --swim=PATH")
@@ -195,9 +223,9 @@ def main() -> None:
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
-    agent.KINDS.update(KINDS)
+    agent.KINDS.update(KINDS | {"older TLS": KINDS["TLS"]})
     program = os.path.abspath(options.swim)
-    bench = Bench(dict.fromkeys(KINDS, program), options)
+    bench = Bench(dict.fromkeys(KINDS, program) | {"older TLS": options.old}, options)
     try:
         subprocess.run([program, "tls", "member"], cwd=bench.directory, check=True, stdout=subprocess.DEVNULL)
         for part in options.only or parts:

@@ -157,6 +157,20 @@ if grep -q 172.17 m2.log; then exit 1; fi"#,
 
 #[test]
 #[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+fn hosts_that_filter_strictly_find_the_overlay_by_trial() {
+    on_two_hosts(
+        r"
+for n in 1 2; do
+    nsenter --net=/run/netns/h$n sh -c 'echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter'
+    agent $n -retry-join=10.0.1.1
+done
+until_listed 1 10.0.1.2
+until_listed 2 10.0.1.1",
+    );
+}
+
+#[test]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
 fn hosts_that_share_two_networks_keep_their_addresses() {
     for (is_strict, wire) in [(0, "native"), (1, "native"), (1, "serf")] {
         on_two_hosts(&format!(

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::runtime::sockets::route_source;
+use crate::runtime::sockets::{retransmit_soon, route_source};
 
 /// A connection to open, and how. See [`Runtime::dial`](crate::Runtime::dial).
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +50,7 @@ impl Dial {
     fn start_from(self, source: Option<IpAddr>) -> io::Result<TcpStream> {
         let socket = Socket::new(Domain::for_address(self.peer), Type::STREAM, Some(Protocol::TCP))?;
         socket.set_nonblocking(true)?;
+        retransmit_soon(&socket);
         #[cfg(unix)]
         if let Some(len) = self.segment_len_max {
             let _unsupported = socket.set_tcp_mss(len as u32);

@@ -16,9 +16,32 @@ pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     socket.set_reuse_address(true)?;
     accept_both_families(&socket, address)?;
     socket.bind(&address.into())?;
+    retransmit_soon(&socket);
     socket.listen(BACKLOG)?;
     socket.set_nonblocking(true)?;
     Ok(socket.into())
+}
+
+/// Lowers the 200 ms that TCP adds to the round trip before it repeats a segment. Linux allows this since 6.15, and
+/// then delays its own acks for less than that. Accepted connections inherit it from their listener.
+#[cfg(target_os = "linux")]
+pub(super) fn retransmit_soon(socket: &Socket) {
+    // Less than two ticks is refused, and a tick has up to 10 ms.
+    let _is_supported =
+        [8_000, 20_000].iter().any(|micros| nix::sys::socket::setsockopt(socket, option::RtoMin, micros).is_ok());
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn retransmit_soon(_: &Socket) {}
+
+#[cfg(target_os = "linux")]
+mod option {
+    use nix::{getsockopt_impl, libc, setsockopt_impl, sockopt_impl};
+
+    /// From `linux/tcp.h`.
+    const TCP_RTO_MIN_US: libc::c_int = 45;
+
+    sockopt_impl!(RtoMin, Both, libc::IPPROTO_TCP, TCP_RTO_MIN_US, usize);
 }
 
 /// A non-blocking datagram socket with large buffers.
@@ -86,6 +109,13 @@ pub(crate) fn bridges() -> Vec<IpAddr> {
     all.filter(|it| names.iter().any(|name| it.name.starts_with(name))).map(|it| it.ip()).collect()
 }
 
+/// Whether an interface with one of these addresses has Linux's strict `rp_filter`. The higher of two settings counts.
+pub(crate) fn filters_strictly(addresses: &[IpAddr]) -> bool {
+    let mode = |name: &str| std::fs::read(format!("/proc/sys/net/ipv4/conf/{name}/rp_filter")).ok()?.first().copied();
+    let mut all = if_addrs::get_if_addrs().into_iter().flatten();
+    all.any(|it| it.ip().is_ipv4() && addresses.contains(&it.ip()) && mode("all").max(mode(&it.name)) == Some(b'1'))
+}
+
 /// The source address of the default route of IPv4.
 pub(crate) fn default_route() -> Option<IpAddr> {
     route_source((DOCUMENTATION_ADDRESS, 9).into())
@@ -108,6 +138,20 @@ const DOCUMENTATION_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 
 #[cfg(test)]
 mod tests {
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn both_ends_of_a_connection_retransmit_soon() {
+        use crate::runtime::dial::{Dial, Source};
+
+        let listener = super::listen(([127, 0, 0, 1], 0).into()).unwrap();
+        listener.set_nonblocking(false).unwrap();
+        let dial = Dial { peer: listener.local_addr().unwrap(), segment_len_max: None, source: Source::Any };
+        for end in [dial.start().unwrap(), listener.accept().unwrap().0] {
+            let micros = nix::sys::socket::getsockopt(&end, super::option::RtoMin);
+            assert!(matches!(micros, Ok(..=20_000) | Err(nix::Error::ENOPROTOOPT)), "{micros:?}");
+        }
+    }
+
     #[test]
     fn temporary_and_deprecated_addresses_are_fleeting() {
         let table = "fd000000000000000000000000000001 02 40 00 80     eth0\n\

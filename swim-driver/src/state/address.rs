@@ -11,7 +11,7 @@ use tracing::{info, warn};
 
 use crate::net::address::{Choice, Facts, Reason, is_reachable};
 use crate::runtime::dial::Source;
-use crate::runtime::sockets::{bridges, default_route, route_source};
+use crate::runtime::sockets::{bridges, default_route, filters_strictly, route_source};
 use crate::sync::lock::lock;
 
 #[derive(Debug)]
@@ -49,8 +49,9 @@ pub(crate) fn facts(host: Vec<IpAddr>, peers: impl IntoIterator<Item = IpAddr>) 
         true => source(neighbour(peer)).filter(|it| *it == peer || it.is_ipv6()),
         false => source(peer),
     };
-    let routes = peers.into_iter().take(PEERS_MAX * 3).filter_map(route).collect();
-    Facts { routes, default_route: default_route(), bridges: bridges(), host, ..Facts::default() }
+    let routes = Vec::from_iter(peers.into_iter().take(PEERS_MAX * 3).filter_map(route));
+    let filters_strictly = filters_strictly(&routes);
+    Facts { routes, filters_strictly, default_route: default_route(), bridges: bridges(), host, ..Facts::default() }
 }
 
 impl Address {
@@ -88,7 +89,8 @@ impl Address {
         !seeds.is_empty() && core::mem::replace(&mut state.seeds, seeds) != state.seeds && state.is_open
     }
 
-    /// Records a connection that we have dialled. Returns whether it is the first that could not leave from our address.
+    /// Records a connection that we have dialled. Returns whether it is the first that could not leave from our
+    /// address.
     pub(crate) fn note_dial(&self, peer: IpAddr, source: Source) -> bool {
         let bound = if let Source::Bound(ip) = source { Some(ip) } else { None };
         self.note_connection(peer, || bound)
@@ -133,8 +135,11 @@ impl Address {
         let (state, listed) = (&mut *lock(&self.state), node.local().address());
         let is_alone = || node.members().filter(|member| member.status() == Status::Alive).nth(1).is_none();
         let is_late = now - *state.first_check.get_or_insert(now) >= PATIENCE;
-        let is_binding = node.config().wire.codec == Codec::Serf && state.is_open && !(is_late && is_alone());
-        let facts = &Facts { has_fallen_back: state.has_fallen_back, is_binding, ..facts };
+        let has_failed = || is_late && is_alone();
+        let is_binding = node.config().wire.codec == Codec::Serf && state.is_open && !has_failed();
+        // Hosts that filter strictly drop such dials even if they share both networks. Only a trial can tell.
+        let has_fallen_back = state.has_fallen_back && (!facts.filters_strictly || has_failed());
+        let facts = &Facts { has_fallen_back, is_binding, ..facts };
         let is_lost = |choice: &Choice| choice.anchor().filter(|ip| !facts.host.is_empty() && !facts.host.contains(ip));
         let (choice, before) = (&mut state.choice, state.is_unreachable);
         let former = choice.address;

@@ -275,7 +275,10 @@ impl Node {
             |recorder: &mut Recorder, &address: &SocketAddr| recorder.input(now, &Input::SetAdvertise { address });
         self.enter_with(now, address, record, |node, address| {
             check_advertise(address)?;
-            let (mut cx, swim, _) = node.core.parts(now);
+            let (mut cx, swim, serf) = node.core.parts(now);
+            if swim.active() == 0 && address != swim.advertise() {
+                serf.healer.retry_seeds(&mut cx);
+            }
             swim.move_to(&mut cx, address);
             node.config.advertise = swim.advertise();
             Ok(())

@@ -375,6 +375,12 @@ impl Healer {
         }
     }
 
+    /// Must be called if we have moved while we are alone. The seeds may be the only ones that we can tell.
+    pub(crate) fn retry_seeds(&mut self, cx: &mut Cx<'_>) {
+        self.seeds.list.iter_mut().for_each(|seed| seed.quiet_until = Instant::ZERO);
+        self.reset_backoff(cx);
+    }
+
     /// Handles a member that failed or left. If the member has the address of a seed, we try to reach that address
     /// again.
     pub(crate) fn on_departed(&mut self, cx: &mut Cx<'_>, id: MemberId) {

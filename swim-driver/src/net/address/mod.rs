@@ -33,6 +33,8 @@ pub(crate) struct Facts {
     pub(crate) contacts: Vec<IpAddr>,
     /// Whether a peer could not be dialled from our address, but from another one.
     pub(crate) has_fallen_back: bool,
+    /// Whether the interface of one of the routes drops packets whose source is routed through another (RFC 3704).
+    pub(crate) filters_strictly: bool,
     /// Its addresses on bridges for containers. A dial from there passes through NAT, so its success proves nothing.
     pub(crate) bridges: Vec<IpAddr>,
     /// Whether a move could be neither completed nor undone: on Serf's wire, members take a new address only when the
