@@ -41,7 +41,7 @@ def wait(what: str, holds: Callable[[], bool]) -> None:
 
 def start(member: int, program: str, *flags: str) -> None:
     if member in agents:
-        agents[member].send_signal(signal.SIGINT)
+        agents[member].send_signal(signal.SIGTERM if agents[member].args[0] == "serf" else signal.SIGINT)
         agents[member].wait()
     line = [program, "agent", f"-node=m{member}", f"-bind=127.0.0.{member}", f"-rpc-addr=127.0.0.{member}:7373", *flags]
     line += [f"-keyring-file=m{member}.keys", f"-snapshot=m{member}.snapshot", "-rejoin", f"-event-handler=*={HANDLER}"]

@@ -20,7 +20,7 @@ use crate::wire::zone;
 
 /// Builds messages from the input, encodes them with both codecs, and decodes them again.
 ///
-/// The input is a sequence of messages. Each begins with a byte that, modulo 40, selects the type of the message. The
+/// The input is a sequence of messages. Each begins with a byte that, modulo 41, selects the type of the message. The
 /// fields follow in the order of their declaration. Numbers are little endian; data of variable length begins with its
 /// length in one byte. Missing input counts as zero or empty. The types from 28 on exist only in the native format.
 ///
@@ -53,7 +53,7 @@ pub(super) enum Kind {
 }
 
 fn message(which: u8, codec: Codec, input: &mut Bytes<'_>) -> Kind {
-    match which % 40 {
+    match which % 41 {
         0 => datagram(codec, &Message::Ping(ping(input))),
         1 => {
             let (seq, target, port) = (SequenceNumber(input.u32()), input.ip(), input.u16());

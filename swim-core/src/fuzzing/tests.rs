@@ -205,6 +205,8 @@ fn the_round_trip_corpus_has_every_kind() {
     // `datagram` and `stream` check the wrappers. The last is a list of `VALUES`, which `node` reads. A batch is
     // checked with the news that carries it.
     let wrappers = ["COMPOUND", "COMPRESS", "ENCRYPT", "CHECKSUM", "LABEL", "BATCH", "VALUES_FOUND"];
+    // These have no type of their own to compare. `node` sends and damages them.
+    let wrappers = [&wrappers[..], &["JOURNAL_FOUND", "WIRE_NOTICE"]].concat();
     let reached: Vec<_> = corpus("round_trip").iter().flat_map(|(_, bytes)| round_trip::kinds(bytes)).collect();
     let swim: fn(u8) -> Kind = Kind::Swim;
     for (source, kind) in

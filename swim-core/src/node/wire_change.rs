@@ -3,23 +3,16 @@
 //! Nothing leads back, so members need not agree on a moment. One that has changed sends a notice to each member that
 //! seems not to have. One that was away for long finds out by itself, in `stream/negotiation.rs`.
 
-use alloc::vec::Vec;
-use core::net::SocketAddr;
-
-use crate::ids::{Generation, MemberId};
 use crate::log::log;
-use crate::node::input::{Input, Transmit};
+use crate::node::input::Input;
 use crate::node::stream::negotiation::WireChoice;
 use crate::node::{Core, Node, fit};
 use crate::outbox::Outgoing;
-use crate::serf::config::Life;
 use crate::serf::wire_change::Consent;
 use crate::swim::members::cluster_id::of_changed_wire;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
-use crate::wire::envelope::Envelope;
 use crate::wire::message::anti_entropy::fingerprint;
-use crate::wire::message::kind;
 
 impl Node {
     /// For the driver, once all members have given their [`Consent`].
@@ -71,54 +64,6 @@ impl Node {
         swim.announce_generation(&mut cx);
         serf.leave_serfs_wire(&mut cx, swim);
         self.core.commands.end_updates(Ok(()));
-    }
-}
-
-impl Core {
-    pub(super) fn may_leave_serfs_wire(&self) -> bool {
-        self.swim.codec() == Codec::Serf
-            && self.serf.wire_change.consent == Consent::Given
-            && self.serf.life() == Life::Alive
-    }
-
-    /// Sends a notice to a member that we probe, if it has not announced itself in the native format.
-    pub(super) fn remind_probed(&mut self, member: MemberId) {
-        if self.swim.has_left_serfs_wire()
-            && self.roster.generation(member) == Generation::NONE
-            && self.roster.capabilities(member).generations
-        {
-            self.outbox.push_answer(Outgoing::WireNotice { member });
-        }
-    }
-
-    /// Answers a datagram in Serf's format with a notice, if it comes from a member.
-    pub(super) fn remind_sender(&mut self, now: Instant, from: SocketAddr) {
-        if self.swim.has_left_serfs_wire() && self.reminders.take(now) {
-            let there = self.serf.records().iter().map(|(id, _)| id).filter(|id| self.roster.address(*id) == from);
-            if let Some(member) = there.filter(|id| *id != self.swim.local()).max_by_key(|id| self.swim.is_active(*id))
-            {
-                self.outbox.push_answer(Outgoing::WireNotice { member });
-            }
-        }
-    }
-
-    #[cold]
-    pub(super) fn transmit_wire_notice(
-        &mut self,
-        ours: &Envelope,
-        member: MemberId,
-        buf: &mut Vec<u8>,
-    ) -> Option<Transmit> {
-        // The member may have been forgotten while the socket was blocked.
-        self.roster.slot(member).ip.filter(|_| self.paths.has_datagrams())?;
-        let mut envelope = Envelope::new(crate::wire::Config { codec: Codec::Serf, ..ours.config().clone() }).ok()?;
-        let mut packet = envelope.begin(buf, false);
-        packet.push(|out| {
-            out.push(kind::USER);
-            self.serf.encode_wire_notice(&self.roster, self.swim.cluster_id.get(), member, out);
-        });
-        packet.finish(&mut self.datagram_nonces);
-        Some(Transmit { destination: self.roster.address(member) })
     }
 }
 

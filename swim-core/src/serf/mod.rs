@@ -186,7 +186,7 @@ impl Serf {
             return self.handle_confirmation(cx, body);
         }
         if let (Codec::Serf, [kind::WIRE_NOTICE, body @ ..]) = (self.codec, bytes) {
-            self.handle_wire_notice(cx, body);
+            self.wire_change.handle_notice(cx.roster, self.local, body);
             return Outcome::Known;
         }
         let reader = &mut Reader::new(bytes);

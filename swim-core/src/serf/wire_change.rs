@@ -3,10 +3,8 @@
 
 use alloc::vec::Vec;
 
-use crate::cx::Cx;
 use crate::ids::MemberId;
 use crate::roster::Roster;
-use crate::serf::Serf;
 use crate::swim::members::cluster_id::is_of_changed_wire;
 use crate::wire::serf::kind;
 
@@ -29,18 +27,18 @@ pub(crate) struct WireChange {
     pub(crate) due: Option<u64>,
 }
 
-impl Serf {
-    pub(crate) fn encode_wire_notice(&self, roster: &Roster, identity: u64, to: MemberId, out: &mut Vec<u8>) {
-        let [from, to] = [self.local, to].map(|id| roster.slot(id).name.as_bytes());
+impl WireChange {
+    pub(crate) fn encode_notice(roster: &Roster, identity: u64, from_and_to: [MemberId; 2], out: &mut Vec<u8>) {
+        let [from, to] = from_and_to.map(|id| roster.slot(id).name.as_bytes());
         out.extend([&[kind::WIRE_NOTICE][..], &identity.to_le_bytes(), &[from.len() as u8], from, to].concat());
     }
 
     /// Both names must be right, because our address may have belonged to a member of another cluster.
-    pub(super) fn handle_wire_notice(&mut self, cx: &Cx<'_>, body: &[u8]) -> Option<()> {
+    pub(super) fn handle_notice(&mut self, roster: &Roster, local: MemberId, body: &[u8]) -> Option<()> {
         let (identity, rest) = body.split_first_chunk()?;
         let (len, names) = rest.split_first()?;
         let (identity, (from, to)) = (u64::from_le_bytes(*identity), names.split_at_checked(usize::from(*len))?);
-        let is_for_us = cx.roster.is_called(self.local, to) && cx.roster.find(from).is_some();
-        (is_for_us && is_of_changed_wire(identity)).then(|| self.wire_change.due = Some(identity))
+        let is_for_us = roster.is_called(local, to) && roster.find(from).is_some();
+        (is_for_us && is_of_changed_wire(identity)).then(|| self.due = Some(identity))
     }
 }

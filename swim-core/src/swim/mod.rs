@@ -286,7 +286,8 @@ impl Swim {
         self.announce(cx, self.incarnation(self.local), None);
     }
 
-    /// Changes to the native format together with all `members`. Until they announce themselves, they have no generation.
+    /// Changes to the native format together with all `members`. Until they announce themselves, they have no
+    /// generation.
     pub(crate) fn leave_serfs_wire(&mut self, cx: &mut Cx<'_>, identity: u64, members: impl Iterator<Item = MemberId>) {
         cx.timers.disarm(Timer::ProbeDirect);
         cx.timers.disarm(Timer::ProbeEnd);

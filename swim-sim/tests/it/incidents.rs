@@ -197,11 +197,13 @@ fn a_reboot_is_named_from_two_saves_of_each_journal() {
             sim.partition(&[&["d"]]);
             sim.sleep(secs(15)).await;
             if is_reboot {
+                sim.power_off("d");
                 sim.restart("d");
             }
             sim.heal();
             sim.sleep(secs(40)).await;
             // A restart after its return explains nothing.
+            sim.power_off("d");
             sim.restart("d");
             sim.sleep(secs(5)).await;
             NAMES.iter().for_each(|name| _ = directory.write(name, scene.member(name).journal().unwrap()));

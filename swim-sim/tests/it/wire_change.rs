@@ -22,6 +22,11 @@ fn is_about_members(event: &Event) -> bool {
     matches!(event, Event::Member { .. } | Event::Restarted { .. } | Event::Isolated { .. })
 }
 
+fn reboot(all: &Members<'_>, name: &str) {
+    all.sim.crash(name);
+    all.sim.restart(name);
+}
+
 /// Waits until these members list each other, and no others, as alive on this wire.
 async fn settle(all: &Members<'_>, names: &[&str], codec: Codec) {
     let view = |name: &str| {
@@ -81,7 +86,7 @@ async fn change(all: &Members<'_>, rng: &mut Rng, size: usize, faults: u64) {
                 0 => sim.crash(asker),
                 1 => sim.pause(paused, outage),
                 2 => sim.partition(&[&cut]),
-                3 => sim.restart(restarted),
+                3 => reboot(all, restarted),
                 5 => all.launch("newcomer", adjust),
                 _ => {}
             }
@@ -136,7 +141,7 @@ async fn change(all: &Members<'_>, rng: &mut Rng, size: usize, faults: u64) {
     }
     if has_snapshots {
         sim.sleep(secs(2)).await;
-        names.iter().for_each(|name| sim.restart(name));
+        names.iter().for_each(|name| reboot(all, name));
         settle(all, &names, Codec::Native).await;
     }
     names.iter().for_each(|name| sim.crash(name));
@@ -212,7 +217,7 @@ fn a_forgotten_seed_does_not_pull_the_cluster_back() {
         all.sim.sleep(secs(5)).await;
         all.at("b").use_native_wire().await.unwrap();
         for name in NAMES {
-            all.sim.restart(name);
+            reboot(all, name);
             all.sim.sleep(secs(40)).await;
             settle(all, rest, Codec::Native).await;
         }

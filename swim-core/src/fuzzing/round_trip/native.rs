@@ -20,7 +20,7 @@ use crate::wire::message::{EarlierPings, FromCluster, ProbeDigest, PushPull, Pus
 use crate::wire::reader::Reader;
 use crate::wire::serf::event_log::{self, Found, Header, LogId, NUMBER_MAX, Request, Stamp};
 use crate::wire::serf::{
-    Clocks, Confirmation, Entry, Origin, SerfMessage, UserEvent, ValuesUpdate, Wanted, kind, write_origin,
+    Clocks, Confirmation, Entry, Origin, SerfMessage, UserEvent, ValuesUpdate, Wanted, journal, kind, write_origin,
 };
 use crate::wire::tunnel::{Greeting, Record};
 
@@ -69,6 +69,13 @@ pub(super) fn message(which: u8, input: &mut Bytes<'_>) -> Kind {
             let reader = &mut Reader::new(out);
             same(core::iter::from_fn(|| Found::read(reader)).collect(), parts, out);
             Kind::Serf(kind::EVENTS_FOUND)
+        }
+        12 => {
+            let [to, from, about, ages] = [(); 4].map(|()| input.short());
+            let request = journal::Request { to, from, about, ages };
+            request.write(out);
+            same(journal::Request::read(out), Some(request), out);
+            Kind::Serf(kind::JOURNAL_WANTED)
         }
         _ => {
             let confirmation =

@@ -411,6 +411,17 @@ impl Core {
     pub(crate) fn is_for_us(&self, ping: &Ping<'_>) -> bool {
         ping.node.is_empty() || self.roster.slot(self.swim.local()).name.as_bytes() == ping.node
     }
+
+    /// Answers a datagram in Serf's format with a notice, if it comes from a member.
+    pub(in crate::node) fn remind_sender(&mut self, now: Instant, from: SocketAddr) {
+        if self.swim.has_left_serfs_wire() && self.reminders.take(now) {
+            let there = self.serf.records().iter().map(|(id, _)| id).filter(|id| self.roster.address(*id) == from);
+            if let Some(member) = there.filter(|id| *id != self.swim.local()).max_by_key(|id| self.swim.is_active(*id))
+            {
+                self.outbox.push_answer(Outgoing::WireNotice { member });
+            }
+        }
+    }
 }
 
 /// Whether a message may travel along the tree. Messages for a single member must not: all members would answer a ping.

@@ -3,11 +3,13 @@
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use crate::ids::Generation;
 use crate::ids::MemberId;
 use crate::node::Core;
 use crate::node::input::Transmit;
 use crate::outbox::{AckForm, Outgoing};
 use crate::path::search::{BASE_LEN, Question};
+use crate::serf::wire_change::WireChange;
 use crate::swim::detector::ping::PingPurpose;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
@@ -357,6 +359,35 @@ impl Core {
             | Outgoing::Answer { .. } | Outgoing::WireNotice { .. }
             | Outgoing::Tree { .. } => false,
         }
+    }
+
+    /// Sends a notice to a member that we probe, if it has not announced itself in the native format.
+    pub(in crate::node) fn remind_probed(&mut self, member: MemberId) {
+        if self.swim.has_left_serfs_wire()
+            && self.roster.generation(member) == Generation::NONE
+            && self.roster.capabilities(member).generations
+        {
+            self.outbox.push_answer(Outgoing::WireNotice { member });
+        }
+    }
+
+    #[cold]
+    pub(in crate::node) fn transmit_wire_notice(
+        &mut self,
+        ours: &Envelope,
+        member: MemberId,
+        buf: &mut Vec<u8>,
+    ) -> Option<Transmit> {
+        // The member may have been forgotten while the socket was blocked.
+        self.roster.slot(member).ip.filter(|_| self.paths.has_datagrams())?;
+        let mut envelope = Envelope::new(crate::wire::Config { codec: Codec::Serf, ..ours.config().clone() }).ok()?;
+        let mut packet = envelope.begin(buf, false);
+        packet.push(|out| {
+            out.push(kind::USER);
+            WireChange::encode_notice(&self.roster, self.swim.cluster_id.get(), [self.swim.local(), member], out);
+        });
+        packet.finish(&mut self.datagram_nonces);
+        Some(Transmit { destination: self.roster.address(member) })
     }
 }
 

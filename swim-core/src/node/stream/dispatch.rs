@@ -15,6 +15,7 @@ use crate::node::stream::budget::Work;
 use crate::node::stream::limit::Limit;
 use crate::node::stream::push_pull::MergeOptions;
 use crate::node::stream::role::{Purpose, Role};
+use crate::node::stream::{journal, request};
 use crate::swim::dissemination::Path;
 use crate::time::Instant;
 use crate::timers::Timer;
@@ -22,6 +23,8 @@ use crate::wire::codec::{Codec, MessageError};
 use crate::wire::envelope::Envelope;
 use crate::wire::framing::{Side, StreamError};
 use crate::wire::message::{Ack, FromCluster, Ping, StreamMessage, kind};
+use crate::wire::serf::journal::{Request, status};
+use crate::wire::serf::kind::{JOURNAL_FOUND, JOURNAL_WANTED};
 use crate::wire::serf::{self, PushPullState, SerfMessage};
 
 impl Core {
@@ -144,7 +147,8 @@ impl Core {
                 },
                 Role::Journal(command) => {
                     self.finish(id);
-                    self.take_journal(command, &decoded);
+                    let result = journal::read_answer(&decoded).map(|reply| self.commands.answered(command, reply));
+                    self.commands.done(command, result);
                 }
                 Role::Fetch(number) => match self.handle_found(now, &decoded) {
                     Ok(()) => {
@@ -299,6 +303,30 @@ impl Core {
                     CommandError::Exchange(error)
                 }),
             ),
+        }
+    }
+
+    /// Handles a message on an accepted stream. Returns false unless it is a request for our journal.
+    fn take_journal_request(&mut self, envelope: &Envelope, now: Instant, id: StreamId, message: &[u8]) -> bool {
+        let Some((is_ours, body)) = request::read(JOURNAL_WANTED, &self.swim, message) else { return false };
+        let Some(request) = Request::read(body).filter(|_| self.swim.codec() == Codec::Native) else { return false };
+        let is_member = self.roster.find(request.from).is_some_and(|id| self.swim.is_active(id));
+        let (open, requests) = (&mut self.streams.open, &mut self.streams.journal_requests);
+        if !is_ours || !is_member || !self.roster.is_called(self.swim.local(), request.to) {
+            self.send_journal(envelope, now, id, status::STRANGER, &[]);
+        } else if requests.admit(now, id, request, |id| open.contains_key(id)) {
+            open.entry(id).and_modify(|stream| stream.closing = true);
+        } else {
+            self.send_journal(envelope, now, id, status::BUSY, &[]);
+        }
+        true
+    }
+
+    pub(super) fn send_journal(&mut self, envelope: &Envelope, now: Instant, id: StreamId, status: u8, excerpt: &[u8]) {
+        if self.streams.open.get(&id).is_some_and(|stream| stream.role == Role::Accepted && stream.sending == 0) {
+            let mut answer = Vec::new();
+            Codec::Native.encode_stream_user(&[&[JOURNAL_FOUND, status], excerpt].concat(), &mut answer);
+            self.send(envelope, now, id, Side::Acceptor, answer, true);
         }
     }
 }

@@ -1,20 +1,19 @@
 //! Asks other members for parts of their journals, and answers their requests.
 //!
-//! A replay has no journal. So a request waits until the driver passes the answer back in, as an input that is recorded.
+//! A replay has no journal. So a request waits until the driver passes the answer back in, as an input that is
+//! recorded.
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::ids::{CommandId, Name, StreamId};
+use crate::node::Node;
 use crate::node::input::{CommandError, ExchangeError, Input, Reply};
 use crate::node::stream::request;
 use crate::node::stream::role::Role;
-use crate::node::{Core, Node};
 use crate::serf::direct::SendError;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
-use crate::wire::envelope::Envelope;
-use crate::wire::framing::Side;
 use crate::wire::message::StreamMessage;
 use crate::wire::serf::journal::{AGES_MAX, EXCERPT_LEN_MAX, Request, status};
 use crate::wire::serf::{Refusal, kind};
@@ -26,6 +25,37 @@ pub(crate) struct Requests {
     waiting: Vec<(StreamId, Vec<u8>, Vec<u64>)>,
     /// When the answers so far will have been earned.
     earned_at: Instant,
+}
+
+impl Requests {
+    /// Lets a member's request wait for its answer, unless we have answered too much lately.
+    pub(super) fn admit(
+        &mut self,
+        now: Instant,
+        id: StreamId,
+        request: Request<'_>,
+        is_open: impl Fn(&StreamId) -> bool,
+    ) -> bool {
+        if self.earned_at > now + SAVED_MAX {
+            return false;
+        }
+        self.earned_at = self.earned_at.max(now) + COST_MIN;
+        self.waiting.retain(|(id, ..)| is_open(id));
+        self.waiting.push((id, request.about.to_vec(), request.ages()));
+        true
+    }
+}
+
+pub(super) fn read_answer(answer: &StreamMessage<'_>) -> Result<Reply, CommandError> {
+    match request::answer(kind::JOURNAL_FOUND, answer).map_err(CommandError::Exchange)? {
+        [_, status::FOUND, excerpt @ ..] if excerpt.len() <= EXCERPT_LEN_MAX => {
+            Ok(Reply::Response { from: Name::from(""), payload: excerpt.into() })
+        }
+        [_, status::STRANGER, ..] => Err(CommandError::Refused(Refusal::Stranger)),
+        [_, status::BUSY, ..] => Err(CommandError::Refused(Refusal::Full)),
+        [_, status::WITHHELD, ..] => Err(CommandError::Refused(Refusal::Other)),
+        _ => Err(CommandError::Exchange(ExchangeError::Unexpected)),
+    }
 }
 
 impl Node {
@@ -80,56 +110,6 @@ impl Node {
                 core.send_journal(envelope, now, id, status, excerpt);
             },
         );
-    }
-}
-
-impl Core {
-    /// Handles a message on an accepted stream. Returns false unless it is a request for our journal.
-    pub(super) fn take_journal_request(
-        &mut self,
-        envelope: &Envelope,
-        now: Instant,
-        id: StreamId,
-        message: &[u8],
-    ) -> bool {
-        let Some((is_ours, body)) = request::read(kind::JOURNAL_WANTED, &self.swim, message) else { return false };
-        let Some(request) = Request::read(body).filter(|_| self.swim.codec() == Codec::Native) else { return false };
-        let is_member = self.roster.find(request.from).is_some_and(|id| self.swim.is_active(id));
-        let (open, requests) = (&mut self.streams.open, &mut self.streams.journal_requests);
-        if !is_ours || !is_member || !self.roster.is_called(self.swim.local(), request.to) {
-            self.send_journal(envelope, now, id, status::STRANGER, &[]);
-        } else if requests.earned_at > now + SAVED_MAX {
-            self.send_journal(envelope, now, id, status::BUSY, &[]);
-        } else {
-            requests.earned_at = requests.earned_at.max(now) + COST_MIN;
-            requests.waiting.retain(|(id, ..)| open.contains_key(id));
-            requests.waiting.push((id, request.about.to_vec(), request.ages()));
-            open.entry(id).and_modify(|stream| stream.closing = true);
-        }
-        true
-    }
-
-    fn send_journal(&mut self, envelope: &Envelope, now: Instant, id: StreamId, status: u8, excerpt: &[u8]) {
-        if self.streams.open.get(&id).is_some_and(|stream| stream.role == Role::Accepted && stream.sending == 0) {
-            let mut answer = Vec::new();
-            Codec::Native.encode_stream_user(&[&[kind::JOURNAL_FOUND, status], excerpt].concat(), &mut answer);
-            self.send(envelope, now, id, Side::Acceptor, answer, true);
-        }
-    }
-
-    pub(super) fn take_journal(&mut self, command: CommandId, answer: &StreamMessage<'_>) {
-        let result = match request::answer(kind::JOURNAL_FOUND, answer) {
-            Ok([_, status::FOUND, excerpt @ ..]) if excerpt.len() <= EXCERPT_LEN_MAX => {
-                self.commands.answered(command, Reply::Response { from: Name::from(""), payload: excerpt.into() });
-                Ok(())
-            }
-            Ok([_, status::STRANGER, ..]) => Err(CommandError::Refused(Refusal::Stranger)),
-            Ok([_, status::BUSY, ..]) => Err(CommandError::Refused(Refusal::Full)),
-            Ok([_, status::WITHHELD, ..]) => Err(CommandError::Refused(Refusal::Other)),
-            Ok(_) => Err(CommandError::Exchange(ExchangeError::Unexpected)),
-            Err(error) => Err(CommandError::Exchange(error)),
-        };
-        self.commands.done(command, result);
     }
 }
 

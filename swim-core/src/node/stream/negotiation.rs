@@ -18,6 +18,8 @@ use crate::node::stream::Stream;
 use crate::node::stream::role::{Dial, DialRetries, Initiator, Purpose, Role};
 use crate::node::{Core, Node, fit};
 use crate::serf::config::Life;
+use crate::serf::evidence::{Peer, TheirSeeds};
+use crate::serf::wire_change::Consent;
 use crate::swim::members::cluster_id::is_of_changed_wire;
 use crate::time::Instant;
 use crate::wire;
@@ -62,7 +64,7 @@ impl Node {
         if self.core.tunnels.contains(id) {
             return self.handle_tunnel(now, id, input);
         }
-        if self.core.wire_choice == WireChoice::Open
+        if (self.core.wire_choice == WireChoice::Open || self.core.may_leave_serfs_wire())
             && let StreamInput::Data(data) = input
             && let Some(stream) = self.core.streams.open.get_mut(&id)
             && stream.becomes_foreign(&self.envelope, data)
@@ -221,10 +223,16 @@ impl Core {
         message: &StreamMessage<'_>,
         from: &FromCluster,
     ) {
-        let joins = matches!(message, StreamMessage::PushPull(state) if !state.entries.is_empty() && !from.automatic || has_changed_wire(from));
+        let state = if let StreamMessage::PushPull(state) = message { Some(state) } else { None };
+        let joins = state.is_some_and(|state| !state.entries.is_empty() && !from.automatic || has_changed_wire(from));
         if joins && self.wire_choice == WireChoice::Open {
             self.first_contact = Some(FirstContact { codec, peer, kind: ContactKind::Joins(id, bytes.to_vec()) });
         } else {
+            // After a restart, we may have met a forgotten Serf agent before our own cluster.
+            let shares_seed = |state| self.facts(now, Peer { address: peer, state, from }).seeds == TheirSeeds::Overlap;
+            if has_changed_wire(from) && state.is_some_and(shares_seed) {
+                self.serf.wire_change.due = from.ids.first().copied();
+            }
             self.abort(now, id, ExchangeError::Frame(StreamError::ForeignWire));
         }
     }
@@ -259,6 +267,12 @@ impl Core {
     fn follows_wire_of(&self, seed: SocketAddr, name: Option<&[u8]>) -> bool {
         let is_guess = self.wire_choice == WireChoice::Settled && self.swim.is_wire_guessed(&self.roster);
         is_guess && self.serf.life() == Life::Alive && self.serf.healer.follows_wire_of(&self.serf.records, seed, name)
+    }
+
+    pub(in crate::node) fn may_leave_serfs_wire(&self) -> bool {
+        self.swim.codec() == Codec::Serf
+            && self.serf.wire_change.consent == Consent::Given
+            && self.serf.life() == Life::Alive
     }
 }
 

@@ -147,7 +147,7 @@ impl Core {
         is_joining || facts.is_known || !matches!(facts.verdict(), Verdict::Wait | Verdict::Doubt | Verdict::Apart)
     }
 
-    fn facts(&self, now: Instant, peer: Peer<'_>) -> Facts {
+    pub(super) fn facts(&self, now: Instant, peer: Peer<'_>) -> Facts {
         let is_in_snapshot = |name: &[u8], address| self.is_rejoining(name, address);
         Facts {
             has_our_label: self.has_label,
