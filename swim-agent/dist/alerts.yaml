@@ -41,7 +41,7 @@ groups:
           summary: This member cannot reach another one, or cannot be reached.
           manual: docs/troubleshooting.md#warnings-about-the-network
       - alert: SwimCongested
-        expr: increase(swim_news_congestions_total[10m]) > 3
+        expr: increase(swim_news_congestions_total[10m]) > 0
           or increase(swim_tunnel_packets_total{outcome="dropped"}[10m]) > 0
         annotations:
           summary: More is sent than the network carries.
