@@ -24,6 +24,7 @@ def latency(bench: Bench, kind: str) -> Figures:
     agents, seconds, _ = bench.cluster(kind, 30)
     yield "30 agents form (ms)", seconds * 1e3
     time.sleep(1)
+    yield "idle of 30: resident (MiB)", statistics.mean(it.kibibytes("status", "VmRSS") for it in agents) / 1024
     for percent in (0, 30):
         chain = "add table inet t; add chain inet t i { type filter hook input priority 0; }"
         rule = f"add rule inet t i meta l4proto udp numgen random mod 100 < {percent} drop"
@@ -32,6 +33,35 @@ def latency(bench: Bench, kind: str) -> Figures:
             time.sleep(0.06)
             yield f"event to the last of 30, {percent} % loss (ms)", bench.user_event(agents, number) * 1e3
         subprocess.run(["nft", "delete table inet t"], check=True)
+
+
+def logged(bench: Bench, kind: str) -> Figures:
+    """The cost of events with the default log level."""
+    sender = bench.start(kind, "-log-level=info")
+    sender.wait_for_rpc()
+    receiver = bench.start(kind, "-log-level=info", f"-join={sender.ip}:{agent.PORT}")
+    receiver.wait_for_rpc()
+    bench.until([sender, receiver], lambda member: member.rpc.serf("members") == 2)
+    event = {"Name": "e", "Payload": b"x" * 200, "Coalesce": False}
+    for _ in range(3):
+        before = process_seconds(receiver)
+        for _ in range(100):
+            sender.rpc.call("event", event)
+            time.sleep(0.01)
+        yield "receiver of 100 events a second: time for each (us)", (process_seconds(receiver) - before) * 1e4
+    time.sleep(0.5)
+    receiver.rpc.call("stream", {"Type": "user"})
+    before, accepted, values = process_seconds(sender) + process_seconds(receiver), 0, 0
+    for _ in range(100):
+        sender.rpc.socket.sendall((agent.pack({"Command": "event", "Seq": 1}) + agent.pack(event)) * 100)
+        replies = []
+        while len(replies) < 100:
+            replies += sender.rpc.receive()
+        accepted += sum(not reply["Error"] for reply in replies)
+        while values < 2 * accepted:  # Each record has a header and a body.
+            values += len(receiver.rpc.receive())
+    spent = process_seconds(sender) + process_seconds(receiver) - before
+    yield "pipelined RPC to a stream: thousands for each processor second", accepted / 1000 / spent
 
 
 def cost(bench: Bench, kind: str) -> Figures:
@@ -67,7 +97,7 @@ def main() -> None:
     bench = Bench({program: program for program in options.programs}, options)
     samples: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
     try:
-        for part in [latency] * options.runs + [cost] * (options.events > 0):
+        for part in [latency, logged] * options.runs + [cost] * (options.events > 0):
             for program in options.programs:
                 for figure, value in part(bench, program):
                     samples[figure][program].append(value)

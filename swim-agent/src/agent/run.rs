@@ -54,6 +54,7 @@ use crate::rpc::server::serve;
 /// Runs an agent until it exits.
 pub(crate) fn run(launch: &Launch) -> ExitCode {
     let console = Console::new();
+    console.flush_on_panic();
     let code = live(launch, &console).unwrap_or_else(|text| {
         console.fail(&text);
         1

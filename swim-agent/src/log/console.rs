@@ -2,7 +2,8 @@
 //! agent has started and joined.
 //!
 //! A separate thread writes the lines, because a stopped terminal or a pipe that nobody reads must not block the agent.
-//! When the queue to that thread is full, lines are dropped and counted.
+//! When the queue to that thread is full, lines are dropped and counted. To wake the thread costs more than to format a
+//! line, so it pauses after each write, and only urgent lines end the pause.
 
 use core::sync::atomic::{AtomicUsize, Ordering};
 use core::time::Duration;
@@ -10,6 +11,7 @@ use std::collections::VecDeque;
 use std::io::{BufWriter, Write, stdout};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::{self, Thread};
 
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
@@ -25,6 +27,7 @@ pub(crate) struct Console {
 
 struct Shared {
     lines: Sender<Job>,
+    writer: Thread,
     /// Total length of the lines in the queue, in bytes.
     bytes: Arc<AtomicUsize>,
     /// Log lines that are held back until [`Console::release`] is called. `None` after that.
@@ -46,10 +49,11 @@ impl Console {
         let (lines, jobs) = channel(WAITING_MAX);
         let bytes = Arc::new(AtomicUsize::new(0));
         let waiting = Arc::clone(&bytes);
-        std::thread::spawn(move || write_lines(jobs, &waiting));
+        let writer = thread::spawn(move || write_lines(jobs, &waiting, stdout(), PAUSE)).thread().clone();
         Self {
             shared: Arc::new(Mutex::new(Shared {
                 lines,
+                writer,
                 bytes,
                 held: Some(VecDeque::new()),
                 dropped: 0,
@@ -85,7 +89,7 @@ impl Console {
     }
 
     /// Prints a log line, which must already be in the console's format.
-    pub(crate) fn log(&self, line: String) {
+    pub(crate) fn log(&self, level: Level, line: String) {
         self.with(|shared| match &mut shared.held {
             Some(held) => {
                 if held.len() == HELD_MAX {
@@ -93,25 +97,48 @@ impl Console {
                 }
                 held.push_back(line);
             }
-            None => shared.write_log(&line),
+            None => {
+                shared.write_log(&line);
+                if level >= Level::Warn {
+                    shared.writer.unpark();
+                }
+            }
         });
     }
 
-    /// Prints the log lines held back so far. From now on, log lines are printed immediately.
+    /// Prints the log lines held back so far. No further lines are held back.
     pub(crate) fn release(&self) {
         self.with(|shared| {
             for line in shared.held.take().into_iter().flatten() {
                 shared.write_log(&line);
             }
+            shared.writer.unpark();
         });
     }
 
     /// Waits until all lines are written, but no longer than [`FLUSH_TIMEOUT`].
     pub(crate) fn flush(&self) {
-        let (done, wait) = sync_channel(1);
-        let sent = self.with(|shared| shared.lines.try_send(Job::Flush(done)).is_ok());
-        if sent {
-            let _ = wait.recv_timeout(FLUSH_TIMEOUT);
+        self.flusher()();
+    }
+
+    /// Has all lines written before the message of a panic.
+    pub(crate) fn flush_on_panic(&self) {
+        let (flush, report) = (self.flusher(), std::panic::take_hook());
+        std::panic::set_hook(Box::new(move |panic| {
+            flush();
+            report(panic);
+        }));
+    }
+
+    /// The function takes no lock, because a thread that panics may hold it.
+    fn flusher(&self) -> impl Fn() + use<> {
+        let (lines, writer) = self.with(|shared| (shared.lines.clone(), shared.writer.clone()));
+        move || {
+            let (done, wait) = sync_channel(1);
+            if lines.try_send(Job::Flush(done)).is_ok() {
+                writer.unpark();
+                let _ = wait.recv_timeout(FLUSH_TIMEOUT);
+            }
         }
     }
 
@@ -131,6 +158,7 @@ impl Shared {
             Format::Json => json_line(level, text.trim()),
         };
         self.write(line);
+        self.writer.unpark();
     }
 
     fn write_log(&mut self, line: &str) {
@@ -164,7 +192,9 @@ impl Shared {
         if self.bytes.load(Ordering::Relaxed) > BYTES_MAX {
             return false;
         }
-        self.bytes.fetch_add(len, Ordering::Relaxed);
+        if self.bytes.fetch_add(len, Ordering::Relaxed) > BATCH_LEN {
+            self.writer.unpark();
+        }
         let is_full = matches!(self.lines.try_send(Job::Line(line)), Err(TrySendError::Full(_)));
         if is_full {
             self.bytes.fetch_sub(len, Ordering::Relaxed);
@@ -178,8 +208,8 @@ fn json_line(level: Level, text: &str) -> String {
     json::line(&Entry { time: &time, level, component: "agent", text, event: None, fields: &[] })
 }
 
-fn write_lines(mut jobs: Receiver<Job>, bytes: &AtomicUsize) {
-    let mut output = BufWriter::new(stdout());
+fn write_lines(mut jobs: Receiver<Job>, bytes: &AtomicUsize, output: impl Write, pause: Duration) {
+    let mut output = BufWriter::new(output);
     // Ignore errors: if the output no longer exists, the agent continues without it.
     while let Some(job) = jobs.blocking_recv() {
         match job {
@@ -190,6 +220,7 @@ fn write_lines(mut jobs: Receiver<Job>, bytes: &AtomicUsize) {
                 // thread keeps up and no lines are lost.
                 if jobs.is_empty() {
                     let _ = output.flush();
+                    thread::park_timeout(pause);
                 }
             }
             Job::Flush(done) => {
@@ -207,6 +238,9 @@ const BYTES_MAX: usize = 4 << 20;
 /// Maximum number of log lines that are held back until the agent has started. If there are more, the oldest are
 /// dropped.
 const HELD_MAX: usize = 512;
+/// How long lines gather after a write, unless they have more than [`BATCH_LEN`] bytes.
+const PAUSE: Duration = Duration::from_millis(80);
+const BATCH_LEN: usize = 32 << 10;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
@@ -216,8 +250,40 @@ mod tests {
     /// A console without a thread that writes its lines. They stay in the returned queue.
     fn console(held: Option<VecDeque<String>>) -> (Console, Receiver<Job>) {
         let (lines, jobs) = channel(WAITING_MAX);
-        let shared = Shared { lines, bytes: Arc::default(), held, dropped: 0, format: Format::Text };
+        let shared =
+            Shared { lines, writer: thread::current(), bytes: Arc::default(), held, dropped: 0, format: Format::Text };
         (Console { shared: Arc::new(Mutex::new(shared)) }, jobs)
+    }
+
+    #[test]
+    fn what_is_urgent_ends_the_pause() {
+        struct Output(std::sync::mpsc::Sender<u8>);
+        impl Write for Output {
+            fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+                Ok(bytes.iter().take_while(|byte| self.0.send(**byte).is_ok()).count())
+            }
+            fn flush(&mut self) -> std::io::Result<()> {
+                Ok(())
+            }
+        }
+        let causes: [fn(&Console); 4] = [
+            |console| console.log(Level::Warn, "c".into()),
+            |console| console.say("c"),
+            |console| (0..2).for_each(|_| console.log(Level::Info, "c".repeat(BATCH_LEN))),
+            Console::flush,
+        ];
+        for cause in causes {
+            let ((console, jobs), (output, written)) = (console(None), std::sync::mpsc::channel());
+            let (bytes, minute) = (console.with(|shared| shared.bytes.clone()), Duration::from_secs(60));
+            let writer = thread::spawn(move || write_lines(jobs, &bytes, Output(output), minute * 60));
+            console.with(|shared| shared.writer = writer.thread().clone());
+            let line = || [(); 6].map(|()| written.recv_timeout(minute).unwrap());
+            console.log(Level::Info, "a".into());
+            assert_eq!(&line(), b"    a\n");
+            console.log(Level::Info, "b".into());
+            cause(&console);
+            assert_eq!(&line(), b"    b\n");
+        }
     }
 
     #[test]
@@ -225,7 +291,7 @@ mod tests {
         let (console, _jobs) = console(Some(VecDeque::new()));
         for (count, oldest) in [(HELD_MAX, "0"), (1, "1")] {
             let begun = console.with(|shared| shared.held.as_ref().map_or(0, VecDeque::len));
-            (begun..begun + count).for_each(|n| console.log(n.to_string()));
+            (begun..begun + count).for_each(|n| console.log(Level::Info, n.to_string()));
             console.with(|shared| {
                 let held = shared.held.as_ref().unwrap();
                 assert_eq!((held.len(), held.front().map(String::as_str)), (HELD_MAX, Some(oldest)));
@@ -236,14 +302,14 @@ mod tests {
     #[test]
     fn lines_that_wait_are_bounded_and_those_lost_are_counted() {
         let (console, mut jobs) = console(None);
-        (0..WAITING_MAX).for_each(|_| console.log("x".to_owned()));
+        (0..WAITING_MAX).for_each(|_| console.log(Level::Info, "x".to_owned()));
         assert_eq!((jobs.len(), console.with(|shared| shared.dropped)), (WAITING_MAX, 0));
-        console.log("x".to_owned());
+        console.log(Level::Info, "x".to_owned());
         assert_eq!((jobs.len(), console.with(|shared| shared.dropped)), (WAITING_MAX, 1));
         for _ in 0..2 {
             assert!(matches!(jobs.try_recv(), Ok(Job::Line(line)) if line == "    x"));
         }
-        console.log("y".to_owned());
+        console.log(Level::Info, "y".to_owned());
         assert_eq!((jobs.len(), console.with(|shared| shared.dropped)), (WAITING_MAX, 0), "the notice came first");
     }
 
@@ -251,7 +317,7 @@ mod tests {
     fn long_lines_that_wait_are_bounded_by_their_bytes() {
         let (console, jobs) = console(None);
         let line = "x".repeat(1 << 16);
-        (0..1000).for_each(|_| console.log(line.clone()));
+        (0..1000).for_each(|_| console.log(Level::Info, line.clone()));
         assert_eq!(jobs.len(), BYTES_MAX / line.len());
         assert_eq!(console.with(|shared| shared.dropped), 1000 - jobs.len() as u64);
     }

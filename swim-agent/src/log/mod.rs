@@ -219,10 +219,13 @@ impl Log {
                 if let Some(syslog) = &self.syslog {
                     syslog.send(entry);
                 }
-                self.console.log(match self.format {
-                    Format::Text => self::line(entry),
-                    Format::Json => json::line(entry),
-                });
+                self.console.log(
+                    level,
+                    match self.format {
+                        Format::Text => self::line(entry),
+                        Format::Json => json::line(entry),
+                    },
+                );
             });
         }
     }
