@@ -127,11 +127,14 @@ impl Participants {
         if now < self.seeks_at {
             return (Vec::new(), self.seeks_at);
         }
-        self.greeted.retain(|name| peers.binary_search(name).is_ok());
+        // Many participants must not all greet each other after a partition. One that has restarted greets us.
+        let is_remembered = |name: &Name| self.known.len() > CHECKED_MAX && self.known.contains_key(name);
+        self.greeted.retain(|name| peers.binary_search(name).is_ok() || is_remembered(name));
         let mut asked: Vec<_> =
             peers.iter().filter(|peer| !self.greeted.contains(*peer)).take(SEEK_MAX).cloned().collect();
         self.greeted.extend(asked.iter().cloned());
         let is_done = asked.len() < SEEK_MAX;
+        let mut rounds = 1;
         if is_done {
             // A member may have ceased to take part, or have restarted with other settings.
             let (are_too_many, ours) = (self.live(peers).count() >= self.size.max(1), (self.size, self.lease));
@@ -141,17 +144,19 @@ impl Participants {
             let doubted = self.live(peers).filter(|(_, it)| is_doubted(it)).count();
             let unpaused = if are_too_many || self.known.len() <= CHECKED_MAX { CHECKED_MAX } else { 0 };
             let pause = self.lease.saturating_mul(doubted.saturating_sub(unpaused) as u32) / 2;
-            let full = asked.len() + CHECKED_MAX;
+            // Nor may it grow if answers are lost.
+            rounds = if unpaused == 0 { (doubted / CHECKED_MAX).clamp(1, 12) as u32 * 2 - 1 } else { 1 };
+            let full = asked.len() + unpaused.max(1);
             self.known.retain(|name, participant| {
                 let is_due = asked.len() < full && participant.heard.is_none_or(|heard| now - heard >= pause);
                 if is_due && is_doubted(participant) && peers.binary_search(name).is_ok() {
-                    participant.unanswered += 1;
+                    participant.unanswered += rounds;
                     asked.push(name.clone());
                 }
                 participant.unanswered <= UNANSWERED_MAX
             });
         }
-        self.seeks_at = now + self.lease / if is_done { CHECKS } else { SEEKS };
+        self.seeks_at = now + if is_done { self.lease / CHECKS * rounds } else { self.lease / SEEKS };
         (asked, self.seeks_at)
     }
 

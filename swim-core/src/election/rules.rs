@@ -14,8 +14,8 @@
 //! - The votes may be split between several candidates. A candidate without a majority gives its votes back when it
 //!   learns of one whose name sorts before its own or that has a majority, or after a whole lease. It then rests for a
 //!   time that differs from member to member, so that the same candidates do not split the votes again.
-//! - A member that gives up again and again probably cannot hear the leader. Among many participants, it then always
-//!   rests, and asks only a few until it gets votes.
+//! - A member probably cannot hear the leader if it gives up again and again, if its candidate has lost, or if its vote
+//!   for a live member expires. Among many participants, it then rests longer, and asks only a few until it gets votes.
 //! - A candidate that has gained a majority chooses its *fencing token*: higher than any that it or its voters know,
 //!   and at least the time of day, which helps if they have all forgotten. It then asks again, and leads only when a
 //!   majority has answered a request with the token. So the majority of the next leader includes a member that knows
@@ -23,6 +23,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 use core::time::Duration;
 
 use crate::election::participants::Participants;
@@ -49,7 +50,7 @@ pub(crate) struct Election {
     stands_at: Instant,
     /// After giving up a candidacy, this member does not become a candidate again before this time.
     rests_until: Instant,
-    /// When this member has last given up without a majority, and when before that.
+    /// When this member has last given up without a majority, and when before that. Other signs of a rival set both.
     defeats: [Option<Instant>; 2],
     pub(super) participants: Participants,
     /// How many other members have to vote for this one. Changed only by [`review`](Self::review).
@@ -171,7 +172,8 @@ impl Election {
         let tells_all = token.is_some() || !self.keeps_losing(now);
         self.defeats = if token.is_some() { [None; 2] } else { [Some(now), self.defeats[0]] };
         self.vote.take_if(|vote| vote.holder == self.own);
-        self.rests_until = now + self.lease / 3 + self.lease / 96 * (self.run % 64) as u32;
+        let rest = self.lease / 3 + self.lease / 96 * (self.run % 64) as u32;
+        self.rests_until = now + rest * if tells_all { 1 } else { self.crowd() };
         // A request may have left at this very moment, and a `Release` gives back only earlier ones.
         let (run, number) = (self.run, self.number(now + TICK * 2));
         // Notify the voters first, because there may not be room for all messages. Also notify the other participants,
@@ -262,7 +264,9 @@ impl Election {
                 let is_meant = |vote: &mut Vote| vote.holder == *from && vote.run == run && vote.number < number;
                 if self.vote.take_if(is_meant).is_some() {
                     self.stands_at = now + TICK * 2;
-                    if terms.is_none_or(|terms| terms.has_majority) || !self.keeps_losing(now) {
+                    // A candidate that has lost has met a rival, and so would we.
+                    self.defeats = [terms.is_some_and(|terms| !terms.has_majority).then_some(now); 2];
+                    if !self.keeps_losing(now) {
                         self.rests_until = now;
                     }
                 }
@@ -305,6 +309,10 @@ impl Election {
             if now < stands_at {
                 return stands_at;
             }
+            // The last holder of our vote may still lead, and only we do not hear it.
+            if self.vote.as_ref().is_some_and(|vote| peers.binary_search(&vote.holder).is_ok()) {
+                self.defeats = [Some(now); 2];
+            }
         }
         let (run, number) = (self.run, self.number(now));
         self.vote = Some(Vote { holder: self.own.clone(), run, number, until: now + self.lease });
@@ -331,7 +339,8 @@ impl Election {
             return self.rests_until;
         }
         let lease = self.participants.lease_min();
-        let is_hurried = !leads && now - candidacy.last_led < lease / 3;
+        let is_hurried =
+            !leads && !(keeps_losing && candidacy.votes.is_empty()) && now - candidacy.last_led < lease / 3;
         let is_round = now >= candidacy.next;
         if is_round || is_hurried && now >= candidacy.retry {
             if is_round {
@@ -347,18 +356,32 @@ impl Election {
             let missing = self.votes_needed.saturating_sub(candidacy.votes.keys().filter(|it| has_voted(it)).count());
             let hoped_for = if keeps_losing { missing.min(candidacy.votes.len() * 2) } else { missing };
             let mut quota = if leads { usize::MAX } else { hoped_for * 2 + SPARE };
+            let sought = if keeps_losing { 1 } else { SPARE * 2 };
             let (mut all, mut asked) = (Vec::from_iter(self.participants.live(peers)), 0);
             let first = candidacy.rounds.saturating_sub(1) as usize * SPARE * 2 % all.len().max(1);
             all.rotate_left(first);
+            // Many voters take turns, unless an answer is missing. That cuts the traffic, and its bursts.
+            let shifts = if leads { (1 + all.len() / SPARE / 3).min(ROUNDS as usize / 2) } else { 1 };
+            let mut resting = all.len() - all.len() / shifts;
+            let rest = lease / ROUNDS * (shifts as u32 * 2 - 1) / 2;
+            if shifts > 1 {
+                all.sort_by_cached_key(|(name, _)| Reverse(candidacy.votes.get(*name).map(|vote| vote.asked)));
+            }
             for (name, participant) in all {
+                let is_fresh = |vote: &Granted| vote.asked >= since && now - vote.asked < rest;
+                if resting > 0 && candidacy.votes.get(name).is_some_and(is_fresh) {
+                    resting -= 1;
+                    continue;
+                }
                 let is_courted = asks_all && !has_voted(name) && quota > 0;
                 quota -= usize::from(is_courted);
-                if is_round && candidacy.votes.contains_key(name) || is_courted {
+                let is_voter = if shifts > 1 { has_voted(name) } else { candidacy.votes.contains_key(name) };
+                if is_round && is_voter || is_courted {
                     send(name, Message::Ask { run, number, terms: participant.terms.and(terms) });
                     candidacy.asked.extend((!leads).then(|| name.clone()));
                     asked += 1;
                 }
-                if is_round && is_courted && !is_hurried && participant.terms.is_some() && asked <= SPARE * 2 {
+                if is_round && is_courted && !is_hurried && participant.terms.is_some() && asked <= sought {
                     send(name, Message::Seek(terms)); // It may have restarted as 0.1.1, which ignores our requests.
                 }
             }
@@ -391,7 +414,13 @@ impl Election {
     }
 
     fn keeps_losing(&self, now: Instant) -> bool {
-        self.participants.known.len() > SPARE && self.defeats[1].is_some_and(|at| now - at < self.lease * 3)
+        self.participants.known.len() > SPARE
+            && self.defeats[1].is_some_and(|at| now - at < self.lease * 3 * self.crowd())
+    }
+
+    /// How much longer a member rests if it keeps losing. Among many, another one is soon ready.
+    fn crowd(&self) -> u32 {
+        (self.participants.known.len() / SPARE / 2).clamp(1, 8) as u32
     }
 
     fn has_majority(&self, now: Instant) -> bool {

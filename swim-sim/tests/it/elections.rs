@@ -249,6 +249,24 @@ fn members_that_cannot_hear_the_leader_cause_no_storm() {
 }
 
 #[test]
+fn many_voters_cost_little_and_find_a_leader_after_a_partition() {
+    stories(1, async |all, rng| {
+        let names = crate::verdicts::names(50);
+        all.start(&names, rng, |_| {}).await;
+        let leaders = elect(all, &names, 50);
+        all.sim.sleep(secs(8)).await;
+        let sent = || names.iter().map(|name| all.at(name).stats().datagrams_sent).sum::<u64>();
+        let before = sent();
+        all.sim.sleep(secs(10)).await;
+        assert!(sent() - before <= 4 * 10 * 50, "{} packets", sent() - before);
+        all.sim.partition(&[&names[..25]]);
+        all.sim.sleep(secs(20)).await;
+        all.sim.heal();
+        assert!(watch(all, &leaders, secs(40)).await.is_some());
+    });
+}
+
+#[test]
 fn a_vote_changes_only_its_own_election() {
     let mut net = swim_sim::TestNet::lan(2, 1).converged();
     net.on("n1", |node, now| {
