@@ -153,10 +153,9 @@ impl Core {
         let events = self.event_sums(now, member, &digest);
         let values = (Set::Values, self.serf.values_sum(&self.roster), digest.values);
         // What one member brings across a border spreads in its zone, so a few compare for all.
-        let is_abroad = self.roster.zone(member) != self.roster.zone(self.swim.local());
         let is_strained = self.swim.dissemination.is_strained(now, self.roster.zone(member));
         let comparing = if is_strained { 1 } else { COMPARING_ABROAD };
-        let lot = if is_abroad { self.jitter.below(self.swim.dissemination.zone_len()) } else { 0 };
+        let lot = if self.is_abroad(member) { self.jitter.below(self.swim.dissemination.zone_len()) } else { 0 };
         let is_ours = lot < comparing;
         if let Some((set, ..)) =
             events.filter(|(_, own, theirs)| own != theirs && !is_ours && lot < COMPARING_WITH_IMPORTER)
@@ -199,7 +198,7 @@ impl Core {
 
     /// Starts a comparison of `set` with a member.
     pub(super) fn send_sums(&mut self, now: Instant, member: MemberId, set: Set) {
-        let Turn { step, .. } = self.turn(now, set, None);
+        let Turn { step, .. } = self.turn(now, member, set, None);
         self.send_step(member, set, |out| out.extend_from_slice(&step));
     }
 
@@ -281,7 +280,7 @@ impl Core {
             self.answer_event_packet(now, member, request);
             return;
         }
-        let Turn { items, step } = self.turn(now, set, Some(step));
+        let Turn { items, step } = self.turn(now, member, set, Some(step));
         self.send_items(now, member, set, &items);
         if !step.is_empty() {
             self.send_step(member, set, |out| out.extend_from_slice(&step));
@@ -289,7 +288,7 @@ impl Core {
     }
 
     /// What we send in answer to the step that we have `received`, or at the start of a comparison.
-    fn turn(&mut self, now: Instant, set: Set, received: Option<Step<'_>>) -> Turn {
+    fn turn(&mut self, now: Instant, member: MemberId, set: Set, received: Option<Step<'_>>) -> Turn {
         let start = if let Some(Step::Sums(_)) = received { self.jitter.below(RANGES_MAX) } else { 0 };
         let room = (self.room_for_fingerprints(), start);
         match set {
@@ -312,7 +311,10 @@ impl Core {
             }),
             Set::Values => {
                 let values = self.values();
-                let encode = |id, out: &mut _| values.encode(id, self.room_for_item(), out);
+                // Half of those that differ are outdated. If they are only announced, the member fetches the others.
+                let is_scarce = self.swim.dissemination.crowd_at(now, self.roster.zone(member)) > 1;
+                let len_max = self.room_for_item() / if is_scarce { 8 } else { 1 };
+                let encode = |id, out: &mut _| values.encode(id, len_max, out);
                 Turn::new(&values, || values.present().count(), encode, received, room)
             }
         }

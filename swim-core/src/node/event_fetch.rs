@@ -110,7 +110,12 @@ impl Core {
                         && cx.targets.below(swim.dissemination.zone_len() * 2) > 0;
                     return all.iter().find(|id| !lacking.contains(id)).or(all.first().filter(|_| waits)).copied();
                 }
-                Source::Importer(_) => None,
+                Source::Instead(of) if swim.dissemination.crowd_at(now, cx.roster.zone(of)) > 1 => {
+                    let all = ranked.get_or_insert_with(|| importers(cx.roster, swim));
+                    let near = || swim.choose(cx.targets, NEAREST_OF, |id| is_fit(id) && !is_abroad(id)).pop();
+                    (all.len() == IMPORTERS).then(near)?
+                }
+                Source::Importer(_) | Source::Instead(_) => None,
                 Source::Abroad => {
                     swim.choose(cx.targets, swim.active(), is_fit).into_iter().max_by_key(|id| is_abroad(*id))
                 }
@@ -129,7 +134,7 @@ impl Core {
         let Some(logs) = &self.serf.logs else { return };
         let mut request = Vec::new();
         let wanted = [ask.is_import.then_some(IMPORT).as_slice(), &ask.wanted].concat();
-        let is_abroad = self.roster.zone(ask.member) != self.roster.zone(self.swim.local());
+        let is_abroad = self.is_abroad(ask.member);
         let is_beyond_packets = self.paths.iter().any(Search::is_beyond_packets);
         let until = if (fetch.was_cut_short || is_beyond_packets || ask.count() > FEW) && now >= fetch.next_stream {
             request = request::begin(kind::EVENTS_WANTED, &self.swim);
@@ -137,7 +142,7 @@ impl Core {
             let is_strained = self.swim.dissemination.is_strained(now, self.roster.zone(ask.member));
             let patience = STREAM_BACKOFF.pause(fetch.failures.max(if is_strained { 2 } else { 0 }));
             // The member judges the ages of its events when the request arrives, which may be as late as this.
-            let deadline = now + patience + rto * 4;
+            let deadline = now + patience + rto.min(QUICK * 2) * 4;
             logs.request(deadline, &self.serf.cursor, fetch.rooms[usize::from(is_abroad)]).write(&wanted, &mut request);
             self.start_request(peer, Role::Events, deadline, request);
             None

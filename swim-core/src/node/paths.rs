@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use crate::ids::{CommandId, MemberId, StreamId};
 use crate::log::log_some;
-use crate::node::input::{CommandError, Input, Reply};
+use crate::node::input::{CommandError, ExchangeError, Input, Reply};
 use crate::node::stream::role::Role;
 use crate::node::stream::tunnel::may_tunnel;
 use crate::node::{Core, Node};
@@ -71,14 +71,30 @@ impl Node {
     /// assert_eq!(a.segment_len_max(id), None);
     /// ```
     pub fn segment_len_max(&self, id: StreamId) -> Option<usize> {
-        let is_short = self.core.streams.open.get(&id).is_some_and(|it| it.role == Role::Trial { is_long: false });
-        (is_short || self.core.paths.black_hole.is_found()).then_some(SMALL_SEGMENT)
+        let is_small = match self.core.streams.open.get(&id).map(|stream| &stream.role) {
+            Some(Role::Trial { is_long }) => !is_long,
+            _ => self.core.paths.black_hole.is_found(),
+        };
+        is_small.then_some(SMALL_SEGMENT)
+    }
+
+    /// For the driver: whether another node has ever reached us at an address that we have advertised.
+    #[doc(hidden)]
+    pub fn was_reached(&self) -> bool {
+        self.core.tunnels.was_dialled || self.core.stats.probes_acked_directly > 0
     }
 }
 
 impl Core {
     /// Must be called at each probe tick.
     pub(super) fn look_for_stalls(&mut self, now: Instant) {
+        if let Some(peer) = self.paths.black_hole.take_retrial(now) {
+            let (cx, swim, _) = self.parts(now);
+            let member = swim.member_at(cx.roster, peer).filter(|id| swim.is_active(*id));
+            if let Some(member) = member.or_else(|| swim.choose(cx.targets, 1, |_| true).pop()) {
+                self.follow_trials(now, Next::Trial { peer: self.roster.address(member), is_long: true });
+            }
+        }
         // Congestion explains a stall.
         if self.swim.dissemination.reliable().is_none_or(|it| it.is_paced() || it.is_strained(now))
             || !self.paths.black_hole.is_due(now)
@@ -94,7 +110,11 @@ impl Core {
         }
     }
 
-    pub(super) fn end_trial(&mut self, now: Instant, fits: bool) {
+    pub(super) fn end_trial(&mut self, now: Instant, is_long: bool, result: Result<(), ExchangeError>) {
+        if self.paths.black_hole.is_found() {
+            return result.map_or((), |()| self.paths.black_hole.close());
+        }
+        let fits = if is_long { result == Err(ExchangeError::TimedOut) } else { result.is_ok() };
         let is_spared = self.paths.black_hole.short_trial(now).is_some_and(|(peer, took)| {
             let member = self.serf.records().iter().map(|(id, _)| id).find(|id| self.roster.address(*id) == peer);
             member.is_some_and(|member| match took {
@@ -156,6 +176,14 @@ impl Core {
             0 => Record::PacketBlocked,
             _ => Record::Packet,
         };
+        // The copies of a large zone would cross together after an outage.
+        if let Outgoing::Probe { seq } | Outgoing::RelayPing { seq } | Outgoing::Ping { seq } = *outgoing
+            && self.swim.dissemination.borders().is_some_and(|borders| borders.crowd() > 1)
+            && self.tunnels.repeats_ping(to, seq)
+            && self.swim.member_at(&self.roster, to).is_some_and(|member| self.is_abroad(member))
+        {
+            return false;
+        }
         let has_no_way = self.paths.get(to).is_some_and(Search::has_no_way);
         let is_tunnelled = !has_no_way && self.tunnel(now, to, record, packet);
         if is_tunnelled {
@@ -201,8 +229,7 @@ impl Core {
                 self.paths.change(now, to, now, |search| search.due = now + SPARING_PAUSE);
                 continue;
             }
-            let is_abroad = self.roster.zone(member) != self.roster.zone(self.swim.local());
-            if !self.paths.take_round(now, is_paced, if is_abroad { self.swim.active() } else { 1 }) {
+            if !self.paths.take_round(now, is_paced, if self.is_abroad(member) { self.swim.active() } else { 1 }) {
                 break;
             }
             self.run_round(now, to, member);
@@ -220,8 +247,15 @@ impl Core {
     /// Whether to put off one of so many `tests`, which is of the path to this member. If its border is strained, all
     /// members of our zone have the same doubts, and their tests would keep it so.
     fn spares_border(&mut self, now: Instant, member: MemberId, tests: usize) -> bool {
-        let tree = &self.swim.dissemination;
-        tree.is_strained(now, self.roster.zone(member)) && self.jitter.below(tree.zone_len() * tests) > 0
+        // A large zone takes them up again gradually.
+        let fade = self.swim.dissemination.borders().map_or(0, |borders| borders.crowd() - 1);
+        let ago = if fade > 0 { self.jitter.duration_below(SPARING_PAUSE * 4 * fade) } else { Duration::ZERO };
+        let (tree, then) = (&self.swim.dissemination, Instant::ZERO + (now - Instant::ZERO).saturating_sub(ago));
+        tree.is_strained(then, self.roster.zone(member)) && self.jitter.below(tree.zone_len() * tests) > 0
+    }
+
+    pub(super) fn is_abroad(&self, member: MemberId) -> bool {
+        self.roster.zone(member) != self.roster.zone(self.swim.local())
     }
 
     fn has_path(&self, member: MemberId) -> bool {

@@ -3,6 +3,7 @@
 //! A stream also stalls if its peer is paused or the network is congested. So a stall only begins a series of *trials*,
 //! each a ping on a new connection: a short one with small segments, and a long one with the usual segments, in turn.
 //! If all short ones are answered and no long one, all our connections get small segments. That limits the peer's too.
+//! The hole may be repaired, or may have been a burst of loss, so a long trial is repeated now and then.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -17,7 +18,8 @@ pub(crate) struct BlackHole {
     next: Instant,
     /// When a long trial has last spoken against a black hole. A stall that began before then has another cause.
     pub(crate) cleared: Instant,
-    is_found: bool,
+    /// The peer behind the black hole, and when to try a long ping again.
+    found: Option<(SocketAddr, Instant)>,
 }
 
 /// What follows a trial.
@@ -30,7 +32,7 @@ pub(crate) enum Next {
 impl BlackHole {
     /// Whether a stall would begin a series.
     pub(crate) fn is_due(&self, now: Instant) -> bool {
-        !self.is_found && self.series.is_none() && now >= self.next
+        !self.is_found() && self.series.is_none() && now >= self.next
     }
 
     pub(crate) fn on_stall(&mut self, peer: SocketAddr) -> Next {
@@ -51,23 +53,35 @@ impl BlackHole {
             self.cleared = now;
         }
         let (peer, ended) = self.series.take().filter(|_| fits).map(|(peer, ended)| (peer, ended + 1))?;
-        self.is_found = ended == TRIALS;
-        self.series = (!self.is_found).then_some((peer, ended));
-        Some(if self.is_found { Next::Found(peer) } else { Next::Trial { peer, is_long: ended % 2 == 1 } })
+        self.found = (ended == TRIALS).then_some((peer, now + RETRIAL_PAUSE));
+        self.series = (!self.is_found()).then_some((peer, ended));
+        Some(if self.is_found() { Next::Found(peer) } else { Next::Trial { peer, is_long: ended % 2 == 1 } })
+    }
+
+    /// The peer behind the black hole, if it is time for another long trial.
+    pub(crate) fn take_retrial(&mut self, now: Instant) -> Option<SocketAddr> {
+        let (peer, due) = self.found.as_mut().filter(|(_, due)| now >= *due)?;
+        *due = now + RETRIAL_PAUSE;
+        Some(*peer)
+    }
+
+    /// Handles the answer to that trial.
+    pub(crate) const fn close(&mut self) {
+        self.found = None;
     }
 
     /// The length of a long ping. It fills a usual frame, and a jumbo frame if that has passed but the stalls go on.
     pub(crate) fn long_ping(&self, now: Instant) -> usize {
-        if self.cleared > Instant::ZERO && now - self.cleared < PAUSE * 6 { 9000 } else { 1500 }
+        if self.is_found() || self.cleared > Instant::ZERO && now - self.cleared < PAUSE * 6 { 9000 } else { 1500 }
     }
 
     /// Whether a stream that times out now may have stalled in a black hole that a new one will avoid.
     pub(crate) fn explains_timeout(&self, now: Instant) -> bool {
-        self.series.is_some_and(|(_, ended)| ended >= 2) || self.is_found && now < self.next
+        self.series.is_some_and(|(_, ended)| ended >= 2) || self.is_found() && now < self.next
     }
 
     pub(crate) const fn is_found(&self) -> bool {
-        self.is_found
+        self.found.is_some()
     }
 }
 
@@ -77,6 +91,7 @@ pub(crate) const SMALL_SEGMENT: usize = 536;
 pub(crate) const STALL: Duration = Duration::from_secs(1);
 const TRIALS: u32 = 7;
 const PAUSE: Duration = Duration::from_secs(10);
+const RETRIAL_PAUSE: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {

@@ -21,7 +21,7 @@ use crate::swim::trust::{Contact, Trust, Weight};
 use crate::swim::{Change, Exchange, Swim};
 use crate::time::Instant;
 use crate::timers::Timer;
-use crate::wire::message::tree::mix;
+use crate::wire::message::tree::{ZoneId, mix};
 use crate::wire::message::verdict::{Cause, Grounds};
 use crate::wire::message::{Accusation, IndirectPing, State};
 
@@ -281,6 +281,14 @@ impl Swim {
     /// members that we only presume dead.
     pub(crate) fn seek_return(&mut self, cx: &mut Cx<'_>, failed: &[MemberId]) {
         for member in self.detector.witness().map(|witness| witness.awaited(cx.now, &self.table)).unwrap_or_default() {
+            self.ping_for(cx, PingPurpose::Return(cx.roster.address(member)), member);
+        }
+        // A large zone seldom tries an exchange with one that it has lost, so its members take turns at pinging it.
+        if let Some(borders) = self.dissemination.borders().filter(|it| it.crowd() > 1 && !failed.is_empty())
+            && let member = failed[cx.targets.below(failed.len())]
+            && borders.members(ZoneId::of(cx.roster.zone(member))) == 0
+            && cx.targets.below(self.dissemination.zone_len() * 2) == 0
+        {
             self.ping_for(cx, PingPurpose::Return(cx.roster.address(member)), member);
         }
         if self.is_isolated() && !cx.paths.has_datagrams() {

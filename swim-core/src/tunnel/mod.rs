@@ -15,7 +15,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::cx::{Cx, Via};
-use crate::ids::{Generation, StreamId};
+use crate::ids::{Generation, SequenceNumber, StreamId};
 use crate::outbox::streams::StreamAction;
 use crate::rate::Backoff;
 use crate::time::Instant;
@@ -46,6 +46,8 @@ pub(crate) struct Tunnels {
     watch: watch::Watch,
     /// Our address, if a neighbour has said that it cannot dial it, and nobody has dialled it since.
     pub(crate) undialled: Option<SocketAddr>,
+    /// Whether another node has ever opened a tunnel to our advertised address.
+    pub(crate) was_dialled: bool,
 }
 
 #[derive(Debug)]
@@ -77,6 +79,8 @@ struct Tunnel {
     asked: Option<Instant>,
     /// The same for any packet.
     unanswered: Option<Instant>,
+    /// The last ping that we have put into it.
+    ping: Option<SequenceNumber>,
     redials: u32,
 }
 
@@ -157,6 +161,12 @@ impl Tunnels {
         self.push(id, record, packet);
         self.write(cx, id);
         Some(true)
+    }
+
+    /// Must be called before a ping is sent to `peer`. Returns whether it would only wait behind a copy of itself.
+    pub(crate) fn repeats_ping(&mut self, peer: SocketAddr, seq: SequenceNumber) -> bool {
+        let tunnel = self.choose(peer).and_then(|id| self.open.get_mut(&id));
+        tunnel.is_some_and(|it| it.ping.replace(seq) == Some(seq) && it.unanswered.is_some())
     }
 
     /// Handles the driver's report that it has written all.
@@ -268,11 +278,12 @@ impl Tunnels {
         cx: &mut Cx<'_>,
         id: StreamId,
         source: SocketAddr,
-        Greeting { from, generation, .. }: Greeting,
+        Greeting { from, to, generation, .. }: Greeting,
         ours: Generation,
         is_writing: bool,
     ) -> bool {
         self.undialled = None;
+        self.was_dialled |= from != to;
         if let Some(earlier) = self.usable.get(&(from, false)).copied() {
             self.close(cx, earlier, State::Closing);
         }
@@ -542,6 +553,7 @@ impl Tunnel {
             used: now,
             asked,
             unanswered: None,
+            ping: None,
             redials,
         }
     }

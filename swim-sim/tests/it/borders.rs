@@ -36,13 +36,6 @@ impl Case {
         secs(20) + self.outage * 3 * self.percent / (100 - self.percent)
     }
 
-    /// By how much we miss that target. In the stalled connections of so many members, more pings than events pile up,
-    /// and TCP pauses for up to half a minute.
-    fn shortfall(self) -> Duration {
-        let is_crowded = (self.members, self.transport, self.kbit_per_second) == (100, Transport::Tcp, 250);
-        secs(if is_crowded && self.outage == secs(3) { 20 } else { 0 })
-    }
-
     /// How long after the outage all is normal again, and how many events were given up.
     async fn play(self, sim: &Simulation, rng: &mut Rng) -> (Duration, u64) {
         let (origin, names) = (sim.clock(), Vec::from_iter((0..self.members).map(|place| format!("m{place}"))));
@@ -76,7 +69,7 @@ impl Case {
         sim.partition(&[&zone(0)]);
         let healed = keep_up(self.outage).await;
         sim.heal();
-        while keep_up(secs(1)).await < seen.abnormal.get().min(healed + self.bound() + self.shortfall()) + secs(15) {}
+        while keep_up(secs(1)).await < seen.abnormal.get().min(healed + self.bound()) + secs(15) {}
         (seen.abnormal.get() - healed, clusters.iter().map(|it| it.stats().user_events_missed).sum())
     }
 
@@ -112,7 +105,7 @@ impl Case {
     fn holds(self, seed: u64) -> bool {
         let (time, missed) = run(seed, async |sim| self.play(sim, &mut Rng::new(seed)).await);
         println!("{self:?}: normal after {time:.1?} of {:?}, {missed} given up", self.bound());
-        time <= self.bound() + self.shortfall() && missed == 0
+        time <= self.bound() && missed == 0
     }
 }
 

@@ -66,6 +66,20 @@ fn a_black_hole_delays_a_long_value_once() {
 }
 
 #[test]
+fn a_black_hole_is_reported_for_as_long_as_it_lasts() {
+    let mut net = TestNet::tuned(2, 1, |config| config.serf.value_size_limit = 4096).converged();
+    let (hole, value) = (net.impose(Route::all(), Fault::BlackHole(1400)), noise(&mut net, 3000));
+    net.on("n1", |node, now| node.set_value(now, "cert", &value, None)).unwrap();
+    let degraded = |net: &mut TestNet, time| {
+        net.run_for(secs(time));
+        net.on("n2", |node, _| node.node().summary().paths_degraded)
+    };
+    assert_eq!([degraded(&mut net, 20), degraded(&mut net, 200)], [1, 1]);
+    net.lift(hole);
+    assert_eq!(degraded(&mut net, 65), 0);
+}
+
+#[test]
 fn a_second_fall_of_the_mtu_is_found() {
     let mut net = TestNet::lan(3, 1).converged();
     net.impose(Route::all(), Fault::Mtu(1400));

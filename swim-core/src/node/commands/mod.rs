@@ -275,6 +275,10 @@ impl Node {
             |recorder: &mut Recorder, &address: &SocketAddr| recorder.input(now, &Input::SetAdvertise { address });
         self.enter_with(now, address, record, |node, address| {
             check_advertise(address)?;
+            if !node.was_reached() && address != node.core.swim.advertise() {
+                // The addresses that the members advertise may be as useless as ours was.
+                node.core.dials.reached.drain(..).for_each(|peer| node.core.swim.exchange_as_joiner(peer));
+            }
             let (mut cx, swim, serf) = node.core.parts(now);
             if swim.active() == 0 && address != swim.advertise() {
                 serf.healer.retry_seeds(&mut cx);

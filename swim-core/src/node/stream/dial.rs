@@ -36,6 +36,8 @@ pub(crate) struct Dials {
     rejoin: Option<Rejoin>,
     /// Whether [`Initiator::Heal`] has ever dialled.
     has_healed: bool,
+    /// The addresses at which other nodes have last given us their states. They need not be the advertised ones.
+    pub(crate) reached: Vec<SocketAddr>,
 }
 
 /// An attempt to rejoin the cluster of an earlier run through the members of its snapshot.

@@ -115,7 +115,7 @@ impl Core {
                 Role::PortCheck(_) => _ = self.finish(id),
                 Role::Trial { is_long } => {
                     self.finish(id);
-                    self.end_trial(now, !is_long);
+                    self.end_trial(now, is_long, Ok(()));
                 }
                 Role::PushPull { dial, purpose, alone } => {
                     let from = FromCluster::read(envelope.config().codec, message);
@@ -289,7 +289,7 @@ impl Core {
                 let (mut cx, swim, _) = self.parts(now);
                 swim.on_port_refused(&mut cx, seq);
             }
-            Role::Trial { is_long } => self.end_trial(now, is_long && error == ExchangeError::TimedOut),
+            Role::Trial { is_long } => self.end_trial(now, is_long, Err(error)),
             Role::Accepted | Role::Probe(_) | Role::PortCheck(_) => {}
             Role::PushPull { dial, purpose, .. } => self.on_dial_failed(now, dial, purpose, error),
             Role::Fetch(number) => self.fetch_over(now, number),

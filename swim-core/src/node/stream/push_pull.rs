@@ -53,6 +53,11 @@ impl Core {
             StreamMessage::PushPull(state) => {
                 let merged = self.merge(now, &state, from, options);
                 if merged.is_ok() && !self.is_own_state(&state) {
+                    if let Some(stream) = self.streams.open.get(&id).filter(|it| !self.dials.reached.contains(&it.peer))
+                    {
+                        self.dials.reached.truncate(REACHED_MAX - 1);
+                        self.dials.reached.insert(0, stream.peer);
+                    }
                     let (mut cx, swim, serf) = self.parts(now);
                     swim.join_clusters(from);
                     serf.follow_cluster(&mut cx, swim);
@@ -282,3 +287,6 @@ impl Core {
         self.stats.state_over_limit += left_out;
     }
 }
+
+/// So many nodes are told if we move before anybody has reached us.
+const REACHED_MAX: usize = 4;

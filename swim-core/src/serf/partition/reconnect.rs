@@ -59,6 +59,11 @@ impl Serf {
 }
 
 fn reconnect(cx: &mut Cx<'_>, swim: &mut Swim, id: MemberId) {
+    // One exchange brings back a whole zone, and the states of many would fill its border.
+    let crowd = swim.dissemination.crowd_at(cx.now, cx.roster.zone(id));
+    if crowd > 1 && cx.targets.below(crowd as usize) > 0 {
+        return;
+    }
     let peer = cx.roster.address(id);
     log!(cx, INFO, "reconnecting", member = cx.roster.slot(id).name, peer = peer);
     cx.stats.reconnects += 1;

@@ -368,6 +368,11 @@ impl Dissemination {
         self.tree.as_ref().is_some_and(|tree| tree.reliable.borders.is_strained(now, ZoneId::of(zone)))
     }
 
+    /// [`Borders::crowd`] if the border to this zone is strained, and otherwise 1.
+    pub(crate) fn crowd_at(&self, now: Instant, zone: Option<&str>) -> u32 {
+        self.tree.as_ref().filter(|_| self.is_strained(now, zone)).map_or(1, |tree| tree.reliable.borders.crowd())
+    }
+
     pub(crate) fn has_queued(&self, zone: Option<&str>, rtt: Duration) -> bool {
         self.tree.as_ref().is_some_and(|tree| tree.reliable.borders.has_queued(ZoneId::of(zone), rtt))
     }

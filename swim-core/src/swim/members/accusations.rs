@@ -19,7 +19,7 @@ use crate::swim::members::precedence::supersede;
 use crate::swim::members::silences;
 use crate::swim::members::updates::name_len_max;
 use crate::swim::trust::{Seen, Trust, Weight, weigh};
-use crate::swim::{Change, Swim};
+use crate::swim::{Change, Exchange, Swim};
 use crate::timers::Timer;
 use crate::wire::message::verdict::{Cause, Grounds};
 use crate::wire::message::{Accusation, State};
@@ -128,7 +128,8 @@ impl Swim {
         }
         self.dissemination.queue.forget(id);
         // Gossip also goes to the dead, so that they can refute, but the tree does not.
-        if self.table.state(id) == Some(State::Dead) && cx.targets.below(self.table.active()) < DEAD_NOTICES {
+        let crowd = self.dissemination.crowd_at(cx.now, cx.roster.zone(id)) as usize;
+        if self.table.state(id) == Some(State::Dead) && cx.targets.below(self.table.active() * crowd) < DEAD_NOTICES {
             cx.outbox.push_answer(Outgoing::Notice { member: id, to: cx.roster.address(id) });
         }
     }
@@ -244,6 +245,10 @@ impl Swim {
     ) {
         self.end_suspicion(cx, id);
         self.end_probe(cx, id);
+        if state == State::Dead && self.dissemination.crowd_at(cx.now, cx.roster.zone(id)) > 1 {
+            // What a large zone has put into its tunnels would fill the border when that is back.
+            self.exchanges.push_back(Exchange::GiveUp { peer: cx.roster.address(id), after: Duration::ZERO });
+        }
         self.table.set(id, state, incarnation, cx.now, cx.targets);
         self.note_fingerprint(cx.roster, id);
         let (codec, local) = (self.codec, self.local);

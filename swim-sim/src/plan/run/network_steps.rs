@@ -202,9 +202,7 @@ impl Stage<'_> {
     pub(super) fn until_paths_recover(&mut self) -> Result<(), Violation> {
         let end = self.world.now() + RECOVERY_MAX;
         loop {
-            // A black hole counts as one until the process ends, because nothing tests the long segments again.
-            let has_black_hole = |node: &Node| node.segment_len_max(swim_core::StreamId(u64::MAX)).is_some();
-            let is_degraded = |node: &&Node| node.summary().paths_degraded > has_black_hole(node).into();
+            let is_degraded = |node: &&Node| node.summary().paths_degraded > 0;
             let Some(node) = self.hosts().into_iter().filter_map(|host| self.world.node(host)).find(is_degraded) else {
                 return Ok(());
             };

@@ -69,6 +69,8 @@ pub(crate) enum Source<'a> {
     Abroad,
     /// The member of our zone that fetches from this one in our place, if that is in another zone.
     Importer(MemberId),
+    /// A member of our zone, if this one is behind a strained border that many of us would ask across.
+    Instead(MemberId),
 }
 
 impl Ask {
@@ -120,6 +122,7 @@ impl Gap {
                 [if tries % 4 == 1 { informant.or(sender) } else { sender }, Some(Source::Abroad)]
             }
             0 | 1 => [Some(Source::Near), any],
+            2 => [sender, Some(Source::Abroad)],
             tries if tries % 2 == 0 => [sender, any],
             _ => [any, None],
         };
@@ -314,7 +317,8 @@ impl Logs {
                 if importer.is_some() && ask.is_some() {
                     continue;
                 }
-                let (member, is_import) = (importer.unwrap_or(member), importer.is_some());
+                let instead = || (!gap.has_source).then(|| choose(Source::Instead(member), &gap.lacking))?;
+                let (member, is_import) = (importer.or_else(instead).unwrap_or(member), importer.is_some());
                 let Ask { wanted, .. } = ask.get_or_insert_with(|| Ask { member, wanted: Vec::new(), is_import });
                 let holes = log.holes().take((ranges_max - wanted.len()).min(if is_full { 1 } else { HOLES_MAX }));
                 wanted.extend(holes.map(|(first, last)| Wanted { log: id, first, last }));
@@ -364,8 +368,11 @@ impl Logs {
     /// Handles the end of the answer to `ask`. If the member has more, `cut_short` is the log in which it has stopped.
     pub(crate) fn on_answered(&mut self, now: Instant, ask: &Ask, cut_short: Option<LogId>, has_brought_events: bool) {
         self.fetched = has_brought_events.then_some(now).or(self.fetched);
-        for Wanted { log: id, first, .. } in &ask.wanted {
+        for Wanted { log: id, first, last } in &ask.wanted {
             let (Some(gap), Some(log)) = (self.gaps.get_mut(id), self.logs.get(id)) else { continue };
+            if has_brought_events && !ask.is_import {
+                gap.declined.clear(); // They may be fetching the rest by now.
+            }
             let is_still_next = *first == log.next() && !log.has_next();
             if cut_short.is_none() && is_still_next && gap.pending != Some(now) {
                 gap.note_lacking(ask.member);
@@ -378,6 +385,9 @@ impl Logs {
                 (gap.due, gap.informant, gap.is_informant_next) = (now, Some(ask.member), true);
             } else if cut_short == Some(*id) {
                 gap.is_stuck |= is_still_next && !gap.lacking.contains(&ask.member);
+            } else if has_brought_events && gap.is_imported && (*first..=*last).contains(&log.next()) {
+                // The tree has had its time for the rest as well.
+                gap.due = gap.due.min(now + self.settling);
             }
         }
     }

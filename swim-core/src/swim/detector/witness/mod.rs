@@ -508,11 +508,13 @@ impl WitnessDetector {
 
     /// Asks some witnesses. Prefers members that have not been asked yet. If there are none, asks some members again.
     fn ask_witnesses(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, index: usize) {
+        // If we are patient because of our border, the members on our side of it see no better.
+        let home = (self.restraint(cx, env, index).tolerance > 1).then(|| cx.roster.zone(env.table.local()));
         let (probe, mut chosen) = (&self.running[index], Vec::new());
         for again in [false, true] {
             choose_across_zones(env.table, cx.roster, cx.targets, WITNESSES, &mut chosen, |id| {
                 let is_fresh = again || !probe.witnesses.iter().any(|witness| witness.member == id);
-                is_fresh && self.may_witness(cx.roster, env.table, probe, id)
+                is_fresh && home != Some(cx.roster.zone(id)) && self.may_witness(cx.roster, env.table, probe, id)
             });
             if !chosen.is_empty() {
                 break;

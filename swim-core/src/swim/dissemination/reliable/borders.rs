@@ -35,9 +35,27 @@ struct Way {
     members: usize,
     rtt: RttEstimator,
     strained_until: Instant,
+    /// How many answers have to come without delay before the strain is over. Each member of a large zone sees few.
+    owed: u32,
     heard: Instant,
+    /// Whether it was strained then, so that its members hold back.
+    is_hushed: bool,
     /// Whether the last answer has hardly waited in a queue.
     was_quick: bool,
+}
+
+impl Way {
+    fn strain(&mut self, now: Instant, crowd: u32) {
+        (self.strained_until, self.owed) = (now + STRAIN_LASTS, crowd / 2);
+    }
+
+    fn is_strained(&self, now: Instant) -> bool {
+        now < self.strained_until || self.owed > 0
+    }
+
+    fn hear(&mut self, now: Instant) {
+        (self.heard, self.is_hushed) = (now, self.is_strained(now));
+    }
 }
 
 impl Borders {
@@ -74,8 +92,13 @@ impl Borders {
             .is_some_and(|way| matches!(way.census, Census { prompt: 0, lagging: 0, silent: 1.., .. }))
     }
 
+    /// Whether the members of a zone to which we send now take our messages in time.
+    pub(super) fn keeps_up(&self, zone: ZoneId) -> bool {
+        self.by_zone.get(&zone).is_some_and(|way| matches!(way.census, Census { prompt: 1.., lagging: 0, .. }))
+    }
+
     pub(crate) fn is_strained(&self, now: Instant, zone: ZoneId) -> bool {
-        self.is_abroad(zone) && self.by_zone.get(&zone).is_some_and(|way| now < way.strained_until)
+        self.is_abroad(zone) && self.by_zone.get(&zone).is_some_and(|way| way.is_strained(now))
     }
 
     /// Whether this zone had better fetch what it has missed, and can do so even if we stop. If its queue has
@@ -97,28 +120,34 @@ impl Borders {
 
     /// Records that a member of this zone has sent us something.
     pub(crate) fn note_heard(&mut self, now: Instant, zone: ZoneId) {
-        self.by_zone.entry(zone).and_modify(|way| way.heard = now);
+        self.by_zone.entry(zone).and_modify(|way| way.hear(now));
     }
 
+    /// For how long a zone has been silent. The time counts less if its members hold back.
     pub(crate) fn silence(&self, now: Instant, zone: ZoneId) -> Duration {
-        self.by_zone.get(&zone).map_or(Duration::ZERO, |way| now - way.heard)
+        let restraint = |way: &Way| if way.is_hushed { self.crowd().div_ceil(2) } else { 1 };
+        self.by_zone.get(&zone).map_or(Duration::ZERO, |way| (now - way.heard) / restraint(way))
     }
 
     /// Records that so many `probes` of members of this zone have had no answer `since` then. If the whole zone is
     /// silent, all that piles up meanwhile will strain its border.
     pub(crate) fn note_silence(&mut self, now: Instant, zone: ZoneId, since: Instant, probes: usize) {
+        let crowd = self.crowd();
         let is_silent = |way: &&mut Way| way.heard <= since && (probes >= 2 || Border::of(way.census) == Border::Cut);
         if let Some(way) = self.by_zone.get_mut(&zone).filter(is_silent) {
             way.was_quick = false;
-            way.strained_until = now + STRAIN_LASTS;
+            way.strain(now, crowd);
         }
     }
 
     pub(super) fn note_queueing(&mut self, now: Instant, zone: ZoneId, rtt: Duration) {
-        let Some(way) = self.by_zone.get_mut(&zone) else { return };
+        let (crowd, Some(way)) = (self.crowd(), self.by_zone.get_mut(&zone)) else { return };
+        if way.owed > 0 {
+            (way.owed, way.strained_until) = (way.owed - 1, way.strained_until.max(now));
+        }
         way.was_quick = way.rtt.queueing(rtt) < QUEUEING_MAX / 2;
         if way.rtt.queueing(rtt) > QUEUEING_MAX {
-            way.strained_until = now + STRAIN_LASTS;
+            way.strain(now, crowd);
         }
     }
 
@@ -139,11 +168,15 @@ impl Borders {
 
     /// Records how many `members` a zone has.
     pub(in crate::swim::dissemination) fn track(&mut self, now: Instant, zone: ZoneId, members: usize, is_home: bool) {
-        let is_kept = self.crowd() > 1 && self.by_zone.len() < ZONES_KEPT;
+        let crowd = self.crowd();
+        let is_kept = crowd > 1 && self.by_zone.len() < ZONES_KEPT;
         let way = self.by_zone.entry(zone).or_default();
         // When a zone is found again, all its members and all of ours announce themselves at once.
         if way.members == 0 && way.heard > Instant::ZERO {
-            way.strained_until = now + STRAIN_LASTS;
+            way.strain(now, crowd);
+        }
+        if members > way.members && way.is_strained(now) {
+            way.hear(now);
         }
         way.members = members;
         if members == 0 && !is_kept {
@@ -184,6 +217,27 @@ impl Borders {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_zone_waits_for_proof_that_the_strain_is_over() {
+        let (millis, far, start) = (Duration::from_millis, ZoneId(2), Instant::ZERO);
+        // Members at home; the answers that it takes; what 12 s of silence count.
+        for (members, answers, silence) in [(8, 0, 12), (50, 3, 4)] {
+            let (mut borders, later) = (Borders::new(millis(10)), start + millis(12_000));
+            borders.track(start, ZoneId(1), members, true);
+            borders.track(start, far, members, false);
+            borders.note_ack(far, millis(20));
+            assert_eq!([100, 200].map(|rtt| borders.has_queued(far, millis(rtt))), [false, true]);
+            borders.note_queueing(start, far, millis(200));
+            borders.note_heard(start, far);
+            assert_eq!(borders.silence(later, far).as_secs(), silence);
+            for _ in 0..answers {
+                assert!(borders.is_strained(later, far));
+                borders.note_queueing(later, far, millis(20));
+            }
+            assert!(!borders.is_strained(later, far));
+        }
+    }
 
     #[test]
     fn each_zone_has_its_own_timeout() {

@@ -223,7 +223,9 @@ impl Reliable {
         // Under congestion, a few losses in a row are normal.
         if sent.timeouts.max(peer.timeouts / 2) >= 2 || age >= TRIED_FOR / 2 && peer.last_ack < sent.times[0] {
             peer.silent_since.get_or_insert(sent.times[0]);
-            peer.troubled_until = Some(cx.now + TROUBLE_LASTS);
+            // After a jam at a crowded border, TCP may pause for a minute. A late ack ends the silence sooner.
+            let crowd = if peer.is_abroad && sent.departure == Departure::Tunnel { self.borders.crowd() } else { 1 };
+            peer.troubled_until = Some(cx.now + TROUBLE_LASTS * crowd);
         }
         Some(loss)
     }

@@ -73,7 +73,8 @@ impl Reliable {
                 self.unresponsive.reset(now, peer);
             }
         }
-        if !peer.is_unresponsive() && (border == Border::Congested || !self.can_fetch) {
+        let is_left_behind = peer.is_slow && peer.is_abroad && self.borders.keeps_up(peer.zone);
+        if !peer.is_unresponsive() && (border == Border::Congested && !is_left_behind || !self.can_fetch) {
             let notice = peer.notice_within(now, TRIED_FOR / 2);
             self.congestion = self.congestion.max(notice).max((peer.lag(now) > QUEUE_AGE_MAX).then_some(HOPS_MAX));
         }

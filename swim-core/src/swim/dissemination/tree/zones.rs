@@ -83,7 +83,11 @@ impl Zones {
         occupied.extend(indices.filter(|zone| within(&zones[*zone].places, range).iter().any(|at| is_wanted(&at))));
         let offset = if fan.steady { 0 } else { ours.hash as usize };
         let hand_over = |group: &[usize], range| {
-            let members = |zone: &usize| rotated(within(&zones[*zone].places, range), offset);
+            let members = |zone: &usize| {
+                // Our successor there stays the same while others come and go, and so does our connection.
+                let places = within(&zones[*zone].places, range);
+                rotated(places, places.partition_point(|place| (place.hash as usize) < offset))
+            };
             let candidates = || rotated(group, offset).flat_map(members).filter(is_wanted);
             let to = candidates().find(|position| good(position.member)).or_else(|| candidates().next());
             to.map(|to| Subrange { to: *to, range })
@@ -183,6 +187,19 @@ mod tests {
         }
         zones.place(position(1), None);
         assert!(zones.applies_to(Range::ALL) && zones.len_of(ZoneId::NONE) == 0);
+    }
+
+    #[test]
+    fn a_growing_zone_is_mostly_entered_through_the_same_member() {
+        let (mut zones, mut parts) = (Zones::default(), Vec::new());
+        let fan = Fanout { by_neighbours: false, width: 32, steady: false, turn: None };
+        zones.place(position(77), placement(1));
+        for member in 0..50 {
+            zones.place(position(member), placement(2));
+            zones.divide(Range::ALL, position(77), None, fan, |_| true, &mut parts);
+        }
+        parts.dedup_by_key(|part| part.to.member);
+        assert!((1..10).contains(&parts.len()), "{}", parts.len());
     }
 
     proptest! {
