@@ -157,22 +157,36 @@ if grep -q 172.17 m2.log; then exit 1; fi"#,
 
 #[test]
 #[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
-fn hosts_that_filter_strictly_find_the_overlay_by_trial() {
-    on_two_hosts(
-        r"
-for n in 1 2; do
-    nsenter --net=/run/netns/h$n sh -c 'echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter'
-    agent $n -retry-join=10.0.1.1
-done
+fn hosts_find_the_overlay_by_trial_and_remember_it() {
+    for transport in ["udp", "tcp"] {
+        on_two_hosts(&format!(
+            r#"
+flags="-join=10.0.1.1 -transport={transport} -stall-tolerance=20s"
+for n in 1 2; do agent $n $flags -snapshot=s$n; done
 until_listed 1 10.0.1.2
-until_listed 2 10.0.1.1",
-    );
+until_listed 2 10.0.1.1
+kill $! && wait $! || true
+agent 2 $flags -snapshot=s2
+until_listed 2 10.0.1.1
+"$swim" members -rpc-addr="unix:$PWD/m2" | grep -q 10.0.1.2"#
+        ));
+    }
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) with iproute2 and nft"]
 fn hosts_that_share_two_networks_keep_their_addresses() {
-    for (is_strict, wire) in [(0, "native"), (1, "native"), (1, "serf")] {
+    let strict = "sh -c 'echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter'";
+    let firewall = "nft 'add table ip t; add chain ip t c { type filter hook input priority 0; }; \
+                    add rule ip t c iifname overlay ip saddr 10.0.0.0/24 drop'";
+    for (filter, flags, first) in [
+        ("true", "", "10.0.0.1"),
+        (strict, "-wire=serf", "10.0.0.1"),
+        (strict, "", "10.0.1.1"),
+        (firewall, "", "10.0.0.1"),
+        (firewall, "-transport=tcp", "10.0.1.1"),
+    ] {
+        let pinned = if first == "10.0.1.1" { "-advertise=10.0.1.1" } else { "" };
         on_two_hosts(&format!(
             r#"
 ip link add lan netns h1 type veth peer name lan netns h2
@@ -180,13 +194,15 @@ for n in 1 2; do
     ip -n h$n address add 10.0.0.$n/24 dev lan
     ip -n h$n link set lan up
     ip -n h$n route replace default via 10.0.0.254
-    nsenter --net=/run/netns/h$n sh -c 'echo {is_strict} >/proc/sys/net/ipv4/conf/all/rp_filter'
+    nsenter --net=/run/netns/h$n {filter}
 done
-for n in 1 2; do agent $n -retry-join=10.0.1.1 -retry-join=10.0.1.2 -wire={wire}; done
+agent 1 -retry-join=10.0.1.1 -retry-join=10.0.1.2 {flags} {pinned}
+agent 2 -retry-join=10.0.1.1 -retry-join=10.0.1.2 {flags}
 until_counted m1 alive 2
-sleep 3
+sleep 5
+if grep 'no longer uses' m1.log m2.log; then exit 1; fi
 until_listed 1 10.0.0.2
-until_listed 2 10.0.0.1"#
+until_listed 2 {first}"#
         ));
     }
 }

@@ -144,9 +144,12 @@ pub(crate) async fn start<R: Runtime>(
         None => (None, None),
     };
 
-    let former = former_members(&config, &records);
+    let (previous, former) = former_members(&config, &records);
     if choice.is_free() {
-        choice.revise(&facts(host.clone(), literal.into_iter().chain(former.clone())));
+        let mut facts = facts(host.clone(), literal.into_iter().chain(former.clone()));
+        // An earlier process has made the trial for us.
+        facts.is_unreached = previous.is_some_and(|ip| facts.routes.contains(&ip));
+        choice.revise(&facts);
         config.advertise = choice.address;
     }
     let may_change = !address.ip().is_loopback() || matches!(choice.wanted, Wanted::Name(_));
@@ -259,8 +262,8 @@ async fn choose_address<R: Runtime>(
     Choice::new(wanted, bound, allowed, &facts).ok_or_else(|| io::Error::other(lack))
 }
 
-/// The addresses of the other members that were alive when the snapshot was last written.
-fn former_members(config: &Config, records: &[Record<'_>]) -> Vec<IpAddr> {
+/// Our own address, and those of the other members that were alive, when the snapshot was last written.
+fn former_members(config: &Config, records: &[Record<'_>]) -> (Option<IpAddr>, Vec<IpAddr>) {
     let mut members = BTreeMap::new();
     for record in records {
         if let Record::Alive { name, address } = record {
@@ -269,8 +272,7 @@ fn former_members(config: &Config, records: &[Record<'_>]) -> Vec<IpAddr> {
             members.remove(&**name);
         }
     }
-    members.remove(config.name.as_bytes());
-    members.into_values().collect()
+    (members.remove(config.name.as_bytes()), members.into_values().collect())
 }
 
 /// Takes the keys from the file, or creates it with those of `config`.

@@ -109,13 +109,6 @@ pub(crate) fn bridges() -> Vec<IpAddr> {
     all.filter(|it| names.iter().any(|name| it.name.starts_with(name))).map(|it| it.ip()).collect()
 }
 
-/// Whether an interface with one of these addresses has Linux's strict `rp_filter`. The higher of two settings counts.
-pub(crate) fn filters_strictly(addresses: &[IpAddr]) -> bool {
-    let mode = |name: &str| std::fs::read(format!("/proc/sys/net/ipv4/conf/{name}/rp_filter")).ok()?.first().copied();
-    let mut all = if_addrs::get_if_addrs().into_iter().flatten();
-    all.any(|it| it.ip().is_ipv4() && addresses.contains(&it.ip()) && mode("all").max(mode(&it.name)) == Some(b'1'))
-}
-
 /// The source address of the default route of IPv4.
 pub(crate) fn default_route() -> Option<IpAddr> {
     route_source((DOCUMENTATION_ADDRESS, 9).into())

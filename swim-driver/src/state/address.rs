@@ -11,7 +11,7 @@ use tracing::{info, warn};
 
 use crate::net::address::{Choice, Facts, Reason, is_reachable};
 use crate::runtime::dial::Source;
-use crate::runtime::sockets::{bridges, default_route, filters_strictly, route_source};
+use crate::runtime::sockets::{bridges, default_route, route_source};
 use crate::sync::lock::lock;
 
 #[derive(Debug)]
@@ -31,6 +31,8 @@ struct State {
     /// The members in the snapshot. They count like seeds during the first [`PATIENCE`].
     former: Vec<IpAddr>,
     first_check: Option<Instant>,
+    /// By when the members reach us at our first address if they can. `None` until we have met one.
+    trial_end: Option<Instant>,
     /// Whether there is a choice, and the host has several addresses. Otherwise the routes do not matter.
     is_open: bool,
     is_unreachable: bool,
@@ -50,8 +52,7 @@ pub(crate) fn facts(host: Vec<IpAddr>, peers: impl IntoIterator<Item = IpAddr>) 
         false => source(peer),
     };
     let routes = Vec::from_iter(peers.into_iter().take(PEERS_MAX * 3).filter_map(route));
-    let filters_strictly = filters_strictly(&routes);
-    Facts { routes, filters_strictly, default_route: default_route(), bridges: bridges(), host, ..Facts::default() }
+    Facts { routes, default_route: default_route(), bridges: bridges(), host, ..Facts::default() }
 }
 
 impl Address {
@@ -67,6 +68,7 @@ impl Address {
             seeds,
             former,
             first_check: None,
+            trial_end: None,
             is_open,
             is_unreachable: false,
             has_fallen_back: false,
@@ -82,6 +84,11 @@ impl Address {
         lock(&self.state).is_unreachable
     }
 
+    /// How long the trial of our first address goes on.
+    pub(crate) fn trial_left(&self, now: Instant) -> Option<Duration> {
+        lock(&self.state).trial_end.filter(|end| now < *end).map(|end| end - now)
+    }
+
     /// Takes the addresses that the member is about to join. Returns whether they may change the choice.
     pub(crate) fn note_seeds(&self, seeds: &[SocketAddr]) -> bool {
         let usable = seeds.iter().filter(|seed| seed.port() != 0 && is_reachable(seed.ip()));
@@ -89,13 +96,12 @@ impl Address {
         !seeds.is_empty() && core::mem::replace(&mut state.seeds, seeds) != state.seeds && state.is_open
     }
 
-    /// Records a connection that we have dialled. Returns whether it is the first that could not leave from our
-    /// address.
-    pub(crate) fn note_dial(&self, peer: IpAddr, source: Source) -> bool {
+    /// Records a connection that we have dialled.
+    pub(crate) fn note_dial(&self, peer: IpAddr, source: Source) {
         let bound = if let Source::Bound(ip) = source { Some(ip) } else { None };
-        self.note_connection(peer, || bound)
-            && bound.is_none()
-            && !core::mem::replace(&mut lock(&self.state).has_fallen_back, true)
+        if self.note_connection(peer, || bound) && bound.is_none() {
+            lock(&self.state).has_fallen_back = true;
+        }
     }
 
     /// Records a connection, whose end on this host is `local`. Returns whether it matters for the choice.
@@ -106,6 +112,8 @@ impl Address {
         let Some(route) = route.filter(|route| *route != Some(peer)) else { return false };
         let mut is_news = false;
         for local in [route, local()].into_iter().flatten().filter(|local| *local != peer) {
+            // The peer may be a member by now.
+            is_news |= state.choice.reason == Reason::Default && local != state.choice.address.ip();
             if !state.contacts.contains(&(peer, local)) {
                 state.contacts.truncate(PEERS_MAX - 1);
                 state.contacts.push_front((peer, local));
@@ -137,9 +145,12 @@ impl Address {
         let is_late = now - *state.first_check.get_or_insert(now) >= PATIENCE;
         let has_failed = || is_late && is_alone();
         let is_binding = node.config().wire.codec == Codec::Serf && state.is_open && !has_failed();
-        // Hosts that filter strictly drop such dials even if they share both networks. Only a trial can tell.
-        let has_fallen_back = state.has_fallen_back && (!facts.filters_strictly || has_failed());
-        let facts = &Facts { has_fallen_back, is_binding, ..facts };
+        if state.is_open && state.trial_end.is_none() && !is_alone() {
+            state.trial_end = Some(now + node.config().swim.probe_interval.saturating_mul(TRIAL_PROBES));
+        }
+        let has_fallen_back = state.has_fallen_back;
+        let is_tried = state.trial_end.is_some_and(|end| now >= end) || has_fallen_back && has_failed();
+        let facts = &Facts { has_fallen_back, is_binding, is_unreached: is_tried && !node.was_reached(), ..facts };
         let is_lost = |choice: &Choice| choice.anchor().filter(|ip| !facts.host.is_empty() && !facts.host.contains(ip));
         let (choice, before) = (&mut state.choice, state.is_unreachable);
         let former = choice.address;
@@ -151,7 +162,8 @@ impl Address {
         let (lost, doubt) = (
             is_lost(choice),
             choice.doubt(facts).filter(|_| {
-                is_late && (is_binding && facts.has_fallen_back && !facts.contacts.is_empty() || is_alone())
+                is_late
+                    && (is_binding && facts.is_unreached && has_fallen_back && !facts.contacts.is_empty() || is_alone())
             }),
         );
         match (lost, doubt) {
@@ -201,3 +213,5 @@ fn neighbour(ip: IpAddr) -> IpAddr {
 const PEERS_MAX: usize = 32;
 /// By this time after the start, members have answered if they can.
 const PATIENCE: Duration = Duration::from_secs(8);
+/// In so many probe intervals, an ack comes to our address, or a neighbour dials it.
+const TRIAL_PROBES: u32 = 2;

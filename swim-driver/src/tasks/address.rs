@@ -12,7 +12,6 @@ use tracing::debug;
 use crate::net::address::{Facts, Wanted};
 use crate::net::bind::from_socket;
 use crate::runtime::Runtime;
-use crate::runtime::dial::Source;
 use crate::state::address::facts;
 use crate::state::shared::Shared;
 use crate::tasks::join::look_up;
@@ -39,7 +38,8 @@ pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>) {
                 shared.address.questioned.listen().await;
                 sleep(JOIN_TIME).await;
             };
-            or(sleep(pause), questioned).await;
+            let trial = shared.address.trial_left(shared.now());
+            or(sleep(trial.unwrap_or(pause).min(PAUSE_MAX)), questioned).await;
             let mut named = Vec::new();
             if runtime.now() >= next_lookup {
                 (next_lookup, lookups) = (shared.after(LOOKUPS.pause(lookups)), lookups.saturating_add(1));
@@ -60,13 +60,6 @@ pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>) {
 /// Must be called before the node dials these seeds, so that it introduces itself with the right address.
 pub(crate) fn prepare_for<R: Runtime>(shared: &Shared<R>, seeds: &[SocketAddr]) {
     if shared.address.note_seeds(seeds) {
-        check(shared, shared.runtime.host_addresses(), Vec::new());
-    }
-}
-
-/// Must be called before the node gets a connection that has been dialled from `source`, for the same reason.
-pub(crate) fn prepare_to_speak<R: Runtime>(shared: &Shared<R>, peer: IpAddr, source: Source) {
-    if shared.address.note_dial(peer, source) {
         check(shared, shared.runtime.host_addresses(), Vec::new());
     }
 }

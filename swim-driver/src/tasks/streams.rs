@@ -25,7 +25,6 @@ use crate::state::shared::Shared;
 use crate::sync::backoff::Backoff;
 use crate::sync::cancel::unless;
 use crate::sync::count;
-use crate::tasks::address;
 
 /// Accepts connections until this member stops.
 pub(crate) async fn accept<R: Runtime>(shared: Arc<Shared<R>>, mut listener: R::Listener) {
@@ -113,7 +112,7 @@ async fn connect<R: Runtime>(shared: &Arc<Shared<R>>, id: StreamId, peer: Socket
     let anchor = shared.address.with(Choice::anchor);
     let (stream, source) = shared.dialler.dial(&shared.runtime, peer, segment_len_max, anchor).await?;
     let stream = Connection::new(stream);
-    address::prepare_to_speak(shared, peer.ip(), source);
+    shared.address.note_dial(peer.ip(), source);
     #[cfg(feature = "tls-no-provider")]
     if let Some(endpoint) = &shared.tls {
         return Box::pin(crate::tasks::tls_stream::connect(shared, endpoint, stream, peer)).await;

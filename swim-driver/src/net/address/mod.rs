@@ -33,8 +33,8 @@ pub(crate) struct Facts {
     pub(crate) contacts: Vec<IpAddr>,
     /// Whether a peer could not be dialled from our address, but from another one.
     pub(crate) has_fallen_back: bool,
-    /// Whether the interface of one of the routes drops packets whose source is routed through another (RFC 3704).
-    pub(crate) filters_strictly: bool,
+    /// Whether the members have had the time to reach us at our first address, and none has done so.
+    pub(crate) is_unreached: bool,
     /// Its addresses on bridges for containers. A dial from there passes through NAT, so its success proves nothing.
     pub(crate) bridges: Vec<IpAddr>,
     /// Whether a move could be neither completed nor undone: on Serf's wire, members take a new address only when the
@@ -160,8 +160,9 @@ impl Choice {
         let is_local =
             |ip: &IpAddr| facts.bridges.contains(ip) && facts.default_route != Some(*ip) && !facts.routes.contains(ip);
         let contacts = |ip: IpAddr| if is_local(&ip) { 0 } else { uses(&facts.contacts, ip) };
-        // Routes alone do not speak against the default, because the hosts may share both networks.
-        let is_untried = self.default == present && !facts.has_fallen_back && facts.contacts.is_empty();
+        // Neither routes nor failed dials speak against the default: the hosts may share both networks, and filter
+        // the sources in each.
+        let may_work = self.default == present && !facts.is_unreached;
         // On a host with two stacks, seeds with IPv6 addresses say nothing against IPv4.
         let routes = |ip: IpAddr| match facts.default_route == Some(current) && ip.is_ipv6() {
             true => 0,
@@ -170,7 +171,7 @@ impl Choice {
         let is_used = |ip: &IpAddr| contacts(*ip) + routes(*ip) > 0;
         let is_new = |ip: &IpAddr| facts.default_route == Some(*ip) || !self.passed_over.contains(ip);
         let preferences = [
-            present.filter(|ip| (is_untried || facts.is_binding) && !is_local(ip)),
+            present.filter(|ip| (may_work || facts.is_binding) && !is_local(ip)),
             self.default.filter(|ip| contacts(*ip) >= contacts(current).max(1)),
             self.proven.iter().copied().find(|ip| candidates.contains(ip)),
             self.default.into_iter().chain(present).find(is_used),

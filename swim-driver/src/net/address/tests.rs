@@ -1,11 +1,11 @@
 use super::*;
 
 /// Reads the addresses of a host. Behind each, `*` marks the default route, `>` a route to a seed or member, and `!` a
-/// connection with a member. An address with `=` belongs to the wanted name instead. Dials pass only from the source
-/// of their route, unless the text ends with a full stop. 172.17.0.1 is Docker's bridge.
+/// connection with a member. An address with `=` belongs to the wanted name instead. Only the source of a route works
+/// with its peers, unless the text ends with a full stop. 172.17.0.1 is Docker's bridge.
 fn facts(text: &str) -> Facts {
-    let mut facts =
-        Facts { has_fallen_back: !text.ends_with('.'), bridges: vec![[172, 17, 0, 1].into()], ..Facts::default() };
+    let (is_unreached, bridges) = (!text.ends_with('.'), vec![[172, 17, 0, 1].into()]);
+    let mut facts = Facts { has_fallen_back: is_unreached, is_unreached, bridges, ..Facts::default() };
     for word in text.trim_end_matches('.').split_whitespace() {
         let ip: IpAddr = word.trim_end_matches(['*', '>', '!', '=']).parse().unwrap();
         facts.host.extend((!word.ends_with('=')).then_some(ip));
@@ -47,6 +47,7 @@ fn real_hosts() {
         ("only a public address",        "",        "127.0.0.1 169.254.1.1 203.0.113.5",     "203.0.113.5"),
         ("overlay",                      "",        "172.18.0.3* 10.0.1.5>",                 "10.0.1.5"),
         ("two networks that work",       "",        "10.0.0.5* 10.0.1.5>.",                  "10.0.0.5"),
+        ("the same, with a filter",      "",        "10.0.0.5* 10.0.1.5>!.",                 "10.0.0.5"),
         ("the same, and a public one",   "",        "203.0.113.5* 10.0.0.5 10.0.1.5>.",      "10.0.0.5"),
         ("Docker masquerades our dials", "",        "203.0.113.5* 172.17.0.1! 10.0.1.5>!.",  "10.0.1.5"),
         ("seed on the same host",        "",        "10.0.0.5* 127.0.0.1>",                  "10.0.0.5"),
