@@ -339,8 +339,8 @@ impl Election {
             return self.rests_until;
         }
         let lease = self.participants.lease_min();
-        let is_hurried =
-            !leads && !(keeps_losing && candidacy.votes.is_empty()) && now - candidacy.last_led < lease / 3;
+        let is_hopeful = !keeps_losing || !candidacy.votes.is_empty();
+        let is_hurried = !leads && is_hopeful && now - candidacy.last_led < lease / 3;
         let is_round = now >= candidacy.next;
         if is_round || is_hurried && now >= candidacy.retry {
             if is_round {

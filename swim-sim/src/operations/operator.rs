@@ -264,9 +264,10 @@ impl<'a> Operator<'a> {
         if stop == Stop::Crash {
             self.wait(secs(2)).await?; // The member before it on the ring may have started just now.
         }
-        let since = self.sim.clock();
+        let (since, mut stopped) = (self.sim.clock(), Vec::new());
         for place in places.clone() {
             self.stop(place, stop).await;
+            stopped.push(self.sim.clock());
         }
         let end = self.sim.clock() + down - lead.unwrap_or_default().min(down);
         let bound = if places.len() > 1 { MASS_DETECTION } else { DETECTION };
@@ -287,6 +288,7 @@ impl<'a> Operator<'a> {
             self.launch(newcomer, OURS, false).await;
             self.wait(lead).await?;
         }
+        let returned = self.sim.clock();
         for place in places {
             self.bring_back(place, back).await;
         }
@@ -294,8 +296,10 @@ impl<'a> Operator<'a> {
             if !self.is_clear {
                 self.settle().await?; // The fault may have kept it from joining.
             }
-            for old in &old {
-                self.notice_restart(old, since, stop != Stop::Crash && self.is_clear).await?;
+            for (old, stopped) in old.iter().zip(stopped) {
+                // They stop one after the other, so the first may be down for longer than the stall tolerance.
+                let is_quick = returned - stopped < secs(3);
+                self.notice_restart(old, since, stop != Stop::Crash && self.is_clear && is_quick).await?;
             }
         }
         Ok(())
