@@ -139,6 +139,16 @@ until_listed() { # host, address, status
 
 #[test]
 #[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+fn on_serfs_wire_an_agent_in_an_overlay_names_the_setting() {
+    on_two_hosts(
+        r"
+for n in 1 2; do agent $n -retry-join=10.0.1.1 -wire=serf; done
+until_said m2 'neither members nor seeds.*-advertise'",
+    );
+}
+
+#[test]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
 fn agents_meet_in_the_overlay_and_return_to_it() {
     on_two_hosts(
         r#"

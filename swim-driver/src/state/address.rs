@@ -144,13 +144,17 @@ impl Address {
         let is_alone = || node.members().filter(|member| member.status() == Status::Alive).nth(1).is_none();
         let is_late = now - *state.first_check.get_or_insert(now) >= PATIENCE;
         let has_failed = || is_late && is_alone();
-        let is_binding = node.config().wire.codec == Codec::Serf && state.is_open && !has_failed();
+        let is_serf = node.config().wire.codec == Codec::Serf;
+        let is_binding = is_serf && state.is_open && !has_failed();
         if state.is_open && state.trial_end.is_none() && !is_alone() {
             state.trial_end = Some(now + node.config().swim.probe_interval.saturating_mul(TRIAL_PROBES));
         }
         let has_fallen_back = state.has_fallen_back;
         let is_tried = state.trial_end.is_some_and(|end| now >= end) || has_fallen_back && has_failed();
-        let facts = &Facts { has_fallen_back, is_binding, is_unreached: is_tried && !node.was_reached(), ..facts };
+        let is_unreached = is_tried && !node.was_reached();
+        // On Serf's wire, a member that knows us would take our new address for that of a namesake.
+        let may_move = !is_serf || state.trial_end.is_none();
+        let facts = &Facts { has_fallen_back, is_binding, is_unreached: is_unreached && may_move, ..facts };
         let is_lost = |choice: &Choice| choice.anchor().filter(|ip| !facts.host.is_empty() && !facts.host.contains(ip));
         let (choice, before) = (&mut state.choice, state.is_unreachable);
         let former = choice.address;
@@ -162,8 +166,7 @@ impl Address {
         let (lost, doubt) = (
             is_lost(choice),
             choice.doubt(facts).filter(|_| {
-                is_late
-                    && (is_binding && facts.is_unreached && has_fallen_back && !facts.contacts.is_empty() || is_alone())
+                is_late && (is_binding && is_unreached && has_fallen_back && !facts.contacts.is_empty() || is_alone())
             }),
         );
         match (lost, doubt) {
