@@ -252,7 +252,11 @@ impl Reliable {
         self.queued_bytes -= sent.len();
         let is_lost =
             retry != Retry::Wait && self.can_fetch && self.borders.may_leave(now, peer.zone, peer.timeouts > 1);
+        // A zone that has been heard since is not cut off, so our receiver may have crashed. Large zones hold back.
+        let is_heard = peer.is_abroad && self.borders.silence(now, peer.zone) < now - sent.times[0];
+        let is_back = border == Border::Cut && is_heard && self.borders.crowd() == 1;
         sent.deliveries.retain_mut(|it| {
+            let border = if is_back && !it.urgency.is_bulk() { Border::Congested } else { border };
             let cargo = if is_lost && it.urgency.is_bulk() { Cargo::Lost } else { it.cargo() };
             undelivered.take(it, fate(border, condition, cargo), peer, members)
         });
