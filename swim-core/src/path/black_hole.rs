@@ -53,7 +53,7 @@ impl BlackHole {
             self.cleared = now;
         }
         let (peer, ended) = self.series.take().filter(|_| fits).map(|(peer, ended)| (peer, ended + 1))?;
-        self.found = (ended == TRIALS).then_some((peer, now + RETRIAL_PAUSE));
+        self.found = (ended == TRIALS).then_some((peer, self.next));
         self.series = (!self.is_found()).then_some((peer, ended));
         Some(if self.is_found() { Next::Found(peer) } else { Next::Trial { peer, is_long: ended % 2 == 1 } })
     }
@@ -61,7 +61,7 @@ impl BlackHole {
     /// The peer behind the black hole, if it is time for another long trial.
     pub(crate) fn take_retrial(&mut self, now: Instant) -> Option<SocketAddr> {
         let (peer, due) = self.found.as_mut().filter(|(_, due)| now >= *due)?;
-        *due = now + RETRIAL_PAUSE;
+        *due = now + (now - self.next + PAUSE * 2).min(RETRIAL_PAUSE_MAX); // So the pauses double.
         Some(*peer)
     }
 
@@ -72,7 +72,9 @@ impl BlackHole {
 
     /// The length of a long ping. It fills a usual frame, and a jumbo frame if that has passed but the stalls go on.
     pub(crate) fn long_ping(&self, now: Instant) -> usize {
-        if self.is_found() || self.cleared > Instant::ZERO && now - self.cleared < PAUSE * 6 { 9000 } else { 1500 }
+        // A black hole is tried again with the length that has found it.
+        let age = if self.is_found() { self.next - (self.cleared + PAUSE * 2) } else { now - self.cleared };
+        if self.cleared > Instant::ZERO && age < PAUSE * 6 { 9000 } else { 1500 }
     }
 
     /// Whether a stream that times out now may have stalled in a black hole that a new one will avoid.
@@ -91,7 +93,7 @@ pub(crate) const SMALL_SEGMENT: usize = 536;
 pub(crate) const STALL: Duration = Duration::from_secs(1);
 const TRIALS: u32 = 7;
 const PAUSE: Duration = Duration::from_secs(10);
-const RETRIAL_PAUSE: Duration = Duration::from_secs(60);
+const RETRIAL_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
