@@ -37,7 +37,7 @@ pub(crate) fn is_printable(c: char) -> bool {
 }
 
 fn escaped(text: &str, stays: impl Fn(char) -> bool) -> Cow<'_, str> {
-    if text.chars().all(&stays) {
+    if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) || text.chars().all(&stays) {
         return text.into();
     }
     let mut shown = String::with_capacity(text.len());

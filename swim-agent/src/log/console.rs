@@ -165,7 +165,7 @@ impl Shared {
         // As in Go's logger, a line that ends in a line feed does not get a second one.
         let line = line.strip_suffix('\n').unwrap_or(line);
         self.write(match self.format {
-            Format::Text => format!("    {line}"),
+            Format::Text => ["    ", line].concat(),
             Format::Json => line.to_owned(),
         });
     }

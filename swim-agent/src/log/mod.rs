@@ -215,18 +215,14 @@ impl Log {
         self.latest.note(&line);
         self.history.add(level, line.clone());
         if self.is_logged(level) {
-            line.with_entry(|entry| {
-                if let Some(syslog) = &self.syslog {
-                    syslog.send(entry);
-                }
-                self.console.log(
-                    level,
-                    match self.format {
-                        Format::Text => self::line(entry),
-                        Format::Json => json::line(entry),
-                    },
-                );
-            });
+            if let Some(syslog) = &self.syslog {
+                line.with_entry(|entry| syslog.send(entry));
+            }
+            let text = match self.format {
+                Format::Text => line.like_serfs(),
+                Format::Json => line.with_entry(json::line),
+            };
+            self.console.log(level, text);
         }
     }
 }
@@ -250,13 +246,25 @@ enum Text {
 
 impl Line {
     /// The component and the text.
-    fn text(&self) -> (&'static str, String) {
+    fn text(&self) -> (&'static str, Cow<'_, str>) {
         match &self.text {
-            Text::Ready(component, text) => (component, text.clone()),
+            Text::Ready(component, text) => (component, text.into()),
             Text::OfEvent => {
-                self.event.and_then(|name| lines::core_line(name, |name| self.fields.get(name))).unwrap_or_default()
+                let line = self.event.and_then(|name| lines::core_line(name, |name| self.fields.get(name)));
+                line.map(|(component, text)| (component, text.into())).unwrap_or_default()
             }
         }
+    }
+
+    fn like_serfs(&self) -> String {
+        /// The second of the latest line, and its local time, which costs more to format than all the rest.
+        static SECOND: Mutex<(Option<i64>, String)> = Mutex::new((None, String::new()));
+        let ((component, text), now) = (self.text(), self.time.as_second());
+        let (second, time) = &mut *SECOND.lock().unwrap_or_else(PoisonError::into_inner);
+        if second.replace(now) != Some(now) {
+            *time = self.time.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y/%m/%d %H:%M:%S").to_string();
+        }
+        [time, " [", self.level.as_str(), "] ", component, ": ", &text].concat()
     }
 
     fn with_entry<T>(&self, read: impl FnOnce(&Entry<'_>) -> T) -> T {
@@ -274,7 +282,7 @@ impl Line {
 
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.with_entry(line).trim_end_matches('\n'))
+        f.write_str(self.like_serfs().trim_end_matches('\n'))
     }
 }
 
@@ -317,11 +325,6 @@ fn component(target: &str) -> Option<&str> {
 /// The `tracing` target of the events that `swim-core` logs.
 const CORE: &str = "swim";
 
-fn line(entry: &Entry<'_>) -> String {
-    let Entry { time, level, component, text, .. } = entry;
-    format!("{} [{}] {component}: {text}", time.strftime("%Y/%m/%d %H:%M:%S"), level.as_str())
-}
-
 /// The names and values of an event's fields, with the values as text.
 #[derive(Default)]
 struct Fields(Vec<(&'static str, String)>);
@@ -350,7 +353,8 @@ impl Fields {
 impl Visit for Fields {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         // Every log line is made of fields, so no text gets to a terminal, the system log or a client unescaped.
-        let text = format!("{value:?}");
+        let mut text = String::with_capacity(if field.name() == "message" { MESSAGE_LEN } else { 0 });
+        let _ = write!(text, "{value:?}");
         let text = if let Cow::Owned(escaped) = printable_lines(&text) { escaped } else { text };
         let text =
             if matches!(field.name(), "error" | "cause" | "setting") { setting_names::translated(text) } else { text };
@@ -370,6 +374,8 @@ fn cut(text: &str, len: usize) -> &str {
     &text[..end]
 }
 
+/// Most messages are no longer than this.
+const MESSAGE_LEN: usize = 120;
 /// Maximum length of a field, in bytes. It is enough for the whole output of a script (8 KiB) and the text around it.
 const FIELD_LEN_MAX: usize = 16 << 10;
 
@@ -395,10 +401,12 @@ mod tests {
 
     #[test]
     fn a_line_looks_like_serfs() {
-        let time = jiff::civil::date(2026, 11, 22).at(20, 38, 30, 0).to_zoned(jiff::tz::TimeZone::UTC).unwrap();
-        let entry =
-            Entry { time: &time, level: Level::Warn, component: "agent.ipc", text: "text", event: None, fields: &[] };
-        assert_eq!(line(&entry), "2026/11/22 20:38:30 [WARN] agent.ipc: text");
+        for second in [30, 30, 31, 30] {
+            let time = jiff::civil::date(2026, 11, 22).at(20, 38, second, 0).to_zoned(jiff::tz::TimeZone::system());
+            let (time, text) = (time.unwrap().timestamp(), Text::Ready("agent.ipc", "text".into()));
+            let line = Line { time, level: Level::Warn, event: None, fields: Fields::default(), text };
+            assert_eq!(line.like_serfs(), format!("2026/11/22 20:38:{second} [WARN] agent.ipc: text"));
+        }
     }
 
     #[test]
@@ -427,7 +435,7 @@ mod tests {
             let (time, text) = (jiff::Timestamp::UNIX_EPOCH, latest.text(name, &fields));
             let line = Arc::new(Line { time, level: Level::Warn, event: Some(name), fields, text });
             latest.note(&line);
-            line.text().1
+            line.text().1.into_owned()
         };
         let report = [("event", "member_silent"), ("count", "7")];
         assert_eq!(said("lines_held_back", &report), "left out: 7 lines (member_silent)", "nothing is known yet");

@@ -55,7 +55,7 @@ impl Outgoing {
 }
 
 fn message(seq: u64, error: &str, body: Option<Value>) -> Vec<u8> {
-    let mut out = Vec::new();
+    let mut out = Vec::with_capacity(MESSAGE_LEN);
     ResponseHeader { error: error.to_owned(), seq }.encode(&mut out);
     if let Some(body) = body {
         body.encode(&mut out);
@@ -63,6 +63,8 @@ fn message(seq: u64, error: &str, body: Option<Value>) -> Vec<u8> {
     out
 }
 
+/// Room for the record of a user event within the default limit.
+const MESSAGE_LEN: usize = 768;
 /// If nothing can be written for this long, the write fails.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 

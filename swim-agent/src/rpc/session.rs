@@ -204,21 +204,23 @@ impl Session {
     }
 
     pub(super) async fn reply(&mut self, seq: u64, error: &str, body: Option<Value>) -> Result<(), SessionError> {
-        Ok(self.outgoing.send(seq, &translated(error.to_owned()), body).await?)
+        let error = if error.is_empty() { String::new() } else { translated(error.to_owned()) };
+        Ok(self.outgoing.send(seq, &error, body).await?)
     }
 }
 
 /// Splits the client's bytes into msgpack values.
 struct Incoming {
     stream: Box<dyn AsyncRead + Send + Unpin>,
-    /// Bytes that were received but not yet decoded.
     input: Vec<u8>,
+    /// The number of bytes at the start of `input` that we are done with.
+    decoded: usize,
     framer: Framer,
 }
 
 impl Incoming {
     fn new(stream: Box<dyn AsyncRead + Send + Unpin>) -> Self {
-        Self { stream, input: Vec::new(), framer: Framer::new(MESSAGE_LEN_MAX) }
+        Self { stream, input: Vec::new(), decoded: 0, framer: Framer::new(MESSAGE_LEN_MAX) }
     }
 
     /// Waits for the next value. Returns an error if the connection ends before the value is complete.
@@ -229,11 +231,13 @@ impl Incoming {
     /// Waits for the next value. Returns `None` if the connection ends between two values.
     async fn read(&mut self) -> Result<Option<Value>, SessionError> {
         loop {
-            if let Some(len) = self.framer.advance(&self.input).map_err(DecodeError::from)? {
-                let value = Value::decode(&self.input[..len]).map_err(DecodeError::from)?;
-                self.input.drain(..len);
+            let rest = &self.input[self.decoded..];
+            if let Some(len) = self.framer.advance(rest).map_err(DecodeError::from)? {
+                let value = Value::decode(&rest[..len]).map_err(DecodeError::from)?;
+                self.decoded += len;
                 return Ok(Some(value));
             }
+            self.input.drain(..core::mem::take(&mut self.decoded));
             self.input.reserve(READ_LEN);
             if self.stream.read_buf(&mut self.input).await? == 0 {
                 let between = self.input.is_empty();
