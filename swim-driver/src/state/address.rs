@@ -146,11 +146,14 @@ impl Address {
         let has_failed = || is_late && is_alone();
         let is_serf = node.config().wire.codec == Codec::Serf;
         let is_binding = is_serf && state.is_open && !has_failed();
+        let trial = node.config().swim.probe_interval.saturating_mul(TRIAL_PROBES);
         if state.is_open && state.trial_end.is_none() && !is_alone() {
-            state.trial_end = Some(now + node.config().swim.probe_interval.saturating_mul(TRIAL_PROBES));
+            state.trial_end = Some(now + trial);
         }
         let has_fallen_back = state.has_fallen_back;
-        let is_tried = state.trial_end.is_some_and(|end| now >= end) || has_fallen_back && has_failed();
+        // Without probes, no ack is to be expected.
+        let is_tried =
+            state.trial_end.is_some_and(|end| now >= end && !trial.is_zero()) || has_fallen_back && has_failed();
         let is_unreached = is_tried && !node.was_reached();
         // On Serf's wire, a member that knows us would take our new address for that of a namesake.
         let may_move = !is_serf || state.trial_end.is_none();
@@ -218,3 +221,25 @@ const PEERS_MAX: usize = 32;
 const PATIENCE: Duration = Duration::from_secs(8);
 /// In so many probe intervals, an ack comes to our address, or a neighbour dials it.
 const TRIAL_PROBES: u32 = 2;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::net::address::Wanted;
+
+    #[test]
+    fn an_address_fails_its_trial_only_if_there_are_probes() {
+        let [first, second] = [1, 2].map(|network| IpAddr::from([10, network, 0, 1]));
+        let host = || Facts { host: vec![first, second], default_route: Some(first), ..Facts::default() };
+        for (interval, moved) in [(1, Some(second)), (0, None)] {
+            let choice = Choice::new(Wanted::Any, ([0; 4], 7946).into(), Vec::new(), &host()).unwrap();
+            let mut config = swim_core::Config::lan("a", choice.address);
+            config.swim.probe_interval = Duration::from_secs(interval);
+            let node = Node::new(config, [7; 32], Instant::ZERO).unwrap();
+            let address = Address::new(choice, &host().host, Vec::new());
+            lock(&address.state).trial_end = Some(Instant::ZERO);
+            let facts = Facts { routes: vec![second], contacts: vec![second], ..host() };
+            assert_eq!(address.revise(&node, Instant::ZERO, facts).map(|it| it.ip()), moved);
+        }
+    }
+}
