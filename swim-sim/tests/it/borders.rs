@@ -18,6 +18,8 @@ struct Case {
     /// The share of the link that the events take.
     percent: u32,
     outage: Duration,
+    /// How many bytes of events each member retains, if that is too little for the outage.
+    retention: Option<usize>,
 }
 
 /// What all members have seen. Times count from the start of the simulation.
@@ -48,6 +50,7 @@ impl Case {
         }
         let (every, clusters) = (secs(EVENT_COST * 50) / self.percent / rate as u32, seen.clusters.take());
         let mut senders = clusters.iter().cycle();
+        let missed = || clusters.iter().map(|it| it.stats().user_events_missed).sum();
         let mut keep_up = async |time| {
             let end = sim.clock() + time;
             while let Some(cluster) = senders.next().filter(|_| sim.clock() < end) {
@@ -60,7 +63,8 @@ impl Case {
                 sim.sleep(every).await;
             }
             let now = sim.clock() - origin;
-            if seen.events.borrow().iter().any(|&(sent, lacking)| lacking > 0 && now - sent > NORMAL) {
+            let is_late = |(sent, lacking): &(Duration, usize)| (now - *sent > NORMAL).then_some(*lacking as u64);
+            if seen.events.borrow().iter().filter_map(is_late).sum::<u64>() > missed() {
                 seen.abnormal.set(now);
             }
             now
@@ -70,7 +74,7 @@ impl Case {
         let healed = keep_up(self.outage).await;
         sim.heal();
         while keep_up(secs(1)).await < seen.abnormal.get().min(healed + self.bound()) + secs(15) {}
-        (seen.abnormal.get() - healed, clusters.iter().map(|it| it.stats().user_events_missed).sum())
+        (seen.abnormal.get() - healed, missed())
     }
 
     async fn start(self, sim: &Simulation, names: &[String], rng: &mut Rng) -> Rc<Seen> {
@@ -79,6 +83,8 @@ impl Case {
             let (mut options, seen) = (Options::lan(name.as_str(), ([0, 0, 0, 0], 7946).into()), seen.clone());
             options.seeds = names[..2].to_vec();
             (options.config.zone, options.config.transport) = (Some(format!("z{}", place % 2)), self.transport);
+            let retention = &mut options.config.serf.event_retention_bytes;
+            *retention = self.retention.unwrap_or(*retention);
             sim.node(name, move |runtime| {
                 let (options, seen) = (options.clone(), seen.clone());
                 async move {
@@ -86,6 +92,9 @@ impl Case {
                     let mut events = cluster.events();
                     seen.clusters.borrow_mut().push(cluster);
                     while let Some(event) = events.next().await {
+                        if matches!(event, Event::Missed { .. }) {
+                            seen.abnormal.set(runtime.now() - origin);
+                        }
                         let Event::User { name, .. } = event else { continue };
                         let serial = usize::from_be_bytes((*name).try_into().expect("it is a number"));
                         let (now, (sent, lacking)) = (runtime.now() - origin, &mut seen.events.borrow_mut()[serial]);
@@ -105,7 +114,7 @@ impl Case {
     fn holds(self, seed: u64) -> bool {
         let (time, missed) = run(seed, async |sim| self.play(sim, &mut Rng::new(seed)).await);
         println!("{self:?}: normal after {time:.1?} of {:?}, {missed} given up", self.bound());
-        time <= self.bound() && missed == 0
+        time <= self.bound() && (missed > 0) == self.retention.is_some()
     }
 }
 
@@ -116,6 +125,7 @@ fn sweep() -> impl Iterator<Item = Case> {
         kbit_per_second: [250, 1000][row / 4 % 2],
         percent: [25, 50][row / 2 % 2],
         outage: secs([3, 60][row % 2]),
+        retention: None,
     })
 }
 
@@ -123,7 +133,19 @@ fn sweep() -> impl Iterator<Item = Case> {
 #[ignore = "slow"]
 fn a_short_outage_does_not_jam_a_border() {
     for transport in [Transport::Udp, Transport::Tcp] {
-        assert!(Case { members: 30, transport, kbit_per_second: 250, percent: 25, outage: secs(10) }.holds(1));
+        let case =
+            Case { members: 30, transport, kbit_per_second: 250, percent: 25, outage: secs(10), retention: None };
+        assert!(case.holds(1));
+    }
+}
+
+/// Each member has to learn that each of the other zone's senders has dropped its events.
+#[test]
+#[ignore = "simulates 100 members under load"]
+fn an_outage_beyond_the_retention_does_not_jam_a_border() {
+    for transport in [Transport::Udp, Transport::Tcp] {
+        let (outage, retention) = (secs(60), Some(200_000));
+        assert!(Case { members: 100, transport, kbit_per_second: 250, percent: 25, outage, retention }.holds(2));
     }
 }
 

@@ -62,8 +62,11 @@ pub(super) fn message(which: u8, input: &mut Bytes<'_>) -> Kind {
             let parts = input.list(|input| match input.u8() % 3 {
                 0 => Found::After(header(input)),
                 1 => Found::Event(event(input), input.u64()),
-                _ if input.u64() % 2 == 1 => Found::Pending(LogId(input.u64().to_le_bytes())),
-                _ => Found::More,
+                _ => match input.u64() % 4 {
+                    0 => Found::More,
+                    2 => Found::Dropped(header(input)),
+                    _ => Found::Pending(LogId(input.u64().to_le_bytes())),
+                },
             });
             parts.iter().for_each(|part| part.write(out));
             let reader = &mut Reader::new(out);

@@ -121,7 +121,7 @@ impl Serf {
                     let id = LogId::of(header.stamp.name, header.stamp.generation);
                     if let Some(logs) = self.logs.as_mut().filter(|_| ask.is_some()) {
                         let by = (member, cx.roster.is_called(member, header.stamp.name));
-                        logs.note_passed(cx.now, id, by, Position::of(cx.now, &header));
+                        logs.note_passed(cx.now, &self.cursor, id, by, Position::of(cx.now, &header));
                     }
                     (last, log) = (Some(header.stamp), Some(id));
                 }
@@ -134,6 +134,13 @@ impl Serf {
                 }
                 (Found::Event(..), None) => cx.stats.messages_malformed += 1,
                 (Found::Pending(id), _) => self.logs.iter_mut().for_each(|logs| logs.note_pending(cx.now, id)),
+                (Found::Dropped(header), _) => {
+                    self.handle_header(cx, &header, None);
+                    if let (Some(logs), Some(sender)) = (&mut self.logs, cx.roster.find(header.stamp.name)) {
+                        let id = LogId::of(header.stamp.name, header.stamp.generation);
+                        logs.note_passed(cx.now, &self.cursor, id, (sender, true), Position::of(cx.now, &header));
+                    }
+                }
                 (Found::More, _) => brought.is_cut_short = true,
             }
         }

@@ -142,6 +142,9 @@ pub(crate) enum Found<'a> {
     More,
     /// The sender is fetching the next events of this log for its zone. It answers only a request with [`IMPORT`].
     Pending(LogId),
+    /// The member whose log this is has said that it has dropped the events up to this one. This, too, answers only a
+    /// request with [`IMPORT`].
+    Dropped(Header<'a>),
 }
 
 impl<'a> Found<'a> {
@@ -152,6 +155,7 @@ impl<'a> Found<'a> {
             EVENT => native::read(reader).ok().map(|(event, age)| Self::Event(event, age)),
             MORE => Some(Self::More),
             PENDING => native::read(reader).ok().map(Self::Pending),
+            DROPPED => Header::read(reader).map(Self::Dropped),
             _ => None,
         }
     }
@@ -166,6 +170,10 @@ impl<'a> Found<'a> {
                 out.push(EVENT);
                 native::write(&(event, age), out);
             }
+            Self::Dropped(header) => {
+                out.push(DROPPED);
+                header.write(out);
+            }
             Self::More => out.push(MORE),
             Self::Pending(log) => {
                 out.push(PENDING);
@@ -179,6 +187,7 @@ const AFTER: u8 = 0;
 const EVENT: u8 = 1;
 const MORE: u8 = 2;
 const PENDING: u8 = 3;
+const DROPPED: u8 = 4;
 
 /// As the first range of a request, this asks the receiver to fetch from other zones what it lacks. No log has such
 /// events, so older members skip it.

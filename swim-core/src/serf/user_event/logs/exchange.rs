@@ -137,7 +137,12 @@ impl Logs {
         };
         let imported = ranges.strip_prefix(&[IMPORT]).unwrap_or_default();
         let pending = BTreeSet::from_iter(imported.iter().filter(|it| self.import(now, **it)).map(|it| it.log));
-        let found = ranges.iter().try_for_each(|wanted| self.answer_range(now, &request, *wanted, &mut push));
+        let found = ranges.iter().try_for_each(|wanted| {
+            let is_dropped = |log: &&Log| !imported.is_empty() && wanted.first <= log.dropped_by_sender.number;
+            let log = self.logs.get(&wanted.log).filter(is_dropped);
+            log.into_iter().try_for_each(|log| push(Found::Dropped(log.header(now, log.dropped_by_sender))))?;
+            self.answer_range(now, &request, *wanted, &mut push)
+        });
         if found.and_then(|()| pending.into_iter().map(Found::Pending).try_for_each(push)).is_none() {
             Found::More.write(out);
         }

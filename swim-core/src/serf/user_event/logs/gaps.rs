@@ -117,7 +117,7 @@ impl Gap {
             }
             _ if self.is_informant_next => [informant, any],
             // There is little hope, so most witnesses need not be behind the border.
-            tries if self.is_imported && self.has_sender_passed && tries % 4 > 0 => [Some(Source::Near), any],
+            tries if self.has_sender_passed && tries % 4 > 0 => [Some(Source::Near), any],
             tries if self.is_imported && tries % 4 < 3 => {
                 [if tries % 4 == 1 { informant.or(sender) } else { sender }, Some(Source::Abroad)]
             }
@@ -129,14 +129,18 @@ impl Gap {
         sources.into_iter().flatten()
     }
 
-    /// Whether the event is likely to come. If not, each member has to find out for itself that nobody has it.
+    /// Whether the event may still come. If not, each member has to find out for itself that nobody else has it.
     fn is_hopeful(&self) -> bool {
-        self.has_source && self.passed.is_none() || self.waited < IMPORT_PAUSE_MAX / 2 && !self.has_sender_passed
+        self.has_source || self.waited < IMPORT_PAUSE_MAX / 2 && !self.has_sender_passed
     }
 
-    fn note_lacking(&mut self, member: MemberId) {
+    fn note_lacking(&mut self, now: Instant, member: MemberId) {
         if !self.lacking.contains(&member) {
             self.lacking.push(member);
+            // If members are dropping the event, a pause can only make things worse.
+            if self.passed.is_some() && self.lacking.len() <= WITNESSES {
+                self.due = now;
+            }
         }
     }
 }
@@ -305,6 +309,11 @@ impl Logs {
             if member.is_none() || gap.passed.is_some() || is_overdue {
                 let fresh = gap.sources(log.name.as_bytes()).find_map(|source| choose(source, &gap.lacking));
                 let is_hopeless = fresh.is_none() || gap.is_stuck && is_overdue;
+                // One more witness is no use, and must not cost the gap its turn: there may be thousands of senders.
+                let is_for_another = |ask: &Ask| !ask.is_import && fresh.is_some_and(|fresh| fresh != ask.member);
+                if !is_hopeless && gap.lacking.len() >= WITNESSES && ask.as_ref().is_some_and(is_for_another) {
+                    continue;
+                }
                 if is_hopeless && !log.has_next() && self.give_up(now, cursor, id) {
                     continue;
                 }
@@ -346,23 +355,25 @@ impl Logs {
     pub(in crate::serf::user_event) fn note_passed(
         &mut self,
         now: Instant,
+        cursor: &Cursor,
         id: LogId,
         (by, is_sender): (MemberId, bool),
         position: Position,
     ) {
-        let (Some(gap), Some(log)) = (self.gaps.get_mut(&id), self.logs.get(&id)) else { return };
+        let (Some(gap), Some(log)) = (self.gaps.get_mut(&id), self.logs.get_mut(&id)) else { return };
         if position.number < log.next() || log.has_next() {
             return;
+        }
+        // It may still have events from before our join, and only leave them out for us.
+        if is_sender && !cursor.is_before_join(now, position) {
+            (log.dropped_by_sender, self.fetched) = (position, Some(now));
         }
         // An event is at least as old as any later one.
         let sent = gap.passed.map_or(position.sent, |passed| passed.sent.min(position.sent));
         let first = gap.passed.filter(|passed| passed.number < position.number).unwrap_or(position);
         gap.passed = Some(Position { sent, ..first });
         gap.has_sender_passed |= is_sender;
-        if !gap.lacking.contains(&by) && gap.lacking.len() < WITNESSES {
-            gap.due = now;
-        }
-        gap.note_lacking(by);
+        gap.note_lacking(now, by);
     }
 
     /// Handles the end of the answer to `ask`. If the member has more, `cut_short` is the log in which it has stopped.
@@ -375,7 +386,7 @@ impl Logs {
             }
             let is_still_next = *first == log.next() && !log.has_next();
             if cut_short.is_none() && is_still_next && gap.pending != Some(now) {
-                gap.note_lacking(ask.member);
+                gap.note_lacking(now, ask.member);
                 if ask.is_import && !gap.declined.contains(&ask.member) {
                     gap.declined.push(ask.member);
                     (gap.due, gap.tries, gap.is_informant_next) =

@@ -122,6 +122,8 @@ pub(super) struct Log {
     pub(super) pauses: Vec<Position>,
     /// The number and the fingerprint of the event with which `retained` last became empty.
     pub(super) last_dropped: Option<(u64, u32)>,
+    /// The sender has said that it has dropped the events up to this one.
+    pub(super) dropped_by_sender: Position,
     /// The events after `done` that have arrived.
     pub(super) held: BTreeMap<u64, Entry>,
     pub(super) doubt: Doubt,
@@ -142,6 +144,7 @@ impl Log {
             dropped: Position::START,
             pauses: Vec::new(),
             last_dropped: None,
+            dropped_by_sender: Position::START,
             held: BTreeMap::new(),
             doubt: Doubt::default(),
             rewound_from: None,

@@ -58,7 +58,7 @@ pub(crate) struct Logs {
     pub(crate) settling: Duration,
     /// How long the tree has recently taken to fill a gap, and when that was.
     reordering: (Duration, Instant),
-    /// When a request has last brought events.
+    /// When a request has last brought events, or their sender's word that they are gone.
     fetched: Option<Instant>,
     /// The events that wait for their sender's values: for which version, and until when.
     awaited: BTreeMap<(LogId, u64), (u64, Instant)>,

@@ -49,7 +49,8 @@ impl Log {
     fn settle_doubt(&mut self, slept: Micros) {
         let until = core::mem::take(&mut self.doubt).until;
         let retained = self.retained.iter_mut().chain(self.held.values_mut()).map(|entry| &mut entry.position);
-        let all = retained.chain(&mut self.pauses).chain([&mut self.done, &mut self.dropped]);
+        let all =
+            retained.chain(&mut self.pauses).chain([&mut self.done, &mut self.dropped, &mut self.dropped_by_sender]);
         all.filter(|at| at.number <= until).for_each(|at| at.sent = (at.sent - slept).max(Position::START.sent));
     }
 }

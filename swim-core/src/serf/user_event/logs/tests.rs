@@ -143,6 +143,7 @@ fn an_answer_shows_what_is_not_there() {
         let parts = core::iter::from_fn(|| Found::read(reader)).map(|part| match part {
             Found::After(header) => alloc::format!("after {}", header.stamp.number),
             Found::Event(event, _) => alloc::format!("{}", event.ltime),
+            Found::Dropped(_) => "dropped".into(),
             Found::More => "more".into(),
             Found::Pending(_) => "pending".into(),
         });
@@ -205,7 +206,7 @@ fn events_of_a_forgotten_log_are_not_reported_as_missed() {
     logs.evicted = micros(at(1000));
     arrive(&mut logs, at(2000), &header(b"a", 4), 1);
     let had = Position::of(at(1000), &header(b"a", 3));
-    logs.note_passed(at(2000), id(b"a"), (Roster::new(0).admit(b"a"), true), had);
+    logs.note_passed(at(2000), &cursor(), id(b"a"), (Roster::new(0).admit(b"a"), true), had);
     tick(&mut logs, 2..=40);
     assert_eq!(told(&mut logs), [(4, 0)]);
 }
@@ -250,6 +251,53 @@ fn an_importer_says_so_while_it_makes_progress() {
     assert!(!is_pending(&mut logs, 11_000, &[IMPORT, known]));
     tick(&mut logs, 12..=60);
     assert_eq!((told(&mut logs), logs.gaps.len()), (vec![(1, 0)], 0), "the word of a follower proves no loss");
+}
+
+#[test]
+fn an_importer_passes_on_what_the_sender_has_dropped() {
+    let (now, wanted) = (at(60_000), Wanted { log: id(b"a"), first: 2, last: 5 });
+    let is_passed_on = |is_sender, age, wanted: &[Wanted]| {
+        let (mut logs, dropped) = (logs(&Config::default()), Header { age, ..header(b"a", 4) });
+        assert!([1, 6].iter().all(|number| arrive(&mut logs, now, &header(b"a", *number), 1)));
+        logs.note_passed(now, &cursor(), id(b"a"), (MemberId(1), is_sender), Position::of(now, &dropped));
+        let (mut request, mut answer) = (Vec::new(), Vec::new());
+        logs.request(now, &cursor(), 1000).write(wanted, &mut request);
+        assert!(logs.answer(now, &request, 1000, &mut answer));
+        Found::read(&mut Reader::new(&answer)) == Some(Found::Dropped(dropped))
+    };
+    assert!(is_passed_on(true, 0, &[IMPORT, wanted]));
+    assert!(!is_passed_on(true, 0, &[wanted]), "an older member would stop reading there");
+    assert!(!is_passed_on(true, 0, &[IMPORT, Wanted { first: 5, ..wanted }]));
+    assert!(!is_passed_on(false, 0, &[IMPORT, wanted]), "the sender may still have them");
+    assert!(!is_passed_on(true, 90_000_000, &[IMPORT, wanted]), "they were left out because we have joined later");
+}
+
+/// The other members have either dropped the events as well, or have never had them.
+#[test]
+fn the_waits_for_many_senders_do_not_add_up() {
+    for have_all_passed in [true, false] {
+        let (mut logs, senders) = (logs(&Config::default()), 0..if have_all_passed { 100 } else { 1 });
+        senders.clone().for_each(|sender| _ = arrive(&mut logs, at(0), &header(&[sender], 2), 1));
+        for now in (0..50).map(|tick| at(tick * 100)) {
+            logs.on_timer(now);
+            while let Some(ask) = logs.next_ask(now, &cursor(), 100, |source, lacking| match source {
+                Source::Sender(name) => Some(MemberId(name[0].into())).filter(|it| !lacking.contains(it)),
+                Source::Near | Source::Any | Source::Abroad => {
+                    (100..200).map(MemberId).find(|it| !lacking.contains(it))
+                }
+                Source::Informant(_) | Source::Importer(_) | Source::Instead(_) => None,
+            }) {
+                for Wanted { log, .. } in &ask.wanted {
+                    let (is_sender, lost) = (*log == id(&[ask.member.0 as u8]), Position::of(at(0), &header(b"", 1)));
+                    if is_sender || have_all_passed {
+                        logs.note_passed(now, &cursor(), *log, (ask.member, is_sender), lost);
+                    }
+                }
+                logs.on_answered(now, &ask, None, false);
+            }
+        }
+        assert_eq!(told(&mut logs), [(1, 1), (2, 0)].repeat(senders.len()), "{have_all_passed}");
+    }
 }
 
 #[test]
