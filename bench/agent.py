@@ -54,6 +54,7 @@ FIGURES = {
     "30 members, last start to all":   ("ms",    {}),
     "user event to the last of 30":    ("ms",    {"swim --wire serf": (468, 468), "swim": (50, 468)}),
     "100 events a second to the last of 20": ("ms", {"swim": (6, None)}),
+    "the slowest of these events":     ("ms",    {}),
     "deliveries of these that never arrived": ("%", {"swim": (0, None)}),
     "SIGKILL to failed at all of 30":  ("s",     {"swim --wire serf": (7.8, 7.8), "swim": (0.2, None)}),
     "200 members, start to all see 200": ("ms",  {"swim --wire serf": (5000, 13200), "swim": (5000, 13200)}),
@@ -431,6 +432,7 @@ class Bench:
         arrived = sum(len(times) for times in heard.values())
         last = [max(times) - sent[number] for number, times in heard.items()]
         self.note("100 events a second to the last of 20", kind, statistics.median(last) * 1e3)
+        self.note("the slowest of these events", kind, max(last) * 1e3)
         self.note("deliveries of these that never arrived", kind, 100 * (1 - arrived / (count * len(agents))))
         self.kill_all()
 
