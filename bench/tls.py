@@ -93,7 +93,8 @@ def loss(bench: Bench) -> None:
             chain = "add table inet t; add chain inet t i { type filter hook input priority 0; }"
             subprocess.run(["nft", "; add rule inet t i ".join([chain, *rules])], check=True)
             times = []
-            for number in range(40, 61):
+            # At 5 %, four events in ten lose no packet. In a small sample, the median is often one of those.
+            for number in range(40, 141):
                 time.sleep(0.2)
                 times.append(bench.user_event(agents, number) * 1e3)
             subprocess.run(["nft", "delete table inet t"], check=True)
