@@ -35,8 +35,8 @@ CHARTS = {
         },
     ),
     "detection": (
-        ["detection", "--nodes=100", "--fraction=0.1"],
-        "Time until all members know of a power failure",
+        ["detection", "--nodes=100", "--fraction=0.5"],
+        "Time until all members know of a crash",
         "Power failures: time until all of 100 members know",
         ("packets lost, %", "seconds, median"),
         False,
