@@ -280,7 +280,10 @@ impl Core {
             self.answer_event_packet(now, member, request);
             return;
         }
-        let Turn { items, step } = self.turn(now, member, set, Some(step));
+        let Turn { items, step, is_same_size } = self.turn(now, member, set, Some(step));
+        if is_same_size && set == Set::Values {
+            self.catch_up.on_no_further_owner();
+        }
         self.send_items(now, member, set, &items);
         if !step.is_empty() {
             self.send_step(member, set, |out| out.extend_from_slice(&step));
@@ -391,6 +394,8 @@ struct Turn {
     items: Vec<Vec<u8>>,
     /// The encoded step that the other member has to answer. Empty if the comparison ends here.
     step: Vec<u8>,
+    /// Whether we answer a list, and have as many elements in its ranges as the other member.
+    is_same_size: bool,
 }
 
 impl Turn {
@@ -413,6 +418,7 @@ impl Turn {
             }
             Some(Step::List(list)) => {
                 let Differences { missing_at_peer, mut wanted } = ranges::differences(set, &list);
+                turn.is_same_size = missing_at_peer.len() == wanted.len();
                 turn.items = encode_all(missing_at_peer, encode);
                 wanted.truncate(room);
                 if !wanted.is_empty() {

@@ -33,6 +33,12 @@ impl CatchUp {
         self.awaited.take_if(|_| is_discovery);
         self.has_compared = !is_discovery && (self.has_compared || has_values);
     }
+
+    /// Must be called when a member lists as many owners of values as we know. The comparison may end there: if values
+    /// change within a round trip, the versions that we ask for no longer exist.
+    pub(super) const fn on_no_further_owner(&mut self) {
+        self.has_compared = true;
+    }
 }
 
 impl Node {

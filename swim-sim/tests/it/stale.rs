@@ -206,6 +206,26 @@ fn later_members_do_not_delay_the_catching_up() {
     assert!(net.on("new0", |node, _| node.node().is_synced()));
 }
 
+#[test]
+fn values_that_change_during_a_comparison_do_not_delay_the_catching_up() {
+    for_seeds(0..6, |seed| {
+        let mut net = TestNet::tuned(12, seed, |_| {}).converged();
+        net.set_latency(Latency::Uniform(ms(38), ms(42)));
+        net.run_for(secs(30));
+        net.start("new");
+        net.join("new", "n1");
+        for step in 1..8 * 60_u32 {
+            let name = format!("n{}", 1 + step % 12);
+            net.on(&name, |node, now| node.set_value(now, "load", &step.to_le_bytes(), None)).unwrap();
+            if step % 14 == 0 {
+                net.ping("new", "n1");
+            }
+            net.run_for(secs(1) / 60);
+        }
+        assert!(net.on("new", |node, _| node.node().is_synced()));
+    });
+}
+
 /// The address of `pod` passes from one cluster to another. The first one's source is quick, slow, or broken.
 #[test]
 fn an_outdated_list_unites_no_clusters() {
