@@ -3,6 +3,7 @@
 use swim_core::serf::member::Status;
 use swim_core::serf::values::ValueError;
 use swim_core::{Event, Node, wire};
+use swim_sim::network::{Fault, Route};
 use swim_sim::{TestNet, ms, secs};
 
 const SEED: u64 = 26;
@@ -212,4 +213,22 @@ fn values_end_and_limits_hold() {
 
     let mut serf = TestNet::tuned(2, SEED, |config| config.wire = wire::Config::serf()).converged();
     assert_eq!(serf.on("n1", |node, now| node.set_value(now, "k", b"1", None)), Err(ValueError::SerfWire));
+}
+
+/// Nobody can fetch the long value, so the members give it up, and have the changes before and after it.
+#[test]
+fn values_with_a_gap_are_not_passed_on() {
+    let mut net = cluster(6);
+    let firewall = net.impose(Route::towards(net.address("n1")), Fault::TcpRejected);
+    for (key, len) in [("before", 1), ("long", 5000), ("after", 1)] {
+        set(&mut net, "n1", key, &vec![1; len]);
+        net.run_for(secs(5));
+    }
+    assert_eq!(["long", "after"].map(|key| value(&net, "n2", "n1", key).is_some()), [false, true]);
+    net.start("new");
+    net.join("new", "n2");
+    net.run_for(secs(120));
+    assert_eq!(net.stats("new").messages_malformed, 0);
+    net.lift(firewall);
+    net.run_until(|net| all_know(net, &net.names(), "n1", "long", Some(&[1; 5000])), secs(60));
 }

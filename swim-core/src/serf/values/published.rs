@@ -57,9 +57,14 @@ impl Published {
         fingerprint(&[owner, &self.generation.to_le_bytes(), &self.complete.to_le_bytes()])
     }
 
-    /// A fingerprint of the values, if they are exactly those of the version `complete`.
+    /// Whether the values are exactly those of the version `complete`, and we await no later one.
+    pub(super) fn is_whole(&self) -> bool {
+        !self.lacks() && self.ahead.is_empty()
+    }
+
+    /// A fingerprint of the values, if they are whole.
     pub(super) fn content(&self) -> Option<u32> {
-        (!self.lacks() && self.ahead.is_empty()).then_some(self.content)
+        self.is_whole().then_some(self.content)
     }
 
     /// Lower bound for the encoded length of the keys and values, in bytes.
@@ -138,7 +143,7 @@ impl Published {
     /// values if `generation` is not the current one, or if we have forgotten some removals after `since`. Must not be
     /// called while we lack some changes ourselves.
     pub(super) fn encode_since(&self, owner: &[u8], generation: u64, since: u64, out: &mut Vec<u8>) {
-        debug_assert!(!self.lacks(), "what we say is complete");
+        debug_assert!(self.is_whole(), "what we say is complete");
         let is_known = generation == self.generation && since >= self.forgotten;
         let since = if is_known { since.min(self.complete) } else { 0 };
         let values = self.values.stored().filter(|(_, stored)| stored.version > since);
@@ -220,9 +225,14 @@ impl Published {
                 _ => joined.push((from, to)),
             }
         }
-        // Changes that are dropped from the list here are requested again.
-        joined.truncate(AHEAD_MAX);
+        // Changes that are dropped from the list here are requested again. The last pair stays, because it shows how
+        // far the values are ahead.
+        if joined.len() > AHEAD_MAX {
+            joined.remove(AHEAD_MAX - 1);
+        }
         self.ahead = joined;
+        // A gap may close after we have given it up.
+        self.latest = self.latest.max((self.generation, self.complete));
     }
 
     /// If we remember more than [`REMOVED_MAX`] removed keys, forgets those that were removed first. Keys that were
@@ -365,11 +375,31 @@ mod tests {
         assert!(!other.lacks());
     }
 
+    #[test]
+    fn gaps_may_close_after_they_were_given_up() {
+        for gaps in [1, 2 * AHEAD_MAX] {
+            let (mut owner, mut other) = (Published::new(1), Published::default());
+            let messages = Vec::from_iter((0..=2 * gaps).map(|n| {
+                owner.change("k", Some(&n.to_le_bytes()));
+                last(&owner)
+            }));
+            for message in messages.iter().step_by(2) {
+                merge(&mut other, message);
+            }
+            other.give_up();
+            for message in &messages {
+                merge(&mut other, message);
+                assert_eq!(other.is_whole(), other.complete == owner.complete, "{other:?}");
+            }
+            assert_eq!(other.content(), owner.content());
+        }
+    }
+
     proptest! {
-        /// Members may miss changes, receive them late, and request them from each other. In the end, all have the
-        /// owner's values.
+        /// Members may miss changes, receive them late, request them from each other, and give them up. In the end, all
+        /// have the owner's values.
         #[test]
-        fn all_agree_in_the_end(steps in prop::collection::vec((0..4_u8, any::<u8>(), 0..3_usize, 0..3_usize), 0..120)) {
+        fn all_agree_in_the_end(steps in prop::collection::vec((0..5_u8, any::<u8>(), 0..3_usize, 0..3_usize), 0..120)) {
             let (mut owner, mut others) = (Published::new(1), [(); 3].map(|()| Published::default()));
             let mut sent = Vec::new();
             for (step, number, from, to) in steps {
@@ -382,10 +412,11 @@ mod tests {
                     1 if !sent.is_empty() => {
                         merge(&mut others[to], &sent[usize::from(number) % sent.len()]);
                     }
-                    2 if !others[from].lacks() => {
+                    2 if others[from].is_whole() => {
                         let message = since(&others[from], others[to].generation, others[to].complete);
                         merge(&mut others[to], &message);
                     }
+                    3 => others[to].give_up(),
                     _ => {
                         let message = since(&owner, others[to].generation, others[to].complete);
                         merge(&mut others[to], &message);

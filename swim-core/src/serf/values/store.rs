@@ -153,7 +153,7 @@ impl Store {
     /// The message that tells others all values of a member, or only their version if the message would be longer than
     /// `room` bytes. `None` if there are no values, or if we lack some.
     pub(super) fn encode(&self, roster: &Roster, id: MemberId, room: usize) -> Option<Vec<u8>> {
-        let published = self.published.get(&id).filter(|published| !published.lacks())?;
+        let published = self.published.get(&id).filter(|published| published.is_whole())?;
         let owner = roster.slot(id).name.as_bytes();
         let mut message = Vec::new();
         if published.len_min() <= room {
@@ -420,7 +420,7 @@ impl Serf {
             let published = roster.find(owner).and_then(|id| self.records.values.published.get(&id));
             let has_more =
                 |published: &&Published| (published.generation, published.complete) > (*generation, *version);
-            let Some(published) = published.filter(|published| !published.lacks()).filter(has_more) else { continue };
+            let Some(published) = published.filter(|published| published.is_whole()).filter(has_more) else { continue };
             let mut message = Vec::new();
             published.encode_since(owner, *generation, *version, &mut message);
             if out.len() > start && out.len() + message.len() > start + ANSWER_LEN_MAX {
