@@ -249,7 +249,9 @@ impl Core {
                     _ => self.stats.messages_unknown += 1,
                 }
             }
-            self.catch_up.on_repair(count(self) > before, set == Set::Values);
+            if count(self) > before {
+                self.catch_up.on_discovery();
+            }
             // Tombstones are not compared, so the sender learns only in this way that these members are gone.
             if let Some(member) = known.filter(|id| self.swim.protocol.is_native_with(self.roster.capabilities(*id))) {
                 let members = self.members();
@@ -280,9 +282,9 @@ impl Core {
             self.answer_event_packet(now, member, request);
             return;
         }
-        let Turn { items, step, is_same_size } = self.turn(now, member, set, Some(step));
-        if is_same_size && set == Set::Values {
-            self.catch_up.on_no_further_owner();
+        let Turn { items, step, wanted } = self.turn(now, member, set, Some(step));
+        if let (Set::Values, Some(wanted)) = (set, wanted) {
+            self.catch_up.on_list(wanted);
         }
         self.send_items(now, member, set, &items);
         if !step.is_empty() {
@@ -394,8 +396,8 @@ struct Turn {
     items: Vec<Vec<u8>>,
     /// The encoded step that the other member has to answer. Empty if the comparison ends here.
     step: Vec<u8>,
-    /// Whether we answer a list, and have as many elements in its ranges as the other member.
-    is_same_size: bool,
+    /// If we answer a list, the fingerprints that we ask for.
+    wanted: Option<Vec<u32>>,
 }
 
 impl Turn {
@@ -418,12 +420,12 @@ impl Turn {
             }
             Some(Step::List(list)) => {
                 let Differences { missing_at_peer, mut wanted } = ranges::differences(set, &list);
-                turn.is_same_size = missing_at_peer.len() == wanted.len();
                 turn.items = encode_all(missing_at_peer, encode);
                 wanted.truncate(room);
                 if !wanted.is_empty() {
                     anti_entropy::wanted(&wanted, &mut turn.step);
                 }
+                turn.wanted = Some(wanted);
             }
             Some(Step::Wanted(fingerprints)) => turn.items = encode_all(ranges::find(set, fingerprints), encode),
             Some(Step::Items(_) | Step::Fetch(_) | Step::Found(_)) => {}

@@ -1,4 +1,4 @@
-//! Finds out when a node that has joined has caught up with its cluster (docs/protocol/repair.md 8).
+//! Finds out when a node that has joined has caught up with its cluster (docs/protocol/repair.md 9).
 //!
 //! The evidence is the digest in an ack. If it equals ours and comes from the member that we have known longest, which
 //! is usually our seed, we have all that this member has. A later member may be as new as we are. In a cluster that
@@ -6,6 +6,7 @@
 //! several comparisons have found no further member, and no further owner of values. Members that join after us
 //! come along the tree, and do not count.
 
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use crate::ids::MemberId;
@@ -18,26 +19,39 @@ pub(super) struct CatchUp {
     is_over: bool,
     /// How many live members we knew at the first digest after the last discovery. We wait only for their values.
     awaited: Option<usize>,
-    /// Number of digests since that one, each late enough for the comparison before it to have ended.
+    /// The weight of the digests since that one, each late enough for the comparison before it to have ended.
     quiet: u32,
-    /// Whether a comparison of values is known to have run to its end since `quiet` was last changed.
-    has_compared: bool,
     /// When `quiet` was last changed.
     counted: Instant,
+    /// The fingerprints that we lacked in the last list of values.
+    wanted: Option<Vec<u32>>,
+    /// Whether that list shows that we lack only changes that are on their way.
+    keeps_up: bool,
 }
 
 impl CatchUp {
-    /// Must be called when a comparison has brought something. It `is_discovery` if that is a member, or the first
-    /// values of one.
-    pub(super) fn on_repair(&mut self, is_discovery: bool, has_values: bool) {
-        self.awaited.take_if(|_| is_discovery);
-        self.has_compared = !is_discovery && (self.has_compared || has_values);
+    /// Must be called when a comparison has brought a member, or the first values of one.
+    pub(super) const fn on_discovery(&mut self) {
+        (self.awaited, self.keeps_up) = (None, false);
     }
 
-    /// Must be called when a member lists as many owners of values as we know. The comparison may end there: if values
-    /// change within a round trip, the versions that we ask for no longer exist.
-    pub(super) const fn on_no_further_owner(&mut self) {
-        self.has_compared = true;
+    /// Must be called with the fingerprints that we lack in a member's list of values. That of a change on its way
+    /// appears once. That of an owner whom we have missed appears in every list.
+    pub(super) fn on_list(&mut self, wanted: Vec<u32>) {
+        if !self.is_over {
+            self.keeps_up = wanted.iter().all(|it| self.wanted.as_ref().is_some_and(|last| !last.contains(it)));
+            self.wanted = Some(wanted);
+        }
+    }
+
+    /// How many digests of this kind end the wait. The flags say whether their sums of members and of values are ours.
+    const fn digests_needed(&self, has_members: bool, has_values: bool) -> u32 {
+        match (has_members, self.keeps_up) {
+            (true, true) => 4,
+            // We probably lack values. The wait still has an end, because they may exceed our limits.
+            (true, false) if !has_values => QUIET_DIGESTS,
+            _ => 16,
+        }
     }
 }
 
@@ -99,8 +113,8 @@ impl Core {
         if state.awaited.replace(awaited).is_none() {
             (state.quiet, state.counted) = (0, now);
         } else if now - state.counted >= self.swim.dissemination.settling_time() * 2 {
-            let is_certain = core::mem::take(&mut state.has_compared) && has_members;
-            (state.quiet, state.counted) = (state.quiet + if is_certain { QUIET_DIGESTS / 4 } else { 1 }, now);
+            let needed = state.digests_needed(has_members, has_values);
+            (state.quiet, state.counted) = (state.quiet + QUIET_DIGESTS / needed, now);
         }
         state.is_over = !is_waiting && (agrees || state.quiet >= QUIET_DIGESTS);
     }
@@ -116,5 +130,22 @@ impl Core {
     }
 }
 
-/// So many comparisons have to find nothing new. One is not enough, because its packets may be lost.
-const QUIET_DIGESTS: u32 = 16;
+/// Up to so many comparisons have to find nothing new. One is not enough, because its packets may be lost.
+const QUIET_DIGESTS: u32 = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wait_is_long_until_lists_show_that_no_owner_is_missing() {
+        let mut state = CatchUp::default();
+        for (wanted, needed) in [(&[1, 2][..], 64), (&[1, 3], 64), (&[4, 5], 4), (&[5], 64), (&[], 4)] {
+            state.on_list(wanted.to_vec());
+            assert_eq!(state.digests_needed(true, false), needed, "{wanted:?}");
+            assert_eq!(state.digests_needed(false, false), 16, "the owners may be members that we do not admit");
+        }
+        state.on_discovery();
+        assert_eq!([false, true].map(|has_values| state.digests_needed(true, has_values)), [64, 16]);
+    }
+}

@@ -2,9 +2,9 @@
 
 use swim_core::serf::member::Status;
 use swim_core::serf::values::ValueError;
-use swim_core::{Event, Node, wire};
+use swim_core::{Event, Node, Transport, wire};
 use swim_sim::network::{Fault, Route};
-use swim_sim::{TestNet, ms, secs};
+use swim_sim::{Latency, TestNet, for_seeds, ms, secs};
 
 const SEED: u64 = 26;
 
@@ -231,4 +231,46 @@ fn values_with_a_gap_are_not_passed_on() {
     assert_eq!(net.stats("new").messages_malformed, 0);
     net.lift(firewall);
     net.run_until(|net| all_know(net, &net.names(), "n1", "long", Some(&[1; 5000])), secs(60));
+}
+
+#[test]
+fn a_synced_member_has_all_values_despite_loss() {
+    for_seeds(0..8, |seed| catch_up_under_loss(seed, [1, 2, 4].map(|bit| seed & bit != 0)));
+}
+
+/// Only in a few runs do several comparisons in a row lose the same owner's values.
+#[test]
+#[ignore = "takes minutes"]
+fn no_member_is_synced_early_in_many_seeds() {
+    for_seeds(0..400, |seed| catch_up_under_loss(seed, [false; 3]));
+}
+
+/// Half of the members change their values all the time, so the sums of the newcomer seldom equal those of its seed.
+fn catch_up_under_loss(seed: u64, [is_tcp, has_zones, has_small_mtu]: [bool; 3]) {
+    let mut net = TestNet::tuned(16, seed, move |config| {
+        config.transport = if is_tcp { Transport::Tcp } else { Transport::Udp };
+        config.zone = config.name.as_bytes().last().filter(|_| has_zones).map(|digit| format!("z{}", digit % 2));
+    })
+    .converged();
+    net.set_latency(Latency::Uniform(ms(38), ms(42)));
+    let owners = net.names();
+    owners.iter().for_each(|name| set(&mut net, name, "cert", &[1; 600]));
+    if has_small_mtu {
+        net.impose(Route::all(), Fault::Mtu(576));
+    }
+    net.run_for(secs(20));
+    net.start("new");
+    net.set_seeds("new", &["n1"]);
+    net.set_loss(0.3);
+    let mut step = 0_usize;
+    while !node(&net, "new").is_synced() {
+        assert!(step < 3600, "not synced after 90 s");
+        step += 1;
+        set(&mut net, &owners[step % 8], "load", &step.to_le_bytes());
+        if step.is_multiple_of(10) {
+            net.ping("new", "n1");
+        }
+        net.run_for(ms(25));
+    }
+    owners.iter().for_each(|name| assert!(value(&net, "new", name, "cert").is_some(), "{name}"));
 }
