@@ -109,6 +109,8 @@ pub(super) struct Peer {
     pub(super) troubled_until: Option<Instant>,
     /// How many more hops its last notice of congestion may travel, and when that came.
     pub(super) notice: Option<(u8, Instant)>,
+    /// Its condition at the last review.
+    pub(super) reviewed: Condition,
     pub(super) waiting: VecDeque<Delivery>,
     /// Whether a query or a message about a member may be waiting behind user events.
     is_out_of_order: bool,
@@ -163,6 +165,7 @@ impl Peer {
             is_slow: false,
             troubled_until: None,
             notice: None,
+            reviewed: Condition::Prompt,
             waiting: VecDeque::new(),
             is_out_of_order: false,
             due: Instant::ZERO,

@@ -81,6 +81,10 @@ impl Reliable {
         if border == Border::Congested && peer.notice.is_some() {
             peer.troubled_until = Some(now); // Another forwarder would do no better.
         }
+        // After TCP has repaired a loss, a fast peer has old messages too, but it takes them before the next review.
+        if (core::mem::replace(&mut peer.reviewed, condition), condition) == (Condition::Prompt, Condition::Lagging) {
+            return None;
+        }
         let may_leave = condition != Condition::Lagging && self.borders.may_leave(now, peer.zone, true);
         let mut undelivered = Undelivered::new(peer.position.filter(|_| condition != Condition::Prompt)?);
         let (mut waiting, members) = (core::mem::take(&mut peer.waiting), self.borders.members(peer.zone));
