@@ -82,7 +82,8 @@ impl Reliable {
             peer.troubled_until = Some(now); // Another forwarder would do no better.
         }
         // After TCP has repaired a loss, a fast peer has old messages too, but it takes them before the next review.
-        if (core::mem::replace(&mut peer.reviewed, condition), condition) == (Condition::Prompt, Condition::Lagging) {
+        let was_prompt = core::mem::replace(&mut peer.reviewed, condition) == Condition::Prompt;
+        if was_prompt && condition == Condition::Lagging && cx.paths.len_max(now, peer.address) == 0 {
             return None;
         }
         let may_leave = condition != Condition::Lagging && self.borders.may_leave(now, peer.zone, true);

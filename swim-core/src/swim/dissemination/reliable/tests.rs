@@ -327,15 +327,20 @@ fn a_member_that_has_left_still_gets_its_acks() {
 }
 
 #[test]
-fn a_peer_that_resumes_after_a_stall_is_slow_only_if_it_goes_on_lagging() {
-    let mut scene = Scene::new();
-    scene.enqueue(2, scene.delivery(10));
-    scene.reliable.peers[0].window.not_before = scene.start + Duration::from_secs(5);
-    scene.run(1200);
-    scene.reliable.peers[0].last_ack = scene.parts.now;
-    scene.enqueue(2, scene.delivery(10));
-    for (millis, is_slow) in [(1500, false), (1750, true)] {
-        scene.run(millis);
-        assert_eq!(scene.reliable.peers[0].is_slow, is_slow, "after {millis} ms");
+fn a_tunnel_that_resumes_after_a_stall_is_slow_only_if_it_goes_on_lagging() {
+    for is_tunnel in [false, true] {
+        let mut scene = Scene::new();
+        if is_tunnel {
+            scene.parts.paths.on_peer_without_datagrams(scene.parts.now, address(2), false);
+        }
+        scene.enqueue(2, scene.delivery(10));
+        scene.reliable.peers[0].window.not_before = scene.start + Duration::from_secs(5);
+        scene.run(1200);
+        scene.reliable.peers[0].last_ack = scene.parts.now;
+        scene.enqueue(2, scene.delivery(10));
+        for (millis, is_slow) in [(1500, !is_tunnel), (1750, true)] {
+            scene.run(millis);
+            assert_eq!(scene.reliable.peers[0].is_slow, is_slow, "after {millis} ms, tunnel: {is_tunnel}");
+        }
     }
 }
