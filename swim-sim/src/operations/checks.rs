@@ -144,8 +144,17 @@ impl Operator<'_> {
         forbid_if(!self.has_other_cluster, "no-strays", self.new_strays(&before))
     }
 
+    /// The packet rate of a cluster that has just formed. Forming strains a narrow border, and large zones then probe
+    /// less than idle ones for a while.
+    pub(super) async fn idle_rate(&self) -> Result<u64, super::Broken> {
+        if self.setting.topology == super::world::Topology::NarrowBorder && self.script.members > 20 {
+            self.wait(self.setting.bound(secs(40))).await?;
+        }
+        self.packet_rate().await
+    }
+
     /// How many packets a member sends in 20 probe intervals, on average.
-    pub(super) async fn packet_rate(&self) -> Result<u64, super::Broken> {
+    async fn packet_rate(&self) -> Result<u64, super::Broken> {
         let sent = || -> u64 {
             let all = self.all.borrow();
             all.running.values().map(|it| it.cluster.stats()).map(|it| it.datagrams_sent + it.tunnel_packets_sent).sum()

@@ -112,7 +112,7 @@ impl<'a> Operator<'a> {
             self.wait(ms(rng.below(gap) * 12 / self.script.members.max(12) as u64)).await?;
         }
         self.settle().await?;
-        let idle = if self.setting.is_drawn { Some(self.packet_rate().await?) } else { None };
+        let idle = if self.setting.is_drawn { Some(self.idle_rate().await?) } else { None };
         for (number, (act, obstacle)) in self.scenes.iter().enumerate() {
             let calm = rng.duration_between(secs(5), secs(15));
             let done = async {
