@@ -48,6 +48,11 @@ impl RttEstimator {
         rtt.saturating_sub(self.base())
     }
 
+    /// Whether packets usually wait on this path. If they do, a loss is more likely an overflow than chance.
+    pub(crate) fn has_standing_queue(&self) -> bool {
+        self.queueing(Duration::from_nanos(self.smoothed)) >= STANDING_QUEUE
+    }
+
     /// The retransmission timeout. `None` before the first measurement.
     pub(crate) fn rto(&self) -> Option<Duration> {
         (self.smoothed > 0).then(|| Duration::from_nanos(self.smoothed + self.variation * 4).min(RTO_MAX))
@@ -66,6 +71,8 @@ fn approach(value: &mut u64, target: u64, fall: u64) {
 const RTO_MAX: Duration = Duration::from_secs(3);
 /// A quiet member measures one round trip a second, and would keep a longer timeout for minutes after its cause.
 const QUICK_FALL_ABOVE: Duration = Duration::from_secs(1);
+/// A shorter mean delay may be jitter, a delayed ack or a busy receiver.
+const STANDING_QUEUE: Duration = Duration::from_millis(25);
 
 #[cfg(test)]
 mod tests {

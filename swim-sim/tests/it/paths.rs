@@ -11,10 +11,14 @@ use swim_sim::{TestNet, ms, secs};
 const SEED: u64 = 40;
 
 fn keeps_its_bounds(prefix: &str) {
+    keeps_its_bounds_with(prefix, SEED);
+}
+
+fn keeps_its_bounds_with(prefix: &str, seed: u64) {
     let rows: Vec<_> = ROWS.iter().filter(|row| row.name.starts_with(prefix)).collect();
     assert!(!rows.is_empty());
     for row in rows {
-        assert_eq!(row.misses(&(row.play)(Mode::Ours, SEED)), [""; 0], "{}", row.name);
+        assert_eq!(row.misses(&(row.play)(Mode::Ours, seed)), [""; 0], "{}, seed {seed}", row.name);
     }
 }
 
@@ -37,6 +41,13 @@ fn with_rate_limits() {
 #[test]
 fn with_narrow_borders() {
     keeps_its_bounds("regions");
+}
+
+/// The load that is offered to a full link varies so much that one run can hide an excess.
+#[test]
+#[ignore = "simulates 100 members under load"]
+fn with_narrow_borders_in_many_runs() {
+    (SEED..SEED + 12).for_each(|seed| keeps_its_bounds_with("regions", seed));
 }
 
 #[test]

@@ -310,6 +310,7 @@ impl Reliable {
             && !self.peers[peer as usize].is_abroad
             && self.loss.share() > LOSSY
             && !self.pacer.is_overloaded()
+            && !self.peers[peer as usize].rtt.has_standing_queue()
             && {
                 let (sent, address) = (&self.sent[&number], self.peers[peer as usize].address);
                 let is_datagram = cx.paths.len_max(cx.now, address) > sent.len();
