@@ -139,6 +139,25 @@ fn thin_evidence_names_no_wrong_cause() {
     ask([208_160_383, 208_161_739].into_iter(), 20);
 }
 
+/// On Serf's wire, only a member that has probed it sees the closed port.
+#[test]
+fn a_crash_is_not_blamed_on_the_host_if_nobody_recorded_has_dialled() {
+    for seed in 0..3 {
+        let directory = Directory::new(&format!("undialled-{seed}"));
+        run(seed, async |sim| {
+            let _scene = Scene::start(sim, &directory, serf_wire).await;
+            sim.crash("d");
+            sim.sleep(secs(30)).await;
+            sim.restart("d");
+            sim.sleep(secs(15)).await;
+        });
+        for files in ["a", "b", "c", "e", "f"].into_iter().flat_map(|name| [[name, "d.old"], [name, "d"]]) {
+            let said = &objects(&directory, &files, &["--why=d"])[0];
+            assert!(["crashed", "ended", "unknown"].contains(&said["cause"].as_str().unwrap()), "{files:?}: {said}");
+        }
+    }
+}
+
 #[test]
 #[ignore = "takes minutes"]
 fn no_cause_is_wrong_in_a_thousand() {

@@ -87,7 +87,7 @@ pub(super) fn if_restarted(evidence: &Evidence<'_>) -> Option<Cause> {
     let has_run =
         survey.lanes.iter().any(|lane| *lane.member == *member && lane.start <= since && since + SECOND < lane.end);
     let is_silent = evidence.last_heard().is_none_or(|heard| heard.time < since + SECOND);
-    (is_silent && !has_run).then(|| if evidence.port_refused().is_some() { Cause::Ended } else { Cause::Rebooted })
+    (is_silent && !has_run).then(|| if evidence.is_host_silent() { Cause::Rebooted } else { Cause::Ended })
 }
 
 fn after_the_end(evidence: &Evidence<'_>, summary: &Summary, outside: Cause) -> (Cause, String) {
@@ -103,8 +103,10 @@ fn after_the_end(evidence: &Evidence<'_>, summary: &Summary, outside: Cause) -> 
         (outside, "although it went on running: it was copied early, or had reached its limit")
     } else if evidence.port_refused().is_some() {
         (Cause::Crashed, "without a shutdown (its last seconds may be missing)")
-    } else {
+    } else if evidence.is_host_silent() {
         (Cause::Vanished, "without a shutdown: its host failed, or it was still paused, or the file was copied early")
+    } else {
+        (outside, "without a shutdown; the accuser's recording would tell whether its host still answered")
     };
     (cause, format!("ends at {end}, {ago} before, {how}"))
 }

@@ -95,6 +95,11 @@ impl<'a> Evidence<'a> {
         self.during.iter().find(is_refusal).map(|entry| entry.time)
     }
 
+    /// Whether the accuser is known to have had no answer from the member's host, not even from a closed port.
+    pub(super) fn is_host_silent(&self) -> bool {
+        self.port_refused().is_none() && (self.has_accuser || self.silence.is_some())
+    }
+
     fn is_port_check(&self, entry: &Entry) -> bool {
         self.about(entry, "indirect_ping").is_some_and(|request| request.get("check_port").is_some())
     }
