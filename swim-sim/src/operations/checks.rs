@@ -7,7 +7,7 @@ use std::time::Instant;
 use swim_driver::{Member, Name, Query, QueryAnswer, Status};
 
 use super::observer::{Process, value_of};
-use super::operator::Operator;
+use super::operator::{LATE_JOIN, Operator};
 use super::{Checked, forbid, forbid_if};
 use crate::{ms, secs};
 
@@ -166,6 +166,11 @@ impl Operator<'_> {
 
     /// Traffic must return to at most twice what it was before anything happened.
     pub(super) async fn become_idle(&self, idle: u64) -> Checked {
+        // A cluster is not calm while programs still call for joins.
+        let last_start = self.all.borrow().running.values().map(|it| it.started).max();
+        if let Some(started) = last_start.filter(|_| self.setting.start == super::world::Start::Snapshot) {
+            self.wait((started + LATE_JOIN + NEWS).saturating_duration_since(self.sim.clock())).await?;
+        }
         let rate = self.packet_rate().await?;
         forbid("idle-again", (rate > idle * 2).then(|| format!("members send {rate} packets instead of {idle}")))
     }

@@ -22,6 +22,8 @@ use crate::{Simulated, Simulation, ms, secs};
 
 pub(super) const OURS: &str = "ours";
 const THEIRS: &str = "theirs";
+/// When a program that has started with only its snapshot joins its seeds.
+pub(super) const LATE_JOIN: Duration = secs(60);
 
 pub(super) struct Operator<'a> {
     pub(super) sim: &'a Simulation,
@@ -451,7 +453,7 @@ impl<'a> Operator<'a> {
         let traffic = self.script.traffic.filter(|_| sends).map(|traffic| (traffic, senders));
         let (seeds, mut call) = (options.seeds.clone(), (self.setting.call, ms(0)));
         if self.setting.start == Start::Snapshot && options.snapshot.as_ref().is_some_and(|path| path.exists()) {
-            (options.seeds, call) = (Vec::new(), (Call::JoinSeeds, secs(60)));
+            (options.seeds, call) = (Vec::new(), (Call::JoinSeeds, LATE_JOIN));
         } else if call.0 == Call::Join && self.has_other_cluster {
             call.0 = Call::JoinSeeds; // `join` is meant to unite clusters.
         }
