@@ -5,6 +5,7 @@ use core::time::Duration;
 use futures_lite::future::poll_once;
 use swim_core::wire;
 use swim_driver::{Cluster, Delivery, Event, Options, Query, QueryAnswer, Status, Transport, UserEventError};
+use swim_sim::network::{Fault, Route};
 use swim_sim::{Simulated, ms, secs};
 
 use crate::members::{Members, NAMES, stories};
@@ -54,6 +55,25 @@ fn events_arrive() {
             assert_eq!(OTHERS.map(|name| heard(all, name)), [count; 4]);
         });
     }
+}
+
+/// TCP repeats a lost SYN after a second, when the sender has stopped.
+#[test]
+fn an_event_arrives_if_the_tunnels_to_its_zone_stall() {
+    stories(10, async |all, rng| {
+        all.start(&NAMES, rng, |options| {
+            tcp(options);
+            options.config.zone = Some(if options.config.name.as_bytes()[0] < b'd' { "far" } else { "home" }.into());
+        })
+        .await;
+        let far = ["a", "b", "c"].map(|name| all.sim.address(name));
+        let route = Route::between(&[all.sim.address("e")], &far);
+        all.sim.network().impose(route, Fault::TcpBlocked);
+        say(&all.at("e"), 1, 10);
+        poll_once(all.at("e").shutdown()).await;
+        all.sim.sleep(ms(400)).await;
+        assert_eq!(OTHERS.map(|name| heard(all, name)), [1; 4]);
+    });
 }
 
 #[test]

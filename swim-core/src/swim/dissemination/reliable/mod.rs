@@ -433,6 +433,7 @@ impl Reliable {
 
     pub(in crate::swim) fn drain(&mut self, cx: &mut Cx<'_>) {
         self.is_draining = true;
+        review::arm_review(cx);
         for id in 0..self.peers.len() {
             self.peers[id].window = Window::widest(self.rto_of(id as PeerId));
             self.schedule(cx, id as PeerId);

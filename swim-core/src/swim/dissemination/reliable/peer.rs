@@ -109,8 +109,10 @@ pub(super) struct Peer {
     pub(super) troubled_until: Option<Instant>,
     /// How many more hops its last notice of congestion may travel, and when that came.
     pub(super) notice: Option<(u8, Instant)>,
-    /// Its condition at the last review.
-    pub(super) reviewed: Condition,
+    /// Whether a review has found it behind while its window allowed us to send.
+    pub(super) could_catch_up: bool,
+    /// Since when all its acks have shown a long delay.
+    pub(super) delayed_since: Option<Instant>,
     pub(super) waiting: VecDeque<Delivery>,
     /// Whether a query or a message about a member may be waiting behind user events.
     is_out_of_order: bool,
@@ -165,7 +167,8 @@ impl Peer {
             is_slow: false,
             troubled_until: None,
             notice: None,
-            reviewed: Condition::Prompt,
+            could_catch_up: false,
+            delayed_since: None,
             waiting: VecDeque::new(),
             is_out_of_order: false,
             due: Instant::ZERO,

@@ -85,7 +85,7 @@ impl Reliable {
             self.review_pace(cx);
         }
         if packet_id.copy == 1 {
-            self.check_delay(cx.now, sent.to, sent.times[0], len);
+            self.check_delay(cx, sent.to, sent.times[0], len);
         }
         self.mark_responsive(cx, sent.to);
         self.schedule(cx, sent.to);
@@ -128,7 +128,7 @@ impl Reliable {
         }
         peer.window.on_ack(cx.now, !peer.waiting.is_empty(), peer.rtt.base());
         if packet_id.copy == 1 && cx.now - sent <= LATE_MAX {
-            self.check_delay(cx.now, id, sent, 0);
+            self.check_delay(cx, id, sent, 0);
         }
         self.mark_responsive(cx, id);
         self.schedule(cx, id);
@@ -250,8 +250,10 @@ impl Reliable {
         let (sent, peer) = (self.sent.get_mut(&number)?, &self.peers[id]);
         let (mut undelivered, members) = (Undelivered::new(peer.position?), self.borders.members(peer.zone));
         self.queued_bytes -= sent.len();
+        // The last events of a node that stops have no successor that would show the gap.
+        let is_repairable = self.can_fetch && !self.is_draining;
         let is_lost =
-            retry != Retry::Wait && self.can_fetch && self.borders.may_leave(now, peer.zone, peer.timeouts > 1);
+            retry != Retry::Wait && is_repairable && self.borders.may_leave(now, peer.zone, peer.timeouts > 1);
         // A zone that has been heard since is not cut off, so our receiver may have crashed. Large zones hold back.
         let is_heard = peer.is_abroad && self.borders.silence(now, peer.zone) < now - sent.times[0];
         let is_back = border == Border::Cut && is_heard && self.borders.crowd() == 1;

@@ -1,6 +1,7 @@
 //! While messages wait, looks at all queues a few times a second: finds the state of each border, and lets each late
 //! message meet its fate.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -9,6 +10,7 @@ use super::congestion::HOPS_MAX;
 use super::decision::{Border, Cargo, Census, Condition, Fate, fate};
 use super::peer::{Delivery, TRIED_FOR, Undelivered};
 use crate::cx::Cx;
+use crate::swim::dissemination::{RingPosition, Urgency};
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::message::tree::ZoneId;
@@ -23,12 +25,24 @@ impl Reliable {
         }
         (self.congestion, self.can_fetch) = (None, can_fetch);
         let undelivered = (0..self.peers.len()).filter_map(|id| self.review_peer(cx, id)).collect();
-        if self.peers.iter().any(|peer| !peer.waiting.is_empty() || peer.troubled_until.is_some()) {
+        if self.is_draining || self.peers.iter().any(|peer| !peer.waiting.is_empty() || peer.troubled_until.is_some()) {
             arm_review(cx);
         } else {
             self.borders.open_all();
         }
         undelivered
+    }
+
+    /// If this node is about to stop, the last event for each peer that has not answered since the last review.
+    pub(in crate::swim::dissemination) fn stranded(&self, now: Instant) -> BTreeMap<RingPosition, Delivery> {
+        let packets = self.sent.values().take_while(|_| self.is_draining);
+        let last_events = packets.filter_map(|sent| {
+            let peer = &self.peers[sent.to as usize];
+            let last = sent.deliveries.iter().rfind(|it| it.urgency == Urgency::Event && it.may_relay)?;
+            let receiver = peer.position.filter(|_| now - peer.last_ack.max(last.since) >= REVIEW_INTERVAL)?;
+            Some((receiver, last.clone()))
+        });
+        last_events.collect()
     }
 
     /// Finds out the state of the border to a zone.
@@ -81,9 +95,10 @@ impl Reliable {
         if border == Border::Congested && peer.notice.is_some() {
             peer.troubled_until = Some(now); // Another forwarder would do no better.
         }
-        // After TCP has repaired a loss, a fast peer has old messages too, but it takes them before the next review.
-        let was_prompt = core::mem::replace(&mut peer.reviewed, condition) == Condition::Prompt;
-        if was_prompt && condition == Condition::Lagging && cx.paths.len_max(now, peer.address) == 0 {
+        // After TCP has repaired a loss, a fast peer has old messages too, but it takes them once we send again.
+        let could_catch_up = peer.could_catch_up;
+        peer.could_catch_up = condition != Condition::Prompt && (could_catch_up || now >= peer.window.not_before);
+        if !could_catch_up && condition == Condition::Lagging && cx.paths.len_max(now, peer.address) == 0 {
             return None;
         }
         let may_leave = condition != Condition::Lagging && self.borders.may_leave(now, peer.zone, true);
@@ -119,10 +134,11 @@ impl Reliable {
 
 pub(super) fn arm_review(cx: &mut Cx<'_>) {
     if cx.timers.deadline(Timer::Congestion).is_none() {
-        cx.timers.arm(Timer::Congestion, cx.now + TRIED_FOR / 4);
+        cx.timers.arm(Timer::Congestion, cx.now + REVIEW_INTERVAL);
     }
 }
 
+const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 /// For how long a peer that was silent or slow is not asked to forward messages.
 pub(super) const TROUBLE_LASTS: Duration = Duration::from_secs(10);
 /// If a message has waited for this long at a congested border, new events are refused.

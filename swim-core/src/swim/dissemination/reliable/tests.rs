@@ -333,14 +333,76 @@ fn a_tunnel_that_resumes_after_a_stall_is_slow_only_if_it_goes_on_lagging() {
         if is_tunnel {
             scene.parts.paths.on_peer_without_datagrams(scene.parts.now, address(2), false);
         }
-        scene.enqueue(2, scene.delivery(10));
-        scene.reliable.peers[0].window.not_before = scene.start + Duration::from_secs(5);
+        (0..40).for_each(|_| scene.enqueue(2, scene.delivery(1000)));
+        scene.reliable.peers[0].window.not_before = scene.start + Duration::from_millis(1990);
         scene.run(1200);
         scene.reliable.peers[0].last_ack = scene.parts.now;
         scene.enqueue(2, scene.delivery(10));
-        for (millis, is_slow) in [(1500, !is_tunnel), (1750, true)] {
+        // Our own pause does not count, nor does the first review after it.
+        for (millis, is_slow) in [(1500, !is_tunnel), (2000, !is_tunnel), (2250, true)] {
             scene.run(millis);
             assert_eq!(scene.reliable.peers[0].is_slow, is_slow, "after {millis} ms, tunnel: {is_tunnel}");
+            scene.reliable.peers[0].rtt.note(Duration::from_secs(1));
         }
+    }
+}
+
+#[test]
+fn delay_in_a_tunnel_shrinks_the_window_only_if_it_lasts() {
+    for (is_tunnel, expected) in [(false, [8, 8, 4, 2]), (true, [16, 16, 16, 8])] {
+        let mut scene = Scene::new();
+        if is_tunnel {
+            scene.parts.paths.on_peer_without_datagrams(scene.parts.now, address(2), false);
+        }
+        scene.enqueue(2, scene.delivery(10));
+        scene.reliable.peers[0].rtt.note(Duration::from_millis(60));
+        let windows = [400, 60, 400, 400].map(|rtt| {
+            let sent = scene.parts.now;
+            scene.parts.now = sent + Duration::from_millis(rtt);
+            // Two packets of one round trip.
+            (0..2).for_each(|_| scene.reliable.check_delay(&scene.parts.cx(), 0, sent, 1000));
+            scene.reliable.peers[0].window.packets()
+        });
+        assert_eq!(windows, expected, "tunnel: {is_tunnel}");
+    }
+}
+
+#[test]
+fn only_the_last_event_for_a_silent_peer_is_stranded() {
+    let mut scene = Scene::new();
+    scene.reliable.borders.note_ack(ZoneId::NONE, Duration::from_secs(1));
+    for peer in [2, 3] {
+        [1000, 999].into_iter().for_each(|len| scene.enqueue(peer, scene.delivery(len)));
+        scene.enqueue(peer, Delivery { urgency: Urgency::Value, ..scene.delivery(10) });
+        scene.enqueue(peer, Delivery { may_relay: false, ..scene.delivery(20) });
+    }
+    scene.run(100);
+    scene.ack(3);
+    let stranded = |scene: &Scene, millis| {
+        let all = scene.reliable.stranded(scene.start + Duration::from_millis(millis));
+        Vec::from_iter(all.iter().map(|(receiver, it)| (receiver.hash, it.message.len())))
+    };
+    assert_eq!(stranded(&scene, 250), []);
+    scene.reliable.drain(&mut scene.parts.cx());
+    assert_eq!([249, 250].map(|millis| stranded(&scene, millis)), [vec![], vec![(2, 999)]]);
+}
+
+#[test]
+fn a_node_that_stops_repeats_what_is_lost_at_a_strained_border() {
+    for is_draining in [false, true] {
+        let (mut scene, far) = (Scene::new(), ZoneId(2));
+        scene.reliable.borders.track(scene.start, ZoneId(1), 5, true);
+        scene.reliable.borders.track(scene.start, far, 5, false);
+        scene.reliable.can_fetch = true;
+        scene.reliable.borders.note_heard(scene.start, far);
+        scene.reliable.borders.note_ack(far, Duration::from_millis(20));
+        scene.reliable.borders.note_queueing(scene.start, far, Duration::from_millis(200));
+        let (position, delivery) = (RingPosition { hash: 2, member: MemberId(2) }, scene.delivery(10));
+        scene.reliable.enqueue(&mut scene.parts.cx(), address(2), position, far, delivery);
+        if is_draining {
+            scene.reliable.drain(&mut scene.parts.cx());
+        }
+        scene.run(100);
+        assert_eq!(scene.times(2).len() > 1, is_draining);
     }
 }

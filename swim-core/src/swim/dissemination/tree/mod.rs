@@ -182,6 +182,15 @@ impl Tree {
         for undelivered in self.reliable.review(cx, can_fetch) {
             self.reassign(cx, table, undelivered);
         }
+        // A timeout may outlast our shutdown, as may a lost SYN. A member near us can go on trying.
+        for (receiver, Delivery { message, urgency, range, .. }) in self.reliable.stranded(cx.now) {
+            let is_fit = |id| id != receiver.member && self.can_relay(cx.roster, table, id);
+            let near = choose_one(table, cx.targets, |id| is_fit(id) && !self.is_abroad(id));
+            if let Some(heir) = near.or_else(|| choose_one(table, cx.targets, is_fit)) {
+                cx.stats.news_taken_over += 1;
+                self.enqueue(cx, position(cx.roster, heir), Delivery::new(cx.now, message, urgency, range));
+            }
+        }
     }
 
     /// Adds a member to the ring or removes it, after its state, its versions or its zone have changed.
@@ -419,6 +428,12 @@ impl Tree {
         range.is_limited() && self.is_abroad(receiver.member)
     }
 
+    fn can_relay(&self, roster: &Roster, table: &Table, id: MemberId) -> bool {
+        table.state(id) == Some(State::Alive)
+            && self.reliable.is_good(roster.address(id), self.zones.of(id))
+            && self.belongs_on_ring(roster, id)
+    }
+
     /// Asks another member to cover the `range` of a `receiver` that does not answer, because perhaps only our
     /// connection to it is broken. Returns whether there is one to ask.
     fn send_via_relay(
@@ -431,9 +446,7 @@ impl Tree {
         range: Range,
     ) -> bool {
         let roster = &*cx.roster;
-        let is_good =
-            |id| table.state(id) == Some(State::Alive) && self.reliable.is_good(roster.address(id), self.zones.of(id));
-        let is_fit = |id| id != receiver.member && is_good(id) && self.belongs_on_ring(roster, id);
+        let is_fit = |id| id != receiver.member && self.can_relay(roster, table, id);
         // Any other relay would send a second copy across the same border.
         let is_strained = self.reliable.borders.is_strained(cx.now, self.zones.of(receiver.member));
         let may_be_any = !urgency.is_bulk() && !is_strained || !self.is_abroad(receiver.member);
