@@ -145,16 +145,20 @@ fn a_crash_is_not_blamed_on_the_host_if_nobody_recorded_has_dialled() {
     for seed in 0..3 {
         let directory = Directory::new(&format!("undialled-{seed}"));
         run(seed, async |sim| {
-            let _scene = Scene::start(sim, &directory, serf_wire).await;
+            let adjust = |options: &mut Options| {
+                serf_wire(options);
+                if options.config.name.as_bytes() == b"b" {
+                    options.config.swim.probe_interval = secs(3600);
+                }
+            };
+            let _scene = Scene::start(sim, &directory, adjust).await;
             sim.crash("d");
             sim.sleep(secs(30)).await;
             sim.restart("d");
             sim.sleep(secs(15)).await;
         });
-        for files in ["a", "b", "c", "e", "f"].into_iter().flat_map(|name| [[name, "d.old"], [name, "d"]]) {
-            let said = &objects(&directory, &files, &["--why=d"])[0];
-            assert!(["crashed", "ended", "unknown"].contains(&said["cause"].as_str().unwrap()), "{files:?}: {said}");
-        }
+        let causes = ["d.old", "d"].map(|own| objects(&directory, &["b", own], &["--why=d"])[0]["cause"].clone());
+        assert!(causes.iter().all(|cause| cause == "ended" || cause == "unknown"), "{causes:?}");
     }
 }
 
