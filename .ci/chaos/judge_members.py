@@ -84,8 +84,9 @@ class MemberJudge:
         elif kind == "member_leave" and any(it.start < time - 3 and time + 0.01 < it.stop for it in lives):
             rule = "true-failed"
             has_left = any(not it.killed and time - 60 < it.stop < time for it in lives)
-            if woke and has_left and self.told(observer, "member_join", member, time, time + 1):
-                excuse = "a leave and a join that have waited in its socket"
+            # Nobody sends the join to an observer that counts as failed, so it comes only with the observer's return.
+            if woke and has_left and self.told(observer, "member_join", member, time, time + RETURN_SECONDS):
+                excuse = "a true leave that has waited in its socket"
         elif kind == "isolated" and not apart:
             rule = "true-isolated"
             if any(not it.alone for it in faults):
