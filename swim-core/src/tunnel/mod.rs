@@ -79,6 +79,8 @@ struct Tunnel {
     asked: Option<Instant>,
     /// The same for any packet.
     unanswered: Option<Instant>,
+    /// When we first sent a question after the peer's last answer. Its other packets do not count.
+    questioned: Option<Instant>,
     /// The last ping that we have put into it.
     ping: Option<SequenceNumber>,
     redials: u32,
@@ -196,7 +198,7 @@ impl Tunnels {
     /// Must be called when `peer` has answered a ping. The answer may have come in another tunnel than the ping went.
     pub(crate) fn on_answer(&mut self, peer: SocketAddr) {
         if let Some(tunnel) = self.choose(peer).and_then(|id| self.open.get_mut(&id)) {
-            (tunnel.asked, tunnel.unanswered) = (None, None);
+            (tunnel.asked, tunnel.unanswered, tunnel.questioned) = (None, None, None);
         }
     }
 
@@ -238,11 +240,12 @@ impl Tunnels {
     /// Must be called before a question is sent to `peer`. If earlier ones had no answer, replaces the tunnel, because
     /// the connection may be broken in a way that TCP would take minutes to notice.
     pub(crate) fn before_question(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, rto: Duration) {
-        // The peer's own packets do not show that ours arrive.
+        // The peer's own packets do not show that ours arrive. Questions in other tunnels show nothing about this one.
         let in_vain = cx.paths.get(peer).and_then(|search| search.stream_asked).unwrap_or(cx.now);
         if let Some(id) = self.choose(peer)
             && let Some(tunnel) = self.open.get_mut(&id)
-            && cx.now - (*tunnel.asked.get_or_insert(cx.now)).min(in_vain.max(tunnel.connected))
+            && let in_vain = in_vain.max(tunnel.connected).max(*tunnel.questioned.get_or_insert(cx.now))
+            && cx.now - (*tunnel.asked.get_or_insert(cx.now)).min(in_vain)
                 >= patience(rto).max(self.dial_time * DIAL_MARGIN)
         {
             if tunnel.state != State::Open && self.dial_time * DIAL_MARGIN > STALE_AFTER {
@@ -553,6 +556,7 @@ impl Tunnel {
             used: now,
             asked,
             unanswered: None,
+            questioned: (state != State::Open).then_some(now),
             ping: None,
             redials,
         }

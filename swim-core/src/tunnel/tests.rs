@@ -105,3 +105,19 @@ fn a_stall_needs_a_packet_and_a_question_that_no_trial_has_explained() {
     assert_eq!(scene.1.stalled(asked + second, second, asked, true), Some(peer));
     assert_eq!(scene.1.stalled(asked + second * 20, second, asked + second, true), None);
 }
+
+#[test]
+fn a_tunnel_is_replaced_only_for_its_own_unanswered_questions() {
+    let (mut scene, peer) = (Scene::new(), address(2));
+    let (id, start) = (scene.accept(peer, peer), scene.0.now);
+    scene.0.paths.change(start, peer, start, |search| search.stream_asked = Some(start));
+    for (has_answered, stays) in [(false, true), (true, true), (false, false)] {
+        scene.0.now += STALE_AFTER * 2;
+        scene.1.on_data(scene.0.now, id, b"packet");
+        if has_answered {
+            scene.1.on_answer(peer);
+        }
+        scene.1.before_question(&mut scene.0.cx(), peer, Duration::ZERO);
+        assert_eq!(scene.1.contains(id), stays);
+    }
+}
