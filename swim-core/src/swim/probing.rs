@@ -278,17 +278,23 @@ impl Swim {
     }
 
     /// Pings the members whose crash we have just declared. If we have been cut off, pings a few of the `failed`
-    /// members that we only presume dead.
-    pub(crate) fn seek_return(&mut self, cx: &mut Cx<'_>, failed: &[MemberId]) {
+    /// members that we only presume dead. The members also take turns at pinging the `senders` whose events they lack.
+    pub(crate) fn seek_return(&mut self, cx: &mut Cx<'_>, failed: &[MemberId], senders: &[MemberId]) {
         for member in self.detector.witness().map(|witness| witness.awaited(cx.now, &self.table)).unwrap_or_default() {
             self.ping_for(cx, PingPurpose::Return(cx.roster.address(member)), member);
         }
         // A large zone seldom tries an exchange with one that it has lost, so its members take turns at pinging it.
-        if let Some(borders) = self.dissemination.borders().filter(|it| it.crowd() > 1 && !failed.is_empty())
+        let sought = if let Some(borders) =
+            self.dissemination.borders().filter(|it| it.crowd() > 1 && !failed.is_empty())
             && let member = failed[cx.targets.below(failed.len())]
             && borders.members(ZoneId::of(cx.roster.zone(member))) == 0
-            && cx.targets.below(self.dissemination.zone_len() * 2) == 0
         {
+            (cx.targets.below(self.dissemination.zone_len() * 2) == 0).then_some(member)
+        } else {
+            let is_turn = !senders.is_empty() && cx.targets.below(self.table.active() + 1) < RETURN_PINGS;
+            is_turn.then(|| senders[cx.targets.below(senders.len())])
+        };
+        if let Some(member) = sought {
             self.ping_for(cx, PingPurpose::Return(cx.roster.address(member)), member);
         }
         if self.is_isolated() && !cx.paths.has_datagrams() {

@@ -1,6 +1,7 @@
 //! Tries to reach failed members again (docs/protocol/serf.md 6.4). SWIM forgets failed members after a few seconds, so
 //! it alone would not reunite a cluster after a long network partition.
 
+use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use crate::cx::Cx;
@@ -8,6 +9,7 @@ use crate::ids::MemberId;
 use crate::log::log;
 use crate::serf::Serf;
 use crate::serf::config::Life;
+use crate::serf::user_event::logs::Logs;
 use crate::swim::Swim;
 use crate::timers::Timer;
 
@@ -18,10 +20,14 @@ impl Serf {
         }
     }
 
-    /// Called at each probe tick. A node that was cut off does not wait for the next `reconnect_interval`.
+    /// Called at each probe tick. A node that was cut off does not wait for the next `reconnect_interval`. Nor does
+    /// one that lacks events of a failed member, because it would have given them up by then.
     pub(crate) fn seek_return(&self, cx: &mut Cx<'_>, swim: &mut Swim) {
         if !self.config.reconnect_interval.is_zero() && self.life() == Life::Alive {
-            swim.seek_return(cx, self.records.failed());
+            let failed = self.records.failed();
+            let senders = self.logs.iter().flat_map(Logs::awaited_senders).filter_map(|name| cx.roster.find(name));
+            let awaited = Vec::from_iter(senders.filter(|id| failed.contains(id)));
+            swim.seek_return(cx, failed, &awaited);
         }
     }
 

@@ -214,6 +214,12 @@ impl Logs {
         self.wake_at(due);
     }
 
+    /// The names of the senders for whose events we wait, although no member in reach seems to have them.
+    pub(crate) fn awaited_senders(&self) -> impl Iterator<Item = &[u8]> {
+        let stalled = self.gaps.iter().filter(|(_, gap)| !gap.has_source);
+        stalled.filter_map(|(id, _)| Some(self.logs.get(id)?.name.as_bytes()))
+    }
+
     /// The time until now does not count: the tree leaves gaps to a member that is not heard, which cannot ask either.
     pub(crate) fn pause_waits(&mut self, now: Instant) {
         self.gaps.values_mut().for_each(|gap| gap.counted = now);
