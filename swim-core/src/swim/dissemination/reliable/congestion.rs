@@ -58,14 +58,11 @@ impl Reliable {
     /// Must be called when a packet that was `sent` then has been acknowledged. TCP and long queues hide loss, so delay
     /// counts as congestion too, as in LEDBAT (RFC 6817). This keeps the queues short in which pings wait.
     #[inline]
-    pub(super) fn check_delay(&mut self, cx: &Cx<'_>, id: PeerId, sent: Instant, len: usize) {
-        let (now, peer) = (cx.now, &mut self.peers[id as usize]);
+    pub(super) fn check_delay(&mut self, now: Instant, id: PeerId, sent: Instant, len: usize) {
+        let peer = &mut self.peers[id as usize];
         let delay = peer.rtt.queueing(now - sent);
         let limit = if peer.is_abroad { DELAY_MAX / 2 } else { DELAY_MAX };
-        peer.delayed_since = (delay > limit).then(|| peer.delayed_since.unwrap_or(now));
-        // A retransmission of TCP delays one round trip. A queue also delays the next.
-        let is_queue = peer.delayed_since.is_some_and(|since| sent >= since || cx.paths.len_max(now, peer.address) > 0);
-        if is_queue && !self.is_draining && (peer.len + len) * 2 > self.payload_len_max {
+        if delay > limit && !self.is_draining && (peer.len + len) * 2 > self.payload_len_max {
             peer.window.on_delay(now, sent, delay);
             self.strained_until = now + STRAINED_FOR;
         }
@@ -120,7 +117,8 @@ impl Reliable {
     }
 }
 
-/// More time in queues is congestion. At a border, half of it is.
+/// More time in queues is congestion. At a border, half of it is. The time for which TCP repairs a loss counts too,
+/// because a full link with a short queue shows itself in no other way.
 const DELAY_MAX: Duration = Duration::from_millis(250);
 const STRAINED_FOR: Duration = Duration::from_secs(3);
 const SMOOTH_RTO_MAX: Duration = Duration::from_millis(20);

@@ -111,8 +111,6 @@ pub(super) struct Peer {
     pub(super) notice: Option<(u8, Instant)>,
     /// Whether a review has found it behind while its window allowed us to send.
     pub(super) could_catch_up: bool,
-    /// Since when all its acks have shown a long delay.
-    pub(super) delayed_since: Option<Instant>,
     pub(super) waiting: VecDeque<Delivery>,
     /// Whether a query or a message about a member may be waiting behind user events.
     is_out_of_order: bool,
@@ -168,7 +166,6 @@ impl Peer {
             troubled_until: None,
             notice: None,
             could_catch_up: false,
-            delayed_since: None,
             waiting: VecDeque::new(),
             is_out_of_order: false,
             due: Instant::ZERO,

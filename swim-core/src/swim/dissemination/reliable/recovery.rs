@@ -85,7 +85,7 @@ impl Reliable {
             self.review_pace(cx);
         }
         if packet_id.copy == 1 {
-            self.check_delay(cx, sent.to, sent.times[0], len);
+            self.check_delay(cx.now, sent.to, sent.times[0], len);
         }
         self.mark_responsive(cx, sent.to);
         self.schedule(cx, sent.to);
@@ -128,7 +128,7 @@ impl Reliable {
         }
         peer.window.on_ack(cx.now, !peer.waiting.is_empty(), peer.rtt.base());
         if packet_id.copy == 1 && cx.now - sent <= LATE_MAX {
-            self.check_delay(cx, id, sent, 0);
+            self.check_delay(cx.now, id, sent, 0);
         }
         self.mark_responsive(cx, id);
         self.schedule(cx, id);

@@ -348,26 +348,6 @@ fn a_tunnel_that_resumes_after_a_stall_is_slow_only_if_it_goes_on_lagging() {
 }
 
 #[test]
-fn delay_in_a_tunnel_shrinks_the_window_only_if_it_lasts() {
-    for (is_tunnel, expected) in [(false, [8, 8, 4, 2]), (true, [16, 16, 16, 8])] {
-        let mut scene = Scene::new();
-        if is_tunnel {
-            scene.parts.paths.on_peer_without_datagrams(scene.parts.now, address(2), false);
-        }
-        scene.enqueue(2, scene.delivery(10));
-        scene.reliable.peers[0].rtt.note(Duration::from_millis(60));
-        let windows = [400, 60, 400, 400].map(|rtt| {
-            let sent = scene.parts.now;
-            scene.parts.now = sent + Duration::from_millis(rtt);
-            // Two packets of one round trip.
-            (0..2).for_each(|_| scene.reliable.check_delay(&scene.parts.cx(), 0, sent, 1000));
-            scene.reliable.peers[0].window.packets()
-        });
-        assert_eq!(windows, expected, "tunnel: {is_tunnel}");
-    }
-}
-
-#[test]
 fn only_the_last_event_for_a_silent_peer_is_stranded() {
     let mut scene = Scene::new();
     scene.reliable.borders.note_ack(ZoneId::NONE, Duration::from_secs(1));
