@@ -205,11 +205,14 @@ impl Core {
         Ok(())
     }
 
-    /// Goes on with packets for a while.
-    pub(super) fn on_event_stream_failed(&mut self, now: Instant) {
+    /// Goes on with packets for a while. But a single closed port only shows that this member has stopped.
+    pub(super) fn on_event_stream_failed(&mut self, now: Instant, is_refused: bool) {
         let fetch = &mut self.event_fetch;
-        fetch.next_stream = now + STREAM_BACKOFF.pause(fetch.failures);
-        (fetch.running, fetch.rooms, fetch.failures) = (None, [ROOM_MIN; 2], fetch.failures.saturating_add(1));
+        match (fetch.running.take(), &mut self.serf.logs) {
+            (Some(running), Some(logs)) if is_refused && fetch.failures == 0 => logs.on_refused(now, &running.ask),
+            _ => (fetch.next_stream, fetch.rooms) = (now + STREAM_BACKOFF.pause(fetch.failures), [ROOM_MIN; 2]),
+        }
+        fetch.failures = fetch.failures.saturating_add(1);
         self.fetch_events(now);
     }
 

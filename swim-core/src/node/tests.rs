@@ -5,6 +5,7 @@ mod budgets;
 mod clusters;
 mod compare;
 mod direct;
+mod event_fetch;
 mod moves;
 mod tunnels;
 

@@ -284,8 +284,9 @@ impl Core {
     }
 
     pub(super) fn on_stream_failed(&mut self, now: Instant, role: Role, error: ExchangeError) {
+        let is_refused = error == ExchangeError::Stream(StreamFailure::Refused);
         match role {
-            Role::PortCheck(seq) if error == ExchangeError::Stream(StreamFailure::Refused) => {
+            Role::PortCheck(seq) if is_refused => {
                 let (mut cx, swim, _) = self.parts(now);
                 swim.on_port_refused(&mut cx, seq);
             }
@@ -294,7 +295,7 @@ impl Core {
             Role::PushPull { dial, purpose, .. } => self.on_dial_failed(now, dial, purpose, error),
             Role::Fetch(number) => self.fetch_over(now, number),
             Role::Journal(command) => self.commands.done(command, Err(CommandError::Exchange(error))),
-            Role::Events => self.on_event_stream_failed(now),
+            Role::Events => self.on_event_stream_failed(now, is_refused),
             Role::Message(command) => self.direct_over(
                 command,
                 Err(if error == ExchangeError::TimedOut {

@@ -17,6 +17,8 @@ pub(super) struct Gap {
     /// When to ask.
     due: Instant,
     tries: u32,
+    /// The member that we have asked last, until it answers. It may have stopped, so another one is next.
+    unanswered: Option<MemberId>,
     /// Until then, the tree seems to be working off a backlog of this log.
     flows_until: Instant,
     /// How long we had waited at `counted`. The time for which our process stood still is not included.
@@ -85,6 +87,7 @@ impl Gap {
         Self {
             due,
             tries: 0,
+            unanswered: None,
             flows_until: now,
             waited: Duration::ZERO,
             counted: now,
@@ -313,7 +316,10 @@ impl Logs {
             let mut member = ask.as_ref().map(|ask| ask.member);
             let is_overdue = gap.waited >= GAP_WAIT_MAX;
             if member.is_none() || gap.passed.is_some() || is_overdue {
-                let fresh = gap.sources(log.name.as_bytes()).find_map(|source| choose(source, &gap.lacking));
+                let mut best = |except: &[_]| gap.sources(log.name.as_bytes()).find_map(|it| choose(it, except));
+                let silent = gap.unanswered.filter(|_| !gap.is_informant_next);
+                let other = silent.and_then(|silent| best(&[&gap.lacking[..], &[silent]].concat()));
+                let fresh = other.or_else(|| best(&gap.lacking));
                 let is_hopeless = fresh.is_none() || gap.is_stuck && is_overdue;
                 // One more witness is no use, and must not cost the gap its turn: there may be thousands of senders.
                 let is_for_another = |ask: &Ask| !ask.is_import && fresh.is_some_and(|fresh| fresh != ask.member);
@@ -339,9 +345,10 @@ impl Logs {
                 wanted.extend(holes.map(|(first, last)| Wanted { log: id, first, last }));
             }
             let pause = Backoff::doubling(self.settling, TICK).pause(gap.tries);
-            self.gaps
-                .entry(id)
-                .and_modify(|gap| (gap.due, gap.tries, gap.is_informant_next) = (now + pause, gap.tries + 1, false));
+            self.gaps.entry(id).and_modify(|gap| {
+                (gap.due, gap.tries, gap.is_informant_next) = (now + pause, gap.tries + 1, false);
+                gap.unanswered = ask.as_ref().map(|ask| ask.member);
+            });
             self.wake_at(now + pause);
         }
         ask
@@ -382,11 +389,19 @@ impl Logs {
         gap.note_lacking(now, by);
     }
 
+    /// Makes the next request for the events of `ask` due at once.
+    pub(crate) fn on_refused(&mut self, now: Instant, ask: &Ask) {
+        for wanted in &ask.wanted {
+            self.gaps.entry(wanted.log).and_modify(|gap| gap.due = now);
+        }
+    }
+
     /// Handles the end of the answer to `ask`. If the member has more, `cut_short` is the log in which it has stopped.
     pub(crate) fn on_answered(&mut self, now: Instant, ask: &Ask, cut_short: Option<LogId>, has_brought_events: bool) {
         self.fetched = has_brought_events.then_some(now).or(self.fetched);
         for Wanted { log: id, first, last } in &ask.wanted {
             let (Some(gap), Some(log)) = (self.gaps.get_mut(id), self.logs.get(id)) else { continue };
+            gap.unanswered = None;
             if has_brought_events && !ask.is_import {
                 gap.declined.clear(); // They may be fetching the rest by now.
             }

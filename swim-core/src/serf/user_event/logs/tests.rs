@@ -192,6 +192,20 @@ fn a_jump_of_the_clock_ages_events_as_far_as_the_cluster_confirms() {
 }
 
 #[test]
+fn a_silent_member_is_asked_twice_in_a_row_only_if_there_is_no_other() {
+    for (members, expected) in [(2, [1, 2, 1, 2]), (1, [1; 4])] {
+        let mut logs = logs(&Config::default());
+        arrive(&mut logs, at(0), &header(b"a", 2), 1);
+        let choose = |source: Source<'_>, except: &[MemberId]| {
+            let is_direct = !matches!(source, Source::Importer(_) | Source::Instead(_));
+            (1..=members).map(MemberId).find(|it| is_direct && !except.contains(it))
+        };
+        let asked = [2, 4, 6, 8].map(|second| logs.next_ask(at(second * 1000), &cursor(), 1, choose).unwrap().member.0);
+        assert_eq!(asked, expected);
+    }
+}
+
+#[test]
 fn a_log_that_the_tree_is_working_off_is_not_fetched() {
     let mut logs = logs(&Config::default());
     logs.hear_of(at(0), &mut cursor(), &header(b"a", 9), None, false);

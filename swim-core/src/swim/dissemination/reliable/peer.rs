@@ -47,6 +47,11 @@ impl Delivery {
         Self { message, urgency, range, since, batch_delay, may_relay: false, moves: 0, attempts }
     }
 
+    /// Whether we take it to another zone in place of a member that could not, and that may have stopped since.
+    pub(super) fn is_relayed_to_zone(&self) -> bool {
+        !self.may_relay && self.moves == 0 && self.range.is_limited()
+    }
+
     pub(super) const fn cargo(&self) -> Cargo {
         if self.urgency.is_bulk() { Cargo::Bulk } else { Cargo::Urgent }
     }

@@ -259,7 +259,8 @@ impl Reliable {
         let is_back = border == Border::Cut && is_heard && self.borders.crowd() == 1;
         sent.deliveries.retain_mut(|it| {
             let border = if is_back && !it.urgency.is_bulk() { Border::Congested } else { border };
-            let cargo = if is_lost && it.urgency.is_bulk() { Cargo::Lost } else { it.cargo() };
+            let cargo =
+                if is_lost && it.urgency.is_bulk() && !it.is_relayed_to_zone() { Cargo::Lost } else { it.cargo() };
             undelivered.take(it, fate(border, condition, cargo), peer, members)
         });
         self.queued_bytes += sent.len();

@@ -33,16 +33,14 @@ impl Reliable {
         undelivered
     }
 
-    /// If this node is about to stop, the last event for each peer that has not answered since the last review.
+    /// If this node is about to stop, the last event for each peer, if it has had no ack since the last review.
     pub(in crate::swim::dissemination) fn stranded(&self, now: Instant) -> BTreeMap<RingPosition, Delivery> {
-        let packets = self.sent.values().take_while(|_| self.is_draining);
-        let last_events = packets.filter_map(|sent| {
-            let peer = &self.peers[sent.to as usize];
-            let last = sent.deliveries.iter().rfind(|it| it.urgency == Urgency::Event && it.may_relay)?;
-            let receiver = peer.position.filter(|_| now - peer.last_ack.max(last.since) >= REVIEW_INTERVAL)?;
-            Some((receiver, last.clone()))
-        });
-        last_events.collect()
+        let is_event = |it: &&Delivery| it.urgency == Urgency::Event && it.may_relay;
+        let sent = self.sent.values().map(|it| (&self.peers[it.to as usize], it.deliveries.iter().rfind(is_event)));
+        let waiting = self.peers.iter().map(|peer| (peer, peer.waiting.iter().rfind(is_event)));
+        let is_late = |it: &&Delivery| now - it.since >= REVIEW_INTERVAL;
+        let all = sent.chain(waiting).take_while(|_| self.is_draining);
+        all.filter_map(|(peer, last)| Some((peer.position?, last.filter(is_late)?.clone()))).collect()
     }
 
     /// Finds out the state of the border to a zone.

@@ -4,7 +4,7 @@ use alloc::vec;
 
 use super::*;
 use crate::testing::{PACKET_LEN, Parts, Transmitted, address};
-use crate::wire::message::tree::Range;
+use crate::wire::message::tree::{Range, ZoneRange};
 
 struct Scene {
     parts: Parts,
@@ -348,9 +348,11 @@ fn a_tunnel_that_resumes_after_a_stall_is_slow_only_if_it_goes_on_lagging() {
 }
 
 #[test]
-fn only_the_last_event_for_a_silent_peer_is_stranded() {
+fn only_the_last_event_for_each_peer_is_stranded() {
     let mut scene = Scene::new();
     scene.reliable.borders.note_ack(ZoneId::NONE, Duration::from_secs(1));
+    // This peer answers, but has a backlog.
+    (0..40).for_each(|_| scene.enqueue(3, scene.delivery(1000)));
     for peer in [2, 3] {
         [1000, 999].into_iter().for_each(|len| scene.enqueue(peer, scene.delivery(len)));
         scene.enqueue(peer, Delivery { urgency: Urgency::Value, ..scene.delivery(10) });
@@ -364,12 +366,19 @@ fn only_the_last_event_for_a_silent_peer_is_stranded() {
     };
     assert_eq!(stranded(&scene, 250), []);
     scene.reliable.drain(&mut scene.parts.cx());
-    assert_eq!([249, 250].map(|millis| stranded(&scene, millis)), [vec![], vec![(2, 999)]]);
+    assert_eq!([249, 250].map(|millis| stranded(&scene, millis)), [vec![], vec![(2, 999), (3, 999)]]);
 }
 
 #[test]
-fn a_node_that_stops_repeats_what_is_lost_at_a_strained_border() {
-    for is_draining in [false, true] {
+fn a_node_that_stops_and_its_relay_repeat_what_is_lost_at_a_strained_border() {
+    let zone = Range { zones: ZoneRange { first: ZoneId(2), last: ZoneId(2) }, ..Range::ALL };
+    for row @ (is_draining, may_relay, moves, range, is_repeated) in [
+        (false, true, 0, zone, false),
+        (true, true, 0, zone, true),
+        (false, false, 0, zone, true),
+        (false, false, 1, zone, false),
+        (false, false, 0, Range::place(2), false),
+    ] {
         let (mut scene, far) = (Scene::new(), ZoneId(2));
         scene.reliable.borders.track(scene.start, ZoneId(1), 5, true);
         scene.reliable.borders.track(scene.start, far, 5, false);
@@ -377,12 +386,13 @@ fn a_node_that_stops_repeats_what_is_lost_at_a_strained_border() {
         scene.reliable.borders.note_heard(scene.start, far);
         scene.reliable.borders.note_ack(far, Duration::from_millis(20));
         scene.reliable.borders.note_queueing(scene.start, far, Duration::from_millis(200));
-        let (position, delivery) = (RingPosition { hash: 2, member: MemberId(2) }, scene.delivery(10));
+        let position = RingPosition { hash: 2, member: MemberId(2) };
+        let delivery = Delivery { may_relay, moves, range, ..scene.delivery(10) };
         scene.reliable.enqueue(&mut scene.parts.cx(), address(2), position, far, delivery);
         if is_draining {
             scene.reliable.drain(&mut scene.parts.cx());
         }
         scene.run(100);
-        assert_eq!(scene.times(2).len() > 1, is_draining);
+        assert_eq!(scene.times(2).len() > 1, is_repeated, "{row:?}");
     }
 }

@@ -182,7 +182,7 @@ impl Tree {
         for undelivered in self.reliable.review(cx, can_fetch) {
             self.reassign(cx, table, undelivered);
         }
-        // A timeout may outlast our shutdown, as may a lost SYN. A member near us can go on trying.
+        // A backlog, a timeout or a lost SYN may outlast our shutdown. A member near us can go on trying.
         for (receiver, Delivery { message, urgency, range, .. }) in self.reliable.stranded(cx.now) {
             let is_fit = |id| id != receiver.member && self.can_relay(cx.roster, table, id);
             let near = choose_one(table, cx.targets, |id| is_fit(id) && !self.is_abroad(id));
