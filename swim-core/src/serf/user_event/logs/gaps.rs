@@ -43,6 +43,8 @@ pub(super) struct Gap {
     passed: Option<Position>,
     /// Whether the sender is one of them.
     has_sender_passed: bool,
+    /// Whether an importer that has declined is one of them.
+    has_importer_passed: bool,
     /// Whether a member has it, but could not send it.
     is_stuck: bool,
     /// We do not wait for the events up to this one. The flag says whether to report them.
@@ -101,6 +103,7 @@ impl Gap {
             lacking: Vec::new(),
             passed: None,
             has_sender_passed: false,
+            has_importer_passed: false,
             is_stuck: false,
             given_up: None,
         }
@@ -135,6 +138,11 @@ impl Gap {
     /// Whether the event may still come. If not, each member has to find out for itself that nobody else has it.
     fn is_hopeful(&self) -> bool {
         self.has_source || self.waited < IMPORT_PAUSE_MAX / 2 && !self.has_sender_passed
+    }
+
+    /// An importer that has gone past the event never asks its sender, so we have to once the witnesses have answered.
+    fn needs_importer(&self) -> bool {
+        self.is_hopeful() && (!self.has_importer_passed || self.has_sender_passed || self.lacking.len() < WITNESSES)
     }
 
     fn note_lacking(&mut self, now: Instant, member: MemberId) {
@@ -334,7 +342,7 @@ impl Logs {
             let (Some(gap), Some(log), false) = (self.gaps.get(&id), self.logs.get(&id), is_left_out) else { continue };
             let member = member.or_else(|| choose(Source::Any, &[]));
             if let Some(member) = member {
-                let importer = gap.is_hopeful().then(|| choose(Source::Importer(member), &gap.declined)).flatten();
+                let importer = gap.needs_importer().then(|| choose(Source::Importer(member), &gap.declined)).flatten();
                 if importer.is_some() && ask.is_some() {
                     continue;
                 }
@@ -386,6 +394,7 @@ impl Logs {
         let first = gap.passed.filter(|passed| passed.number < position.number).unwrap_or(position);
         gap.passed = Some(Position { sent, ..first });
         gap.has_sender_passed |= is_sender;
+        gap.has_importer_passed |= gap.declined.contains(&by);
         gap.note_lacking(now, by);
     }
 

@@ -286,6 +286,34 @@ fn an_importer_passes_on_what_the_sender_has_dropped() {
     assert!(!is_passed_on(true, 90_000_000, &[IMPORT, wanted]), "they were left out because we have joined later");
 }
 
+/// At a strained border, a member is sent back to the importer even if that has declined.
+#[test]
+fn the_sender_is_asked_if_the_importer_has_dropped_the_event() {
+    let (sender, importer) = (MemberId(1), MemberId(2));
+    for has_importer_passed in [false, true] {
+        let (mut logs, mut asked) = (logs(&Config::default()), Vec::new());
+        arrive(&mut logs, at(0), &header(b"a", 2), 1);
+        for now in (0..290).map(|tick| at(tick * 100)) {
+            logs.on_timer(now);
+            while let Some(ask) = logs.next_ask(now, &cursor(), 1, |source, lacking| match source {
+                Source::Sender(_) => Some(sender).filter(|it| !lacking.contains(it)),
+                Source::Importer(from) => (from == sender).then_some(importer),
+                Source::Near | Source::Any => (100..200).map(MemberId).find(|it| !lacking.contains(it)),
+                Source::Informant(_) | Source::Abroad | Source::Instead(_) => None,
+            }) {
+                if ask.member != importer || has_importer_passed {
+                    let lost = Position::of(at(0), &header(b"", 1));
+                    logs.note_passed(now, &cursor(), id(b"a"), (ask.member, ask.member == sender), lost);
+                }
+                logs.on_answered(now, &ask, None, false);
+                asked.push(ask.member);
+            }
+        }
+        assert!(!asked[..16].contains(&sender), "a witness may still have it");
+        assert_eq!([asked.contains(&sender), told(&mut logs) == [(1, 1), (2, 0)]], [has_importer_passed; 2]);
+    }
+}
+
 /// The other members have either dropped the events as well, or have never had them.
 #[test]
 fn the_waits_for_many_senders_do_not_add_up() {
