@@ -33,6 +33,16 @@ class EventJudge:
                 time = min(time, self.sent[got[-1]] if got else self.history.start)
         return self.history.trouble_around(time)[0] - UNDER_WAY
 
+    def queued_at_kills(self, consumer: Consumer) -> set[str]:
+        """The events that reached other consumers of a killed process after the last one that this consumer got."""
+        last = {it.process: it.event for it in consumer.deliveries if it.process.killed}
+        queued: set[str] = set()
+        for process, event in last.items():
+            for other in self.consumers:
+                got = [it.event for it in other.deliveries if it.process is process]
+                queued.update(got[got.index(event) + 1 :] if event in got else [])
+        return queued
+
     def is_due_in(self, process: Process, event: str) -> bool:
         """Whether the event was sent in the life of this process, or was left to it by its predecessor."""
         earlier = [it for it in self.history.lives(process.host) if it.start < process.start]
@@ -90,7 +100,7 @@ class EventJudge:
             got[event] = process
 
     def check_complete(self, consumer: Consumer) -> None:
-        lives = self.history.lives(consumer.host)
+        lives, queued = self.history.lives(consumer.host), self.queued_at_kills(consumer)
         named = {event for report in consumer.reports for event in self.named_in(report)}
         # A report without an origin stands for as many events as it counts, of those that were due in its process.
         counted = {it: sum(r.events for r in consumer.reports if r.process is it and not r.first) for it in lives}
@@ -98,7 +108,7 @@ class EventJudge:
             is_own = self.sender[event].host == consumer.host
             if not is_own and not self.has_left_sender(event):
                 continue
-            excuse = "reported" if event in named else self.excuse(event, lives)
+            excuse = "reported" if event in named else "killed" if event in queued else self.excuse(event, lives)
             if not excuse and not is_own and not self.has_survived(event):
                 excuse = "all who had it have ended"
             if not excuse and (told := [it for it in lives if counted[it] and self.is_due_in(it, event)]):
