@@ -50,6 +50,18 @@ pub(crate) struct Patience {
     pub(crate) is_long: bool,
 }
 
+impl Patience {
+    /// The shortest pause between the pings of a check, and its length.
+    fn times(self, needs_tunnel: bool) -> (Duration, Duration) {
+        let Self { witness, rto, tolerance, is_long } = self;
+        // The pings in a tunnel are not independent tries: all wait for the connection, and for each lost segment.
+        let needed = if needs_tunnel { witness + rto * DIAL_ROUND_TRIPS } else { witness.min(tolerance / 5) };
+        let short = needed.min(tolerance / 5);
+        let long = short + tolerance / 2;
+        (short / PINGS, if is_long { long } else { needed.min(long) })
+    }
+}
+
 impl Checks {
     /// Begins a check, unless one runs. Returns whether it does.
     pub(crate) fn begin(&mut self, member: MemberId, seq: SequenceNumber, hearsay: Option<Hearsay>) -> bool {
@@ -65,19 +77,12 @@ impl Checks {
     }
 
     /// Sends the next ping. Returns false instead if the member has been silent for long enough.
-    pub(crate) fn go_on(
-        &mut self,
-        cx: &mut Cx<'_>,
-        pings: &mut Pings,
-        member: MemberId,
-        Patience { witness, rto, tolerance, is_long }: Patience,
-    ) -> bool {
+    pub(crate) fn go_on(&mut self, cx: &mut Cx<'_>, pings: &mut Pings, member: MemberId, patience: Patience) -> bool {
         let Some(check) = self.running.get_mut(&member) else { return true };
         let address = cx.roster.address(member);
         let needs_tunnel = cx.paths.len_max(cx.now, address) == 0;
-        let short = (witness + rto * if needs_tunnel { DIAL_ROUND_TRIPS } else { 0 }).min(tolerance / 5);
-        let limit = if is_long { short + tolerance / 2 } else { short };
-        let (is_unsent, pause) = (pings.is_waiting(check.seq), (short / PINGS).max(check.waited / 2));
+        let (pause_min, limit) = patience.times(needs_tunnel);
+        let (is_unsent, pause) = (pings.is_waiting(check.seq), pause_min.max(check.waited / 2));
         if check.waited + pause / 2 >= limit && !is_unsent {
             return false;
         }
@@ -127,3 +132,24 @@ const PINGS: u32 = 3;
 const DIAL_ROUND_TRIPS: u32 = 3;
 /// Further checks wait, so that the failure of many members does not fill the pool of tunnels.
 const TUNNELLED_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_leaves_a_slow_tunnel_the_time_to_open() {
+        let millis = Duration::from_millis;
+        // The RTO and a witness's timeout; a short check in datagrams, and a short and a long one in a tunnel.
+        for (rto, witness, lengths) in
+            [(10, 200, [200, 230, 1730]), (200, 400, [400, 1000, 2100]), (500, 1000, [600, 2100, 2100])]
+        {
+            let length = |(is_long, needs_tunnel)| {
+                let patience =
+                    Patience { witness: millis(witness), rto: millis(rto), tolerance: millis(3000), is_long };
+                patience.times(needs_tunnel).1
+            };
+            assert_eq!([(false, false), (false, true), (true, true)].map(length), lengths.map(millis), "{rto}");
+        }
+    }
+}

@@ -377,9 +377,9 @@ impl Dissemination {
         self.tree.as_ref().is_some_and(|tree| tree.reliable.borders.has_queued(ZoneId::of(zone), rtt))
     }
 
-    /// For how long we have heard nothing from a zone.
-    pub(crate) fn silence(&self, now: Instant, zone: Option<&str>) -> Duration {
-        self.tree.as_ref().map_or(Duration::ZERO, |tree| tree.reliable.borders.silence(now, ZoneId::of(zone)))
+    /// See [`Borders::is_unanswered`].
+    pub(crate) fn is_unanswered(&self, now: Instant, zone: Option<&str>, time: Duration) -> bool {
+        self.tree.as_ref().is_some_and(|tree| tree.reliable.borders.is_unanswered(now, ZoneId::of(zone), time))
     }
 
     /// Frees memory that was needed only while many messages were being sent.

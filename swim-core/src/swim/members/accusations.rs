@@ -101,8 +101,7 @@ impl Swim {
 
     /// Whether the accuser shares with us, and with a large zone, a silent border that all our checks would cross.
     fn sees_for_us(&self, cx: &Cx<'_>, accuser: MemberId, accused: MemberId) -> bool {
-        self.dissemination.is_strained(cx.now, cx.roster.zone(accused))
-            && self.dissemination.silence(cx.now, cx.roster.zone(accused)) >= self.stall_tolerance() / 2
+        self.dissemination.is_unanswered(cx.now, cx.roster.zone(accused), self.stall_tolerance() / 2)
             && self.dissemination.zone_len() >= SMALL_ZONE * 3 / 2
             && cx.roster.zone(accuser) == cx.roster.zone(self.local)
     }

@@ -40,6 +40,8 @@ struct Way {
     heard: Instant,
     /// Whether it was strained then, so that its members hold back.
     is_hushed: bool,
+    /// Whether our probes of its members have had no answer since then.
+    is_unanswered: bool,
     /// Whether the last answer has hardly waited in a queue.
     was_quick: bool,
 }
@@ -54,7 +56,7 @@ impl Way {
     }
 
     fn hear(&mut self, now: Instant) {
-        (self.heard, self.is_hushed) = (now, self.is_strained(now));
+        (self.heard, self.is_hushed, self.is_unanswered) = (now, self.is_strained(now), false);
     }
 }
 
@@ -129,13 +131,19 @@ impl Borders {
         self.by_zone.get(&zone).map_or(Duration::ZERO, |way| (now - way.heard) / restraint(way))
     }
 
+    /// Whether a zone has been silent for this `time`, although we have probed it. Otherwise it may just have had
+    /// nothing to say to us.
+    pub(in crate::swim::dissemination) fn is_unanswered(&self, now: Instant, zone: ZoneId, time: Duration) -> bool {
+        self.by_zone.get(&zone).is_some_and(|way| way.is_unanswered) && self.silence(now, zone) >= time
+    }
+
     /// Records that so many `probes` of members of this zone have had no answer `since` then. If the whole zone is
     /// silent, all that piles up meanwhile will strain its border.
     pub(crate) fn note_silence(&mut self, now: Instant, zone: ZoneId, since: Instant, probes: usize) {
         let crowd = self.crowd();
         let is_silent = |way: &&mut Way| way.heard <= since && (probes >= 2 || Border::of(way.census) == Border::Cut);
         if let Some(way) = self.by_zone.get_mut(&zone).filter(is_silent) {
-            way.was_quick = false;
+            (way.was_quick, way.is_unanswered) = (false, true);
             way.strain(now, crowd);
         }
     }
@@ -237,6 +245,18 @@ mod tests {
             }
             assert!(!borders.is_strained(later, far));
         }
+    }
+
+    #[test]
+    fn the_silence_of_a_zone_proves_nothing_unless_we_have_probed_it() {
+        let (second, far, start) = (Duration::from_secs(1), ZoneId(2), Instant::ZERO);
+        let mut borders = Borders::new(second);
+        borders.track(start, far, 20, false);
+        assert!(!borders.is_unanswered(start + second, far, second));
+        borders.note_silence(start + second, far, start, 2);
+        assert_eq!([1, 2].map(|time| borders.is_unanswered(start + second, far, second * time)), [true, false]);
+        borders.note_heard(start + second, far);
+        assert!(!borders.is_unanswered(start + second * 5, far, second));
     }
 
     #[test]
