@@ -241,6 +241,23 @@ fn a_gap_that_nobody_can_fill_holds_later_events_for_30_seconds() {
     assert_eq!((heard(&net, "n5"), missed(&net, "n5")), (vec![1], 1));
 }
 
+/// A member shows the events that it holds back only when it has given up the gap before them.
+#[test]
+fn a_member_that_learns_of_a_gap_from_those_that_gave_it_up_does_not_wait_again() {
+    for_seeds(0..10, |seed| {
+        let mut net = five(seed, |config| config.serf.user_event_size_limit = 9216);
+        net.partition(&[&["n5"]]);
+        let long = UserEvent { name: b"0", payload: Some(&[7; 9000]), coalesce: false };
+        net.on("n2", |node, now| node.user_event(now, long)).expect("it is allowed");
+        send(&mut net, "n2", 1..2, ms(10));
+        net.crash("n2");
+        net.run_for(secs(10));
+        net.heal();
+        net.run_for(secs(40));
+        assert_eq!((heard(&net, "n5"), missed(&net, "n5")), (vec![1], 1));
+    });
+}
+
 #[test]
 fn joining_again_skips_nothing() {
     for codec in [Codec::Native, Codec::Serf] {

@@ -34,6 +34,11 @@ impl Serf {
             self.handle_change(cx, swim, change);
             return self.events.push(cx.stats, || Event::Values { member: cx.roster.slot(id).name.clone(), changed });
         }
+        if let (Change::Joined(_) | Change::Departed(..) | Change::IsolationOver(_), Some(logs)) =
+            (&change, &mut self.logs)
+        {
+            logs.reach_changed = cx.now;
+        }
         match change {
             Change::Joined(id) => self.on_joined(cx, swim, id),
             Change::Updated(id) => self.on_updated(cx, swim, id),

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::Logs;
-use super::log::{Position, micros};
+use super::log::{Micros, Position, micros};
 use crate::ids::MemberId;
 use crate::rate::Backoff;
 use crate::serf::user_event::Cursor;
@@ -258,7 +258,10 @@ impl Logs {
         let is_promised = |lost: Position| {
             (log.has_begun || lost.sent > self.evicted) && cursor.is_promised(now, lost, log.has_begun)
         };
-        let is_expired = gap.passed.is_some_and(|passed| micros(now) - passed.sent > self.retention);
+        // Others may have waited for the event before we heard of it. Among the same members, we would fare no better.
+        let is_steady = now - self.reach_changed >= GAP_WAIT_MAX;
+        let age_max = if is_steady { self.retention.min(GAP_WAIT_MAX.as_micros() as Micros) } else { self.retention };
+        let is_expired = gap.passed.is_some_and(|passed| micros(now) - passed.sent > age_max);
         let is_certain = (gap.has_sender_passed || is_expired) && (gap.waited >= REUNION || gap.given_up.is_some());
         let mut lost = gap.passed.filter(|passed| is_certain || !is_promised(*passed));
         if lost.is_none() {

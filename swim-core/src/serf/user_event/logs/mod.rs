@@ -56,6 +56,8 @@ pub(crate) struct Logs {
     wake: Option<Instant>,
     /// How long an event normally takes to reach all members.
     pub(crate) settling: Duration,
+    /// When the members in reach have last changed.
+    pub(in crate::serf) reach_changed: Instant,
     /// How long the tree has recently taken to fill a gap, and when that was.
     reordering: (Duration, Instant),
     /// When a request has last brought events, or their sender's word that they are gone.
@@ -121,6 +123,7 @@ impl Logs {
             known_sum: None,
             wake: None,
             settling: SETTLING_MIN,
+            reach_changed: now,
             reordering: (Duration::ZERO, now),
             fetched: None,
             awaited: BTreeMap::new(),

@@ -343,6 +343,21 @@ fn the_waits_for_many_senders_do_not_add_up() {
 }
 
 #[test]
+fn a_wait_that_others_have_done_counts_from_the_event_or_the_last_change_of_the_members() {
+    // In seconds. We hear of the gap at 100.
+    for (sent, changed, given_up) in [(60, 0, 102), (60, 90, 120), (80, 0, 111)] {
+        let (mut logs, lost) = (logs(&Config::default()), Position::of(at(sent * 1000), &header(b"a", 1)));
+        logs.reach_changed = at(changed * 1000);
+        arrive(&mut logs, at(100_000), &header(b"a", 2), 1);
+        logs.note_passed(at(100_000), &cursor(), id(b"a"), (MemberId(1), false), lost);
+        tick(&mut logs, 100..=given_up - 1);
+        assert_eq!(told(&mut logs), [], "{given_up}");
+        tick(&mut logs, given_up..=given_up);
+        assert_eq!(told(&mut logs), [(1, 1), (2, 0)], "{given_up}");
+    }
+}
+
+#[test]
 fn an_event_waits_for_values_but_not_for_good() {
     for (complete, early) in [(6, 0), (7, 2)] {
         let mut logs = logs(&Config::default());
