@@ -199,8 +199,9 @@ impl Operator<'_> {
         };
         let behind = |it: &Process, other: &Process| {
             other.inbox.last.iter().find_map(|(sender, theirs)| {
-                // A newcomer may get the events of a sender that it has never known. Then it is owed the rest as well.
-                let begun = it.senders.contains(sender).then_some(&0);
+                // A newcomer may get the events of a sender that it has never known. Then it is owed the rest as well,
+                // if they are retained: the loss of events from before its join is not reported.
+                let begun = (it.senders.contains(sender) && !self.all.borrow().is_forgetful).then_some(&0);
                 let before = it.inbox.before.get(sender).or(begun).filter(|_| other.senders.contains(sender))?;
                 let ours = it.inbox.last.get(sender).map_or(before, |last| last.max(before));
                 (ours < theirs && !is_forgotten(sender.clone()))
