@@ -206,6 +206,20 @@ fn a_silent_member_is_asked_twice_in_a_row_only_if_there_is_no_other() {
 }
 
 #[test]
+fn a_silent_member_is_asked_again_if_it_shows_that_it_has_the_events() {
+    let mut logs = logs(&Config::default());
+    arrive(&mut logs, at(0), &header(b"a", 2), 1);
+    let choose = |source: Source<'_>, except: &[MemberId]| {
+        let is_direct = !matches!(source, Source::Importer(_) | Source::Instead(_));
+        (1..=2).map(MemberId).find(|it| is_direct && !except.contains(it))
+    };
+    for now in [at(2000), at(4000)] {
+        logs.note_gap(now, id(b"a"), Some(MemberId(1)));
+        assert_eq!(logs.next_ask(now, &cursor(), 1, choose).unwrap().member, MemberId(1));
+    }
+}
+
+#[test]
 fn a_log_that_the_tree_is_working_off_is_not_fetched() {
     let mut logs = logs(&Config::default());
     logs.hear_of(at(0), &mut cursor(), &header(b"a", 9), None, false);
