@@ -346,11 +346,11 @@ impl Dissemination {
         }
     }
 
-    pub(super) fn on_review(&mut self, cx: &mut Cx<'_>, table: &Table, config: &Config) {
+    pub(super) fn on_review(&mut self, cx: &mut Cx<'_>, table: &Table, config: &Config, retention_bytes: usize) {
         // Repair begins with the digest in the ack of a probe, and members before 0.1.2 have no logs of events.
         let has_logs = |id| cx.roster.capabilities(id).generations;
         let can_fetch = !config.probe_interval.is_zero() && table.iter_others(false).all(has_logs);
-        self.tree.iter_mut().for_each(|tree| tree.on_review(cx, table, can_fetch));
+        self.tree.iter_mut().for_each(|tree| tree.on_review(cx, table, can_fetch, retention_bytes));
     }
 
     /// The number of members in our zone.

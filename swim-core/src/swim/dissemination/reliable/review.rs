@@ -5,10 +5,10 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::Reliable;
 use super::congestion::HOPS_MAX;
 use super::decision::{Border, Cargo, Census, Condition, Fate, fate};
 use super::peer::{Delivery, TRIED_FOR, Undelivered};
+use super::{Reliable, WAITING_MAX};
 use crate::cx::Cx;
 use crate::swim::dissemination::{RingPosition, Urgency};
 use crate::time::Instant;
@@ -17,14 +17,19 @@ use crate::wire::message::tree::ZoneId;
 
 impl Reliable {
     /// Handles [`Timer::Congestion`]. Returns what other members have to forward.
-    pub(in crate::swim::dissemination) fn review(&mut self, cx: &mut Cx<'_>, can_fetch: bool) -> Vec<Undelivered> {
+    pub(in crate::swim::dissemination) fn review(
+        &mut self,
+        cx: &mut Cx<'_>,
+        can_fetch: bool,
+        retention_bytes: usize,
+    ) -> Vec<Undelivered> {
         let mut next = Some(ZoneId::NONE);
         while let Some(zone) = next {
             next = self.borders.zone_after(zone);
             self.assess(cx.now, zone);
         }
         (self.congestion, self.can_fetch) = (None, can_fetch);
-        let undelivered = (0..self.peers.len()).filter_map(|id| self.review_peer(cx, id)).collect();
+        let undelivered = (0..self.peers.len()).filter_map(|id| self.review_peer(cx, id, retention_bytes)).collect();
         if self.is_draining || self.peers.iter().any(|peer| !peer.waiting.is_empty() || peer.troubled_until.is_some()) {
             arm_review(cx);
         } else {
@@ -73,7 +78,7 @@ impl Reliable {
         self.borders.set(zone, census)
     }
 
-    fn review_peer(&mut self, cx: &mut Cx<'_>, id: usize) -> Option<Undelivered> {
+    fn review_peer(&mut self, cx: &mut Cx<'_>, id: usize, retention_bytes: usize) -> Option<Undelivered> {
         let (now, peer) = (cx.now, &mut self.peers[id]);
         let (border, condition) = (self.borders.state(peer.zone), peer.condition(now));
         // Silence and notices count for as long as the state that they have shown matters.
@@ -120,6 +125,9 @@ impl Reliable {
             if fate == Fate::Bypass && condition == Condition::Lagging {
                 (peer.is_slow, peer.troubled_until) = (true, Some(now + TROUBLE_LASTS));
             }
+            // If members retain less than a queue holds, this may be the last copy.
+            let is_scarce = retention_bytes < WAITING_MAX && delivery.urgency == Urgency::Event && age < SCARCE_FOR;
+            let fate = if fate == Fate::Bypass && is_scarce { Fate::Reassign } else { fate };
             cx.stats.news_dropped += u64::from(matches!(fate, Fate::Bypass | Fate::LeaveToRepair));
             undelivered.take(delivery, fate, peer, members)
         });
@@ -141,5 +149,7 @@ const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) const TROUBLE_LASTS: Duration = Duration::from_secs(10);
 /// If a message has waited for this long at a congested border, new events are refused.
 const QUEUE_AGE_MAX: Duration = Duration::from_millis(1500);
+/// How long an event stays in the queue of a slow peer that could hardly fetch it.
+const SCARCE_FOR: Duration = Duration::from_secs(5);
 /// How long any message for an unresponsive peer is kept.
 const HELD_FOR: Duration = Duration::from_secs(30);

@@ -53,7 +53,7 @@ impl Scene {
             let undelivered = if let Timer::Retransmit(number) = timer {
                 Vec::from_iter(self.reliable.on_timeout(cx, number))
             } else if timer == Timer::Congestion {
-                self.reliable.review(cx, self.can_fetch)
+                self.reliable.review(cx, self.can_fetch, usize::MAX)
             } else if timer == Timer::RetryPeer {
                 self.reliable.retry_unresponsive(cx);
                 Vec::new()

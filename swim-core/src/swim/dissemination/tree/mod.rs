@@ -178,8 +178,8 @@ impl Tree {
         }
     }
 
-    pub(super) fn on_review(&mut self, cx: &mut Cx<'_>, table: &Table, can_fetch: bool) {
-        for undelivered in self.reliable.review(cx, can_fetch) {
+    pub(super) fn on_review(&mut self, cx: &mut Cx<'_>, table: &Table, can_fetch: bool, retention_bytes: usize) {
+        for undelivered in self.reliable.review(cx, can_fetch, retention_bytes) {
             self.reassign(cx, table, undelivered);
         }
         // A backlog, a timeout or a lost SYN may outlast our shutdown. A member near us can go on trying.

@@ -311,7 +311,7 @@ fn congestion_is_reported_only_to_those_whose_messages_we_forward() {
         let tree = scene.swim.dissemination.tree.as_mut().unwrap();
         for (peer, is_congested) in [(3, false), (4, true)] {
             tree.reliable.on_ack(&mut scene.parts.cx(), address(peer), PacketId { number: 0, copy: 2 });
-            tree.reliable.review(&mut scene.parts.cx(), true);
+            tree.reliable.review(&mut scene.parts.cx(), true, usize::MAX);
             assert_eq!(tree.reliable.is_congested(), is_congested, "one forwarder can be replaced");
         }
         let range = if is_forwarded { Range::ALL } else { Range::place(tree.ours.hash) };
