@@ -202,7 +202,7 @@ impl Borders {
     }
 
     /// Records the round-trip time of a packet of the tree.
-    pub(super) fn note_ack(&mut self, zone: ZoneId, rtt: Duration) {
+    pub(crate) fn note_ack(&mut self, zone: ZoneId, rtt: Duration) {
         self.by_zone.entry(zone).and_modify(|way| way.rtt.note(rtt));
         // Nearly all packets stay at home, so their times are not typical of the members.
         if self.home != Some(zone) {
@@ -216,7 +216,7 @@ impl Borders {
     }
 
     /// How long to wait for the answer of a member of this zone.
-    pub(super) fn rto_to(&self, zone: ZoneId) -> Duration {
+    pub(crate) fn rto_to(&self, zone: ZoneId) -> Duration {
         let guess = || if self.is_abroad(zone) { self.rto().max(RTO_ABROAD) } else { self.rto() };
         self.by_zone.get(&zone).filter(|_| zone != ZoneId::NONE).and_then(|way| way.rtt.rto()).unwrap_or_else(guess)
     }

@@ -27,6 +27,8 @@ pub(in crate::swim::dissemination) struct Delivery {
     /// Whether another member may be asked to deliver the message if the receiver does not answer. False if this has
     /// already been done, or if another member has asked us to deliver it.
     pub(crate) may_relay: bool,
+    /// Whether the message goes to a relay, or we are one. This stays so if the range moves to another receiver.
+    pub(crate) is_relayed: bool,
     /// How many members were asked to cover this range before.
     pub(crate) moves: u8,
     pub(crate) attempts: Attempts,
@@ -39,17 +41,23 @@ pub(in crate::swim::dissemination) struct Attempts {
     pub(super) losses: u8,
     /// The number of the last one that was given up, or 0.
     pub(super) packet: u32,
+    /// Whether a member of our zone tries as well, because we are about to stop.
+    pub(super) is_handed_over: bool,
 }
 
 impl Delivery {
     pub(crate) fn new(since: Instant, message: Arc<[u8]>, urgency: Urgency, range: Range) -> Self {
         let (batch_delay, attempts) = (Duration::ZERO, Attempts::default());
-        Self { message, urgency, range, since, batch_delay, may_relay: false, moves: 0, attempts }
+        Self { message, urgency, range, since, batch_delay, may_relay: false, is_relayed: true, moves: 0, attempts }
     }
 
     /// Whether we take it to another zone in place of a member that could not, and that may have stopped since.
     pub(super) fn is_relayed_to_zone(&self) -> bool {
-        !self.may_relay && self.moves == 0 && self.range.is_limited()
+        self.is_relayed && self.range.is_limited()
+    }
+
+    pub(super) fn is_relayable_event(&self) -> bool {
+        self.urgency == Urgency::Event && self.may_relay
     }
 
     pub(super) const fn cargo(&self) -> Cargo {

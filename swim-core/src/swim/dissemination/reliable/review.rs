@@ -3,6 +3,8 @@
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::mem::replace;
+use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::congestion::HOPS_MAX;
@@ -40,12 +42,21 @@ impl Reliable {
 
     /// If this node is about to stop, the last event for each peer, if it has had no ack since the last review.
     pub(in crate::swim::dissemination) fn stranded(&self, now: Instant) -> BTreeMap<RingPosition, Delivery> {
-        let is_event = |it: &&Delivery| it.urgency == Urgency::Event && it.may_relay;
+        let is_event = |it: &&Delivery| it.is_relayable_event();
         let sent = self.sent.values().map(|it| (&self.peers[it.to as usize], it.deliveries.iter().rfind(is_event)));
         let waiting = self.peers.iter().map(|peer| (peer, peer.waiting.iter().rfind(is_event)));
         let is_late = |it: &&Delivery| now - it.since >= REVIEW_INTERVAL;
         let all = sent.chain(waiting).take_while(|_| self.is_draining);
         all.filter_map(|(peer, last)| Some((peer.position?, last.filter(is_late)?.clone()))).collect()
+    }
+
+    /// The events that a peer has not acknowledged, each only once. The newest come first, because the oldest are the
+    /// most likely to arrive before we stop.
+    pub(in crate::swim::dissemination) fn hand_over(&mut self, to: SocketAddr) -> Vec<Delivery> {
+        let Some(&id) = self.by_address.get(&to) else { return Vec::new() };
+        let sent = self.sent.values_mut().filter(|it| it.to == id).flat_map(|it| &mut it.deliveries);
+        let events = sent.chain(&mut self.peers[id as usize].waiting).filter(|it| it.is_relayable_event());
+        events.rev().filter_map(|it| (!replace(&mut it.attempts.is_handed_over, true)).then(|| it.clone())).collect()
     }
 
     /// Finds out the state of the border to a zone.

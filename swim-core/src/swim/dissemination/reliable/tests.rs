@@ -10,6 +10,7 @@ struct Scene {
     parts: Parts,
     reliable: Reliable,
     start: Instant,
+    retention_bytes: usize,
     can_fetch: bool,
     /// The packets that were sent, each with the ms since the start.
     sent: Vec<(u128, Transmitted)>,
@@ -21,12 +22,21 @@ impl Scene {
     fn new() -> Self {
         let (parts, mut reliable) = (Parts::new(), Reliable::new(1, Duration::from_millis(10)));
         reliable.set_packet_len_max(PACKET_LEN);
-        Self { start: parts.now, can_fetch: true, parts, reliable, sent: Vec::new(), undelivered: Vec::new() }
+        Self {
+            start: parts.now,
+            can_fetch: true,
+            retention_bytes: usize::MAX,
+            parts,
+            reliable,
+            sent: Vec::new(),
+            undelivered: Vec::new(),
+        }
     }
 
     /// A delivery of `len` bytes for the whole ring.
     fn delivery(&self, len: usize) -> Delivery {
-        Delivery { may_relay: true, ..Delivery::new(self.parts.now, vec![0; len].into(), Urgency::Event, Range::ALL) }
+        let delivery = Delivery::new(self.parts.now, vec![0; len].into(), Urgency::Event, Range::ALL);
+        Delivery { may_relay: true, is_relayed: false, ..delivery }
     }
 
     fn enqueue(&mut self, peer: u8, delivery: Delivery) {
@@ -53,7 +63,7 @@ impl Scene {
             let undelivered = if let Timer::Retransmit(number) = timer {
                 Vec::from_iter(self.reliable.on_timeout(cx, number))
             } else if timer == Timer::Congestion {
-                self.reliable.review(cx, self.can_fetch, usize::MAX)
+                self.reliable.review(cx, self.can_fetch, self.retention_bytes)
             } else if timer == Timer::RetryPeer {
                 self.reliable.retry_unresponsive(cx);
                 Vec::new()
@@ -372,12 +382,13 @@ fn only_the_last_event_for_each_peer_is_stranded() {
 #[test]
 fn a_node_that_stops_and_its_relay_repeat_what_is_lost_at_a_strained_border() {
     let zone = Range { zones: ZoneRange { first: ZoneId(2), last: ZoneId(2) }, ..Range::ALL };
-    for row @ (is_draining, may_relay, moves, range, is_repeated) in [
-        (false, true, 0, zone, false),
-        (true, true, 0, zone, true),
-        (false, false, 0, zone, true),
+    for row @ (is_draining, is_relayed, moves, range, is_repeated) in [
+        (false, false, 0, zone, false),
+        (true, false, 0, zone, true),
+        (false, true, 0, zone, true),
+        (false, true, 1, zone, true),
         (false, false, 1, zone, false),
-        (false, false, 0, Range::place(2), false),
+        (false, true, 0, Range::place(2), false),
     ] {
         let (mut scene, far) = (Scene::new(), ZoneId(2));
         scene.reliable.borders.track(scene.start, ZoneId(1), 5, true);
@@ -387,12 +398,26 @@ fn a_node_that_stops_and_its_relay_repeat_what_is_lost_at_a_strained_border() {
         scene.reliable.borders.note_ack(far, Duration::from_millis(20));
         scene.reliable.borders.note_queueing(scene.start, far, Duration::from_millis(200));
         let position = RingPosition { hash: 2, member: MemberId(2) };
-        let delivery = Delivery { may_relay, moves, range, ..scene.delivery(10) };
+        let delivery = Delivery { is_relayed, moves, range, ..scene.delivery(10) };
         scene.reliable.enqueue(&mut scene.parts.cx(), address(2), position, far, delivery);
         if is_draining {
             scene.reliable.drain(&mut scene.parts.cx());
         }
         scene.run(100);
         assert_eq!(scene.times(2).len() > 1, is_repeated, "{row:?}");
+    }
+}
+
+#[test]
+fn a_late_event_stays_queued_for_five_seconds_if_members_retain_little() {
+    for (retention_bytes, expected) in [(WAITING_MAX, 2), (WAITING_MAX - 1, 5)] {
+        let mut scene = Scene { retention_bytes, ..Scene::new() };
+        scene.reliable.borders.others = 9;
+        (0..100).for_each(|_| scene.enqueue(2, scene.delivery(1000)));
+        let dropped = (1..9).find(|second| {
+            scene.run(second * 1000 + 1);
+            scene.parts.stats.news_dropped > 0
+        });
+        assert_eq!(dropped, Some(expected));
     }
 }

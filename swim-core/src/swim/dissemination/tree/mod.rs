@@ -183,10 +183,15 @@ impl Tree {
             self.reassign(cx, table, undelivered);
         }
         // A backlog, a timeout or a lost SYN may outlast our shutdown. A member near us can go on trying.
-        for (receiver, Delivery { message, urgency, range, .. }) in self.reliable.stranded(cx.now) {
+        for (receiver, last) in self.reliable.stranded(cx.now) {
             let is_fit = |id| id != receiver.member && self.can_relay(cx.roster, table, id);
             let near = choose_one(table, cx.targets, |id| is_fit(id) && !self.is_abroad(id));
-            if let Some(heir) = near.or_else(|| choose_one(table, cx.targets, is_fit)) {
+            let Some(heir) = near.or_else(|| choose_one(table, cx.targets, is_fit)) else { continue };
+            // The receiver could fetch the events before the last, but across a border that takes seconds.
+            let is_whole = near.is_some() && self.is_abroad(receiver.member);
+            let backlog = is_whole.then(|| self.reliable.hand_over(cx.roster.address(receiver.member)));
+            let events = backlog.filter(|it| !it.is_empty()).unwrap_or_else(|| [last].into());
+            for Delivery { message, urgency, range, .. } in events {
                 cx.stats.news_taken_over += 1;
                 self.enqueue(cx, position(cx.roster, heir), Delivery::new(cx.now, message, urgency, range));
             }
@@ -363,8 +368,7 @@ impl Tree {
     }
 
     /// Divides a range into subranges, and sends the message to one member of each, but not to the one that has
-    /// `failed` to cover it after so many others. Returns the rest of the range, if any, in which we know no other
-    /// member.
+    /// `failed` to cover it. Returns the rest of the range, if any, in which we know no other member.
     fn divide(
         &mut self,
         cx: &mut Cx<'_>,
@@ -372,9 +376,9 @@ impl Tree {
         message: &Arc<[u8]>,
         urgency: Urgency,
         range: Range,
-        failed: Option<(MemberId, u8)>,
+        failed: Option<(MemberId, &Delivery)>,
     ) -> Option<Range> {
-        let (except, moves) = failed.map_or((None, 0), |(member, moves)| (Some(member), moves.saturating_add(1)));
+        let (except, moves) = failed.map_or((None, 0), |(member, it)| (Some(member), it.moves.saturating_add(1)));
         // Each sender has a tree of its own, so many changes of values meet only if they take the steady one.
         let is_merging = urgency == Urgency::Value && self.ring.len() > FULL_MESH_MAX && self.load.is_batching(cx.now);
         let is_batched = urgency == Urgency::Batched || is_merging;
@@ -401,10 +405,11 @@ impl Tree {
         let mut subranges = core::mem::take(subranges);
         for Subrange { to, range } in subranges.drain(..) {
             let mut delivery = Delivery::new(cx.now, Arc::clone(message), urgency, range);
+            delivery.is_relayed = failed.map_or(!may_relay, |(_, it)| it.is_relayed);
             let (is_detour, own) = (self.is_detour(to, range), Range::place(to.hash));
             let is_out_of_reach = self.reliable.is_unresponsive(cx.roster.address(to.member))
                 || is_detour && self.reliable.borders.is_dark(self.zones.of(to.member));
-            let is_relayed = may_relay
+            let has_relay = may_relay
                 && is_out_of_reach
                 && (is_detour || !self.has_others(range, to))
                 && self.send_via_relay(
@@ -415,8 +420,8 @@ impl Tree {
                     to,
                     if is_detour { range } else { own },
                 );
-            delivery.range = if is_relayed && is_detour { own } else { range };
-            self.enqueue(cx, to, Delivery { batch_delay, may_relay: may_relay && !is_relayed, moves, ..delivery });
+            delivery.range = if has_relay && is_detour { own } else { range };
+            self.enqueue(cx, to, Delivery { batch_delay, may_relay: may_relay && !has_relay, moves, ..delivery });
         }
         self.subranges = subranges;
         empty
@@ -469,10 +474,11 @@ impl Tree {
     fn reassign(&mut self, cx: &mut Cx<'_>, table: &Table, undelivered: Undelivered) {
         let Undelivered { receiver, deliveries, is_abandoned } = undelivered;
         let is_active = table.is_active(receiver.member);
-        for Delivery { message, urgency, range, may_relay, moves, .. } in deliveries {
+        for delivery in deliveries {
+            let Delivery { message, urgency, range, may_relay, .. } = delivery.clone();
             if self.has_others(range, receiver) {
                 cx.stats.news_taken_over += 1;
-                self.divide(cx, table, &message, urgency, range, Some((receiver.member, moves)));
+                self.divide(cx, table, &message, urgency, range, Some((receiver.member, &delivery)));
                 if may_relay && is_active && self.is_detour(receiver, range) {
                     self.send_via_relay(cx, table, message, urgency, receiver, range);
                     continue;

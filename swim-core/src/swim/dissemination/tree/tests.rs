@@ -133,6 +133,55 @@ fn part_of_another_zone_is_covered_although_we_have_handed_it_on() {
     }
 }
 
+/// We have no zone. The members from 2 on have these.
+fn with_zones(zones: &[Option<u8>]) -> Scene {
+    let mut scene = Scene::new(0);
+    for (n, zone) in (2..).zip(zones) {
+        let meta = zone.map_or(vec![], |zone| vec![0xff, 0x80, 0xa1, zone]);
+        scene.swim.handle_alive(&mut scene.parts.cx(), &alive(&format!("m{n}"), 1, address(n), &meta), heard());
+    }
+    scene
+}
+
+#[test]
+fn a_node_that_stops_hands_its_backlog_for_another_zone_to_its_own_zone_once() {
+    // The zones of a silent receiver and of the only other member; the events that this one gets in two reviews.
+    for (zones, expected) in [([Some(b'a'), None], "3213"), ([None, None], "33"), ([Some(b'a'), Some(b'b')], "33")] {
+        let mut scene = with_zones(&zones);
+        scene.run_without(address(0), Duration::from_millis(10));
+        for body in [b"1", b"2", b"3"] {
+            scene.swim.broadcast(&mut scene.parts.cx(), body, Urgency::Event, Path::Local);
+        }
+        scene.swim.dissemination.reliable().unwrap().drain(&mut scene.parts.cx());
+        scene.run_without(address(2), Duration::from_millis(5));
+        let mut handed = Vec::new();
+        for _ in 0..2 {
+            scene.parts.now += Duration::from_millis(250);
+            scene.swim.on_review(&mut scene.parts.cx(), usize::MAX);
+            let packets = scene.transmit().into_iter().filter(|packet| packet.to == address(3));
+            handed.extend(packets.flat_map(|packet| packet.items).filter_map(|(_, it)| it.last().copied()));
+        }
+        assert_eq!(handed, expected.as_bytes(), "{zones:?}");
+    }
+}
+
+#[test]
+fn a_relay_stays_one_when_it_turns_to_another_receiver() {
+    let zone = ZoneId::of(Some("a"));
+    let abroad = Range { zones: ZoneRange { first: zone, last: zone }, ..Range::ALL };
+    for (range, expected) in [(Range::ALL, false), (abroad, true)] {
+        let mut scene = with_zones(&[Some(b'a'); 2]);
+        scene.swim.forward(&mut scene.parts.cx(), b"hello", Urgency::Immediate, range, Outcome::New);
+        for moves in 0..2 {
+            let (to, cx) = (scene.transmit()[0].to, &mut scene.parts.cx());
+            let tree = scene.swim.dissemination.tree.as_mut().unwrap();
+            let undelivered = tree.reliable.forget(cx, to).unwrap();
+            assert_eq!((undelivered.deliveries[0].moves, undelivered.deliveries[0].is_relayed), (moves, expected));
+            tree.reassign(cx, &scene.swim.table, undelivered);
+        }
+    }
+}
+
 #[test]
 fn gossip_is_needed_where_the_tree_does_not_reach() {
     let len_max = Scene::new(0).swim.dissemination.body_len_max();
