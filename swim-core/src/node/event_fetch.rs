@@ -18,6 +18,7 @@ use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::message::StreamMessage;
 use crate::wire::message::anti_entropy::{self, Set};
+use crate::wire::message::tree::ZoneId;
 use crate::wire::serf::event_log::{IMPORT, REQUEST_LEN_MAX, WANTED_LEN_MAX};
 use crate::wire::serf::kind;
 
@@ -129,8 +130,20 @@ impl Core {
         })
     }
 
+    /// The queue of a border lengthens the typical round trip, but not those within our zone. If `ask` would wait too
+    /// long for that reason, shortens the pause after it, and returns the retransmission timeout to use.
+    fn hurry_at_home(&mut self, now: Instant, ask: &Ask) -> Option<Duration> {
+        let zone = self.roster.zone(ask.member).filter(|_| !self.is_abroad(ask.member))?;
+        let (typical, borders) = (self.swim.dissemination.rto(), self.swim.dissemination.borders()?);
+        // The whole zone may be asking the same importer.
+        let pause = Some(QUICK * borders.crowd()).filter(|pause| *pause / 2 < typical)?;
+        self.serf.logs.as_mut()?.ask_again_by(now + pause, ask);
+        Some(borders.rto_to(ZoneId::of(Some(zone))).clamp(pause / 2, typical))
+    }
+
     fn send_ask(&mut self, now: Instant, ask: Ask) {
-        let (fetch, rto, peer) = (&self.event_fetch, self.swim.dissemination.rto(), self.roster.address(ask.member));
+        let rto = self.hurry_at_home(now, &ask).unwrap_or_else(|| self.swim.dissemination.rto());
+        let (fetch, peer) = (&self.event_fetch, self.roster.address(ask.member));
         let Some(logs) = &self.serf.logs else { return };
         let mut request = Vec::new();
         let wanted = [ask.is_import.then_some(IMPORT).as_slice(), &ask.wanted].concat();
@@ -150,7 +163,7 @@ impl Core {
             let room = self.room_for_step().saturating_sub(self.paths.shortfall(now, peer));
             logs.request(now, &self.serf.cursor, room).write(&wanted, &mut request);
             self.send_step(ask.member, Set::NO_LOGS, |out| anti_entropy::fetch(&request, out));
-            Some(now + self.swim.dissemination.settling_time())
+            Some(now + self.swim.dissemination.settling_time_with(rto))
         };
         self.event_fetch.running = Some(Running { ask, is_abroad, since: now, until });
     }
@@ -209,7 +222,7 @@ impl Core {
     pub(super) fn on_event_stream_failed(&mut self, now: Instant, is_refused: bool) {
         let fetch = &mut self.event_fetch;
         match (fetch.running.take(), &mut self.serf.logs) {
-            (Some(running), Some(logs)) if is_refused && fetch.failures == 0 => logs.on_refused(now, &running.ask),
+            (Some(running), Some(logs)) if is_refused && fetch.failures == 0 => logs.ask_again_by(now, &running.ask),
             _ => (fetch.next_stream, fetch.rooms) = (now + STREAM_BACKOFF.pause(fetch.failures), [ROOM_MIN; 2]),
         }
         fetch.failures = fetch.failures.saturating_add(1);

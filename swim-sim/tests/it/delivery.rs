@@ -253,7 +253,14 @@ fn a_member_that_learns_of_a_gap_from_those_that_gave_it_up_does_not_wait_again(
         net.crash("n2");
         net.run_for(secs(10));
         net.heal();
-        net.run_for(secs(40));
+        // Members that have nothing to do with the gap come and go.
+        net.run_for(secs(18));
+        net.crash("n4");
+        net.start("late");
+        net.join("late", "n1");
+        net.run_for(secs(11));
+        assert_eq!(missed(&net, "n5"), 0, "the sender may still come back, as the others have");
+        net.run_for(secs(11));
         assert_eq!((heard(&net, "n5"), missed(&net, "n5")), (vec![1], 1));
     });
 }

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use serde_json::Value;
 use swim_sim::operations::World;
 
 fn play_all(folder: &str) {
@@ -25,6 +26,19 @@ fn worlds_that_have_broken_a_rule() {
 #[ignore = "simulates days, and a hundred members over TCP"]
 fn long_worlds_that_have_broken_a_rule() {
     play_all("tests/worlds/long");
+}
+
+/// Whether the bound holds depends on which packets are lost, so one seed is not enough.
+#[test]
+#[ignore = "simulates 180 shutdowns under load"]
+fn the_last_event_is_in_time_behind_a_backlog() {
+    let mut plan: Value = include_str!("../worlds/last-event-behind-a-backlog.json").parse().expect("it is JSON");
+    plan["script"]["members"] = 12.into();
+    for (seed, transport) in (5000..5180).zip(["Udp", "Tcp", "Mixed"].into_iter().cycle()) {
+        (plan["script"]["seed"], plan["setting"]["transport"]) = (seed.into(), transport.into());
+        let world: World = plan.to_string().parse().expect("it is a world");
+        assert_eq!(world.run().broken, [], "seed {seed}, {transport}");
+    }
 }
 
 #[test]

@@ -10,6 +10,7 @@ use crate::serf::config::EVENT_RETENTION_MAX;
 use crate::serf::event::{Event, MemberEvent};
 use crate::serf::member::{Member, Status};
 use crate::serf::status::intent::Intent;
+use crate::serf::user_event::logs::Reach;
 use crate::swim::detector::witness::degraded::is_degraded;
 use crate::swim::protocol::may_bring_values;
 use crate::swim::{Change, Swim};
@@ -34,10 +35,10 @@ impl Serf {
             self.handle_change(cx, swim, change);
             return self.events.push(cx.stats, || Event::Values { member: cx.roster.slot(id).name.clone(), changed });
         }
-        if let (Change::Joined(_) | Change::Departed(..) | Change::IsolationOver(_), Some(logs)) =
-            (&change, &mut self.logs)
-        {
-            logs.reach_changed = cx.now;
+        match (&change, &mut self.logs) {
+            (Change::Joined(id) | Change::Departed(id, _), Some(logs)) => logs.reach.note_change(cx.now, *id),
+            (Change::IsolationOver(_), Some(logs)) => logs.reach = Reach::new(cx.now),
+            _ => {}
         }
         match change {
             Change::Joined(id) => self.on_joined(cx, swim, id),

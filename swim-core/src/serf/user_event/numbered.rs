@@ -122,6 +122,7 @@ impl Serf {
                     if let Some(logs) = self.logs.as_mut().filter(|_| ask.is_some()) {
                         let by = (member, cx.roster.is_called(member, header.stamp.name));
                         logs.note_passed(cx.now, &self.cursor, id, by, Position::of(cx.now, &header));
+                        logs.find_sender(id, cx.roster);
                     }
                     (last, log) = (Some(header.stamp), Some(id));
                 }

@@ -431,8 +431,13 @@ impl Dissemination {
 
     /// How long it may take until a new message has reached all members.
     pub(crate) fn settling_time(&self) -> Duration {
+        self.settling_time_with(self.rto())
+    }
+
+    /// The [`settling_time`](Self::settling_time) among members that answer within `rto`.
+    pub(crate) fn settling_time_with(&self, rto: Duration) -> Duration {
         let batch_delay = self.tree.as_ref().map_or(Duration::ZERO, Tree::batch_delay);
-        (self.rto() * 2).clamp(SETTLING_MIN, SETTLING_MAX) + batch_delay
+        (rto * 2).clamp(SETTLING_MIN, SETTLING_MAX) + batch_delay
     }
 
     /// How long to wait for the answer of a typical member before assuming that it is lost.

@@ -7,6 +7,7 @@ use super::Logs;
 use super::log::{Micros, Position, micros};
 use crate::ids::MemberId;
 use crate::rate::Backoff;
+use crate::roster::Roster;
 use crate::serf::user_event::Cursor;
 use crate::time::Instant;
 use crate::wire::serf::event_log::{LogId, NUMBER_MAX, Request, Wanted};
@@ -17,6 +18,8 @@ pub(super) struct Gap {
     /// When to ask.
     due: Instant,
     tries: u32,
+    /// The highest number in our last request.
+    asked_up_to: u64,
     /// The member that we have asked last, until it answers. It may have stopped, so another one is next.
     unanswered: Option<MemberId>,
     /// Until then, the tree seems to be working off a backlog of this log.
@@ -41,7 +44,11 @@ pub(super) struct Gap {
     lacking: Vec<MemberId>,
     /// Some of them have gone past it. None of those has an event from ours up to this one.
     passed: Option<Position>,
-    /// Whether the sender is one of them.
+    /// The one of them that has been in reach the longest.
+    passed_by: Option<MemberId>,
+    /// The sender, unless it is forgotten or has restarted.
+    sender: Option<MemberId>,
+    /// Whether the sender is among those that have gone past it.
     has_sender_passed: bool,
     /// Whether an importer that has declined is one of them.
     has_importer_passed: bool,
@@ -89,6 +96,7 @@ impl Gap {
         Self {
             due,
             tries: 0,
+            asked_up_to: 0,
             unanswered: None,
             flows_until: now,
             waited: Duration::ZERO,
@@ -102,6 +110,8 @@ impl Gap {
             declined: Vec::new(),
             lacking: Vec::new(),
             passed: None,
+            passed_by: None,
+            sender: None,
             has_sender_passed: false,
             has_importer_passed: false,
             is_stuck: false,
@@ -213,9 +223,14 @@ impl Logs {
     }
 
     pub(super) fn note_progress(&mut self, now: Instant, id: LogId) {
-        let due = now + self.patience(now);
+        let patience = self.patience(now);
         let Some(gap) = self.gaps.get_mut(&id) else { return };
+        // If we have asked for the next event already, the tree has had its time, and the waits must not add up.
+        let was_asked = self.logs.get(&id).is_some_and(|log| log.next() <= gap.asked_up_to);
+        let due = now + if was_asked { self.settling } else { patience };
         *gap = Gap {
+            asked_up_to: gap.asked_up_to,
+            unanswered: gap.unanswered.filter(|_| was_asked),
             informant: gap.informant,
             is_informant_next: gap.is_informant_next,
             given_up: gap.given_up,
@@ -258,8 +273,10 @@ impl Logs {
         let is_promised = |lost: Position| {
             (log.has_begun || lost.sent > self.evicted) && cursor.is_promised(now, lost, log.has_begun)
         };
-        // Others may have waited for the event before we heard of it. Among the same members, we would fare no better.
-        let is_steady = now - self.reach_changed >= GAP_WAIT_MAX;
+        // Others may have waited for the event before we heard of it. We would fare no better, unless we have only
+        // just met them or lost the sender.
+        let mut parties = gap.passed_by.into_iter().chain(gap.sender);
+        let is_steady = parties.all(|member| now >= self.reach.changed(member) + GAP_WAIT_MAX);
         let age_max = if is_steady { self.retention.min(GAP_WAIT_MAX.as_micros() as Micros) } else { self.retention };
         let is_expired = gap.passed.is_some_and(|passed| micros(now) - passed.sent > age_max);
         let is_certain = (gap.has_sender_passed || is_expired) && (gap.waited >= REUNION || gap.given_up.is_some());
@@ -359,6 +376,7 @@ impl Logs {
             self.gaps.entry(id).and_modify(|gap| {
                 (gap.due, gap.tries, gap.is_informant_next) = (now + pause, gap.tries + 1, false);
                 gap.unanswered = ask.as_ref().map(|ask| ask.member);
+                gap.asked_up_to = ask.as_ref().and_then(|ask| ask.wanted.last()).map_or(0, |wanted| wanted.last);
             });
             self.wake_at(now + pause);
         }
@@ -396,15 +414,23 @@ impl Logs {
         let sent = gap.passed.map_or(position.sent, |passed| passed.sent.min(position.sent));
         let first = gap.passed.filter(|passed| passed.number < position.number).unwrap_or(position);
         gap.passed = Some(Position { sent, ..first });
+        gap.passed_by = gap.passed_by.into_iter().chain([by]).min_by_key(|member| self.reach.changed(*member));
         gap.has_sender_passed |= is_sender;
         gap.has_importer_passed |= gap.declined.contains(&by);
         gap.note_lacking(now, by);
     }
 
-    /// Makes the next request for the events of `ask` due at once.
-    pub(crate) fn on_refused(&mut self, now: Instant, ask: &Ask) {
+    /// Looks up the sender of a log, of which a member has gone past events that we lack.
+    pub(in crate::serf::user_event) fn find_sender(&mut self, id: LogId, roster: &Roster) {
+        if let (Some(gap), Some(log)) = (self.gaps.get_mut(&id), self.logs.get(&id)) {
+            gap.sender = roster.find(log.name.as_bytes()).filter(|_| log.is_open(roster));
+        }
+    }
+
+    /// Makes the next request for the events of `ask` due no later than `at`.
+    pub(crate) fn ask_again_by(&mut self, at: Instant, ask: &Ask) {
         for wanted in &ask.wanted {
-            self.gaps.entry(wanted.log).and_modify(|gap| gap.due = now);
+            self.gaps.entry(wanted.log).and_modify(|gap| gap.due = gap.due.min(at));
         }
     }
 

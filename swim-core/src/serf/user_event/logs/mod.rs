@@ -8,6 +8,7 @@ mod fork;
 mod gaps;
 mod log;
 mod order;
+mod reach;
 mod sleep;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ use self::gaps::Gap;
 pub(crate) use self::gaps::{Ask, Source};
 use self::log::Log;
 pub(in crate::serf) use self::log::{Content, Entry, Micros, Position, micros};
+pub(in crate::serf) use self::reach::Reach;
 pub(in crate::serf) use self::sleep::SLEEP_MAX;
 use super::Cursor;
 use crate::ids::{Generation, LamportTime, MemberId, Name};
@@ -56,8 +58,7 @@ pub(crate) struct Logs {
     wake: Option<Instant>,
     /// How long an event normally takes to reach all members.
     pub(crate) settling: Duration,
-    /// When the members in reach have last changed.
-    pub(in crate::serf) reach_changed: Instant,
+    pub(in crate::serf) reach: Reach,
     /// How long the tree has recently taken to fill a gap, and when that was.
     reordering: (Duration, Instant),
     /// When a request has last brought events, or their sender's word that they are gone.
@@ -123,7 +124,7 @@ impl Logs {
             known_sum: None,
             wake: None,
             settling: SETTLING_MIN,
-            reach_changed: now,
+            reach: Reach::new(now),
             reordering: (Duration::ZERO, now),
             fetched: None,
             awaited: BTreeMap::new(),

@@ -206,6 +206,23 @@ fn a_silent_member_is_asked_twice_in_a_row_only_if_there_is_no_other() {
 }
 
 #[test]
+fn a_hole_that_was_asked_for_does_not_begin_anew_when_an_earlier_one_is_filled() {
+    // With one range, the first request covers only the first hole.
+    for (ranges, expected) in [(1, (4000, 1)), (2, (2100, 2))] {
+        let mut logs = logs(&Config::default());
+        [2, 4].into_iter().for_each(|number| _ = arrive(&mut logs, at(1000), &header(b"a", number), 1));
+        let choose = |source: Source<'_>, except: &[MemberId]| {
+            let is_direct = !matches!(source, Source::Importer(_) | Source::Instead(_));
+            (1..=2).map(MemberId).find(|it| is_direct && !except.contains(it))
+        };
+        assert_eq!(logs.next_ask(at(1500), &cursor(), ranges, choose).unwrap().member, MemberId(1));
+        arrive(&mut logs, at(2000), &header(b"a", 1), 1);
+        let ask = |millis| Some((millis, logs.next_ask(at(millis), &cursor(), ranges, choose)?.member.0));
+        assert_eq!((2000..9000).step_by(100).find_map(ask), Some(expected));
+    }
+}
+
+#[test]
 fn a_silent_member_is_asked_again_if_it_shows_that_it_has_the_events() {
     let mut logs = logs(&Config::default());
     arrive(&mut logs, at(0), &header(b"a", 2), 1);
@@ -357,13 +374,23 @@ fn the_waits_for_many_senders_do_not_add_up() {
 }
 
 #[test]
-fn a_wait_that_others_have_done_counts_from_the_event_or_the_last_change_of_the_members() {
-    // In seconds. We hear of the gap at 100.
-    for (sent, changed, given_up) in [(60, 0, 102), (60, 90, 120), (80, 0, 111)] {
+fn a_wait_that_others_have_done_counts_from_the_event_or_the_last_change_of_witness_or_sender() {
+    // In seconds. We hear of the gap at 100, and one member has come or gone at 90.
+    let mut roster = Roster::new(0);
+    let [sender, witness, other] = [b"a", b"b", b"c"].map(|name| roster.admit(name));
+    for (sent, changed, generation, given_up) in [
+        (60, other, GENERATION, 102),
+        (80, other, GENERATION, 111),
+        (60, witness, GENERATION, 120),
+        (60, sender, GENERATION, 120),
+        (60, sender, Generation::new(2, 8), 102),
+    ] {
+        roster.set_generation(sender, generation);
         let (mut logs, lost) = (logs(&Config::default()), Position::of(at(sent * 1000), &header(b"a", 1)));
-        logs.reach_changed = at(changed * 1000);
+        logs.reach.note_change(at(90_000), changed);
         arrive(&mut logs, at(100_000), &header(b"a", 2), 1);
-        logs.note_passed(at(100_000), &cursor(), id(b"a"), (MemberId(1), false), lost);
+        logs.note_passed(at(100_000), &cursor(), id(b"a"), (witness, false), lost);
+        logs.find_sender(id(b"a"), &roster);
         tick(&mut logs, 100..=given_up - 1);
         assert_eq!(told(&mut logs), [], "{given_up}");
         tick(&mut logs, given_up..=given_up);
