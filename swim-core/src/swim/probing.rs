@@ -258,6 +258,10 @@ impl Swim {
         }
     }
 
+    pub(crate) fn on_tunnel_refused(&mut self, cx: &Cx<'_>, peer: SocketAddr) {
+        self.checks.on_refused(cx, peer);
+    }
+
     pub(crate) fn on_relay_timeout(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber) {
         let timing = self.detect(|detector, env| detector.witness_timing(env));
         self.relays.on_timeout(cx, seq, timing);

@@ -30,6 +30,12 @@ impl Node {
             }
             StreamInput::Finished => End::Closed,
             StreamInput::Failed(StreamFailure::Reset) => End::Reset,
+            StreamInput::Failed(StreamFailure::Refused) => {
+                if let Some(peer) = tunnels.peer(id) {
+                    swim.on_tunnel_refused(cx, peer);
+                }
+                End::Failed
+            }
             StreamInput::Failed(_) => End::Failed,
         };
         match tunnels.end(cx, id, end) {

@@ -5,6 +5,7 @@
 //! times, and any answer ends it.
 
 use alloc::collections::BTreeMap;
+use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::cx::Cx;
@@ -29,6 +30,8 @@ struct Check {
     waited: Duration,
     is_tunnelled: bool,
     is_dialled: bool,
+    /// Whether the host has refused our connection.
+    is_refused: bool,
 }
 
 /// The verdict of another member.
@@ -66,8 +69,17 @@ impl Checks {
     /// Begins a check, unless one runs. Returns whether it does.
     pub(crate) fn begin(&mut self, member: MemberId, seq: SequenceNumber, hearsay: Option<Hearsay>) -> bool {
         let Some(check) = self.running.get_mut(&member) else {
-            self.running
-                .insert(member, Check { seq, hearsay, waited: Duration::ZERO, is_tunnelled: false, is_dialled: false });
+            self.running.insert(
+                member,
+                Check {
+                    seq,
+                    hearsay,
+                    waited: Duration::ZERO,
+                    is_tunnelled: false,
+                    is_dialled: false,
+                    is_refused: false,
+                },
+            );
             return true;
         };
         if check.hearsay.as_ref().is_none_or(|known| !known.is_on_tree) {
@@ -83,7 +95,9 @@ impl Checks {
         let needs_tunnel = cx.paths.len_max(cx.now, address) == 0;
         let (pause_min, limit) = patience.times(needs_tunnel);
         let (is_unsent, pause) = (pings.is_waiting(check.seq), pause_min.max(check.waited / 2));
-        if check.waited + pause / 2 >= limit && !is_unsent {
+        // The pings wait for a connection, so its refusal is their answer.
+        let is_answered = needs_tunnel && check.is_refused && !patience.is_long;
+        if (is_answered || check.waited + pause / 2 >= limit) && !is_unsent {
             return false;
         }
         cx.timers.arm(Timer::Ping(check.seq), cx.now + pause);
@@ -106,6 +120,13 @@ impl Checks {
     pub(crate) fn take_dial(&mut self, member: MemberId, after: Duration) -> Option<SequenceNumber> {
         let check = self.running.get_mut(&member).filter(|it| it.is_tunnelled && it.hearsay.is_some())?;
         (check.waited > after && !core::mem::replace(&mut check.is_dialled, true)).then_some(check.seq)
+    }
+
+    /// Handles the refusal of a tunnel to this address.
+    pub(crate) fn on_refused(&mut self, cx: &Cx<'_>, peer: SocketAddr) {
+        for (member, check) in &mut self.running {
+            check.is_refused |= cx.roster.address(*member) == peer;
+        }
     }
 
     pub(crate) fn target(&self, seq: SequenceNumber) -> Option<MemberId> {
