@@ -43,7 +43,7 @@ spec:
         fsGroup: 65534
       containers:
         - name: swim
-          image: registry.example.org/swim:0.1.4
+          image: registry.example.org/swim:0.1.5
           # Without a host in -bind, the agent listens on IPv4 and IPv6.
           args: [agent, -config-dir=/etc/swim, "-bind=:7946", -advertise=$(POD_IP)]
           env:
