@@ -40,22 +40,16 @@
 // what operators do to whole programs, and checks the guarantees. `runtime/` runs such programs, and `schedule/` lets
 // a fuzzer choose their faults. `recording.rs` opens a member's recording.
 pub mod application;
-#[doc(hidden)]
 pub mod checks;
-#[doc(hidden)]
 pub mod digest;
-#[doc(hidden)]
 pub mod experiments;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 pub mod network;
-#[doc(hidden)]
 pub mod operations;
-#[doc(hidden)]
 pub mod plan;
 pub mod puppet;
 mod recording;
-#[doc(hidden)]
 pub mod report;
 pub mod rng;
 pub mod runtime;
