@@ -5,8 +5,10 @@ Each host also has a network of its own with the default route, as a container i
 
 import asyncio
 import itertools
+import os
 import re
 import subprocess
+import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -25,21 +27,48 @@ async def shell(script: str) -> None:
         raise RuntimeError(f"failed: {script}")
 
 
-async def create(hosts: list[str]) -> None:
+def enter_namespaces() -> None:
+    """Starts this program again, as the first process of new namespaces. All others end with it."""
+    if os.getpid() != 1 or "CHAOS_INSIDE" not in os.environ:
+        line = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+        line += ["--map-root-user"] if os.geteuid() else []
+        os.execvpe("unshare", [*line, sys.executable, *sys.argv], os.environ | {"CHAOS_INSIDE": "1"})
     # With a /run of its own, each run can use the same names for its namespaces.
-    await shell("mount -t tmpfs none /run; ip link add br0 type bridge; ip link set br0 up")
+    subprocess.run(["mount", "-t", "tmpfs", "none", "/run"], check=True)
+
+
+async def create(hosts: list[str]) -> None:
+    await add_bridge("br0")
     for number, host in enumerate(hosts):
-        await shell(f"""
-            ip netns add {host}
-            ip link add {host} type veth peer name eth0 netns {host}
-            ip link set {host} master br0 up
-            {inside(host)} ip address add {address(number)}/24 dev eth0
-            {inside(host)} ip link set eth0 up
-            {inside(host)} ip link set lo up
-            {inside(host)} ip link add name eth1 up type bridge
-            {inside(host)} ip address add 172.18.0.{number + 2}/24 dev eth1
-            {inside(host)} ip route add default via 172.18.0.1
-        """)
+        await add_host(host)
+        await plug(host, "eth0", "br0", cable=host)
+        await ip(
+            host,
+            f"address add {address(number)}/24 dev eth0",
+            "link add name eth1 up type bridge",
+            f"address add 172.18.0.{number + 2}/24 dev eth1",
+            "route add default via 172.18.0.1",
+        )
+
+
+async def add_bridge(bridge: str) -> None:
+    await shell(f"ip link add name {bridge} up type bridge")
+
+
+async def add_host(host: str) -> None:
+    await shell(f"ip netns add {host}; {inside(host)} ip link set lo up")
+
+
+async def plug(host: str, device: str, bridge: str, cable: str) -> None:
+    """Gives a host an interface. `cable` is the name of its other end, at the bridge."""
+    await shell(f"""
+        ip link add name {cable} up master {bridge} type veth peer name {device} netns {host}
+        {inside(host)} ip link set {device} up
+    """)
+
+
+async def ip(host: str, *commands: str) -> None:
+    await shell("\n".join([f"{inside(host)} ip -batch - <<END", *commands, "END"]))
 
 
 async def renew_lease(host: str, address: str, pause: float) -> None:
