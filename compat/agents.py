@@ -82,6 +82,14 @@ class Agent:
     def json(self, command, *arguments):
         return json.loads(self.must(command, "-format=json", *arguments))
 
+    def query(self, is_complete, *arguments):
+        """Repeats a query until its responses are complete, and returns whether they were.
+
+        A query may last until its timeout. So the first one is short, and each waits twice as long as the last.
+        """
+        timeouts = (1, 2, 4, 8, 16, 32)
+        return any(is_complete(self.json("query", f"-timeout={it}s", *arguments)["Responses"]) for it in timeouts)
+
     def members(self):
         """The status and the tags of each member, by name."""
         return {member["name"]: (member["status"], member["tags"]) for member in self.json("members")["members"]}

@@ -106,7 +106,8 @@ class Cluster:
     def answer(self, by):
         """Waits until all members answer a query."""
         expected = {name: f"{name} of-{name}\n" for name in NAMES}
-        until(f"not all answer a query of {by}", lambda: by.json("query", "-timeout=1s", "who")["Responses"] == expected)
+        if not by.query(lambda responses: responses == expected, "who"):
+            raise Broken(f"not all answer a query of {by}")
 
     def check(self):
         """Checks the result after the last step."""

@@ -41,7 +41,8 @@ def write(program, directory, files, with_journal=False):
             a.ask("set", "shards", "1-9")  # 0.1.0 has no values.
             b.must("event", "-coalesce=false", "deploy", "1.2")
             until(f"{a} does not hear b", lambda: "user-event: deploy" in a.log.read_text())
-            until(f"{a} does not answer b", lambda: "a" in b.json("query", "-timeout=1s", "load", "now")["Responses"])
+            if not b.query(lambda responses: "a" in responses, "load", "now"):
+                raise Broken(f"{a} does not answer b")
             until(f"{a} misses a key", lambda: not b.ask("keys", f"-install={KEYS[1]}").returncode)
             until(f"{a} keeps its key", lambda: not b.ask("keys", f"-use={KEYS[1]}").returncode)
             c.stop(signal.SIGINT)

@@ -100,13 +100,13 @@ def prepare(today, tree):
     lines += [f"auto{kind} = false" for kind in ("benches", "bins", "examples", "tests")]
     lines += ["[lib]", 'path = "released.rs"', "test = false"]
     # Some documentation and tests are compiled only with these features.
-    features = ["cli", "compression", "encryption", "proptest", "tls", "top", "turmoil"]
+    features = ["cli", "compression", "encryption", "proptest", "tls", "tokio", "top", "turmoil"]
     lines += ["[features]", f"default = {toml(features)}", *(f"{feature} = []" for feature in features)]
     lines += ["[lints.rust]", 'unexpected_cfgs = "allow"', "[dependencies]"]
     crates = {name: {"path": f"../../{name}"} for name in CRATES if name not in (HOME, "docs")}
     crates["swim-core"]["features"] = ["tracing"]
     crates["swim-tokio"]["features"] = ["tls", "turmoil"]
-    crates["swim-sim"]["features"] = ["proptest"]
+    crates["swim-sim"]["features"] = ["proptest", "tokio"]
     crates["swim-driver"] = {"path": "../swim-driver", "package": "released-driver"}
     lines += [f"{name} = {toml(spec)}" for name, spec in (dependencies(today, tree) | crates).items()]
     for kind in ("test", "example"):

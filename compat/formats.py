@@ -1,0 +1,148 @@
+"""Keeps and opens the formats that came with release 0.1.4: the backlog in a snapshot, and saved worlds."""
+
+import json
+import re
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+from typing import Any
+
+from agents import Agent, Broken, address, until
+
+EVENTS = [f"event-{number}" for number in range(5)]
+# A backlog knows a handler by its text. This one stays busy with an event while the file `busy` exists.
+BACKLOG_SETTINGS = [
+    "-snapshot=snapshot",
+    "-event-handler=user=echo $SERF_USER_EVENT >> handled; while [ -e busy ]; do sleep 0.1; done",
+    "-event-handler=missed=echo $SWIM_MISSED_COUNT >> missed",
+]
+WORLDS_DRAWN = 500
+
+
+def words(path: Path) -> list[str]:
+    return path.read_text().split() if path.exists() else []
+
+
+def unread(snapshot: Path) -> int:
+    """The number of events that the backlog of a snapshot names. Those for streams have no sender."""
+    return sum(int(count) for count in re.findall(r"^# unread: \d+ (\d+) \d+", snapshot.read_text(), re.MULTILINE))
+
+
+def leave_backlog(program: Path, reader: Agent, sender: Agent) -> None:
+    """Stops the reader while its handler is busy with the first event, and the others wait."""
+    folder = reader.directory
+    (folder / "busy").touch()
+    sender.start(program)
+    reader.start(program, f"-join={sender.ip}")
+    until(f"{reader} does not join", lambda: len(sender.members()) == 2)
+    for event in EVENTS:
+        sender.must("event", "-coalesce=false", event)
+    until(f"{reader} does not get the events", lambda: f"user-event: {EVENTS[-1]}" in reader.log.read_text())
+    until(f"{reader} does not start its handler", lambda: words(folder / "handled"))
+    reader.stop()
+    (folder / "busy").unlink()
+    if unread(folder / "snapshot") < len(EVENTS) - 1:
+        raise Broken(f"backlog: {reader} has saved {unread(folder / 'snapshot')} events")
+
+
+def pair(scratch: str) -> tuple[Agent, Agent]:
+    reader = Agent(Path(scratch, "a"), "a", address(11, 1), BACKLOG_SETTINGS)
+    return reader, Agent(Path(scratch, "b"), "b", address(11, 2), [])
+
+
+def keep_backlog(program: Path, kept: Path) -> None:
+    """Keeps a snapshot with a backlog, but without the addresses of members."""
+    with tempfile.TemporaryDirectory() as scratch:
+        reader, sender = pair(scratch)
+        try:
+            leave_backlog(program, reader, sender)
+        finally:
+            reader.end()
+            sender.end()
+        lines = (reader.directory / "snapshot").read_text().splitlines(keepends=True)
+        kept.write_text("".join(line for line in lines if address(11, "") not in line))
+
+
+def open_backlog(program: Path, kept: Path) -> str:
+    """The sender has restarted, and no member has the events of the backlog. The agent must report them as missed."""
+    with tempfile.TemporaryDirectory() as scratch:
+        reader, sender = pair(scratch)
+        shutil.copy(kept, reader.directory / "snapshot")
+
+        def missed() -> int:
+            return sum(int(count) for count in words(reader.directory / "missed"))
+
+        try:
+            sender.start(program)
+            reader.start(program, f"-join={sender.ip}")
+            until(lambda: f"backlog: {reader} reports {missed()} events as missed", lambda: missed() == unread(kept))
+        finally:
+            reader.end()
+            sender.end()
+    return f"the backlog of {kept.parent.name} opens today"
+
+
+def hand_over_backlog(released: Path, today: Path) -> str:
+    """After an upgrade, and after a rollback, the handler gets each waiting event once."""
+    for before, after in (released, today), (today, released):
+        with tempfile.TemporaryDirectory() as scratch:
+            reader, sender = pair(scratch)
+            try:
+                leave_backlog(before, reader, sender)
+                reader.start(after)
+                expect_events(reader)
+            finally:
+                reader.end()
+                sender.end()
+    return "events that wait for a handler survive an upgrade and a rollback"
+
+
+def expect_events(reader: Agent) -> None:
+    handled = reader.directory / "handled"
+    until(lambda: f"backlog: the handler of {reader} has got {words(handled)}", lambda: words(handled) == EVENTS)
+
+
+def shown_world(simulator: Path, *options: str) -> Any:
+    """The world that the simulator is about to play. It is stopped before it does."""
+    line = [str(simulator), "swarm", "--worlds", "--show", *options]
+    with subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+        output = ""
+        for text in process.stdout or ():
+            output += text
+            if text == "}\n":
+                process.kill()
+                return json.loads(output[output.index("\n{\n") :])
+    raise Broken(f"worlds: {' '.join(line)}: {output.strip()}")
+
+
+def keep_worlds(simulator: Path, kept: Path) -> None:
+    """Draws many worlds, and keeps each that has a new field or a new variant, on a line of its own."""
+    known: set[str] = set()
+    lines = []
+    for seed in range(WORLDS_DRAWN):
+        line = json.dumps(shown_world(simulator, f"--seed={seed}"), separators=(",", ":"))
+        names = set(re.findall(r'"\w+"', line))
+        if not names <= known:
+            known |= names
+            lines.append(f"{line}\n")
+    kept.write_text("".join(lines))
+
+
+def open_worlds(simulator: Path, kept: Path) -> str:
+    lines = kept.read_text().splitlines()
+    for number, line in enumerate(lines, 1):
+        with tempfile.NamedTemporaryFile("w") as file:
+            print(line, file=file, flush=True)
+            if not contains(shown_world(simulator, f"--plan={file.name}"), json.loads(line)):
+                raise Broken(f"worlds: {simulator} reads another world from line {number} of {kept}")
+    return f"{len(lines)} saved worlds of {kept.parent.name} open today"
+
+
+def contains(read: Any, saved: Any) -> bool:
+    """Whether two values of JSON are equal, except for fields that only `read` has."""
+    if isinstance(read, dict) and isinstance(saved, dict):
+        return all(key in read and contains(read[key], saved[key]) for key in saved)
+    if isinstance(read, list) and isinstance(saved, list):
+        return len(read) == len(saved) and all(map(contains, read, saved))
+    return bool(read == saved)
