@@ -1,0 +1,289 @@
+"""The scenes: each act on each kind of host, and some that need hosts of their own.
+
+A scene expects nothing. It acts, and then waits for as long as a reaction could take to begin.
+"""
+
+import json
+import subprocess
+from asyncio import sleep
+from collections.abc import Awaitable, Callable
+from functools import partial
+from pathlib import Path
+from signal import SIGHUP, SIGINT, SIGKILL, SIGTERM
+
+from differences import Amount, Output
+from hosts import Host
+from member import Member
+from stage import Stage
+
+Scene = Callable[[Stage], Awaitable[None]]
+Setup = Callable[[Stage], Awaitable[list[Member]]]
+Act = Callable[[Stage, Member], Awaitable[None]]
+
+
+async def hosts(stage: Stage, subnet: str, count: int = 3) -> list[Host]:
+    return [await stage.site.host(f"{subnet}.{number}") for number in range(1, count + 1)]
+
+
+async def plain(stage: Stage) -> list[Member]:
+    return await stage.cluster(await hosts(stage, "10.0.0"), "10.0.0.1")
+
+
+async def docker(stage: Stage) -> list[Member]:
+    return await stage.cluster([await host.install_docker() for host in await hosts(stage, "10.0.0")], "10.0.0.1")
+
+
+async def two_networks(stage: Stage) -> list[Member]:
+    both = [await host.plug("eth1", f"10.0.1.{n}") for n, host in enumerate(await hosts(stage, "10.0.0"), 1)]
+    return await stage.cluster(both, "10.0.1.1")
+
+
+async def public(stage: Stage) -> list[Member]:
+    return await stage.cluster(await hosts(stage, "198.51.100"), "198.51.100.1")
+
+
+async def named(stage: Stage) -> list[Member]:
+    stage.site.name(m1="10.0.0.1", m2="10.0.0.2", m3="10.0.0.3")
+    members = await start_by_name(stage, "m1", count=3)
+    await stage.until_joined(members)
+    return members
+
+
+async def start_by_name(stage: Stage, seed: str, count: int) -> list[Member]:
+    numbered = enumerate(await hosts(stage, "10.0.0", count), 1)
+    return [await stage.start(host, retry_join=[seed], advertise=f"m{n}") for n, host in numbered]
+
+
+async def nothing(stage: Stage, member: Member) -> None:
+    await sleep(10)
+
+
+async def address_comes(stage: Stage, member: Member) -> None:
+    await member.host.plug("wg0", "10.8.0.3", metric=50)
+    await sleep(10)
+
+
+async def address_goes(stage: Stage, member: Member) -> None:
+    await member.host.ip("link del eth0")
+    await sleep(20)
+
+
+async def new_lease(stage: Stage, member: Member) -> None:
+    """The host and its name get another address. The old one goes when the agent has had the time to notice."""
+    subnet = member.host.subnets["eth0"]
+    await member.host.ip(f"address add {subnet}.13/24 dev eth0 metric 100")
+    stage.site.name(m3=f"{subnet}.13")
+    await sleep(15)
+    await member.host.ip(f"address del {subnet}.3/24 dev eth0")
+    await sleep(10)
+
+
+async def reload(stage: Stage, member: Member) -> None:
+    member.configure(event_handlers=[*member.settings["event_handlers"], "user=touch reloaded"])
+    member.signal(SIGHUP)
+    await sleep(10)
+
+
+async def second_start(stage: Stage, member: Member) -> None:
+    second = stage.install(member.host)
+    await second.launch()
+    await stage.note_exit(second, "with its port taken")
+
+
+async def kill(stage: Stage, member: Member) -> None:
+    await stage.stop(member, SIGKILL)
+    await stage.until_listed(stage.members[:2], member, "failed")
+    await member.start()
+    await stage.until_joined(stage.members)
+
+
+async def restart(stage: Stage, member: Member) -> None:
+    await stage.stop(member, SIGINT)
+    await stage.members[0].send_event("meanwhile")
+    await member.start()
+    await stage.until_joined(stage.members)
+
+
+async def late_stream(stage: Stage, member: Member) -> None:
+    await sleep(5)
+    await member.subscribe("user")
+
+
+async def act_on(setup: Setup, act: Act, stage: Stage) -> None:
+    """The act hits the last of three members. The first sends an event before it, and one after it."""
+    first, _, last = await setup(stage)
+    await first.send_event("before")
+    await last.until_written("events", "before")
+    await act(stage, last)
+    await first.send_event("after")
+
+
+async def reload_with_other_seeds(stage: Stage) -> None:
+    """A member of one cluster gets the seeds of another, for its next restart."""
+    six = await hosts(stage, "10.0.0", 6)
+    *_, member = await stage.cluster(six[:3], "10.0.0.1")
+    await stage.cluster(six[3:], "10.0.0.4")
+    member.configure(retry_join=["10.0.0.4"])
+    member.signal(SIGHUP)
+    await sleep(80)
+
+
+async def undocked_laptop(stage: Stage) -> None:
+    """A host has a cable and Wi-Fi in one network, and the cable is pulled."""
+    *others, laptop = await hosts(stage, "10.0.0")
+    await stage.cluster([*others, await laptop.plug("wlan0", "10.0.0.6", metric=600)], "10.0.0.1")
+    await laptop.ip("link del eth0")
+    await sleep(20)
+
+
+async def public_lease(stage: Stage) -> None:
+    """A host changes from a private network to one with public addresses."""
+    await stage.site.router("10.0.0", "198.51.100")
+    *_, laptop = await plain(stage)
+    await laptop.host.ip("address flush dev eth0")
+    # In a shorter gap, it would be chance whether the agent notices that it has no address.
+    await sleep(6)
+    await laptop.host.plug("wlan0", "198.51.100.3", metric=600)
+    await sleep(20)
+
+
+async def link_down(stage: Stage) -> None:
+    """The interface of a cable is set down, and keeps its address. The host also has Wi-Fi and Docker."""
+    await stage.site.router("10.0.0", "10.0.1", "10.0.2")
+    laptop = await stage.site.host("10.0.1.3")
+    await laptop.plug("wlan0", "10.0.2.3", metric=600)
+    await stage.cluster([*await hosts(stage, "10.0.0", 2), await laptop.install_docker()], "10.0.0.1")
+    await laptop.ip("link set eth0 down")
+    await sleep(20)
+
+
+async def name_moves(stage: Stage) -> None:
+    """Another member's host takes over a name that a running member advertises."""
+    await named(stage)
+    stage.site.name(m3="10.0.0.2")
+    await sleep(25)
+
+
+async def name_is_loopback(stage: Stage) -> None:
+    """Each member advertises the name of its host, which Debian resolves to 127.0.1.1."""
+    stage.site.name(m1="127.0.1.1", m2="127.0.1.1")
+    await start_by_name(stage, "10.0.0.1", count=2)
+    await sleep(25)
+
+
+async def bridged_servers(stage: Stage) -> None:
+    """Servers have a public default route and two private networks, the first on an interface called br-mgmt."""
+    servers = await hosts(stage, "198.51.100")
+    for number, server in enumerate(servers, 1):
+        await server.plug("br-mgmt", f"10.0.0.{number}")
+        await server.plug("eth2", f"10.0.1.{number}")
+    await stage.cluster(servers, "10.0.1.1")
+    await sleep(10)
+
+
+async def without_netlink(stage: Stage) -> None:
+    """An agent that cannot list its interfaces has a seed in a VPN."""
+    seed, sandboxed = [await it.plug("wg0", f"10.8.0.{n}") for n, it in enumerate(await hosts(stage, "10.0.0", 2), 1)]
+    await seed.admit_only_neighbours("wg0")
+    sandboxed.wrapper = [str(stage.folder / "sandbox")]
+    await sandboxed.shell(f'cc -o "{sandboxed.wrapper[0]}" "{Path(__file__).with_name("sandbox.c")}"')
+    for host in seed, sandboxed:
+        await stage.start(host, retry_join=["10.8.0.1"])
+    await sleep(15)
+
+
+async def monitor_after_restart(stage: Stage) -> None:
+    """An operator runs `swim monitor` on a restarted agent, before the application has subscribed again."""
+    *_, member = await plain(stage)
+    await restart(stage, member)
+    await member.until_written("events", "meanwhile")
+    monitor = await member.command("monitor", output=subprocess.DEVNULL)
+    await sleep(5)
+    monitor.kill()
+    await monitor.wait()
+    await member.subscribe("user")
+
+
+async def kill_after_event(stage: Stage) -> None:
+    """Many times, an agent is killed a moment after it has accepted an event."""
+    member = stage.install(await stage.site.host("10.0.0.1"))
+    member.configure(event_handlers=[])
+    for _ in range(40):
+        await member.start()
+        await sleep(0.3)
+        await member.send_event("deploy")
+        await sleep(0.03)
+        member.signal(SIGKILL)
+        await member.wait()
+    logged = sum("user-event: deploy" in line for line in member.lines("log"))
+    stage.notes["events in the log"] = Amount(logged, tolerance=16)
+
+
+async def second_start_is_stopped(stage: Stage) -> None:
+    """An agent whose port is taken gets SIGTERM."""
+    first = await stage.start(await stage.site.host("10.0.0.1"))
+    second = stage.install(first.host)
+    await second.launch()
+    await second.until_written("log", "Starting")
+    await sleep(0.5)
+    await stage.stop(second, SIGTERM)
+
+
+async def mounted_values_file(stage: Stage) -> None:
+    """Two containers mount the same file as their values file."""
+    shared = stage.folder / "values"
+    shared.touch()
+    for host in await hosts(stage, "10.0.0", 2):
+        member = stage.install(host, values_file="values")
+        (member.folder / "values").touch()
+        host.mounts[member.folder / "values"] = shared
+        await member.start()
+    for member in stage.members:
+        if member.is_running():
+            await member.ask("set", f"of-{member.name}", "1")
+    stage.notes["stored values"] = " ".join(sorted(json.loads(shared.read_text())["values"]))
+
+
+async def recordings(stage: Stage) -> None:
+    """Agents record. One is killed, and the others are stopped."""
+    *others, last = await stage.cluster(await hosts(stage, "10.0.0"), "10.0.0.1", record_path="trace")
+    await stage.stop(last, SIGKILL)
+    await stage.until_listed(others, last, "failed")
+    for member in others:
+        await stage.stop(member, SIGTERM)
+
+
+async def outputs(stage: Stage) -> None:
+    """Scripts read the output of commands, on a host with Docker."""
+    first, second = await hosts(stage, "10.0.0", 2)
+    member = await stage.start(await first.install_docker())
+    await stage.until_joined([member, await stage.start(second, retry_join=["10.0.0.1"])])
+    info = [line.strip() for line in await member.ask("info")]
+    stage.notes |= {f"info has {line.partition(' =')[0]}": Output("yes") for line in info}
+    stage.notes["info | grep members"] = ", ".join(line for line in info if "members" in line)
+    stage.notes |= {
+        f"members lists {it.split()[0]}": Output(" ".join(it.split())) for it in await member.ask("members")
+    }
+
+
+SETUPS: list[Setup] = [plain, docker, two_networks, public, named]
+ACTS: list[Act] = [address_goes, new_lease, address_comes, nothing, reload, kill, restart, second_start, late_stream]
+SINGLE: list[Scene] = [
+    reload_with_other_seeds,
+    undocked_laptop,
+    public_lease,
+    link_down,
+    name_moves,
+    name_is_loopback,
+    bridged_servers,
+    without_netlink,
+    monitor_after_restart,
+    kill_after_event,
+    second_start_is_stopped,
+    mounted_values_file,
+    recordings,
+    outputs,
+]
+# The slow ones come first.
+SCENES: dict[str, Scene] = {scene.__name__: scene for scene in SINGLE}
+SCENES |= {f"{setup.__name__}.{act.__name__}": partial(act_on, setup, act) for act in ACTS for setup in SETUPS}
