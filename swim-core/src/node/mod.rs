@@ -454,7 +454,9 @@ impl Node {
                     Timer::Batch => swim.send_batch(cx),
                     Timer::Paths => core.search_paths(now),
                     Timer::RetryPeer => swim.on_retry_peer(cx),
-                    Timer::Congestion => swim.on_review(cx, serf.config().event_retention_bytes),
+                    Timer::Congestion => {
+                        swim.on_review(cx, serf.config().event_retention, serf.config().event_retention_bytes)
+                    }
                     Timer::Retransmit(number) => swim.on_retransmit(cx, number),
                     Timer::Compare => core.start_comparison(now),
                     Timer::Bootstrap => core.bootstrap_round(now),

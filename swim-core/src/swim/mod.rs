@@ -483,8 +483,8 @@ impl Swim {
         self.dissemination.on_retransmit(cx, &self.table, number);
     }
 
-    pub(crate) fn on_review(&mut self, cx: &mut Cx<'_>, retention_bytes: usize) {
-        self.dissemination.on_review(cx, &self.table, &self.config, retention_bytes);
+    pub(crate) fn on_review(&mut self, cx: &mut Cx<'_>, retention: Duration, retention_bytes: usize) {
+        self.dissemination.on_review(cx, &self.table, &self.config, retention, retention_bytes);
     }
 
     pub(crate) fn on_retry_peer(&mut self, cx: &mut Cx<'_>) {

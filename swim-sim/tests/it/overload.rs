@@ -126,3 +126,28 @@ fn a_member_that_is_not_heard_gives_nothing_up() {
         assert_eq!(members.count("c", is_user), accepted);
     });
 }
+
+/// The outage is shorter than the stall tolerance, but longer than the retention.
+#[test]
+fn a_short_retention_loses_nothing_in_a_short_outage() {
+    for transport in TRANSPORTS {
+        stories(2, async |members, rng| {
+            let configure = move |options: &mut swim_driver::Options| {
+                options.config.transport = transport;
+                options.config.serf.event_retention = secs(2);
+            };
+            members.start(&NAMES, rng, configure).await;
+            for number in 0..100 {
+                match number {
+                    20 => members.sim.partition(&[&["b"]]),
+                    45 => members.sim.heal(),
+                    _ => {}
+                }
+                members.at("a").user_event(b"tick", None, false).unwrap();
+                members.sim.sleep(ms(100)).await;
+            }
+            members.sim.sleep(secs(60)).await;
+            assert_eq!(members.count("b", is_user), 100, "{transport:?}");
+        });
+    }
+}

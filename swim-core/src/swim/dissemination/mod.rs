@@ -346,10 +346,18 @@ impl Dissemination {
         }
     }
 
-    pub(super) fn on_review(&mut self, cx: &mut Cx<'_>, table: &Table, config: &Config, retention_bytes: usize) {
+    pub(super) fn on_review(
+        &mut self,
+        cx: &mut Cx<'_>,
+        table: &Table,
+        config: &Config,
+        retention: Duration,
+        retention_bytes: usize,
+    ) {
         // Repair begins with the digest in the ack of a probe, and members before 0.1.2 have no logs of events.
         let has_logs = |id| cx.roster.capabilities(id).generations;
-        let can_fetch = !config.probe_interval.is_zero() && table.iter_others(false).all(has_logs);
+        let outlasts_queues = retention >= reliable::HELD_FOR;
+        let can_fetch = outlasts_queues && !config.probe_interval.is_zero() && table.iter_others(false).all(has_logs);
         self.tree.iter_mut().for_each(|tree| tree.on_review(cx, table, can_fetch, retention_bytes));
     }
 

@@ -23,6 +23,7 @@ use core::time::Duration;
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
 
+pub(super) use self::review::HELD_FOR;
 use crate::cx::Cx;
 use crate::ids::MemberId;
 use crate::outbox::Outgoing;

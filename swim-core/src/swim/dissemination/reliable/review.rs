@@ -163,4 +163,4 @@ const QUEUE_AGE_MAX: Duration = Duration::from_millis(1500);
 /// How long an event stays in the queue of a slow peer that could hardly fetch it.
 const SCARCE_FOR: Duration = Duration::from_secs(5);
 /// How long any message for an unresponsive peer is kept.
-const HELD_FOR: Duration = Duration::from_secs(30);
+pub(in crate::swim::dissemination) const HELD_FOR: Duration = Duration::from_secs(30);

@@ -157,7 +157,7 @@ fn a_node_that_stops_hands_its_backlog_for_another_zone_to_its_own_zone_once() {
         let mut handed = Vec::new();
         for _ in 0..2 {
             scene.parts.now += Duration::from_millis(250);
-            scene.swim.on_review(&mut scene.parts.cx(), usize::MAX);
+            scene.swim.on_review(&mut scene.parts.cx(), Duration::MAX, usize::MAX);
             let packets = scene.transmit().into_iter().filter(|packet| packet.to == address(3));
             handed.extend(packets.flat_map(|packet| packet.items).filter_map(|(_, it)| it.last().copied()));
         }
