@@ -43,8 +43,8 @@ impl Dialler {
     ) -> io::Result<(R::Stream, Source)> {
         let own = anchor.unwrap_or(self.bound);
         // A member behind a proxy listens on a loopback address, from which no other host can be reached.
-        let is_usable = |ip: IpAddr| !ip.is_unspecified() && !ip.is_loopback() && ip.is_ipv4() == peer.is_ipv4();
-        if !is_usable(own) || peer.ip().is_loopback() {
+        let is_usable = !own.is_unspecified() && !own.is_loopback() && own.is_ipv4() == peer.is_ipv4();
+        if !is_usable || peer.ip().is_loopback() {
             return Ok((runtime.dial(Dial { peer, segment_len_max, source: Source::Any }).await?, Source::Any));
         }
         let dial = |source| async move {
@@ -57,7 +57,8 @@ impl Dialler {
         let (bound_failed, other_failed) = (Latch::default(), Latch::default());
         let from_bound = async {
             let result = dial(Source::Bound(own)).await;
-            if result.is_err() {
+            // If the host has lost the address, the result stands at once.
+            if result.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::AddrNotAvailable) {
                 bound_failed.raise();
                 // If this address is known to work, a refusal is probably a crash, which must be reported soon.
                 let now = runtime.now();
@@ -68,12 +69,9 @@ impl Dialler {
         };
         let from_other = async {
             or(bound_failed.wait(), runtime.sleep_until(began + if needs_other { MOMENT } else { HEAD_START })).await;
-            let host = runtime.host_addresses();
-            if anchor.is_none_or(|ip| host.contains(&ip)) && host.into_iter().any(|ip| ip != own && is_usable(ip)) {
-                match dial(Source::OtherThan(own)).await {
-                    Err(error) if !needs_other || error.kind() != io::ErrorKind::ConnectionRefused => {}
-                    result => return result,
-                }
+            match dial(Source::OtherThan(own)).await {
+                Err(error) if !needs_other || error.kind() != io::ErrorKind::ConnectionRefused => {}
+                result => return result,
             }
             other_failed.raise();
             pending().await

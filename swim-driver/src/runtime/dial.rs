@@ -47,6 +47,16 @@ impl Dial {
         }
     }
 
+    /// For a runtime that cannot choose the source of a connection: fails if this dial differs from a running one only
+    /// in that.
+    #[doc(hidden)]
+    pub fn check_without_source(self) -> io::Result<()> {
+        match self.source {
+            Source::OtherThan(_) => Err(io::ErrorKind::AlreadyExists.into()),
+            Source::Any | Source::Bound(_) => Ok(()),
+        }
+    }
+
     fn start_from(self, source: Option<IpAddr>) -> io::Result<TcpStream> {
         let socket = Socket::new(Domain::for_address(self.peer), Type::STREAM, Some(Protocol::TCP))?;
         socket.set_nonblocking(true)?;

@@ -147,7 +147,10 @@ pub trait Runtime: Sized + Send + Sync + 'static {
     /// [`Dial::start`](dial::Dial::start). That leaves from the member's own address, so that its peers can tell its
     /// crash from that of a proxy.
     fn dial(&self, dial: dial::Dial) -> impl Future<Output = io::Result<Self::Stream>> + Send {
-        self.connect(dial.peer)
+        async move {
+            dial.check_without_source()?;
+            self.connect(dial.peer).await
+        }
     }
 
     /// Resolves at `deadline` or soon after, or immediately if that time has passed.

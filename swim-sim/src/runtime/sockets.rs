@@ -146,6 +146,7 @@ impl Runtime for Simulated {
     }
 
     async fn dial(&self, dial: swim_driver::Dial) -> io::Result<SimulatedStream> {
+        dial.check_without_source()?;
         self.open(dial.peer, dial.segment_len_max).await
     }
 
