@@ -3,7 +3,8 @@
 //!
 //! A separate thread writes the lines, because a stopped terminal or a pipe that nobody reads must not block the agent.
 //! When the queue to that thread is full, lines are dropped and counted. To wake the thread costs more than to format a
-//! line, so it pauses after each write, and only urgent lines end the pause.
+//! line, so it pauses under a stream of lines, and only urgent lines end the pause. Otherwise it writes at once, because
+//! a line that waits is lost if the process is killed.
 
 use core::sync::atomic::{AtomicUsize, Ordering};
 use core::time::Duration;
@@ -12,6 +13,7 @@ use std::io::{BufWriter, Write, stdout};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, Thread};
+use std::time::Instant;
 
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
@@ -210,17 +212,26 @@ fn json_line(level: Level, text: &str) -> String {
 
 fn write_lines(mut jobs: Receiver<Job>, bytes: &AtomicUsize, output: impl Write, pause: Duration) {
     let mut output = BufWriter::new(output);
+    let mut counted_since = Instant::now();
+    let mut count = 0;
     // Ignore errors: if the output no longer exists, the agent continues without it.
     while let Some(job) = jobs.blocking_recv() {
         match job {
             Job::Line(line) => {
                 bytes.fetch_sub(line.len(), Ordering::Relaxed);
                 let _ = writeln!(output, "{line}");
+                if counted_since.elapsed() > pause {
+                    counted_since = Instant::now();
+                    count = 0;
+                }
+                count += 1;
                 // Flush only when no further line waits. In a burst, many lines are then written together, so that this
                 // thread keeps up and no lines are lost.
                 if jobs.is_empty() {
                     let _ = output.flush();
-                    thread::park_timeout(pause);
+                    if count >= STREAM_LINES {
+                        thread::park_timeout(pause);
+                    }
                 }
             }
             Job::Flush(done) => {
@@ -238,7 +249,9 @@ const BYTES_MAX: usize = 4 << 20;
 /// Maximum number of log lines that are held back until the agent has started. If there are more, the oldest are
 /// dropped.
 const HELD_MAX: usize = 512;
-/// How long lines gather after a write, unless they have more than [`BATCH_LEN`] bytes.
+/// So many lines within a [`PAUSE`] are a stream. A start logs fewer.
+const STREAM_LINES: usize = 48;
+/// How long lines gather after a write in a stream, unless they have more than [`BATCH_LEN`] bytes.
 const PAUSE: Duration = Duration::from_millis(80);
 const BATCH_LEN: usize = 32 << 10;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -256,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_urgent_ends_the_pause() {
+    fn single_lines_do_not_wait_and_what_is_urgent_ends_a_pause() {
         struct Output(std::sync::mpsc::Sender<u8>);
         impl Write for Output {
             fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
@@ -278,8 +291,10 @@ mod tests {
             let writer = thread::spawn(move || write_lines(jobs, &bytes, Output(output), minute * 60));
             console.with(|shared| shared.writer = writer.thread().clone());
             let line = || [(); 6].map(|()| written.recv_timeout(minute).unwrap());
-            console.log(Level::Info, "a".into());
-            assert_eq!(&line(), b"    a\n");
+            for _ in 0..STREAM_LINES {
+                console.log(Level::Info, "a".into());
+                assert_eq!(&line(), b"    a\n");
+            }
             console.log(Level::Info, "b".into());
             cause(&console);
             assert_eq!(&line(), b"    b\n");
