@@ -64,6 +64,15 @@ def lost_machine(scene: Scene) -> None:
     assert "SwimMemberFailed" not in scene.fired(minutes=40, within=5), "the alert ends"
 
 
+@raises("MemberFailed", "AgentsDown")
+def most_lost(scene: Scene) -> None:
+    scene.cluster(5)
+    for number in (3, 4, 5):
+        scene.agents[number].kill()
+    time.sleep(8)
+    assert "SwimAgentsDown" in scene.fired(minutes=60, within=5), "an alert goes on"
+
+
 @raises("AgentsDown")
 def all_dead(scene: Scene) -> None:
     scene.cluster(2)

@@ -19,9 +19,10 @@ groups:
           manual: docs/troubleshooting.md#two-clusters-instead-of-one
       - alert: SwimAgentsDown
         expr: absent(swim_members)
+          or (count by (job) (up == 0) >= count by (job) (up == 1) and on (job) swim_members)
         for: 5m
         annotations:
-          summary: No agent can be scraped, so none can report the others.
+          summary: At least half of the agents cannot be scraped. They are down, or cut off.
           manual: docs/troubleshooting.md#the-agent-does-not-start
       - alert: SwimDegraded
         expr: swim_health_score > 0 or swim_degraded == 1
