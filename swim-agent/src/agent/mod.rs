@@ -9,6 +9,7 @@ mod distinct_files;
 mod foreign_wire;
 mod notify;
 pub(crate) mod plan;
+mod predecessor;
 mod reload;
 mod retry_join;
 pub(crate) mod run;

@@ -62,7 +62,7 @@ impl RetryJoin {
 
     /// Applies changed settings. If no attempt has succeeded yet, the next attempt follows immediately, with the new
     /// list of members to join. An agent that is already in a cluster stays in it, and its member tries the new
-    /// seeds by itself.
+    /// seeds by itself once the former ones are gone.
     pub(crate) fn change(&mut self, agent: &Arc<Agent>, settings: &Settings) {
         let plan = Plan::new(settings, self.with_start_join);
         if plan == *self.plan.borrow() {
@@ -70,6 +70,7 @@ impl RetryJoin {
         }
         // The task holds the receiver of `plan`. If the channel is closed, the task has ended or was never started.
         let starts = self.plan.is_closed() && is_alone(agent);
+        agent.cluster.hold_added_seeds();
         agent.seeds.replace(settings, &agent.services, &agent.cluster);
         agent.seeds.publish(&agent.cluster, &[], |_| starts || !self.plan.is_closed());
         self.plan.send_replace(plan);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use swim_driver::Runtime as _;
 use swim_driver::files::Predecessor;
-use swim_driver::files::backlog::SUBSCRIBED_WITHIN;
+use swim_driver::files::backlog::{Backlog, SUBSCRIBED_WITHIN};
 use swim_tokio::swim_core::serf::config::Life;
 use swim_tokio::swim_core::serf::event::MemberEvent;
 use swim_tokio::swim_core::wire::envelope::DatagramError;
@@ -25,7 +25,7 @@ use crate::agent::notify::Supervisor;
 use crate::agent::plan::{Launch, Plan};
 use crate::agent::reload::Reload;
 use crate::agent::retry_join::RetryJoin;
-use crate::agent::{banner, dev, foreign_wire};
+use crate::agent::{banner, dev, foreign_wire, predecessor};
 use crate::config::Settings;
 use crate::discovery::multicast::{self, Multicast};
 use crate::discovery::seeds::Seeds;
@@ -78,7 +78,7 @@ fn live(launch: &Launch, console: &Console) -> Result<u8, String> {
         let (mut signals, dumps, ()) =
             watched.map_err(|error| format!("Failed to watch signals: {}", io_text(&error)))?;
         let (exits, mut exit) = mpsc::unbounded_channel();
-        let mut running = Running::start(launch, plan, console, &log, dumps, exits).await?;
+        let mut running = Running::start(launch, plan, console, &log, (&mut signals, dumps), exits).await?;
         let code = running.run(&mut signals, &mut exit).await;
         running.stop().await;
         code
@@ -123,23 +123,21 @@ impl<'a> Running<'a> {
         mut plan: Plan,
         console: &'a Console,
         log: &'a Log,
-        dumps: Dumps,
+        (signals, dumps): (&mut Signals, Dumps),
         exits: mpsc::UnboundedSender<Exit>,
     ) -> Result<Self, String> {
         let supervisor = Supervisor::of_environment()?;
         console.say("Starting Serf agent...");
         plan.complete()?;
-        let settings = plan.settings;
         let runtime = Tokio::current().map_err(|error| format!("Failed to start the runtime: {}", io_text(&error)))?;
+        // Wait before the member starts, so that it does not join only to end.
         let predecessor = Predecessor::new(&runtime);
+        let wants_reload = predecessor::outwait(predecessor, &runtime, &plan, console, signals).await?;
+        let settings = plan.settings;
         let values_file = ValuesFile::read(&settings.values_file, predecessor, &runtime)
             .await
             .map_err(|error| format!("Failed to setup the Serf agent: {error}"))?;
         info!(target: "agent", "Serf agent starting");
-        // Wait before the member starts, so that it does not join only to end. `listen` reports what stays in use.
-        for endpoint in [plan.rpc.clone()].into_iter().chain(plan.metrics.map(Endpoint::Tcp)) {
-            _ = predecessor.outwait(&runtime, || endpoint.check_free()).await;
-        }
         let cluster = Cluster::start_after(predecessor, runtime, plan.options)
             .await
             .map_err(|error| failure::start_text(&error) + dev::hint(launch.dev, &error))?;
@@ -162,7 +160,7 @@ impl<'a> Running<'a> {
             rpc_auth: settings.rpc_auth.clone(),
             history: log.history().clone(),
             metrics: metrics.clone(),
-            events: Streams::new(backlog.is_some()),
+            events: Streams::new(backlog.as_ref().is_some_and(Backlog::is_restart)),
             handlers: plan.handlers.clone(),
             services: plan.services,
             seeds: Seeds::default(),
@@ -202,7 +200,7 @@ impl<'a> Running<'a> {
         tokio::spawn(serve(listener, Arc::clone(&agent)));
 
         banner::print(console, &agent.cluster, &settings, &rpc, metrics_address);
-        Ok(Self {
+        let mut running = Self {
             launch,
             settings,
             console,
@@ -217,7 +215,11 @@ impl<'a> Running<'a> {
             found_stopped: false,
             is_ready: false,
             supervisor,
-        })
+        };
+        if wants_reload {
+            running.start_reload();
+        }
+        Ok(running)
     }
 
     /// Joins the cluster, prints the log lines held back so far, and waits until the agent has to exit. Returns the
@@ -525,7 +527,7 @@ mod tests {
         let agent = Agent::alone(Options::local("a", ([127, 0, 0, 1], 0).into()), "").await.unwrap();
         let policy = policy(&Settings::default());
         let handlers = Handlers::start(Vec::new(), policy, agent.cluster.clone(), agent.metrics.clone());
-        let mut stream = agent.events.subscribe(&[]);
+        let mut stream = agent.events.subscribe();
         let client = tokio::spawn(async move {
             let mut received = 0;
             while stream.recv().await.is_ok() {
@@ -553,7 +555,7 @@ mod tests {
         let agent = Agent::alone(Options::local("a", ([127, 0, 0, 1], 0).into()), "").await.unwrap();
         let policy = policy(&Settings::default());
         let handlers = Handlers::start(Vec::new(), policy, agent.cluster.clone(), agent.metrics.clone());
-        let (mut stream, (feed, fed)) = (agent.events.subscribe(&[]), mpsc::unbounded_channel());
+        let (mut stream, (feed, fed)) = (agent.events.subscribe(), mpsc::unbounded_channel());
         tokio::spawn(watch_events(Events::new(Fed(fed)), handlers, Arc::clone(&agent)));
         agent.cluster.set("k", "v").unwrap();
         feed.send(Event::Values { member: "a".into(), changed: vec!["k".into()] }).unwrap();

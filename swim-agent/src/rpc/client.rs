@@ -312,10 +312,10 @@ impl<S: Read + Write> Client<S> {
         }
     }
 
-    /// Subscribes to the events that match `filter`. Returns the sequence number of the request. Each record with an
-    /// event has the same number.
+    /// Subscribes to the events from now on that match `filter`. Returns the sequence number of the request. Each record
+    /// with an event has the same number.
     pub(crate) fn stream(&mut self, filter: &str) -> Result<u64, ClientError> {
-        self.start("stream", Value::map([("Type", Value::text(filter))]))
+        self.start("stream", Value::map([("FromNow", Value::Bool(true)), ("Type", Value::text(filter))]))
     }
 
     /// Subscribes to log lines of `level` and above. Returns the sequence number of the request. Each record with a log

@@ -207,7 +207,8 @@ impl Session {
     }
 
     async fn stream(&mut self, seq: u64) -> Result<(), SessionError> {
-        let mut body = self.fields(&["Type", "Origins"]).await?;
+        let mut body = self.fields(&["Type", "Origins", "FromNow"]).await?;
+        let is_from_now = body.flag("FromNow")?;
         let (list, with_origins) = (body.text("Type")?, body.flag("Origins")?);
         let filters = match EventFilter::parse_list(&list) {
             Ok(_) if self.streams.contains_key(&seq) => return self.reply(seq, STREAM_EXISTS, None).await,
@@ -216,7 +217,10 @@ impl Session {
             Ok(_) | Err(_) => return self.reply(seq, "Invalid event filter", None).await,
         };
         // Subscribe to events before replying, because the client expects every event that happens after the reply.
-        let events = self.agent.events.subscribe(&filters);
+        let events = match is_from_now {
+            true => self.agent.events.subscribe(),
+            false => self.agent.events.catch_up(&filters, &mut self.taken),
+        };
         self.reply(seq, "", None).await?;
         let (stop, stopped) = oneshot::channel();
         self.streams.insert(seq, stop);
@@ -240,6 +244,8 @@ impl Session {
         if self.monitor.is_some() {
             return self.reply(seq, "Monitor already exists", None).await;
         }
+        // Serf's `monitor`, and that of earlier versions, opens a stream for all events first.
+        self.agent.events.give_back(core::mem::take(&mut self.taken));
         self.reply(seq, "", None).await?;
         let (stop, stopped) = oneshot::channel();
         self.monitor = Some((seq, stop));

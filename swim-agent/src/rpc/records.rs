@@ -197,7 +197,7 @@ mod tests {
         let log = Log::new(Console::new(), Level::Err, Format::Text, None);
         let logged = crate::log::log_to(log.clone());
         let events = crate::events::streams::Streams::new(false);
-        let receiver = events.subscribe(&[]);
+        let receiver = events.subscribe();
         for n in 1..=count {
             let (ltime, name) = (LamportTime(n), b"e"[..].into());
             events.send(Arc::new(AgentEvent::User { ltime, name, payload: None, coalesce: false, origin: None }));

@@ -15,6 +15,7 @@ use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, error, info, warn};
 
+use crate::events::streams::Taken;
 use crate::handle::{Agent, Exit};
 use crate::rpc::commands::Command;
 use crate::rpc::filter::FilterError;
@@ -34,6 +35,7 @@ pub(crate) struct Session {
     authenticated: bool,
     /// The client's event streams, by the sequence number of the request that started each of them.
     pub(super) streams: BTreeMap<u64, Stop>,
+    pub(super) taken: Taken,
     pub(super) monitor: Option<(u64, Stop)>,
     pub(super) queries: Arc<Mutex<Queries>>,
     /// The tasks of the event streams and of the monitor. They end when the session ends.
@@ -54,6 +56,7 @@ impl Session {
             agent,
             handshaken: false,
             streams: BTreeMap::new(),
+            taken: Taken::new(),
             monitor: None,
             queries: Arc::default(),
             tasks: JoinSet::new(),

@@ -96,3 +96,40 @@ fn an_agent_waits_for_the_ports_and_files_of_its_predecessor() {
         new.wait_for("Serf agent running!");
     });
 }
+
+#[test]
+fn an_agent_says_what_it_waits_for_and_obeys_signals() {
+    let directory = Directory::new("waiting");
+    let snapshot = directory.path().join("snapshot").display().to_string();
+    at_once([("-bind", reserved().to_string()), ("-snapshot", snapshot)], |(flag, what)| {
+        let flag = format!("{flag}={what}");
+        let start = || Running::start(&["agent", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", &flag]);
+        let mut old = start();
+        old.wait_for("Serf agent running!");
+        let mut new = start();
+        new.wait_for(&format!("{what} is in use"));
+        new.signal("TERM");
+        new.wait_for("Caught signal: terminated");
+        assert_eq!(new.ended(), Some(1));
+    });
+}
+
+#[test]
+fn a_reload_unites_with_the_new_seeds_only_when_the_former_are_gone() {
+    let directory = Directory::new("reloaded-seeds");
+    let seeds = |seed: &Agent| directory.write("seeds.json", &format!(r#"{{"retry_join": ["{}"]}}"#, seed.bind));
+    let start_seed = |name| {
+        let address = reserved();
+        start_at(address, name, &[&format!("-retry-join={address}")])
+    };
+    let (former, new) = (start_seed("former"), start_seed("new"));
+    let mut member = start_at(reserved(), "member", &[&format!("-config-file={}", seeds(&former))]);
+    member.wait_for("Join completed");
+    seeds(&new);
+    member.signal("HUP");
+    member.wait_for(&format!("run 'swim join {}'", new.bind));
+    std::thread::sleep(core::time::Duration::from_secs(3));
+    assert!(!new.swim("members", &[]).stdout.contains("member "));
+    former.swim("leave", &[]);
+    alive(&new, 2);
+}

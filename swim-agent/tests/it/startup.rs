@@ -54,7 +54,7 @@ fn messages_as_captured() {
             run["argv"].as_array().unwrap()[1..].iter().map(|text| swap(text.as_str().unwrap(), &bind, &rpc)).collect();
         // Serf's agent took its name from the host on which its output was captured, `vm`.
         arguments.push("-node=vm".into());
-        let found = swim(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
+        let found = swim(&arguments.iter().map(String::as_str).collect::<Vec<_>>()).without_waiting();
         let (bind, rpc) =
             (banner(&found.stdout, "Bind addr").unwrap_or(&bind), banner(&found.stdout, "RPC addr").unwrap_or(&rpc));
         let expected = swap(run["stdout"].as_str().unwrap(), bind, rpc);
@@ -98,6 +98,7 @@ fn messages_of_our_own() {
     ];
     for (arguments, message) in table {
         let found = swim(&[&["agent", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0"], arguments].concat());
+        let found = found.without_waiting();
         assert_eq!((found.code, &*found.stderr), (Some(1), ""), "{arguments:?}");
         assert!(found.stdout.starts_with(message), "{arguments:?}: {}", found.stdout);
     }

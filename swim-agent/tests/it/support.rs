@@ -104,6 +104,14 @@ pub(crate) struct Finished {
     pub(crate) stderr: String,
 }
 
+impl Finished {
+    /// Without the line in which an agent says that it waits for a port. Serf does not wait.
+    pub(crate) fn without_waiting(self) -> Self {
+        let stdout = self.stdout.split_inclusive('\n').filter(|line| !line.contains(" is in use. Waiting ")).collect();
+        Self { stdout, ..self }
+    }
+}
+
 /// Runs `swim` with `arguments`, and waits until it exits.
 pub(crate) fn swim(arguments: &[&str]) -> Finished {
     run(command(arguments))

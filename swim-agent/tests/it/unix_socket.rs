@@ -15,7 +15,7 @@ fn at(directory: &Directory) -> (std::path::PathBuf, String) {
 
 /// Starts an agent that must fail because of `flag`, and returns its output.
 fn refused(flag: &str) -> String {
-    let found = swim(&["agent", "-bind=127.0.0.1:0", flag]);
+    let found = swim(&["agent", "-bind=127.0.0.1:0", flag]).without_waiting();
     assert_eq!(found.code, Some(1), "{found:?}");
     found.stdout
 }

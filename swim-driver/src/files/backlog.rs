@@ -54,6 +54,7 @@ pub struct Backlog {
     repeats: BTreeMap<(Name, u32), Repeat>,
     /// Each consumer of the earlier process, with the number of its events that cannot come again.
     lost: BTreeMap<Consumer, u64>,
+    is_restart: bool,
 }
 
 /// The events of one process that come again.
@@ -71,6 +72,7 @@ impl Backlog {
     pub(crate) fn new(
         (file, claim): (Arc<SnapshotFile>, Arc<Claim>),
         unread: Unread,
+        is_restart: bool,
         mut rewind: impl FnMut(&[u8], u64, u64) -> Option<u64>,
     ) -> Self {
         let (mut repeats, mut lost) = (BTreeMap::<_, Repeat>::new(), BTreeMap::<_, u64>::new());
@@ -93,7 +95,7 @@ impl Backlog {
             let head = first.and_then(|first| rewind(member.as_bytes(), repeat.generation, first));
             head.map(|head| repeat.new_from = head + 1).is_some()
         });
-        Self { file, claim: Some(claim), repeats, lost }
+        Self { file, claim: Some(claim), repeats, lost, is_restart }
     }
 
     /// Each consumer of the earlier process, and how many events it must be told that it has missed.
@@ -126,6 +128,11 @@ impl Backlog {
             self.repeats.remove(&sender);
         }
         Some(shares)
+    }
+
+    /// Whether there has been an earlier process.
+    pub const fn is_restart(&self) -> bool {
+        self.is_restart
     }
 
     /// Ends the snapshot with what waits for the consumers, and with what has not come again yet.

@@ -6,35 +6,69 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::Instant;
 
-use crate::files::platform::LockFile;
-use crate::files::replace::{followed, suffixed};
+use tracing::warn;
+
+use crate::files::platform::{DataLock, LockFile, is_mount_point};
+use crate::files::replace::{followed, may_write_over, suffixed};
 use crate::runtime::Runtime;
 
 /// Keeps other members from using a file, until it is dropped or the process ends.
 ///
 /// It locks a second file. On Windows and on SMB shares, a lock on the data itself would also keep out readers and our
-/// own other handles, and an open file cannot be replaced.
+/// own other handles, and an open file cannot be replaced. A file that cannot be replaced anyway is locked itself, too,
+/// because each container that mounts it has a directory of its own.
 #[derive(Debug)]
 pub struct Claim {
-    _lock: Option<LockFile>,
+    lock_file: Option<LockFile>,
+    data_lock: Option<DataLock>,
 }
 
 impl Claim {
+    /// The end of the name of the second file.
+    pub const SUFFIX: &str = ".swim-lock";
+
     /// Fails only if another member has claimed the file, with [`ErrorKind::ResourceBusy`]. A file that nobody can
-    /// write, or beside which no lock can be made, stays unclaimed.
+    /// write stays unclaimed. So does one for which no lock can be made, with a warning.
     pub fn take(path: &Path) -> io::Result<Self> {
+        let claim = Self::take_quietly(path)?;
+        let is_locked = claim.lock_file.is_some() || claim.data_lock.is_some();
+        if !is_locked && path.is_file() && OpenOptions::new().write(true).open(path).is_ok() {
+            warn!(
+                target: "swim_driver::files", path = %path.display(),
+                "the file cannot be locked; make sure that no other member writes it"
+            );
+        }
+        Ok(claim)
+    }
+
+    /// Whether another member has claimed the file.
+    pub fn is_taken(path: &Path) -> bool {
+        Self::take_quietly(path).is_err()
+    }
+
+    fn take_quietly(path: &Path) -> io::Result<Self> {
         let is_read_only =
             || OpenOptions::new().write(true).open(path).is_err_and(|it| it.kind() == ErrorKind::ReadOnlyFilesystem);
         if path.exists() && (!path.is_file() || is_read_only()) {
-            return Ok(Self { _lock: None });
+            return Ok(Self { lock_file: None, data_lock: None });
         }
-        match LockFile::take(&suffixed(&followed(path), ".swim-lock")) {
-            Err(error) if error.kind() == ErrorKind::WouldBlock => Err(io::Error::new(
-                ErrorKind::ResourceBusy,
-                "another running member writes this file: give each member its own",
-            )),
-            taken => Ok(Self { _lock: taken.ok() }),
-        }
+        let path = &followed(path);
+        let lock_file = LockFile::take(&suffixed(path, Self::SUFFIX));
+        let is_irreplaceable = is_mount_point(path) || lock_file.as_ref().is_err_and(may_write_over);
+        let lock_file = unless_held(lock_file)?;
+        let data_lock = if is_irreplaceable { unless_held(DataLock::take(path))? } else { None };
+        Ok(Self { lock_file, data_lock })
+    }
+}
+
+/// The lock, or `None` if it cannot be made. Fails only if another member holds it.
+fn unless_held<T>(lock: io::Result<T>) -> io::Result<Option<T>> {
+    match lock {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Err(io::Error::new(
+            ErrorKind::ResourceBusy,
+            "another running member writes this file: give each member its own",
+        )),
+        lock => Ok(lock.ok()),
     }
 }
 
@@ -50,14 +84,19 @@ impl Predecessor {
         Self { deadline: runtime.now() + ENDING_MAX }
     }
 
+    /// Whether there is time left to try again. If so, pauses first.
+    pub async fn pause(self, runtime: &impl Runtime) -> bool {
+        let now = runtime.now();
+        if now >= self.deadline {
+            return false;
+        }
+        runtime.sleep_until(now + PAUSE).await;
+        true
+    }
+
     /// Whether to try again after this error. If so, pauses first.
     pub(crate) async fn may_release(self, runtime: &impl Runtime, error: &io::Error) -> bool {
-        let now = runtime.now();
-        let is_held = matches!(error.kind(), ErrorKind::ResourceBusy | ErrorKind::AddrInUse) && now < self.deadline;
-        if is_held {
-            runtime.sleep_until(now + PAUSE).await;
-        }
-        is_held
+        matches!(error.kind(), ErrorKind::ResourceBusy | ErrorKind::AddrInUse) && self.pause(runtime).await
     }
 
     /// Repeats `take` for as long as the predecessor may be in its way.

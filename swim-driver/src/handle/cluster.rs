@@ -281,8 +281,8 @@ impl<R: Runtime> Cluster<R> {
     ///
     /// With a snapshot, the first subscription also gets the user events since the start, if it begins within a minute.
     /// After an orderly restart, each gets the user events that the one in its place had not read, so subscribe in the
-    /// same order. Any further subscription in that minute begins with an [`Event::Missed`](crate::Event::Missed) if
-    /// there have been user events.
+    /// same order. In the minute after a restart, a further subscription begins with an
+    /// [`Event::Missed`](crate::Event::Missed) if there have been user events, unless one has read such a report.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};

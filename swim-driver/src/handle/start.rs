@@ -14,9 +14,9 @@ use swim_core::{Codec, Config};
 use crate::files::backlog::{Backlog, SUBSCRIBED_WITHIN, Unread};
 use crate::files::snapshot::{Opened, SnapshotFile};
 use crate::files::trace::{Files, Trace, TraceSink};
-use crate::files::{Predecessor, keyring};
+use crate::files::{Claim, Predecessor, keyring};
 use crate::handle::cluster::Cluster;
-use crate::net::address::{Choice, Facts, Reason, Wanted};
+use crate::net::address::{Choice, Facts, Reason, Trial, Wanted};
 use crate::net::bind::{self, BindError, Bound};
 use crate::net::seed::literal_addresses;
 use crate::options::settings;
@@ -48,6 +48,13 @@ impl<R: Runtime> Cluster<R> {
         let address = &self.shared().address;
         let reason = Some(address.with(|choice| choice.reason)).filter(|reason| *reason != Reason::Bound);
         (reason.map(Reason::as_str), address.is_unreachable())
+    }
+
+    /// For the agent, before a reload replaces its seeds: the added ones count only when they are members, or when none
+    /// of the present ones is.
+    #[doc(hidden)]
+    pub fn hold_added_seeds(&self) {
+        self.shared().names.hold_added(self.advertised_address());
     }
 
     /// For the agent, whose consumers stand behind its one reader. Must be called before the member's tasks run.
@@ -85,8 +92,10 @@ pub(crate) async fn start<R: Runtime>(
     // With a name, `advertise` may tell which version of IP it has.
     let hint = advertise.map_or_else(|| wanted.clone(), Wanted::Exactly);
     let wide = bind::widened(bind, &hint, || runtime.host_addresses());
-    // If nothing hints at a predecessor, the program may be looking for a free port.
-    let may_follow = predecessor.is_some() || snapshot.is_some() || trace.is_some();
+    // Unless a claim on one of our files shows a predecessor, the program may be looking for a free port. Look before
+    // binding, because the predecessor may release both in between.
+    let mut files = snapshot.iter().chain(trace.iter().map(|trace| &trace.path));
+    let may_follow = predecessor.is_some() || files.any(|path| Claim::is_taken(path));
     let predecessor = predecessor.unwrap_or_else(|| Predecessor::new(&runtime));
     let bound = loop {
         if let Some(wide) = wide
@@ -146,9 +155,11 @@ pub(crate) async fn start<R: Runtime>(
 
     let (previous, former) = former_members(&config, &records);
     if choice.is_free() {
-        let mut facts = facts(host.clone(), literal.into_iter().chain(former.clone()));
+        let mut facts = facts(host.clone(), choice.address.ip(), literal.into_iter().chain(former.clone()));
         // An earlier process has made the trial for us.
-        facts.is_unreached = previous.is_some_and(|ip| facts.routes.contains(&ip));
+        if previous.is_some_and(|ip| facts.routes.contains(&ip)) {
+            facts.trial = Trial::Over;
+        }
         choice.revise(&facts);
         config.advertise = choice.address;
     }
@@ -165,12 +176,13 @@ pub(crate) async fn start<R: Runtime>(
         node.keep_journal(clock.at(started), options.journal_bytes_max.max(JOURNAL_BYTES_MIN));
     }
     node.note_time_of_day(clock.at(runtime.now()), since_epoch(&runtime));
-    if !records.is_empty() {
+    let is_restart = !records.is_empty();
+    if is_restart {
         node.restore(clock.at(runtime.now()), &records);
         drop(records);
     }
     let backlog = snapshot.clone().zip(writer.as_ref().map(|(_, writer)| writer.claim.clone())).map(|file| {
-        Backlog::new(file, unread, |member, generation, first| {
+        Backlog::new(file, unread, is_restart, |member, generation, first| {
             node.rewind_events(clock.at(runtime.now()), member, generation, first)
         })
     });

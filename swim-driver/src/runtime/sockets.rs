@@ -102,11 +102,26 @@ fn fleeting(table: &str) -> Vec<IpAddr> {
     table.lines().filter_map(read).collect()
 }
 
-/// The addresses of the bridges that Docker, Podman, CNI, libvirt, LXC and LXD make for their guests.
-pub(crate) fn bridges() -> Vec<IpAddr> {
-    let names = ["docker", "br-", "podman", "cni", "virbr", "lxcbr", "lxdbr"];
-    let all = if_addrs::get_if_addrs().into_iter().flatten();
-    all.filter(|it| names.iter().any(|name| it.name.starts_with(name))).map(|it| it.ip()).collect()
+/// The addresses of bridges for containers, and those of the other interfaces that are down.
+pub(crate) fn bridges_and_down() -> (Vec<IpAddr>, Vec<IpAddr>) {
+    let mut bridges = Vec::new();
+    let mut down = Vec::new();
+    for interface in if_addrs::get_if_addrs().into_iter().flatten() {
+        if is_bridge_for_guests(&interface.name) {
+            bridges.push(interface.ip());
+        } else if !interface.is_oper_up() {
+            down.push(interface.ip());
+        }
+    }
+    (bridges, down)
+}
+
+/// Whether Docker, Podman, CNI, libvirt, LXC or LXD has chosen this name. People call their own bridges `br-lan`, too.
+fn is_bridge_for_guests(name: &str) -> bool {
+    let is_network_id = |id: &str| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let stem = name.trim_end_matches(|it: char| it.is_ascii_digit());
+    let stems = ["docker", "docker_gwbridge", "podman", "cni", "cni-podman", "virbr", "lxcbr", "lxdbr"];
+    stems.contains(&stem) || name.strip_prefix("br-").is_some_and(is_network_id)
 }
 
 /// The source address of the default route of IPv4.
@@ -142,6 +157,16 @@ mod tests {
         for end in [dial.start().unwrap(), listener.accept().unwrap().0] {
             let micros = nix::sys::socket::getsockopt(&end, super::option::RtoMin);
             assert!(matches!(micros, Ok(..=20_000) | Err(nix::Error::ENOPROTOOPT)), "{micros:?}");
+        }
+    }
+
+    #[test]
+    fn only_generated_names_are_those_of_bridges_for_guests() {
+        for name in ["docker0", "docker_gwbridge", "br-3f2a9c0d17be", "cni-podman1", "virbr12", "lxdbr0"] {
+            assert!(super::is_bridge_for_guests(name), "{name}");
+        }
+        for name in ["br0", "br-mgmt", "br-ex", "br-100", "cnic0", "eth0"] {
+            assert!(!super::is_bridge_for_guests(name), "{name}");
         }
     }
 

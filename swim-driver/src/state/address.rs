@@ -9,9 +9,9 @@ use event_listener::Event as Signal;
 use swim_core::{Codec, Instant, Node, Status};
 use tracing::{info, warn};
 
-use crate::net::address::{Choice, Facts, Reason, is_reachable};
+use crate::net::address::{Choice, Facts, Problem, Reason, Trial, is_reachable};
 use crate::runtime::dial::Source;
-use crate::runtime::sockets::{bridges, default_route, route_source};
+use crate::runtime::sockets::{bridges_and_down, default_route, route_source};
 use crate::sync::lock::lock;
 
 #[derive(Debug)]
@@ -35,15 +35,15 @@ struct State {
     trial_end: Option<Instant>,
     /// Whether there is a choice, and the host has several addresses. Otherwise the routes do not matter.
     is_open: bool,
-    is_unreachable: bool,
+    problem: Option<Problem>,
     /// See [`Facts::has_fallen_back`].
     has_fallen_back: bool,
 }
 
-/// The facts of a `host` that wants to reach these `peers`.
-pub(crate) fn facts(host: Vec<IpAddr>, peers: impl IntoIterator<Item = IpAddr>) -> Facts {
-    // A simulated host has one address, so it never meets the routes of the real one.
-    if !has_several(&host) {
+/// The facts of a `host` that wants to reach these `peers`, and whose member advertises `present`.
+pub(crate) fn facts(host: Vec<IpAddr>, present: IpAddr, peers: impl IntoIterator<Item = IpAddr>) -> Facts {
+    // A simulated host has only the present address, so it never meets the routes of the real one.
+    if host.iter().all(|ip| *ip == present || !is_reachable(*ip)) {
         return Facts { host, ..Facts::default() };
     }
     let route = |peer| match host.contains(&peer) {
@@ -52,7 +52,8 @@ pub(crate) fn facts(host: Vec<IpAddr>, peers: impl IntoIterator<Item = IpAddr>) 
         false => source(peer),
     };
     let routes = Vec::from_iter(peers.into_iter().take(PEERS_MAX * 3).filter_map(route));
-    Facts { routes, default_route: default_route(), bridges: bridges(), host, ..Facts::default() }
+    let (bridges, down) = bridges_and_down();
+    Facts { routes, default_route: default_route(), bridges, down, host, ..Facts::default() }
 }
 
 impl Address {
@@ -70,7 +71,7 @@ impl Address {
             first_check: None,
             trial_end: None,
             is_open,
-            is_unreachable: false,
+            problem: None,
             has_fallen_back: false,
         };
         Self { state: Mutex::new(state), questioned: Signal::new() }
@@ -81,7 +82,7 @@ impl Address {
     }
 
     pub(crate) fn is_unreachable(&self) -> bool {
-        lock(&self.state).is_unreachable
+        lock(&self.state).problem.is_some()
     }
 
     /// How long the trial of our first address goes on.
@@ -140,53 +141,70 @@ impl Address {
 
     /// Revises the choice. Returns the address to which the node has to move.
     pub(crate) fn revise(&self, node: &Node, now: Instant, facts: Facts) -> Option<SocketAddr> {
-        let (state, listed) = (&mut *lock(&self.state), node.local().address());
-        let is_alone = || node.members().filter(|member| member.status() == Status::Alive).nth(1).is_none();
-        let is_late = now - *state.first_check.get_or_insert(now) >= PATIENCE;
-        let has_failed = || is_late && is_alone();
-        let is_serf = node.config().wire.codec == Codec::Serf;
-        let is_binding = is_serf && state.is_open && !has_failed();
-        let trial = node.config().swim.probe_interval.saturating_mul(TRIAL_PROBES);
-        if state.is_open && state.trial_end.is_none() && !is_alone() {
-            state.trial_end = Some(now + trial);
-        }
-        let has_fallen_back = state.has_fallen_back;
-        // Without probes, no ack is to be expected.
-        let is_tried =
-            state.trial_end.is_some_and(|end| now >= end && !trial.is_zero()) || has_fallen_back && has_failed();
-        let is_unreached = is_tried && !node.was_reached();
-        // On Serf's wire, a member that knows us would take our new address for that of a namesake.
-        let may_move = !is_serf || state.trial_end.is_none();
-        let facts = &Facts { has_fallen_back, is_binding, is_unreached: is_unreached && may_move, ..facts };
-        let is_lost = |choice: &Choice| choice.anchor().filter(|ip| !facts.host.is_empty() && !facts.host.contains(ip));
-        let (choice, before) = (&mut state.choice, state.is_unreachable);
+        let state = &mut *lock(&self.state);
+        let facts = state.complete(node, now, facts);
+        let choice = &mut state.choice;
         let former = choice.address;
-        choice.revise(facts);
+        choice.revise(&facts);
         if choice.address != former {
             log(choice);
         }
-        state.former.retain(|_| !is_late);
-        let (lost, doubt) = (
-            is_lost(choice),
-            choice.doubt(facts).filter(|_| {
-                is_late && (is_binding && is_unreached && has_fallen_back && !facts.contacts.is_empty() || is_alone())
-            }),
-        );
-        match (lost, doubt) {
-            (Some(address), _) if !before => warn!(
-                target: "swim_driver::address", %address, setting = %"`bind` and `advertise`",
-                "nobody can reach this member, because the host has lost its address; check the settings and restart"
-            ),
-            (None, Some(source)) if !before => warn!(
-                target: "swim_driver::address", address = %choice.address, %source, setting = %"`advertise`",
-                "neither members nor seeds are reached from the advertised address; if the others should \
-                 use the source of that route, set it or its network"
-            ),
-            _ => {}
+        let problem = choice.problem(&facts);
+        if let (None, Some(problem)) = (state.problem, problem) {
+            warn_of(problem, choice.address);
         }
-        state.is_unreachable = lost.or(doubt).is_some();
+        state.problem = problem;
         state.is_open = choice.is_free() && has_several(&facts.host);
-        Some(choice.address).filter(|address| !is_same(*address, listed))
+        if facts.is_late {
+            state.former.clear();
+        }
+        (!is_same(choice.address, node.local().address())).then_some(choice.address)
+    }
+}
+
+impl State {
+    /// Adds the facts about the member to those about its host.
+    fn complete(&mut self, node: &Node, now: Instant, facts: Facts) -> Facts {
+        let is_alone = node.members().filter(|member| member.status() == Status::Alive).nth(1).is_none();
+        let trial_time = node.config().swim.probe_interval.saturating_mul(TRIAL_PROBES);
+        if !is_alone {
+            self.trial_end.get_or_insert(now + trial_time);
+        }
+        let trial = match self.trial_end {
+            None => Trial::NotBegun,
+            // Without probes, no ack is to be expected.
+            Some(end) if now < end || trial_time.is_zero() => Trial::Running,
+            Some(_) => Trial::Over,
+        };
+        Facts {
+            has_seeds_elsewhere: self.seeds.iter().any(|seed| !facts.host.contains(seed)),
+            has_fallen_back: self.has_fallen_back,
+            trial,
+            was_reached: node.was_reached(),
+            is_alone,
+            is_late: now - *self.first_check.get_or_insert(now) >= PATIENCE,
+            is_on_serfs_wire: node.config().wire.codec == Codec::Serf,
+            ..facts
+        }
+    }
+}
+
+fn warn_of(problem: Problem, address: SocketAddr) {
+    match problem {
+        Problem::Lost(address) => warn!(
+            target: "swim_driver::address", %address, setting = %"`bind` and `advertise`",
+            "nobody can reach this member, because the host has lost its address; check the settings and restart"
+        ),
+        Problem::WrongGuess(source) => warn!(
+            target: "swim_driver::address", %address, %source, setting = %"`advertise`",
+            "neither members nor seeds are reached from the advertised address; if the others should \
+             use the source of that route, set it or its network"
+        ),
+        Problem::LoopbackName => warn!(
+            target: "swim_driver::address", %address, setting = %"`advertise`",
+            "the advertised name has only a loopback address, which other hosts cannot reach; correct \
+             /etc/hosts, or set an address or a network"
+        ),
     }
 }
 

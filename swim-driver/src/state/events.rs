@@ -6,7 +6,7 @@ use core::fmt;
 use core::pin::Pin;
 use core::task::{Context, Poll, Waker};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use futures_core::Stream;
 use swim_core::serf::event::queue_limit;
@@ -142,6 +142,8 @@ struct Waiting {
     closed: bool,
     /// Whether the consumer has ever taken an event.
     has_read: bool,
+    /// The reader that has subscribed since this one last asked for an event, and may be about to replace it.
+    successor: Weak<Queue>,
     /// Where the events in the queue are noted as unread, once the member has stopped.
     saved: Option<(Arc<Backlog>, Consumer)>,
     waker: Option<Waker>,
@@ -191,6 +193,7 @@ impl Queue {
 
     fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Option<(Event, Option<EventOrigin>)>> {
         let mut waiting = lock(&self.0);
+        waiting.successor = Weak::new();
         let missed = |count| (count > 0).then_some((Event::Missed { count }, None));
         if let Some(event) = waiting.events.pop_front().or_else(|| missed(core::mem::take(&mut waiting.missed))) {
             waiting.message_bytes -= message_len(&event.0);

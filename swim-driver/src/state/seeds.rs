@@ -29,6 +29,8 @@ struct State {
     kept: VecDeque<Named>,
     /// Whether names have been added since the last resolution began.
     has_new_names: bool,
+    /// The seeds from before a reload that are live members. While there are some, the added seeds are on hold.
+    former: Vec<SocketAddr>,
 }
 
 #[derive(Debug, Default)]
@@ -39,6 +41,24 @@ struct Named {
     found: Option<Instant>,
     /// Lives as long as a [`Lookup`] of this seed.
     lookup: Weak<()>,
+    standing: Standing,
+}
+
+/// Whether a seed is known to belong to our cluster. That matters only while [`State::former`] has addresses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Standing {
+    #[default]
+    Added,
+    /// The operator has been warned that it is on hold.
+    Reported,
+    Ours,
+}
+
+impl State {
+    fn all(&mut self) -> impl Iterator<Item = &mut Named> {
+        let answers = self.sources.iter_mut().flatten().map(|(_, named)| named);
+        self.given.iter_mut().chain(&mut self.kept).chain(answers)
+    }
 }
 
 /// A source to ask, or else a name to resolve. No other lookup of it begins until this one is dropped.
@@ -91,6 +111,45 @@ impl Names {
         known.is_none()
     }
 
+    /// Puts the seeds that are added from now on on hold, while a present one is a live member. They may be those of
+    /// another cluster, to which the member is to move at its next start. A member without seeds is its `own`.
+    pub(crate) fn hold_added(&self, own: SocketAddr) {
+        let state = &mut *lock(&self.state);
+        let mut former = core::mem::take(&mut state.former);
+        let is_holding = !former.is_empty();
+        for named in state.all().filter(|named| !is_holding || named.standing == Standing::Ours) {
+            named.standing = Standing::Ours;
+            former.extend_from_slice(&named.addresses);
+        }
+        former.sort_unstable();
+        former.dedup();
+        state.former = if former.is_empty() { vec![own] } else { former };
+    }
+
+    pub(crate) fn has_seeds_on_hold(&self) -> bool {
+        !lock(&self.state).former.is_empty()
+    }
+
+    /// Ends the hold of the seeds that are live members, and of all if no former seed is one. Returns the addresses
+    /// of the seeds that stay on hold, each seed only once.
+    pub(crate) fn review_hold(&self, is_member: impl Fn(SocketAddr) -> bool) -> Vec<SocketAddr> {
+        let state = &mut *lock(&self.state);
+        state.former.retain(|address| is_member(*address));
+        let mut held = Vec::new();
+        if state.former.is_empty() {
+            return held;
+        }
+        for named in state.all() {
+            if named.addresses.iter().any(|address| is_member(*address)) {
+                named.standing = Standing::Ours;
+            } else if let (Standing::Added, Some(address)) = (named.standing, named.addresses.first()) {
+                named.standing = Standing::Reported;
+                held.push(*address);
+            }
+        }
+        held
+    }
+
     pub(crate) fn has_sources(&self) -> bool {
         lock(&self.state).sources.iter().flatten().next().is_some()
     }
@@ -117,7 +176,7 @@ impl Names {
 
     /// Begins a lookup of each source and each name that has none running.
     pub(crate) fn begin(&self) -> Vec<Lookup> {
-        let State { sources, given, kept, has_new_names } = &mut *lock(&self.state);
+        let State { sources, given, kept, has_new_names, .. } = &mut *lock(&self.state);
         *has_new_names = false;
         let sources = sources.iter_mut().flatten().map(|(source, named)| (Some(source.clone()), named));
         let all = sources.chain(given.iter_mut().chain(kept).map(|named| (None, named)));
@@ -145,13 +204,16 @@ impl Names {
     /// A name without new addresses keeps its old ones, which are outdated unless they were found just before `now`.
     pub(crate) fn enter(&self, now: Instant, news: Vec<(String, Vec<SocketAddr>)>) -> Vec<SocketAddr> {
         let news = BTreeMap::from_iter(news);
-        let State { sources, given, kept, .. } = &mut *lock(&self.state);
+        let State { sources, given, kept, former, .. } = &mut *lock(&self.state);
         let answers = sources.iter_mut().flatten().map(|(_, named)| (named, true));
-        let (mut current, mut outdated, mut is_unresolved) = (Vec::new(), vec![OUTDATED], false);
+        let (mut current, mut outdated, mut is_unresolved) = (former.clone(), vec![OUTDATED], false);
         for (named, is_answer) in given.iter_mut().chain(kept).map(|named| (named, false)).chain(answers) {
             if let Some(addresses) = news.get(&named.text) {
                 named.addresses.clone_from(addresses);
                 named.found = if is_answer { named.found } else { Some(now) };
+            }
+            if !former.is_empty() && named.standing != Standing::Ours {
+                continue;
             }
             let is_current = named.found.is_some_and(|at| now < at + CURRENT_FOR) || !is_answer && named.is_literal();
             if is_current { &mut current } else { &mut outdated }.extend_from_slice(&named.addresses);
@@ -194,6 +256,27 @@ mod tests {
         names.keep(many[..1].iter().map(|text| (text.as_str(), vec![at(4)])));
         assert_eq!(kept(&names).len(), KEPT_MAX);
         assert_eq!(kept(&names)[0], "1");
+    }
+
+    #[test]
+    fn added_seeds_are_on_hold_while_a_former_one_is_a_member() {
+        let names = Names::new(vec!["10.0.0.9:1".into()], 7946);
+        names.hold_added(at(9));
+        assert_eq!(names.review_hold(|_| true), [], "nothing has been added yet");
+        names.replace(vec!["10.0.0.9:2".into(), "10.0.0.9:3".into()]);
+        #[rustfmt::skip]
+        let steps: [(&[u16], &[u16], &[u16]); 4] = [
+            // members  warned of  seeds
+            (&[1],      &[2, 3],   &[1]),
+            (&[1],      &[],       &[1]),
+            (&[1, 2],   &[],       &[1, 2]),
+            (&[2],      &[],       &[2, 3]),
+        ];
+        let ports = |addresses: Vec<SocketAddr>| Vec::from_iter(addresses.iter().map(SocketAddr::port));
+        for (members, warned, seeds) in steps {
+            assert_eq!(ports(names.review_hold(|address| members.contains(&address.port()))), warned);
+            assert_eq!(ports(names.enter(Instant::ZERO, Vec::new())), seeds);
+        }
     }
 
     #[test]

@@ -66,7 +66,8 @@ pub(crate) fn prepare_for<R: Runtime>(shared: &Shared<R>, seeds: &[SocketAddr]) 
 
 fn check<R: Runtime>(shared: &Shared<R>, host: Vec<IpAddr>, named: Vec<SocketAddr>) {
     let (peers, contacts) = shared.read(|node| shared.address.peers(node));
-    let (facts, now) = (Facts { contacts, named, ..facts(host, peers) }, shared.now());
+    let facts = Facts { contacts, named, ..facts(host, shared.advertised().ip(), peers) };
+    let now = shared.now();
     if shared.read(|node| shared.address.revise(node, now, facts)).is_some() {
         // Another check may have come in between, so read the choice under the lock of the node.
         shared.call(|node, now| node.set_advertise(now, shared.advertised()));

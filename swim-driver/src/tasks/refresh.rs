@@ -3,11 +3,12 @@
 
 use core::net::SocketAddr;
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use futures_lite::future::or;
-use swim_core::Instant;
-use tracing::debug;
+use swim_core::{Instant, Node, Status};
+use tracing::{debug, warn};
 
 use crate::runtime::Runtime;
 use crate::state::seed_source::SeedSource;
@@ -102,10 +103,27 @@ fn publish_as_of<R: Runtime>(shared: &Shared<R>, asked: Instant, news: Vec<(Stri
     // The node recognises only its advertised address, which may differ from those on which the member listens.
     let own = shared.own_addresses();
     let advertised = |address| if own.contains(address) { shared.advertised() } else { address };
+    if shared.names.has_seeds_on_hold() {
+        let members = shared.read(live_addresses);
+        for seed in shared.names.review_hold(|address| members.contains(&advertised(address))) {
+            warn!(
+                target: "swim_driver::seeds", %seed,
+                "a new seed is no member, and is not tried while a former seed is one; to unite with its cluster, \
+                 run 'swim join {seed}'"
+            );
+        }
+    }
     // Read the addresses under the lock of the node, so that an older list cannot replace a newer one.
     shared.call(|node, now| {
         node.set_seeds(now, &Vec::from_iter(shared.names.enter(asked, Vec::new()).into_iter().map(advertised)))
     });
+}
+
+/// The addresses of the live members, or none if this one is alone.
+fn live_addresses(node: &Node) -> BTreeSet<SocketAddr> {
+    let live = node.members().filter(|member| member.status() == Status::Alive);
+    let addresses = BTreeSet::from_iter(live.map(|member| member.address()));
+    if addresses.len() > 1 { addresses } else { BTreeSet::new() }
 }
 
 /// The node waits a second for fresh addresses. After this time, it is told to wait longer.

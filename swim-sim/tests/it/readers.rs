@@ -85,8 +85,8 @@ fn each_reader_goes_on_where_it_has_stopped() {
         let [mut quick, mut dropped, mut draining] = [(); 3].map(|()| b.events());
         scene.send(&a, "uvw").await;
         assert_eq!(take(&mut dropped, 1).await, "u");
-        drop(dropped);
         scene.send(&a, "xy").await;
+        drop(dropped);
         assert_eq!(take(&mut quick, 9).await, "uvwxy");
         b.shutdown().await;
         assert_eq!(take(&mut draining, 4).await, "uvwx");
@@ -158,5 +158,70 @@ fn all_members_may_restart_at_new_addresses() {
         let a = scene.start_at("c", "a", "c").await;
         scene.send(&a, "x").await;
         assert_eq!(take(&mut scene.start_at("d", "b", "c").await.events(), 9).await, "x");
+    });
+}
+
+#[test]
+fn a_reader_that_starts_over_settles() {
+    story("over", async |scene, a| {
+        let mut b = scene.start("b").await;
+        for expected in [["", ""], ["[2]", ""]] {
+            let mut jobs = b.events();
+            scene.send(&a, "xy").await;
+            let mut mirror = b.events();
+            let first = take(&mut mirror, 9).await;
+            mirror = b.events();
+            assert_eq!([first, take(&mut mirror, 9).await], expected);
+            assert_eq!(take(&mut jobs, 9).await, "xy");
+            scene.sim.crash("b");
+            scene.sim.restart("b");
+            b = scene.start("b").await;
+        }
+    });
+}
+
+#[test]
+fn a_reader_that_replaces_another_takes_its_place() {
+    story("replaced", async |scene, a| {
+        let mut b = scene.start("b").await;
+        for left_over in ["", "z"] {
+            let mut events = b.events();
+            scene.send(&a, "w").await;
+            assert_eq!(take(&mut events, 9).await, format!("{left_over}w"));
+            events = b.events();
+            scene.send(&a, "xy").await;
+            assert_eq!(take(&mut events, 9).await.trim_start_matches("[2]"), "xy");
+            scene.send(&a, "z").await;
+            b = scene.restart(b).await;
+        }
+    });
+}
+
+#[test]
+fn what_comes_for_a_dropped_reader_is_repeated_only_if_no_other_could_take_it() {
+    story("dropped", async |scene, a| {
+        let b = scene.start("b").await;
+        let (early, mut late) = (b.events(), b.events());
+        drop(early);
+        scene.send(&a, "xy").await;
+        assert_eq!(take(&mut late, 9).await, "xy");
+        drop(late);
+        scene.send(&a, "z").await;
+        let b = scene.restart(b).await;
+        let (mut early, mut late) = (b.events(), b.events());
+        assert_eq!([take(&mut early, 9).await, take(&mut late, 9).await], ["[2]z", "z"]);
+    });
+}
+
+#[test]
+fn a_member_waits_for_its_port_only_if_its_snapshot_is_claimed() {
+    story("port", async |scene, _| {
+        for (snapshot, waits) in [("another", false), ("a", true)] {
+            let mut options = Options::lan("second", ([0, 0, 0, 0], 7946).into());
+            options.snapshot = Some(scene.disks.join(snapshot));
+            let began = scene.sim.clock();
+            assert!(Cluster::start_on(scene.sim.runtime("a"), options).await.is_err());
+            assert_eq!(scene.sim.clock() - began > secs(1), waits);
+        }
     });
 }

@@ -1,6 +1,7 @@
 //! What differs between operating systems in the handling of files: who can read them, and how they are locked,
 //! replaced and synced. Both modules define the same functions.
 
+mod data_lock;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]
@@ -10,6 +11,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
+pub(crate) use data_lock::{DataLock, is_mount_point};
 #[cfg(unix)]
 pub use unix::*;
 #[cfg(windows)]

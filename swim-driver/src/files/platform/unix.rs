@@ -155,7 +155,14 @@ pub(crate) fn sync(file: &File, how: fn(&File) -> io::Result<()>) -> io::Result<
 
 /// Opens a file for writing, and waits until no other member writes to it.
 pub(crate) fn open_locked(path: &Path) -> io::Result<File> {
-    OpenOptions::new().write(true).open(path).inspect(lock)
+    let file = OpenOptions::new().write(true).open(path)?;
+    // A claimed file has only one writer. On NFS and SMB, it would wait for its own claim.
+    #[cfg(target_os = "linux")]
+    if super::DataLock::is_held(&file) {
+        return Ok(file);
+    }
+    lock(&file);
+    Ok(file)
 }
 
 /// Opens a file for reading that another member may be replacing.

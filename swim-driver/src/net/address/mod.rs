@@ -1,6 +1,9 @@
-//! Chooses the address that a member advertises (docs/operating.md, "The address"). Nothing here looks at the system:
-//! `state/address.rs` gathers the [`Facts`].
+//! Chooses the address that a member advertises (docs/operating.md, "The address").
+//!
+//! The rule is to keep an address that the host has and that works, and otherwise to choose as a fresh start would.
+//! Nothing here looks at the system: `state/address.rs` gathers the [`Facts`].
 
+mod facts;
 #[cfg(test)]
 mod tests;
 
@@ -8,6 +11,8 @@ use core::cmp::Reverse;
 use core::net::{IpAddr, SocketAddr};
 
 use swim_core::Network;
+
+pub(crate) use self::facts::{Facts, Trial};
 
 /// What the settings say about the address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,30 +23,6 @@ pub(crate) enum Wanted {
     /// One of the host's addresses in this network.
     Within(Network),
     Any,
-}
-
-/// What is known about the host at one moment.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Facts {
-    /// Its addresses, in the order of [`Runtime::host_addresses`](crate::Runtime::host_addresses).
-    pub(crate) host: Vec<IpAddr>,
-    /// The source addresses of its default route, and of its routes to the seeds and to some members.
-    pub(crate) default_route: Option<IpAddr>,
-    pub(crate) routes: Vec<IpAddr>,
-    /// For each member with which we have had a connection: the source of the route to it, and our end of the
-    /// connection.
-    pub(crate) contacts: Vec<IpAddr>,
-    /// Whether a peer could not be dialled from our address, but from another one.
-    pub(crate) has_fallen_back: bool,
-    /// Whether the members have had the time to reach us at our first address, and none has done so.
-    pub(crate) is_unreached: bool,
-    /// Its addresses on bridges for containers. A dial from there passes through NAT, so its success proves nothing.
-    pub(crate) bridges: Vec<IpAddr>,
-    /// Whether a move could be neither completed nor undone: on Serf's wire, members take a new address only when the
-    /// old one has stopped answering.
-    pub(crate) is_binding: bool,
-    /// The addresses of the wanted name, if it has just been resolved.
-    pub(crate) named: Vec<SocketAddr>,
 }
 
 /// Why an address is advertised.
@@ -56,6 +37,47 @@ pub(crate) enum Reason {
     Default,
 }
 
+/// Why the other members probably cannot reach us.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Problem {
+    /// The host has lost this address, and the settings or the host leave no other.
+    Lost(IpAddr),
+    /// We have guessed our address, and the routes leave from this other one.
+    WrongGuess(IpAddr),
+    /// The wanted name has only a loopback address, although the seeds are on other hosts.
+    LoopbackName,
+}
+
+/// The grounds for choosing one of the host's addresses, in the order of [`PREFERENCES`].
+#[derive(Clone, Copy, Debug)]
+enum Preference {
+    /// The present address has not failed its trial, or the members could not follow a move. Neither routes nor failed
+    /// dials speak against it: the hosts may share both networks, and filter the sources in each.
+    Unrefuted,
+    /// We have left the default, but as many members turn out to use its network as that of the present address.
+    DefaultAfterAll,
+    /// It has worked with members. So we return to a VPN after its restart.
+    Proven,
+    /// The default or the present address, if a seed or a member is reached from it.
+    InUse,
+    /// The most members, or else the most seeds, are reached from it.
+    MostUsed,
+    /// Nothing speaks for another one.
+    Present,
+    /// The one with which a fresh start would begin.
+    First,
+}
+
+const PREFERENCES: [Preference; 7] = [
+    Preference::Unrefuted,
+    Preference::DefaultAfterAll,
+    Preference::Proven,
+    Preference::InUse,
+    Preference::MostUsed,
+    Preference::Present,
+    Preference::First,
+];
+
 #[derive(Clone, Debug)]
 pub(crate) struct Choice {
     pub(crate) wanted: Wanted,
@@ -68,8 +90,8 @@ pub(crate) struct Choice {
     default: Option<IpAddr>,
     /// The addresses that have worked with members while we advertised them, oldest first.
     proven: Vec<IpAddr>,
-    /// The addresses of the host when it last had ours. A bridge for containers is no substitute for a lost lease.
-    passed_over: Vec<IpAddr>,
+    /// The last address on which the member has depended while the host had it.
+    owned: Option<IpAddr>,
 }
 
 impl Wanted {
@@ -82,13 +104,14 @@ impl Wanted {
 }
 
 impl Reason {
+    /// `swim info` prints this. Scripts search its output for keys such as `members` and `name`, so avoid those words.
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Setting => "it is set",
             Self::Bound => "the member listens on it",
-            Self::Name => "the advertised name has it",
+            Self::Name => "the resolver gives it",
             Self::Network => "it is in the advertised network",
-            Self::Members => "members are reached from it",
+            Self::Members => "peers are reached from it",
             Self::Seeds => "the seeds are reached from it",
             Self::Default => "it is the host's first suitable address",
         }
@@ -98,9 +121,16 @@ impl Reason {
 impl Choice {
     /// The first choice, or `None` if no address fits.
     pub(crate) fn new(wanted: Wanted, bound: SocketAddr, allowed: Vec<Network>, facts: &Facts) -> Option<Self> {
-        let (proven, passed_over) = (Vec::new(), Vec::new());
-        let mut choice =
-            Self { wanted, bound, allowed, address: bound, reason: Reason::Bound, default: None, proven, passed_over };
+        let mut choice = Self {
+            wanted,
+            bound,
+            allowed,
+            address: bound,
+            reason: Reason::Bound,
+            default: None,
+            proven: Vec::new(),
+            owned: None,
+        };
         (choice.address, choice.reason) = match choice.wanted {
             Wanted::Exactly(it) if it.port() == 0 => ((it.ip(), bound.port()).into(), Reason::Setting),
             Wanted::Exactly(it) => (it, Reason::Setting),
@@ -125,74 +155,116 @@ impl Choice {
 
     /// The address on which the member depends, if the host has it or has had it. Behind NAT, there may be none.
     pub(crate) fn anchor(&self) -> Option<IpAddr> {
-        Some(self.local()).filter(|ip| self.passed_over.contains(ip))
+        self.owned.filter(|ip| *ip == self.local())
     }
 
-    /// A route that leaves from another address, if none leaves from the one that we have guessed.
-    pub(crate) fn doubt(&self, facts: &Facts) -> Option<IpAddr> {
+    pub(crate) fn problem(&self, facts: &Facts) -> Option<Problem> {
+        // Without any address, the list could not be read.
+        if let Some(ip) = self.anchor()
+            && !facts.host.is_empty()
+            && !facts.host.contains(&ip)
+        {
+            return Some(Problem::Lost(ip));
+        }
+        if self.reason == Reason::Name && self.address.ip().is_loopback() && facts.has_seeds_elsewhere {
+            return Some(Problem::LoopbackName);
+        }
         let is_guess = self.reason == Reason::Default && self.proven.is_empty();
-        facts
-            .routes
-            .iter()
-            .copied()
-            .find(|ip| is_guess && is_reachable(*ip) && (facts.has_fallen_back || !is_private(*ip)))
+        let is_stuck =
+            facts.is_binding() && facts.is_unreached() && facts.has_fallen_back && !facts.contacts.is_empty();
+        if !is_guess || !facts.is_late || !(is_stuck || facts.is_alone) {
+            return None;
+        }
+        let is_better = |ip: &IpAddr| is_reachable(*ip) && (facts.has_fallen_back || !is_private(*ip));
+        facts.routes.iter().copied().find(is_better).map(Problem::WrongGuess)
     }
 
     pub(crate) fn revise(&mut self, facts: &Facts) {
         if self.is_free() {
             self.follow_host(facts);
-        } else if !facts.named.contains(&self.address) {
-            // A resolver may answer with the name's loopback address while the network is down.
-            self.address = self.best_named(facts).filter(|it| is_reachable(it.ip())).unwrap_or(self.address);
+        } else {
+            self.follow_name(facts);
         }
         if facts.host.contains(&self.local()) {
-            self.passed_over.clone_from(&facts.host);
+            self.owned = Some(self.local());
+        }
+    }
+
+    fn follow_name(&mut self, facts: &Facts) {
+        // A resolver may answer with the name's loopback address while the network is down.
+        let Some(named) = self.best_named(facts).filter(|it| is_reachable(it.ip())) else { return };
+        let present = self.address.ip();
+        let works = is_reachable(present) && facts.host.contains(&present) && !facts.has_failed_trial();
+        // The name may have moved on to another host, as in a blue-green deploy.
+        let is_kept = works && !facts.host.contains(&named.ip());
+        if !is_kept && !facts.named.contains(&self.address) {
+            self.address = named;
         }
     }
 
     fn follow_host(&mut self, facts: &Facts) {
-        let (current, mut candidates) = (self.address.ip(), self.candidates(facts));
-        let may_be_public = self.wanted != Wanted::Any || !self.allowed.is_empty() || !is_private(current);
-        candidates.retain(|ip| may_be_public || is_private(*ip));
-        let present = Some(current).filter(|ip| candidates.contains(ip));
-        self.default = self.default.filter(|ip| candidates.contains(ip) && present.is_some());
-
-        let is_local =
-            |ip: &IpAddr| facts.bridges.contains(ip) && facts.default_route != Some(*ip) && !facts.routes.contains(ip);
-        let contacts = |ip: IpAddr| if is_local(&ip) { 0 } else { uses(&facts.contacts, ip) };
-        // Neither routes nor failed dials speak against the default: the hosts may share both networks, and filter
-        // the sources in each.
-        let may_work = self.default == present && !facts.is_unreached;
-        // On a host with two stacks, seeds with IPv6 addresses say nothing against IPv4.
-        let routes = |ip: IpAddr| match facts.default_route == Some(current) && ip.is_ipv6() {
-            true => 0,
-            false => uses(&facts.routes, ip),
-        };
-        let is_used = |ip: &IpAddr| contacts(*ip) + routes(*ip) > 0;
-        let is_new = |ip: &IpAddr| facts.default_route == Some(*ip) || !self.passed_over.contains(ip);
-        let preferences = [
-            present.filter(|ip| (may_work || facts.is_binding) && !is_local(ip)),
-            self.default.filter(|ip| contacts(*ip) >= contacts(current).max(1)),
-            self.proven.iter().copied().find(|ip| candidates.contains(ip)),
-            self.default.into_iter().chain(present).find(is_used),
-            candidates.iter().copied().filter(is_used).min_by_key(|ip| Reverse((contacts(*ip), routes(*ip)))),
-            present,
-            candidates.iter().copied().find(is_new),
-        ];
-        let Some(ip) = preferences.into_iter().flatten().next() else { return };
-        if ip != current || self.reason == Reason::Default {
-            self.reason = match (contacts(ip), routes(ip)) {
+        let candidates = self.destinations(facts);
+        let present = self.address.ip();
+        if !candidates.contains(&present) {
+            self.default = None;
+        }
+        self.default.take_if(|ip| !candidates.contains(ip));
+        let Some(ip) = PREFERENCES.iter().find_map(|it| self.preferred(*it, &candidates, facts)) else { return };
+        let (contacts, routes) = self.usage(ip, facts);
+        if ip != present || self.reason == Reason::Default {
+            self.reason = match (contacts, routes) {
                 (1.., _) => Reason::Members,
                 (0, 1..) => Reason::Seeds,
                 (0, 0) => self.fallback(),
             };
         }
         self.address.set_ip(ip);
-        if contacts(ip) > 0 && !self.proven.contains(&ip) {
+        if contacts > 0 && !self.proven.contains(&ip) {
             self.proven.retain(|it| !candidates.contains(it));
             self.proven.drain(..self.proven.len().saturating_sub(LOST_MAX));
             self.proven.push(ip);
         }
+    }
+
+    /// The one of the `candidates` for which this preference speaks.
+    fn preferred(&self, preference: Preference, candidates: &[IpAddr], facts: &Facts) -> Option<IpAddr> {
+        let present = candidates.iter().copied().find(|ip| *ip == self.address.ip());
+        let usage = |ip: &IpAddr| self.usage(*ip, facts);
+        let is_used = |ip: &IpAddr| usage(ip) != (0, 0);
+        match preference {
+            Preference::Unrefuted => {
+                let ip = present?;
+                let may_work = self.default == present && !facts.has_failed_trial();
+                ((may_work || facts.is_binding()) && !facts.is_idle_bridge(ip)).then_some(ip)
+            }
+            Preference::DefaultAfterAll => self.default.filter(|ip| usage(ip).0 >= usage(&self.address.ip()).0.max(1)),
+            Preference::Proven => self.proven.iter().copied().find(|ip| candidates.contains(ip)),
+            Preference::InUse => self.default.into_iter().chain(present).find(is_used),
+            Preference::MostUsed => candidates.iter().copied().filter(is_used).min_by_key(|ip| Reverse(usage(ip))),
+            Preference::Present => present,
+            Preference::First => candidates.first().copied(),
+        }
+    }
+
+    /// How many connections with members, and how many routes, speak for an address.
+    fn usage(&self, ip: IpAddr, facts: &Facts) -> (usize, usize) {
+        let contacts = if facts.is_idle_bridge(ip) { 0 } else { uses(&facts.contacts, ip) };
+        // On a host with two stacks, seeds with IPv6 addresses say nothing against IPv4.
+        let is_second_stack = facts.default_route == Some(self.address.ip()) && ip.is_ipv6();
+        let routes = if is_second_stack { 0 } else { uses(&facts.routes, ip) };
+        (contacts, routes)
+    }
+
+    /// The candidates at which the member may stay, or to which it may move.
+    fn destinations(&self, facts: &Facts) -> Vec<IpAddr> {
+        let present = self.address.ip();
+        let mut all = self.candidates(facts);
+        all.retain(|ip| !facts.is_down(*ip) && (*ip == present || !facts.is_idle_bridge(*ip)));
+        let names_network = self.wanted != Wanted::Any || !self.allowed.is_empty();
+        if !names_network && is_private(present) && all.iter().any(|ip| is_private(*ip)) {
+            all.retain(|ip| is_private(*ip));
+        }
+        all
     }
 
     /// The addresses of the host that the settings admit: private ones first, and then those of IPv4.

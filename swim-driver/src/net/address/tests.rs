@@ -1,13 +1,16 @@
 use super::*;
 
-/// Reads the addresses of a host. Behind each, `*` marks the default route, `>` a route to a seed or member, and `!` a
-/// connection with a member. An address with `=` belongs to the wanted name instead. Only the source of a route works
-/// with its peers, unless the text ends with a full stop. 172.17.0.1 is Docker's bridge.
+/// Reads the addresses of a host. Behind each, `*` marks the default route, `>` a route to a seed or member, `!` a
+/// connection with a member, and `-` an interface that is down. An address with `=` belongs to the wanted name instead.
+/// Only the source of a route works with its peers, unless the text ends with a full stop. 172.17.0.1 is Docker's bridge.
 fn facts(text: &str) -> Facts {
-    let (is_unreached, bridges) = (!text.ends_with('.'), vec![[172, 17, 0, 1].into()]);
-    let mut facts = Facts { has_fallen_back: is_unreached, is_unreached, bridges, ..Facts::default() };
+    let was_reached = text.ends_with('.');
+    let bridges = vec![[172, 17, 0, 1].into()];
+    let mut facts =
+        Facts { has_fallen_back: !was_reached, was_reached, trial: Trial::Over, bridges, ..Facts::default() };
     for word in text.trim_end_matches('.').split_whitespace() {
-        let ip: IpAddr = word.trim_end_matches(['*', '>', '!', '=']).parse().unwrap();
+        let ip: IpAddr = word.trim_end_matches(['*', '>', '!', '=', '-']).parse().unwrap();
+        facts.down.extend(word.contains('-').then_some(ip));
         facts.host.extend((!word.ends_with('=')).then_some(ip));
         facts.default_route = facts.default_route.or(word.contains('*').then_some(ip));
         facts.routes.extend(word.matches('>').map(|_| ip));
@@ -91,13 +94,34 @@ fn a_lost_lease_is_replaced_by_a_new_one_and_not_by_a_bridge() {
 }
 
 #[test]
+fn a_lost_address_is_replaced_as_at_a_fresh_start() {
+    #[rustfmt::skip]
+    let table = [
+        ("10.0.0.5*> 10.0.0.6",              "10.0.0.6",                             "10.0.0.6"),
+        ("10.0.0.5*> 10.1.0.5 172.17.0.1",   "172.17.0.1 10.1.0.5",                  "10.1.0.5"),
+        ("10.0.0.5*>",                       "203.0.113.5*>",                        "203.0.113.5"),
+        ("10.0.0.5*> 172.17.0.1",            "203.0.113.5*> 172.17.0.1",             "203.0.113.5"),
+        ("10.0.0.5*> 10.1.0.5",              "203.0.113.5*> 10.1.0.5",               "10.1.0.5"),
+        // The interface is down, and Linux has left the address on it.
+        ("10.0.0.5*>! 10.1.0.5 172.17.0.1.", "10.1.0.5*> 10.0.0.5-! 172.17.0.1.",    "10.1.0.5"),
+        ("10.0.0.5*>! 203.0.113.5.",         "203.0.113.5*> 10.0.0.5-!.",            "203.0.113.5"),
+        ("10.0.0.5*>! 172.17.0.1.",          "10.0.0.5-! 172.17.0.1.",               "10.0.0.5"),
+        // It only lacks its carrier.
+        ("10.0.0.5*>! 10.1.0.5.",            "10.0.0.5*>-! 10.1.0.5.",               "10.0.0.5"),
+    ];
+    for (before, after, expected) in table {
+        follow("", &[(before, "10.0.0.5"), (after, expected)]);
+    }
+}
+
+#[test]
 fn a_member_returns_to_its_vpn() {
-    for (other, meanwhile) in [("203.0.113.5", "10.8.0.5"), ("192.168.1.5", "192.168.1.5")] {
+    for other in ["203.0.113.5", "192.168.1.5"] {
         #[rustfmt::skip]
         follow("", &[
             (&format!("{other}* 172.17.0.1 10.8.0.5>!"),  "10.8.0.5"),
             (&format!("{other}*> 172.17.0.1 10.8.0.5"),   "10.8.0.5"),
-            (&format!("{other}*>! 172.17.0.1"),           meanwhile),
+            (&format!("{other}*>! 172.17.0.1"),           other),
             (&format!("{other}*! 172.17.0.1 10.8.0.5>!"), "10.8.0.5"),
         ]);
     }
@@ -125,10 +149,11 @@ fn the_default_is_taken_back_if_the_members_use_its_network() {
 #[test]
 fn on_serfs_wire_a_member_stays_and_doubts() {
     let mut choice = start("", "172.18.0.3* 10.0.1.5>.").unwrap();
-    assert_eq!(choice.doubt(&facts("172.18.0.3* 10.0.1.5>.")), None);
-    let facts = Facts { is_binding: true, ..facts("172.18.0.3* 10.0.1.5>!") };
+    assert_eq!(choice.problem(&Facts { is_late: true, ..facts("172.18.0.3* 10.0.1.5>.") }), None);
+    let facts = Facts { is_on_serfs_wire: true, is_late: true, ..facts("172.18.0.3* 10.0.1.5>!") };
     choice.revise(&facts);
-    assert_eq!((choice.address.ip(), choice.doubt(&facts)), (facts.host[0], Some(facts.host[1])));
+    assert_eq!(choice.address.ip(), facts.host[0]);
+    assert_eq!(choice.problem(&facts), Some(Problem::WrongGuess(facts.host[1])));
 }
 
 #[test]
@@ -144,6 +169,37 @@ fn a_name_is_followed() {
 }
 
 #[test]
+fn a_name_is_not_followed_away_from_a_host_that_is_reached() {
+    #[rustfmt::skip]
+    let table = [
+        ("10.0.0.1 10.0.0.9=.",          "10.0.0.1"),
+        ("10.0.0.1 10.0.0.9=",           "10.0.0.9"),
+        ("10.0.0.2 10.0.0.9=.",          "10.0.0.9"),
+        ("10.0.0.1 10.0.0.9 10.0.0.9=.", "10.0.0.9"),
+    ];
+    for step in table {
+        follow("host=a", &[("10.0.0.1 10.0.0.1=", "10.0.0.1"), step]);
+    }
+    follow("host=a", &[("127.0.0.1 127.0.0.1=", "127.0.0.1"), ("127.0.0.1 10.0.0.9=.", "10.0.0.9")]);
+}
+
+#[test]
+fn a_name_with_a_loopback_address_is_a_problem_among_several_hosts() {
+    let choice = start("host=a", "10.0.0.1 127.0.1.1=").unwrap();
+    for (has_seeds_elsewhere, problem) in [(false, None), (true, Some(Problem::LoopbackName))] {
+        assert_eq!(choice.problem(&Facts { has_seeds_elsewhere, ..facts("10.0.0.1") }), problem);
+    }
+}
+
+#[test]
+fn no_reason_has_a_key_of_serfs_info() {
+    use Reason::{Default, Members, Name, Network, Seeds, Setting};
+    for reason in [Setting, Name, Network, Members, Seeds, Default].map(Reason::as_str) {
+        assert!(!["member", "name", "failed", "left", "version"].iter().any(|key| reason.contains(key)), "{reason}");
+    }
+}
+
+#[test]
 fn only_an_address_of_the_host_can_be_lost() {
     for (settings, anchor) in [("advertise=10.0.0.5:7", "10.0.0.5"), ("advertise=203.0.113.9:7", "")] {
         let mut choice = start(settings, "10.0.0.5").unwrap();
@@ -155,7 +211,8 @@ fn only_an_address_of_the_host_can_be_lost() {
 #[test]
 fn a_guess_against_the_routes_is_doubted() {
     for (host, doubt) in [("203.0.113.5*> 172.17.0.1", "203.0.113.5"), ("203.0.113.5*> 10.0.0.5>", "")] {
-        assert_eq!(start("", host).unwrap().doubt(&facts(host)), doubt.parse().ok());
+        let facts = Facts { is_late: true, is_alone: true, ..facts(host) };
+        assert_eq!(start("", host).unwrap().problem(&facts), doubt.parse().ok().map(Problem::WrongGuess));
     }
 }
 

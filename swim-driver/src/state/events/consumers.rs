@@ -33,6 +33,8 @@ struct Lasting {
     places: Vec<Place>,
     /// How many user events there have been. `None` once the start is over.
     early: Option<u64>,
+    /// Whether a late reader is told of those. That ends when one has read the report, because it may then start over.
+    tells_late_readers: bool,
 }
 
 #[derive(Debug, Default)]
@@ -41,6 +43,8 @@ struct Place {
     reader: Reader,
     /// Whether events of the earlier process have come again for it.
     has_repeats: bool,
+    /// Whether its reader has begun with a report of the user events since the start.
+    is_told: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,7 +59,8 @@ enum Reader {
 
 impl Consumers {
     pub(crate) fn resume(&self, backlog: Backlog) {
-        lock(&self.0).lasting = Some(Lasting { backlog, places: Vec::new(), early: Some(0) });
+        let tells_late_readers = backlog.is_restart();
+        lock(&self.0).lasting = Some(Lasting { backlog, places: Vec::new(), early: Some(0), tells_late_readers });
     }
 
     pub(crate) fn take_backlog(&self) -> Option<Backlog> {
@@ -84,7 +89,9 @@ impl Consumers {
 
     /// Notices readers that have been dropped, and forgets them after a while.
     pub(crate) fn tidy(&self, now: Instant) {
-        for place in lock(&self.0).lasting.iter_mut().flat_map(|lasting| &mut lasting.places) {
+        let Some(lasting) = &mut lock(&self.0).lasting else { return };
+        lasting.review();
+        for place in &mut lasting.places {
             match place.reader {
                 Reader::Subscribed if place.is_free() => place.reader = Reader::Dropped(now),
                 Reader::Dropped(at) if now - at > SUBSCRIBED_WITHIN => place.vacate(),
@@ -149,25 +156,48 @@ impl Lasting {
         &mut self.places
     }
 
+    /// Notices what the readers have done: one may have read its report, or have been replaced by a later subscription,
+    /// as in `events = cluster.events()`. That one then moves into its place.
+    fn review(&mut self) {
+        for index in 0..self.places.len() {
+            let place = &self.places[index];
+            if place.is_told && lock(&place.queue.0).has_read {
+                self.tells_late_readers = false;
+            }
+            if let Some(successor) = place.successor(&self.places) {
+                self.places.swap(index, successor);
+                self.places[successor].vacate();
+            }
+        }
+    }
+
     /// The queue for a new reader, unless all places are taken.
     fn subscribe(&mut self) -> Option<Arc<Queue>> {
-        let (missed, places) = (self.early.unwrap_or(0), self.places());
+        self.review();
+        let missed = if self.tells_late_readers { self.early.unwrap_or(0) } else { 0 };
+        let places = self.places();
         if !places.iter().any(Place::is_free) && places.len() < PLACES_MAX {
             places.push(Place { reader: Reader::Gone, ..Place::default() });
         }
         let place = places.iter_mut().find(|place| place.is_free())?;
         if place.reader != Reader::Expected {
             place.vacate();
+            place.is_told = missed > 0;
             lock(&place.queue.0).missed = missed;
         }
         place.reader = Reader::Subscribed;
-        Some(place.queue.clone())
+        let queue = place.queue.clone();
+        for other in places.iter().filter(|other| !Arc::ptr_eq(&other.queue, &queue)) {
+            lock(&other.queue.0).successor = Arc::downgrade(&queue);
+        }
+        Some(queue)
     }
 
     /// Takes the repeated events out of `events`, and gives copies of the others to all places.
     fn publish(&mut self, events: &mut Vec<Item>, members: usize, wakers: &mut Vec<Waker>) {
         self.places();
-        let Self { backlog, places, early } = self;
+        let Self { backlog, places, early, .. } = self;
+        let has_readers = !places.iter().all(Place::is_free);
         *early = early.map(|count| events.iter().map(|(event, _)| user_events(event)).fold(count, u64::saturating_add));
         // All repeats of a sender come before its new events, so they may go first.
         events.retain_mut(|item| {
@@ -182,17 +212,18 @@ impl Lasting {
                 };
                 if let Some(place) = usize::try_from(consumer).ok().and_then(|index| places.get_mut(index)) {
                     place.has_repeats = true;
-                    wakers.extend(place.push(&[(event, Some(origin))], members));
+                    wakers.extend(place.push(&[(event, Some(origin))], members, has_readers));
                 }
             }
             false
         });
-        wakers.extend(places.iter().filter_map(|place| place.push(events, members)));
+        wakers.extend(places.iter().filter_map(|place| place.push(events, members, has_readers)));
     }
 
     /// Notes in the snapshot what is in the queues, and returns them.
-    fn save(self) -> Vec<Arc<Queue>> {
-        let Self { mut backlog, places, early } = self;
+    fn save(mut self) -> Vec<Arc<Queue>> {
+        self.review();
+        let Self { mut backlog, places, early, .. } = self;
         // No reader may take an event until it has to note that.
         let mut locked: Vec<_> = places.iter().map(|place| lock(&place.queue.0)).collect();
         let mut unread = Unread::new();
@@ -223,13 +254,29 @@ impl Place {
         *self = Self { reader: Reader::Gone, ..Self::default() };
     }
 
-    fn push(&self, events: &[Item], members: usize) -> Option<Waker> {
-        let is_wanted = |(event, _): &&Item| match self.reader {
-            Reader::Subscribed => true,
-            Reader::Expected | Reader::Dropped(_) => user_events(event) > 0,
-            Reader::Gone => false,
-        };
-        self.queue.push(events.iter().filter(is_wanted).cloned(), members)
+    /// The place of the reader that has replaced this one, which was dropped without another look at its queue.
+    fn successor(&self, places: &[Self]) -> Option<usize> {
+        if self.reader != Reader::Subscribed || !self.is_free() {
+            return None;
+        }
+        let waiting = lock(&self.queue.0);
+        let is_successor = |other: &Self| Arc::as_ptr(&other.queue) == waiting.successor.as_ptr() && !other.is_free();
+        if waiting.has_read { places.iter().position(is_successor) } else { None }
+    }
+
+    fn push(&self, events: &[Item], members: usize, has_readers: bool) -> Option<Waker> {
+        let of_users = events.iter().filter(|(event, _)| user_events(event) > 0);
+        match self.reader {
+            Reader::Gone => None,
+            Reader::Subscribed if !self.is_free() => self.queue.push(events.iter().cloned(), members),
+            // Another reader may be doing the work of the dropped one, so the events must not come again.
+            Reader::Subscribed | Reader::Dropped(_) if has_readers => {
+                let missed = &mut lock(&self.queue.0).missed;
+                *missed = of_users.map(|(event, _)| user_events(event)).fold(*missed, u64::saturating_add);
+                None
+            }
+            Reader::Expected | Reader::Subscribed | Reader::Dropped(_) => self.queue.push(of_users.cloned(), members),
+        }
     }
 }
 

@@ -20,6 +20,7 @@ use swim_core::node::trace::{Replay, ReplayError};
 use swim_driver::explain::clock::Time;
 use swim_driver::explain::lane::Inputs;
 use swim_driver::explain::{self, Source as _};
+use swim_driver::files::Claim;
 use swim_sim::Recording;
 
 use self::check::Check;
@@ -54,8 +55,10 @@ impl Args {
         let keys = self.keyring.as_deref().map(keys::read_keyring).transpose()?.unwrap_or_default();
         let mut sources = Vec::new();
         for (n, path) in self.files.iter().enumerate() {
-            // A pattern of the shell may also match the later files of a recording.
-            if !self.files[..n].contains(path) && !self.files.iter().any(|first| continues(path, first)) {
+            // A pattern of the shell may also match the later files of a recording, and its lock.
+            let is_part = self.files.iter().any(|first| continues(path, first));
+            let is_lock = self.files.len() > 1 && path.to_string_lossy().ends_with(Claim::SUFFIX);
+            if !self.files[..n].contains(path) && !is_part && !is_lock {
                 let mut recording = Recording::open(path).map_err(|error| error.to_string())?.with_keys(keys.clone());
                 let (journal, uses_inputs) = recording.take_journal();
                 add(&mut sources, Source { path: path.clone(), recording, journal: journal.leak(), uses_inputs });
