@@ -207,6 +207,8 @@ impl Choice {
         let present = self.address.ip();
         if !candidates.contains(&present) {
             self.default = None;
+            // It may have worked only since our last look.
+            self.note_if_proven(&candidates, facts);
         }
         self.default.take_if(|ip| !candidates.contains(ip));
         let Some(ip) = PREFERENCES.iter().find_map(|it| self.preferred(*it, &candidates, facts)) else { return };
@@ -219,6 +221,13 @@ impl Choice {
             };
         }
         self.address.set_ip(ip);
+        self.note_if_proven(&candidates, facts);
+    }
+
+    /// Remembers the present address if a member has been reached from it.
+    fn note_if_proven(&mut self, candidates: &[IpAddr], facts: &Facts) {
+        let ip = self.address.ip();
+        let (contacts, _) = self.usage(ip, facts);
         if contacts > 0 && !self.proven.contains(&ip) {
             self.proven.retain(|it| !candidates.contains(it));
             self.proven.drain(..self.proven.len().saturating_sub(LOST_MAX));

@@ -128,6 +128,17 @@ fn a_member_returns_to_its_vpn() {
 }
 
 #[test]
+fn a_member_returns_to_a_vpn_that_went_down_right_after_the_join() {
+    let mut choice = start("", "203.0.113.5* 10.8.0.5>").unwrap();
+    let mut lost = facts("203.0.113.5*>!");
+    lost.contacts.push(choice.address.ip());
+    choice.revise(&lost);
+    assert_eq!(choice.address.ip().to_string(), "203.0.113.5");
+    choice.revise(&facts("203.0.113.5*! 10.8.0.5>"));
+    assert_eq!(choice.address.ip().to_string(), "10.8.0.5");
+}
+
+#[test]
 fn a_first_member_learns_where_it_is_joined() {
     follow("", &[("172.18.0.3* 10.0.1.1", "172.18.0.3"), ("172.18.0.3* 10.0.1.1>!", "10.0.1.1")]);
     // Containers reach their host at its usual address, although the route to them leaves from the bridge.
