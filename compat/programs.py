@@ -31,6 +31,7 @@ LEFT_OUT = [
 SUITE = [
     # Only the driver can make a `Dial`.
     ("contract.rs", "let dial = crate::Dial {", "// "),
+    ("contract.rs", "let dial =\n        crate::Dial {", "// "),
     ("contract.rs", ".dial(dial)", ".connect(closed.address())"),
     ("watched.rs", "cluster.shared().runtime.", "cluster.runtime()."),
     ("messages.rs", "from.to_string(), payload)),", "from.to_string(), payload)), _ => {}"),
