@@ -140,10 +140,9 @@ async def public_lease(stage: Stage) -> None:
     """A host changes from a private network to one with public addresses."""
     await stage.site.router("10.0.0", "198.51.100")
     *_, laptop = await plain(stage)
-    await laptop.host.ip("address flush dev eth0")
-    # In a shorter gap, it would be chance whether the agent notices that it has no address.
-    await sleep(6)
+    # In this order, because chance would decide what the agent notices in a gap between the two addresses.
     await laptop.host.plug("wlan0", "198.51.100.3", metric=600)
+    await laptop.host.ip("address flush dev eth0")
     await sleep(20)
 
 
