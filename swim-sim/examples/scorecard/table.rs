@@ -1,0 +1,131 @@
+//! The table as text, and the comparison of two tables.
+
+use core::fmt;
+use core::str::FromStr;
+
+use crate::row::{COLUMNS, Row};
+
+/// Lines with a label and a cell for each column.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Table {
+    lines: Vec<(String, Vec<f64>)>,
+}
+
+impl Table {
+    pub(crate) fn push(&mut self, label: String, mut row: Row) {
+        self.lines.push((label, COLUMNS.iter().map(|column| (column.cell)(&mut row)).collect()));
+    }
+
+    /// Takes in the same lines from another seed. `choose` picks one of two cells.
+    pub(crate) fn merge(&mut self, other: Self, choose: fn(f64, f64) -> f64) {
+        if self.lines.is_empty() {
+            *self = other;
+            return;
+        }
+        for ((_, cells), (_, others)) in self.lines.iter_mut().zip(other.lines) {
+            for (cell, other) in cells.iter_mut().zip(others) {
+                *cell = choose(*cell, other);
+            }
+        }
+    }
+
+    /// Describes each cell that is clearly worse than in `old`. Fails if `old` lacks a line.
+    pub(crate) fn worse_than(&self, old: &Self) -> Result<Vec<String>, String> {
+        let mut worse = Vec::new();
+        for (label, cells) in &self.lines {
+            let Some((_, old_cells)) = old.lines.iter().find(|(other, _)| other == label) else {
+                return Err(format!("the old table has no line {label}"));
+            };
+            for ((column, cell), old_cell) in COLUMNS.iter().zip(cells).zip(old_cells) {
+                if *cell > old_cell * 1.5 + column.slack {
+                    worse.push(format!("{label} {}: {} -> {}", column.name, show(*old_cell), show(*cell)));
+                }
+            }
+        }
+        Ok(worse)
+    }
+}
+
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (label, cells) in &self.lines {
+            writeln!(f, "{}", align(label, cells.iter().map(|cell| show(*cell))))?;
+        }
+        Ok(())
+    }
+}
+
+impl FromStr for Table {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let mut lines = Vec::new();
+        for line in text.lines().filter(|line| !line.starts_with('#')) {
+            let mut words = line.split_whitespace();
+            let Some(label) = words.next() else { continue };
+            let cells = Vec::from_iter(words.map(|word| word.parse().unwrap_or(f64::NAN)));
+            if cells.len() != COLUMNS.len() || !cells.iter().all(|cell| cell.is_finite()) {
+                return Err(format!("the line {label} must have {} numbers", COLUMNS.len()));
+            }
+            lines.push((label.to_owned(), cells));
+        }
+        Ok(Self { lines })
+    }
+}
+
+/// The line with the names of the columns.
+pub(crate) fn heading() -> String {
+    align("#", COLUMNS.iter().map(|column| column.name.to_owned()))
+}
+
+fn align(label: &str, cells: impl Iterator<Item = String>) -> String {
+    let mut line = format!("{label:26}");
+    for (column, cell) in COLUMNS.iter().zip(cells) {
+        line += &format!(" {cell:>0$}", column.name.len().max(6));
+    }
+    line
+}
+
+fn show(cell: f64) -> String {
+    let decimals = usize::from(cell < 10.0 && cell.fract() != 0.0);
+    format!("{cell:.decimals$}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_gone(millis: u64) -> Table {
+        let mut row = Row::default();
+        row.gone.note(swim_sim::ms(millis));
+        let counters = ["datagrams_sent", "bytes_sent", "stream_bytes_sent", "tunnel_packets_sent"];
+        row.note_counters(&counters.map(|name| (name, 0)).into(), swim_sim::secs(1));
+        let mut table = Table::default();
+        table.push("lan/Kill".into(), row);
+        table
+    }
+
+    #[test]
+    fn a_cell_is_worse_only_beyond_its_threshold() {
+        let old = with_gone(1000).to_string().parse().unwrap();
+        assert_eq!(with_gone(1550).worse_than(&old).unwrap(), [""; 0]);
+        assert_eq!(with_gone(1551).worse_than(&old).unwrap(), ["lan/Kill gone: 1000 -> 1551"]);
+    }
+
+    #[test]
+    fn seeds_are_merged_cell_by_cell() {
+        let mut table = Table::default();
+        for millis in [20, 30, 10] {
+            table.merge(with_gone(millis), f64::max);
+        }
+        assert_eq!(table, with_gone(30));
+    }
+
+    #[test]
+    fn a_table_that_would_let_everything_pass_is_refused() {
+        assert!(with_gone(1).worse_than(&Table::default()).is_err());
+        for cell in ["", "NaN", "inf", "many"] {
+            assert!(with_gone(77).to_string().replace("77", cell).parse::<Table>().is_err(), "{cell}");
+        }
+    }
+}
