@@ -1,6 +1,6 @@
 //! The scorecard: what the users of everyday clusters feel, measured in the simulator through the library's API.
 //!
-//! `docs/testing.md` has the commands and explains the columns. `table.txt` has the figures of today's code.
+//! `docs/testing.md` has the commands and explains the columns. `table.txt` has the figures.
 //!
 //! Read `deployments.rs` and `scenes.rs` first: they say what is played. `stage.rs` runs the machines on the network of
 //! `topology.rs`. `book.rs` turns what their programs see into the measurements of `row.rs`, and `table.rs` prints and
@@ -41,7 +41,7 @@ struct Args {
     /// Play these scenes instead of each deployment's own
     #[arg(long, value_delimiter = ',', ignore_case = true)]
     scenes: Vec<Scene>,
-    /// The seeds [default: 1,2,3, and with --against 1,2,3,4,5]
+    /// The seeds [default: 1,2,3, and with --against 1 to 10]
     #[arg(long, value_delimiter = ',')]
     seeds: Vec<u64>,
     /// List the cells that are clearly worse than in this table with every seed, and exit with 1 if there are any
@@ -107,7 +107,7 @@ impl Args {
         for deployment in self.chosen() {
             let mut best = Table::default();
             let mut played = Vec::new();
-            for seed in self.seeds_or(&[1, 2, 3, 4, 5]) {
+            for seed in self.seeds_or(&[1, 2, 3, 4, 5, 6, 7, 8, 9, 10]) {
                 best.merge(self.play(deployment, *seed), f64::min);
                 played.push(seed);
                 if best.worse_than(old).map_err(io::Error::other)?.is_empty() {

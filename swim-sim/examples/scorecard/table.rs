@@ -94,6 +94,7 @@ fn show(cell: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::deployments::DEPLOYMENTS;
 
     fn with_gone(millis: u64) -> Table {
         let mut row = Row::default();
@@ -127,5 +128,14 @@ mod tests {
         for cell in ["", "NaN", "inf", "many"] {
             assert!(with_gone(77).to_string().replace("77", cell).parse::<Table>().is_err(), "{cell}");
         }
+    }
+
+    #[test]
+    fn the_committed_table_has_every_scene_and_column() {
+        let text = include_str!("table.txt");
+        assert_eq!(text.lines().next(), Some(&*heading()));
+        let labels = Vec::from_iter(text.parse::<Table>().unwrap().lines.into_iter().map(|(label, _)| label));
+        let scenes = DEPLOYMENTS.iter().flat_map(|it| it.scenes.iter().map(|scene| format!("{}/{scene:?}", it.name)));
+        assert_eq!(labels, Vec::from_iter(scenes));
     }
 }
