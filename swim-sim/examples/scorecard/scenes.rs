@@ -55,10 +55,12 @@ impl Scene {
     /// Plays the scene, and lets the cluster settle.
     pub(crate) async fn play(self, stage: &Stage<'_>) {
         self.act(stage).await;
-        let settling = match self {
-            _ if stage.deployment.topology == Topology::Narrow => 40,
-            Self::ZoneBlip | Self::ZoneCut | Self::ZoneDown => 12,
-            _ => 4,
+        let settling = if stage.deployment.topology == Topology::Narrow {
+            40
+        } else if matches!(self, Self::ZoneBlip | Self::ZoneCut | Self::ZoneDown) {
+            12
+        } else {
+            4
         };
         stage.sim.sleep(secs(settling)).await;
     }
