@@ -82,7 +82,7 @@ fn names_and_tags_do_nothing_to_a_terminal() {
 fn the_lock_of_a_killed_member_is_skipped() {
     let directory = Directory::new("lock");
     let lock = directory.write("a.swim-lock", b"");
-    let output = replay(&directory.write("a", &recorded(&[])), &[lock.to_str().unwrap()]);
+    let output = replay(&directory.write("a", recorded(&[])), &[lock.to_str().unwrap()]);
     assert!(output.status.success(), "{output:?}");
 }
 
