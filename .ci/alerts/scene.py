@@ -70,10 +70,13 @@ class Scene:
     def scrape(self) -> None:
         series, names = {}, {name for name, _ in SELECTORS}
         for number in list(self.agents):
+            up = f'up{{instance="m{number}"}}'
+            series[up] = "0"
             with suppress(OSError, HTTPException), closing(HTTPConnection(f"10.9.0.{number}", 9100, timeout=5)) as http:
                 http.request("GET", "/metrics")
                 lines = re.findall(r"(?m)^(\w+)(?:\{(.*)\})? (\S+)$", http.getresponse().read().decode())
                 series |= {f'{it}{{instance="m{number}",{labels}}}': value for it, labels, value in lines if it in names}
+                series[up] = "1"
         self.scrapes.append(series)
 
     def missing_series(self) -> list[str]:
