@@ -356,8 +356,9 @@ impl Dissemination {
     ) {
         // Repair begins with the digest in the ack of a probe, and members before 0.1.2 have no logs of events.
         let has_logs = |id| cx.roster.capabilities(id).generations;
-        let outlasts_queues = retention >= reliable::HELD_FOR;
-        let can_fetch = outlasts_queues && !config.probe_interval.is_zero() && table.iter_others(false).all(has_logs);
+        let can_fetch = !config.probe_interval.is_zero() && table.iter_others(false).all(has_logs);
+        // Events that expire sooner than a queue's are as scarce as if there were no room for them.
+        let retention_bytes = if retention < reliable::HELD_FOR { 0 } else { retention_bytes };
         self.tree.iter_mut().for_each(|tree| tree.on_review(cx, table, can_fetch, retention_bytes));
     }
 
