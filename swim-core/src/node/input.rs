@@ -257,8 +257,6 @@ pub enum Input<'a> {
     },
     #[doc(hidden)]
     LeaveSerfsWire,
-    #[doc(hidden)]
-    HurrySeeds,
 }
 
 impl<'a> Input<'a> {

@@ -4,7 +4,6 @@
 //! - `detector/` finds out who has failed.
 //! - `dissemination/` takes a message to all members.
 //! - `anti_entropy/` gives a member what it has missed.
-//! - `borders/` tells these three how much to hold back on the way to another zone.
 //!
 //! Each mechanism is a type that owns its state, and `protocol.rs` says which of them run. `Swim` owns them all and
 //! routes between them: here, in `members/updates.rs` and `members/accusations.rs` (claims about members), in
@@ -14,7 +13,6 @@
 
 pub mod admission;
 pub(crate) mod anti_entropy;
-pub(crate) mod borders;
 pub mod config;
 pub(crate) mod detector;
 pub(crate) mod dissemination;
@@ -518,26 +516,23 @@ impl Swim {
 
     /// Must be called when the Serf layer has queued a user event or a query for gossip.
     pub(crate) fn gossip_events(&mut self, cx: &mut Cx<'_>) {
-        let (gossip, borders) = self.dissemination.gossip_and_borders(&self.table);
-        gossip.hurry(cx, (&self.table, borders), &self.config);
+        self.dissemination.gossip.hurry(cx, &self.table, &self.config);
     }
 
     /// `more` says whether the Serf layer has something to gossip.
     pub(crate) fn on_gossip_tick(&mut self, cx: &mut Cx<'_>, more: bool) {
         let has_messages = more || !self.dissemination.queue.is_empty();
-        let (gossip, borders) = self.dissemination.gossip_and_borders(&self.table);
-        gossip.on_tick(cx, (&self.table, borders), &self.config, self.protocol, has_messages);
+        self.dissemination.gossip.on_tick(cx, &self.table, &self.config, self.protocol, has_messages);
     }
 
     pub(crate) fn gossip_sent(&mut self, cx: &mut Cx<'_>) {
-        let (gossip, borders) = self.dissemination.gossip_and_borders(&self.table);
-        gossip.on_sent(cx, (&self.table, borders), &self.config, self.protocol);
+        self.dissemination.gossip.on_sent(cx, &self.table, &self.config, self.protocol);
     }
 }
 
 /// Anti-entropy, and the identity of the cluster.
 impl Swim {
-    /// Must be called when we have entered a cluster, and have merged the `state` of one of its members.
+    /// Must be called when we have joined a cluster, and have merged the `state` of the seed.
     pub(crate) fn on_joined(&mut self, cx: &mut Cx<'_>, state: &PushPull<'_>) {
         self.announce_again(cx);
         if self.protocol.is_native() {

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::ledger::note_kept;
 use super::operator::Operator;
 use super::script::{pick, place};
 use super::{Checked, forbid};
@@ -41,10 +40,8 @@ impl Operator<'_> {
         let (mut last, mut away) = (Duration::ZERO, Vec::new());
         for now in BTreeSet::from_iter(spells.iter().flat_map(|it| [it.during.start, it.during.end])) {
             self.wait(now - last).await?;
-            let bound = self.setting.bound(self.setting.with_tolerance(ELECTION)) + self.backlog();
-            if self.is_clear && now - last >= bound {
-                let judge = if now - last >= bound * self.setting.grace(false) { forbid } else { note_kept };
-                judge("has-leader", self.leaderless(&away))?;
+            if self.is_clear && now - last >= self.setting.bound(ELECTION) + self.backlog() {
+                forbid("has-leader", self.leaderless(&away))?;
             }
             let running = Vec::from_iter(spells.iter().filter(|it| it.during.contains(&now)));
             for spell in running.iter().filter(|it| it.during.start == now) {

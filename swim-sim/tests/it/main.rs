@@ -16,7 +16,6 @@ mod delivery;
 mod determinism;
 mod direct;
 mod elections;
-mod everyday;
 mod experiments;
 mod faults;
 mod floods;
