@@ -152,13 +152,11 @@ impl Core {
         });
         let events = self.event_sums(now, member, &digest);
         let values = (Set::Values, self.serf.values_sum(&self.roster), digest.values);
-        // What one member brings across a border spreads in its zone, so a few compare for all.
-        let is_strained = self.swim.dissemination.is_strained(now, self.roster.zone(member));
-        let comparing = if is_strained { 1 } else { COMPARING_ABROAD };
-        let lot = if self.is_abroad(member) { self.jitter.below(self.swim.dissemination.zone_len()) } else { 0 };
-        let is_ours = lot < comparing;
+        let zone = self.zone_of(member);
+        let (rank, comparers) = self.swim.dissemination.borders().comparers(now, zone, &mut self.jitter);
+        let is_ours = rank < comparers;
         if let Some((set, ..)) =
-            events.filter(|(_, own, theirs)| own != theirs && !is_ours && lot < COMPARING_WITH_IMPORTER)
+            events.filter(|(_, own, theirs)| own != theirs && !is_ours && rank < COMPARING_WITH_IMPORTER)
             && let Some(&importer) = importers(&self.roster, &self.swim).first()
         {
             self.stats.compares_started += 1;
@@ -317,7 +315,7 @@ impl Core {
             Set::Values => {
                 let values = self.values();
                 // Half of those that differ are outdated. If they are only announced, the member fetches the others.
-                let is_scarce = self.swim.dissemination.crowd_at(now, self.roster.zone(member)) > 1;
+                let is_scarce = self.swim.dissemination.borders().restraint_under_strain(now, self.zone_of(member)) > 1;
                 let len_max = self.room_for_item() / if is_scarce { 8 } else { 1 };
                 let encode = |id, out: &mut _| values.encode(id, len_max, out);
                 Turn::new(&values, || values.present().count(), encode, received, room)
@@ -458,7 +456,5 @@ const OVERHEAD_MAX: usize = 200;
 /// Maximum number of members, events or value updates that we send in response to one message. The next comparison
 /// finds the remaining ones.
 const ITEMS_MAX: usize = 1024;
-/// How many members of a zone, on average, compare events and values with other zones.
-const COMPARING_ABROAD: usize = 3;
 /// How many compare their events instead with the member that fetches them for the zone.
 const COMPARING_WITH_IMPORTER: usize = 48;

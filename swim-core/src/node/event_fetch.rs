@@ -94,6 +94,8 @@ impl Core {
         let (logs, coordinates) = (serf.logs.as_mut()?, serf.coordinates.as_ref());
         let distance = |id| coordinates.and_then(|all| Some(all.get(id)?.distance_to(&all.own())));
         let is_abroad = |id| cx.roster.zone(id) != cx.roster.zone(swim.local());
+        let zone = |id| ZoneId::of(cx.roster.zone(id));
+        let borders = swim.dissemination.borders();
         let mut ranked = None;
         logs.next_ask(now, &serf.cursor, ranges_max, |source, lacking| {
             let is_fit = |id: MemberId| cx.roster.capabilities(id).generations && !lacking.contains(&id);
@@ -105,19 +107,16 @@ impl Core {
                 }
                 Source::Importer(from) if is_abroad(from) => {
                     let all = ranked.get_or_insert_with(|| importers(cx.roster, swim));
-                    // If congestion holds them up, it would not help if the whole zone joined them.
-                    let waits = all.len() == IMPORTERS
-                        && swim.dissemination.is_strained(now, cx.roster.zone(from))
-                        && cx.targets.below(swim.dissemination.zone_len() * 2) > 0;
+                    let waits = all.len() == IMPORTERS && borders.waits_for_importers(now, zone(from), cx.targets);
                     return all.iter().find(|id| !lacking.contains(id)).or(all.first().filter(|_| waits)).copied();
                 }
-                Source::Instead(of) if swim.dissemination.crowd_at(now, cx.roster.zone(of)) > 1 => {
+                Source::Instead(of) if borders.restraint_under_strain(now, zone(of)) > 1 => {
                     let all = ranked.get_or_insert_with(|| importers(cx.roster, swim));
                     let near = || swim.choose(cx.targets, NEAREST_OF, |id| is_fit(id) && !is_abroad(id)).pop();
                     (all.len() == IMPORTERS).then(near)?
                 }
                 Source::Importer(_) | Source::Instead(_) => None,
-                Source::Abroad => {
+                Source::Far => {
                     swim.choose(cx.targets, swim.active(), is_fit).into_iter().max_by_key(|id| is_abroad(*id))
                 }
                 Source::Sender(name) => cx.roster.find(name),
@@ -130,19 +129,8 @@ impl Core {
         })
     }
 
-    /// The queue of a border lengthens the typical round trip, but not those within our zone. If `ask` would wait too
-    /// long for that reason, shortens the pause after it, and returns the retransmission timeout to use.
-    fn hurry_at_home(&mut self, now: Instant, ask: &Ask) -> Option<Duration> {
-        let zone = self.roster.zone(ask.member).filter(|_| !self.is_abroad(ask.member))?;
-        let (typical, borders) = (self.swim.dissemination.rto(), self.swim.dissemination.borders()?);
-        // The whole zone may be asking the same importer.
-        let pause = Some(QUICK * borders.crowd()).filter(|pause| *pause / 2 < typical)?;
-        self.serf.logs.as_mut()?.ask_again_by(now + pause, ask);
-        Some(borders.rto_to(ZoneId::of(Some(zone))).clamp(pause / 2, typical))
-    }
-
     fn send_ask(&mut self, now: Instant, ask: Ask) {
-        let rto = self.hurry_at_home(now, &ask).unwrap_or_else(|| self.swim.dissemination.rto());
+        let rto = self.swim.dissemination.rto();
         let (fetch, peer) = (&self.event_fetch, self.roster.address(ask.member));
         let Some(logs) = &self.serf.logs else { return };
         let mut request = Vec::new();
@@ -152,7 +140,7 @@ impl Core {
         let until = if (fetch.was_cut_short || is_beyond_packets || ask.count() > FEW) && now >= fetch.next_stream {
             request = request::begin(kind::EVENTS_WANTED, &self.swim);
             // An answer that is given up has taken its bandwidth in vain.
-            let is_strained = self.swim.dissemination.is_strained(now, self.roster.zone(ask.member));
+            let is_strained = self.swim.dissemination.borders().is_strained(now, self.zone_of(ask.member));
             let patience = STREAM_BACKOFF.pause(fetch.failures.max(if is_strained { 2 } else { 0 }));
             // The member judges the ages of its events when the request arrives, which may be as late as this.
             let deadline = now + patience + rto.min(QUICK * 2) * 4;

@@ -257,6 +257,8 @@ pub enum Input<'a> {
     },
     #[doc(hidden)]
     LeaveSerfsWire,
+    #[doc(hidden)]
+    HurrySeeds,
 }
 
 impl<'a> Input<'a> {

@@ -18,6 +18,7 @@ use crate::swim::dissemination::reliable::Departure;
 use crate::swim::trust::Contact;
 use crate::time::Instant;
 use crate::timers::Timer;
+use crate::wire::message::tree::ZoneId;
 use crate::wire::tunnel::Record;
 
 impl Node {
@@ -96,7 +97,7 @@ impl Core {
             }
         }
         // Congestion explains a stall.
-        if self.swim.dissemination.reliable().is_none_or(|it| it.is_paced() || it.is_strained(now))
+        if self.swim.dissemination.reliable().is_none_or(|it| it.is_paced() || it.has_queued_lately(now))
             || !self.paths.black_hole.is_due(now)
         {
             return;
@@ -120,7 +121,7 @@ impl Core {
             member.is_some_and(|member| match took {
                 None => self.spares_border(now, member, 2),
                 // A full queue drops long segments as well. A trial has up to three round trips.
-                Some(took) => self.swim.dissemination.has_queued(self.roster.zone(member), took / 3),
+                Some(took) => self.swim.dissemination.borders().has_queued(self.zone_of(member), took / 3),
             })
         });
         if let Some(next) = self.paths.black_hole.on_trial(now, fits && !is_spared) {
@@ -176,11 +177,11 @@ impl Core {
             0 => Record::PacketBlocked,
             _ => Record::Packet,
         };
-        // The copies of a large zone would cross together after an outage.
+        let borders = self.swim.dissemination.borders();
         if let Outgoing::Probe { seq } | Outgoing::RelayPing { seq } | Outgoing::Ping { seq } = *outgoing
-            && self.swim.dissemination.borders().is_some_and(|borders| borders.crowd() > 1)
+            && borders.has_zones()
             && self.tunnels.repeats_ping(to, seq)
-            && self.swim.member_at(&self.roster, to).is_some_and(|member| self.is_abroad(member))
+            && self.swim.member_at(&self.roster, to).is_some_and(|it| borders.skips_repeated_pings(self.zone_of(it)))
         {
             return false;
         }
@@ -244,14 +245,14 @@ impl Core {
         }
     }
 
-    /// Whether to put off one of so many `tests`, which is of the path to this member. If its border is strained, all
-    /// members of our zone have the same doubts, and their tests would keep it so.
+    /// Whether to put off one of so many `tests`, which is of the path to this member.
     fn spares_border(&mut self, now: Instant, member: MemberId, tests: usize) -> bool {
-        // A large zone takes them up again gradually.
-        let fade = self.swim.dissemination.borders().map_or(0, |borders| borders.crowd() - 1);
-        let ago = if fade > 0 { self.jitter.duration_below(SPARING_PAUSE * 4 * fade) } else { Duration::ZERO };
-        let (tree, then) = (&self.swim.dissemination, Instant::ZERO + (now - Instant::ZERO).saturating_sub(ago));
-        tree.is_strained(then, self.roster.zone(member)) && self.jitter.below(tree.zone_len() * tests) > 0
+        let zone = self.zone_of(member);
+        self.swim.dissemination.borders().puts_off_test(now, zone, tests, &mut self.jitter)
+    }
+
+    pub(super) fn zone_of(&self, member: MemberId) -> ZoneId {
+        self.swim.dissemination.borders().zone_of(&self.roster, member)
     }
 
     pub(super) fn is_abroad(&self, member: MemberId) -> bool {

@@ -251,6 +251,7 @@ forward! {
     drain(now: Instant);
     keep_values(now: Instant);
     leave_serfs_wire(now: Instant);
+    hurry_seeds(now: Instant);
     rewind_events(now: Instant, member: &[u8], generation: u64, first: u64) -> Option<u64>;
     accept_stream(now: Instant, from: SocketAddr) -> Option<StreamId>;
     handle_stream(now: Instant, id: StreamId, input: StreamInput<'_>);

@@ -14,6 +14,10 @@ pub(crate) struct RttEstimator {
 }
 
 impl RttEstimator {
+    pub(crate) const fn new() -> Self {
+        Self { smoothed: 0, variation: 0, base: 0 }
+    }
+
     pub(crate) fn note(&mut self, rtt: Duration) {
         self.note_over(rtt, 64);
     }
@@ -46,6 +50,11 @@ impl RttEstimator {
     /// How much of a round trip was spent in queues.
     pub(crate) fn queueing(&self, rtt: Duration) -> Duration {
         rtt.saturating_sub(self.base())
+    }
+
+    /// By how much a round trip may exceed the shortest without being unusual.
+    pub(crate) fn jitter(&self) -> Duration {
+        self.queueing(self.rto().unwrap_or_default())
     }
 
     /// Whether packets usually wait on this path. If they do, a loss is more likely an overflow than chance.

@@ -4,6 +4,7 @@
 //! - `detector/` finds out who has failed.
 //! - `dissemination/` takes a message to all members.
 //! - `anti_entropy/` gives a member what it has missed.
+//! - `borders/` tells these three how much to hold back on the way to another zone.
 //!
 //! Each mechanism is a type that owns its state, and `protocol.rs` says which of them run. `Swim` owns them all and
 //! routes between them: here, in `members/updates.rs` and `members/accusations.rs` (claims about members), in
@@ -13,6 +14,7 @@
 
 pub mod admission;
 pub(crate) mod anti_entropy;
+pub(crate) mod borders;
 pub mod config;
 pub(crate) mod detector;
 pub(crate) mod dissemination;
@@ -516,23 +518,26 @@ impl Swim {
 
     /// Must be called when the Serf layer has queued a user event or a query for gossip.
     pub(crate) fn gossip_events(&mut self, cx: &mut Cx<'_>) {
-        self.dissemination.gossip.hurry(cx, &self.table, &self.config);
+        let (gossip, borders) = self.dissemination.gossip_and_borders(&self.table);
+        gossip.hurry(cx, (&self.table, borders), &self.config);
     }
 
     /// `more` says whether the Serf layer has something to gossip.
     pub(crate) fn on_gossip_tick(&mut self, cx: &mut Cx<'_>, more: bool) {
         let has_messages = more || !self.dissemination.queue.is_empty();
-        self.dissemination.gossip.on_tick(cx, &self.table, &self.config, self.protocol, has_messages);
+        let (gossip, borders) = self.dissemination.gossip_and_borders(&self.table);
+        gossip.on_tick(cx, (&self.table, borders), &self.config, self.protocol, has_messages);
     }
 
     pub(crate) fn gossip_sent(&mut self, cx: &mut Cx<'_>) {
-        self.dissemination.gossip.on_sent(cx, &self.table, &self.config, self.protocol);
+        let (gossip, borders) = self.dissemination.gossip_and_borders(&self.table);
+        gossip.on_sent(cx, (&self.table, borders), &self.config, self.protocol);
     }
 }
 
 /// Anti-entropy, and the identity of the cluster.
 impl Swim {
-    /// Must be called when we have joined a cluster, and have merged the `state` of the seed.
+    /// Must be called when we have entered a cluster, and have merged the `state` of one of its members.
     pub(crate) fn on_joined(&mut self, cx: &mut Cx<'_>, state: &PushPull<'_>) {
         self.announce_again(cx);
         if self.protocol.is_native() {

@@ -126,7 +126,7 @@ impl Swim {
         if self.checks.go_on(cx, &mut self.pings, member, Patience { witness: timing.timeout, rto, tolerance, is_long })
         {
             if let Some(seq) = self.checks.take_dial(member, tolerance / 4)
-                && !self.dissemination.is_strained(cx.now, cx.roster.zone(member))
+                && !self.dissemination.borders().is_strained(cx.now, ZoneId::of(cx.roster.zone(member)))
             {
                 self.exchanges.push_back(Exchange::Check { seq, peer: cx.roster.address(member) });
             }
@@ -287,13 +287,13 @@ impl Swim {
         for member in self.detector.witness().map(|witness| witness.awaited(cx.now, &self.table)).unwrap_or_default() {
             self.ping_for(cx, PingPurpose::Return(cx.roster.address(member)), member);
         }
-        // A large zone seldom tries an exchange with one that it has lost, so its members take turns at pinging it.
-        let sought = if let Some(borders) =
-            self.dissemination.borders().filter(|it| it.crowd() > 1 && !failed.is_empty())
+        let borders = self.dissemination.borders();
+        let sought = if borders.has_zones()
+            && !failed.is_empty()
             && let member = failed[cx.targets.below(failed.len())]
-            && borders.members(ZoneId::of(cx.roster.zone(member))) == 0
+            && let Some(is_turn) = borders.seeks_lost_zone(ZoneId::of(cx.roster.zone(member)), cx.targets)
         {
-            (cx.targets.below(self.dissemination.zone_len() * 2) == 0).then_some(member)
+            is_turn.then_some(member)
         } else {
             let is_turn = !senders.is_empty() && cx.targets.below(self.table.active() + 1) < RETURN_PINGS;
             is_turn.then(|| senders[cx.targets.below(senders.len())])

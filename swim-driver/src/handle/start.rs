@@ -95,7 +95,8 @@ pub(crate) async fn start<R: Runtime>(
     // Unless a claim on one of our files shows a predecessor, the program may be looking for a free port. Look before
     // binding, because the predecessor may release both in between.
     let mut files = snapshot.iter().chain(trace.iter().map(|trace| &trace.path));
-    let may_follow = predecessor.is_some() || files.any(|path| Claim::is_taken(path));
+    let is_agent = predecessor.is_some();
+    let may_follow = is_agent || files.any(|path| Claim::is_taken(path));
     let predecessor = predecessor.unwrap_or_else(|| Predecessor::new(&runtime));
     let bound = loop {
         if let Some(wide) = wide
@@ -231,6 +232,14 @@ pub(crate) async fn start<R: Runtime>(
     }
     if let Some(path) = keyring_file {
         cluster.keep_keys(&path, keyring::store);
+    }
+    // Until the program waits, it may be about to subscribe, and must not miss the joins. The agent joins by itself.
+    if !is_agent {
+        shared.spawn(|shared| async move {
+            if unless(shared.stopping.wait(), shared.consumers.awaited.wait()).await.is_some() {
+                shared.call(|node, now| node.hurry_seeds(now));
+            }
+        });
     }
     if may_change {
         shared.spawn(address::follow);

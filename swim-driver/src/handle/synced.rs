@@ -45,6 +45,7 @@ impl<R: Runtime> Cluster<R> {
             }
             let pause = |pause| or(shared.closed.wait(), shared.runtime.sleep_until(shared.after(pause)));
             let Some(peer) = peer else {
+                shared.consumers.awaited.raise();
                 or(changed, pause(PAUSE_ALONE)).await;
                 continue;
             };

@@ -213,7 +213,10 @@ impl<R: Runtime> Watch<R> {
             match self.refresh() {
                 Refreshed::New { old } => return Some(old),
                 Refreshed::Same if shared.stopping.is_raised() => return None,
-                Refreshed::Same => or(shared.stopping.wait(), changed).await,
+                Refreshed::Same => {
+                    shared.consumers.awaited.raise();
+                    or(shared.stopping.wait(), changed).await;
+                }
                 Refreshed::NotBefore(next) => or(shared.stopping.wait(), shared.runtime.sleep_until(next)).await,
             }
         }

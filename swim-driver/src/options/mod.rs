@@ -78,6 +78,9 @@ pub struct Options {
     /// partitions and outages of any length. User events from before the join are not reported, unless another member
     /// contacts this one before it has reached a seed.
     ///
+    /// The first attempt follows at once when the program waits in [`synced`](crate::Cluster::synced), on a
+    /// [`Watch`](crate::Watch) or on [`Events`](crate::Events). To see every join, subscribe before that.
+    ///
     /// Give all members the same seeds. Equal seeds are how two parts of a cluster recognise each other after the seeds
     /// have restarted or were replaced. If no seed answers, or one belongs to another cluster, a warning is logged.
     ///

@@ -14,6 +14,7 @@ use swim_core::{Event, EventOrigin};
 
 pub(crate) use self::consumers::Consumers;
 use crate::files::backlog::{Backlog, Consumer};
+use crate::sync::latch::Latch;
 use crate::sync::lock::lock;
 
 /// Maximum number of events queued for one consumer. Further events are dropped and counted.
@@ -64,6 +65,7 @@ pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// ```
 pub struct Events {
     queue: Arc<Queue>,
+    awaited: Arc<Latch>,
 }
 
 impl Events {
@@ -109,7 +111,15 @@ impl Events {
     /// # }
     /// ```
     pub async fn next_with_origin(&mut self) -> Option<(Event, Option<EventOrigin>)> {
-        core::future::poll_fn(|cx| self.queue.poll_next(cx)).await
+        core::future::poll_fn(|cx| self.poll_with_origin(cx)).await
+    }
+
+    fn poll_with_origin(&self, cx: &mut Context<'_>) -> Poll<Option<(Event, Option<EventOrigin>)>> {
+        let next = self.queue.poll_next(cx);
+        if next.is_pending() && !self.awaited.is_raised() {
+            self.awaited.raise();
+        }
+        next
     }
 }
 
@@ -117,7 +127,7 @@ impl Stream for Events {
     type Item = Event;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
-        self.queue.poll_next(cx).map(|next| next.map(|(event, _)| event))
+        self.poll_with_origin(cx).map(|next| next.map(|(event, _)| event))
     }
 }
 
@@ -315,7 +325,7 @@ mod tests {
         assert_eq!(drain(&mut second), [event(1)]);
         drop(second);
         publish(&consumers, event(2));
-        assert_eq!(lock(&consumers.0).plain.len(), 1);
+        assert_eq!(lock(&consumers.state).plain.len(), 1);
         consumers.close(false);
         assert_eq!(drain(&mut first), [event(1), event(2)]);
         assert_eq!(block_on(first.next()), None);

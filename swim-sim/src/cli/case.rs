@@ -19,6 +19,8 @@ pub(super) struct Findings {
     pub(super) outcome: Option<Outcome>,
     pub(super) violation: Option<Violation>,
     pub(super) broken: Vec<Broken>,
+    /// The time bounds that were missed within what is allowed. `None` if the case may not miss any.
+    pub(super) late: Option<Vec<Broken>>,
     pub(super) applied: BTreeMap<&'static str, u64>,
 }
 
@@ -34,7 +36,8 @@ impl Case {
             Self::Script(script) => return Ok(Findings { broken: Vec::from_iter(script.run().err()), ..none }),
             Self::World(world) => {
                 let report = world.run();
-                return Ok(Findings { broken: report.broken, applied: report.applied, ..none });
+                let late = world.may_be_late().then_some(report.late);
+                return Ok(Findings { broken: report.broken, late, applied: report.applied, ..none });
             }
         };
         match result {

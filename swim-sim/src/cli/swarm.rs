@@ -12,7 +12,7 @@ use std::thread;
 use std::time::Instant;
 
 use clap::Args as ClapArgs;
-use swim_sim::operations::{Script, World};
+use swim_sim::operations::{Broken, Script, World};
 use swim_sim::plan::{NetworkPlan, Plan};
 
 use super::case::{Case, Findings};
@@ -118,7 +118,8 @@ fn alone(args: &Args, seed: u64, plan: Case) -> ExitCode {
             say!("seed {seed}: all rules hold, twice, in {:.2?}; {outcome:?}", began.elapsed());
             ExitCode::SUCCESS
         }
-        Ok(Findings { violation: None, broken, .. }) if broken.is_empty() => {
+        Ok(Findings { violation: None, broken, late, .. }) if broken.is_empty() => {
+            late.iter().flatten().for_each(|late| say!("late: {late}"));
             say!("all rules hold, in {:.2?}", began.elapsed());
             ExitCode::SUCCESS
         }
@@ -148,7 +149,9 @@ fn swarm(args: &Args) -> ExitCode {
     let _default = std::panic::take_hook();
     let tally = swarm.tally.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
     tally.print(args, swarm.began.elapsed());
-    if tally.failures.is_empty() {
+    if tally.is_late_too_often() {
+        say!("too many worlds are late");
+    } else if tally.failures.is_empty() {
         say!("all {}rules hold", if tally.known > 0 { "other " } else { "" });
         return ExitCode::SUCCESS;
     }
@@ -182,10 +185,21 @@ struct Tally {
     quiet: (u64, u64),
     applied: BTreeMap<&'static str, u64>,
     known: usize,
+    /// How many worlds may be late, and what those that were have missed, by seed.
+    may_be_late: usize,
+    late: BTreeMap<u64, Vec<Broken>>,
     failures: Vec<(u64, Findings)>,
 }
 
 impl Tally {
+    fn late_max(&self) -> usize {
+        self.may_be_late.div_ceil(LATE_ONE_IN)
+    }
+
+    fn is_late_too_often(&self) -> bool {
+        self.late.len() > self.late_max()
+    }
+
     fn print(&self, args: &Args, took: Duration) {
         let done = self.done.len();
         if args.operations || args.worlds {
@@ -206,6 +220,11 @@ impl Tally {
             lacking.iter().take(PAIRS_SHOWN).for_each(|(pair, _)| say!("  not {pair}"));
             say!("how often each rule has applied:");
             World::rules().for_each(|rule| say!("  {rule:18}{:10}", self.applied.get(rule).unwrap_or(&0)));
+            let (late, all, allowed) = (self.late.len(), self.may_be_late, self.late_max());
+            say!("{late} of {all} worlds with a narrow link or steady loss are late; {allowed} may be");
+            for (seed, misses) in &self.late {
+                misses.iter().for_each(|miss| say!("  seed {seed}: {miss}"));
+            }
             say!("{} known failures; the slowest was seed {} with {:.1?}", self.known, self.slowest.1, self.slowest.0);
         }
     }
@@ -240,6 +259,12 @@ impl Swarm {
             tally.quiet = tally.quiet.max((outcome.quiet_rate, seed));
         }
         findings.applied.iter().for_each(|(rule, count)| *tally.applied.entry(rule).or_default() += count);
+        if let Some(late) = findings.late.take() {
+            tally.may_be_late += 1;
+            if !late.is_empty() {
+                tally.late.insert(seed, late);
+            }
+        }
         if let Some(known) = &args.known {
             tally.known += findings.broken.extract_if(.., |it| known.contains(&(seed, it.rule.to_owned()))).count();
         }
@@ -302,6 +327,8 @@ fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
 
 /// One seed in this many is run twice, to check that both runs give the same result.
 const TWICE_EVERY: u64 = 16;
+/// Of the worlds that may be late, one in this many may really be.
+const LATE_ONE_IN: usize = 200;
 /// How many of the pairs that are not covered are named.
 const PAIRS_SHOWN: usize = 10;
 /// Width of the progress bar, in characters.
@@ -310,6 +337,15 @@ const BAR: u64 = 30;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_of_two_hundred_worlds_may_be_late() {
+        for (may_be_late, late, is_too_often) in [(30, 1, false), (200, 2, true), (1400, 7, false), (1400, 8, true)] {
+            let tally =
+                Tally { may_be_late, late: (0..late).map(|seed| (seed, Vec::new())).collect(), ..Tally::default() };
+            assert_eq!(tally.is_late_too_often(), is_too_often, "{late} of {may_be_late}");
+        }
+    }
 
     #[test]
     fn ranges_of_seeds_are_read() {

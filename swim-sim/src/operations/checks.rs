@@ -6,9 +6,10 @@ use std::time::Instant;
 
 use swim_driver::{Member, Name, Query, QueryAnswer, Status};
 
+use super::ledger::note_kept;
 use super::observer::{Process, value_of};
 use super::operator::{LATE_JOIN, Operator};
-use super::{Checked, forbid, forbid_if};
+use super::{Broken, Checked, forbid, forbid_if};
 use crate::{ms, secs};
 
 /// The stall tolerance of the LAN preset, and time for the news to spread.
@@ -65,6 +66,7 @@ impl Operator<'_> {
         }
     }
 
+    /// Waits until nothing is `wrong`. That must happen within the bound, or in some worlds a few times as late.
     pub(super) async fn within(
         &self,
         rule: &'static str,
@@ -72,14 +74,35 @@ impl Operator<'_> {
         wrong: impl Fn() -> Option<String>,
     ) -> Checked {
         let (began, bound) = (self.sim.clock(), self.setting.bound(bound) + self.obstacle_left().unwrap_or_default());
+        let limit = bound * self.setting.grace(false);
+        let mut seen_at_bound = None;
         while let Some(seen) = wrong() {
             let waited = self.sim.clock() - began;
-            if waited >= bound {
-                return forbid(rule, Some(format!("after {bound:?}, {seen}")));
+            if waited >= limit {
+                return forbid(rule, Some(format!("after {limit:?}, {seen}")));
             }
-            self.wait((waited / 4).clamp(ms(100), secs(10)).min(bound - waited)).await?;
+            if waited >= bound {
+                seen_at_bound.get_or_insert(format!("after {bound:?}, {seen}"));
+            }
+            let next = if waited < bound { bound } else { limit };
+            self.wait((waited / 4).clamp(ms(100), secs(10)).min(next - waited)).await?;
         }
-        forbid(rule, None)
+        note_kept(rule, seen_at_bound)
+    }
+
+    /// For a rule that takes as long to `measure` as its bound. A world that may be late is measured again.
+    pub(super) async fn in_time(
+        &self,
+        rule: &'static str,
+        measure: impl AsyncFn() -> Result<Option<String>, Broken>,
+    ) -> Checked {
+        let Some(first) = measure().await? else { return forbid(rule, None) };
+        for _ in 1..self.setting.grace(false) {
+            if measure().await?.is_none() {
+                return note_kept(rule, Some(first));
+            }
+        }
+        forbid(rule, Some(first))
     }
 
     /// A running member that another one does not list as alive.
@@ -102,6 +125,21 @@ impl Operator<'_> {
         })
     }
 
+    /// A member that lacks the last value of another.
+    pub(super) fn stale(&self) -> Option<String> {
+        self.any_pair(|it, other| {
+            let value = it.watched.iter().find(|member| member.name == other.name).and_then(value_of);
+            (value != Some(other.value)).then(|| format!("has value {value:?} of {}, not {}", other.name, other.value))
+        })
+    }
+
+    /// Waits until each cluster is one.
+    pub(super) async fn reunite(&self) -> Checked {
+        // The timers are the same with every preset.
+        let reunion = if self.setting.hours >= 24 { REUNION_OF_FORGOTTEN } else { REUNION };
+        self.within("one-cluster", reunion / if self.setting.is_patient() { 5 } else { 1 }, || self.missing()).await
+    }
+
     /// Waits until each cluster is one, and all that its members show is true.
     pub(super) async fn settle(&self) -> Checked {
         let is_leaving = |it: &Process, other: &Process| {
@@ -112,15 +150,9 @@ impl Operator<'_> {
             self.wait(secs(2)).await?;
             forbid("true-failed", self.any_pair(is_leaving))?;
         }
-        // The timers are the same with every preset.
-        let reunion = if self.setting.hours >= 24 { REUNION_OF_FORGOTTEN } else { REUNION };
-        self.within("one-cluster", reunion / if self.setting.is_patient() { 5 } else { 1 }, || self.missing()).await?;
-        self.within("true-list", NEWS, || self.ghost()).await?;
-        let stale = |it: &Process, other: &Process| {
-            let value = it.watched.iter().find(|member| member.name == other.name).and_then(value_of);
-            (value != Some(other.value)).then(|| format!("has value {value:?} of {}, not {}", other.name, other.value))
-        };
-        self.within("newest-value", secs(60), || self.any_pair(stale)).await?;
+        self.reunite().await?;
+        self.within("true-list", self.setting.with_tolerance(NEWS), || self.ghost()).await?;
+        self.within("newest-value", secs(60), || self.stale()).await?;
         let differs = |it: &Process| {
             let live = it.cluster.members().into_iter().filter(is_live);
             let listed: BTreeMap<_, _> = live.map(|member| (member.name, (member.address, member.meta))).collect();
@@ -146,7 +178,7 @@ impl Operator<'_> {
 
     /// The packet rate of a cluster that has just formed. Forming strains a narrow border, and large zones then probe
     /// less than idle ones for a while.
-    pub(super) async fn idle_rate(&self) -> Result<u64, super::Broken> {
+    pub(super) async fn idle_rate(&self) -> Result<u64, Broken> {
         if self.setting.topology == super::world::Topology::NarrowBorder && self.script.members > 20 {
             self.wait(self.setting.bound(secs(40))).await?;
         }
@@ -154,7 +186,7 @@ impl Operator<'_> {
     }
 
     /// How many packets a member sends in 20 probe intervals, on average.
-    async fn packet_rate(&self) -> Result<u64, super::Broken> {
+    async fn packet_rate(&self) -> Result<u64, Broken> {
         let sent = || -> u64 {
             let all = self.all.borrow();
             all.running.values().map(|it| it.cluster.stats()).map(|it| it.datagrams_sent + it.tunnel_packets_sent).sum()
@@ -171,8 +203,11 @@ impl Operator<'_> {
         if let Some(started) = last_start.filter(|_| self.setting.start == super::world::Start::Snapshot) {
             self.wait((started + LATE_JOIN + NEWS).saturating_duration_since(self.sim.clock())).await?;
         }
-        let rate = self.packet_rate().await?;
-        forbid("idle-again", (rate > idle * 2).then(|| format!("members send {rate} packets instead of {idle}")))
+        let measure = async || {
+            let rate = self.packet_rate().await?;
+            Ok((rate > idle * 2).then(|| format!("members send {rate} packets instead of {idle}")))
+        };
+        self.in_time("idle-again", measure).await
     }
 
     fn new_strays(&self, before: &BTreeMap<Name, u64>) -> Option<String> {
@@ -223,8 +258,9 @@ impl Operator<'_> {
         if !self.is_clear {
             return Ok(());
         }
-        let query =
-            Query { name: text, timeout: Some(self.setting.bound(secs(3)) + self.backlog()), ..Query::default() };
+        let began = self.sim.clock();
+        let bound = self.setting.bound(secs(3)) + self.backlog();
+        let query = Query { name: text, timeout: Some(bound * self.setting.grace(false)), ..Query::default() };
         let loss = if self.script.seed.is_multiple_of(2) { 0.05 } else { self.setting.loss() };
         self.sim.network().default_link_mut().loss = loss;
         let mut answers = cluster.query(query).expect("the query is short").until_all_answered();
@@ -237,6 +273,10 @@ impl Operator<'_> {
         }
         self.sim.network().default_link_mut().loss = self.setting.loss();
         forbid("query-answered", (!is_complete).then(|| "the asker was not told that all have answered".to_owned()))?;
+        let took = self.sim.clock() - began;
+        if is_complete && took > bound {
+            note_kept("query-answered", Some(format!("the answers took {took:?} instead of {bound:?}")))?;
+        }
         let ours = |it: &Process, is_done: bool, what: &str| {
             (it.side == super::operator::OURS && !is_done).then(|| what.to_owned())
         };
@@ -249,3 +289,36 @@ impl Operator<'_> {
 }
 /// The time within which all know that one process was killed.
 pub(super) const CRASH_DETECTION: Duration = Duration::from_millis(200);
+
+#[cfg(test)]
+mod tests {
+    use super::super::ledger::report;
+    use super::super::world::{Setting, Topology};
+    use super::super::{Script, World};
+    use super::*;
+
+    /// How many rules are late and broken if one with a bound of 10 s holds after this many percent of its bound.
+    fn judge(setting: Setting, percent: u32) -> (usize, usize) {
+        let world = World { setting, ..World::around(&Script::generate(1)) };
+        let play = async |sim: &crate::Simulation| {
+            let end = sim.clock() + setting.bound(NEWS) * percent / 100;
+            Operator::new(sim, &world).within("true-list", NEWS, || (sim.clock() < end).then(String::new)).await
+        };
+        let report = report(|| crate::run(1, play));
+        (report.late.len(), report.broken.len())
+    }
+
+    #[test]
+    fn only_a_narrow_link_or_loss_excuses_a_missed_bound_and_only_up_to_three_times() {
+        let fast = Setting { excuses_lateness: true, topology: Topology::NearZones, ..Setting::default() };
+        let lossy = Setting { loss_percent: 1, ..fast };
+        let narrow = Setting { topology: Topology::NarrowBorder, ..fast };
+        for setting in [lossy, narrow] {
+            let verdicts = [100, 101, 300, 301].map(|percent| judge(setting, percent));
+            assert_eq!(verdicts, [(0, 0), (1, 0), (1, 0), (0, 1)], "{setting:?}");
+        }
+        for strict in [fast, Setting { excuses_lateness: false, ..narrow }] {
+            assert_eq!([100, 101].map(|percent| judge(strict, percent)), [(0, 0), (0, 1)], "{strict:?}");
+        }
+    }
+}

@@ -173,7 +173,9 @@ impl Observers {
 impl Operator<'_> {
     /// Starts the traffic of a step, and lets it get going.
     pub(super) async fn start_traffic(&self, act: &Act) -> Checked {
-        let Some(traffic) = self.script.traffic.filter(|_| !matches!(act, Act::UnderLoad(_))) else { return Ok(()) };
+        let Some(traffic) = self.script.traffic.filter(|_| !matches!(act, Act::UnderLoad(_) | Act::Routine(_))) else {
+            return Ok(());
+        };
         // Enough to keep a narrow border busy when it is back.
         let is_long_cut = matches!(act, Act::ZoneCut(time) if *time > GAP_WAIT);
         self.all.borrow_mut().events_left = traffic.count * if is_long_cut { 6 } else { 1 };
@@ -238,13 +240,17 @@ impl Operator<'_> {
             let stats = it.cluster.stats();
             (stats.compares_started, stats.user_events_fetched, stats.user_events_missed)
         };
-        let before: BTreeMap<_, _> = self.all.borrow().running.values().map(|it| (it.name.clone(), work(it))).collect();
-        self.wait(NEWS).await?;
-        let busy = |it: &Process| {
-            let (before, now) = (before[&it.name], work(it));
-            (before != now).then(|| format!("has gone on from {before:?} to {now:?} compared, fetched and missed"))
+        let measure = async || {
+            let before: BTreeMap<_, _> =
+                self.all.borrow().running.values().map(|it| (it.name.clone(), work(it))).collect();
+            self.wait(NEWS).await?;
+            let busy = |it: &Process| {
+                let (before, now) = (before[&it.name], work(it));
+                (before != now).then(|| format!("has gone on from {before:?} to {now:?} compared, fetched and missed"))
+            };
+            Ok(self.any(busy))
         };
-        forbid("repair-ends", self.any(busy))
+        self.in_time("repair-ends", measure).await
     }
 }
 

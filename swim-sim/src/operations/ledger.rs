@@ -14,6 +14,9 @@ pub struct Report {
     pub applied: BTreeMap<&'static str, u64>,
     /// The first breach of each rule. The run goes on after it, so that one fault does not hide another.
     pub broken: Vec<Broken>,
+    /// The first miss of each time bound that was kept within three times its length, in a world that
+    /// [may be late](World::may_be_late). Any other miss is in `broken`.
+    pub late: Vec<Broken>,
 }
 
 thread_local! {
@@ -44,6 +47,18 @@ pub(super) fn forbid(rule: &'static str, seen: Option<String>) -> Checked {
         report.broken.extend(broken.filter(|_| is_first));
         Ok(())
     })
+}
+
+/// Applies `rule`, which has held in the end. If something was still wrong at its bound, the world is late.
+pub(super) fn note_kept(rule: &'static str, seen_at_bound: Option<String>) -> Checked {
+    LEDGER.with_borrow_mut(|ledger| {
+        if let (Some(report), Some(seen)) = (ledger, seen_at_bound)
+            && report.late.iter().all(|known| known.rule != rule)
+        {
+            report.late.push(Broken { rule, seen });
+        }
+    });
+    forbid(rule, None)
 }
 
 /// Like [`forbid`], if the conditions of the rule are met.

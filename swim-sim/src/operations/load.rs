@@ -6,8 +6,9 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::delivery::{padding, say};
+use super::ledger::note_kept;
 use super::operator::{OURS, Operator};
-use super::world::Topology;
+use super::world::{Setting, Topology};
 use super::{Broken, Checked, forbid, forbid_if};
 use crate::network::{Bandwidth, Fault, Route};
 use crate::{ms, secs};
@@ -15,10 +16,19 @@ use crate::{ms, secs};
 /// What happens while the load goes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Trouble {
-    /// The load takes a quarter of the border, which is down for this time.
+    /// The border is down for this time. Between distant zones, the load takes a quarter of it.
     Outage(Duration),
     /// The member in this place is behind a link that carries a third of the load.
     SlowMember(usize),
+}
+
+impl Trouble {
+    pub(super) fn has_narrow_link(self, setting: Setting) -> bool {
+        match self {
+            Self::Outage(_) => matches!(setting.topology, Topology::Zones | Topology::NarrowBorder),
+            Self::SlowMember(_) => true,
+        }
+    }
 }
 
 /// Members that take turns at sending an event or changing a value.
@@ -46,7 +56,8 @@ impl Operator<'_> {
 
     async fn cut_border(&self, load: &mut Load, time: Duration) -> Checked {
         let [east, west] = [0, 1].map(|zone| Vec::from_iter(self.zone(zone).iter().map(|it| self.sim.address(it))));
-        let links = (self.setting.topology != Topology::Flat).then(|| {
+        let is_narrow = Trouble::Outage(time).has_narrow_link(self.setting);
+        let links = is_narrow.then(|| {
             let routes = [Route::between(&east, &west), Route::between(&west, &east)];
             routes.map(|route| self.sim.network().impose(route, Fault::SharedLink(BORDER)))
         });
@@ -55,7 +66,7 @@ impl Operator<'_> {
         self.keep_up(load, time).await?;
         self.sim.heal();
         // The spare three quarters of the border carry one copy of the backlog in a third of that time.
-        self.recover(load, was_carried, time).await?;
+        self.recover(load, was_carried, time, is_narrow).await?;
         links.into_iter().flatten().for_each(|link| self.sim.network().lift(link));
         Ok(())
     }
@@ -68,24 +79,29 @@ impl Operator<'_> {
         self.note_cut(&[&slow], None, SLOW_FOR);
         self.keep_up(load, SLOW_FOR).await?;
         self.sim.network().lift(link);
-        let is_neighbour = |it: &String| self.machines[it] % 2 == self.machines[&slow] % 2;
+        let is_neighbour = |it: &String| self.zone_of(it) == self.zone_of(&slow);
         let is_whole_zone = self.setting.topology != Topology::Flat && !load.senders.iter().any(is_neighbour);
         let refused = (load.refused > 0).then(|| format!("{} events were refused while {slow} was slow", load.refused));
         forbid_if(was_carried && !is_whole_zone && self.setting.loss_percent <= 1, "jam-ends", refused)?;
-        self.recover(load, was_carried, Duration::ZERO).await
+        self.recover(load, was_carried, Duration::ZERO, true).await
     }
 
-    async fn recover(&self, load: &mut Load, was_carried: bool, backlog: Duration) -> Checked {
+    async fn recover(&self, load: &mut Load, was_carried: bool, backlog: Duration, is_narrow: bool) -> Checked {
         let (began, bound) = (self.sim.clock(), self.setting.bound(RECOVERY) + backlog);
         // Without retention, repair cannot make up for the random losses that the tree leaves to it.
         if !was_carried || self.all.borrow().is_forgetful && self.setting.loss_percent > 0 {
             return Ok(());
         }
+        let limit = bound * self.setting.grace(is_narrow);
+        let mut seen_at_bound = None;
         loop {
-            let is_last = self.sim.clock() - began >= bound;
-            let wrong = self.measure(load).await?;
-            if wrong.is_none() || is_last {
-                return forbid("jam-ends", wrong.map(|seen| format!("after {bound:?}, {seen}")));
+            let waited = self.sim.clock() - began;
+            let Some(seen) = self.measure(load).await? else { return note_kept("jam-ends", seen_at_bound) };
+            if waited >= limit {
+                return forbid("jam-ends", Some(format!("after {limit:?}, {seen}")));
+            }
+            if waited >= bound {
+                seen_at_bound.get_or_insert(format!("after {bound:?}, {seen}"));
             }
         }
     }

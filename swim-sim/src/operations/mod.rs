@@ -5,7 +5,8 @@
 //! out. `observer.rs` is the program, which checks each event as it comes. `checks.rs` has the rules with a bound,
 //! `delivery.rs` those for user events, and `alarms.rs` those against false alarms. `world.rs` draws the surroundings
 //! of a script, which `surroundings.rs` builds. `load.rs` keeps a load going through a fault, `spells.rs` lets faults
-//! overlap, and `saved.rs` writes and reads worlds.
+//! overlap, and `everyday.rs` has the short bounds of fast links. `ledger.rs` tells a late world from a broken one, and
+//! `saved.rs` writes and reads worlds.
 //!
 //! ```
 //! swim_sim::operations::Script::generate(1).run().expect("all rules hold");
@@ -14,6 +15,7 @@
 mod alarms;
 mod checks;
 mod delivery;
+mod everyday;
 mod ledger;
 mod load;
 mod observer;

@@ -136,8 +136,8 @@ impl<'a> Operator<'a> {
                 }
                 self.settle().await?;
                 if self.script.election && self.setting.is_drawn {
-                    self.within("has-leader", super::spells::ELECTION + self.backlog(), || self.leaderless(&[]))
-                        .await?;
+                    let bound = self.setting.with_tolerance(super::spells::ELECTION) + self.backlog();
+                    self.within("has-leader", bound, || self.leaderless(&[])).await?;
                 }
                 self.catch_up().await
             };
@@ -155,6 +155,7 @@ impl<'a> Operator<'a> {
             Act::Step(ref step) => return self.step(step).await,
             Act::UnderLoad(trouble) => self.under_load(trouble).await?,
             Act::Spells(ref spells) => self.cast(spells).await?,
+            Act::Routine(routine) => self.routine(routine).await?,
             Act::Wait(time) => self.wait(time).await?,
             Act::ZoneCut(time) => {
                 self.cut(&self.zone(0), time);
@@ -162,8 +163,8 @@ impl<'a> Operator<'a> {
             }
             Act::Bridge(place, time) => {
                 let bridge = self.places[place].machine.as_str();
-                let [east, west] =
-                    [0, 1].map(|zone| Vec::from_iter(self.zone(zone).into_iter().filter(|it| *it != bridge)));
+                let others = self.machines.keys().map(String::as_str).filter(|it| *it != bridge);
+                let (east, west): (Vec<_>, Vec<_>) = others.partition(|it| self.zone_of(it) == 0);
                 self.note_cut(&east, Some(bridge), time);
                 for [a, b] in east.iter().flat_map(|a| west.iter().map(|b| [self.sim.address(a), self.sim.address(b)]))
                 {
@@ -207,7 +208,7 @@ impl<'a> Operator<'a> {
                 self.stop(place, stop).await;
                 self.wait(down).await?;
                 self.launch(self.places[place].clone(), THEIRS, false).await;
-                self.within("clusters-apart", DETECTION, || self.ghost()).await?;
+                self.within("clusters-apart", self.setting.with_tolerance(DETECTION), || self.ghost()).await?;
                 self.bring_back(place, Back::Replaced).await;
                 self.wait(secs(60)).await
             }
@@ -272,7 +273,7 @@ impl<'a> Operator<'a> {
             stopped.push(self.sim.clock());
         }
         let end = self.sim.clock() + down - lead.unwrap_or_default().min(down);
-        let bound = if places.len() > 1 { MASS_DETECTION } else { DETECTION };
+        let bound = self.setting.with_tolerance(if places.len() > 1 { MASS_DETECTION } else { DETECTION });
         if stop == Stop::Crash
             && places.len() == 1
             && self.is_clear
@@ -395,7 +396,7 @@ impl<'a> Operator<'a> {
         if self.setting.is_drawn && !self.setting.all_vote { self.places.len().min(7) } else { self.places.len() }
     }
 
-    fn next(&mut self) -> u64 {
+    pub(super) fn next(&mut self) -> u64 {
         self.count += 1;
         self.count
     }
@@ -410,7 +411,7 @@ impl<'a> Operator<'a> {
         self.settle().await
     }
 
-    async fn bring_back(&mut self, index: usize, back: Back) {
+    pub(super) async fn bring_back(&mut self, index: usize, back: Back) {
         let count = self.next();
         let place = &mut self.places[index];
         if back != Back::Same && !(back == Back::NewAddress && self.setting.moves_disks) {
@@ -482,7 +483,7 @@ impl<'a> Operator<'a> {
         }
     }
 
-    async fn stop(&mut self, place: usize, stop: Stop) {
+    pub(super) async fn stop(&mut self, place: usize, stop: Stop) {
         self.has_seed_stopped |= place < self.script.seeds;
         let machine = &self.places[place].machine;
         match stop {

@@ -4,6 +4,7 @@ use core::pin::pin;
 use core::task::{Context, Waker};
 
 use super::delivery::say;
+use super::ledger::note_kept;
 use super::observer::Process;
 use super::operator::{OURS, Operator};
 use super::world::{Setting, Topology, Transports};
@@ -31,7 +32,7 @@ impl Operator<'_> {
         let leaderless = || self.all.borrow().running.values().all(|it| it.token().is_none());
         let is_late = leaderless();
         // All must have taken part for the stall tolerance, and those that remain must be a majority of any size.
-        let is_ready = |it: &Process| began - it.started > self.setting.bound(secs(3));
+        let is_ready = |it: &Process| began - it.started > self.setting.bound(self.setting.with_tolerance(secs(3)));
         let can_elect = self.script.members > 3 && self.all.borrow().running.values().all(is_ready);
         cluster.stopped().await;
         let took = self.sim.clock() - began;
@@ -42,15 +43,22 @@ impl Operator<'_> {
             // TCP repeats a lost segment after 200 ms, and a lost SYN after a second.
             let more = self.setting.bound(secs(1)) - secs((self.setting.transport == Transports::Udp).into());
             let end = self.sim.clock() + more + self.backlog();
-            while is_late && leaderless() && self.sim.clock() < end {
-                self.wait(ms(100)).await?;
+            let wait_until = async |end| {
+                while is_late && leaderless() && self.sim.clock() < end {
+                    self.wait(ms(100)).await?;
+                }
+                Ok((is_late && leaderless()).then(|| "nobody leads".to_owned()))
+            };
+            let seen_at_bound = wait_until(end).await?;
+            match wait_until(began + (end - began) * self.setting.grace(false)).await? {
+                None => note_kept("quick-handover", seen_at_bound)?,
+                seen => forbid("quick-handover", seen)?,
             }
-            forbid("quick-handover", (is_late && leaderless()).then(|| "nobody leads".to_owned()))?;
         }
         let missed = |it: &Process| (it.side == OURS && !it.heard.contains(text)).then(|| "has missed it".to_owned());
         // What cannot cross a congested border within the second must be retained by a member on this side of it.
         let has_heir = self
-            .zone(self.machines[machine] % 2)
+            .zone(self.zone_of(machine))
             .iter()
             .any(|it| self.all.borrow().running.get(*it).is_some_and(|it| it.side == OURS));
         let is_congested = !self.backlog().is_zero() && self.script.traffic.is_some_and(|it| it.every <= ms(1));

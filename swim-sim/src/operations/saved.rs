@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use serde::Serialize;
 
+use super::everyday::Routine;
 use super::load::Trouble;
 use super::world::Act;
 use super::{Script, Step, World};
@@ -56,6 +57,10 @@ fn extent(act: &Act) -> (usize, Duration) {
     match *act {
         Act::ZoneCut(time) | Act::Wait(time) | Act::Step(Step::Roll(_, time, _)) => (0, time),
         Act::UnderLoad(Trouble::Outage(time)) => (0, time),
+        Act::Routine(Routine::ZoneBlip | Routine::ZoneCut) => (0, Duration::ZERO),
+        Act::Routine(Routine::Pause(place) | Routine::Restart(place) | Routine::Leave(place)) => {
+            (place, Duration::ZERO)
+        }
         Act::UnderLoad(Trouble::SlowMember(place)) => (place, Duration::ZERO),
         Act::Spells(ref spells) => spells.iter().fold((0, Duration::ZERO), |(place, time), it| {
             (it.places.end.saturating_sub(1).max(place), time.max(it.during.start).max(it.during.end))

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::ledger::note_kept;
 use super::operator::Operator;
 use super::script::{pick, place};
 use super::{Checked, forbid};
@@ -40,8 +41,10 @@ impl Operator<'_> {
         let (mut last, mut away) = (Duration::ZERO, Vec::new());
         for now in BTreeSet::from_iter(spells.iter().flat_map(|it| [it.during.start, it.during.end])) {
             self.wait(now - last).await?;
-            if self.is_clear && now - last >= self.setting.bound(ELECTION) + self.backlog() {
-                forbid("has-leader", self.leaderless(&away))?;
+            let bound = self.setting.bound(self.setting.with_tolerance(ELECTION)) + self.backlog();
+            if self.is_clear && now - last >= bound {
+                let judge = if now - last >= bound * self.setting.grace(false) { forbid } else { note_kept };
+                judge("has-leader", self.leaderless(&away))?;
             }
             let running = Vec::from_iter(spells.iter().filter(|it| it.during.contains(&now)));
             for spell in running.iter().filter(|it| it.during.start == now) {

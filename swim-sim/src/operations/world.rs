@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::everyday::Routine;
 use super::ledger::{Report, report};
 use super::load::Trouble;
 use super::operator::Operator;
@@ -57,6 +58,10 @@ pub(super) struct Setting {
     pub(super) unequal: Unequal,
     /// Whether more than seven members may take part in the election.
     pub(super) all_vote: bool,
+    /// Whether a narrow link or steady loss excuses a late result. Otherwise, every time bound is strict.
+    pub(super) excuses_lateness: bool,
+    /// Whether [`Unequal::Tolerance`] leaves those bounds as they are that do not depend on the tolerance.
+    pub(super) has_tight_bounds: bool,
 }
 
 /// In what every third machine differs from the others.
@@ -80,8 +85,12 @@ pub(super) enum Transports {
 pub(super) enum Topology {
     #[default]
     Flat,
+    /// Two zones, 30 ms apart.
     Zones,
+    /// The same, and they share a narrow link.
     NarrowBorder,
+    /// Three zones, 1 ms apart.
+    NearZones,
 }
 
 /// How a process finds its cluster.
@@ -106,7 +115,7 @@ pub(super) enum Call {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Act {
     Step(Step),
-    /// The zones, or the two halves of a flat network, are cut off from each other.
+    /// The first zone, or half of a flat network, is cut off from the rest.
     ZoneCut(Duration),
     /// The same, but the member in this place reaches both.
     Bridge(usize, Duration),
@@ -116,6 +125,7 @@ pub(super) enum Act {
     Wait(Duration),
     UnderLoad(Trouble),
     Spells(Vec<Spell>),
+    Routine(Routine),
 }
 
 /// A fault of the network that overlaps with an act.
@@ -180,6 +190,10 @@ impl World {
             "reader-once",
             "jam-ends",
             "has-leader",
+            "quick-catch-up",
+            "quick-events",
+            "quick-values",
+            "quick-leave",
         ])
     }
 
@@ -193,6 +207,12 @@ impl World {
     /// Starts the cluster, and plays all that happens to it.
     pub fn run(&self) -> Report {
         report(|| self.play())
+    }
+
+    /// Whether the world has a narrow link or steady loss, so that it may miss a time bound. One in 200 such worlds may.
+    pub fn may_be_late(&self) -> bool {
+        let is_narrow = |act: &Act| matches!(act, Act::UnderLoad(trouble) if trouble.has_narrow_link(self.setting));
+        self.setting.grace(self.scenes.iter().any(|(act, _)| is_narrow(act))) > 1
     }
 
     /// Drops each step, and each part of the surroundings, without which `rule` is still broken.
@@ -237,7 +257,8 @@ impl World {
             transport: dealer.deal("transport", &[Transports::Udp, Transports::Tcp, Transports::Mixed]),
             is_wan: dealer.deal("wan", &[false, false, true]),
             has_key: dealer.deal("key", &[false, true]),
-            topology: dealer.deal("topology", &[Topology::Flat, Topology::Zones, Topology::NarrowBorder]),
+            topology: dealer
+                .deal("topology", &[Topology::Flat, Topology::Zones, Topology::NarrowBorder, Topology::NearZones]),
             loss_percent: dealer.deal("loss", &[0, 0, 1, 5]),
             start: dealer.deal("start", &[Start::Seeds, Start::Snapshot, Start::Both]),
             call: dealer.deal("call", &[Call::Nothing, Call::Join, Call::JoinSeeds]),
@@ -251,6 +272,8 @@ impl World {
                 &[Unequal::Nothing, Unequal::Nothing, Unequal::Nothing, Unequal::Tolerance, Unequal::Preset],
             ),
             all_vote: true,
+            excuses_lateness: true,
+            has_tight_bounds: true,
         };
         let every = dealer.deal("event-every", &[None, Some(secs(1)), Some(ms(20)), Some(ms(1))]);
         let is_forgetful = rng.chance(0.15);
@@ -289,7 +312,28 @@ impl World {
             let last = [Act::Step(restart), Act::Step(Step::Retire(members - 1)), Act::Wait(secs(2 * 3600))];
             scenes.extend(last.map(|act| (act, None)));
         }
-        (Self { script, setting, scenes }, dealer)
+        let mut world = Self { script, setting, scenes };
+        if EVERYDAY.contains(&dealer.scale) {
+            world.make_everyday(rng);
+            // It no longer has all the values that were dealt.
+            dealer.values.clear();
+        }
+        if world.setting.is_everyday() {
+            let routines = Routine::draw(rng, world.script.members);
+            world.scenes.extend(routines.map(|routine| (Act::Routine(routine), None)));
+        }
+        (world, dealer)
+    }
+
+    /// Large zones on fast links are what most clusters have, but the decks would seldom deal them.
+    fn make_everyday(&mut self, rng: &mut Rng) {
+        self.script.members = pick(rng, &[30, 60, 90]);
+        self.script.traffic = None;
+        self.setting.topology = Topology::NearZones;
+        self.setting.loss_percent = 0;
+        self.setting.is_wan = false;
+        self.setting.unequal = pick(rng, &[Unequal::Nothing, Unequal::Nothing, Unequal::Tolerance]);
+        self.scenes.clear();
     }
 }
 
@@ -341,6 +385,9 @@ const SIMPLIFICATIONS: &[fn(&mut World)] = &[
 
 const ACTS: [&str; 10] =
     ["restart", "roll", "deploy", "other-cluster", "outage", "zone-cut", "cut-restart", "join", "talk", "retire"];
+
+/// Which of each 200 seeds are everyday clusters, in place of small ones.
+const EVERYDAY: [u64; 5] = [9, 37, 65, 93, 121];
 
 /// From which of each 200 seeds on a scale applies, its name, its numbers of members, and the hours that pass.
 const SCALES: [(u64, &str, core::ops::Range<usize>, u64); 8] = [

@@ -1,6 +1,8 @@
 //! What saves packets and bytes under load loses nothing.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+use std::collections::BTreeMap;
+
 use swim_core::Event;
 use swim_sim::network::{Fault, Route};
 use swim_sim::rng::Rng;
@@ -48,7 +50,7 @@ fn many_changes_share_packets_and_a_lone_one_leaves_at_once() {
     }
     net.run_for(ms(100));
     assert!(names.iter().all(|owner| all_have(&net, owner, 2)));
-    assert!(packets(&net) - before < 100 * 100 * 2 / 3, "{}", packets(&net) - before);
+    assert!(packets(&net) - before < 100 * 100 / 3, "{}", packets(&net) - before);
     net.run_for(secs(1));
     set(&mut net, "n7", 9);
     net.run_for(ms(10));
@@ -56,14 +58,20 @@ fn many_changes_share_packets_and_a_lone_one_leaves_at_once() {
 }
 
 #[test]
-fn no_change_is_lost_with_a_member_that_forwards_it() {
+fn no_change_is_lost_with_its_collector() {
     for zones in [1, 2] {
         let zone = move |name: &[u8]| format!("z{}", name[name.len() - 1] % zones);
         let mut net = TestNet::tuned(60, 4, move |config| config.zone = Some(zone(config.name.as_bytes()))).converged();
         let mut names = net.names();
+        let before: BTreeMap<_, _> =
+            names.iter().map(|name| (name.clone(), net.stats(name).datagrams_received)).collect();
         for round in 0..6 {
             if round == 5 {
-                net.power_off(&names.pop().unwrap());
+                let received = |name: &String| net.stats(name).datagrams_received - before[name];
+                names.sort_by_key(received);
+                let collector = names.pop().unwrap();
+                assert!(received(&collector) > 2 * received(&names[30]));
+                net.power_off(&collector);
                 net.set_loss(0.02);
             }
             for name in &names {

@@ -16,6 +16,7 @@ mod delivery;
 mod determinism;
 mod direct;
 mod elections;
+mod everyday;
 mod experiments;
 mod faults;
 mod floods;

@@ -216,9 +216,11 @@ fn a_message_that_can_pass_in_no_way_blocks_no_other() {
     net.run_until(|net| all_have(net, "first"), secs(2));
     net.run_for(secs(2));
     publish(&mut net, "n1", 1240);
-    // The event arrives at once, but then waits for 0.6 s for the value before it.
     net.user_event("n1", "later", "");
-    net.run_until(|net| all_have(net, "later"), ms(650));
+    net.query("n1", Query { name: b"later", ..Query::default() });
+    net.run_until(|net| net.names().iter().all(|name| net.queries(name, "later") == 1), ms(50));
+    // The event arrives as soon, but must not overtake the value before it, and so waits for 0.6 s.
+    net.run_until(|net| all_have(net, "later"), ms(600));
 }
 
 #[test]

@@ -204,3 +204,29 @@ fn a_keyring_file_that_could_not_be_written_is_written_later() {
         std::fs::remove_dir_all(directory).unwrap();
     });
 }
+
+/// A program that only subscribes after a while must still see the joins, so the seeds wait until it does.
+#[test]
+fn the_seeds_are_tried_as_soon_as_the_program_waits() {
+    for way in ["synced", "watch", "events"] {
+        run(1, async |sim| {
+            let start = async |name: &str| {
+                sim.node(name, |_| core::future::pending::<()>());
+                let mut options = Options::lan(name, ([0; 4], 7946).into());
+                options.seeds = vec!["m0".into()];
+                Cluster::start_on(sim.runtime(name), options).await.expect("the options are valid")
+            };
+            let _seed = start("m0").await;
+            let new = start("new").await;
+            sim.sleep(ms(200)).await;
+            assert_eq!(new.members().len(), 1);
+            let began = sim.clock();
+            match way {
+                "synced" => assert!(new.synced().await),
+                "watch" => assert!(new.wait_for(2).await),
+                _ => assert!(matches!(new.events().next().await, Some(swim_driver::Event::Member { .. }))),
+            }
+            assert!(sim.clock() - began < ms(50), "{way}");
+        });
+    }
+}

@@ -12,7 +12,9 @@ fn play_all(folder: &str) {
     assert!(!paths.is_empty());
     for path in paths {
         let world: World = fs::read_to_string(&path).expect("it is text").parse().expect("it is a world");
-        assert_eq!(world.run().broken, [], "{}", path.display());
+        let report = world.run();
+        assert_eq!(report.broken, [], "{}", path.display());
+        report.late.iter().for_each(|late| println!("{} is late: {late}", path.display()));
     }
 }
 
@@ -45,6 +47,13 @@ fn the_last_event_is_in_time_behind_a_backlog() {
 fn two_thousand_worlds_cover_every_pair_of_values() {
     assert_eq!(World::coverage(0..2000).into_iter().find(|(_, is_covered)| !is_covered), None);
     assert!(World::coverage(0..1).values().any(|is_covered| !is_covered));
+}
+
+#[test]
+fn a_world_that_was_saved_before_lateness_was_excused_stays_strict() {
+    let saved = include_str!("../worlds/last-events-beyond-border.json");
+    let excused = saved.replace(r#""is_drawn":true"#, r#""is_drawn":true,"excuses_lateness":true"#);
+    assert_eq!([saved, &excused].map(|text| text.parse::<World>().unwrap().may_be_late()), [false, true]);
 }
 
 #[test]

@@ -40,6 +40,7 @@ impl Host {
         node.note_time_of_day(now, Duration::from_secs(seed.into()));
         if seed % 2 == 1 {
             node.keep_values(now);
+            node.hurry_seeds(now);
             assert_eq!(node.rewind_events(now, b"a", seed.into(), 1), None, "no snapshot has this log");
         }
         let (queries, before) = Default::default();

@@ -167,6 +167,19 @@ impl Node {
             serf.rewind(&mut cx, &Stamp { name: member, generation: Generation(generation), number: first })
         })
     }
+
+    /// For the driver: the application waits for the first members, so the seeds are tried at once.
+    #[doc(hidden)]
+    pub fn hurry_seeds(&mut self, now: Instant) {
+        self.enter(
+            now,
+            || Input::HurrySeeds,
+            |core| {
+                let (mut cx, _, serf) = core.parts(now);
+                serf.healer.hurry(&mut cx);
+            },
+        );
+    }
 }
 
 impl Core {

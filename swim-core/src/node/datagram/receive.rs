@@ -14,7 +14,6 @@ use crate::path::Carrier;
 use crate::serf;
 use crate::stats::Refusals;
 use crate::swim::detector::witness::degraded::ReceivedPing;
-use crate::swim::dissemination::reliable::borders::SMALL_ZONE;
 use crate::swim::dissemination::{Outcome, Path, Urgency};
 use crate::swim::handoff::{Handoff, Held};
 use crate::swim::members::updates::{Announcement, Origin};
@@ -342,17 +341,13 @@ impl Core {
         let source = if let Via::OtherSource(source) = via { source } else { from };
         let is_question = is_native && ping.node.is_empty() && ping.source.node.is_empty();
         let sender = Some(ping.source.node).filter(|_| is_native).and_then(|name| self.roster.find(name));
-        let mut has_large_zone = false;
-        let local = self.swim.local();
-        if let Some(borders) = self.swim.dissemination.borders()
-            && let Some(zone) = sender.map(|id| self.roster.zone(id)).filter(|it| *it != self.roster.zone(local))
-        {
-            borders.note_heard(now, ZoneId::of(zone));
-            has_large_zone = zone.is_some() && borders.members(ZoneId::of(zone)) > SMALL_ZONE * 2;
+        let zone = sender.map_or(ZoneId::NONE, |id| self.zone_of(id));
+        if let Some(borders) = self.swim.dissemination.borders_mut() {
+            borders.note_heard(now, zone);
         }
+        let skips_coordinates = self.swim.dissemination.borders().skips_coordinates(zone);
         let form = match sender {
-            // In a large zone, it has neighbours from which the coordinates need not cross a border.
-            Some(sender) if self.roster.keeps_to_neighbours(sender) && !has_large_zone => AckForm::Relaying,
+            Some(sender) if self.roster.keeps_to_neighbours(sender) && !skips_coordinates => AckForm::Relaying,
             Some(sender) if self.roster.capabilities(sender).native => AckForm::Rounded,
             None if is_native && ping.source.node.is_empty() => AckForm::Bare,
             Some(_) | None => AckForm::Exact,

@@ -123,11 +123,13 @@ impl Core {
                         Purpose::DetectWire(codec) => self.handle_detect_reply(now, id, dial, codec, &decoded, &from),
                         Purpose::VerifyCluster => self.handle_verify_reply(now, id, dial, &decoded, &from),
                         Purpose::Join | Purpose::Unite | Purpose::Rejoin | Purpose::Repair => {
+                            let newcomer = alone && purpose != Purpose::Repair;
                             let options = MergeOptions {
                                 ignore_old: self.ignores_old(dial.initiator),
                                 joins_again: self.joins_again(dial.initiator),
                                 is_joined: false,
-                                newcomer: alone && purpose != Purpose::Repair,
+                                newcomer,
+                                enters: newcomer,
                                 automatic: !purpose.unites(),
                             };
                             self.handle_state_reply(now, id, decoded, &from, options);
@@ -220,7 +222,12 @@ impl Core {
                 let is_look = state.entries.is_empty();
                 let is_foreign = from.automatic && !is_look && !self.is_ours(now, &state, from);
                 let has_our_name = self.is_new_name_holder(&state);
-                let options = MergeOptions { is_joined: state.join && !from.automatic, ..MergeOptions::default() };
+                let options = MergeOptions {
+                    is_joined: state.join && !from.automatic,
+                    // A cluster may find a restarted member before that has dialled its seeds.
+                    enters: !self.serf.healer.seeds.has_met_members() && state.entries.len() > 1,
+                    ..MergeOptions::default()
+                };
                 let before = self.swim.cluster_id.clone();
                 let mut has_announced = false;
                 if !is_foreign && !is_look && !has_our_name && !self.is_own_state(&state) {

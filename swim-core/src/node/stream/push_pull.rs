@@ -29,8 +29,10 @@ pub(crate) struct MergeOptions {
     pub(crate) joins_again: bool,
     /// Whether the other node joins us at the request of its application.
     pub(crate) is_joined: bool,
-    /// Whether we knew no other member before this exchange.
+    /// Whether we knew no other member when we started this exchange.
     pub(crate) newcomer: bool,
+    /// Whether we enter a cluster with this exchange, whichever side has started it.
+    pub(crate) enters: bool,
     /// Whether we started the exchange on our own, with a purpose that does not unite two clusters.
     pub(crate) automatic: bool,
 }
@@ -170,7 +172,8 @@ impl Core {
             self.stats.push_pulls_refused += 1;
             return merged;
         }
-        if options.newcomer {
+        // Members ignore the values of a process that they do not know, so this announcement must come first.
+        if options.enters {
             swim.on_joined(&mut cx, state);
         }
         // The Serf layer must know the members before it reads their join and leave intents.
@@ -186,7 +189,7 @@ impl Core {
                 && (from.automatic || options.automatic || is_remembered_in(cx.roster, swim, state.user_state));
             serf.healer.seeds.inherit(from.seeding.as_ref(), is_taken_back);
         }
-        if options.newcomer {
+        if options.enters {
             serf.publish_all(&mut cx, swim);
         }
         if self.swim.active() > 0 {

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::node::stream::role::Role;
-use crate::wire::message::tree::ZoneId;
 
 fn open_request(node: &TestNode) -> Option<StreamId> {
     node.node().core.streams.open.iter().find(|(_, stream)| matches!(stream.role, Role::Events)).map(|(id, _)| *id)
@@ -25,32 +24,5 @@ fn only_the_first_refused_stream_is_followed_by_another_at_once() {
         receiver.handle_timeout(now);
         let fail = || open_request(&receiver).map(|id| receiver.handle_stream(now, id, StreamInput::Failed(failure)));
         assert_eq!(core::iter::from_fn(fail).take(9).count(), expected, "{failure:?}");
-    }
-}
-
-#[test]
-fn a_slow_border_does_not_delay_requests_within_a_zone() {
-    // The zones of sender and receiver; how many requests the receiver makes in its first 900 ms of asking.
-    for (zones, expected) in [(["a", "a"], 4), (["b", "a"], 1)] {
-        let with_zone = |(n, zone): (_, &str)| Config { zone: Some(zone.into()), ..config(n, wire::Config::native()) };
-        let mut net = Net::new((1..).zip(zones).map(with_zone));
-        net.join(2, 1);
-        net.run(Duration::from_secs(5));
-        let mut receiver = net.nodes.remove(&address(2)).unwrap();
-        let (now, sender, mut packet) = (net.now, net.node(1), Vec::new());
-        for _ in 0..8 {
-            sender.user_event(now, UserEvent { name: &[b'e'; 400], payload: None, coalesce: false }).unwrap();
-        }
-        let packets = core::iter::from_fn(|| sender.poll_transmit(now, &mut packet).map(|_| packet.clone()));
-        let borders = receiver.node_mut().core.swim.dissemination.borders().unwrap();
-        (0..50).for_each(|_| borders.note_ack(ZoneId::of(Some("far")), Duration::from_secs(1)));
-        receiver.handle_datagram(now, address(1), &mut packets.last().unwrap()).unwrap();
-        let core = &mut receiver.node_mut().core;
-        let asks = (1100..2000).step_by(10).filter(|millis| {
-            while core.outbox.pop().is_some() {}
-            core.on_event_logs_timer(now + Duration::from_millis(*millis));
-            !core.outbox.is_empty()
-        });
-        assert_eq!(asks.count(), expected, "{zones:?}");
     }
 }

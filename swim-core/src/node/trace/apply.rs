@@ -139,6 +139,7 @@ impl Node {
             Input::Elect { name, size } => self.elect(now, name, size.try_into().unwrap_or(usize::MAX)),
             Input::Resign { name } => self.resign(now, name),
             Input::KeepValues => self.keep_values(now),
+            Input::HurrySeeds => self.hurry_seeds(now),
             Input::RewindEvents { member, generation, first } => _ = self.rewind_events(now, member, generation, first),
             Input::FetchJournal { to, about, ages } => _ = self.fetch_journal(now, to, about, &ages),
             Input::AnswerJournal { id, excerpt } => self.answer_journal(now, id, excerpt),

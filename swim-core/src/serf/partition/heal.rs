@@ -81,6 +81,8 @@ pub(crate) struct Healer {
     has_extra_tick: bool,
     /// Whether the next tick of the healing timer is an extra one, caused by new seeds.
     extra: bool,
+    /// Whether the application waits for our first members, and no seed has been tried for that reason yet.
+    is_hurried: bool,
     /// Whether the driver should resolve the names of the seeds.
     resolve: bool,
     /// Addresses that the node should try next.
@@ -132,6 +134,7 @@ impl Healer {
             warned: None,
             has_extra_tick: false,
             extra: false,
+            is_hurried: false,
             resolve: !config.heal_interval.is_zero(),
             wanted: VecDeque::new(),
             running: Vec::new(),
@@ -181,6 +184,18 @@ impl Healer {
         if !self.has_extra_tick && cx.timers.deadline(Timer::Heal).is_some_and(|regular| regular > soon) {
             (self.has_extra_tick, self.extra) = (true, true);
             cx.timers.arm(Timer::Heal, soon);
+        }
+        if self.is_hurried {
+            self.hurry(cx);
+        }
+    }
+
+    /// Brings the first attempt forward, to the moment when a seed has an address.
+    pub(crate) fn hurry(&mut self, cx: &mut Cx<'_>) {
+        let is_first = self.quick_ticks == 0 && !self.seeds.has_met_members() && !self.is_paced;
+        self.is_hurried = is_first && self.seeds.list.is_empty();
+        if is_first && !self.is_hurried {
+            cx.timers.arm(Timer::Heal, cx.now + HURRIED_DELAY);
         }
     }
 
@@ -518,6 +533,8 @@ impl Healer {
 const TRIES_AT_ONCE: usize = 4;
 /// Approximate delay before new seeds are tried.
 const NEW_SEED_DELAY: Duration = Duration::from_secs(1);
+/// The same if the application waits. A join that it starts at the same time goes first, and may ask for a replay.
+const HURRIED_DELAY: Duration = Duration::from_millis(10);
 /// The pauses before quick ticks. They end when they reach `heal_interval` or [`QUICK_MAX`].
 const QUICK: Backoff = Backoff::doubling(Duration::from_secs(1), QUICK_MAX);
 const QUICK_MAX: Duration = Duration::from_secs(30);

@@ -13,6 +13,7 @@ use crate::serf::member::Status;
 use crate::serf::user_event::logs::Logs;
 use crate::swim::Swim;
 use crate::timers::Timer;
+use crate::wire::message::tree::ZoneId;
 
 impl Serf {
     pub(crate) fn arm_reconnect(&self, cx: &mut Cx<'_>) {
@@ -65,9 +66,7 @@ impl Serf {
 }
 
 fn reconnect(cx: &mut Cx<'_>, swim: &mut Swim, id: MemberId) {
-    // One exchange brings back a whole zone, and the states of many would fill its border.
-    let crowd = swim.dissemination.crowd_at(cx.now, cx.roster.zone(id));
-    if crowd > 1 && cx.targets.below(crowd as usize) > 0 {
+    if !swim.dissemination.borders().reconnects(cx.now, ZoneId::of(cx.roster.zone(id)), cx.targets) {
         return;
     }
     let peer = cx.roster.address(id);

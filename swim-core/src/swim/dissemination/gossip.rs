@@ -7,6 +7,7 @@ use core::time::Duration;
 use crate::cx::Cx;
 use crate::ids::MemberId;
 use crate::outbox::Outgoing;
+use crate::swim::borders::Borders;
 use crate::swim::config::Config;
 use crate::swim::members::selection::choose;
 use crate::swim::members::table::Table;
@@ -28,11 +29,12 @@ pub(crate) struct Gossip {
     /// Only used with [`Baseline::buffered_ticks`](crate::swim::config::Baseline::buffered_ticks).
     tick_kept: bool,
     chosen: Vec<MemberId>,
-    /// While the tree reaches all members, a large zone gossips less across its borders.
-    pub(super) crowd: u32,
     /// Whether the node is about to stop.
     pub(super) is_draining: bool,
 }
+
+/// The members, and the borders at which to gossip less.
+type Targets<'a> = (&'a Table, &'a Borders);
 
 impl Gossip {
     pub(crate) fn new(cx: &mut Cx<'_>, config: &Config) -> Self {
@@ -42,7 +44,6 @@ impl Gossip {
             hurried: None,
             tick_kept: false,
             chosen: Vec::new(),
-            crowd: 1,
             is_draining: false,
         }
     }
@@ -68,7 +69,7 @@ impl Gossip {
     pub(crate) fn on_tick(
         &mut self,
         cx: &mut Cx<'_>,
-        table: &Table,
+        targets @ (table, _): Targets<'_>,
         config: &Config,
         protocol: Protocol,
         has_messages: bool,
@@ -85,15 +86,15 @@ impl Gossip {
             self.tick_kept = config.baseline.buffered_ticks;
             return;
         }
-        self.start_round(cx, table, config, protocol);
+        self.start_round(cx, targets, config, protocol);
     }
 
     /// Must be called after a gossip packet has been handed to the network. If it was the last packet of its round, and
     /// a tick was kept in the meantime (see `tick_kept`), the next round starts immediately.
-    pub(crate) fn on_sent(&mut self, cx: &mut Cx<'_>, table: &Table, config: &Config, protocol: Protocol) {
+    pub(crate) fn on_sent(&mut self, cx: &mut Cx<'_>, targets: Targets<'_>, config: &Config, protocol: Protocol) {
         if self.tick_kept && !cx.outbox.has_gossip() {
             self.tick_kept = false;
-            self.start_round(cx, table, config, protocol);
+            self.start_round(cx, targets, config, protocol);
         }
     }
 
@@ -104,13 +105,13 @@ impl Gossip {
     ///
     /// Membership changes always wait for a gossip tick. Otherwise, the `dead` message of a leaving member could
     /// overtake its leave intent, and the member would count as failed.
-    pub(crate) fn hurry(&mut self, cx: &mut Cx<'_>, table: &Table, config: &Config) {
+    pub(crate) fn hurry(&mut self, cx: &mut Cx<'_>, targets @ (table, _): Targets<'_>, config: &Config) {
         self.arm(cx, table, config);
         let Config { gossip_interval, ref baseline, .. } = *config;
         let is_due = self.hurried.is_none_or(|last| cx.now - last >= gossip_interval);
         if self.armed && is_due && !baseline.gossip_only && !cx.outbox.has_gossip() {
             self.hurried = Some(cx.now);
-            self.choose_targets(cx, table, config);
+            self.choose_targets(cx, targets, config);
             // By now, a dead member's address may belong to another cluster, which must not get our events and queries.
             for id in self.chosen.iter().filter(|id| table.state(**id) != Some(State::Dead)) {
                 let checksum = cx.roster.capabilities(*id).checksum;
@@ -119,8 +120,8 @@ impl Gossip {
         }
     }
 
-    fn start_round(&mut self, cx: &mut Cx<'_>, table: &Table, config: &Config, protocol: Protocol) {
-        self.choose_targets(cx, table, config);
+    fn start_round(&mut self, cx: &mut Cx<'_>, targets @ (table, _): Targets<'_>, config: &Config, protocol: Protocol) {
+        self.choose_targets(cx, targets, config);
         for id in self.chosen.iter() {
             if table.state(*id) == Some(State::Dead) && !config.baseline.gossip_only {
                 cx.outbox.push(Outgoing::DeadNotice { member: *id });
@@ -132,7 +133,7 @@ impl Gossip {
         }
     }
 
-    fn choose_targets(&mut self, cx: &mut Cx<'_>, table: &Table, config: &Config) {
+    fn choose_targets(&mut self, cx: &mut Cx<'_>, (table, borders): Targets<'_>, config: &Config) {
         choose(table, cx.targets, config.gossip_nodes, true, &mut self.chosen, |id| {
             let record = table.record(id);
             match record.state {
@@ -145,10 +146,7 @@ impl Gossip {
                 Some(State::Left) | None => false,
             }
         });
-        if self.crowd > 1 {
-            let (home, odds) = (cx.roster.zone(table.local()), self.crowd.pow(2) as usize);
-            self.chosen.retain(|id| cx.roster.zone(*id) == home || cx.targets.below(odds) == 0);
-        }
+        self.chosen.retain(|id| borders.gossips_to(borders.zone_of(cx.roster, *id), cx.targets));
     }
 
     /// The time of the first tick after `now`.
@@ -225,7 +223,6 @@ mod tests {
             hurried: None,
             tick_kept: false,
             chosen: Vec::new(),
-            crowd: 1,
             is_draining: false,
         };
         for (now, next) in [(0, 130), (129, 130), (130, 330), (131, 330), (329, 330), (330, 530), (10_000, 10_130)] {

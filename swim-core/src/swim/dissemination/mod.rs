@@ -23,18 +23,18 @@ use core::time::Duration;
 use crate::cx::Cx;
 use crate::ids::MemberId;
 use crate::roster::Roster;
+use crate::swim::borders::Borders;
 use crate::swim::config::Config;
 use crate::swim::dissemination::gossip::Gossip;
 use crate::swim::dissemination::queue::{BroadcastQueue, Notify};
 use crate::swim::dissemination::reliable::Reliable;
-use crate::swim::dissemination::reliable::borders::Borders;
 use crate::swim::dissemination::tree::Tree;
 use crate::swim::members::table::Table;
 use crate::swim::protocol::Protocol;
 use crate::time::Instant;
 use crate::timers::Timers;
 use crate::wire::message::batch;
-use crate::wire::message::tree::{Range, TreePacket, ZoneId};
+use crate::wire::message::tree::{Range, TreePacket};
 
 /// Sends messages to all members, by gossip, along the tree, or both.
 #[derive(Debug)]
@@ -75,7 +75,7 @@ pub(crate) enum Urgency {
     Immediate,
     /// It leaves at once, or joins a batch. If it is late, it is left to repair.
     Event,
-    /// It is batched in a large and busy cluster. If it is late, its successor replaces it, or it is left to repair.
+    /// It is collected while many values change. If it is late, its successor replaces it, or it is left to repair.
     Value,
     /// It leaves at once, and each receiver may answer it. So a packet holds at most
     /// [`QUERIES_MAX`](reliable::QUERIES_MAX) such messages.
@@ -280,7 +280,6 @@ impl Dissemination {
     pub(super) fn on_member_change(&mut self, cx: &mut Cx<'_>, table: &Table, id: MemberId) {
         if let Some(tree) = &mut self.tree {
             tree.update_member(cx, table, id);
-            self.gossip.crowd = if tree.spans(table) { tree.reliable.borders.crowd() } else { 1 };
         }
     }
 
@@ -362,33 +361,21 @@ impl Dissemination {
         self.tree.iter_mut().for_each(|tree| tree.on_review(cx, table, can_fetch, retention_bytes));
     }
 
-    /// The number of members in our zone.
-    pub(crate) fn zone_len(&self) -> usize {
-        self.tree.as_ref().map_or(1, |tree| tree.reliable.borders.zone_len())
+    pub(crate) fn borders(&self) -> &Borders {
+        self.tree.as_ref().map_or(Borders::none(), |tree| &tree.reliable.borders)
     }
 
     /// `None` if no member has a zone.
-    pub(crate) fn borders(&mut self) -> Option<&mut Borders> {
+    pub(crate) fn borders_mut(&mut self) -> Option<&mut Borders> {
         self.tree.as_mut().map(|tree| &mut tree.reliable.borders).filter(|it| it.has_zones())
     }
 
-    /// Whether this is another zone, and its answers have lately waited in a queue, or failed to come.
-    pub(crate) fn is_strained(&self, now: Instant, zone: Option<&str>) -> bool {
-        self.tree.as_ref().is_some_and(|tree| tree.reliable.borders.is_strained(now, ZoneId::of(zone)))
-    }
-
-    /// [`Borders::crowd`] if the border to this zone is strained, and otherwise 1.
-    pub(crate) fn crowd_at(&self, now: Instant, zone: Option<&str>) -> u32 {
-        self.tree.as_ref().filter(|_| self.is_strained(now, zone)).map_or(1, |tree| tree.reliable.borders.crowd())
-    }
-
-    pub(crate) fn has_queued(&self, zone: Option<&str>, rtt: Duration) -> bool {
-        self.tree.as_ref().is_some_and(|tree| tree.reliable.borders.has_queued(ZoneId::of(zone), rtt))
-    }
-
-    /// See [`Borders::is_unanswered`].
-    pub(crate) fn is_unanswered(&self, now: Instant, zone: Option<&str>, time: Duration) -> bool {
-        self.tree.as_ref().is_some_and(|tree| tree.reliable.borders.is_unanswered(now, ZoneId::of(zone), time))
+    /// Gossip holds back at borders only while the tree reaches all members.
+    pub(super) fn gossip_and_borders(&mut self, table: &Table) -> (&mut Gossip, &Borders) {
+        match &self.tree {
+            Some(tree) if tree.spans(table) => (&mut self.gossip, &tree.reliable.borders),
+            Some(_) | None => (&mut self.gossip, Borders::none()),
+        }
     }
 
     /// Frees memory that was needed only while many messages were being sent.

@@ -12,7 +12,6 @@ use crate::outbox::Outgoing;
 use crate::roster::Roster;
 use crate::swim::anti_entropy::members::encode_announcement;
 use crate::swim::detector::check::Hearsay;
-use crate::swim::dissemination::reliable::borders::SMALL_ZONE;
 use crate::swim::dissemination::{Outcome, Path, Reach, Update};
 use crate::swim::members::generation::Succession;
 use crate::swim::members::precedence::supersede;
@@ -21,6 +20,7 @@ use crate::swim::members::updates::name_len_max;
 use crate::swim::trust::{Seen, Trust, Weight, weigh};
 use crate::swim::{Change, Exchange, Swim};
 use crate::timers::Timer;
+use crate::wire::message::tree::ZoneId;
 use crate::wire::message::verdict::{Cause, Grounds};
 use crate::wire::message::{Accusation, State};
 
@@ -101,8 +101,8 @@ impl Swim {
 
     /// Whether the accuser shares with us, and with a large zone, a silent border that all our checks would cross.
     fn sees_for_us(&self, cx: &Cx<'_>, accuser: MemberId, accused: MemberId) -> bool {
-        self.dissemination.is_unanswered(cx.now, cx.roster.zone(accused), self.stall_tolerance() / 2)
-            && self.dissemination.zone_len() >= SMALL_ZONE * 3 / 2
+        let zone = ZoneId::of(cx.roster.zone(accused));
+        self.dissemination.borders().shares_verdicts(cx.now, zone, self.stall_tolerance() / 2)
             && cx.roster.zone(accuser) == cx.roster.zone(self.local)
     }
 
@@ -127,8 +127,9 @@ impl Swim {
         }
         self.dissemination.queue.forget(id);
         // Gossip also goes to the dead, so that they can refute, but the tree does not.
-        let crowd = self.dissemination.crowd_at(cx.now, cx.roster.zone(id)) as usize;
-        if self.table.state(id) == Some(State::Dead) && cx.targets.below(self.table.active() * crowd) < DEAD_NOTICES {
+        let restraint = self.dissemination.borders().restraint_under_strain(cx.now, ZoneId::of(cx.roster.zone(id)));
+        let odds = self.table.active() * restraint as usize;
+        if self.table.state(id) == Some(State::Dead) && cx.targets.below(odds) < DEAD_NOTICES {
             cx.outbox.push_answer(Outgoing::Notice { member: id, to: cx.roster.address(id) });
         }
     }
@@ -244,7 +245,9 @@ impl Swim {
     ) {
         self.end_suspicion(cx, id);
         self.end_probe(cx, id);
-        if state == State::Dead && self.dissemination.crowd_at(cx.now, cx.roster.zone(id)) > 1 {
+        if state == State::Dead
+            && self.dissemination.borders().restraint_under_strain(cx.now, ZoneId::of(cx.roster.zone(id))) > 1
+        {
             // What a large zone has put into its tunnels would fill the border when that is back.
             self.exchanges.push_back(Exchange::GiveUp { peer: cx.roster.address(id), after: Duration::ZERO });
         }

@@ -9,12 +9,17 @@ use swim_core::{Event, EventOrigin, Instant};
 
 use super::{Events, Queue, user_events};
 use crate::files::backlog::{Backlog, Consumer, Run, SUBSCRIBED_WITHIN, Unread};
+use crate::sync::latch::Latch;
 use crate::sync::lock::lock;
 
 type Item = (Event, Option<EventOrigin>);
 
 #[derive(Debug, Default)]
-pub(crate) struct Consumers(pub(super) Mutex<State>);
+pub(crate) struct Consumers {
+    pub(super) state: Mutex<State>,
+    /// Raised when the program first waits for events or members.
+    pub(crate) awaited: Arc<Latch>,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct State {
@@ -60,28 +65,28 @@ enum Reader {
 impl Consumers {
     pub(crate) fn resume(&self, backlog: Backlog) {
         let tells_late_readers = backlog.is_restart();
-        lock(&self.0).lasting = Some(Lasting { backlog, places: Vec::new(), early: Some(0), tells_late_readers });
+        lock(&self.state).lasting = Some(Lasting { backlog, places: Vec::new(), early: Some(0), tells_late_readers });
     }
 
     pub(crate) fn take_backlog(&self) -> Option<Backlog> {
-        lock(&self.0).lasting.take().map(|lasting| lasting.backlog)
+        lock(&self.state).lasting.take().map(|lasting| lasting.backlog)
     }
 
     /// Adds a consumer.
     pub(crate) fn add(&self) -> Events {
-        let State { plain, lasting, .. } = &mut *lock(&self.0);
+        let State { plain, lasting, .. } = &mut *lock(&self.state);
         let queue = lasting.as_mut().and_then(Lasting::subscribe).unwrap_or_else(|| {
             let queue = Arc::new(Queue::default());
             plain.retain(|queue| queue.strong_count() > 0);
             plain.push(Arc::downgrade(&queue));
             queue
         });
-        Events { queue }
+        Events { queue, awaited: self.awaited.clone() }
     }
 
     /// Ceases to wait for readers that have not subscribed.
     pub(crate) fn end_start(&self) {
-        if let Some(lasting) = &mut lock(&self.0).lasting {
+        if let Some(lasting) = &mut lock(&self.state).lasting {
             lasting.early = None;
             lasting.places().iter_mut().filter(|place| place.reader == Reader::Expected).for_each(Place::vacate);
         }
@@ -89,7 +94,7 @@ impl Consumers {
 
     /// Notices readers that have been dropped, and forgets them after a while.
     pub(crate) fn tidy(&self, now: Instant) {
-        let Some(lasting) = &mut lock(&self.0).lasting else { return };
+        let Some(lasting) = &mut lock(&self.state).lasting else { return };
         lasting.review();
         for place in &mut lasting.places {
             match place.reader {
@@ -106,7 +111,7 @@ impl Consumers {
             return;
         }
         let mut wakers = Vec::new();
-        let mut state = lock(&self.0);
+        let mut state = lock(&self.state);
         if let Some(lasting) = &mut state.lasting {
             lasting.publish(events, members, &mut wakers);
         }
@@ -131,7 +136,7 @@ impl Consumers {
     /// Saves what is unread, and closes the queues. The saved ones stay open until the member `has_ended`, because
     /// a program may exit as soon as its reader ends. Consumers still get the events that are in their queues.
     pub(crate) fn close(&self, has_ended: bool) {
-        let mut state = lock(&self.0);
+        let mut state = lock(&self.state);
         if let Some(lasting) = state.lasting.take() {
             state.saved = lasting.save();
         }

@@ -1,10 +1,11 @@
-//! What to do about the events that we lack: when to ask for them, whom, and when to give up.
+//! What to do about the events that we lack: when to ask for them, and when to give up. `search.rs` says whom.
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::Logs;
 use super::log::{Micros, Position, micros};
+use super::search::{Search, Source};
 use crate::ids::MemberId;
 use crate::rate::Backoff;
 use crate::roster::Roster;
@@ -15,13 +16,11 @@ use crate::wire::serf::event_log::{LogId, NUMBER_MAX, Request, Wanted};
 /// Our wait for the next event of a log. It begins anew whenever the log moves on.
 #[derive(Debug)]
 pub(super) struct Gap {
-    /// When to ask.
+    /// When to ask. Until the first time, we wait for the tree.
     due: Instant,
-    tries: u32,
+    search: Search,
     /// The highest number in our last request.
     asked_up_to: u64,
-    /// The member that we have asked last, until it answers. It may have stopped, so another one is next.
-    unanswered: Option<MemberId>,
     /// Until then, the tree seems to be working off a backlog of this log.
     flows_until: Instant,
     /// How long we had waited at `counted`. The time for which our process stood still is not included.
@@ -29,20 +28,21 @@ pub(super) struct Gap {
     counted: Instant,
     /// How long we had waited when the sender was last in reach, and had not said that it lacks the event.
     sender_seen: Duration,
-    /// A member that probably has the event, and whether it is the next to be asked.
-    informant: Option<MemberId>,
-    is_informant_next: bool,
     /// Whether the sender or the informant was in reach at our last look, and had not said that it lacks the event.
     has_source: bool,
     /// When a member of our zone has last said that it is fetching the event.
     pending: Option<Instant>,
-    /// Whether our whole zone seems to lack the event, so that it is little use asking around.
+    /// Whether our whole zone seems to lack the event.
     is_imported: bool,
-    /// The members of our zone that do not fetch it for us.
-    declined: Vec<MemberId>,
-    /// The members that have answered without it.
-    lacking: Vec<MemberId>,
-    /// Some of them have gone past it. None of those has an event from ours up to this one.
+    loss: Loss,
+    /// We do not wait for the events up to this one. The flag says whether to report them.
+    pub(super) given_up: Option<(Position, bool)>,
+}
+
+/// What speaks for the loss of the event.
+#[derive(Debug, Default)]
+struct Loss {
+    /// Some members have gone past it. None of those has an event from ours up to this one.
     passed: Option<Position>,
     /// The one of them that has been in reach the longest.
     passed_by: Option<MemberId>,
@@ -54,8 +54,6 @@ pub(super) struct Gap {
     has_importer_passed: bool,
     /// Whether a member has it, but could not send it.
     is_stuck: bool,
-    /// We do not wait for the events up to this one. The flag says whether to report them.
-    pub(super) given_up: Option<(Position, bool)>,
 }
 
 /// A request for events.
@@ -65,23 +63,6 @@ pub(crate) struct Ask {
     pub(crate) wanted: Vec<Wanted>,
     /// Whether the member is to fetch them for our zone.
     pub(crate) is_import: bool,
-}
-
-/// Whom we would like to ask.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Source<'a> {
-    Informant(MemberId),
-    /// A member near us, because the longest links are the most likely to be congested.
-    Near,
-    /// The member with this name.
-    Sender(&'a [u8]),
-    Any,
-    /// A member of another zone, or else any.
-    Abroad,
-    /// The member of our zone that fetches from this one in our place, if that is in another zone.
-    Importer(MemberId),
-    /// A member of our zone, if this one is behind a strained border that many of us would ask across.
-    Instead(MemberId),
 }
 
 impl Ask {
@@ -95,73 +76,35 @@ impl Gap {
     fn new(now: Instant, due: Instant) -> Self {
         Self {
             due,
-            tries: 0,
+            search: Search::default(),
             asked_up_to: 0,
-            unanswered: None,
             flows_until: now,
             waited: Duration::ZERO,
             counted: now,
             sender_seen: Duration::ZERO,
-            informant: None,
-            is_informant_next: false,
             has_source: true,
             pending: None,
             is_imported: false,
-            declined: Vec::new(),
-            lacking: Vec::new(),
-            passed: None,
-            passed_by: None,
-            sender: None,
-            has_sender_passed: false,
-            has_importer_passed: false,
-            is_stuck: false,
+            loss: Loss::default(),
             given_up: None,
         }
     }
 
-    /// Whom to ask next, the best first. The sender is the surest, but would be flooded if all began with it.
-    fn sources<'a>(&self, sender: &'a [u8]) -> impl Iterator<Item = Source<'a>> + use<'a> {
-        let (informant, sender) = (self.informant.map(Source::Informant), Some(Source::Sender(sender)));
-        let any = Some(Source::Any);
-        let sources = match self.tries {
-            _ if self.lacking.len() >= WITNESSES => {
-                if self.tries.is_multiple_of(2) {
-                    [sender, informant]
-                } else {
-                    [informant, sender]
-                }
-            }
-            _ if self.is_informant_next => [informant, any],
-            // There is little hope, so most witnesses need not be behind the border.
-            tries if self.has_sender_passed && tries % 4 > 0 => [Some(Source::Near), any],
-            tries if self.is_imported && tries % 4 < 3 => {
-                [if tries % 4 == 1 { informant.or(sender) } else { sender }, Some(Source::Abroad)]
-            }
-            0 | 1 => [Some(Source::Near), any],
-            2 => [sender, Some(Source::Abroad)],
-            tries if tries % 2 == 0 => [sender, any],
-            _ => [any, None],
-        };
-        sources.into_iter().flatten()
-    }
-
     /// Whether the event may still come. If not, each member has to find out for itself that nobody else has it.
     fn is_hopeful(&self) -> bool {
-        self.has_source || self.waited < IMPORT_PAUSE_MAX / 2 && !self.has_sender_passed
+        self.has_source || self.waited < IMPORT_PAUSE_MAX / 2 && !self.loss.has_sender_passed
     }
 
     /// An importer that has gone past the event never asks its sender, so we have to once the witnesses have answered.
     fn needs_importer(&self) -> bool {
-        self.is_hopeful() && (!self.has_importer_passed || self.has_sender_passed || self.lacking.len() < WITNESSES)
+        self.is_hopeful()
+            && (!self.loss.has_importer_passed || self.loss.has_sender_passed || !self.search.has_enough_witnesses())
     }
 
     fn note_lacking(&mut self, now: Instant, member: MemberId) {
-        if !self.lacking.contains(&member) {
-            self.lacking.push(member);
-            // If members are dropping the event, a pause can only make things worse.
-            if self.passed.is_some() && self.lacking.len() <= WITNESSES {
-                self.due = now;
-            }
+        // If members are dropping the event, a pause can only make things worse.
+        if self.search.note_lacking(member) && self.loss.passed.is_some() {
+            self.due = now;
         }
     }
 }
@@ -177,10 +120,10 @@ impl Logs {
         }
         // One that has lacked the events may have got them since, unless they are gone.
         if let Some(gap) = self.gaps.get_mut(&id)
-            && let Some(member) = informant.filter(|it| gap.passed.is_none() || !gap.lacking.contains(it))
+            && let Some(member) = informant.filter(|it| gap.loss.passed.is_none() || !gap.search.lacks(*it))
         {
-            [&mut gap.lacking, &mut gap.declined].into_iter().for_each(|all| all.retain(|it| *it != member));
-            (gap.informant, gap.is_informant_next, gap.due) = (informant, true, now);
+            gap.search.note_informant(member);
+            gap.due = now;
             self.wake_at(now);
         }
     }
@@ -230,9 +173,7 @@ impl Logs {
         let due = now + if was_asked { self.settling } else { patience };
         *gap = Gap {
             asked_up_to: gap.asked_up_to,
-            unanswered: gap.unanswered.filter(|_| was_asked),
-            informant: gap.informant,
-            is_informant_next: gap.is_informant_next,
+            search: gap.search.for_next_event(was_asked),
             given_up: gap.given_up,
             is_imported: gap.is_imported,
             ..Gap::new(now, due)
@@ -275,14 +216,15 @@ impl Logs {
         };
         // Others may have waited for the event before we heard of it. We would fare no better, unless we have only
         // just met them or lost the sender.
-        let mut parties = gap.passed_by.into_iter().chain(gap.sender);
+        let mut parties = gap.loss.passed_by.into_iter().chain(gap.loss.sender);
         let is_steady = parties.all(|member| now >= self.reach.changed(member) + GAP_WAIT_MAX);
         let age_max = if is_steady { self.retention.min(GAP_WAIT_MAX.as_micros() as Micros) } else { self.retention };
-        let is_expired = gap.passed.is_some_and(|passed| micros(now) - passed.sent > age_max);
-        let is_certain = (gap.has_sender_passed || is_expired) && (gap.waited >= REUNION || gap.given_up.is_some());
-        let mut lost = gap.passed.filter(|passed| is_certain || !is_promised(*passed));
+        let is_expired = gap.loss.passed.is_some_and(|passed| micros(now) - passed.sent > age_max);
+        let is_certain =
+            (gap.loss.has_sender_passed || is_expired) && (gap.waited >= REUNION || gap.given_up.is_some());
+        let mut lost = gap.loss.passed.filter(|passed| is_certain || !is_promised(*passed));
         if lost.is_none() {
-            if gap.waited < GAP_WAIT_MAX || gap.waited < gap.sender_seen + SENDER_ABSENCE && !gap.is_stuck {
+            if gap.waited < GAP_WAIT_MAX || gap.waited < gap.sender_seen + SENDER_ABSENCE && !gap.loss.is_stuck {
                 return false;
             }
             if log.rewound().is_some() && cursor.awaits_cluster() {
@@ -294,7 +236,7 @@ impl Logs {
             let first = held.next();
             let held = held.take_while(|held| held.age(now) >= REUNION.as_micros() as u64).last().or(first);
             let next = Position { number: log.next(), sent: micros(now), ..log.done };
-            lost = held.map(Position::before).or(gap.passed).or(gap.is_stuck.then_some(next)).or(rewound);
+            lost = held.map(Position::before).or(gap.loss.passed).or(gap.loss.is_stuck.then_some(next)).or(rewound);
         }
         match lost {
             Some(lost) => gap.given_up = Some((lost, is_promised(lost))),
@@ -328,30 +270,29 @@ impl Logs {
             if now < gap.flows_until && log.held.is_empty() {
                 continue;
             }
-            let has_sender = choose(Source::Sender(log.name.as_bytes()), &gap.lacking).is_some();
-            gap.sender_seen = if has_sender { gap.waited } else { gap.sender_seen };
-            gap.has_source =
-                has_sender || gap.informant.and_then(|it| choose(Source::Informant(it), &gap.lacking)).is_some();
+            let sender = log.name.as_bytes();
+            let has_sender = gap.search.has_sender(sender, &mut choose);
+            if has_sender {
+                gap.sender_seen = gap.waited;
+            }
+            gap.has_source = has_sender || gap.search.has_informant(&mut choose);
             let is_given_up = gap.given_up.is_some_and(|(lost, _)| lost.number >= log.next());
             if log.lacking() == 0 || is_given_up || is_full && log.has_next() {
                 continue;
             }
             let is_left_out = ask.as_ref().is_some_and(|ask| {
-                !ask.is_import && gap.lacking.contains(&ask.member)
-                    || gap.declined.contains(&ask.member)
+                !ask.is_import && gap.search.lacks(ask.member)
+                    || gap.search.has_declined(ask.member)
                     || ask.wanted.len() >= ranges_max
             });
             let mut member = ask.as_ref().map(|ask| ask.member);
             let is_overdue = gap.waited >= GAP_WAIT_MAX;
-            if member.is_none() || gap.passed.is_some() || is_overdue {
-                let mut best = |except: &[_]| gap.sources(log.name.as_bytes()).find_map(|it| choose(it, except));
-                let silent = gap.unanswered.filter(|_| !gap.is_informant_next);
-                let other = silent.and_then(|silent| best(&[&gap.lacking[..], &[silent]].concat()));
-                let fresh = other.or_else(|| best(&gap.lacking));
-                let is_hopeless = fresh.is_none() || gap.is_stuck && is_overdue;
+            if member.is_none() || gap.loss.passed.is_some() || is_overdue {
+                let fresh = gap.search.next_member(sender, &mut choose);
+                let is_hopeless = fresh.is_none() || gap.loss.is_stuck && is_overdue;
                 // One more witness is no use, and must not cost the gap its turn: there may be thousands of senders.
                 let is_for_another = |ask: &Ask| !ask.is_import && fresh.is_some_and(|fresh| fresh != ask.member);
-                if !is_hopeless && gap.lacking.len() >= WITNESSES && ask.as_ref().is_some_and(is_for_another) {
+                if !is_hopeless && gap.search.has_enough_witnesses() && ask.as_ref().is_some_and(is_for_another) {
                     continue;
                 }
                 if is_hopeless && !log.has_next() && self.give_up(now, cursor, id) {
@@ -362,20 +303,20 @@ impl Logs {
             let (Some(gap), Some(log), false) = (self.gaps.get(&id), self.logs.get(&id), is_left_out) else { continue };
             let member = member.or_else(|| choose(Source::Any, &[]));
             if let Some(member) = member {
-                let importer = gap.needs_importer().then(|| choose(Source::Importer(member), &gap.declined)).flatten();
+                let importer = gap.needs_importer().then(|| gap.search.importer_from(member, &mut choose)).flatten();
                 if importer.is_some() && ask.is_some() {
                     continue;
                 }
-                let instead = || (!gap.has_source).then(|| choose(Source::Instead(member), &gap.lacking))?;
+                let instead = || (!gap.has_source).then(|| gap.search.witness_instead_of(member, &mut choose))?;
                 let (member, is_import) = (importer.or_else(instead).unwrap_or(member), importer.is_some());
                 let Ask { wanted, .. } = ask.get_or_insert_with(|| Ask { member, wanted: Vec::new(), is_import });
                 let holes = log.holes().take((ranges_max - wanted.len()).min(if is_full { 1 } else { HOLES_MAX }));
                 wanted.extend(holes.map(|(first, last)| Wanted { log: id, first, last }));
             }
-            let pause = Backoff::doubling(self.settling, TICK).pause(gap.tries);
+            let pause = Backoff::doubling(self.settling, TICK).pause(gap.search.tries());
             self.gaps.entry(id).and_modify(|gap| {
-                (gap.due, gap.tries, gap.is_informant_next) = (now + pause, gap.tries + 1, false);
-                gap.unanswered = ask.as_ref().map(|ask| ask.member);
+                gap.due = now + pause;
+                gap.search.note_asked(ask.as_ref().map(|ask| ask.member));
                 gap.asked_up_to = ask.as_ref().and_then(|ask| ask.wanted.last()).map_or(0, |wanted| wanted.last);
             });
             self.wake_at(now + pause);
@@ -411,19 +352,20 @@ impl Logs {
             (log.dropped_by_sender, self.fetched) = (position, Some(now));
         }
         // An event is at least as old as any later one.
-        let sent = gap.passed.map_or(position.sent, |passed| passed.sent.min(position.sent));
-        let first = gap.passed.filter(|passed| passed.number < position.number).unwrap_or(position);
-        gap.passed = Some(Position { sent, ..first });
-        gap.passed_by = gap.passed_by.into_iter().chain([by]).min_by_key(|member| self.reach.changed(*member));
-        gap.has_sender_passed |= is_sender;
-        gap.has_importer_passed |= gap.declined.contains(&by);
+        let sent = gap.loss.passed.map_or(position.sent, |passed| passed.sent.min(position.sent));
+        let first = gap.loss.passed.filter(|passed| passed.number < position.number).unwrap_or(position);
+        gap.loss.passed = Some(Position { sent, ..first });
+        gap.loss.passed_by =
+            gap.loss.passed_by.into_iter().chain([by]).min_by_key(|member| self.reach.changed(*member));
+        gap.loss.has_sender_passed |= is_sender;
+        gap.loss.has_importer_passed |= gap.search.has_declined(by);
         gap.note_lacking(now, by);
     }
 
     /// Looks up the sender of a log, of which a member has gone past events that we lack.
     pub(in crate::serf::user_event) fn find_sender(&mut self, id: LogId, roster: &Roster) {
         if let (Some(gap), Some(log)) = (self.gaps.get_mut(&id), self.logs.get(&id)) {
-            gap.sender = roster.find(log.name.as_bytes()).filter(|_| log.is_open(roster));
+            gap.loss.sender = roster.find(log.name.as_bytes()).filter(|_| log.is_open(roster));
         }
     }
 
@@ -439,22 +381,21 @@ impl Logs {
         self.fetched = has_brought_events.then_some(now).or(self.fetched);
         for Wanted { log: id, first, last } in &ask.wanted {
             let (Some(gap), Some(log)) = (self.gaps.get_mut(id), self.logs.get(id)) else { continue };
-            gap.unanswered = None;
+            gap.search.note_answered();
             if has_brought_events && !ask.is_import {
-                gap.declined.clear(); // They may be fetching the rest by now.
+                gap.search.forget_declined(); // They may be fetching the rest by now.
             }
             let is_still_next = *first == log.next() && !log.has_next();
             if cut_short.is_none() && is_still_next && gap.pending != Some(now) {
                 gap.note_lacking(now, ask.member);
-                if ask.is_import && !gap.declined.contains(&ask.member) {
-                    gap.declined.push(ask.member);
-                    (gap.due, gap.tries, gap.is_informant_next) =
-                        (now, gap.tries.saturating_sub(1), gap.informant.is_some());
+                if ask.is_import && gap.search.note_declined(ask.member) {
+                    gap.due = now;
                 }
             } else if cut_short.is_some() && has_brought_events {
-                (gap.due, gap.informant, gap.is_informant_next) = (now, Some(ask.member), true);
+                gap.search.note_informant(ask.member);
+                gap.due = now;
             } else if cut_short == Some(*id) {
-                gap.is_stuck |= is_still_next && !gap.lacking.contains(&ask.member);
+                gap.loss.is_stuck |= is_still_next && !gap.search.lacks(ask.member);
             } else if has_brought_events && gap.is_imported && (*first..=*last).contains(&log.next()) {
                 // The tree has had its time for the rest as well.
                 gap.due = gap.due.min(now + self.settling);
@@ -469,8 +410,6 @@ pub(crate) const GAP_WAIT_MAX: Duration = Duration::from_secs(30);
 const SENDER_ABSENCE: Duration = Duration::from_secs(20);
 /// A member that has got nothing for this long no longer asks its zone to wait for it.
 const IMPORT_PAUSE_MAX: Duration = Duration::from_secs(10);
-/// If this many members lack an event, and so do its sender and our informant, nobody has it.
-const WITNESSES: usize = 16;
 /// How long we wait if it has been dropped. Right after an outage, we may not know which members are alive.
 const REUNION: Duration = Duration::from_secs(2);
 /// The limit of the remembered reordering, and how long it is remembered.

@@ -1,7 +1,7 @@
 //! Numbered user events (docs/protocol/repair.md 4). Each process numbers its events, and each member keeps a *log* for
 //! every such process (`log.rs`). So a member can deliver the events of one sender in order, and knows exactly which it
-//! lacks. `gaps.rs` decides whom to ask for them and when to give up, and `exchange.rs` has what members tell each
-//! other about their logs. This file accepts, delivers and retains the events.
+//! lacks. `gaps.rs` decides when to ask for them and when to give up, and `search.rs` whom to ask. `exchange.rs` has
+//! what members tell each other about their logs. This file accepts, delivers and retains the events.
 
 mod exchange;
 mod fork;
@@ -9,6 +9,7 @@ mod gaps;
 mod log;
 mod order;
 mod reach;
+mod search;
 mod sleep;
 #[cfg(test)]
 mod tests;
@@ -20,11 +21,12 @@ use core::time::Duration;
 use self::exchange::KnownSum;
 pub(crate) use self::fork::{Fork, ForkStep};
 use self::fork::{Forks, event_fingerprint};
+pub(crate) use self::gaps::Ask;
 use self::gaps::Gap;
-pub(crate) use self::gaps::{Ask, Source};
 use self::log::Log;
 pub(in crate::serf) use self::log::{Content, Entry, Micros, Position, micros};
 pub(in crate::serf) use self::reach::Reach;
+pub(crate) use self::search::Source;
 pub(in crate::serf) use self::sleep::SLEEP_MAX;
 use super::Cursor;
 use crate::ids::{Generation, LamportTime, MemberId, Name};

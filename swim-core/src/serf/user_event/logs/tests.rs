@@ -330,7 +330,7 @@ fn the_sender_is_asked_if_the_importer_has_dropped_the_event() {
                 Source::Sender(_) => Some(sender).filter(|it| !lacking.contains(it)),
                 Source::Importer(from) => (from == sender).then_some(importer),
                 Source::Near | Source::Any => (100..200).map(MemberId).find(|it| !lacking.contains(it)),
-                Source::Informant(_) | Source::Abroad | Source::Instead(_) => None,
+                Source::Informant(_) | Source::Far | Source::Instead(_) => None,
             }) {
                 if ask.member != importer || has_importer_passed {
                     let lost = Position::of(at(0), &header(b"", 1));
@@ -355,9 +355,7 @@ fn the_waits_for_many_senders_do_not_add_up() {
             logs.on_timer(now);
             while let Some(ask) = logs.next_ask(now, &cursor(), 100, |source, lacking| match source {
                 Source::Sender(name) => Some(MemberId(name[0].into())).filter(|it| !lacking.contains(it)),
-                Source::Near | Source::Any | Source::Abroad => {
-                    (100..200).map(MemberId).find(|it| !lacking.contains(it))
-                }
+                Source::Near | Source::Any | Source::Far => (100..200).map(MemberId).find(|it| !lacking.contains(it)),
                 Source::Informant(_) | Source::Importer(_) | Source::Instead(_) => None,
             }) {
                 for Wanted { log, .. } in &ask.wanted {

@@ -250,7 +250,8 @@ impl WitnessDetector {
             Via::Datagram | Via::OtherSource(_) => (&mut cx.stats.probes_acked_late, first),
         };
         *counter += 1;
-        if let Some(borders) = env.dissemination.borders().filter(|_| cx.packet.from == Some(cx.roster.address(member)))
+        if let Some(borders) =
+            env.dissemination.borders_mut().filter(|_| cx.packet.from == Some(cx.roster.address(member)))
         {
             borders.note_heard(cx.now, ZoneId::of(cx.roster.zone(member)));
         }

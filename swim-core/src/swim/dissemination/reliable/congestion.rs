@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use crate::cx::Cx;
 use crate::log::log_some;
-use crate::swim::dissemination::reliable::decision::Border;
+use crate::swim::dissemination::reliable::decision::Flow;
 use crate::swim::dissemination::reliable::peer::Peer;
 use crate::swim::dissemination::reliable::{ACKS_MAX, LOSSY, PeerId, QUEUED_BYTES_MAX, Reliable, Sent, WAITING_MAX};
 use crate::time::Instant;
@@ -20,15 +20,16 @@ impl Reliable {
         if self.congestion.is_some() || self.queued_bytes <= WAITING_MAX / 2 {
             return self.congestion.is_some();
         }
-        let is_left_behind = |peer: &Peer| peer.is_slow && self.borders.state(peer.zone) == Border::Open;
+        let is_left_behind = |peer: &Peer| peer.is_slow && self.flow(peer.zone) == Flow::Open;
         let waiting =
             self.peers.iter().filter(|peer| !peer.is_unresponsive() && !is_left_behind(peer)).map(|peer| peer.len);
         let (most, all) = waiting.fold((0, 0), |(most, all), len| (len.max(most), all + len));
         most > WAITING_MAX / 2 || all > QUEUED_BYTES_MAX / 2
     }
 
-    pub(crate) fn is_strained(&self, now: Instant) -> bool {
-        now < self.strained_until && !self.is_draining
+    /// Whether a packet has lately spent a long time in queues, on any path.
+    pub(crate) fn has_queued_lately(&self, now: Instant) -> bool {
+        now < self.queued_until && !self.is_draining
     }
 
     pub(crate) const fn is_paced(&self) -> bool {
@@ -61,10 +62,10 @@ impl Reliable {
     pub(super) fn check_delay(&mut self, now: Instant, id: PeerId, sent: Instant, len: usize) {
         let peer = &mut self.peers[id as usize];
         let delay = peer.rtt.queueing(now - sent);
-        let limit = if peer.is_abroad { DELAY_MAX / 2 } else { DELAY_MAX };
+        let limit = if peer.is_narrow { DELAY_MAX / 2 } else { DELAY_MAX };
         if delay > limit && !self.is_draining && (peer.len + len) * 2 > self.payload_len_max {
             peer.window.on_delay(now, sent, delay);
-            self.strained_until = now + STRAINED_FOR;
+            self.queued_until = now + QUEUE_REMEMBERED;
         }
     }
 
@@ -117,10 +118,10 @@ impl Reliable {
     }
 }
 
-/// More time in queues is congestion. At a border, half of it is. The time for which TCP repairs a loss counts too,
+/// More time in queues is congestion. At a narrow border, half of it is. The time for which TCP repairs a loss counts too,
 /// because a full link with a short queue shows itself in no other way.
 const DELAY_MAX: Duration = Duration::from_millis(250);
-const STRAINED_FOR: Duration = Duration::from_secs(3);
+const QUEUE_REMEMBERED: Duration = Duration::from_secs(3);
 const SMOOTH_RTO_MAX: Duration = Duration::from_millis(20);
 /// Messages are a backlog after this time and two retransmission timeouts.
 const BACKLOG_AFTER: Duration = Duration::from_millis(50);

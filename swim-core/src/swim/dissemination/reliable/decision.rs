@@ -3,12 +3,12 @@
 
 use super::Departure;
 
-/// The state of the way to a zone. The way to our own zone, or to all members if there are no zones, is our own link.
+/// How our packets pass to a zone. The way to our own zone, or to all members if there are no zones, is our own link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Border {
+pub(super) enum Flow {
     /// A peer's trouble is its own.
     Open,
-    /// Several peers fall behind, or its queue is long, so more is sent than passes.
+    /// Several peers fall behind, or the queue is long, so more is sent than passes.
     Congested,
     /// Several peers are silent, and none answers.
     Cut,
@@ -39,7 +39,7 @@ pub(super) struct Census {
     pub(super) is_strained: bool,
 }
 
-impl Border {
+impl Flow {
     pub(super) const fn of(Census { members, prompt, lagging, silent, notices, is_strained }: Census) -> Self {
         // Members stop more often than they become slow, so it takes four silent ones, or two that lag.
         let is_shared = (lagging * 2 + silent >= 4 || lagging + silent >= members) && (lagging + silent) * 4 > prompt;
@@ -53,21 +53,23 @@ impl Border {
     }
 }
 
-/// What kind of message waits for an ack.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cargo {
-    /// A query, or a message about a member. Nothing would repair its loss in time.
-    Urgent,
-    /// An event or a value.
-    Bulk,
-    /// One that has had its tries, and that its receivers can fetch.
-    Expired,
-    /// One that has failed to cross a strained border, and that its receivers can fetch.
-    Lost,
+/// What is known about a message that waits for an ack.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Waiting {
+    /// Whether it is an event or a value. Nothing would repair the loss of another message in time.
+    pub(super) is_bulk: bool,
+    /// Whether it has had its tries, and its receivers can fetch it.
+    pub(super) is_expired: bool,
+    /// Whether its receiver needs it all the same, to learn what it lacks, or because others retain little.
+    pub(super) is_needed: bool,
+    /// Whether it has failed to cross a strained border, and its receivers can fetch it.
+    pub(super) is_lost: bool,
+    /// Whether it has waited for as long as anything is kept for an unresponsive peer.
+    pub(super) is_stale: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum Action {
     Keep,
     /// Another member forwards it in place of the peer.
     Reassign,
@@ -77,17 +79,23 @@ pub(super) enum Fate {
     LeaveToRepair,
 }
 
-pub(super) const fn fate(border: Border, peer: Condition, cargo: Cargo) -> Fate {
+pub(super) const fn action(flow: Flow, peer: Condition, message: Waiting) -> Action {
     use Condition::{Lagging, Prompt, Silent, Unresponsive};
-    match (border, peer, cargo) {
-        (Border::Congested | Border::Cut, _, Cargo::Lost) => Fate::LeaveToRepair,
-        (_, Prompt, _) | (Border::Cut, _, Cargo::Urgent | Cargo::Bulk) => Fate::Keep,
-        (Border::Cut, _, Cargo::Expired) => Fate::LeaveToRepair,
+    use Flow::{Congested, Cut, Open};
+    match (flow, peer, message) {
+        (_, Unresponsive, Waiting { is_stale: true, .. }) => Action::LeaveToRepair,
+        (Congested | Cut, _, Waiting { is_lost: true, .. }) => Action::LeaveToRepair,
+        (_, Prompt, _) => Action::Keep,
 
-        (Border::Open, _, Cargo::Expired) => Fate::Bypass,
+        (Cut, _, Waiting { is_expired: true, is_needed: false, .. }) => Action::LeaveToRepair,
+        (Cut, _, _) => Action::Keep,
+
+        (Open, _, Waiting { is_expired: true, is_needed: false, .. }) => Action::Bypass,
+        (Open, _, Waiting { is_expired: true, is_needed: true, .. }) => Action::Reassign,
+
         // A queue at a congested border is the one copy that crosses it, and its age slows the sender down.
-        (_, Lagging, _) | (Border::Congested, _, Cargo::Bulk | Cargo::Expired) => Fate::Keep,
-        (_, Silent | Unresponsive, _) => Fate::Reassign,
+        (_, Lagging, _) | (Congested, _, Waiting { is_bulk: true, .. }) => Action::Keep,
+        (_, Silent | Unresponsive, _) => Action::Reassign,
     }
 }
 
@@ -132,45 +140,54 @@ mod tests {
         #[rustfmt::skip]
         let table = [
             // members, and how many are prompt, lagging and silent
-            ([9, 0, 0, 0], Border::Open),
-            ([9, 0, 1, 0], Border::Open),
-            ([1, 0, 1, 0], Border::Congested),
-            ([9, 7, 2, 0], Border::Congested),
-            ([10, 8, 2, 0], Border::Open),
-            ([9, 0, 0, 3], Border::Open),
-            ([3, 0, 0, 3], Border::Cut),
-            ([9, 0, 0, 4], Border::Cut),
-            ([9, 1, 0, 8], Border::Open),
+            ([9, 0, 0, 0], Flow::Open),
+            ([9, 0, 1, 0], Flow::Open),
+            ([1, 0, 1, 0], Flow::Congested),
+            ([9, 7, 2, 0], Flow::Congested),
+            ([10, 8, 2, 0], Flow::Open),
+            ([9, 0, 0, 3], Flow::Open),
+            ([3, 0, 0, 3], Flow::Cut),
+            ([9, 0, 0, 4], Flow::Cut),
+            ([9, 1, 0, 8], Flow::Open),
         ];
         for (row @ [members, prompt, lagging, silent], expected) in table {
             let census = Census { members, prompt, lagging, silent, notices: 1, is_strained: false };
-            assert_eq!(Border::of(census), expected, "{row:?}");
+            assert_eq!(Flow::of(census), expected, "{row:?}");
             // The queue may be that of the peer that lags.
-            let expected = if lagging == 0 && expected == Border::Open { Border::Congested } else { expected };
-            assert_eq!(Border::of(Census { is_strained: true, notices: 0, ..census }), expected, "{row:?}");
+            let expected = if lagging == 0 && expected == Flow::Open { Flow::Congested } else { expected };
+            assert_eq!(Flow::of(Census { is_strained: true, notices: 0, ..census }), expected, "{row:?}");
         }
     }
 
     #[test]
-    fn fates() {
-        use Fate::{Bypass, Keep, LeaveToRepair, Reassign};
+    fn actions() {
+        use Action::{Bypass, Keep, LeaveToRepair, Reassign};
+        use Condition::{Lagging, Prompt, Silent, Unresponsive};
+        use Flow::{Congested, Cut, Open};
+        let urgent = Waiting::default();
+        let bulk = Waiting { is_bulk: true, ..urgent };
+        let expired = Waiting { is_expired: true, ..bulk };
+        let needed = Waiting { is_needed: true, ..expired };
+        let lost = Waiting { is_lost: true, ..bulk };
         #[rustfmt::skip]
         let table = [
-            //                                            urgent    bulk      expired
-            (Border::Open,      Condition::Prompt,       [Keep,     Keep,     Keep]),
-            (Border::Open,      Condition::Lagging,      [Keep,     Keep,     Bypass]),
-            (Border::Open,      Condition::Silent,       [Reassign, Reassign, Bypass]),
-            (Border::Open,      Condition::Unresponsive, [Reassign, Reassign, Bypass]),
-            (Border::Congested, Condition::Lagging,      [Keep,     Keep,     Keep]),
-            (Border::Congested, Condition::Silent,       [Reassign, Keep,     Keep]),
-            (Border::Congested, Condition::Unresponsive, [Reassign, Keep,     Keep]),
-            (Border::Cut,       Condition::Silent,       [Keep,     Keep,     LeaveToRepair]),
-            (Border::Cut,       Condition::Unresponsive, [Keep,     Keep,     LeaveToRepair]),
+            //                         urgent    bulk      expired        needed    lost
+            (Open,      Prompt,       [Keep,     Keep,     Keep,          Keep,     Keep]),
+            (Open,      Lagging,      [Keep,     Keep,     Bypass,        Reassign, Keep]),
+            (Open,      Silent,       [Reassign, Reassign, Bypass,        Reassign, Reassign]),
+            (Open,      Unresponsive, [Reassign, Reassign, Bypass,        Reassign, Reassign]),
+            (Congested, Prompt,       [Keep,     Keep,     Keep,          Keep,     LeaveToRepair]),
+            (Congested, Lagging,      [Keep,     Keep,     Keep,          Keep,     LeaveToRepair]),
+            (Congested, Silent,       [Reassign, Keep,     Keep,          Keep,     LeaveToRepair]),
+            (Congested, Unresponsive, [Reassign, Keep,     Keep,          Keep,     LeaveToRepair]),
+            (Cut,       Silent,       [Keep,     Keep,     LeaveToRepair, Keep,     LeaveToRepair]),
+            (Cut,       Unresponsive, [Keep,     Keep,     LeaveToRepair, Keep,     LeaveToRepair]),
         ];
-        for (border, peer, expected) in table {
-            let fates = [Cargo::Urgent, Cargo::Bulk, Cargo::Expired].map(|cargo| fate(border, peer, cargo));
-            assert_eq!(fates, expected, "{border:?}, {peer:?}");
-            assert_eq!(fate(border, peer, Cargo::Lost), if border == Border::Open { fates[1] } else { LeaveToRepair });
+        for (flow, peer, expected) in table {
+            let actions = [urgent, bulk, expired, needed, lost].map(|message| action(flow, peer, message));
+            assert_eq!(actions, expected, "{flow:?}, {peer:?}");
+            let stale = action(flow, peer, Waiting { is_stale: true, ..urgent });
+            assert_eq!(stale, if peer == Unresponsive { LeaveToRepair } else { expected[0] });
         }
     }
 }

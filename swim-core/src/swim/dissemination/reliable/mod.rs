@@ -5,7 +5,6 @@
 //! more slowly under congestion (`congestion.rs`) and to an *unresponsive* peer (`unresponsive.rs`). `decision.rs` says
 //! which messages are kept, which are returned to the tree as [`Undelivered`], and which are left to repair.
 
-pub(crate) mod borders;
 mod congestion;
 mod decision;
 pub(super) mod peer;
@@ -30,9 +29,9 @@ use crate::outbox::Outgoing;
 use crate::path::pacer::Pacer;
 use crate::path::rtt::RttEstimator;
 use crate::path::window::Window;
-use crate::rate::{Backoff, Ewma, ONE};
-use crate::swim::dissemination::reliable::borders::Borders;
-use crate::swim::dissemination::reliable::decision::Border;
+use crate::rate::{Ewma, ONE};
+use crate::swim::borders::Borders;
+use crate::swim::dissemination::reliable::decision::{Census, Flow};
 use crate::swim::dissemination::reliable::peer::{Delivery, Peer, Undelivered};
 use crate::swim::dissemination::reliable::recovery::BUDGET_INITIAL;
 use crate::swim::dissemination::reliable::unresponsive::{RETRY_PAUSE_MIN, Unresponsive};
@@ -64,12 +63,14 @@ pub(crate) struct Reliable {
     /// may still travel.
     congestion: Option<u8>,
     /// Until then, a late ack is more likely to wait in a queue than to be lost.
-    strained_until: Instant,
+    queued_until: Instant,
     /// Some peer has got the messages that were queued before this time.
     confirmed: Instant,
     /// Whether all members can fetch events and values. If not, these do not expire.
     can_fetch: bool,
     pub(super) borders: Borders,
+    /// How the peers in each zone were doing at our last look.
+    censuses: BTreeMap<ZoneId, Census>,
     /// How many more packets may be retransmitted as soon as they time out. Each ack increases this number. When it is
     /// 0, retransmissions are delayed, which prevents a flood of them during an outage.
     retransmit_budget: u32,
@@ -135,7 +136,8 @@ impl Reliable {
             is_draining: false,
             can_fetch: false,
             confirmed: Instant::ZERO,
-            strained_until: Instant::ZERO,
+            queued_until: Instant::ZERO,
+            censuses: BTreeMap::new(),
             borders: Borders::new(rto_initial),
             retransmit_budget: BUDGET_INITIAL,
             shrunk: 0,
@@ -167,12 +169,6 @@ impl Reliable {
         self.borders.rto()
     }
 
-    /// Records the round-trip time of a ping to a member of this zone.
-    pub(super) fn note_rtt(&mut self, now: Instant, zone: ZoneId, rtt: Duration) {
-        self.borders.note_ping(zone, rtt);
-        self.borders.note_queueing(now, zone, rtt);
-    }
-
     /// Queues a message for the member at `to`.
     pub(super) fn enqueue(
         &mut self,
@@ -188,16 +184,15 @@ impl Reliable {
         };
         let len_max = self.message_len_max().saturating_sub(tree::LIMIT_OVERHEAD);
         let peer = &mut self.peers[id as usize];
-        (peer.position, peer.zone, peer.is_abroad) = (Some(position), zone, self.borders.is_abroad(zone));
+        peer.position = Some(position);
+        peer.zone = zone;
+        peer.is_abroad = self.borders.is_foreign(zone);
+        peer.is_narrow = self.borders.is_narrow(zone);
         // An old measurement may be from another route.
         if cx.now - peer.last_ack > review::TROUBLE_LASTS
             && peer.rtt.rto().is_some_and(|old| old.max(RTO_MIN) * 8 < self.borders.rto_to(zone))
         {
             peer.rtt = RttEstimator::default();
-        }
-        // A whole window for each new peer would bypass the queues whose age slows the sender down.
-        if cx.now - peer.last_ack > recovery::LATE_MAX && self.borders.is_strained(cx.now, zone) {
-            peer.window.restart(cx.now);
         }
         let due = delivery.since + delivery.batch_delay;
         peer.due = if peer.waiting.is_empty() { due } else { peer.due.min(due) };
@@ -305,10 +300,10 @@ impl Reliable {
 
     /// Queues a packet in the outbox. If the packet is `important` and many packets are being lost, queues it twice.
     /// Retransmitted packets are important, and so are packets with messages that the receiver has to forward. A second
-    /// copy helps only against random loss, so there is none under congestion, across a border or in a tunnel.
+    /// copy helps only against random loss, so there is none under congestion, at a narrow border or in a tunnel.
     fn queue_packet(&mut self, cx: &mut Cx<'_>, peer: PeerId, number: u32, important: bool) {
         let is_doubled = important
-            && !self.peers[peer as usize].is_abroad
+            && !self.peers[peer as usize].is_narrow
             && self.loss.share() > LOSSY
             && !self.pacer.is_overloaded()
             && !self.peers[peer as usize].rtt.has_standing_queue()
@@ -454,14 +449,14 @@ impl Reliable {
     /// Whether the member at this address is a good choice to forward messages. Behind a cut, none is better than the
     /// first.
     pub(super) fn is_good(&self, address: SocketAddr, zone: ZoneId) -> bool {
-        let border = self.borders.state(zone);
+        let flow = self.flow(zone);
         let is_troubled = |peer: &Peer| {
             peer.is_unresponsive()
                 || peer.is_slow
-                || border == Border::Open && peer.notice.is_some()
+                || flow == Flow::Open && peer.notice.is_some()
                 || peer.is_abroad && peer.silent_since.is_some()
         };
-        !(border == Border::Cut && self.borders.is_abroad(zone))
+        !(flow == Flow::Cut && self.borders.is_foreign(zone))
             && self.by_address.get(&address).is_none_or(|id| !is_troubled(&self.peers[*id as usize]))
     }
 
@@ -547,13 +542,12 @@ impl Reliable {
     /// The retransmission timeout: how long to wait for an ack before a packet is sent again.
     fn rto_of(&self, id: PeerId) -> Duration {
         let peer = &self.peers[id as usize];
-        let (own, shared) = (peer.rtt.rto(), || self.borders.rto_to(peer.zone));
-        let crowd = || if self.borders.state(peer.zone) == Border::Open { 1 } else { self.borders.crowd() };
-        match peer.is_abroad {
-            // All members fill the queue of a border, so each has to back off as TCP does.
-            true => own.unwrap_or_default().max(shared()).max(ABROAD.pause(peer.timeouts) * crowd()),
-            false => own.unwrap_or_else(shared).max(RTO_MIN),
+        let own = peer.rtt.rto();
+        if peer.is_narrow {
+            let is_troubled = self.flow(peer.zone) != Flow::Open;
+            return own.unwrap_or_default().max(self.borders.narrow_rto(peer.zone, peer.timeouts, is_troubled));
         }
+        own.unwrap_or_else(|| self.borders.rto_to(peer.zone)).max(RTO_MIN)
     }
 
     /// Returns the peer at an address, and adds it if it is new. If there are too many peers, the new one replaces an
@@ -593,8 +587,6 @@ const ITEMS_MAX: usize = 255;
 pub(crate) const QUERIES_MAX: usize = 16;
 /// Minimum time to wait for an ack before a packet is retransmitted, because a busy machine answers late.
 const RTO_MIN: Duration = Duration::from_millis(5);
-/// The same across a border, where a single packet may take that long to pass.
-const ABROAD: Backoff = Backoff::doubling(Duration::from_millis(50), Duration::from_millis(400));
 /// Maximum total length of the messages that are queued for one peer, in bytes. If it is exceeded, the oldest messages
 /// are dropped.
 const WAITING_MAX: usize = 1 << 20;

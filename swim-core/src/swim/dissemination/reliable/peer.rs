@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::decision::{Cargo, Condition, Fate};
+use super::decision::{Action, Condition};
 use crate::path::rtt::RttEstimator;
 use crate::path::window::Window;
 use crate::swim::dissemination::{RingPosition, Urgency};
@@ -60,10 +60,6 @@ impl Delivery {
         self.urgency == Urgency::Event && self.may_relay
     }
 
-    pub(super) const fn cargo(&self) -> Cargo {
-        if self.urgency.is_bulk() { Cargo::Bulk } else { Cargo::Urgent }
-    }
-
     pub(super) fn len(&self) -> usize {
         ITEM_OVERHEAD + self.message.len() + if self.range.is_limited() { LIMIT_OVERHEAD } else { 0 }
     }
@@ -83,11 +79,11 @@ impl Undelivered {
         Self { receiver, deliveries: Vec::new(), is_abandoned: false }
     }
 
-    /// Takes over as much of a delivery as its `fate` says. Returns whether it still has to be sent to the `peer`,
+    /// Takes over as much of a delivery as its `action` says. Returns whether it still has to be sent to the `peer`,
     /// which is one of so many `members` behind its border.
-    pub(super) fn take(&mut self, delivery: &mut Delivery, fate: Fate, peer: &Peer, members: usize) -> bool {
-        let stays = matches!(fate, Fate::Keep | Fate::Reassign);
-        if matches!(fate, Fate::Keep | Fate::LeaveToRepair) {
+    pub(super) fn take(&mut self, delivery: &mut Delivery, action: Action, peer: &Peer, members: usize) -> bool {
+        let stays = matches!(action, Action::Keep | Action::Reassign);
+        if matches!(action, Action::Keep | Action::LeaveToRepair) {
             return stays;
         }
         let Range { low, high, zones } = delivery.range;
@@ -114,6 +110,8 @@ pub(super) struct Peer {
     pub(super) position: Option<RingPosition>,
     pub(super) zone: ZoneId,
     pub(super) is_abroad: bool,
+    /// Whether its border was narrow when we last queued a message for it, or had an ack.
+    pub(super) is_narrow: bool,
     /// When the packet was sent whose timeouts have made the peer [`Condition::Silent`].
     pub(super) silent_since: Option<Instant>,
     /// Whether messages have expired although it answered.
@@ -122,8 +120,6 @@ pub(super) struct Peer {
     pub(super) troubled_until: Option<Instant>,
     /// How many more hops its last notice of congestion may travel, and when that came.
     pub(super) notice: Option<(u8, Instant)>,
-    /// Whether a review has found it behind while its window allowed us to send.
-    pub(super) could_catch_up: bool,
     pub(super) waiting: VecDeque<Delivery>,
     /// Whether a query or a message about a member may be waiting behind user events.
     is_out_of_order: bool,
@@ -142,6 +138,8 @@ pub(super) struct Peer {
     /// When the newest event or value that the peer has acknowledged was queued.
     pub(super) served: Instant,
     pub(super) rtt: RttEstimator,
+    /// When the last ack came that took more than twice the timeout.
+    last_stall: Instant,
     pub(super) window: Window,
     /// Whether we have reported a doubt about the path since the last ack.
     pub(super) is_doubted: bool,
@@ -174,11 +172,11 @@ impl Peer {
             position: None,
             zone: ZoneId::NONE,
             is_abroad: false,
+            is_narrow: false,
             silent_since: None,
             is_slow: false,
             troubled_until: None,
             notice: None,
-            could_catch_up: false,
             waiting: VecDeque::new(),
             is_out_of_order: false,
             due: Instant::ZERO,
@@ -190,6 +188,7 @@ impl Peer {
             last_ack: Instant::ZERO,
             served: Instant::ZERO,
             rtt: RttEstimator::default(),
+            last_stall: Instant::ZERO,
             window: Window::new(),
             is_doubted: false,
             timeouts: 0,
@@ -220,6 +219,22 @@ impl Peer {
         self.is_out_of_order |= !urgency.is_bulk() && self.waiting.back().is_some_and(|it| it.urgency.is_bulk());
         self.len += delivery.len();
         self.waiting.push_back(delivery);
+    }
+
+    /// Records a round trip. Behind a wide border, a very long one shows a pause or an outage. Only if it happens again
+    /// to a later packet has the path become slower.
+    pub(super) fn note_rtt(&mut self, now: Instant, rtt: Duration, zone_rto: Duration) {
+        let usual = self.rtt.rto().unwrap_or(zone_rto).max(super::RTO_MIN) * 2;
+        if self.is_abroad && !self.is_narrow && rtt > usual {
+            let follows_stall = (rtt..rtt + TRIED_FOR).contains(&(now - self.last_stall));
+            if now - self.last_stall >= rtt {
+                self.last_stall = now;
+            }
+            if !follows_stall {
+                return;
+            }
+        }
+        self.rtt.note(rtt);
     }
 
     /// How long the first message has waited, if the peer has acknowledged others in that time. One that was lost
@@ -269,7 +284,7 @@ impl Peer {
 
     /// Whether another packet may be sent now. A peer that does not answer gets only one packet at a time.
     pub(super) fn may_send(&self) -> bool {
-        let is_doubtful = self.is_unresponsive() || self.is_abroad && self.silent_since.is_some();
+        let is_doubtful = self.is_unresponsive() || self.is_narrow && self.silent_since.is_some();
         self.in_flight < if is_doubtful { 1 } else { self.window.packets() }
     }
 

@@ -7,7 +7,7 @@ use crate::cx::Cx;
 use crate::outbox::Outgoing;
 use crate::rate::{Backoff, Rounding};
 use crate::swim::dissemination::reliable::congestion::HOPS_MAX;
-use crate::swim::dissemination::reliable::decision::{Border, Cargo, Condition, Loss, Retry, fate, retry};
+use crate::swim::dissemination::reliable::decision::{Condition, Flow, Loss, Retry, Waiting, action, retry};
 use crate::swim::dissemination::reliable::peer::{TRIED_FOR, UNRESPONSIVE_AFTER, Undelivered};
 use crate::swim::dissemination::reliable::review::{TROUBLE_LASTS, arm_review};
 use crate::swim::dissemination::reliable::{Departure, PeerId, Reliable, Sent, WAITING_MAX};
@@ -59,9 +59,9 @@ impl Reliable {
         let first = usize::from(packet_id.copy).checked_sub(1);
         if let Some(at) = first.and_then(|copy| sent.times.get(copy)).filter(|_| packet_id.copy <= sent.copies) {
             let rtt = (cx.now - *at).min(rtt_max);
-            self.borders.note_ack(peer.zone, rtt);
-            self.borders.note_queueing(cx.now, peer.zone, rtt);
-            peer.rtt.note(rtt);
+            self.borders.note_ack(cx.now, peer.zone, rtt);
+            peer.is_narrow = self.borders.is_narrow(peer.zone);
+            peer.note_rtt(cx.now, rtt, self.borders.rto_to(peer.zone));
         }
         let is_late = sent.timeouts > 0 && packet_id.copy == 1;
         if sent.timeouts == 0 {
@@ -109,10 +109,11 @@ impl Reliable {
             && let (_, at) = peer.given_up.remove(index)
             && cx.now - at <= LATE_MAX
         {
-            peer.rtt.note(cx.now - at); // If it took longer, the member was probably stalled.
+            // If it took longer, the member was probably stalled.
+            peer.note_rtt(cx.now, cx.now - at, self.borders.rto_to(peer.zone));
             if peer.is_abroad {
-                self.borders.note_ack(peer.zone, cx.now - at);
-                self.borders.note_queueing(cx.now, peer.zone, cx.now - at);
+                self.borders.note_ack(cx.now, peer.zone, cx.now - at);
+                peer.is_narrow = self.borders.is_narrow(peer.zone);
             }
             self.loss.retract();
         }
@@ -143,14 +144,20 @@ impl Reliable {
             return self.abandon(cx, number);
         }
         arm_review(cx);
-        if let Some(until) = self.queued_until(cx, sent) {
+        if let Some(until) = self.waits_until(cx, sent) {
             cx.timers.arm(Timer::Retransmit(number), until);
             return None;
         }
         let timeout = self.timeout_of(id, departure);
+        let was_silent = self.peers[id as usize].silent_since.is_some();
         let retry = retry(departure, self.count_timeout(cx, number, timeout)?);
+        // Reassign its queue together with its packets. Receivers release a backlog only at a limited rate.
+        let peer = &self.peers[id as usize];
+        if !was_silent && peer.silent_since.is_some() && peer.len > self.payload_len_max {
+            cx.timers.arm(Timer::Congestion, cx.now);
+        }
         self.doubt_path(cx, number);
-        let undelivered = self.meet_fate(cx.now, number, retry);
+        let undelivered = self.act_on_timeout(cx.now, number, retry);
         let (sent, peer) = (self.sent.get(&number)?, &mut self.peers[id as usize]);
         match retry {
             Retry::Requeue => self.requeue(cx, number),
@@ -174,18 +181,30 @@ impl Reliable {
     }
 
     /// Until when a packet in a busy tunnel may just be waiting behind others.
-    fn queued_until(&self, cx: &Cx<'_>, sent: &Sent) -> Option<Instant> {
+    fn waits_until(&self, cx: &Cx<'_>, sent: &Sent) -> Option<Instant> {
+        if sent.departure != Departure::Tunnel {
+            return None;
+        }
         let peer = &self.peers[sent.to as usize];
-        let is_busy = self.is_strained(cx.now) || peer.len > 0 || peer.in_flight > FEW_IN_FLIGHT;
         // On other paths, the ack may be a datagram, and is more likely lost than late.
-        let has_queue = peer.is_abroad || is_busy && cx.paths.is_streams_only(peer.address);
-        let until = sent.times[0] + TRIED_FOR * (sent.timeouts + 1) / if is_busy { 1 } else { 2 };
-        (sent.departure == Departure::Tunnel && has_queue && cx.now < until).then_some(until)
+        let is_streams_only = cx.paths.is_streams_only(peer.address);
+        let is_busy = self.has_queued_lately(cx.now) || peer.len > 0 || peer.in_flight > FEW_IN_FLIGHT;
+        let longest = sent.times[0] + TRIED_FOR * (sent.timeouts + 1) / if is_busy { 1 } else { 2 };
+        let until = if peer.is_narrow || is_streams_only && self.has_queued_lately(cx.now) {
+            longest
+        } else if is_streams_only && is_busy {
+            // Each ack restarts the timer (RFC 6298, 5.3). So a peer that stands still is noticed soon.
+            longest.min(peer.last_ack + self.timeout_of(sent.to, sent.departure))
+        } else {
+            return None;
+        };
+        (cx.now < until).then_some(until)
     }
 
     /// Counts the timeout for the packet, its peer and the pacer, and returns its likely reason.
     fn count_timeout(&mut self, cx: &Cx<'_>, number: u32, timeout: Duration) -> Option<Loss> {
         let (sent, peers) = (self.sent.get(&number)?, self.peers.len());
+        let is_open = self.flow(self.peers[sent.to as usize].zone) == Flow::Open;
         // Messages for a peer that answers nothing are late as well, but not because we send too much.
         let is_answering = self.peers[sent.to as usize].last_ack > sent.deliveries.first()?.since;
         let (has_backlog, wire_len) = (is_answering && self.has_backlog(cx.now, sent), sent.len() + self.overhead(cx));
@@ -194,7 +213,6 @@ impl Reliable {
         sent.timeouts += 1;
         sent.deliveries.iter_mut().for_each(|it| it.attempts.losses = it.attempts.losses.saturating_add(1));
         self.unresponsive.on_timeout(cx.now, peer, timeout, sent.times[0], peers);
-        let is_open = self.borders.state(peer.zone) == Border::Open;
         let loss = if peer.is_unresponsive()
             || age >= LATE_MAX * if sent.timeouts >= UNRESPONSIVE_AFTER { 1 } else { 2 }
         {
@@ -206,7 +224,7 @@ impl Reliable {
         } else if self.pacer.is_on()
             || has_backlog && !self.pacer.is_loss_random()
             || peer.is_slow
-            || peer.is_abroad && !is_open
+            || peer.is_narrow && !is_open
         {
             Loss::Congestion
         } else {
@@ -223,9 +241,9 @@ impl Reliable {
         // Under congestion, a few losses in a row are normal.
         if sent.timeouts.max(peer.timeouts / 2) >= 2 || age >= TRIED_FOR / 2 && peer.last_ack < sent.times[0] {
             peer.silent_since.get_or_insert(sent.times[0]);
-            // After a jam at a crowded border, TCP may pause for a minute. A late ack ends the silence sooner.
-            let crowd = if peer.is_abroad && sent.departure == Departure::Tunnel { self.borders.crowd() } else { 1 };
-            peer.troubled_until = Some(cx.now + TROUBLE_LASTS * crowd);
+            // After a jam at a narrow border, TCP may pause for a minute. A late ack ends the silence sooner.
+            let restraint = if sent.departure == Departure::Tunnel { self.borders.restraint(peer.zone) } else { 1 };
+            peer.troubled_until = Some(cx.now + TROUBLE_LASTS * restraint);
         }
         Some(loss)
     }
@@ -241,27 +259,25 @@ impl Reliable {
         }
     }
 
-    /// Applies [`fate`] to the messages of a packet that has timed out.
-    fn meet_fate(&mut self, now: Instant, number: u32, retry: Retry) -> Option<Undelivered> {
+    /// Takes the [`action`] for each message of a packet that has timed out.
+    fn act_on_timeout(&mut self, now: Instant, number: u32, retry: Retry) -> Option<Undelivered> {
         let id = self.sent.get(&number)?.to as usize;
-        let condition =
-            Some(self.peers[id].condition(now)).filter(|it| *it != Condition::Prompt || self.peers[id].is_abroad)?;
-        let border = self.assess(now, self.peers[id].zone);
-        let (sent, peer) = (self.sent.get_mut(&number)?, &self.peers[id]);
-        let (mut undelivered, members) = (Undelivered::new(peer.position?), self.borders.members(peer.zone));
-        self.queued_bytes -= sent.len();
+        let (condition, zone) = (self.peers[id].condition(now), self.peers[id].zone);
         // The last events of a node that stops have no successor that would show the gap.
         let is_repairable = self.can_fetch && !self.is_draining;
-        let is_lost =
-            retry != Retry::Wait && is_repairable && self.borders.may_leave(now, peer.zone, peer.timeouts > 1);
-        // A zone that has been heard since is not cut off, so our receiver may have crashed. Large zones hold back.
-        let is_heard = peer.is_abroad && self.borders.silence(now, peer.zone) < now - sent.times[0];
-        let is_back = border == Border::Cut && is_heard && self.borders.crowd() == 1;
+        let is_lost = retry != Retry::Wait && is_repairable && self.borders.leaves_to_repair(now, zone);
+        if condition == Condition::Prompt && !is_lost {
+            return None;
+        }
+        let flow = self.assess(now, zone);
+        let (sent, peer) = (self.sent.get_mut(&number)?, &self.peers[id]);
+        let (mut undelivered, members) = (Undelivered::new(peer.position?), self.borders.members(zone));
+        self.queued_bytes -= sent.len();
         sent.deliveries.retain_mut(|it| {
-            let border = if is_back && !it.urgency.is_bulk() { Border::Congested } else { border };
-            let cargo =
-                if is_lost && it.urgency.is_bulk() && !it.is_relayed_to_zone() { Cargo::Lost } else { it.cargo() };
-            undelivered.take(it, fate(border, condition, cargo), peer, members)
+            let is_bulk = it.urgency.is_bulk();
+            let message =
+                Waiting { is_bulk, is_lost: is_lost && is_bulk && !it.is_relayed_to_zone(), ..Waiting::default() };
+            undelivered.take(it, action(flow, condition, message), peer, members)
         });
         self.queued_bytes += sent.len();
         Some(undelivered)

@@ -1,5 +1,5 @@
-//! While messages wait, looks at all queues a few times a second: finds the state of each border, and lets each late
-//! message meet its fate.
+//! While messages wait, looks at all queues a few times a second: finds out how packets flow to each zone, and takes the
+//! action for each late message.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -8,7 +8,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::congestion::HOPS_MAX;
-use super::decision::{Border, Cargo, Census, Condition, Fate, fate};
+use super::decision::{Action, Census, Condition, Flow, Waiting, action};
 use super::peer::{Delivery, TRIED_FOR, Undelivered};
 use super::{Reliable, WAITING_MAX};
 use crate::cx::Cx;
@@ -25,6 +25,8 @@ impl Reliable {
         can_fetch: bool,
         retention_bytes: usize,
     ) -> Vec<Undelivered> {
+        // Forget the zones that are gone. Keep one entry, so that the map is not allocated anew.
+        self.censuses.retain(|zone, _| *zone == ZoneId::NONE);
         let mut next = Some(ZoneId::NONE);
         while let Some(zone) = next {
             next = self.borders.zone_after(zone);
@@ -35,7 +37,10 @@ impl Reliable {
         if self.is_draining || self.peers.iter().any(|peer| !peer.waiting.is_empty() || peer.troubled_until.is_some()) {
             arm_review(cx);
         } else {
-            self.borders.open_all();
+            for (zone, census) in &mut self.censuses {
+                *census = Census::default();
+                self.borders.note_cut(*zone, false);
+            }
         }
         undelivered
     }
@@ -59,93 +64,95 @@ impl Reliable {
         events.rev().filter_map(|it| (!replace(&mut it.attempts.is_handed_over, true)).then(|| it.clone())).collect()
     }
 
-    /// Finds out the state of the border to a zone.
-    pub(super) fn assess(&mut self, now: Instant, zone: ZoneId) -> Border {
+    pub(super) fn flow(&self, zone: ZoneId) -> Flow {
+        self.censuses.get(&zone).map_or(Flow::Open, |census| Flow::of(*census))
+    }
+
+    /// Whether all that we have lately tried in a zone are silent, so that the route to it may be broken.
+    pub(in crate::swim::dissemination) fn is_dark(&self, zone: ZoneId) -> bool {
+        matches!(self.censuses.get(&zone), Some(Census { prompt: 0, lagging: 0, silent: 1.., .. }))
+    }
+
+    /// Finds out how packets flow to a zone.
+    pub(super) fn assess(&mut self, now: Instant, zone: ZoneId) -> Flow {
         let there = || self.peers.iter().filter(|peer| peer.position.is_some() && peer.zone == zone);
         let outage = there().filter_map(|peer| peer.silent_since).min().unwrap_or(Instant::ZERO);
         let members = self.borders.members(zone);
         let is_strained = self.borders.is_strained(now, zone) && self.borders.silence(now, zone) < TROUBLE_LASTS / 2;
         let mut census = Census { members, is_strained, ..Census::default() };
-        let (mut avoided, mut awaited) = (0, 0);
         for peer in there() {
             census.notices += usize::from(peer.notice_within(now, QUEUE_AGE_MAX * 2).is_some());
             match peer.condition(now) {
                 Condition::Prompt if peer.last_ack <= outage || now - peer.last_ack > TROUBLE_LASTS => {}
                 Condition::Prompt => census.prompt += 1,
                 Condition::Lagging if peer.len == 0 && now - peer.last_ack < TRIED_FOR / 2 => {}
-                Condition::Lagging if peer.is_slow => {
-                    avoided += usize::from(now - peer.last_data_sent < TROUBLE_LASTS / 2)
-                }
+                Condition::Lagging if peer.is_slow && now - peer.last_data_sent >= TROUBLE_LASTS / 2 => {}
                 Condition::Lagging => census.lagging += 1,
-                Condition::Silent | Condition::Unresponsive => {
-                    census.silent += 1;
-                    awaited += usize::from(peer.in_flight + peer.len > 0);
-                }
+                Condition::Silent | Condition::Unresponsive => census.silent += 1,
             }
         }
-        // Peers that we have just turned away from show no congestion, unless those in their place lag as well.
-        census.lagging += if census.lagging == 0 && census.prompt > 0 { avoided.min(1) } else { avoided };
-        census.silent = if census.lagging > 0 { awaited } else { census.silent };
-        self.borders.set(zone, census)
+        let flow = Flow::of(census);
+        self.censuses.insert(zone, census);
+        self.borders.note_cut(zone, flow == Flow::Cut);
+        flow
     }
 
     fn review_peer(&mut self, cx: &mut Cx<'_>, id: usize, retention_bytes: usize) -> Option<Undelivered> {
-        let (now, peer) = (cx.now, &mut self.peers[id]);
-        let (border, condition) = (self.borders.state(peer.zone), peer.condition(now));
+        let (now, flow) = (cx.now, self.flow(self.peers[id].zone));
+        let peer = &mut self.peers[id];
+        let condition = peer.condition(now);
         // Silence and notices count for as long as the state that they have shown matters.
-        if (border == Border::Open || peer.is_slow || self.queued_bytes == 0)
+        if (flow == Flow::Open || peer.is_slow || self.queued_bytes == 0)
             && peer.troubled_until.take_if(|at| *at <= now).is_some()
         {
-            (peer.is_slow, peer.silent_since, peer.notice) = (false, None, None);
+            peer.is_slow = false;
+            peer.silent_since = None;
+            peer.notice = None;
             if peer.waiting.is_empty() && peer.in_flight == 0 {
                 self.unresponsive.reset(now, peer);
             }
         }
-        let is_left_behind = peer.is_slow && peer.is_abroad && self.borders.keeps_up(peer.zone);
-        if !peer.is_unresponsive() && (border == Border::Congested && !is_left_behind || !self.can_fetch) {
+        if !peer.is_unresponsive() && (flow == Flow::Congested || !self.can_fetch) {
             let notice = peer.notice_within(now, TRIED_FOR / 2);
             self.congestion = self.congestion.max(notice).max((peer.lag(now) > QUEUE_AGE_MAX).then_some(HOPS_MAX));
         }
-        if border == Border::Congested && peer.notice.is_some() {
-            peer.troubled_until = Some(now); // Another forwarder would do no better.
-        }
-        // After TCP has repaired a loss, a fast peer has old messages too, but it takes them once we send again.
-        let could_catch_up = peer.could_catch_up;
-        peer.could_catch_up = condition != Condition::Prompt && (could_catch_up || now >= peer.window.not_before);
-        if !could_catch_up && condition == Condition::Lagging && cx.paths.len_max(now, peer.address) == 0 {
+        if condition == Condition::Prompt {
             return None;
         }
-        let may_leave = condition != Condition::Lagging && self.borders.may_leave(now, peer.zone, true);
-        let mut undelivered = Undelivered::new(peer.position.filter(|_| condition != Condition::Prompt)?);
-        let (mut waiting, members) = (core::mem::take(&mut peer.waiting), self.borders.members(peer.zone));
+        let mut undelivered = Undelivered::new(peer.position?);
+        let is_left_to_repair = condition != Condition::Lagging && self.borders.leaves_to_repair(now, peer.zone);
+        let members = self.borders.members(peer.zone);
+        let mut waiting = core::mem::take(&mut peer.waiting);
         let mut left = waiting.len();
         waiting.retain_mut(|delivery| {
             left -= 1;
             let age = now - delivery.since;
+            let is_bulk = delivery.urgency.is_bulk();
             // Behind a cut, there may be nobody else from whom to fetch it.
-            let is_fetchable = self.can_fetch && (border != Border::Cut || delivery.since < self.confirmed);
-            let is_expired = delivery.urgency.is_bulk() && age > TRIED_FOR && is_fetchable;
-            let expired = if may_leave && border != Border::Open { Cargo::Lost } else { Cargo::Expired };
-            let fate = match fate(border, condition, if is_expired { expired } else { delivery.cargo() }) {
-                _ if age > HELD_FOR && condition == Condition::Unresponsive => Fate::LeaveToRepair,
-                // The last message stays, to show the peer what it lacks.
-                Fate::LeaveToRepair if left == 0 && !may_leave => Fate::Keep,
-                Fate::Bypass if left == 0 => Fate::Reassign,
-                fate @ (Fate::Keep | Fate::Reassign | Fate::Bypass | Fate::LeaveToRepair) => fate,
-            };
-            if fate == Fate::Bypass && condition == Condition::Lagging {
-                (peer.is_slow, peer.troubled_until) = (true, Some(now + TROUBLE_LASTS));
-            }
+            let is_fetchable = self.can_fetch && (flow != Flow::Cut || delivery.since < self.confirmed);
+            let is_expired = is_bulk && age > TRIED_FOR && is_fetchable;
             // If members retain less than a queue holds, this may be the last copy.
             let is_scarce = retention_bytes < WAITING_MAX && delivery.urgency == Urgency::Event && age < SCARCE_FOR;
-            let fate = if fate == Fate::Bypass && is_scarce { Fate::Reassign } else { fate };
-            cx.stats.news_dropped += u64::from(matches!(fate, Fate::Bypass | Fate::LeaveToRepair));
-            undelivered.take(delivery, fate, peer, members)
+            let message = Waiting {
+                is_bulk,
+                is_expired,
+                is_needed: left == 0 || is_scarce,
+                is_lost: is_expired && is_left_to_repair,
+                is_stale: age > HELD_FOR,
+            };
+            let action = action(flow, condition, message);
+            if condition == Condition::Lagging && matches!(action, Action::Reassign | Action::Bypass) {
+                peer.is_slow = true;
+                peer.troubled_until = Some(now + TROUBLE_LASTS);
+            }
+            cx.stats.news_dropped += u64::from(matches!(action, Action::Bypass | Action::LeaveToRepair));
+            undelivered.take(delivery, action, peer, members)
         });
         let len = waiting.iter().map(Delivery::len).sum();
         self.queued_bytes -= peer.len - len;
-        (peer.waiting, peer.len) = (waiting, len);
-        Some(undelivered).filter(|it| !it.deliveries.is_empty())
+        peer.waiting = waiting;
+        peer.len = len;
+        (!undelivered.deliveries.is_empty()).then_some(undelivered)
     }
 }
 

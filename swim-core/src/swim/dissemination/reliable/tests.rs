@@ -337,30 +337,41 @@ fn a_member_that_has_left_still_gets_its_acks() {
 }
 
 #[test]
-fn a_tunnel_that_resumes_after_a_stall_is_slow_only_if_it_goes_on_lagging() {
-    for is_tunnel in [false, true] {
+fn a_busy_tunnel_times_out_soon_unless_it_answers() {
+    for (acks, is_reassigned) in [(false, true), (true, false)] {
         let mut scene = Scene::new();
-        if is_tunnel {
-            scene.parts.paths.on_peer_without_datagrams(scene.parts.now, address(2), false);
+        scene.reliable.borders.others = 9;
+        scene.parts.paths.on_peer_without_datagrams(scene.parts.now, address(2), false);
+        (0..10).for_each(|_| scene.enqueue(2, scene.delivery(1000)));
+        scene.run(0);
+        let ids = Vec::from_iter(scene.sent.iter().map(|(_, packet)| packet.id.unwrap()));
+        ids.iter().for_each(|id| scene.reliable.note_departure(&mut scene.parts.cx(), id.number, Departure::Tunnel));
+        for (step, id) in (1..=5).zip(ids) {
+            scene.run(step * 40);
+            if acks {
+                scene.reliable.on_ack(&mut scene.parts.cx(), address(2), id);
+            }
         }
-        (0..40).for_each(|_| scene.enqueue(2, scene.delivery(1000)));
-        scene.reliable.peers[0].window.not_before = scene.start + Duration::from_millis(1990);
-        scene.run(1200);
-        scene.reliable.peers[0].last_ack = scene.parts.now;
-        scene.enqueue(2, scene.delivery(10));
-        // Our own pause does not count, nor does the first review after it.
-        for (millis, is_slow) in [(1500, !is_tunnel), (2000, !is_tunnel), (2250, true)] {
-            scene.run(millis);
-            assert_eq!(scene.reliable.peers[0].is_slow, is_slow, "after {millis} ms, tunnel: {is_tunnel}");
-            scene.reliable.peers[0].rtt.note(Duration::from_secs(1));
-        }
+        assert_eq!(!scene.undelivered.is_empty(), is_reassigned);
+    }
+}
+
+#[test]
+fn behind_a_wide_border_only_a_repeated_stall_lengthens_the_timeout() {
+    let millis = Duration::from_millis;
+    let mut peer = Peer::new(address(2));
+    peer.is_abroad = true;
+    // When each ack comes, and its round trip; whether the timeout is long then.
+    for (at, rtt, is_long) in [(1, 1, false), (9000, 2000, false), (9001, 900, false), (9400, 300, true)] {
+        peer.note_rtt(Instant::ZERO + millis(at), millis(rtt), millis(3));
+        assert_eq!(peer.rtt.rto() > Some(millis(50)), is_long, "{at}");
     }
 }
 
 #[test]
 fn only_the_last_event_for_each_peer_is_stranded() {
     let mut scene = Scene::new();
-    scene.reliable.borders.note_ack(ZoneId::NONE, Duration::from_secs(1));
+    scene.reliable.borders.note_ack(scene.start, ZoneId::NONE, Duration::from_secs(1));
     // This peer answers, but has a backlog.
     (0..40).for_each(|_| scene.enqueue(3, scene.delivery(1000)));
     for peer in [2, 3] {
@@ -395,27 +406,29 @@ fn a_node_that_stops_and_its_relay_repeat_what_is_lost_at_a_strained_border() {
         scene.reliable.borders.track(scene.start, far, 5, false);
         scene.reliable.can_fetch = true;
         scene.reliable.borders.note_heard(scene.start, far);
-        scene.reliable.borders.note_ack(far, Duration::from_millis(20));
-        scene.reliable.borders.note_queueing(scene.start, far, Duration::from_millis(200));
+        for millis in [20, 200, 200, 200] {
+            scene.parts.now += Duration::from_millis(millis);
+            scene.reliable.borders.note_ack(scene.parts.now, far, Duration::from_millis(millis));
+        }
         let position = RingPosition { hash: 2, member: MemberId(2) };
         let delivery = Delivery { is_relayed, moves, range, ..scene.delivery(10) };
         scene.reliable.enqueue(&mut scene.parts.cx(), address(2), position, far, delivery);
         if is_draining {
             scene.reliable.drain(&mut scene.parts.cx());
         }
-        scene.run(100);
+        scene.run(1400);
         assert_eq!(scene.times(2).len() > 1, is_repeated, "{row:?}");
     }
 }
 
 #[test]
 fn a_late_event_stays_queued_for_five_seconds_if_members_retain_little() {
-    for (retention_bytes, expected) in [(WAITING_MAX, 2), (WAITING_MAX - 1, 5)] {
+    for (retention_bytes, expected) in [(WAITING_MAX, 1), (WAITING_MAX - 1, 5)] {
         let mut scene = Scene { retention_bytes, ..Scene::new() };
         scene.reliable.borders.others = 9;
         (0..100).for_each(|_| scene.enqueue(2, scene.delivery(1000)));
         let dropped = (1..9).find(|second| {
-            scene.run(second * 1000 + 1);
+            scene.run(second * 1000 + 250); // Until the next review.
             scene.parts.stats.news_dropped > 0
         });
         assert_eq!(dropped, Some(expected));

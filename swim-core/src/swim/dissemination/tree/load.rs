@@ -45,10 +45,6 @@ impl Load {
         self.rate > BUSY_ABOVE
     }
 
-    pub(super) fn is_batching(&self, now: Instant) -> bool {
-        self.rate > BATCH_ABOVE && now - self.since < SPAN * 3
-    }
-
     /// The number of the current turn, if the members should take turns at forwarding. Rare messages are no load. With
     /// very many, a receiver sends only a few copies, and a change of the route would reorder messages.
     pub(super) fn turn(&self) -> Option<usize> {

@@ -10,9 +10,10 @@
 //!
 //! `load.rs` sets the number of subranges and the batching delay from the rate of messages. `seen.rs` suppresses
 //! duplicates, and `backlog.rs` keeps recent messages for members that are just joining. `origin.rs` lets
-//! messages share packets.
+//! events share packets, and `collector.rs` changes of values.
 
 mod backlog;
+mod collector;
 mod hash_ring;
 mod load;
 mod neighbours;
@@ -31,9 +32,11 @@ use crate::cx::Cx;
 use crate::ids::MemberId;
 use crate::log::log;
 use crate::roster::Roster;
+use crate::swim::borders;
 use crate::swim::dissemination::reliable::Reliable;
 use crate::swim::dissemination::reliable::peer::{Delivery, Undelivered};
 use crate::swim::dissemination::tree::backlog::Backlog;
+use crate::swim::dissemination::tree::collector::{Changes, FANOUT_COLLECTED};
 use crate::swim::dissemination::tree::hash_ring::{Fanout, HashRing, Subrange, within};
 use crate::swim::dissemination::tree::load::Load;
 use crate::swim::dissemination::tree::origin::OpenBatch;
@@ -57,6 +60,7 @@ pub(super) struct Tree {
     zones: Zones,
     seen: Seen,
     load: Load,
+    changes: Changes,
     batch: OpenBatch,
     backlog: Backlog,
     /// Members that announce the native protocol, but are kept off the ring: see [`exclude`](Self::exclude).
@@ -78,6 +82,7 @@ impl Tree {
             zones: Zones::default(),
             seen: Seen::new(hash_seed),
             load: Load::default(),
+            changes: Changes::default(),
             batch: OpenBatch::default(),
             backlog: Backlog::default(),
             gossip_only_peers: Vec::new(),
@@ -105,7 +110,12 @@ impl Tree {
             self.seen.insert(cx.now, &[bounds.as_flattened(), message].concat(), range)
         };
         match sighting {
-            Sighting::First => self.load.count(cx.now),
+            Sighting::First => {
+                self.load.count(cx.now);
+                if urgency == Urgency::Value {
+                    self.changes.count(cx.now);
+                }
+            }
             Sighting::NewRange => {}
             Sighting::Duplicate => {
                 cx.stats.news_known += 1;
@@ -226,7 +236,7 @@ impl Tree {
 
     /// Records the round-trip time of a ping.
     pub(super) fn note_rtt(&mut self, now: Instant, member: MemberId, rtt: Duration) {
-        self.reliable.note_rtt(now, self.zones.of(member), rtt);
+        self.reliable.borders.note_ping(now, self.zones.of(member), rtt);
     }
 
     /// Sends what waits for the address `former` to the address that its receiver has now.
@@ -379,13 +389,12 @@ impl Tree {
         failed: Option<(MemberId, &Delivery)>,
     ) -> Option<Range> {
         let (except, moves) = failed.map_or((None, 0), |(member, it)| (Some(member), it.moves.saturating_add(1)));
-        // Each sender has a tree of its own, so many changes of values meet only if they take the steady one.
-        let is_merging = urgency == Urgency::Value && self.ring.len() > FULL_MESH_MAX && self.load.is_batching(cx.now);
-        let is_batched = urgency == Urgency::Batched || is_merging;
-        let batch_delay = match is_merging {
-            true if range != Range::ALL => self.batch_delay() / 3,
-            false if is_batched => self.batch_delay(),
-            true | false => Duration::ZERO,
+        let is_batched = urgency == Urgency::Batched;
+        let is_collected = self.is_collected(cx.now, urgency);
+        let batch_delay = match urgency {
+            Urgency::Batched => self.batch_delay(),
+            Urgency::Value if range == Range::ALL => self.collecting_time(cx, table),
+            Urgency::Value | Urgency::Immediate | Urgency::Event | Urgency::Query => Duration::ZERO,
         };
         let by_neighbours = self.keeps_to_neighbours(cx);
         let Self { ours, ring, zones, load, reliable, subranges, .. } = self;
@@ -395,7 +404,11 @@ impl Tree {
         // If our packets are scarce, send to few members, and leave the rest to them.
         let width = if reliable.is_paced() { FANOUT_PACED } else { load.fanout() };
         let turn = load.turn().filter(|_| !is_batched && reliable.is_smooth(zones.of(ours.member)));
-        let fanout = Fanout { width, steady: is_batched, turn, by_neighbours };
+        let fanout = if is_collected {
+            Fanout { width: width.min(FANOUT_COLLECTED), steady: false, turn: None, by_neighbours }
+        } else {
+            Fanout { width, steady: is_batched, turn, by_neighbours }
+        };
         let empty = match zones.applies_to(range) {
             true => zones.divide(range, *ours, except, fanout, good, subranges),
             false => hash_ring::divide(ring.sorted(), range, *ours, except, fanout, good, subranges),
@@ -408,7 +421,7 @@ impl Tree {
             delivery.is_relayed = failed.map_or(!may_relay, |(_, it)| it.is_relayed);
             let (is_detour, own) = (self.is_detour(to, range), Range::place(to.hash));
             let is_out_of_reach = self.reliable.is_unresponsive(cx.roster.address(to.member))
-                || is_detour && self.reliable.borders.is_dark(self.zones.of(to.member));
+                || is_detour && self.reliable.is_dark(self.zones.of(to.member));
             let has_relay = may_relay
                 && is_out_of_reach
                 && (is_detour || !self.has_others(range, to))
@@ -451,10 +464,14 @@ impl Tree {
         range: Range,
     ) -> bool {
         let roster = &*cx.roster;
-        let is_fit = |id| id != receiver.member && self.can_relay(roster, table, id);
+        let is_outside = |id| !range.contains(self.zones.of(id), position(roster, id).hash);
+        let is_fit = |id| self.can_relay(roster, table, id) && is_outside(id);
         // Any other relay would send a second copy across the same border.
-        let is_strained = self.reliable.borders.is_strained(cx.now, self.zones.of(receiver.member));
-        let may_be_any = !urgency.is_bulk() && !is_strained || !self.is_abroad(receiver.member);
+        let may_be_any = match self.reliable.borders.state(cx.now, self.zones.of(receiver.member)) {
+            borders::State::Wide => true,
+            borders::State::Narrow => !urgency.is_bulk(),
+            borders::State::Strained => false,
+        };
         // At home, stay at home. For another zone, a third one has the best chance of a working route.
         let is_placed_well = |id| match self.is_abroad(receiver.member) {
             true => self.is_abroad(id) && self.zones.of(id) != self.zones.of(receiver.member),

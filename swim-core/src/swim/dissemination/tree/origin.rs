@@ -29,10 +29,14 @@ impl Tree {
         body: &[u8],
         urgency: Urgency,
     ) {
+        let mut is_close = false;
+        if urgency == Urgency::Event {
+            self.hurry_changes(cx, table);
+            // Such an event would wait anyway, because packets that are not full keep a distance.
+            is_close = cx.now - self.batch.last < BATCH_FOR;
+            self.batch.last = cx.now;
+        }
         let (len, len_max) = (batch::OVERHEAD + body.len(), self.message_len_max());
-        // Such a message would wait anyway, because packets that are not full keep a distance.
-        let is_close =
-            urgency == Urgency::Event && cx.now - core::mem::replace(&mut self.batch.last, cx.now) < BATCH_FOR;
         let is_batched = is_close && self.load.is_busy() && 2 * len < len_max;
         if !is_batched || self.batch.bytes.len() + len > len_max {
             self.send_batch(cx, table);
@@ -43,7 +47,11 @@ impl Tree {
             }
             return batch::push(&mut self.batch.bytes, body);
         }
-        self.cover_range(cx, table, &[&[kind::USER], body].concat(), urgency, Range::ALL);
+        let message = [&[kind::USER], body].concat();
+        if urgency == Urgency::Value {
+            return self.originate_change(cx, table, message.into());
+        }
+        self.cover_range(cx, table, &message, urgency, Range::ALL);
     }
 
     pub(in crate::swim::dissemination) const fn has_batch(&self) -> bool {

@@ -1,0 +1,271 @@
+//! The *border* to each other zone, and how much to hold back there (docs/protocol/paths.md 4).
+//!
+//! From its first few answers on, a border is *wide* until it shows a queue (`queue.rs`), and a wide one is treated
+//! like the way to any member. All members of a zone share a *narrow* one, so each of them may take only its part of
+//! it. This file keeps what is known about each border. `restraint.rs` answers the questions of the detector, gossip,
+//! the tree and repair.
+
+mod queue;
+mod restraint;
+#[cfg(test)]
+mod tests;
+
+use alloc::collections::BTreeMap;
+use core::time::Duration;
+
+use self::queue::QueueDetector;
+pub(crate) use self::restraint::ProbeRestraint;
+use crate::ids::MemberId;
+use crate::path::rtt::RttEstimator;
+use crate::roster::Roster;
+use crate::time::Instant;
+use crate::wire::message::tree::ZoneId;
+
+#[derive(Debug)]
+pub(crate) struct Borders {
+    /// The round trip to a typical member.
+    typical: RttEstimator,
+    by_zone: BTreeMap<ZoneId, Border>,
+    /// The number of other members on the ring.
+    pub(in crate::swim) others: usize,
+    /// Our own zone, if we have one.
+    home: Option<ZoneId>,
+    /// How long to wait for an ack while no round trip has been measured yet.
+    rto_initial: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    Wide,
+    /// Answers often wait in a queue.
+    Narrow,
+    /// It is narrow, and has lately had a long queue or an outage.
+    Strained,
+}
+
+#[derive(Debug, Default)]
+struct Border {
+    members: usize,
+    /// It applies to peers whose own round trip has not been measured.
+    rtt: RttEstimator,
+    queue: QueueDetector,
+    strained_until: Instant,
+    /// How many answers have to come without delay before the strain is over. Each member of a large zone sees few.
+    answers_owed: u32,
+    heard: Instant,
+    /// Whether it was strained then, so that its members hold back too.
+    was_strained_when_heard: bool,
+    /// Whether our probes of its members have had no answer since then.
+    is_unanswered: bool,
+    /// Whether the tree's packets to all of its members have no acks.
+    is_cut: bool,
+}
+
+impl Border {
+    fn state(&self, now: Instant) -> State {
+        if !self.queue.is_narrow() {
+            State::Wide
+        } else if now < self.strained_until || self.answers_owed > 0 {
+            State::Strained
+        } else {
+            State::Narrow
+        }
+    }
+
+    /// How much of a round trip was spent in queues, as far as we can tell.
+    fn queueing(&self, rtt: Duration) -> Duration {
+        if self.rtt.rto().is_some() { self.rtt.queueing(rtt) } else { Duration::ZERO }
+    }
+
+    fn strain(&mut self, now: Instant, sharers: u32) {
+        self.strained_until = now + STRAIN_LASTS;
+        self.answers_owed = sharers / 2;
+    }
+
+    fn hear(&mut self, now: Instant) {
+        self.heard = now;
+        self.was_strained_when_heard = self.state(now) == State::Strained;
+        self.is_unanswered = false;
+    }
+}
+
+impl Borders {
+    /// `rto_initial` is how long to wait for an ack while no round trip has been measured yet.
+    pub(in crate::swim) const fn new(rto_initial: Duration) -> Self {
+        Self { typical: RttEstimator::new(), by_zone: BTreeMap::new(), others: usize::MAX, home: None, rto_initial }
+    }
+
+    /// For a node without a tree. All its borders are wide.
+    pub(in crate::swim) fn none() -> &'static Self {
+        static NONE: Borders = Borders::new(Duration::ZERO);
+        &NONE
+    }
+
+    /// Records how many `members` a zone has.
+    pub(in crate::swim) fn track(&mut self, now: Instant, zone: ZoneId, members: usize, is_home: bool) {
+        let sharers = self.sharers();
+        let has_room = self.by_zone.len() < ZONES_KEPT;
+        let border = self.by_zone.entry(zone).or_default();
+        // When a zone is found again, all its members and all of ours announce themselves at once.
+        if border.members == 0 && border.heard > Instant::ZERO {
+            border.strain(now, sharers);
+        }
+        if members > border.members && border.state(now) == State::Strained {
+            border.hear(now);
+        }
+        border.members = members;
+        if members == 0 && !has_room {
+            self.by_zone.remove(&zone);
+        }
+        self.home = self.home.or(is_home.then_some(zone));
+    }
+
+    /// Records that a member of this zone has sent us something.
+    pub(crate) fn note_heard(&mut self, now: Instant, zone: ZoneId) {
+        self.by_zone.entry(zone).and_modify(|border| border.hear(now));
+    }
+
+    pub(in crate::swim) fn note_cut(&mut self, zone: ZoneId, is_cut: bool) {
+        self.by_zone.entry(zone).and_modify(|border| border.is_cut = is_cut);
+    }
+
+    /// Records that so many `probes` of members of this zone have had no answer `since` then. If the whole zone is
+    /// silent, all that piles up meanwhile will strain a narrow border.
+    pub(in crate::swim) fn note_silence(&mut self, now: Instant, zone: ZoneId, since: Instant, probes: usize) {
+        let sharers = self.sharers();
+        if let Some(border) = self.by_zone.get_mut(&zone)
+            && border.heard <= since
+            && (probes >= 2 || border.is_cut)
+        {
+            border.is_unanswered = true;
+            border.strain(now, sharers);
+        }
+    }
+
+    /// Records the round-trip time of a ping. High values are capped, so that a single member that was stalled does not
+    /// change the estimates much.
+    pub(in crate::swim) fn note_ping(&mut self, now: Instant, zone: ZoneId, rtt: Duration) {
+        if !self.is_outlier(zone, rtt) {
+            let cap = self.rto_to(zone) * 2;
+            self.by_zone.entry(zone).and_modify(|border| border.rtt.note_ping(rtt.min(cap)));
+            self.typical.note_ping(rtt.min(self.rto() * 2));
+        }
+        self.note_queueing(now, zone, rtt);
+    }
+
+    /// Records the round-trip time of a packet of the tree.
+    pub(in crate::swim) fn note_ack(&mut self, now: Instant, zone: ZoneId, rtt: Duration) {
+        if !self.is_outlier(zone, rtt) {
+            self.by_zone.entry(zone).and_modify(|border| border.rtt.note(rtt));
+            // Nearly all packets stay at home, so their times are not typical of the members.
+            if self.home != Some(zone) {
+                self.typical.note(rtt);
+            }
+        }
+        self.note_queueing(now, zone, rtt);
+    }
+
+    /// The zone of a member. Reading it from the metadata takes time, which a cluster without zones is spared.
+    pub(crate) fn zone_of(&self, roster: &Roster, member: MemberId) -> ZoneId {
+        if self.has_zones() { ZoneId::of(roster.zone(member)) } else { ZoneId::NONE }
+    }
+
+    pub(crate) fn state(&self, now: Instant, zone: ZoneId) -> State {
+        self.border(zone).map_or(State::Wide, |border| border.state(now))
+    }
+
+    pub(crate) fn is_narrow(&self, zone: ZoneId) -> bool {
+        self.border(zone).is_some_and(|border| border.queue.is_narrow())
+    }
+
+    pub(crate) fn is_strained(&self, now: Instant, zone: ZoneId) -> bool {
+        self.state(now, zone) == State::Strained
+    }
+
+    /// Whether there is a border between us and this zone.
+    pub(in crate::swim) fn is_foreign(&self, zone: ZoneId) -> bool {
+        zone != ZoneId::NONE && self.home != Some(zone)
+    }
+
+    pub(crate) fn has_zones(&self) -> bool {
+        !self.by_zone.is_empty()
+    }
+
+    pub(in crate::swim) fn zone_after(&self, zone: ZoneId) -> Option<ZoneId> {
+        self.by_zone.range(zone..).map(|(next, _)| *next).find(|next| *next != zone)
+    }
+
+    /// The number of members behind the border to a zone. All are behind our own link.
+    pub(in crate::swim) fn members(&self, zone: ZoneId) -> usize {
+        self.border(zone).map_or(self.others, |border| border.members)
+    }
+
+    /// For how long a zone has been silent. The time counts less if its members hold back.
+    pub(in crate::swim) fn silence(&self, now: Instant, zone: ZoneId) -> Duration {
+        let Some(border) = self.border(zone) else { return Duration::ZERO };
+        (now - border.heard) / if border.was_strained_when_heard { self.sharers().div_ceil(2) } else { 1 }
+    }
+
+    /// Whether such a round trip to another zone has been held up at the border.
+    pub(crate) fn has_queued(&self, zone: ZoneId, rtt: Duration) -> bool {
+        self.border(zone).is_some_and(|border| border.queueing(rtt) > QUEUEING_MAX)
+    }
+
+    /// How long to wait for the answer of a typical member.
+    pub(in crate::swim) fn rto(&self) -> Duration {
+        self.typical.rto().unwrap_or(self.rto_initial)
+    }
+
+    /// How long to wait for the answer of a member of this zone.
+    pub(in crate::swim) fn rto_to(&self, zone: ZoneId) -> Duration {
+        let guess = || if self.is_foreign(zone) { self.rto().max(RTO_UNMEASURED) } else { self.rto() };
+        self.by_zone.get(&zone).and_then(|border| border.rtt.rto()).unwrap_or_else(guess)
+    }
+
+    fn note_queueing(&mut self, now: Instant, zone: ZoneId, rtt: Duration) {
+        if !self.is_foreign(zone) {
+            return;
+        }
+        let sharers = self.sharers();
+        let jitter = self.home.and_then(|home| self.by_zone.get(&home)).map_or(Duration::ZERO, |it| it.rtt.jitter());
+        let Some(border) = self.by_zone.get_mut(&zone) else { return };
+        let queueing = border.rtt.queueing(rtt);
+        border.queue.note(now, rtt, queueing, jitter);
+        if queueing > QUEUEING_MAX {
+            border.strain(now, sharers);
+        } else if border.answers_owed > 0 {
+            border.answers_owed -= 1;
+            border.strained_until = border.strained_until.max(now);
+        }
+    }
+
+    /// Whether a round trip to another zone is too long for its wide border. Then it shows a pause or an outage, which
+    /// says nothing about the next one. If such delays persist, the border becomes narrow.
+    fn is_outlier(&self, zone: ZoneId, rtt: Duration) -> bool {
+        self.border(zone).is_some_and(|it| !it.queue.is_narrow() && it.queueing(rtt) > queue::LATE_MAX)
+    }
+
+    fn border(&self, zone: ZoneId) -> Option<&Border> {
+        if self.is_foreign(zone) { self.by_zone.get(&zone) } else { None }
+    }
+
+    /// The number of members in our zone.
+    fn home_len(&self) -> usize {
+        self.home.and_then(|home| self.by_zone.get(&home)).map_or(1, |home| home.members)
+    }
+
+    /// How many small zones ours amounts to. If each member holds back by this factor, all together send as much as a
+    /// small zone would.
+    fn sharers(&self) -> u32 {
+        ((self.home_len() + SMALL_ZONE / 2) / SMALL_ZONE).clamp(1, 8) as u32
+    }
+}
+
+/// If a round trip has spent this long in queues, a narrow border is strained for some time.
+const QUEUEING_MAX: Duration = Duration::from_millis(100);
+const STRAIN_LASTS: Duration = Duration::from_secs(8);
+const SMALL_ZONE: usize = 8;
+/// Beyond this number of zones, those without members are forgotten.
+const ZONES_KEPT: usize = 64;
+/// Until another zone has been measured, it may be far away (RFC 9002, 6.2.2).
+const RTO_UNMEASURED: Duration = Duration::from_millis(333);

@@ -1,0 +1,56 @@
+//! Tells from round trips whether a border has a queue.
+//!
+//! Single late answers prove nothing, because members pause. An outage, or a pause of our own, delays many answers at
+//! once. So, as in CoDel (RFC 8289), only a delay that persists counts: one that also meets packets which were sent
+//! after the last late answer.
+
+use core::time::Duration;
+
+use crate::time::Instant;
+
+#[derive(Debug)]
+pub(super) struct QueueDetector {
+    /// Rises with late answers, and falls with prompt ones.
+    score: u8,
+    /// When the last late answer that counts has come.
+    counted: Instant,
+    is_narrow: bool,
+}
+
+impl Default for QueueDetector {
+    fn default() -> Self {
+        Self { score: PROMPT_AT_FIRST, counted: Instant::ZERO, is_narrow: true }
+    }
+}
+
+impl QueueDetector {
+    /// Takes a round trip, of which `queueing` was spent in queues. Busy hosts also delay answers within our own zone,
+    /// by up to `jitter`.
+    pub(super) fn note(&mut self, now: Instant, rtt: Duration, queueing: Duration, jitter: Duration) {
+        if queueing <= jitter.clamp(LATE_MIN, LATE_MAX) {
+            self.score = self.score.saturating_sub(1);
+            self.is_narrow &= self.score > 0;
+        } else if now - self.counted >= rtt {
+            self.counted = now;
+            self.score = (self.score + LATE_WEIGHT).min(SCORE_MAX);
+            self.is_narrow |= self.score >= NARROW_FROM;
+        }
+    }
+
+    pub(super) const fn is_narrow(&self) -> bool {
+        self.is_narrow
+    }
+}
+
+/// The limits of the time in queues from which an answer is late. An ack may wait for 2 ms.
+const LATE_MIN: Duration = Duration::from_millis(5);
+pub(super) const LATE_MAX: Duration = Duration::from_millis(25);
+/// The first answers may all have waited in a queue, so that the shortest round trip is unknown. If members held nothing
+/// back meanwhile, a forming cluster could jam a narrow border before anybody has measured it.
+const PROMPT_AT_FIRST: u8 = 3;
+/// A late answer outweighs so many prompt ones.
+const LATE_WEIGHT: u8 = 4;
+/// It takes three late answers.
+const NARROW_FROM: u8 = 2 * LATE_WEIGHT + 1;
+/// After at most so many prompt answers in a row, a border is wide again.
+const SCORE_MAX: u8 = 48;

@@ -1,0 +1,147 @@
+//! How much each mechanism holds back at a border. At a wide one, each answer is "as usual".
+
+use core::time::Duration;
+
+use super::{Borders, SMALL_ZONE, State};
+use crate::rate::Backoff;
+use crate::rng::Rng;
+use crate::time::Instant;
+use crate::wire::message::tree::ZoneId;
+
+/// By which factors a probe holds back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ProbeRestraint {
+    /// Its pauses are so much longer, and it asks so many times fewer relays.
+    pub(crate) pace: u32,
+    /// Its target gets so much more time. A zone that is heard can judge its members better than we can.
+    pub(crate) tolerance: u32,
+}
+
+/// For the failure detector. If all members of a zone answered their losses with more pings, relays and witnesses,
+/// these would fill a narrow link, and make healthy members fail.
+impl Borders {
+    pub(in crate::swim) fn probe_restraint(
+        &self,
+        now: Instant,
+        zone: ZoneId,
+        stall_tolerance: Duration,
+        is_tunnelled: bool,
+    ) -> ProbeRestraint {
+        let pace = self.sharers();
+        match self.state(now, zone) {
+            State::Strained if self.silence(now, zone) < stall_tolerance => {
+                ProbeRestraint { pace, tolerance: pace.min(4) }
+            }
+            State::Strained => ProbeRestraint { pace, tolerance: 1 },
+            // All pings would pile up behind the first, and cross together when the border is back.
+            State::Narrow if is_tunnelled => ProbeRestraint { pace, tolerance: 1 },
+            State::Narrow | State::Wide => ProbeRestraint { pace: 1, tolerance: 1 },
+        }
+    }
+
+    /// Whether to leave the regular probe of a member to its own zone, which is heard through a strained border. The
+    /// probes of two large zones can take a third of a narrow link.
+    pub(in crate::swim) fn skips_probe(&self, now: Instant, zone: ZoneId, tolerance: Duration, rng: &mut Rng) -> bool {
+        if !self.is_strained(now, zone) || self.silence(now, zone) >= tolerance {
+            return false;
+        }
+        let pace = (self.sharers() as usize).min(self.members(zone) / SMALL_ZONE);
+        pace > 1 && rng.below(pace * 2) > 0
+    }
+
+    /// Whether the members of our zone take each other's word for failures in that one, because our own probes have
+    /// had no answer from there for this `time`, and all our checks would cross the border.
+    pub(in crate::swim) fn shares_verdicts(&self, now: Instant, zone: ZoneId, time: Duration) -> bool {
+        let is_unanswered = self.border(zone).is_some_and(|border| border.is_unanswered);
+        self.restraint(zone) > 1 && is_unanswered && self.silence(now, zone) >= time
+    }
+
+    /// Whether it is our turn to ping a member of a zone that has failed as a whole; `None` if it has not. Together, the
+    /// members of our zone send two pings in each probe interval, or one in two at a narrow border.
+    pub(in crate::swim) fn seeks_lost_zone(&self, zone: ZoneId, rng: &mut Rng) -> Option<bool> {
+        let odds = if self.restraint(zone) > 1 { self.home_len() * 2 } else { self.home_len() / 2 };
+        (self.members(zone) == 0).then(|| is_one_in(odds, rng))
+    }
+
+    /// Whether to leave out the copies of a ping in a tunnel, which would cross together after an outage.
+    pub(crate) fn skips_repeated_pings(&self, zone: ZoneId) -> bool {
+        self.restraint(zone) > 1
+    }
+
+    /// Whether a member of that zone gets the coordinates of others from its neighbours there, and not from us.
+    pub(crate) fn skips_coordinates(&self, zone: ZoneId) -> bool {
+        self.is_narrow(zone) && self.members(zone) > SMALL_ZONE * 2
+    }
+}
+
+/// For gossip and the tree.
+impl Borders {
+    /// Whether to gossip to a member of that zone, although the tree reaches it too.
+    pub(in crate::swim) fn gossips_to(&self, zone: ZoneId, rng: &mut Rng) -> bool {
+        is_one_in(self.restraint(zone).pow(2) as usize, rng)
+    }
+
+    /// The shortest retransmission timeout after so many `timeouts`, at a narrow border. A single packet may take long
+    /// to pass, and all members fill its queue, so each backs off as TCP does.
+    pub(in crate::swim) fn narrow_rto(&self, zone: ZoneId, timeouts: u32, is_troubled: bool) -> Duration {
+        let restraint = if is_troubled { self.sharers() } else { 1 };
+        self.rto_to(zone).max(NARROW_RTO.pause(timeouts) * restraint)
+    }
+
+    /// Whether a zone had better fetch the messages that we have lost on the way there. It can do so even if we stop.
+    pub(in crate::swim) fn leaves_to_repair(&self, now: Instant, zone: ZoneId) -> bool {
+        self.is_strained(now, zone) && self.home_len() > 1
+    }
+}
+
+/// For repair and for the search of paths, which one member can do for its whole zone.
+impl Borders {
+    /// By which factor each member of our zone holds back what all of them send to that one.
+    pub(crate) fn restraint(&self, zone: ZoneId) -> u32 {
+        if self.is_narrow(zone) { self.sharers() } else { 1 }
+    }
+
+    /// The same for what is held back only under strain.
+    pub(crate) fn restraint_under_strain(&self, now: Instant, zone: ZoneId) -> u32 {
+        if self.is_strained(now, zone) { self.sharers() } else { 1 }
+    }
+
+    /// Whether to try a state exchange with a failed member there. One exchange brings back a whole zone.
+    pub(crate) fn reconnects(&self, now: Instant, zone: ZoneId, rng: &mut Rng) -> bool {
+        is_one_in(self.restraint_under_strain(now, zone) as usize, rng)
+    }
+
+    /// Our rank among those that might compare events and values with a member there, and how many of them do. What
+    /// one member brings across spreads in its zone.
+    pub(crate) fn comparers(&self, now: Instant, zone: ZoneId, rng: &mut Rng) -> (usize, usize) {
+        match self.state(now, zone) {
+            State::Wide => (0, 1),
+            State::Narrow => (rng.below(self.home_len()), COMPARERS),
+            State::Strained => (rng.below(self.home_len()), 1),
+        }
+    }
+
+    /// Whether to go on waiting for importers that have declined. If congestion holds them up, it would not help if the
+    /// whole zone joined them.
+    pub(crate) fn waits_for_importers(&self, now: Instant, zone: ZoneId, rng: &mut Rng) -> bool {
+        self.is_strained(now, zone) && !is_one_in(self.home_len() * 2, rng)
+    }
+
+    /// Whether to put off one of so many `tests` of paths. All members of our zone have the same doubts, and their
+    /// tests would keep the border strained. A large zone takes them up again gradually.
+    pub(crate) fn puts_off_test(&self, now: Instant, zone: ZoneId, tests: usize, rng: &mut Rng) -> bool {
+        let fade = TESTS_FADE_IN * (self.restraint(zone) - 1);
+        let ago = if fade.is_zero() { fade } else { rng.duration_below(fade) };
+        let then = Instant::ZERO + (now - Instant::ZERO).saturating_sub(ago);
+        self.is_strained(then, zone) && !is_one_in(self.home_len() * tests, rng)
+    }
+}
+
+fn is_one_in(odds: usize, rng: &mut Rng) -> bool {
+    odds <= 1 || rng.below(odds) == 0
+}
+
+const NARROW_RTO: Backoff = Backoff::doubling(Duration::from_millis(50), Duration::from_millis(400));
+/// About so many members of a zone compare events and values across a narrow border.
+const COMPARERS: usize = 3;
+const TESTS_FADE_IN: Duration = Duration::from_secs(12);

@@ -1,0 +1,5 @@
+//! What happens every day to clusters on fast links must cost little time, with both transports.
+
+mod rig;
+mod values;
+mod zones;
