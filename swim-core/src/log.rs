@@ -42,6 +42,7 @@
 //! | `crash_confirmed` | INFO | `member` | the member has crashed: its connection and its port are closed |
 //! | `crash_detection_unavailable` | INFO | `member`, `peer` | its crash would count as silence, as behind a proxy |
 //! | `member_silent` | DEBUG | `member` | silent for a quarter of `stall_tolerance`, so we ask others to ping it |
+//! | `probe_connected` | DEBUG | `member` | the member has not answered, but its host has accepted a connection |
 //! | `stall_tolerance_derived` | INFO | `ms`, `members` | `stall_tolerance` is not set, and this one is in effect |
 //! | `member_degraded` | WARN | `member` | most packets from or to this member (it may be us) get lost or arrive late |
 //! | `member_well` | INFO | `member` | the member is no longer degraded |

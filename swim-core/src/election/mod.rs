@@ -185,6 +185,11 @@ impl Elections {
         self.by_name.get(name).map(|participation| &participation.leadership)
     }
 
+    /// The other members that have taken part in an election, alive or not.
+    pub(crate) fn participants(&self, name: &[u8]) -> impl Iterator<Item = &Name> {
+        self.by_name.get(name).into_iter().flat_map(|it| it.election.participants.known.keys())
+    }
+
     /// Takes a new reading of the system's clock, which says that we may have `slept`.
     pub(crate) fn set_time_of_day(&mut self, cx: &mut Cx<'_>, layers: Layers<'_>, new: TimeOfDay, slept: Duration) {
         self.time_of_day = Some(new);

@@ -280,6 +280,10 @@ impl Core {
             self.answer_event_packet(now, member, request);
             return;
         }
+        // A failed member must learn of that first, or it may take the events of its absence for old ones.
+        if matches!(set, Set::Logs(_)) && !self.swim.is_active(member) {
+            return;
+        }
         let Turn { items, step, wanted } = self.turn(now, member, set, Some(step));
         if let (Set::Values, Some(wanted)) = (set, wanted) {
             self.catch_up.on_list(wanted);

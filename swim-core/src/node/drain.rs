@@ -17,6 +17,8 @@ pub(super) struct Drain {
     long_event_until: Instant,
     /// Whether full state exchanges have been started to pass that event on.
     pub(super) is_exchanging: bool,
+    /// When we have accepted our last user event.
+    pub(super) last_event: Option<Instant>,
 }
 
 impl Node {
@@ -99,6 +101,16 @@ impl Node {
             || now < drain.long_event_until;
         let is_waiting = has_stream || now < drain.tunnelled_until || has_broadcast && swim.active() > 0;
         outbox.is_empty() && tunnels.is_flushed() && !is_waiting
+    }
+
+    /// For the driver: whether we have accepted a user event while our cluster was out of reach, and it still is. To
+    /// wait would not help then, so [`is_drained`](Self::is_drained) is true all the same.
+    #[doc(hidden)]
+    pub fn has_stranded_event(&self) -> bool {
+        let Core { swim, serf, drain, .. } = &self.core;
+        let seeds = &serf.healer.seeds;
+        let has_cluster = !serf.records().failed().is_empty() || seeds.points_anywhere() && !seeds.has_met_members();
+        has_cluster && swim.active() == 0 && drain.last_event.is_some_and(|sent| !swim.has_been_heard_since(sent))
     }
 }
 

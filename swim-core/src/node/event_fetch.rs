@@ -144,12 +144,13 @@ impl Core {
             let patience = STREAM_BACKOFF.pause(fetch.failures.max(if is_strained { 2 } else { 0 }));
             // The member judges the ages of its events when the request arrives, which may be as late as this.
             let deadline = now + patience + rto.min(QUICK * 2) * 4;
-            logs.request(deadline, &self.serf.cursor, fetch.rooms[usize::from(is_abroad)]).write(&wanted, &mut request);
+            let room = fetch.rooms[usize::from(is_abroad)];
+            logs.request(deadline, &self.serf.cursor, &ask.wanted, room).write(&wanted, &mut request);
             self.start_request(peer, Role::Events, deadline, request);
             None
         } else {
             let room = self.room_for_step().saturating_sub(self.paths.shortfall(now, peer));
-            logs.request(now, &self.serf.cursor, room).write(&wanted, &mut request);
+            logs.request(now, &self.serf.cursor, &ask.wanted, room).write(&wanted, &mut request);
             self.send_step(ask.member, Set::NO_LOGS, |out| anti_entropy::fetch(&request, out));
             Some(now + self.swim.dissemination.settling_time_with(rto))
         };

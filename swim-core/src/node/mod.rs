@@ -28,6 +28,8 @@ mod event_fetch;
 pub mod input;
 mod outputs;
 mod paths;
+#[doc(hidden)]
+pub mod standing;
 mod strays;
 mod stream;
 #[cfg(test)]
@@ -661,11 +663,16 @@ impl Core {
     }
 
     /// Reports the sender of an unreadable datagram to the application, if the cause may be a configuration mismatch.
-    /// Reports each sender at most once a minute.
-    fn report_rejected(&mut self, now: Instant, from: SocketAddr, error: DatagramError) {
-        if report_limit::is_mendable(error) && self.rejected.should_report(now, from.ip()) {
+    /// Reports each sender at most once a minute. Returns whether it did.
+    fn report_rejected(&mut self, now: Instant, from: SocketAddr, error: DatagramError) -> bool {
+        if error == DatagramError::ForeignWire && self.is_changing_wire(from) {
+            return false;
+        }
+        let is_due = report_limit::is_mendable(error) && self.rejected.should_report(now, from.ip());
+        if is_due {
             self.serf.report(&mut self.stats, || Event::Rejected { from, error });
         }
+        is_due
     }
 }
 

@@ -8,7 +8,6 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
-use alloc::vec;
 use alloc::vec::Vec;
 use core::hash::BuildHasher;
 use core::mem;
@@ -21,9 +20,11 @@ use crate::ids::{LamportTime, MemberId, Name};
 use crate::serf::Serf;
 use crate::serf::event::{Event, EventOrigin, EventQueue, MemberEvent};
 use crate::serf::member::MemberInfo;
+use crate::serf::user_event::logs::Micros;
 use crate::stats::Stats;
 use crate::time::Instant;
 use crate::timers::Timer;
+use crate::wire::serf::UserEvent;
 
 /// A time window in which events are delayed. It closes `period` after the first event, or earlier if `quiescence`
 /// passes without another event.
@@ -189,30 +190,51 @@ impl MemberCoalescer {
     }
 }
 
-/// Delays user events until the window closes. Of the events with the same name, it keeps only the one with the highest
-/// Lamport time. If several of them have this time, it keeps them all.
+/// Delays user events until the window closes. Of the events with the same name that were sent in one burst, it keeps
+/// only the one with the highest Lamport time. If several of them have this time, it keeps them all.
+///
+/// Usually a window has one burst. But a member that catches up gets the events of many at once.
 #[derive(Debug)]
 pub(crate) struct UserCoalescer {
     window: Window,
-    held: BTreeMap<Box<[u8]>, Latest>,
+    burst: Burst,
+    /// The events of the current burst, by name.
+    held: BTreeMap<Box<[u8]>, Vec<HeldEvent>>,
+    /// Those of the earlier bursts in this window.
+    merged: Vec<HeldEvent>,
     len: usize,
     max: usize,
 }
 
-#[derive(Debug)]
-struct Latest {
-    time: LamportTime,
-    payloads: Vec<(Payload, Option<EventOrigin>)>,
+/// When the first and the last event of a burst were sent.
+#[derive(Debug, Default)]
+struct Burst {
+    first: Micros,
+    last: Micros,
 }
 
-type Payload = Option<Box<[u8]>>;
+#[derive(Debug)]
+struct HeldEvent {
+    ltime: LamportTime,
+    name: Box<[u8]>,
+    payload: Option<Box<[u8]>>,
+    origin: Option<EventOrigin>,
+}
+
+impl Burst {
+    /// Whether an event would have been in one window with this burst, if all had arrived when they were sent.
+    fn includes(&self, sent: Micros, window: &Window) -> bool {
+        let apart = |other: Micros| Duration::from_micros(sent.abs_diff(other));
+        apart(self.first) < window.period && apart(self.last) < window.quiescence
+    }
+}
 
 impl UserCoalescer {
     /// `max` is the number of events that can be delayed at the same time. When it is reached, the window closes, and
     /// all delayed events are reported.
     pub(super) fn new(period: Duration, quiescence: Duration, max: usize) -> Self {
         let window = Window { period, quiescence, end: None };
-        Self { window, held: BTreeMap::new(), len: 0, max }
+        Self { window, burst: Burst::default(), held: BTreeMap::new(), merged: Vec::new(), len: 0, max }
     }
 
     pub(super) fn is_on(&self) -> bool {
@@ -223,26 +245,24 @@ impl UserCoalescer {
         &mut self,
         cx: &mut Cx<'_>,
         events: &mut EventQueue,
-        time: LamportTime,
-        name: &[u8],
-        payload: Option<&[u8]>,
+        event: &UserEvent<'_>,
         origin: Option<EventOrigin>,
+        sent: Micros,
     ) {
-        let payload = (payload.map(Into::into), origin);
-        match self.held.get_mut(name) {
-            Some(latest) if time < latest.time => {}
-            Some(latest) if time == latest.time => {
-                latest.payloads.push(payload);
-                self.len += 1;
-            }
-            Some(latest) => {
-                self.len = self.len + 1 - latest.payloads.len();
-                *latest = Latest { time, payloads: vec![payload] };
-            }
-            None => {
-                self.held.insert(name.into(), Latest { time, payloads: vec![payload] });
-                self.len += 1;
-            }
+        if self.held.is_empty() || !self.burst.includes(sent, &self.window) {
+            self.end_burst();
+            self.burst.first = sent;
+        }
+        self.burst.last = sent;
+        let latest = self.held.entry(event.name.into()).or_default();
+        if latest.first().is_some_and(|held| held.ltime < event.ltime) {
+            self.len -= latest.len();
+            latest.clear();
+        }
+        if latest.first().is_none_or(|held| held.ltime == event.ltime) {
+            let payload = event.payload.as_deref().map(Into::into);
+            latest.push(HeldEvent { ltime: event.ltime, name: event.name.into(), payload, origin });
+            self.len += 1;
         }
         cx.timers.arm(Timer::FlushUserEvents, self.window.heard(cx.now));
         if self.len >= self.max {
@@ -251,15 +271,18 @@ impl UserCoalescer {
         }
     }
 
-    /// Reports the delayed events, sorted by name. Events with the same name are reported in the order in which they
-    /// arrived.
+    fn end_burst(&mut self) {
+        self.merged.extend(mem::take(&mut self.held).into_values().flatten());
+    }
+
+    /// Reports the delayed events by their Lamport times, which keeps the order of each sender.
     fn flush(&mut self, stats: &mut Stats, events: &mut EventQueue) {
         self.window.end = None;
         self.len = 0;
-        for (name, Latest { time: ltime, payloads }) in mem::take(&mut self.held) {
-            for (payload, origin) in payloads {
-                events.push_from(stats, origin, || Event::User { ltime, name: name.clone(), payload, coalesce: true });
-            }
+        self.end_burst();
+        self.merged.sort_by_key(|event| event.ltime);
+        for HeldEvent { ltime, name, payload, origin } in mem::take(&mut self.merged) {
+            events.push_from(stats, origin, || Event::User { ltime, name, payload, coalesce: true });
         }
     }
 }
@@ -291,7 +314,6 @@ mod tests {
     use crate::testing::{accusation, address, alive, heard};
     use crate::wire::codec::Codec;
     use crate::wire::message::Bytes;
-    use crate::wire::serf::UserEvent;
 
     /// A configuration with the coalescing periods of HashiCorp's Serf agent: a window closes after three seconds, or
     /// after one second without events.
@@ -404,7 +426,7 @@ mod tests {
         scene.pass(Duration::from_millis(999));
         assert_eq!(told(&mut scene), [""; 0]);
         scene.pass(Duration::from_millis(1));
-        assert_eq!(told(&mut scene), ["done", "v3", "v3 again"], "by name");
+        assert_eq!(told(&mut scene), ["v3", "v3 again", "done"], "in the order of sending");
         // When the delayed events have been reported, they are forgotten. So a later event is reported even if its
         // Lamport time is lower.
         hear(&mut scene, 2, "deploy", "v2 again", true);

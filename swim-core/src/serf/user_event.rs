@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::buffer::UserEvents;
 use self::buffer::Verdict;
 pub(crate) use self::cursor::{Cursor, History};
+use self::logs::{Micros, micros};
 use crate::cx::Cx;
 use crate::ids::LamportTime;
 use crate::log::{Escaped, log_some};
@@ -194,7 +195,7 @@ impl Serf {
             Verdict::New => {
                 self.cursor.note_unmarked(ltime);
                 self.snapshot.on_user_event(cx.stats, ltime);
-                self.tell_user(cx, event, None);
+                self.tell_user(cx, event, None, micros(cx.now));
                 true
             }
             Verdict::Known | Verdict::KnownWithoutNumber | Verdict::Unwanted => false,
@@ -230,7 +231,7 @@ impl Serf {
         let rest = &mut Reader::new(if self.logs.is_some() { state.rest() } else { &[] });
         self.follow_cursor(cx);
         let has_logs = rest.remaining() > 0;
-        let is_first = sender.is_some() && self.cursor.meet(cx.now, has_logs);
+        let is_first = sender.is_some() && self.cursor.meet(cx.now, self.event_clock.time(), has_logs);
         let skips = match history {
             History::Skipped | History::SkippedBefore => true,
             History::Replayed => false,
@@ -275,13 +276,13 @@ impl Serf {
     }
 
     /// Reports a user event to the application, immediately or after coalescing.
-    fn tell_user(&mut self, cx: &mut Cx<'_>, event: &Message<'_>, origin: Option<EventOrigin>) {
+    fn tell_user(&mut self, cx: &mut Cx<'_>, event: &Message<'_>, origin: Option<EventOrigin>, sent: Micros) {
         let Message { ltime, name, coalesce, .. } = *event;
         let payload = event.payload.as_deref();
         cx.stats.user_events += 1;
         let Self { events, user_coalescer, .. } = self;
         if coalesce && user_coalescer.is_on() {
-            user_coalescer.hold(cx, events, ltime, name, payload, origin);
+            user_coalescer.hold(cx, events, event, origin, sent);
             return;
         }
         let event = || Event::User { ltime, name: name.into(), payload: payload.map(Into::into), coalesce };

@@ -3,15 +3,17 @@
 
 use alloc::vec::Vec;
 
-use crate::ids::MemberId;
+use crate::ids::{KeyringChange, MemberId, Name};
 use crate::roster::Roster;
+use crate::serf::Serf;
 use crate::swim::members::cluster_id::is_of_changed_wire;
+use crate::wire::reader::Reader;
 use crate::wire::serf::kind;
 
 /// Serf's agents acknowledge a query with this prefix, and pass it on, but run no handler.
 pub const QUERY: &[u8] = b"_serf_swim-wire";
 
-/// The answer to [`QUERY`], which is one byte.
+/// The first byte of the answer to [`QUERY`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Consent {
     Given,
@@ -19,6 +21,50 @@ pub enum Consent {
     FixedWire,
     ShortKey,
 }
+
+/// The answer to [`QUERY`]. That of 0.1.4 has only the consent.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Answer {
+    /// A [`Consent`], unless the answer is empty or from a later version.
+    pub consent: Option<u8>,
+    /// Whether its keys have changed, or have to, and would not survive a restart.
+    pub loses_keys: bool,
+    /// Some of the members that it lists as failed. An asker that has restarted does not know them.
+    pub failed: Vec<Name>,
+}
+
+impl Answer {
+    pub fn read(payload: &[u8]) -> Self {
+        let reader = &mut Reader::new(payload);
+        let consent = reader.u8().ok();
+        let loses_keys = reader.u8().is_ok_and(|flags| flags & LOSES_KEYS != 0);
+        let failed = core::iter::from_fn(|| {
+            let len = reader.u8().ok()?;
+            reader.take(len.into()).ok().map(Name::from)
+        });
+        Self { consent, loses_keys, failed: failed.collect() }
+    }
+}
+
+impl Serf {
+    pub(super) fn encode_wire_answer(&self, roster: &Roster) -> Vec<u8> {
+        let consent = self.wire_change.consent;
+        let needs_new_keys = consent == Consent::ShortKey || self.last_keyring_change() > KeyringChange::default();
+        let flags = if needs_new_keys && !self.config.keyring_stored { LOSES_KEYS } else { 0 };
+        let mut out = alloc::vec![consent as u8, flags];
+        for name in self.records.failed().iter().map(|id| roster.slot(*id).name.as_bytes()) {
+            if let Ok(len) = u8::try_from(name.len())
+                && out.len() + name.len() < self.config.query_response_size_limit / 2
+            {
+                out.push(len);
+                out.extend_from_slice(name);
+            }
+        }
+        out
+    }
+}
+
+const LOSES_KEYS: u8 = 1;
 
 #[derive(Debug, Default)]
 pub(crate) struct WireChange {

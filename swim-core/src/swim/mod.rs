@@ -114,6 +114,8 @@ pub(crate) enum Change {
     Restarted(MemberId),
     /// We have raised our own generation.
     GenerationRaised,
+    /// We have refuted the claim that we have failed, whether we have heard it or only expect it.
+    Accused,
     /// A member has died or left, according to the member with this name.
     Departed(MemberId, Name),
     /// A node at another address claims the name of a member.

@@ -161,9 +161,9 @@ impl Swim {
     }
 
     pub(crate) fn handle_ack(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber, has_digest: bool) -> Option<Answered> {
-        if self.is_isolated() && !cx.paths.has_datagrams() && !self.left && self.table.active() > 0 {
+        if self.is_isolated() && !cx.paths.has_datagrams() && self.table.active() > 0 {
             // The news of our death is stuck in stalled tunnels, so do not wait for it.
-            self.announce(cx, self.incarnation(self.local).next(), None);
+            self.refute_unseen(cx);
         }
         self.on_answer(cx);
         if let Some(verdict) = self.detect(|detector, env| detector.on_ack(cx, env, seq, has_digest)) {
@@ -274,6 +274,11 @@ impl Swim {
 
     pub(crate) fn contact(&self, now: Instant) -> Contact {
         self.observer.isolation.contact(now, self.stall_tolerance())
+    }
+
+    /// Whether another member has answered us after this time, or has acknowledged what we have broadcast then.
+    pub(crate) fn has_been_heard_since(&self, time: Instant) -> bool {
+        self.observer.isolation.last_answer() > time || self.dissemination.is_confirmed(time)
     }
 
     /// Sends a ping whose loss has no consequences.
@@ -534,6 +539,7 @@ impl Swim {
     fn refute_unseen(&mut self, cx: &mut Cx<'_>) {
         if !self.left {
             self.announce(cx, self.incarnation(self.local).next(), None);
+            self.changes.push_back(Change::Accused);
         }
     }
 

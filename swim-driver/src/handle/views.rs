@@ -97,8 +97,21 @@ impl<R: Runtime> Cluster<R> {
         self.shared().read(|node| node.stats().clone())
     }
 
+    /// For the agent.
+    #[doc(hidden)]
+    pub fn standing(&self) -> swim_core::node::standing::Standing {
+        self.shared().read(swim_core::Node::standing)
+    }
+
+    /// For the agent: how many live members are known to take part in an election, this one included.
+    #[doc(hidden)]
+    pub fn participants(&self, election: &str) -> usize {
+        self.shared().read(|node| node.participants(election))
+    }
+
     /// Whether all that this member has accepted is sent and acknowledged. After [`shutdown`](Self::shutdown), `false`
-    /// means that the network or a receiver did not take it in time, so that some members may never get it.
+    /// means that the network or a receiver did not take it in time, so that some members may never get it. It is also
+    /// false after a user event, while this member is cut off or has not yet reached its seeds.
     ///
     /// ```no_run
     /// # async fn example(cluster: swim_driver::Cluster<impl swim_driver::Runtime>) {
@@ -109,7 +122,7 @@ impl<R: Runtime> Cluster<R> {
     /// # }
     /// ```
     pub fn is_drained(&self) -> bool {
-        self.shared().with(|node, now| node.node().is_drained(now))
+        self.shared().with(|node, now| node.node().is_drained(now) && !node.node().has_stranded_event())
     }
 
     /// What this member has observed lately, and around the last failures, without payloads or keys. From a file with

@@ -2,9 +2,9 @@
 
 use core::fmt;
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use swim_core::serf::wire_change::{Consent, QUERY};
+use swim_core::serf::wire_change::{Answer, Consent, QUERY};
 use swim_core::{Codec, Name, Query, Status};
 
 use crate::handle::cluster::Cluster;
@@ -80,6 +80,7 @@ impl<R: Runtime> Cluster<R> {
     #[doc(hidden)]
     pub async fn wire_obstacles(&self) -> Vec<(Name, String)> {
         let mut heard = BTreeMap::<Name, Heard>::new();
+        let mut failed = BTreeSet::new();
         for _ in 0..ROUNDS {
             let members = self.members();
             let is_open = |name| heard.get(name).is_none_or(|it: &Heard| it.consent.is_none() && it.acks < ACKS_MAX);
@@ -92,13 +93,9 @@ impl<R: Runtime> Cluster<R> {
             if open.is_empty() || self.is_native() {
                 break;
             }
-            let pace = self.config().swim.gossip_interval.clamp(Duration::from_millis(200), Duration::from_secs(2));
             let filter_nodes =
                 if open.iter().map(|name| name.len() + 2).sum::<usize>() <= FILTER_LEN_MAX { &open[..] } else { &[] };
-            let timeout = Some(pace * 5 * (members.len().ilog10() + 1));
-            let query =
-                Query { name: QUERY, filter_nodes, request_ack: true, relay_factor: 1, timeout, ..Query::default() };
-            let mut answers = match self.query(query) {
+            let mut answers = match self.query(Query { filter_nodes, request_ack: true, ..self.wire_query() }) {
                 Ok(answers) => answers.until_all_answered(),
                 Err(error) => return vec![(self.local().name, format!("it cannot ask the others: {error}"))],
             };
@@ -106,15 +103,49 @@ impl<R: Runtime> Cluster<R> {
                 match answer {
                     QueryAnswer::Ack { from } => heard.entry(from).or_default().acks += 1,
                     QueryAnswer::Response { from, payload } => {
-                        heard.entry(from).or_default().consent = payload.first().copied()
+                        let answer = Answer::read(&payload);
+                        heard.entry(from).or_default().consent = answer.consent;
+                        failed.extend(answer.failed);
                     }
                     QueryAnswer::AllAnswered => {}
                 }
             }
         }
-        let members = if self.is_native() { Vec::new() } else { self.members() };
-        let text = |it: &crate::Member| obstacle(it.status, heard.get(&it.name).copied().unwrap_or_default());
-        members.iter().filter_map(|it| Some((it.name.clone(), text(it)?.to_owned()))).collect()
+        if self.is_native() {
+            return Vec::new();
+        }
+        let mut statuses = BTreeMap::from_iter(failed.into_iter().map(|name| (name, Status::Failed)));
+        statuses.extend(self.members().into_iter().map(|member| (member.name, member.status)));
+        let with_text = |(name, status): (Name, Status)| {
+            let text = obstacle(status, heard.get(&name).copied().unwrap_or_default())?;
+            Some((name, text.to_owned()))
+        };
+        statuses.into_iter().filter_map(with_text).collect()
+    }
+
+    /// For the agent: asks all members, and returns those that would lose changed keys in a restart.
+    #[doc(hidden)]
+    pub async fn members_that_lose_keys(&self) -> BTreeSet<Name> {
+        let mut names = BTreeSet::new();
+        if self.config().wire.keyring.is_empty() {
+            return names;
+        }
+        let Ok(answers) = self.query(self.wire_query()) else { return names };
+        let mut answers = answers.until_all_answered();
+        while let Some(answer) = answers.next().await {
+            if let QueryAnswer::Response { from, payload } = answer
+                && Answer::read(&payload).loses_keys
+            {
+                names.insert(from);
+            }
+        }
+        names
+    }
+
+    fn wire_query(&self) -> Query<'static> {
+        let pace = self.config().swim.gossip_interval.clamp(Duration::from_millis(200), Duration::from_secs(2));
+        let timeout = Some(pace * 5 * (self.summary().members.max(1).ilog10() + 1));
+        Query { name: QUERY, relay_factor: 1, timeout, ..Query::default() }
     }
 
     fn is_native(&self) -> bool {

@@ -45,6 +45,11 @@ pub(super) struct Inbox {
 }
 
 impl Inbox {
+    /// The number of a sender's last event that was delivered, or reported as missed.
+    pub(super) fn last_of(&self, sender: &Sender) -> u64 {
+        self.last.get(sender).copied().unwrap_or(0)
+    }
+
     /// Returns whether the earlier process had a second reader, too.
     pub(super) fn expect_reader(&mut self) -> bool {
         let had_one = self.unread.is_some();
@@ -92,7 +97,7 @@ pub(super) fn padding(seed: u64) -> impl Iterator<Item = u8> {
 }
 
 impl Process {
-    fn sender(&self) -> Option<Sender> {
+    pub(super) fn sender(&self) -> Option<Sender> {
         Some((self.name.clone(), self.cluster.local().generation?.0 as u32))
     }
 }
@@ -173,9 +178,8 @@ impl Observers {
 impl Operator<'_> {
     /// Starts the traffic of a step, and lets it get going.
     pub(super) async fn start_traffic(&self, act: &Act) -> Checked {
-        let Some(traffic) = self.script.traffic.filter(|_| !matches!(act, Act::UnderLoad(_) | Act::Routine(_))) else {
-            return Ok(());
-        };
+        let has_its_own = matches!(act, Act::UnderLoad(_) | Act::Routine(_) | Act::Absence(..));
+        let Some(traffic) = self.script.traffic.filter(|_| !has_its_own) else { return Ok(()) };
         // Enough to keep a narrow border busy when it is back.
         let is_long_cut = matches!(act, Act::ZoneCut(time) if *time > GAP_WAIT);
         self.all.borrow_mut().events_left = traffic.count * if is_long_cut { 6 } else { 1 };

@@ -12,6 +12,7 @@ use std::time::Instant;
 
 use swim_driver::{Cluster, Event, Leader, Member, MemberEvent, Name, Options, Runtime as _};
 
+use super::absence::PURGE;
 use super::delivery::{Inbox, Sender, Traffic, say, talk};
 use super::reader::read;
 use super::world::{Call, Setting};
@@ -96,8 +97,11 @@ pub(super) fn value_of(member: &Member) -> Option<u64> {
 }
 
 pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtime: Simulated) {
-    let Launch { setting, options, seeds, call: (call, delay), traffic, voters, value } =
-        all.borrow_mut().launches.remove(&machine).expect("it was launched");
+    let launch = all.borrow_mut().launches.remove(&machine);
+    let Some(Launch { setting, options, seeds, call: (call, delay), traffic, voters, value }) = launch else {
+        // The operator runs a member on this machine itself.
+        return core::future::pending().await;
+    };
     let (name, side) = (options.config.name.clone(), options.config.tags.get(CLUSTER).unwrap_or_default().to_owned());
     let (snapshot, fresh) = (options.snapshot.clone(), || (runtime.clock(), Inbox::default()));
     let (first_started, inbox) = snapshot.clone().map_or_else(fresh, |path| {
@@ -210,7 +214,8 @@ impl Observers {
         process.log.push((now, event.clone()));
         if let Event::Member { kind, member } = event {
             return process.on_member(kind, member, is_dead);
-        } else if let Event::User { name, .. } = event {
+        } else if let Event::User { name, payload, .. } = event {
+            let name = if *name == *PURGE { payload.unwrap_or(name) } else { name };
             return forbid("event-once", (!process.heard.insert(name)).then(|| "got a user event twice".to_owned()));
         } else if let Event::Query { id, .. } = event {
             // The member that has asked notices if the answer is missing.

@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::time::Instant;
 use std::{env, fs, process};
 
+use swim_core::{Codec, Transport};
 use swim_driver::{Cluster, Event, Name};
 
 use super::checks::{CRASH_DETECTION, DETECTION, MASS_DETECTION};
@@ -107,6 +108,9 @@ impl<'a> Operator<'a> {
     pub(super) async fn play(mut self) -> Checked {
         let mut rng = Rng::new(!self.script.seed);
         let mut waiting: Vec<_> = (0..self.script.members).collect();
+        if self.setting.is_from_serf {
+            self.come_from_serf().await?;
+        }
         self.sim.network().default_link_mut().loss = self.setting.loss();
         let gap = if rng.chance(0.5) { 10 } else { 3000 };
         while !waiting.is_empty() {
@@ -150,12 +154,43 @@ impl<'a> Operator<'a> {
         self.settle().await
     }
 
+    /// Leaves the snapshots of a cluster that has had an event on Serf's wire, and has then changed to the native one.
+    async fn come_from_serf(&mut self) -> Checked {
+        let (mut members, mut readers) = (Vec::new(), Vec::new());
+        for Place { machine, name, disk } in self.places.clone() {
+            self.add_machine(&machine);
+            let mut options = self.setting.options(&name, self.machines[&machine]);
+            options.config.wire.codec = Codec::Serf;
+            options.config.allow_wire_change = true;
+            options.config.transport = Transport::Udp;
+            options.snapshot = Some(self.snapshot(&name, disk));
+            let member = Cluster::start_on(self.sim.runtime(&machine), options).await.expect("the options are valid");
+            // It fails for the first member, which joins itself.
+            let _failed = member.join(&[&self.places[0].machine]).await;
+            readers.push(member.events());
+            members.push(member);
+        }
+        self.sim.sleep(self.setting.bound(secs(10))).await;
+        members[0].user_event(b"long ago", None, false).expect("the event is short");
+        self.sim.sleep(self.setting.bound(secs(10))).await;
+        forbid("one-cluster", members[0].use_native_wire().await.err().map(|error| error.to_string()))?;
+        self.sim.sleep(secs(5)).await;
+        for (member, mut events) in members.into_iter().zip(readers) {
+            // An event that nobody has read would be reported to the next process.
+            while events.next().await.is_some_and(|event| !matches!(event, Event::User { .. })) {}
+            member.shutdown().await;
+        }
+        self.machines.keys().for_each(|machine| self.sim.crash(machine));
+        Ok(())
+    }
+
     async fn act(&mut self, act: &Act) -> Checked {
         match *act {
             Act::Step(ref step) => return self.step(step).await,
             Act::UnderLoad(trouble) => self.under_load(trouble).await?,
             Act::Spells(ref spells) => self.cast(spells).await?,
             Act::Routine(routine) => self.routine(routine).await?,
+            Act::Absence(place, absence) => self.absence(place, absence).await?,
             Act::Wait(time) => self.wait(time).await?,
             Act::ZoneCut(time) => {
                 self.cut(&self.zone(0), time);
@@ -323,7 +358,8 @@ impl<'a> Operator<'a> {
         match fault {
             Fault::Pause if self.setting.suspends => {
                 self.sim.partition(&[&[&machine]]);
-                self.sim.suspend(&machine, time);
+                let stop = if self.setting.freezes { Simulation::freeze } else { Simulation::suspend };
+                stop(self.sim, &machine, time);
             }
             Fault::Pause => self.sim.pause(&machine, time),
             Fault::Cut => self.sim.partition(&[&[&machine]]),
@@ -438,13 +474,15 @@ impl<'a> Operator<'a> {
         if side == OURS {
             options.seeds = self.places[..self.script.seeds].iter().map(|seed| seed.machine.clone()).collect();
             if self.script.snapshots {
-                fs::create_dir_all(&self.disks).expect("the temporary directory is writable");
-                options.snapshot = Some(self.disks.join(format!("{name}.{disk}")));
+                options.snapshot = Some(self.snapshot(&name, disk));
             }
         }
         if self.script.coalescing {
             (options.config.serf.coalesce_period, options.config.serf.quiescent_period) = (secs(3), secs(1));
         }
+        // As in the agent. Only an absence has events that ask for it.
+        options.config.serf.user_coalesce_period = secs(3);
+        options.config.serf.user_quiescent_period = secs(1);
         if self.script.traffic.is_some_and(|traffic| traffic.is_forgetful) {
             (options.config.serf.event_retention, options.config.serf.event_retention_bytes) = (secs(5), 12_000);
             self.all.borrow_mut().is_forgetful = true;
@@ -471,16 +509,26 @@ impl<'a> Operator<'a> {
             value: self.next(),
         };
         self.all.borrow_mut().launches.insert(machine.clone(), launch);
-        if self.machines.insert(machine.clone(), number).is_none() {
-            let (all, host) = (self.all.clone(), machine.clone());
-            self.sim.node(&machine, move |runtime| program(all.clone(), host.clone(), runtime));
-            self.connect_zones();
-        } else {
+        if self.machines.contains_key(&machine) {
             self.sim.restart(&machine);
+        } else {
+            self.add_machine(&machine);
         }
         while !self.all.borrow().running.contains_key(&machine) {
             self.sim.sleep(ms(1)).await;
         }
+    }
+
+    fn add_machine(&mut self, machine: &str) {
+        self.machines.insert(machine.to_owned(), self.machines.len());
+        let (all, host) = (self.all.clone(), machine.to_owned());
+        self.sim.node(machine, move |runtime| program(all.clone(), host.clone(), runtime));
+        self.connect_zones();
+    }
+
+    fn snapshot(&self, name: &str, disk: u64) -> PathBuf {
+        fs::create_dir_all(&self.disks).expect("the temporary directory is writable");
+        self.disks.join(format!("{name}.{disk}"))
     }
 
     pub(super) async fn stop(&mut self, place: usize, stop: Stop) {

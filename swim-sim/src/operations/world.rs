@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::absence::Absence;
 use super::everyday::Routine;
 use super::ledger::{Report, report};
 use super::load::Trouble;
@@ -51,6 +52,10 @@ pub(super) struct Setting {
     pub(super) reader: Reader,
     /// Whether a pause is a suspend, which stops the machine's clock and its network.
     pub(super) suspends: bool,
+    /// Whether a suspend stops the time of day as well.
+    pub(super) freezes: bool,
+    /// Whether the snapshots are from a cluster that has begun on Serf's wire.
+    pub(super) is_from_serf: bool,
     /// Whether a member that comes back at a new address brings its snapshot.
     pub(super) moves_disks: bool,
     /// Whether the last event of a member that retires follows a burst.
@@ -126,6 +131,8 @@ pub(super) enum Act {
     UnderLoad(Trouble),
     Spells(Vec<Spell>),
     Routine(Routine),
+    /// The member in this place misses events, and comes back.
+    Absence(usize, Absence),
 }
 
 /// A fault of the network that overlaps with an act.
@@ -251,7 +258,7 @@ impl World {
         dealer.note("scale", &SCALES.map(|it| it.1), scale);
         let members = place(rng, sizes);
         let seeds = pick(rng, &[1, 2, 3]).min(members - 1);
-        let setting = Setting {
+        let mut setting = Setting {
             is_drawn: true,
             hours,
             transport: dealer.deal("transport", &[Transports::Udp, Transports::Tcp, Transports::Mixed]),
@@ -274,6 +281,7 @@ impl World {
             all_vote: true,
             excuses_lateness: true,
             has_tight_bounds: true,
+            ..Setting::default()
         };
         let every = dealer.deal("event-every", &[None, Some(secs(1)), Some(ms(20)), Some(ms(1))]);
         let is_forgetful = rng.chance(0.15);
@@ -311,6 +319,13 @@ impl World {
             let restart = Step::Restart(0..1, Stop::Shutdown, ms(0), pick(rng, &[Back::Same, Back::Empty]));
             let last = [Act::Step(restart), Act::Step(Step::Retire(members - 1)), Act::Wait(secs(2 * 3600))];
             scenes.extend(last.map(|act| (act, None)));
+        }
+        // A lease needs a clock that runs.
+        setting.freezes = dealer.deal("freezes", &[false, true]) && !script.election;
+        setting.is_from_serf = dealer.deal("from-serf", &[false, false, true]) && script.snapshots;
+        let absences = [None, None, Some(Absence::Stopped), Some(Absence::Frozen), Some(Absence::CutOff)];
+        if let Some(absence) = dealer.deal("absence", &absences).filter(|it| it.suits(&script)) {
+            scenes.insert(0, (Act::Absence(seed as usize % members, absence), None));
         }
         let mut world = Self { script, setting, scenes };
         if EVERYDAY.contains(&dealer.scale) {
@@ -378,6 +393,8 @@ const SIMPLIFICATIONS: &[fn(&mut World)] = &[
     |world| world.setting.call = Call::Nothing,
     |world| world.setting.reader = Reader::None,
     |world| world.setting.suspends = false,
+    |world| world.setting.freezes = false,
+    |world| world.setting.is_from_serf = false,
     |world| world.setting.moves_disks = false,
     |world| world.setting.ends_with_burst = false,
     |world| world.setting.unequal = Unequal::Nothing,

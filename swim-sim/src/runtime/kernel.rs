@@ -40,6 +40,8 @@ pub(super) struct Kernel {
     ready: Mutex<VecDeque<usize>>,
     /// For each process that has been suspended: until when, and for how long in all.
     suspends: Mutex<BTreeMap<Process, (Instant, Duration)>>,
+    /// For each process that has been frozen: how far its time of day is behind.
+    lags: Mutex<BTreeMap<Process, Duration>>,
 }
 
 /// Everything that `Kernel` keeps behind one lock. Code that holds the lock must not drop futures, because their
@@ -190,6 +192,7 @@ impl Kernel {
             state: Mutex::new(state),
             ready: Mutex::default(),
             suspends: Mutex::default(),
+            lags: Mutex::default(),
         })
     }
 
@@ -222,6 +225,16 @@ impl Kernel {
         let ((until, slept), end) = (suspends.entry(process).or_default(), self.now() + time);
         *slept += end - self.now().max(*until);
         *until = end.max(*until);
+    }
+
+    /// The time since 1970, as a process sees it.
+    pub(super) fn time_of_day(&self, process: Process) -> Duration {
+        let lags = self.lags.lock().unwrap_or_else(PoisonError::into_inner);
+        (self.now() - Instant::ZERO).saturating_sub(lags.get(&process).copied().unwrap_or_default())
+    }
+
+    pub(super) fn set_back_time_of_day(&self, process: Process, time: Duration) {
+        *self.lags.lock().unwrap_or_else(PoisonError::into_inner).entry(process).or_default() += time;
     }
 
     /// The virtual time at which the programs' clock shows `time`.

@@ -156,6 +156,15 @@ impl Simulation {
         }
     }
 
+    /// Like [`suspend`](Self::suspend), but the time of day stands still too, as when a hypervisor pauses a machine. It
+    /// stays behind afterwards.
+    pub fn freeze(&self, name: &str, time: Duration) {
+        if let Some(process) = self.process(name) {
+            self.suspend(name, time);
+            self.outside().kernel.set_back_time_of_day(process, time);
+        }
+    }
+
     /// The virtual time, on the clock that programs see unless they have been suspended.
     pub fn clock(&self) -> std::time::Instant {
         self.outside().now()

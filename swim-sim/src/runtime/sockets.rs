@@ -180,7 +180,7 @@ impl Runtime for Simulated {
 
     /// Each simulation begins in 1970.
     fn time_of_day(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + (self.kernel.now() - Instant::ZERO)
+        SystemTime::UNIX_EPOCH + self.kernel.time_of_day(self.process)
     }
 
     async fn bind_udp(&self, address: SocketAddr) -> io::Result<(SimulatedUdp, SocketAddr)> {

@@ -177,3 +177,17 @@ fn a_member_that_restarts_often_forgets_old_senders() {
         assert_eq!(heads.each_ref().map(|head| snapshot.contains(head)), kept);
     }
 }
+
+/// Such a snapshot has only a Lamport time, and the later ones of this member keep that as their floor.
+#[test]
+fn a_member_that_began_with_a_snapshot_of_serf_is_told_of_expired_events() {
+    let mut net = five(2, |config| config.serf.event_retention = secs(5));
+    send(&mut net, "n2", 0..3, ms(100));
+    stop(&mut net, "n5");
+    resume(&mut net, "n5", &[Record::EventClock(LamportTime(3))]);
+    let snapshot = stop(&mut net, "n5");
+    send(&mut net, "n1", 10..1010, ms(20));
+    resume(&mut net, "n5", &snapshot);
+    assert!(missed(&net, "n5") > 0);
+    assert_heard_or_missed(&net, "n5", 1000);
+}

@@ -395,3 +395,23 @@ fn a_backlog_crosses_a_narrow_border_and_nothing_is_given_up() {
     let bytes = net.world_mut().network_mut().usage(border).unwrap().bytes_passed;
     assert!(bytes < 7 * 1500 * 400, "{bytes} bytes are a copy of the backlog for each member");
 }
+
+#[test]
+fn a_member_that_catches_up_merges_only_the_events_that_were_sent_together() {
+    let mut net = five(1, |config| {
+        config.serf.user_coalesce_period = secs(3);
+        config.serf.user_quiescent_period = secs(1);
+    });
+    net.partition(&[&["n4"]]);
+    for (sender, payload, pause) in [("n2", "a", 2000), ("n1", "b", 100), ("n1", "c", 2000), ("n2", "d", 9000)] {
+        let event = UserEvent { name: b"purge", payload: Some(payload.as_bytes()), coalesce: true };
+        net.on(sender, |node, now| node.user_event(now, event)).expect("the event is short");
+        net.run_for(ms(pause));
+    }
+    net.heal();
+    net.run_for(secs(20));
+    for name in ["n3", "n4"] {
+        let payloads = Vec::from_iter(net.user_events(name).into_iter().map(|told| told.payload));
+        assert_eq!(payloads, ["a", "c", "d"], "{name}");
+    }
+}

@@ -228,3 +228,25 @@ fn it_refuses_new_events_and_goes_on_without_its_future_and_handle() {
         assert_eq!(OTHERS.map(|name| heard(all, name)), [1; 4]);
     });
 }
+
+#[test]
+fn an_event_that_nobody_can_have_got_is_not_drained() {
+    for setup in [native, serf] {
+        stories(2, async |all, rng| {
+            all.start(&NAMES, rng, setup).await;
+            say(&all.at("d"), 1, 10);
+            all.sim.sleep(secs(5)).await;
+            all.start(&["alone"], rng, |options| options.seeds.clear()).await;
+            all.start(&["lost"], rng, |options| options.seeds = vec!["10.9.9.9".to_owned()]).await;
+            all.sim.partition(&[&["d"], &["e"]]);
+            all.sim.sleep(secs(120)).await;
+            for (name, sends, is_drained) in
+                [("alone", true, true), ("lost", true, false), ("d", false, true), ("e", true, false)]
+            {
+                say(&all.at(name), sends.into(), 10);
+                assert!(shutdown(all, name).await < ms(500), "{name}");
+                assert_eq!(all.at(name).is_drained(), is_drained, "{name}");
+            }
+        });
+    }
+}

@@ -1,5 +1,6 @@
 //! Tests machines that are suspended, and clocks that are set: `docs/protocol/membership.md` 10.
 
+use swim_driver::Event;
 use swim_sim::{TestNet, ms, secs};
 
 use crate::delivery::{assert_heard, assert_rest, five, send};
@@ -21,6 +22,43 @@ fn a_suspended_member_gets_the_events_of_its_sleep() {
         sim.heal();
         sim.sleep(secs(30)).await;
         assert_eq!(take(&mut events, 9).await, "x");
+    });
+}
+
+#[test]
+fn a_member_whose_clocks_all_stood_still_gets_the_events_of_its_pause() {
+    // `a` has sent an event before, `b` has not, and `d` is new.
+    stories(3, async |members, rng| {
+        members.start(&["a", "b", "c"], rng, |_| ()).await;
+        let (sim, mut events) = (members.sim, members.at("c").events());
+        members.at("a").user_event(b"w", None, false).unwrap();
+        sim.sleep(secs(1)).await;
+        sim.partition(&[&["c"]]);
+        sim.freeze("c", secs(300));
+        members.start(&["d"], rng, |_| ()).await;
+        for sender in ["a", "b", "d"] {
+            members.at(sender).user_event(b"x", None, false).unwrap();
+        }
+        sim.sleep(secs(300)).await;
+        sim.heal();
+        sim.sleep(secs(60)).await;
+        assert_eq!(take(&mut events, 9).await, "wxxx");
+    });
+}
+
+#[test]
+fn a_newcomer_that_was_away_gets_no_events_from_before_its_join() {
+    stories(3, async |members, rng| {
+        members.start(&["a", "b"], rng, |_| ()).await;
+        members.at("a").user_event(b"x", None, false).unwrap();
+        members.sim.sleep(secs(60)).await;
+        members.start(&["c"], rng, |_| ()).await;
+        members.sim.partition(&[&["c"]]);
+        members.sim.freeze("c", secs(300));
+        members.sim.sleep(secs(300)).await;
+        members.sim.heal();
+        members.sim.sleep(secs(60)).await;
+        assert_eq!(members.count("c", |event| matches!(event, Event::User { .. } | Event::Missed { .. })), 0);
     });
 }
 

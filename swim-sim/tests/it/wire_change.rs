@@ -252,3 +252,48 @@ fn a_label_comes_in_by_rounds() {
         });
     }
 }
+
+#[test]
+fn no_member_is_rejected_during_the_change() {
+    stories(10, async |all, rng| {
+        all.start(&NAMES, rng, on_serfs_wire).await;
+        all.at("a").use_native_wire().await.unwrap();
+        all.sim.sleep(secs(60)).await;
+        assert_eq!(NAMES.map(|name| all.count(name, |event| matches!(event, Event::Rejected { .. }))), [0; 5]);
+    });
+}
+
+#[test]
+fn the_only_seed_follows_its_cluster_although_it_guesses_the_native_wire() {
+    let with_one_seed = |options: &mut Options| {
+        on_serfs_wire(options);
+        options.seeds.truncate(1);
+    };
+    stories(3, async |all, rng| {
+        all.start(&NAMES, rng, with_one_seed).await;
+        all.sim.crash("a");
+        all.sim.sleep(secs(30)).await;
+        all.launch("a", |options| {
+            with_one_seed(options);
+            options.config.wire.codec = Codec::Native;
+        });
+        settle(all, &NAMES, Codec::Serf).await;
+    });
+}
+
+#[test]
+fn a_restarted_member_learns_from_others_who_has_failed() {
+    stories(3, async |all, rng| {
+        all.start(&NAMES, rng, on_serfs_wire).await;
+        all.sim.crash("e");
+        all.sim.sleep(secs(120)).await;
+        reboot(all, "c");
+        settle(all, &NAMES[..4], Codec::Serf).await;
+        assert!(all.at("c").member(b"e").is_none());
+        let obstacles = all.at("c").use_native_wire().await.unwrap_err().obstacles;
+        assert!(matches!(&obstacles[..], [(name, text)] if name.as_bytes() == b"e" && text.contains("failed")));
+        all.at("c").force_leave(b"e", false).await.unwrap();
+        all.sim.sleep(secs(5)).await;
+        all.at("c").use_native_wire().await.unwrap();
+    });
+}

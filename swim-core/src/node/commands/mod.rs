@@ -326,6 +326,9 @@ impl Node {
             if core.stats.broadcasts_too_long > too_long {
                 core.note_long_event(now);
             }
+            if sent.is_ok() {
+                core.drain.last_event = Some(now);
+            }
             sent
         })
     }

@@ -115,11 +115,13 @@ impl Core {
         *counter += 1;
         let (cx, ..) = self.parts(now);
         log_some!(cx, DEBUG, "datagram_dropped", from = from, error = error);
-        if let DatagramError::NotSealed | DatagramError::NotOpened = error {
+        if self.report_rejected(now, from, error)
+            && matches!(error, DatagramError::NotSealed | DatagramError::NotOpened)
+        {
+            let (cx, ..) = self.parts(now);
             let text = StreamError::from(error).answer().unwrap_or_default();
             log_some!(cx, ERROR, "datagram_refused", from = from, error = text);
         }
-        self.report_rejected(now, from, error);
     }
 
     /// Logs the sender if anything in its messages was refused by a rule or a limit, at most once a minute for each

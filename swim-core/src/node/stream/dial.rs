@@ -38,6 +38,25 @@ pub(crate) struct Dials {
     has_healed: bool,
     /// The addresses at which other nodes have last given us their states. They need not be the advertised ones.
     pub(crate) reached: Vec<SocketAddr>,
+    /// The seeds and former members that have answered our last dial, but could not read it.
+    pub(crate) unreadable: Vec<SocketAddr>,
+}
+
+impl Dials {
+    pub(crate) const fn is_rejoining(&self) -> bool {
+        self.rejoin.is_some()
+    }
+
+    fn note_result(&mut self, peer: SocketAddr, result: Result<(), ExchangeError>) {
+        use ExchangeError::{Closed, Frame, Rejected, Stream};
+        self.unreadable.retain(|address| *address != peer);
+        // The failure is that of TLS, which the driver does.
+        if matches!(result, Err(Rejected | Frame(_) | Closed | Stream(StreamFailure::Other)))
+            && self.unreadable.len() < UNREADABLE_MAX
+        {
+            self.unreadable.push(peer);
+        }
+    }
 }
 
 /// An attempt to rejoin the cluster of an earlier run through the members of its snapshot.
@@ -90,6 +109,7 @@ impl Core {
     pub(super) fn on_seed_result(&mut self, now: Instant, dial: Dial, result: Result<(), ExchangeError>) {
         self.reopen_wire_choice(dial);
         self.serf.healer.on_seed_tried(dial.peer, result);
+        self.dials.note_result(dial.peer, result);
         match dial.initiator {
             Initiator::Join(id) => self.on_join_result(now, id, dial.peer, result),
             Initiator::Rejoin => self.on_rejoin_result(now, dial.peer, result),
@@ -273,6 +293,7 @@ impl Core {
     }
 }
 
+const UNREADABLE_MAX: usize = 64;
 /// The pauses before we dial a busy seed again. Jitter makes each of them up to twice as long.
 const REDIAL: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::MAX);
 const REDIALS_MAX: u32 = 4;

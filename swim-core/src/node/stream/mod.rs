@@ -34,7 +34,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::ids::{CommandId, SequenceNumber, StreamId};
-use crate::log::log_some;
+use crate::log::{log, log_some};
 use crate::node::Core;
 use crate::node::datagram::report_limit::{REFUSED_MAX, Reported, as_datagram_error};
 use crate::node::input::{ExchangeError, StreamAction, StreamFailure, StreamInput};
@@ -289,6 +289,11 @@ impl Core {
         match input {
             StreamInput::Opened => {
                 if !core::mem::replace(&mut stream.opened, true) {
+                    if let Role::Probe(seq) = role
+                        && let Some(member) = self.swim.detector.target(seq)
+                    {
+                        log!(self, DEBUG, "probe_connected", member = self.roster.slot(member).name);
+                    }
                     self.stream_opened(envelope, now, id, role);
                 }
             }

@@ -197,6 +197,17 @@ impl Core {
                 self.serf.wire_change.due = from.ids.first().copied();
                 self.dial_at(now, Dial::new(dial.initiator, dial.peer));
             }
+            // One of our members has restarted without a snapshot, and has guessed the native format. It follows us
+            // if we join it, as an agent of Serf would.
+            StreamMessage::PushPull(state)
+                if codec == Codec::Native
+                    && self.wire_choice == WireChoice::Settled
+                    && state.entries.len() == 1
+                    && self.facts(now, Peer { address: dial.peer, state, from }).is_known =>
+            {
+                self.finish(id);
+                self.dial_for(now, dial, Purpose::Rejoin);
+            }
             StreamMessage::PushPull(state) => {
                 self.finish(id);
                 let name = state.entries.first().map_or(&b""[..], |entry| entry.name);
@@ -273,6 +284,16 @@ impl Core {
         self.swim.codec() == Codec::Serf
             && self.serf.wire_change.consent == Consent::Given
             && self.serf.life() == Life::Alive
+    }
+
+    /// Whether bytes in the other format are from a member that changes its wire a moment before or after us.
+    pub(in crate::node) fn is_changing_wire(&self, from: SocketAddr) -> bool {
+        if self.may_leave_serfs_wire() {
+            return self.swim.member_at(&self.roster, from).is_some();
+        }
+        // The port of an incoming connection is not that of the member.
+        let is_there = |member| self.roster.address(member).ip().to_canonical() == from.ip().to_canonical();
+        self.swim.cluster_id.ids().first().copied().is_some_and(is_of_changed_wire) && self.swim.others().any(is_there)
     }
 }
 

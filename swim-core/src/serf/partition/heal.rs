@@ -289,6 +289,10 @@ impl Healer {
         self.try_later(cx, peer, true);
     }
 
+    pub(crate) fn misses_any(&self) -> bool {
+        !self.remembered.is_empty()
+    }
+
     pub(crate) fn forget_remembered(&mut self) {
         self.remembered.clear();
     }

@@ -89,7 +89,10 @@ impl Serf {
     fn handle_internal_query(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, to: Return, name: &[u8], payload: &[u8]) {
         match name {
             PING => {} // The asker only wants the ack.
-            wire_change::QUERY => self.respond_internally(cx, swim, &to, &[self.wire_change.consent as u8]),
+            wire_change::QUERY => {
+                let answer = self.encode_wire_answer(cx.roster);
+                self.respond_internally(cx, swim, &to, &answer);
+            }
             name_conflict::QUERY => self.answer_conflict(cx, swim, &to, payload),
             _ => match KeyOperation::from_query(name) {
                 Some(operation) => self.queue_key_task(cx, to, operation, payload),

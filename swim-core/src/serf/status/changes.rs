@@ -46,6 +46,7 @@ impl Serf {
             Change::Moved(id) => self.on_moved(cx, swim, id),
             Change::Restarted(id) => self.on_restarted(cx, swim, id),
             Change::GenerationRaised => self.renew_values(cx, swim),
+            Change::Accused => self.cursor.note_absence(),
             Change::Departed(id, accuser) => {
                 self.on_departed(cx, swim, id, &accuser);
                 self.hurry_leave(cx, swim);

@@ -1,5 +1,5 @@
-//! Which user events this process is owed (docs/protocol/repair.md 7): all from its join on, and of the earlier ones,
-//! those after its place in each sender's log. The snapshot carries these places from one process to the next.
+//! Which user events this process is owed (docs/protocol/repair.md 7): in each sender's log, all after an event that it
+//! has had, and otherwise all after its join. The snapshot carries the places in the logs from one process to the next.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -15,6 +15,11 @@ use crate::wire::serf::event_log::LogId;
 pub(crate) struct Cursor {
     /// When we first met our cluster; until then, when we started.
     joined: Micros,
+    /// The event clock of the cluster then.
+    joined_ltime: LamportTime,
+    /// Whether the cluster has taken us for failed since. Our clocks may have stood still, so that later events seem to
+    /// be older than our join.
+    was_absent: bool,
     has_met: bool,
     /// Whether the snapshot knows of a cluster, and its identity, which is 0 if it has none.
     pub(in crate::serf) cluster: Option<u64>,
@@ -65,6 +70,8 @@ impl Cursor {
         let (joined, floor) = (micros(now), LamportTime(0));
         Self {
             joined,
+            joined_ltime: floor,
+            was_absent: false,
             has_met: false,
             cluster: None,
             next_expiry: MENTIONED_WITHIN,
@@ -111,13 +118,22 @@ impl Cursor {
         }
     }
 
-    /// Must be called when we merge the state of another member. Returns whether that is the first.
-    pub(super) fn meet(&mut self, now: Instant, has_logs: bool) -> bool {
-        let is_first = !self.has_met;
-        if is_first {
-            (self.joined, self.has_met, self.knows_logs) = (micros(now), true, has_logs);
+    /// Must be called when we merge the state of another member, with our event `clock` after that. Returns whether
+    /// that state is the first.
+    pub(super) fn meet(&mut self, now: Instant, clock: LamportTime, has_logs: bool) -> bool {
+        if self.has_met {
+            return false;
         }
-        is_first
+        self.has_met = true;
+        self.joined = micros(now);
+        self.joined_ltime = clock;
+        self.knows_logs = has_logs;
+        true
+    }
+
+    /// Must be called when we have had to refute our failure.
+    pub(in crate::serf) const fn note_absence(&mut self) {
+        self.was_absent = self.has_met;
     }
 
     /// Notes that we are done with the events up to this Lamport time, without a head that says so.
@@ -161,14 +177,22 @@ impl Cursor {
         self.resumes() && at.sent < self.joined - COMPARED_FOR
     }
 
-    /// Whether the application has to be told if the events of a log up to this one are lost.
-    pub(super) fn is_promised(&self, now: Instant, at: Position, has_begun: bool) -> bool {
-        !self.is_before_join(now, at) || self.resumes() && (has_begun || self.floor == LamportTime(0))
+    /// Whether the application has to be told if the events of a log up to this one are lost, although it has had no
+    /// event of that log.
+    pub(super) fn is_promised(&self, now: Instant, at: Position) -> bool {
+        !self.is_before_join(now, at) || self.resumes() && at.ltime >= self.floor
     }
 
     /// The age of an event was measured with the clocks of other members, which may run a little faster than ours.
-    pub(super) const fn is_before_join(&self, now: Instant, at: Position) -> bool {
-        at.sent + (micros(now) - at.sent) / DRIFT_ONE_IN < self.joined
+    pub(super) fn is_before_join(&self, now: Instant, at: Position) -> bool {
+        at.ltime < self.later_from() && at.sent + (micros(now) - at.sent) / DRIFT_ONE_IN < self.joined
+    }
+
+    /// The Lamport time from which events count as later than our join, whatever their age.
+    ///
+    /// Without an absence, ages are the better evidence: our seed may have been as new as we were, with a clock at 0.
+    pub(super) const fn later_from(&self) -> LamportTime {
+        if self.was_absent { self.joined_ltime } else { LamportTime(u64::MAX) }
     }
 
     /// In microseconds.

@@ -241,7 +241,7 @@ impl Serf {
         while let Some(output) = self.logs.as_mut().and_then(Logs::poll) {
             match output {
                 Output::Event(origin, Entry { position, content, .. }) => {
-                    self.tell_user(cx, &content.at(position.ltime), Some(origin));
+                    self.tell_user(cx, &content.at(position.ltime), Some(origin), position.sent);
                 }
                 // The earlier process has counted and coalesced it.
                 Output::Repeat(origin, Entry { position, content, .. }) => {

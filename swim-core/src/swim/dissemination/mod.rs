@@ -361,6 +361,11 @@ impl Dissemination {
         self.tree.iter_mut().for_each(|tree| tree.on_review(cx, table, can_fetch, retention_bytes));
     }
 
+    /// Whether some member has got what we have sent along the tree at this time.
+    pub(super) fn is_confirmed(&self, time: Instant) -> bool {
+        self.tree.as_ref().is_some_and(|tree| time < tree.reliable.confirmed)
+    }
+
     pub(crate) fn borders(&self) -> &Borders {
         self.tree.as_ref().map_or(Borders::none(), |tree| &tree.reliable.borders)
     }

@@ -185,6 +185,7 @@ impl Swim {
         }
         if id == self.local {
             self.refute(cx, "suspect", accusation.from, accusation.incarnation);
+            self.changes.push_back(Change::Accused);
             return;
         }
         self.table.set(id, State::Suspect, accusation.incarnation, cx.now, cx.targets);
@@ -213,6 +214,7 @@ impl Swim {
         }
         if id == self.local && !self.left {
             self.refute(cx, "dead", accusation.from, accusation.incarnation);
+            self.changes.push_back(Change::Accused);
             return Outcome::Known;
         }
         self.depart(cx, id, told, accusation.incarnation, Some(accusation));

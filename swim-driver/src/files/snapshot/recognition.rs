@@ -8,7 +8,7 @@ use std::path::Path;
 use swim_core::serf::snapshot::Record;
 
 /// Checks that the file at `path` is a snapshot that can be read into memory. An empty file is one.
-pub(super) fn check(path: &Path) -> io::Result<()> {
+pub(crate) fn check(path: &Path) -> io::Result<()> {
     // Look before opening: opening a named pipe or a device may block.
     let found = fs::metadata(path)?;
     if found.is_dir() {

@@ -212,7 +212,7 @@ impl Logs {
         let (Some(gap), Some(log)) = (self.gaps.get_mut(&id), self.logs.get_mut(&id)) else { return false };
         // We may have had the events of a log that we have forgotten.
         let is_promised = |lost: Position| {
-            (log.has_begun || lost.sent > self.evicted) && cursor.is_promised(now, lost, log.has_begun)
+            log.has_had || (log.has_begun || lost.sent > self.evicted) && cursor.is_promised(now, lost)
         };
         // Others may have waited for the event before we heard of it. We would fare no better, unless we have only
         // just met them or lost the sender.
@@ -324,13 +324,15 @@ impl Logs {
         ask
     }
 
-    /// The beginning of a request whose answer may have `room` bytes.
-    pub(crate) fn request(&self, now: Instant, cursor: &Cursor, room: usize) -> Request {
+    /// The beginning of a request for the `wanted` events, whose answer may have `room` bytes.
+    pub(crate) fn request(&self, now: Instant, cursor: &Cursor, wanted: &[Wanted], room: usize) -> Request {
         let since_join = cursor.since_join(now);
         // A log that has begun may go on with events from before our join, if our seed was behind.
         let age_max = since_join + since_join / 16 + AGE_MARGIN.as_micros() as u64;
         let room = room.min(self.held_bytes_max().saturating_sub(self.held_bytes).max(ROOM_MIN));
-        Request { room: room as u32, age_max, replay_from: cursor.past_from() }
+        let had = wanted.iter().filter_map(|it| self.logs.get(&it.log)).filter(|log| log.has_had);
+        let replay_from = had.map(|log| log.done.ltime).fold(cursor.past_from().min(cursor.later_from()), Ord::min);
+        Request { room: room as u32, age_max, replay_from }
     }
 
     /// Handles a member's word that it does not have the events of a log up to `position`, of those that we wanted.

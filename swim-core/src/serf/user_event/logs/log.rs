@@ -111,6 +111,9 @@ pub(super) struct Log {
     pub(super) known: u64,
     /// Whether we know that all events after `done` are meant for us.
     pub(super) has_begun: bool,
+    /// Whether we have had one of its events, in this process or before the snapshot. Then all later ones are promised,
+    /// however old they seem.
+    pub(super) has_had: bool,
     /// Whether `done` is from the snapshot, which does not say when the event was sent.
     pub(super) is_resumed: bool,
     /// The delivered events that we keep for other members, in order.
@@ -139,6 +142,7 @@ impl Log {
             done: Position::START,
             known: 0,
             has_begun: false,
+            has_had: false,
             is_resumed: false,
             retained: VecDeque::new(),
             dropped: Position::START,
@@ -149,6 +153,13 @@ impl Log {
             doubt: Doubt::default(),
             rewound_from: None,
         }
+    }
+
+    /// Notes that `done` is from the snapshot. Unless that `is_exact`, we may have had later events too.
+    pub(super) const fn resume(&mut self, is_exact: bool) {
+        self.is_resumed = true;
+        self.has_begun = is_exact;
+        self.has_had = is_exact;
     }
 
     /// Whether the sender is still listed, so that the log may go on.

@@ -142,7 +142,10 @@ impl Logs {
 
     /// Lets the cursor decide again about the logs that have not moved since the snapshot.
     pub(super) fn doubt_resumed(&mut self) {
-        self.logs.values_mut().for_each(|log| log.has_begun &= !log.is_resumed);
+        for log in self.logs.values_mut().filter(|log| log.is_resumed) {
+            log.has_begun = false;
+            log.has_had = false;
+        }
     }
 
     /// Goes back in a log of the snapshot, so that the events from `first` on come again. Returns its head there.
@@ -153,7 +156,9 @@ impl Logs {
         if number > 0 {
             log.skip_to(Position { number, ltime: head.ltime, sent: micros(now) });
         }
-        (log.known, log.rewound_from, log.has_begun, log.is_resumed) = (head.number, Some(head), true, true);
+        log.known = head.number;
+        log.rewound_from = Some(head);
+        log.resume(true);
         self.make_room(now);
         self.logs.insert(id, log);
         self.known_sum = None;
@@ -317,14 +322,15 @@ impl Logs {
             }
             self.make_room(now);
             let log = self.logs.entry(id).or_insert(Log::new(&header.stamp));
-            if let Some((Head { number, ltime }, has_begun)) = cursor.take_head(id) {
+            if let Some((Head { number, ltime }, is_exact)) = cursor.take_head(id) {
                 // The snapshot does not say when its head was sent. An old log must not pass for a new one, or it would
                 // come back to members that have forgotten it.
                 // But the head may be a recent event that nobody else has.
                 let is_old = cursor.is_outdated(at) && (number <= at.number || ltime <= cursor.last_outdated);
                 let sent = if is_old { at.sent } else { micros(now) };
                 log.skip_to(Position { number, ltime, sent });
-                (log.has_begun, log.is_resumed, self.known_sum) = (has_begun, true, None);
+                log.resume(is_exact);
+                self.known_sum = None;
             }
         }
         let log = self.logs.get_mut(&id)?;
@@ -459,6 +465,7 @@ impl Logs {
         entry.position.sent = entry.position.sent.max(log.done.sent);
         (log.done, log.known, log.has_begun) = (entry.position, log.known.max(entry.position.number), true);
         log.is_resumed = false;
+        log.has_had = true;
         self.output.push_back(Output::Done(id, log.head()));
         if !entry.is_told {
             self.output.push_back(output(log.origin(entry.position.number), entry.clone()));

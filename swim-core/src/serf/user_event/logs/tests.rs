@@ -136,7 +136,7 @@ fn an_answer_shows_what_is_not_there() {
     tick(&mut logs, 0..=30);
     let mut answer = |first, last, room| {
         let (mut request, mut out, now) = (Vec::new(), Vec::new(), at(30_000));
-        logs.request(now, &cursor(), room)
+        logs.request(now, &cursor(), &[], room)
             .write(&[Wanted { log: LogId::of(b"a", GENERATION), first, last }], &mut request);
         assert!(logs.answer(now, &request, usize::MAX, &mut out) && out.len() <= room);
         let reader = &mut Reader::new(&out);
@@ -285,7 +285,7 @@ fn an_importer_says_so_while_it_makes_progress() {
     let [known, unknown] = [b"a", b"b"].map(|name| Wanted { log: LogId::of(name, GENERATION), first: 2, last: 5 });
     let is_pending = |logs: &mut Logs, millis, wanted: &[Wanted]| {
         let (mut request, mut answer) = (Vec::new(), Vec::new());
-        logs.request(at(millis), &cursor(), 1000).write(wanted, &mut request);
+        logs.request(at(millis), &cursor(), &[], 1000).write(wanted, &mut request);
         assert!(logs.answer(at(millis), &request, 1000, &mut answer));
         logs.check();
         Found::read(&mut Reader::new(&answer)) == Some(Found::Pending(known.log))
@@ -306,7 +306,7 @@ fn an_importer_passes_on_what_the_sender_has_dropped() {
         assert!([1, 6].iter().all(|number| arrive(&mut logs, now, &header(b"a", *number), 1)));
         logs.note_passed(now, &cursor(), id(b"a"), (MemberId(1), is_sender), Position::of(now, &dropped));
         let (mut request, mut answer) = (Vec::new(), Vec::new());
-        logs.request(now, &cursor(), 1000).write(wanted, &mut request);
+        logs.request(now, &cursor(), &[], 1000).write(wanted, &mut request);
         assert!(logs.answer(now, &request, 1000, &mut answer));
         Found::read(&mut Reader::new(&answer)) == Some(Found::Dropped(dropped))
     };

@@ -81,6 +81,10 @@ impl Isolation {
         Some(now - since)
     }
 
+    pub(crate) const fn last_answer(&self) -> Instant {
+        self.answered
+    }
+
     pub(crate) fn contact(&self, now: Instant, tolerance: Duration) -> Contact {
         if self.is_isolated() || now - self.contact.1 < tolerance * 2 { self.contact.0 } else { Contact::InTouch }
     }

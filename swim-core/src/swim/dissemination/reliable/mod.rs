@@ -65,7 +65,7 @@ pub(crate) struct Reliable {
     /// Until then, a late ack is more likely to wait in a queue than to be lost.
     queued_until: Instant,
     /// Some peer has got the messages that were queued before this time.
-    confirmed: Instant,
+    pub(super) confirmed: Instant,
     /// Whether all members can fetch events and values. If not, these do not expire.
     can_fetch: bool,
     pub(super) borders: Borders,
