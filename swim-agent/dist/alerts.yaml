@@ -68,10 +68,20 @@ groups:
           summary: Another cluster is at the address of a seed or of a former member.
           manual: docs/troubleshooting.md#warnings-about-seeds-and-other-clusters
       - alert: SwimEventsLost
-        expr: increase(swim_user_event_repairs_total{outcome="missed"}[10m]) > 0
+        # An agent that was down for long learns of its loss before the first scrape, so the counter shows no increase.
+        expr: >-
+          increase(swim_user_event_repairs_total{outcome="missed"}[10m]) > 0
+          or (swim_user_event_repairs_total{outcome="missed"} > 0
+          unless swim_user_event_repairs_total{outcome="missed"} offset 10m)
         annotations:
           summary: This member has missed user events that nobody retains any more.
           manual: docs/troubleshooting.md#events-or-answers-are-missing
+      - alert: SwimNoLeader
+        expr: max by (job, election) (swim_leader_known) == 0
+        for: 2m
+        annotations:
+          summary: Nobody leads an election. The command `swim leader` has the reason.
+          manual: docs/agent.md#elections
       - alert: SwimTlsRefused
         expr: increase(swim_tls_refusals_total[10m]) > 0
         annotations:

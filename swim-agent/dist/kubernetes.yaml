@@ -41,11 +41,20 @@ spec:
         runAsNonRoot: true
         runAsUser: 65534
         fsGroup: 65534
+        seccompProfile:
+          type: RuntimeDefault
       containers:
         - name: swim
           image: registry.example.org/swim:0.1.5
           # Without a host in -bind, the agent listens on IPv4 and IPv6.
-          args: [agent, -config-dir=/etc/swim, "-bind=:7946", -advertise=$(POD_IP)]
+          args: [agent, -config-dir=/etc/swim, "-bind=:7946", -advertise=$(POD_IP), "-metrics-addr=:9100"]
+          ports:
+            - name: metrics
+              containerPort: 9100
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop: [ALL]
           env:
             - name: POD_IP
               valueFrom:

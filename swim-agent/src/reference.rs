@@ -9,7 +9,7 @@ use swim_driver::Options;
 use swim_driver::metric_table::{COUNTERS, GAUGES, Known, queues};
 
 use crate::config::table::{FLAGS, Field, SETTINGS, Settings};
-use crate::metrics::prometheus::OWN;
+use crate::metrics::prometheus::{ELECTIONS, OWN};
 
 const UPDATE: &str = "UPDATE_DOCS=1 cargo test --workspace --lib reference";
 
@@ -112,7 +112,7 @@ fn metrics() -> String {
     let queues = queues(&Known::default().summary).map(|(name, _)| code(name)).join(", ");
     page += &format!("\nEvery 30 s, statsd also gets {queues}.\n");
     page += &format!("\n## Only in the agent\n{}", head(&["Prometheus", "Meaning"]));
-    page.extend(OWN.map(|(name, help)| row(&[&code(name), help])));
+    page.extend(OWN.into_iter().chain(ELECTIONS).map(|(name, help)| row(&[&code(name), help])));
     page + &row(&["`swim_build_info`", "Always 1, with the label `version`."])
 }
 

@@ -13,4 +13,5 @@ mod predecessor;
 mod reload;
 mod retry_join;
 pub(crate) mod run;
+pub(crate) mod validate;
 mod wire_format;

@@ -2,6 +2,7 @@
 
 use core::net::SocketAddr;
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ use crate::discovery::multicast::{self, Wanted};
 use crate::discovery::seeds::Seeds;
 use crate::discovery::srv::{self, Services};
 use crate::events::handlers::Handler;
-use crate::handle::files;
+use crate::handle::{elections, files};
 use crate::log::console::Console;
 use crate::log::syslog::Syslog;
 use crate::log::{Format, Level};
@@ -51,6 +52,8 @@ pub(crate) struct Plan {
     pub(crate) syslog: Option<Syslog>,
     pub(crate) handlers: Vec<Arc<Handler>>,
     pub(crate) services: Services,
+    /// The sizes of the elections, by name.
+    pub(crate) elections: BTreeMap<String, usize>,
     /// The plan for mDNS discovery, if it is enabled.
     pub(crate) discovery: Option<multicast::Plan>,
 }
@@ -69,6 +72,7 @@ impl Plan {
         correct(&mut settings, |warning| console.say(warning));
         key::decode(&settings.encrypt_key).map_err(|error| format!("Invalid encryption key: {error}"))?;
         let handlers = Handler::parse_all(&settings.event_handlers)?;
+        let elections = elections::parse(&settings.elections, |warning| console.say(warning))?;
         let log_level = Level::from_name(&settings.log_level).map_err(|error| error.to_string())?;
         let syslog = settings.enable_syslog.then(|| Syslog::new(&settings.syslog_facility));
         let syslog = syslog.transpose().map_err(|error| format!("Syslog setup failed: {error}"))?;
@@ -134,7 +138,19 @@ impl Plan {
         };
         configure(&mut options, &settings)?;
         tls::configure(&mut options, &settings)?;
-        Ok(Self { settings, options, rpc, metrics, log_level, log_format, syslog, handlers, services, discovery })
+        Ok(Self {
+            settings,
+            options,
+            rpc,
+            metrics,
+            log_level,
+            log_format,
+            syslog,
+            handlers,
+            services,
+            elections,
+            discovery,
+        })
     }
 
     /// Reads the tags file and the keyring file, checks the node name, and adds the configured encryption key. This is
@@ -165,6 +181,19 @@ impl Plan {
             options.config.serf.quiescent_period = QUIESCENT_NATIVE;
         }
         Ok(())
+    }
+}
+
+/// Tries to write a file beside the keyring.
+pub(super) fn warn_of_fixed_keyring(path: &str) {
+    if !path.is_empty()
+        && let Err(error) = files::check_replaceable(path.as_ref())
+    {
+        warn!(
+            target: "agent",
+            "Cannot replace keyring file {path}: {error}. Changes of keys will be reported as failed, as the next start \
+             would not know them"
+        );
     }
 }
 
@@ -373,14 +402,6 @@ fn read_files(options: &mut Options, settings: &Settings) -> Result<(), String> 
         config.wire.keyring = files::read_keyring(settings.keyring_file.as_ref())?;
         let count = config.wire.keyring.keys().len();
         info!(target: "agent", "Restored keyring with {count} keys from {}", settings.keyring_file);
-        if let Err(error) = files::check_replaceable(settings.keyring_file.as_ref()) {
-            warn!(
-                target: "agent",
-                "Cannot replace keyring file {}: {error}. Changes of keys will be reported as failed, as the next start \
-                 would not know them",
-                settings.keyring_file
-            );
-        }
         config.serf.keyring_stored = true;
     }
     Ok(())

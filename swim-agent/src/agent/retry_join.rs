@@ -123,7 +123,9 @@ async fn join(agent: Arc<Agent>, mut changes: watch::Receiver<Plan>) {
         }
         let pause = backoff.pause(pauses);
         pauses = pauses.saturating_add(1);
-        warn!(target: "agent", "Join failed: {}, retrying in {}", error.text, go_duration(pause));
+        if !error.is_first {
+            warn!(target: "agent", "Join failed: {}, retrying in {}", error.text, go_duration(pause));
+        }
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             // `changed` fails only if the agent is exiting.

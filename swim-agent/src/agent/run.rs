@@ -22,19 +22,21 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
 
 use crate::agent::notify::Supervisor;
-use crate::agent::plan::{Launch, Plan};
+use crate::agent::plan::{Launch, Plan, warn_of_fixed_keyring};
 use crate::agent::reload::Reload;
 use crate::agent::retry_join::RetryJoin;
 use crate::agent::{banner, dev, foreign_wire, predecessor};
 use crate::config::Settings;
+use crate::discovery::list::List;
 use crate::discovery::multicast::{self, Multicast};
 use crate::discovery::seeds::Seeds;
 use crate::events::handlers::{Handlers, Policy};
 use crate::events::streams::Streams;
 use crate::events::values::Told;
 use crate::events::{AgentEvent, Events, Source, StreamItem};
+use crate::handle::elections::Elections;
 use crate::handle::files::write_keyring;
-use crate::handle::ready::Joins;
+use crate::handle::ready::{Outcome, Readiness};
 use crate::handle::tags::TagsFile;
 use crate::handle::values::ValuesFile;
 use crate::handle::{Agent, Exit, failure};
@@ -83,6 +85,7 @@ fn live(launch: &Launch, console: &Console) -> Result<u8, String> {
         running.stop().await;
         code
     });
+    platform::hand_over_outputs();
     // Do not wait for threads of the runtime: name lookups and slow disks may still block them.
     runtime.shutdown_background();
     code
@@ -129,6 +132,7 @@ impl<'a> Running<'a> {
         let supervisor = Supervisor::of_environment()?;
         console.say("Starting Serf agent...");
         plan.complete()?;
+        warn_of_fixed_keyring(&plan.settings.keyring_file);
         let runtime = Tokio::current().map_err(|error| format!("Failed to start the runtime: {}", io_text(&error)))?;
         // Wait before the member starts, so that it does not join only to end.
         let predecessor = Predecessor::new(&runtime);
@@ -156,6 +160,7 @@ impl<'a> Running<'a> {
         let metrics_address = metrics_listener.as_ref().and_then(|listener| listener.local_addr().ok());
         let metrics = measure(&settings);
         let agent = Arc::new(Agent {
+            elections: Elections::enter(&cluster, plan.elections),
             cluster,
             rpc_auth: settings.rpc_auth.clone(),
             history: log.history().clone(),
@@ -164,13 +169,15 @@ impl<'a> Running<'a> {
             handlers: plan.handlers.clone(),
             services: plan.services,
             seeds: Seeds::default(),
-            joins: Joins::default(),
+            readiness: Readiness::new(before_joining(launch, &settings)),
             tags_file: TagsFile::new(&settings.tags_file),
             values_file,
             chooses_wire: settings.wire == "auto",
             exits,
         });
         tokio::spawn(metrics.follow(agent.cluster.clone(), dumps));
+        let awaiting = Arc::clone(&agent);
+        tokio::spawn(async move { awaiting.await_readiness().await });
         if let Some(listener) = metrics_listener {
             let agent = Arc::clone(&agent);
             tokio::spawn(server::serve(listener, move |request| http::answer(Arc::clone(&agent), request)));
@@ -359,6 +366,16 @@ impl<'a> Running<'a> {
     }
 }
 
+fn before_joining(launch: &Launch, settings: &Settings) -> Outcome {
+    let has_seeds =
+        !settings.start_join.is_empty() || !settings.retry_join.is_empty() || !List::all(settings).is_empty();
+    match (has_seeds, launch.dev) {
+        (true, _) => Outcome::Open,
+        (false, true) => Outcome::First,
+        (false, false) => Outcome::NoSeeds,
+    }
+}
+
 /// Opens the ports for mDNS, RPC and metrics.
 async fn listen(
     discovery: Option<multicast::Plan>,
@@ -451,6 +468,7 @@ async fn watch_events(mut events: Events<impl Source>, handlers: Handlers, agent
                             tell(&agent, &handlers, Arc::new(changed));
                         }
                     }
+                    Event::IsolationOver { .. } => agent.readiness.note_return(),
                     // Nobody has voted, so the name may be free when a supervisor tries again.
                     Event::NameLost { responses: 0, .. } => agent.exit(Exit::JoinFailed),
                     Event::NameLost { .. } => agent.exit(Exit::NameLost),

@@ -22,11 +22,15 @@ Runs an agent, one member of a cluster, until it is stopped.",
 };
 
 fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
+    Ok(run::run(&launch(parsed)?))
+}
+
+pub(super) fn launch(parsed: &Parsed) -> Result<Launch, Failure> {
     let flags = settings(parsed).map_err(Failure::Message)?;
     // As in Serf, both flags accept files as well as directories.
     let sources = parsed.iter().filter(|(name, _)| matches!(*name, "config-file" | "config-dir"));
     let sources = sources.map(|(_, path)| path.into());
-    Ok(run::run(&Launch { flags, sources: sources.collect(), dev: parsed.is_on("dev") }))
+    Ok(Launch { flags, sources: sources.collect(), dev: parsed.is_on("dev") })
 }
 
 fn settings(parsed: &Parsed) -> Result<Settings, String> {

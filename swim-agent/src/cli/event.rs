@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure};
+use crate::cli::{Command, Failure, warn_of_late_flag};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::printable::shown;
 
@@ -43,6 +43,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         }
     };
     let json = wants_json(parsed)?;
+    warn_of_late_flag(&COMMAND, payload);
     let coalesce = parsed.text("coalesce").is_none() || parsed.is_on("coalesce");
     let sent = connect(parsed)?.event(name, payload, coalesce);
     sent.map_err(|error| Failure::Message(format!("Error sending event: {error}")))?;

@@ -5,9 +5,10 @@ use std::process::ExitCode;
 use crate::cli::columns::columns;
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure, say};
+use crate::cli::{Command, Failure, listed, say, warn};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::printable::shown;
+use crate::rpc::client::{Client, Stream};
 use crate::rpc::messages::KeyReply;
 
 const fn key(name: &'static str, help: &'static str) -> Flag {
@@ -100,10 +101,23 @@ fn apply(parsed: &Parsed, change: &Change, key: &str) -> Result<ExitCode, Failur
         Ok((reply, error)) if error.is_empty() => {
             let result = serde_json::json!({ "messages": reply.messages, "nodes": reply.nodes });
             report(json, &result, change.done)?;
+            warn_of_unstored_keys(&mut client);
             Ok(ExitCode::SUCCESS)
         }
         Ok((reply, error)) => failed(&reply, &error),
         Err(error) => failed(&KeyReply::default(), &error.to_string()),
+    }
+}
+
+/// Names the members that a restart would lock out. An agent that cannot tell, such as Serf's, causes no warning.
+pub(super) fn warn_of_unstored_keys(client: &mut Client<Box<dyn Stream>>) {
+    let names = client.unstored_keys().unwrap_or_default();
+    if !names.is_empty() {
+        warn(&format!(
+            "These members do not store their keys, so a restart after a change of the key locks them out: {}. \
+             Give each of them a -keyring-file with the keys that are in use.",
+            listed(&names)
+        ));
     }
 }
 

@@ -18,6 +18,7 @@ mod interrupt;
 mod join;
 mod keygen;
 mod keys;
+mod leader;
 mod leave;
 mod man;
 mod members;
@@ -34,7 +35,9 @@ mod tags;
 pub(crate) mod tls;
 #[cfg(feature = "top")]
 mod top;
+mod validate;
 mod version;
+mod watch;
 mod why;
 mod wire;
 
@@ -46,7 +49,7 @@ use std::process::ExitCode;
 use crate::config::flags::{self, Flag, Parsed};
 use output::say;
 
-use crate::printable::{printable_lines, shown_lines};
+use crate::printable::{printable_lines, shown, shown_lines};
 use crate::program;
 
 /// One sub-command.
@@ -85,6 +88,7 @@ const COMMANDS: &[&Command] = &[
     &join::COMMAND,
     &keygen::COMMAND,
     &keys::COMMAND,
+    &leader::COMMAND,
     &leave::COMMAND,
     &man::COMMAND,
     &members::COMMAND,
@@ -100,7 +104,9 @@ const COMMANDS: &[&Command] = &[
     &tls::COMMAND,
     #[cfg(feature = "top")]
     &top::COMMAND,
+    &validate::COMMAND,
     &version::COMMAND,
+    &watch::COMMAND,
     &why::COMMAND,
     &wire::COMMAND,
 ];
@@ -192,8 +198,9 @@ enum Call<'a> {
 impl<'a> Call<'a> {
     fn new(arguments: &'a [String]) -> Self {
         // `-v` and `--version` take effect anywhere in the arguments, even after `--`, because Serf looks for them
-        // first.
-        if arguments.iter().any(|argument| argument == "-v" || argument == "--version") {
+        // first. But the command that `watch` runs keeps its own.
+        let is_watch = arguments.first().is_some_and(|first| first == "watch");
+        if !is_watch && arguments.iter().any(|argument| argument == "-v" || argument == "--version") {
             return Self::Version;
         }
         let is_flag = |argument: &String| argument.starts_with('-');
@@ -251,6 +258,31 @@ fn complain(text: &str) {
     let _ = writeln!(stderr(), "{text}");
 }
 
+/// Prints a warning to standard error, so that the output for scripts stays as it is.
+fn warn(text: &str) {
+    complain(&format!("Warning: {text}"));
+}
+
+/// Flags end at the first other argument, as in Serf. So one behind a name becomes the `payload`.
+fn warn_of_late_flag(command: &Command, payload: Option<&str>) {
+    let Some(word) = payload.filter(|word| word.starts_with('-')) else { return };
+    let name = word.trim_start_matches('-').split('=').next();
+    if command.flags.unwrap_or_default().iter().any(|flag| Some(flag.name) == name) {
+        warn(&format!("'{}' is sent as the payload. To use it as a flag, put it before the name.", shown(word)));
+    }
+}
+
+/// Names for a message. Of many, only the first are shown.
+fn listed(names: &[String]) -> String {
+    let first = Vec::from_iter(names.iter().take(LISTED_MAX).map(|name| shown(name))).join(", ");
+    match names.len().saturating_sub(LISTED_MAX) {
+        0 => first,
+        more => format!("{first}, and {more} more"),
+    }
+}
+
+const LISTED_MAX: usize = 20;
+
 /// The flags of commands that define none. These commands take only `-format`.
 const NO_FLAGS: &[Flag] = &[format::FORMAT];
 
@@ -275,7 +307,7 @@ mod tests {
     #[test]
     fn what_arguments_ask_for() {
         #[rustfmt::skip]
-        let table: [(&[&str], &str); 17] = [
+        let table: [(&[&str], &str); 18] = [
             (&[],                               "unknown"),
             (&["bogus"],                        "unknown"),
             (&["help"],                         "help "),
@@ -289,6 +321,7 @@ mod tests {
             (&["members", "--", "-h"],          "run members -- -h"),
             (&["-v"],                           "version"),
             (&["members", "--", "-v"],          "version"),
+            (&["watch", "--", "grep", "-v"],    "run watch -- grep -v"),
             (&["members", "-version"],          "run members -version"),
             (&["-version"],                     "version"),
             (&["-rpc-addr=x", "members"],       "flags first members"),

@@ -1,20 +1,23 @@
 //! The command `query`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, stdout};
 use std::process::ExitCode;
 
 use serde::Serialize;
+use swim_tokio::swim_core::serf::expression::Expression;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, render};
 use crate::cli::interrupt::exit_on_interrupt;
 use crate::cli::output::say_bytes;
-use crate::cli::{Command, Failure, say};
+use crate::cli::{Command, Failure, complain, listed, say, warn, warn_of_late_flag};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::config::parse_tag;
 use crate::printable::{shown, shown_lines};
-use crate::rpc::client::{Progress, Question};
+use crate::rpc::client::{Client, Progress, Question, Stream};
+use crate::rpc::filter::Filter;
+use crate::rpc::messages::Member;
 
 pub(crate) const COMMAND: Command = Command {
     name: "query",
@@ -44,7 +47,7 @@ Example:  query -tag role=web -timeout=5s load",
             name: "tag",
             kind: Kind::Text,
             hint: " key=regexp",
-            help: "Ask only members whose tag matches. May be given several times.",
+            help: "Ask only members whose tag contains a match; write ^prod$ for the whole\nvalue. May be given several times.",
         },
         Flag {
             name: "timeout",
@@ -56,7 +59,7 @@ Example:  query -tag role=web -timeout=5s load",
             name: "until-answered",
             kind: Kind::Bool,
             hint: "",
-            help: "End when all asked members have answered; fail at the timeout.",
+            help: "End when all asked members have answered. Fail if one that was named or\nhas acknowledged does not, or if a filter is invalid.",
         },
         RPC_ADDR,
         RPC_AUTH,
@@ -84,13 +87,17 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         Some(other) => return Err(Failure::Message(format!("Invalid format: {other}"))),
     };
     let nodes: Vec<_> = parsed.all("node").map(str::to_owned).collect();
-    let request_ack = !parsed.is_on("no-ack");
+    let shows_acks = !parsed.is_on("no-ack");
     let timeout = parsed.duration("timeout").unwrap_or_default();
     let until_answered = parsed.is_on("until-answered");
+    // Only its ack shows that a member has begun, if it fails before it answers.
+    let request_ack = shows_acks || until_answered;
     let question = Question { name, payload, nodes: &nodes, tags, request_ack, relay_factor, timeout, until_answered };
 
     let mut client = connect(parsed)?;
     exit_on_interrupt(1, None);
+    warn_of_late_flag(&COMMAND, payload);
+    check_filters(&mut client, &question)?;
     let failed = |error| Failure::Message(format!("Error sending query: {error}"));
     client.query(&question).map_err(failed)?;
     if as_text {
@@ -98,6 +105,8 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     }
     let mut answers = Answers { acks: None, responses: BTreeMap::new() };
     let mut responses = 0_usize;
+    let mut expected = BTreeSet::from_iter(nodes.iter().cloned());
+    let mut answered = BTreeSet::new();
     let all_answered = loop {
         let answer = match client.progress().map_err(failed)? {
             Progress::Answer(answer) => answer,
@@ -106,7 +115,9 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         };
         let from = answer.from;
         match answer.payload {
+            None if !shows_acks => _ = expected.insert(from),
             None => {
+                expected.insert(from.clone());
                 if as_text {
                     say(&format!("Ack from '{}'", shown(&from)));
                 }
@@ -114,6 +125,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
             }
             Some(payload) => {
                 responses += 1;
+                answered.insert(from.clone());
                 if as_text {
                     print_response(&from, &payload);
                 } else {
@@ -123,14 +135,58 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         }
     };
     if as_text {
-        if request_ack {
+        if shows_acks {
             say(&format!("Total Acks: {}", answers.acks.iter().flatten().count()));
         }
         say(&format!("Total Responses: {responses}"));
     } else {
         say(&render(Some("json"), &answers, String::new)?);
     }
+    let silent = Vec::from_iter(expected.difference(&answered).cloned());
+    if until_answered && !silent.is_empty() {
+        complain(&format!("No answer from: {}", listed(&silent)));
+        return Ok(ExitCode::FAILURE);
+    }
     Ok(if until_answered && !all_answered { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}
+
+/// Warns of filters for tags that probably select other members than the user means.
+fn check_filters(client: &mut Client<Box<dyn Stream>>, question: &Question<'_>) -> Result<(), Failure> {
+    let tags = &question.tags;
+    if let Some((key, text)) = tags.iter().find(|(_, text)| Expression::read(text).is_none()) {
+        let text = format!("the filter {}={} is not in RE2's syntax, so no member is asked", shown(key), shown(text));
+        if question.until_answered {
+            return Err(Failure::Message(format!("Error sending query: {text}")));
+        }
+        warn(&text);
+        return Ok(());
+    }
+    if tags.is_empty() {
+        return Ok(());
+    }
+    let members = client.members_filtered(&BTreeMap::new(), "alive", "");
+    let mut members = members.map_err(|error| Failure::Message(format!("Error sending query: {error}")))?;
+    members.retain(|member| question.nodes.is_empty() || question.nodes.contains(&member.name));
+    let anywhere = tags.iter().map(|(key, text)| (key.clone(), format!("(?s:.*)(?:{text})(?s:.*)"))).collect();
+    // The filters of a list have limits that those of a query lack.
+    let (Ok(anywhere), Ok(whole)) = (Filter::whole(anywhere, "", ""), Filter::whole(tags.clone(), "", "")) else {
+        return Ok(());
+    };
+    let matches =
+        |filter: &Filter, member: &Member| filter.matches(b"", "", |key| member.tags.get(key).map(Into::into));
+    members.retain(|member| matches(&anywhere, member));
+    if members.is_empty() {
+        warn("no live member matches the filters.");
+    }
+    let has_anchors = tags.values().all(|text| text.starts_with('^') || text.ends_with('$'));
+    members.retain(|member| !matches(&whole, member));
+    if !members.is_empty() && !has_anchors {
+        let names = listed(&Vec::from_iter(members.into_iter().map(|member| member.name)));
+        warn(&format!(
+            "the query also goes to {names}, where only a part of the tag matches. Write -tag 'key=^value$'."
+        ));
+    }
+    Ok(())
 }
 
 /// Prints a response. Most responses are the output of a script and end in a line feed, which is left out. On a

@@ -1,5 +1,6 @@
 //! The command `why`.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -69,8 +70,15 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         _ => return Err(Failure::Usage("At most one member may be specified.")),
     };
     let json = wants_json(parsed)?;
-    let Collection { failed, journals, unasked } = (connect(parsed)?.collect_journals(name))
-        .map_err(|error| Failure::Message(format!("Error fetching the journals: {error}")))?;
+    let mut client = connect(parsed)?;
+    let not_fetched = |error| Failure::Message(format!("Error fetching the journals: {error}"));
+    let Collection { failed, journals, unasked, mut down } = client.collect_journals(name).map_err(not_fetched)?;
+    if !name.is_empty() && failed.is_empty() {
+        let members = client.members_filtered(&BTreeMap::new(), "", "").map_err(not_fetched)?;
+        if members.iter().all(|member| member.name != name) {
+            return Err(Failure::Message(format!("No member is called {}. 'swim members' lists them", shown(name))));
+        }
+    }
     let sources = Vec::from_iter(journals.into_iter().map(|(member, bytes)| Fetched { member, journal: bytes.leak() }));
     if let Some(path) = parsed.text("save") {
         save(&sources, Path::new(path))
@@ -78,6 +86,12 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     }
     let (mut failures, clock) = explain(&sources, failed).map_err(Failure::Message)?;
     failures.drain(..failures.len().saturating_sub(if name.is_empty() { LISTED_MAX } else { 1 }));
+    // Only the latest failure of a member can still last.
+    for failure in failures.iter_mut().rev() {
+        if let Some(down) = down.remove(&failure.member) {
+            failure.note_still_down(down.dialled, &down.together);
+        }
+    }
 
     let mut lines = Vec::new();
     for failure in &failures {

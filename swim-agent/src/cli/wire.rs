@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
+use crate::cli::keys::warn_of_unstored_keys;
 use crate::cli::{Command, Failure};
 use crate::config::flags::Parsed;
 use crate::printable::shown;
@@ -16,7 +17,7 @@ pub(crate) const COMMAND: Command = Command {
 Shows the wire format of the cluster and, if that is Serf's, what stands in
 the way of the native one. With the argument native, changes the whole running
 cluster if every member agrees, and otherwise nothing. The only way back is to
-restart all members with -wire=serf.
+restart all members with -wire=serf, which splits the cluster meanwhile.
 
 Example:  wire native",
     flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),
@@ -31,9 +32,9 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         _ => return Err(Failure::Usage("A running cluster can change only to the wire format native.")),
     };
     let json = wants_json(parsed)?;
-    let (wire, obstacles) = connect(parsed)?
-        .wire(changes)
-        .map_err(|error| Failure::Message(format!("Error asking the members: {error}")))?;
+    let mut client = connect(parsed)?;
+    let (wire, obstacles) =
+        client.wire(changes).map_err(|error| Failure::Message(format!("Error asking the members: {error}")))?;
     let mut text = format!("Wire format: {}", shown(&wire));
     if !obstacles.is_empty() {
         text += "\nThese members stand in the way of the native one:";
@@ -42,5 +43,6 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         text += "\nAll members can change to the native one";
     }
     report(json, &serde_json::json!({ "wire": wire, "obstacles": obstacles }), &text)?;
+    warn_of_unstored_keys(&mut client);
     Ok(if changes && wire != "native" { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }

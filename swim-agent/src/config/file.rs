@@ -260,7 +260,7 @@ mod tests {
             "disable_journal_sharing": true, "label": "r", "label_mode": "send", "heal_interval": "0s",
             "dead_node_reclaim_time": "4s", "datagram_len_max": 10, "allowed_networks": ["s"], "members_max": 11,
             "tls_ca": "ca", "tls_cert": "cert", "tls_crl": "crl", "tls_key": "key", "tls_mode": "mode", "tls_name": "name",
-            "transport": "tcp", "zone": "z"
+            "transport": "tcp", "zone": "z", "elections": ["cron:3"]
         }"#;
         let expected = Settings {
             new_time_format: false,
@@ -290,6 +290,7 @@ mod tests {
             tls_name: "name".into(),
             transport: "tcp".into(),
             zone: "z".into(),
+            elections: vec!["cron:3".into()],
             protocol: 4,
             rpc_addr: "d".into(),
             rpc_auth: "e".to_owned().into(),

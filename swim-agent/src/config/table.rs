@@ -113,6 +113,9 @@ settings! {
     /// Up to three. Names must then be fully qualified.
     dns_servers: Texts, flag "dns-server" "=addr"
         "Nameserver for SRV records, in place of the system's. May be given\nseveral times.";
+    /// `swim leader NAME` tells who leads. A reload does not change them.
+    elections: Texts, flag "election" "=name:size"
+        "Take part in this election, among so many members. May be given several\ntimes.";
     encrypt_key: Secret, flag "encrypt" "=key" "Key that encrypts the cluster's traffic; see keygen.";
     encrypt_verify_incoming: OnFlag, flag "encrypt-verify-incoming" ""
         "With =false, also accept unencrypted packets. Set this while a running\ncluster gets its key.";

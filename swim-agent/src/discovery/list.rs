@@ -84,7 +84,7 @@ pub(crate) fn parse(text: &[u8]) -> Result<(String, Option<String>), String> {
 
 /// Runs a script, and returns its standard output if it succeeds within `limit`.
 async fn output(script: &str, limit: Duration) -> io::Result<Vec<u8>> {
-    let (process, Pipes { stdin, stdout, stderr }) = Shell::new(script, Vec::new(), true).start().await?;
+    let (process, Pipes { stdin, stdout, stderr, .. }) = Shell::new(script, Vec::new(), true).start().await?;
     drop(stdin);
     let mut running = Running(Some(process));
     let (mut listed, mut said, mut fault) = (Vec::new(), Vec::new(), None);

@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::discovery::dns::{self, Service};
 use crate::discovery::nameservers::{self, Nameservers, with_zone};
+use crate::handle::ready::ONLY_ITSELF;
 use crate::printable::printable;
 
 /// Resolves service names to addresses of members.
@@ -78,7 +79,7 @@ impl Services {
             });
             match others {
                 Ok::<Vec<SocketAddr>, _>(others) if others.is_empty() => {
-                    expanded.failed.push(line(seed, ": nobody but this member"));
+                    expanded.failed.push(line(seed, ONLY_ITSELF));
                 }
                 // Put all addresses into one seed, separated by commas. A join tries a few addresses of a seed at a
                 // time, and stops when at least one is reached, which is enough.

@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use swim_driver::files::backlog::{Backlog, Run, Unread};
 use swim_tokio::Cluster;
+use swim_tokio::swim_core::serf::event::MemberEvent;
 use swim_tokio::swim_core::serf::member::MemberInfo;
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::task::JoinSet;
@@ -167,7 +168,15 @@ impl Handlers {
         let Shared { queue, known, .. } = &mut *lock(&self.shared);
         if queue.has_handlers() {
             match &**event {
-                AgentEvent::Members { kind, members } => queue.add_changes(*kind, &known.note(*kind, members)),
+                AgentEvent::Members { kind, members } => {
+                    // Most scripts for Serf keep a list by joins and departures alone.
+                    let (old, new): (Vec<_>, Vec<_>) = known.moved(members).into_iter().unzip();
+                    if *kind == MemberEvent::Update && !old.is_empty() {
+                        queue.add_changes(MemberEvent::Leave, &old);
+                        queue.add_changes(MemberEvent::Join, &new);
+                    }
+                    queue.add_changes(*kind, &known.note(*kind, members));
+                }
                 AgentEvent::Restart(_)
                 | AgentEvent::Missed { .. }
                 | AgentEvent::User { .. }

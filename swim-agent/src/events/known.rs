@@ -41,6 +41,15 @@ impl Known {
         news
     }
 
+    /// Those of these members that have another address now: each as the handlers know it, and as it is.
+    pub(crate) fn moved(&self, members: &[MemberInfo]) -> Vec<(MemberInfo, MemberInfo)> {
+        let with_old = |new: &MemberInfo| match self.members.get(&new.name) {
+            Some((Standing::There, old)) if old.address != new.address => Some((old.clone(), new.clone())),
+            Some(_) | None => None,
+        };
+        members.iter().filter_map(with_old).collect()
+    }
+
     fn set(&mut self, kind: MemberEvent, members: &[MemberInfo]) {
         for member in members {
             let standing = match kind {

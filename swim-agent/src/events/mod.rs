@@ -9,7 +9,7 @@ pub(crate) mod filter;
 pub(crate) mod handlers;
 mod known;
 mod queue;
-mod script;
+pub(crate) mod script;
 pub(crate) mod streams;
 pub(crate) mod values;
 

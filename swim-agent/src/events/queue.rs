@@ -17,6 +17,7 @@ use swim_tokio::swim_core::serf::event::MemberEvent;
 use swim_tokio::swim_core::serf::member::MemberInfo;
 use tracing::warn;
 
+use crate::events::filter::Filter;
 use crate::events::handlers::{Handler, Policy};
 use crate::events::{AgentEvent, MEMBERS_MAX};
 use crate::log::quota::Quota;
@@ -118,9 +119,15 @@ impl Queue {
         self.turn += 1;
         self.open = None;
         let cost = cost(event);
+        let mut has_overflowed = false;
         for line in self.lines[lines].iter_mut().filter(|line| line.handler.filter.matches(event)) {
             let waiting = line.events.len() - line.values.len();
-            let why = if waiting >= self.policy.queue_max || line.bytes.saturating_add(cost) > BYTES_MAX {
+            let is_full = waiting >= self.policy.queue_max || line.bytes.saturating_add(cost) > BYTES_MAX;
+            let why = if is_full && let AgentEvent::Missed { count, .. } = **event {
+                line.add_missed(self.turn, count);
+                continue;
+            } else if is_full {
+                has_overflowed = true;
                 "too many events wait for it"
             } else if self.policy.skip_busy && (line.first().is_some() || is_among(&self.running, &line.handler)) {
                 "it still runs"
@@ -130,6 +137,12 @@ impl Queue {
                 continue;
             };
             not_running(&line.handler, event.describe(), why);
+        }
+        if has_overflowed && matches!(**event, AgentEvent::User { .. }) {
+            self.turn += 1;
+            for line in self.lines.iter_mut().filter(|line| line.handler.filter == Filter::Missed) {
+                line.add_missed(self.turn, 1);
+            }
         }
     }
 
@@ -281,6 +294,19 @@ impl Line {
 
     fn waiting(&self) -> usize {
         self.events.len() + self.changes.values().map(|changes| changes.members.len()).sum::<usize>()
+    }
+
+    /// Queues the report of so many dropped events. It joins one at the end of the queue, so it needs no room.
+    fn add_missed(&mut self, turn: u64, count: u64) {
+        let mut total = count;
+        if let Some((_, last)) = self.events.back()
+            && let AgentEvent::Missed { count: earlier, origin: None } = **last
+        {
+            total = total.saturating_add(earlier);
+            self.bytes -= cost(last);
+            self.events.pop_back();
+        }
+        self.insert_event(turn, &Arc::new(AgentEvent::Missed { count: total, origin: None }));
     }
 
     /// The lowest turn number (see `Queue::turn`) of the events and changes that wait for this handler.

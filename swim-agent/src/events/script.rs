@@ -1,6 +1,7 @@
 //! Runs a script for one event (Serf: `invoke.go`), with its environment, input, output and exit status.
 
 use core::future::pending;
+use core::net::IpAddr;
 use core::pin::pin;
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -68,7 +69,7 @@ async fn execute(
     payload: Vec<u8>,
     limit: Option<Duration>,
 ) -> io::Result<(ExitStatus, Vec<u8>)> {
-    let (mut process, Pipes { stdin, stdout, stderr }) = shell.start().await?;
+    let (mut process, Pipes { stdin, stdout, stderr, open }) = shell.start().await?;
     let output = Output::default();
     let feed = async move {
         if let Some(mut stdin) = stdin
@@ -82,7 +83,10 @@ async fn execute(
     let heard = output.clone();
     // Read the output in a separate task, which can outlive this function. If the script leaves processes in the
     // background, they may go on printing, and SIGPIPE would kill them if the pipe had no reader.
-    let mut talk = tokio::spawn(async move { tokio::join!(feed, heard.collect(stdout), heard.collect(stderr)) });
+    let mut talk = tokio::spawn(async move {
+        let _open = open;
+        tokio::join!(feed, heard.collect(stdout), heard.collect(stderr))
+    });
     let mut talks = true;
     let late = async {
         match limit {
@@ -232,13 +236,18 @@ fn payload(event: &AgentEvent) -> Vec<u8> {
     }
 }
 
-/// The line that describes one member: name, address, role and tags, separated by tabs.
 fn member_line(member: &MemberInfo) -> Vec<u8> {
     let tags: Tags = member.tags();
+    line_of(member.name.as_bytes(), member.address.ip(), &Vec::from_iter(tags.iter()))
+}
+
+/// The line that describes one member: name, address, role and tags, separated by tabs.
+pub(crate) fn line_of(name: &[u8], ip: IpAddr, tags: &[(&str, &str)]) -> Vec<u8> {
     let listed: Vec<_> = tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    let mut line = escaped(member.name.as_bytes());
-    line.extend_from_slice(format!("\t{}\t", member.address.ip()).as_bytes());
-    line.extend(escaped(tags.get("role").unwrap_or_default().as_bytes()));
+    let role = tags.iter().find(|(key, _)| *key == "role").map_or("", |(_, role)| role);
+    let mut line = escaped(name);
+    line.extend_from_slice(format!("\t{ip}\t").as_bytes());
+    line.extend(escaped(role.as_bytes()));
     line.push(b'\t');
     line.extend(escaped(listed.join(",").as_bytes()));
     line.push(b'\n');

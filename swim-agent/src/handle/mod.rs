@@ -1,8 +1,10 @@
 //! The handle through which RPC sessions and background tasks use the running agent: its cluster member, its files and
 //! its metrics.
 //!
-//! `files`, `tags` and `values` store tags, values and keys, and `failure` formats errors as Serf does.
+//! `files`, `tags` and `values` store tags, values and keys, and `failure` formats errors as Serf does. `ready` tells
+//! whether the agent has joined, and `elections` who leads.
 
+pub(crate) mod elections;
 pub(crate) mod failure;
 pub(crate) mod files;
 pub(crate) mod ready;
@@ -27,7 +29,8 @@ use crate::discovery::seeds::{Origin, Seeds};
 use crate::discovery::srv::{Expanded, Services};
 use crate::events::handlers::Handler;
 use crate::events::streams::Streams;
-use crate::handle::ready::{Joins, Outcome};
+use crate::handle::elections::Elections;
+use crate::handle::ready::{Outcome, Readiness, Seed, is_first};
 use crate::handle::tags::TagsFile;
 use crate::handle::values::ValuesFile;
 use crate::log::history::History;
@@ -48,7 +51,8 @@ pub(crate) struct Agent {
     pub(crate) handlers: Vec<Arc<Handler>>,
     pub(crate) services: Services,
     pub(crate) seeds: Seeds,
-    pub(crate) joins: Joins,
+    pub(crate) readiness: Readiness,
+    pub(crate) elections: Elections,
     pub(crate) tags_file: TagsFile,
     pub(crate) values_file: ValuesFile,
     /// Whether the agent chooses the wire format itself, because the setting `wire` is `auto` (the default).
@@ -76,6 +80,8 @@ pub(crate) struct NotJoined {
     pub(crate) met_itself: bool,
     /// Whether all addresses to join were this member's own.
     pub(crate) met_only_itself: bool,
+    /// Whether this is no fault, because this member begins the cluster.
+    pub(crate) is_first: bool,
     /// Whether a member has answered, but belongs to another cluster.
     pub(crate) met_foreign: bool,
 }
@@ -96,7 +102,8 @@ impl Agent {
             handlers: Vec::new(),
             services: Services::new(Vec::new()),
             seeds: Seeds::default(),
-            joins: Joins::default(),
+            readiness: Readiness::new(Outcome::NoSeeds),
+            elections: Elections::default(),
             tags_file: TagsFile::default(),
             values_file: ValuesFile::default(),
             chooses_wire,
@@ -161,6 +168,8 @@ impl Agent {
         info!(target: "agent", "joining: [{}] replay: {replay}", printable(&seeds.join(" ")));
         let Expanded { seeds, mut failed, mut met_itself, targets } =
             self.patiently(self.expand(seeds), listed.as_deref().filter(|_| !replay)).await;
+        let mut met = Vec::from_iter(failed.iter().map(|line| Seed::of_lookup(line)));
+        met.extend(unlisted.iter().map(|_| Seed::MayRun));
         failed.extend(unlisted);
         let are_configured = listed.is_some();
         if let Some(mut found) = listed {
@@ -168,10 +177,10 @@ impl Agent {
             self.seeds.publish(&self.cluster, &found, |_| true);
         }
         // Log failed lookups even if the join succeeds, because they explain why some members are missing.
-        for line in &failed {
+        for line in failed.iter().filter(|line| !are_configured || Seed::of_lookup(line) != Seed::Itself) {
             warn!(target: "agent", "{line}");
         }
-        let (mut met_only_itself, mut met_foreign) = (false, false);
+        let mut met_foreign = false;
         let text = if seeds.is_empty() && !failed.is_empty() {
             failure::lines_text(&failed)
         } else {
@@ -185,9 +194,7 @@ impl Agent {
                     return Ok(joined);
                 }
                 Err(error) => {
-                    let mut itself = error.failed.iter().map(|failure| failure.error == SeedError::Itself);
-                    met_only_itself = failed.is_empty() && itself.clone().all(|itself| itself);
-                    met_itself |= itself.any(|itself| itself);
+                    met.extend(error.failed.iter().map(|failure| Seed::of(&failure.error)));
                     met_foreign = error
                         .failed
                         .iter()
@@ -196,13 +203,19 @@ impl Agent {
                 }
             }
         };
-        warn!(target: "agent", "error joining: {text}");
-        self.joins.note(if met_itself && met_only_itself && are_configured {
-            Outcome::First
+        met_itself |= met.contains(&Seed::Itself);
+        let met_only_itself = met.iter().all(|seed| *seed == Seed::Itself);
+        let is_first = are_configured && met_itself && is_first(&met, self.cluster.standing().misses_members);
+        if is_first {
+            info!(target: "agent", "No other seed answers, so this agent is the first of its cluster");
+            self.readiness.note_join(Outcome::First);
         } else {
-            Outcome::Failed(text.clone())
-        });
-        Err(NotJoined { text, met_itself, met_only_itself, met_foreign })
+            warn!(target: "agent", "error joining: {text}");
+            if are_configured {
+                self.readiness.note_join(Outcome::Failed(text.clone()));
+            }
+        }
+        Err(NotJoined { text, met_itself, met_only_itself, is_first, met_foreign })
     }
 
     /// Sends a user event. If too many earlier events are still waiting to be sent, keeps trying for up to

@@ -1,53 +1,225 @@
-//! Whether the agent is ready, for `swim ready` and `GET /ready`.
+//! Whether the agent is ready, for `swim ready` and `GET /ready`, and whether it can vouch for its list of members.
 
 use core::time::Duration;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use swim_tokio::Status;
-use tokio::time::timeout;
+use swim_tokio::swim_core::serf::config::Life;
+use swim_tokio::swim_core::{ExchangeError, StreamFailure};
+use swim_tokio::{SeedError, Status};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::handle::Agent;
 
-/// What the agent's joins have shown so far.
-#[derive(Debug, Default)]
-pub(crate) struct Joins(Mutex<Outcome>);
+#[derive(Debug)]
+pub(crate) struct Readiness {
+    started: Instant,
+    state: Mutex<State>,
+}
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) enum Outcome {
-    #[default]
+#[derive(Clone, Debug)]
+struct State {
+    join: Outcome,
+    /// Whether it has been ready. Then it stays so.
+    is_ready: bool,
+    /// When its last isolation has ended.
+    returned: Option<Instant>,
+}
+
+/// What the agent's joins have shown so far.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    NoSeeds,
     Open,
     Failed(String),
-    /// Its seeds have named only the agent itself, so there was no cluster to catch up with.
+    /// It begins a cluster, so there is none to catch up with.
     First,
 }
 
-impl Joins {
-    pub(super) fn note(&self, outcome: Outcome) {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if *last != Outcome::First {
-            *last = outcome;
+/// What a join has found out about one seed, if it has reached no other member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Seed {
+    Itself,
+    /// Nobody answers there, or its name does not exist.
+    Absent,
+    /// Somebody answers, or the attempt proves nothing.
+    MayRun,
+}
+
+impl Seed {
+    pub(super) fn of(error: &SeedError) -> Self {
+        use StreamFailure::{Refused, TimedOut, Unreachable};
+        match error {
+            SeedError::Itself => Self::Itself,
+            SeedError::Exchange(ExchangeError::TimedOut | ExchangeError::Stream(Refused | Unreachable | TimedOut)) => {
+                Self::Absent
+            }
+            SeedError::Resolve(text) => Self::of_lookup(text),
+            SeedError::Exchange(_) | SeedError::Tls(_) | _ => Self::MayRun,
         }
+    }
+
+    /// Resolvers tell only by their text whether a name does not exist, or the nameserver has not answered.
+    pub(super) fn of_lookup(text: &str) -> Self {
+        if text.ends_with(ONLY_ITSELF) {
+            Self::Itself
+        } else if NO_SUCH_NAME.iter().any(|words| text.contains(words)) {
+            Self::Absent
+        } else {
+            Self::MayRun
+        }
+    }
+}
+
+/// Whether an agent that is among its seeds begins the cluster.
+pub(super) fn is_first(seeds: &[Seed], remembers_members: bool) -> bool {
+    seeds.iter().all(|seed| *seed == Seed::Itself || *seed == Seed::Absent && !remembers_members)
+}
+
+impl Readiness {
+    pub(crate) fn new(join: Outcome) -> Self {
+        Self { started: Instant::now(), state: Mutex::new(State { join, is_ready: false, returned: None }) }
+    }
+
+    pub(super) fn note_join(&self, outcome: Outcome) {
+        let mut state = self.lock();
+        // An agent that has begun a cluster stays its first, but one that was only taken for that does not.
+        if state.join != Outcome::First || !state.is_ready {
+            state.join = outcome;
+        }
+    }
+
+    pub(crate) fn note_return(&self) {
+        self.lock().returned = Some(Instant::now());
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Agent {
     /// Succeeds if the agent has caught up with its cluster, and lists so many live `members`. Otherwise says why not.
     pub(crate) async fn ready(&self, members: u64) -> Result<(), String> {
-        let joins = self.joins.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let is_synced = joins == Outcome::First || timeout(MOMENT, self.cluster.synced()).await == Ok(true);
-        if is_synced && members == 0 {
+        if !self.readiness.lock().is_ready {
+            self.become_ready().await?;
+            self.readiness.lock().is_ready = true;
+        }
+        if members == 0 {
             return Ok(());
         }
         let alive = self.cluster.members().iter().filter(|member| member.status == Status::Alive).count() as u64;
-        match joins {
-            _ if is_synced && alive >= members => Ok(()),
-            _ if is_synced => Err(format!("it lists {alive} of {members} members as alive")),
-            _ if alive > 1 => Err("it has joined, and is catching up with the members and their values".into()),
-            Outcome::Failed(error) => Err(format!("its last join has failed: {}", error.trim_end())),
-            Outcome::Open | Outcome::First => Err("it has not met another member".into()),
+        if alive >= members { Ok(()) } else { Err(format!("it lists {alive} of {members} members as alive")) }
+    }
+
+    /// Notices readiness also if nobody asks, so that later trouble cannot undo it.
+    pub(crate) async fn await_readiness(&self) {
+        loop {
+            sleep(LOOK_EVERY).await;
+            if self.ready(0).await.is_ok() {
+                return;
+            }
+        }
+    }
+
+    /// Like [`ready`](Self::ready), but an agent without seeds has nobody to look for.
+    pub(crate) async fn joined(&self) -> Result<(), String> {
+        if self.readiness.lock().join == Outcome::NoSeeds { Ok(()) } else { self.ready(0).await }
+    }
+
+    /// Why the agent's list of live members may be wrong, if it may. With `trusts_alone`, it does not count that the
+    /// agent has lost all others.
+    pub(crate) async fn doubt(&self, trusts_alone: bool) -> Option<String> {
+        if let Err(reason) = self.joined().await {
+            return Some(reason);
+        }
+        let standing = self.cluster.standing();
+        let is_alone = standing.others == 0 && standing.misses_members;
+        let reason = if self.cluster.life() != Life::Alive {
+            "it is leaving"
+        } else if is_alone && !trusts_alone {
+            "it has lost all other members, so it may be cut off"
+        } else if standing.is_isolated && !is_alone {
+            "no other member answers it"
+        } else if self.readiness.lock().returned.is_some_and(|at| at.elapsed() < REUNION) {
+            "it was cut off, and is finding the other members again"
+        } else {
+            return None;
+        };
+        Some(reason.to_owned())
+    }
+
+    async fn become_ready(&self) -> Result<(), String> {
+        let join = self.readiness.lock().join.clone();
+        let is_synced = join == Outcome::First || timeout(MOMENT, self.cluster.synced()).await == Ok(true);
+        let standing = self.cluster.standing();
+        let unreadable = standing.unreadable;
+        match join {
+            Outcome::Failed(error) if standing.others == 0 && !is_synced => {
+                Err(format!("its last join has failed: {}", error.trim_end()))
+            }
+            _ if unreadable > standing.others => Err(format!(
+                "{unreadable} of its seeds or former members answer, but cannot read it. Compare the keys and labels"
+            )),
+            _ if standing.is_rejoining && standing.others == 0 && self.readiness.started.elapsed() < REJOIN_TIME => {
+                Err("it is trying the members of its snapshot".into())
+            }
+            _ if is_synced => Ok(()),
+            _ if standing.others > 0 => {
+                Err("it has joined, and is catching up with the members and their values".into())
+            }
+            Outcome::NoSeeds => {
+                Err("it has not met another member, and has no seeds. The first agent of a cluster is \
+                ready if -retry-join names its own address"
+                    .into())
+            }
+            Outcome::Open | Outcome::Failed(_) | Outcome::First => Err("it has not met another member".into()),
         }
     }
 }
 
+/// How the error of a service's name ends if this member is its only target.
+pub(crate) const ONLY_ITSELF: &str = ": nobody but this member";
+/// The words of our own resolver, glibc, musl, the BSDs and Windows.
+const NO_SUCH_NAME: [&str; 8] = [
+    "no such host",
+    "no such record",
+    "Name or service not known",
+    "No address associated with hostname",
+    "Name does not resolve",
+    "Name has no usable address",
+    "nodename nor servname provided",
+    "No such host is known",
+];
 /// A member that has caught up finds that out with one ping.
 const MOMENT: Duration = Duration::from_millis(100);
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// An only seed waits so long for the answers of its former members. Their hosts may be gone.
+const REJOIN_TIME: Duration = Duration::from_secs(3);
+/// The bound of the guarantee `quick-return`.
+const REUNION: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_is_first() {
+        let lookup = |text: &str| SeedError::Resolve(format!("failed to lookup address information: {text}"));
+        #[rustfmt::skip]
+        let table = [
+            // the error of its other seed; whether it is first if it remembers nobody, and if it does
+            (SeedError::Itself,                                                   [true,  true]),
+            (SeedError::Exchange(ExchangeError::Stream(StreamFailure::Refused)),  [true,  false]),
+            (SeedError::Exchange(ExchangeError::TimedOut),                        [true,  false]),
+            (lookup("Name or service not known"),                                 [true,  false]),
+            (lookup("Temporary failure in name resolution"),                      [false, false]),
+            (SeedError::Resolve("no answer within 10s".into()),                   [false, false]),
+            (SeedError::Exchange(ExchangeError::Rejected),                        [false, false]),
+            (SeedError::Exchange(ExchangeError::Closed),                          [false, false]),
+        ];
+        for (error, expected) in table {
+            let seeds = [Seed::Itself, Seed::of(&error)];
+            assert_eq!([false, true].map(|remembers| is_first(&seeds, remembers)), expected, "{error}");
+        }
+    }
+}

@@ -54,12 +54,13 @@ impl ValuesFile {
         let _claim = claim.map_err(|error| format!("Failed to use values file {path}: {error}"))?;
         // If it cannot be created, the first change reports that.
         _ = create_private(&followed(path.as_ref()));
-        let kept = match whole_file::read(path.as_ref()) {
-            Ok(bytes) => decode(&bytes).map_err(|error| format!("Failed to decode values file {path}: {error}"))?,
-            Err(error) if error.kind() == ErrorKind::NotFound => Kept::new(),
-            Err(error) => return Err(format!("Failed to read values file: open {path}: {}", io_text(&error))),
-        };
+        let kept = read_kept(path)?;
         Ok(Self(Some((path.into(), Arc::new(Mutex::new(Stored { kept, _claim }))))))
+    }
+
+    /// Only reads the file, if there is one.
+    pub(crate) fn check(path: &str) -> Result<(), String> {
+        if path.is_empty() { Ok(()) } else { read_kept(path).map(drop) }
     }
 
     /// Publishes the values in the file. Must be called before the tasks of `cluster` first run, so that no other
@@ -80,6 +81,14 @@ impl ValuesFile {
             cluster.keep_values();
             info!(target: "agent", "Restored {count} value(s) from {path}");
         }
+    }
+}
+
+fn read_kept(path: &str) -> Result<Kept, String> {
+    match whole_file::read(path.as_ref()) {
+        Ok(bytes) => decode(&bytes).map_err(|error| format!("Failed to decode values file {path}: {error}")),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Kept::new()),
+        Err(error) => Err(format!("Failed to read values file: open {path}: {}", io_text(&error))),
     }
 }
 

@@ -17,8 +17,10 @@ use request::Request;
 use server::{NO_SNIFFING, Response};
 
 use crate::handle::Agent;
+use crate::handle::elections::Lead;
+use crate::metrics::prometheus;
 
-enum Page {
+enum Page<'a> {
     /// The page for people. Its script reads `/members` at intervals.
     Home,
     Style,
@@ -27,10 +29,12 @@ enum Page {
     Metrics,
     Ready,
     Targets,
+    /// With the name of an election.
+    Leader(&'a str),
 }
 
-impl Page {
-    fn at(path: &str) -> Option<Self> {
+impl<'a> Page<'a> {
+    fn at(path: &'a str) -> Option<Self> {
         Some(match path {
             "/" => Self::Home,
             "/page.css" => Self::Style,
@@ -39,14 +43,17 @@ impl Page {
             "/metrics" => Self::Metrics,
             "/ready" => Self::Ready,
             "/targets" => Self::Targets,
-            _ => return None,
+            _ => Self::Leader(path.strip_prefix("/leader/")?),
         })
     }
 }
 
 pub(crate) async fn answer(agent: Arc<Agent>, request: Request) -> Response {
     let Some(page) = Page::at(request.path()) else {
-        return Response::error("404 Not Found", "the pages are /, /members, /metrics, /ready and /targets");
+        return Response::error(
+            "404 Not Found",
+            "the pages are /, /members, /metrics, /ready, /targets and /leader/NAME",
+        );
     };
     if !matches!(request.method(), "GET" | "HEAD") {
         return Response::not_allowed();
@@ -61,7 +68,17 @@ pub(crate) async fn answer(agent: Arc<Agent>, request: Request) -> Response {
         Page::Style => fixed(CSS, include_str!("page/page.css")),
         Page::Script => fixed(JAVASCRIPT, include_str!("page/page.js")),
         Page::Members => json(members::list(&agent, &request).await),
-        Page::Targets => json(targets::list(&agent, &request).await),
+        // Prometheus keeps its targets after an error, but drops those that a list lacks.
+        Page::Targets => match agent.joined().await {
+            Ok(()) => json(targets::list(&agent, &request).await),
+            Err(reason) => Response::error("503 Service Unavailable", &reason),
+        },
+        Page::Leader(election) => match agent.lead(election) {
+            Ok(Lead::Local(token)) => Response::ok(TEXT, Cow::Owned(format!("{token}\n").into_bytes())),
+            Ok(Lead::Other(name)) => Response::error("503 Service Unavailable", &format!("{name} leads")),
+            Ok(Lead::Nobody(reason)) => Response::error("503 Service Unavailable", &reason),
+            Err(reason) => Response::error("404 Not Found", &reason),
+        },
         Page::Ready => match members_wanted(&request) {
             Ok(members) => match agent.ready(members).await {
                 Ok(()) => fixed(TEXT, "ready\n"),
@@ -69,7 +86,10 @@ pub(crate) async fn answer(agent: Arc<Agent>, request: Request) -> Response {
             },
             Err(reason) => Response::error("400 Bad Request", &reason),
         },
-        Page::Metrics => Response::ok(TEXT_FORMAT, Cow::Owned(agent.metrics.exposition(&agent.cluster).into_bytes())),
+        Page::Metrics => {
+            let text = agent.metrics.exposition(&agent.cluster) + &prometheus::leads(&Vec::from_iter(agent.leads()));
+            Response::ok(TEXT_FORMAT, Cow::Owned(text.into_bytes()))
+        }
     }
 }
 

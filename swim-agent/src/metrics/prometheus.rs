@@ -5,6 +5,7 @@ use core::fmt::{Display, Write as _};
 use swim_driver::metric_table::{COUNTERS, GAUGES, Known};
 
 use crate::VERSION;
+use crate::handle::elections::Lead;
 use crate::metrics::Own;
 
 /// Formats all metrics.
@@ -42,6 +43,19 @@ pub(super) fn text(known: &Known, own: &Own) -> String {
     text.0
 }
 
+/// Formats the metrics of these elections.
+pub(crate) fn leads(elections: &[(&str, Lead)]) -> String {
+    let mut text = Text::default();
+    let tests: [fn(&Lead) -> bool; 2] = [|it| matches!(it, Lead::Local(_)), |it| !matches!(it, Lead::Nobody(_))];
+    for ((name, help), is_so) in ELECTIONS.into_iter().zip(tests).filter(|_| !elections.is_empty()) {
+        text.family(name, "gauge", help);
+        for (election, lead) in elections {
+            text.value(name, &format!("election={}", quoted(election)), u8::from(is_so(lead)));
+        }
+    }
+    text.0
+}
+
 #[derive(Default)]
 struct Text(String);
 
@@ -63,6 +77,11 @@ impl Text {
 fn quoted(value: &str) -> String {
     format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
 }
+
+pub(crate) const ELECTIONS: [(&str, &str); 2] = [
+    ("swim_leader", "1 if this agent leads the election."),
+    ("swim_leader_known", "1 if it knows a leader of the election, itself included."),
+];
 
 /// Names and descriptions of the metrics that come from the agent, and not from its cluster member.
 pub(crate) const OWN: [(&str, &str); 4] = [

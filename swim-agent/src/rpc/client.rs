@@ -228,6 +228,41 @@ impl<S: Read + Write> Client<S> {
         Ok((reply.text("Wire")?, reply.text_map("Obstacles")?))
     }
 
+    /// The members that would lose changed keys in a restart.
+    pub(crate) fn unstored_keys(&mut self) -> Result<Vec<String>, ClientError> {
+        self.request("wire", Some(Value::map([("Keys", Value::Bool(true))])))?;
+        Ok(Fields::new(self.read()?, &["Unstored"])?.texts("Unstored")?)
+    }
+
+    pub(crate) fn leader(&mut self, election: &str) -> Result<LeaderReply, ClientError> {
+        self.request("leader", Some(Value::map([("Name", Value::text(election))])))?;
+        let mut reply = Fields::new(self.read()?, &["Leader", "Reason", "Token"])?;
+        let given = |text: String| (!text.is_empty()).then_some(text);
+        let (leader, reason) = (given(reply.text("Leader")?), given(reply.text("Reason")?));
+        let token = reply.value("Token");
+        Ok(LeaderReply { leader, reason, token: if token == Value::Nil { None } else { token.as_unsigned() } })
+    }
+
+    /// Waits until the live members may have changed, but not the first time. The inner error is the agent's doubt.
+    pub(crate) fn watch_members(&mut self, wanted: &Wanted) -> Result<Result<Vec<Watched>, String>, ClientError> {
+        let body = [
+            ("Tags", Value::map(wanted.tags.iter().map(|(key, value)| (key, Value::text(value))))),
+            ("Status", Value::text(&wanted.status)),
+            ("Name", Value::text(&wanted.name)),
+            ("Value", Value::text(wanted.value.as_deref().unwrap_or_default())),
+            ("Alone", Value::Bool(wanted.trusts_alone)),
+        ];
+        self.request("watch-members", Some(Value::map(body)))?;
+        let mut reply = Fields::new(self.read()?, &["Doubt", "Members"])?;
+        let doubt = reply.text("Doubt")?;
+        let decode = |entry| {
+            let mut fields = Fields::new(entry, &["Member", "Value"])?;
+            Ok(Watched { member: Member::decode(fields.value("Member"))?, value: fields.optional_bytes("Value")? })
+        };
+        let members = reply.list("Members")?.into_iter().map(decode).collect::<Result<_, DecodeError>>()?;
+        Ok(if doubt.is_empty() { Ok(members) } else { Err(doubt) })
+    }
+
     /// Why the agent is not ready, unless it is.
     pub(crate) fn unready(&mut self, members: u64) -> Result<Option<String>, ClientError> {
         self.request("ready", Some(Value::map([("Members", Value::Unsigned(members))])))?;
@@ -423,6 +458,34 @@ fn coordinate(value: Value) -> Result<Coordinate, ClientError> {
 
 fn number(value: &Value, name: &'static str) -> Result<f64, DecodeError> {
     if let Value::Float(number) = value { Ok(*number) } else { Err(DecodeError::Field(name)) }
+}
+
+/// Who leads an election.
+#[derive(Debug)]
+pub(crate) struct LeaderReply {
+    pub(crate) leader: Option<String>,
+    /// Only if that is the agent itself.
+    pub(crate) token: Option<u64>,
+    /// Why nobody does.
+    pub(crate) reason: Option<String>,
+}
+
+/// The members to watch.
+#[derive(Debug)]
+pub(crate) struct Wanted {
+    pub(crate) tags: BTreeMap<String, String>,
+    pub(crate) status: String,
+    pub(crate) name: String,
+    /// The key of a value that comes with each member.
+    pub(crate) value: Option<String>,
+    /// Whether the list counts although the agent has lost all other members.
+    pub(crate) trusts_alone: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Watched {
+    pub(crate) member: Member,
+    pub(crate) value: Option<Vec<u8>>,
 }
 
 /// The parameters of a query.

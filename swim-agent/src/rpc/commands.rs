@@ -13,6 +13,7 @@ use zeroize::Zeroizing;
 
 use crate::config::key;
 use crate::events::filter::Filter as EventFilter;
+use crate::handle::elections::Lead;
 use crate::log::Level;
 use crate::rpc::journals::Collection;
 use crate::rpc::messages::{Fields, KeyReply, member_value};
@@ -53,6 +54,8 @@ pub(super) enum Command {
     CollectJournals,
     Ready,
     Wire,
+    Leader,
+    WatchMembers,
 }
 
 impl Command {
@@ -86,6 +89,8 @@ impl Command {
             "collect-journals" => Self::CollectJournals,
             "ready" => Self::Ready,
             "wire" => Self::Wire,
+            "leader" => Self::Leader,
+            "watch-members" => Self::WatchMembers,
             _ => return None,
         })
     }
@@ -146,6 +151,8 @@ impl Session {
                 self.reply(seq, "", Some(collection.value())).await?;
             }
             Command::Wire => self.wire(seq).await?,
+            Command::Leader => self.leader(seq).await?,
+            Command::WatchMembers => self.watch_members(seq).await?,
             Command::Ready => {
                 let members = self.fields(&["Members"]).await?.unsigned("Members")?;
                 let reason = self.agent.ready(members).await.err();
@@ -359,7 +366,14 @@ impl Session {
     }
 
     async fn wire(&mut self, seq: u64) -> Result<(), SessionError> {
-        let (changes, cluster) = (self.fields(&["Change"]).await?.flag("Change")?, &self.agent.cluster);
+        let mut fields = self.fields(&["Change", "Keys"]).await?;
+        let cluster = &self.agent.cluster;
+        if fields.flag("Keys")? {
+            let names = cluster.members_that_lose_keys().await;
+            let names = Value::List(names.iter().map(|name| Value::text(name.to_string())).collect());
+            return self.reply(seq, "", Some(Value::map([("Unstored", names)]))).await;
+        }
+        let changes = fields.flag("Change")?;
         let obstacles = match changes {
             true => cluster.use_native_wire().await.err().map(|error| error.obstacles).unwrap_or_default(),
             false => cluster.wire_obstacles().await,
@@ -367,6 +381,21 @@ impl Session {
         let wire = Value::text(if cluster.config().wire.codec == Codec::Serf { "serf" } else { "native" });
         let obstacles = Value::map(obstacles.iter().map(|(member, text)| (member.as_bytes(), Value::text(text))));
         self.reply(seq, "", Some(Value::map([("Obstacles", obstacles), ("Wire", wire)]))).await
+    }
+
+    async fn leader(&mut self, seq: u64) -> Result<(), SessionError> {
+        let name = self.fields(&["Name"]).await?.text("Name")?;
+        let (error, lead) = match self.agent.lead(&name) {
+            Ok(lead) => (String::new(), lead),
+            Err(error) => (error, Lead::Nobody(String::new())),
+        };
+        let (leader, reason, token) = match lead {
+            Lead::Local(token) => (self.agent.cluster.local().name.to_string(), String::new(), Value::Unsigned(token)),
+            Lead::Other(name) => (name, String::new(), Value::Nil),
+            Lead::Nobody(reason) => (String::new(), reason, Value::Nil),
+        };
+        let body = [("Leader", Value::text(leader)), ("Reason", Value::text(reason)), ("Token", token)];
+        self.reply(seq, &error, Some(Value::map(body))).await
     }
 
     async fn check_paths(&mut self, seq: u64) -> Result<(), SessionError> {

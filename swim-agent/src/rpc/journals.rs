@@ -10,7 +10,8 @@ use swim_tokio::swim_core::node::trace::journal::{Entry, Head, segments};
 use swim_tokio::{Cluster, Name, Status};
 use tokio::time::Instant;
 
-use crate::rpc::messages::{DecodeError, Fields};
+use crate::rpc::down::Down;
+use crate::rpc::messages::{DecodeError, Fields, text};
 use crate::rpc::msgpack::Value;
 
 /// All names are escaped, as in journals.
@@ -22,6 +23,8 @@ pub(crate) struct Collection {
     pub(crate) journals: Vec<(String, Vec<u8>)>,
     /// The members whose journals are missing, and why.
     pub(crate) unasked: BTreeMap<String, String>,
+    /// Those of the failed members that are still down.
+    pub(crate) down: BTreeMap<String, Down>,
 }
 
 /// A journal's entry about a failure.
@@ -64,7 +67,10 @@ impl Collection {
             Vec::from_iter(reports.iter().map(|it| it.age.saturating_add(began.elapsed().as_micros() as u64)));
         ages.dedup_by(|older, newer| *older - *newer < 1_000_000);
         if !ages.is_empty() {
-            collection.fetch(cluster, &asked, &about, &ages).await;
+            let failed = collection.failed.clone();
+            let own = reports_of_agent(cluster);
+            let fetching = collection.fetch(cluster, &asked, &about, &ages);
+            collection.down = tokio::join!(fetching, Down::examine(cluster, &failed, &own)).1;
         }
         collection
     }
@@ -111,6 +117,7 @@ impl Collection {
     pub(super) fn value(self) -> Value {
         let journal = |(member, bytes)| Value::map([("Member", Value::text(member)), ("Journal", Value::Bytes(bytes))]);
         Value::map([
+            ("Down", Value::map(self.down.iter().map(|(member, down)| (member, down.value())))),
             ("Failed", Value::List(self.failed.iter().map(Value::text).collect())),
             ("Journals", Value::List(self.journals.into_iter().map(journal).collect())),
             ("Unasked", Value::map(self.unasked.iter().map(|(member, reason)| (member, Value::text(reason))))),
@@ -118,14 +125,23 @@ impl Collection {
     }
 
     pub(super) fn decode(value: Value) -> Result<Self, DecodeError> {
-        let mut fields = Fields::new(value, &["Failed", "Journals", "Unasked"])?;
+        let mut fields = Fields::new(value, &["Failed", "Journals", "Unasked", "Down"])?;
         let journal = |value| {
             let mut fields = Fields::new(value, &["Member", "Journal"])?;
             Ok((fields.text("Member")?, fields.bytes("Journal")?))
         };
         let journals = fields.list("Journals")?.into_iter().map(journal).collect::<Result<_, DecodeError>>()?;
-        Ok(Self { failed: fields.texts("Failed")?, journals, unasked: fields.text_map("Unasked")? })
+        let down = fields.value("Down").into_map().unwrap_or_default().into_iter();
+        let down = down.map(|(name, down)| Ok((text(name, "Down")?, Down::decode(down)?)));
+        let down = down.collect::<Result<_, DecodeError>>()?;
+        Ok(Self { failed: fields.texts("Failed")?, journals, unasked: fields.text_map("Unasked")?, down })
     }
+}
+
+/// How long ago this agent has last reported the failure of each member.
+fn reports_of_agent(cluster: &Cluster) -> BTreeMap<String, Duration> {
+    let reports = reports(&cluster.journal().unwrap_or_default());
+    reports.into_iter().map(|report| (report.member, Duration::from_micros(report.age))).collect()
 }
 
 fn is_of(member: &str, journal: &[u8]) -> bool {

@@ -8,9 +8,11 @@
 
 pub(crate) mod client;
 mod commands;
+pub(crate) mod down;
 pub(crate) mod filter;
 pub(crate) mod journals;
 pub(crate) mod listener;
+mod live;
 pub(crate) mod messages;
 pub(crate) mod msgpack;
 mod outgoing;

@@ -36,6 +36,8 @@ pub(crate) struct Session {
     /// The client's event streams, by the sequence number of the request that started each of them.
     pub(super) streams: BTreeMap<u64, Stop>,
     pub(super) taken: Taken,
+    /// The live members at the last `watch-members`.
+    pub(super) watch: Option<Box<swim_tokio::Watch>>,
     pub(super) monitor: Option<(u64, Stop)>,
     pub(super) queries: Arc<Mutex<Queries>>,
     /// The tasks of the event streams and of the monitor. They end when the session ends.
@@ -57,6 +59,7 @@ impl Session {
             handshaken: false,
             streams: BTreeMap::new(),
             taken: Taken::new(),
+            watch: None,
             monitor: None,
             queries: Arc::default(),
             tasks: JoinSet::new(),

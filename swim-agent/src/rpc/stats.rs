@@ -6,12 +6,13 @@ use std::thread::available_parallelism;
 use swim_tokio::Transport;
 use swim_tokio::swim_core::serf::member::MemberInfo;
 use swim_tokio::swim_core::versions::COMMIT;
-use swim_tokio::swim_core::wire::codec::Codec;
+use swim_tokio::swim_core::wire::{self, codec::Codec};
 use tokio::runtime::Handle;
 
 use crate::VERSION;
 use crate::config::tls;
 use crate::handle::Agent;
+use crate::handle::elections::Lead;
 use crate::rpc::msgpack::Value;
 
 /// The agent's settings and gauges, in named groups. Each group is a map from strings to strings. Must be called inside
@@ -26,13 +27,21 @@ pub(crate) fn stats(agent: &Agent) -> Value {
     if let (Some(reason), _) = cluster.address_report() {
         own.extend([("advertise", cluster.advertised_address().to_string()), ("advertise_reason", reason.to_owned())]);
     }
-    let groups: BTreeMap<&str, BTreeMap<&str, String>> = BTreeMap::from([
+    let mut groups: BTreeMap<&str, BTreeMap<&str, String>> = BTreeMap::from([
         ("agent", own),
         ("event_handlers", handlers.iter().map(|(filter, script)| (filter.as_str(), script.clone())).collect()),
         ("runtime", runtime()),
         ("serf", serf(agent)),
         ("tags", tags.iter().map(|(key, value)| (key, value.to_owned())).collect()),
     ]);
+    for (election, lead) in agent.leads() {
+        let leader = match lead {
+            Lead::Local(_) => local.name.to_string(),
+            Lead::Other(name) => name,
+            Lead::Nobody(_) => String::new(),
+        };
+        groups.entry("leaders").or_default().insert(election, leader);
+    }
     Value::map(
         groups
             .into_iter()
@@ -69,6 +78,7 @@ fn serf(agent: &Agent) -> BTreeMap<&'static str, String> {
     let has_chosen_serfs = agent.chooses_wire && cluster.config().wire.codec == Codec::Serf;
     serf.extend(has_chosen_serfs.then(|| ("wire", "serf".to_owned())));
     serf.extend((cluster.config().transport == Transport::Tcp).then(|| ("transport", "tcp".to_owned())));
+    serf.extend(label(&cluster.config().wire).into_iter().flatten());
     serf.extend(tls.map(|mode| ("tls", mode.to_owned())));
     serf.extend(cluster.config().zone.map(|zone| ("zone", zone)));
     serf.extend(summary.coordinate_resets.map(|resets| ("coordinate_resets", resets.to_string())));
@@ -77,6 +87,17 @@ fn serf(agent: &Agent) -> BTreeMap<&'static str, String> {
 
 /// Maximum number of members that are listed in one value.
 const NAMES_MAX: usize = 64;
+
+/// The label and its mode, as the flags give them. `None` without a label.
+fn label(config: &wire::Config) -> Option<[(&'static str, String); 2]> {
+    let (label, mode) = match &config.second_label {
+        Some(second) if config.label.is_empty() => (second, "accept"),
+        Some(_) => (&config.label, "send"),
+        None if config.label.is_empty() => return None,
+        None => (&config.label, "only"),
+    };
+    Some([("label", String::from_utf8_lossy(label.as_bytes()).into_owned()), ("label_mode", mode.to_owned())])
+}
 
 /// The group `runtime`. Scripts written for Serf read its keys. If a value exists only in Go, the key has the nearest
 /// equivalent.

@@ -33,9 +33,13 @@ mod hostile;
 mod joining;
 #[cfg(unix)]
 mod json;
+#[cfg(unix)]
+mod leader;
 mod life;
 #[cfg(target_os = "linux")]
 mod link_local;
+#[cfg(unix)]
+mod lists;
 #[cfg(unix)]
 mod log;
 mod man;
@@ -55,6 +59,8 @@ mod record;
 #[cfg(unix)]
 mod restarts;
 #[cfg(unix)]
+mod rollout;
+#[cfg(unix)]
 mod rotation;
 mod rpc;
 mod saved;
@@ -73,6 +79,7 @@ mod top;
 mod tour;
 #[cfg(unix)]
 mod unix_socket;
+mod validate;
 #[cfg(unix)]
 mod values;
 #[cfg(unix)]

@@ -11,7 +11,7 @@ use std::time::Instant;
 use serde_json::{Value, json};
 
 use crate::metrics::ask;
-use crate::support::{Agent, PATIENCE, UNHURRIED};
+use crate::support::{Agent, PATIENCE, UNHURRIED, reserved};
 
 fn get(address: SocketAddr, target: &str) -> Value {
     let answer = ask(address, &format!("GET {target} HTTP/1.1\r\nHost: a\r\n\r\n"));
@@ -125,4 +125,17 @@ fn the_page_is_there() {
     }
     let nothing = ask(address, "HEAD /nothing HTTP/1.1\r\nHost: a\r\n\r\n");
     assert!(nothing.starts_with("HTTP/1.1 404 ") && nothing.ends_with("\r\n\r\n"), "{nothing}");
+}
+
+/// Prometheus would drop all targets that a list lacks.
+#[test]
+fn there_are_no_targets_before_the_join() {
+    let seed = reserved();
+    let mut b = Agent::start("b", &["-metrics-addr=127.0.0.1:0", &format!("-retry-join={seed}"), "-retry-interval=1s"]);
+    b.wait_for("Join failed");
+    let answer = ask(b.banner("Metrics"), "GET /targets?port=80 HTTP/1.1\r\nHost: a\r\n\r\n");
+    assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
+    let _a = Agent::start("a", &[&format!("-bind={seed}")]);
+    assert_eq!(b.swim("ready", &["-timeout=1m"]).code, Some(0));
+    assert_eq!(get(b.banner("Metrics"), "/targets?port=80").as_array().unwrap().len(), 2);
 }

@@ -19,3 +19,30 @@ fn ready_means_joined() {
     joined.members_until(|members| members.contains("failed"));
     assert_eq!(joined.swim("ready", &["-timeout=0s"]).code, Some(0), "it stays ready");
 }
+
+#[test]
+fn an_agent_among_its_seeds_is_the_first_if_no_other_seed_runs() {
+    let [own, other] = [reserved(), reserved()];
+    let flags = [format!("-bind={own}"), format!("-retry-join={own}"), format!("-retry-join={other}")];
+    let first = Agent::start("first", &flags.each_ref().map(String::as_str));
+    assert_eq!(first.swim("ready", &["-timeout=1m"]).code, Some(0));
+    assert_eq!(Agent::start("trial", &["-dev"]).swim("ready", &["-timeout=1m"]).code, Some(0));
+    let said = Agent::start("seedless", &[]).swim("ready", &["-timeout=0s"]);
+    assert!(said.code == Some(1) && said.stdout.contains("no seeds"), "{said:?}");
+}
+
+#[test]
+fn a_seed_with_a_wrong_key_is_not_ready() {
+    let other = Agent::start("other", &["-encrypt=HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8="]);
+    let own = reserved();
+    let flags = [
+        format!("-bind={own}"),
+        format!("-retry-join={own}"),
+        format!("-retry-join={}", other.bind),
+        "-encrypt=T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s=".to_owned(),
+    ];
+    let mut seed = Agent::start("seed", &flags.each_ref().map(String::as_str));
+    seed.wait_for("Join failed");
+    let said = seed.swim("ready", &["-timeout=0s"]);
+    assert!(said.code == Some(1) && said.stdout.contains("key"), "{said:?}");
+}

@@ -1,8 +1,10 @@
 //! Agents that restart, are replaced, or start before their seeds (`docs/protocol/membership.md`).
 
 use core::net::SocketAddr;
+use core::time::Duration;
+use std::time::Instant;
 
-use crate::support::{Agent, Directory, Running, at_once, reserved};
+use crate::support::{Agent, Directory, PATIENCE, Running, at_once, reserved};
 
 const QUICK: [&str; 2] = ["-retry-interval=1s", "-heal-interval=1s"];
 
@@ -91,7 +93,7 @@ fn an_agent_waits_for_the_ports_and_files_of_its_predecessor() {
         old.wait_for("Serf agent running!");
         let mut new = start();
         new.wait_for("Starting Serf agent...");
-        std::thread::sleep(core::time::Duration::from_millis(300));
+        std::thread::sleep(Duration::from_millis(300));
         drop(old);
         new.wait_for("Serf agent running!");
     });
@@ -128,8 +130,28 @@ fn a_reload_unites_with_the_new_seeds_only_when_the_former_are_gone() {
     seeds(&new);
     member.signal("HUP");
     member.wait_for(&format!("run 'swim join {}'", new.bind));
-    std::thread::sleep(core::time::Duration::from_secs(3));
+    std::thread::sleep(Duration::from_secs(3));
     assert!(!new.swim("members", &[]).stdout.contains("member "));
     former.swim("leave", &[]);
     alive(&new, 2);
+}
+
+#[test]
+fn a_handler_that_prints_outlives_its_agent() {
+    let directory = Directory::new("outlives");
+    let script = "touch begun; while [ ! -e go ] && [ -e begun ]; do sleep 0.1; done; seq 99999; seq 9 >&2; touch done";
+    let mut agent = Agent::start_in(directory.path(), &[&format!("-event-handler=user=set -e; {script}")]);
+    let wait_for = |name: &str| {
+        let deadline = Instant::now() + PATIENCE;
+        while !directory.path().join(name).exists() {
+            assert!(Instant::now() < deadline, "no {name}");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    };
+    agent.swim("event", &["deploy"]);
+    wait_for("begun");
+    agent.signal("INT");
+    agent.ended();
+    directory.write("go", "");
+    wait_for("done");
 }

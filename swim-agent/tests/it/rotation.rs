@@ -1,4 +1,4 @@
-//! Runs the commands under "Rotating the key" in docs/security.md, in a cluster of two agents with keyring files.
+//! Changes the keys and the label of running agents, as docs/security.md says.
 
 use std::path::Path;
 use std::process::Command;
@@ -35,4 +35,27 @@ fn the_documented_rotation() {
         let keys = std::fs::read_to_string(file).unwrap();
         assert!(!keys.contains(old) && keys.matches("=\"").count() == 1, "only the new key is left: {keys}");
     }
+}
+
+#[test]
+fn members_that_would_lose_a_new_key_are_named() {
+    const OLD: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
+    const NEW: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=";
+    let directory = Directory::new("unstored");
+    let a = Agent::start("a", &[UNHURRIED, "-keyring-file", &directory.write("keys", &format!("[\"{OLD}\"]"))]);
+    let _b = Agent::start("b", &[UNHURRIED, "-encrypt", OLD, "-join", &a.bind.to_string()]);
+    a.members_until(|members| members.matches("alive").count() == 2);
+    assert_eq!(a.swim("wire", &[]).stderr, "");
+    for finished in [a.swim("keys", &["-install", NEW]), a.swim("wire", &[])] {
+        assert!(finished.code == Some(0) && finished.stderr.contains("locks them out: b. "), "{finished:?}");
+    }
+}
+
+#[test]
+fn info_shows_the_round_of_a_label() {
+    for mode in ["accept", "send", "only"] {
+        let info = Agent::start("a", &["-label=blue", "-label-mode", mode]).swim("info", &[]).stdout;
+        assert!(info.contains(&format!("\tlabel = blue\n\tlabel_mode = {mode}\n")), "{info}");
+    }
+    assert!(!Agent::start("a", &[]).swim("info", &[]).stdout.contains("label"));
 }

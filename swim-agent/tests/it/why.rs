@@ -24,11 +24,12 @@ fn any_agent_explains_a_pause() {
         agents.iter().for_each(|it| _ = it.members_until(|list| list.matches("alive").count() == agents.len()))
     };
     all_see(&[&a, &b, &c]);
-    assert_eq!(a.swim("why", &["nobody"]).code, Some(1));
+    let misspelt = a.swim("why", &["nobody"]);
+    assert!(misspelt.code == Some(1) && misspelt.stderr.contains("No member is called"), "{misspelt:?}");
     c.signal("STOP");
     all_see(&[&a, &b]);
     let meanwhile = why(&a, &["../c"]);
-    assert!(meanwhile["cause"] == "unknown" && meanwhile["unasked"]["../c"] == "it is not alive", "{meanwhile}");
+    assert!(meanwhile["cause"] == "hung" && meanwhile["unasked"]["../c"] == "it is not alive", "{meanwhile}");
     c.signal("CONT");
 
     let config = directory.write("d.json", r#"{"disable_journal_sharing": true}"#);

@@ -3,6 +3,7 @@
 
 mod watch;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, stdout};
 use std::process::ExitCode;
@@ -16,6 +17,7 @@ use crate::cli::{Command, Failure, complain, say};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::config::parse_tag;
 use crate::printable::printable;
+use crate::rpc::client::Watched;
 use crate::rpc::messages::Member;
 
 pub(crate) const COMMAND: Command = Command {
@@ -103,13 +105,22 @@ fn printable_members(members: &[Member]) -> Vec<Member> {
 
 /// The list of members as JSON. Scripts depend on the names of the fields.
 #[derive(Serialize)]
-struct Members<'a> {
+pub(super) struct Members<'a> {
     members: Option<Vec<Row<'a>>>,
 }
 
 impl<'a> Members<'a> {
     fn new(members: &'a [Member]) -> Self {
         Self { members: (!members.is_empty()).then(|| members.iter().map(Row::new).collect()) }
+    }
+
+    /// If it `has_values`, each member has the field `value`, which may be null.
+    pub(super) fn with_values(members: &'a [Watched], has_values: bool) -> Self {
+        let row = |Watched { member, value }: &'a Watched| Row {
+            value: has_values.then(|| value.as_deref().map(String::from_utf8_lossy)),
+            ..Row::new(member)
+        };
+        Self { members: (!members.is_empty()).then(|| members.iter().map(row).collect()) }
     }
 }
 
@@ -121,6 +132,8 @@ struct Row<'a> {
     tags: &'a BTreeMap<String, String>,
     status: &'a str,
     protocol: BTreeMap<&'static str, u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<Option<Cow<'a, str>>>,
 }
 
 impl<'a> Row<'a> {
@@ -133,6 +146,7 @@ impl<'a> Row<'a> {
             tags: &member.tags,
             status: &member.status,
             protocol: BTreeMap::from([("min", min), ("max", max), ("version", version)]),
+            value: None,
         }
     }
 }

@@ -88,6 +88,12 @@ fn header<'a>(state: &State, area: Rect) -> Vec<Line<'a>> {
         let style = if health == "0" { Style::new() } else { WARNING };
         second.push(Span::styled(format!("   health score {health}"), style));
     }
+    for (election, leader) in state.leaders() {
+        second.push(match leader.as_str() {
+            "" => Span::styled(format!("   {}: no leader", printable(election)), WARNING),
+            leader => Span::raw(format!("   {}: {} leads", printable(election), printable(leader))),
+        });
+    }
     let gauges = [
         ("member time", "member_time"),
         ("event time", "event_time"),

@@ -286,6 +286,11 @@ impl State {
         self.shown().stats.get(group)?.get(key).map(String::as_str)
     }
 
+    /// The agent's elections, each with its leader or an empty text.
+    pub(super) fn leaders(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.shown().stats.get("leaders").into_iter().flatten()
+    }
+
     /// Whether the agent's `stats` list this member under `key`, for example under `degraded`.
     pub(super) fn is_listed(&self, key: &str, row: &Row) -> bool {
         self.stat("serf", key).is_some_and(|names| names.split(", ").any(|name| name == row.member.name))

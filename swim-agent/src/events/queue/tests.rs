@@ -378,3 +378,16 @@ fn values_wait_once() {
     assert_eq!(run_all(&mut queue), ["y a cert"]);
     assert_eq!(queue.lines[0].bytes, 0);
 }
+
+#[test]
+fn a_full_queue_runs_the_handlers_for_missed() {
+    let mut queue = Queue::new(Policy { queue_max: 2, ..SERFS }, vec![handler("user=a"), handler("missed=b")]);
+    (1..=9).for_each(|n| queue.add(&event(n)));
+    (0..3).for_each(|_| queue.add(&Arc::new(AgentEvent::Missed { count: 10, origin: None })));
+    let mut counts = Vec::new();
+    while let Some((handler, event)) = queue.next() {
+        counts.push(format!("{}{}", handler.script, event.user_events().unwrap().0));
+        queue.ended(&handler);
+    }
+    assert_eq!(counts, ["a1", "a1", "b7", "b30"]);
+}

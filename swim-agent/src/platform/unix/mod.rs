@@ -3,6 +3,7 @@
 mod children;
 mod notify;
 mod open_files;
+mod outputs;
 mod pipes;
 mod shell;
 mod signals;
@@ -13,10 +14,11 @@ use std::io::stdout;
 pub(crate) use children::start_reaper;
 pub(crate) use notify::{NotifySocket, monotonic_microseconds};
 pub(crate) use open_files::raise as raise_open_files;
+pub(crate) use outputs::hand_over_outputs;
 pub(crate) use pipes::open_stream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 pub(crate) use shell::{Pipes, Process, Shell, fault, os_string, quoted};
-pub(crate) use signals::{Dumps, Signals};
+pub(crate) use signals::{Dumps, Signals, pass_on};
 pub(crate) use sockets::{EMSGSIZE, ENOBUFS, UnixListener, allow_restart, dial_unix, share_port, syslog_paths};
 
 /// The system's nameservers and search domains, in the format of `resolv.conf(5)`. Empty if the file is missing.

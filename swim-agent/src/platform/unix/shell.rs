@@ -10,6 +10,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{ChildStderr, ChildStdin, ChildStdout};
 use tokio::sync::oneshot::Receiver;
 
+use super::outputs::OpenOutputs;
 use super::{children, open_files};
 use crate::platform::NOT_INHERITED;
 
@@ -47,7 +48,8 @@ impl Shell {
         let stdin = child.stdin.map(ChildStdin::from_std).transpose()?;
         let stdout = child.stdout.map(ChildStdout::from_std).transpose()?;
         let stderr = child.stderr.map(ChildStderr::from_std).transpose()?;
-        Ok((process, Pipes { stdin, stdout, stderr }))
+        let open = OpenOutputs::new([stdout.as_ref().map(|it| it as _), stderr.as_ref().map(|it| it as _)]);
+        Ok((process, Pipes { stdin, stdout, stderr, open }))
     }
 }
 
@@ -55,6 +57,8 @@ pub(crate) struct Pipes {
     pub(crate) stdin: Option<ChildStdin>,
     pub(crate) stdout: Option<ChildStdout>,
     pub(crate) stderr: Option<ChildStderr>,
+    /// Must be kept for as long as the outputs are read.
+    pub(crate) open: OpenOutputs,
 }
 
 /// A running script. It goes on if this value is dropped.

@@ -62,3 +62,17 @@ const IGNORED: &[rustix::process::Signal] = &{
     use rustix::process::Signal;
     [Signal::USR2, Signal::ALARM, Signal::VTALARM, Signal::PROF, Signal::IO, Signal::XCPU, Signal::XFSZ]
 };
+
+/// Sends a signal that we have got to a child.
+pub(crate) fn pass_on(signal: Signal, child: u32) {
+    use rustix::process::{self, Pid};
+    let signal = match signal {
+        Signal::Interrupt => process::Signal::INT,
+        Signal::Terminate => process::Signal::TERM,
+        Signal::Hangup => process::Signal::HUP,
+    };
+    if let Some(pid) = i32::try_from(child).ok().and_then(Pid::from_raw) {
+        // An error only means that the child has already ended.
+        let _ = process::kill_process(pid, signal);
+    }
+}

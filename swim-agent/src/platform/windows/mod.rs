@@ -9,8 +9,8 @@ use std::io;
 
 use ipconfig::{Adapter, OperStatus};
 
-pub(crate) use shell::{Pipes, Process, Shell, fault, os_string, quoted};
-pub(crate) use signals::{Dumps, Signals};
+pub(crate) use shell::{Pipes, Process, Shell, fault, hand_over_outputs, os_string, quoted};
+pub(crate) use signals::{Dumps, Signals, pass_on};
 pub(crate) use sockets::{
     EMSGSIZE, ENOBUFS, NotifySocket, UnixListener, allow_restart, dial_unix, monotonic_microseconds, share_port,
     syslog_paths,

@@ -35,7 +35,7 @@ impl Shell {
         self.0.command_mut().stdout(writer.try_clone()?).stderr(writer);
         let mut child = self.0.spawn()?;
         let stdin = child.stdin().take();
-        Ok((Process(child), Pipes { stdin, stdout: Some(output), stderr: None }))
+        Ok((Process(child), Pipes { stdin, stdout: Some(output), stderr: None, open: OpenOutputs }))
     }
 }
 
@@ -44,7 +44,13 @@ pub(crate) struct Pipes {
     pub(crate) stdin: Option<ChildStdin>,
     pub(crate) stdout: Option<NamedPipeServer>,
     pub(crate) stderr: Option<NamedPipeServer>,
+    pub(crate) open: OpenOutputs,
 }
+
+/// Windows has no SIGPIPE, so a script outlives the reader of its output.
+pub(crate) struct OpenOutputs;
+
+pub(crate) const fn hand_over_outputs() {}
 
 /// A running script. It goes on if this value is dropped.
 pub(crate) struct Process(Box<dyn ChildWrapper>);

@@ -45,3 +45,6 @@ impl Dumps {
         None
     }
 }
+
+/// Does nothing, because the console sends its signals to all its processes.
+pub(crate) const fn pass_on(_: Signal, _child: u32) {}

@@ -26,6 +26,9 @@ pub(super) enum Cause {
     WrongLabel,
     TlsRefused,
     Rejected,
+    Hung,
+    Unreachable,
+    PortClosed,
     Unknown,
 }
 
@@ -49,7 +52,29 @@ impl Cause {
             Self::WrongLabel => ("wrong_label", "it and its accuser had different labels or wire formats"),
             Self::TlsRefused => ("tls_refused", "TLS refused the connections between it and its accuser"),
             Self::Rejected => ("rejected", "it ran, but a firewall rejected connections to it"),
+            Self::Hung => ("hung", "its host accepted connections, but its process did not answer"),
+            Self::Unreachable => ("unreachable", "its host does not answer: it is off, stands still, or is cut off"),
+            Self::PortClosed => {
+                ("port_closed", "its port refuses connections: it has ended, or a firewall rejects them")
+            }
             Self::Unknown => ("unknown", "it did not answer, and the recordings do not tell why"),
+        }
+    }
+
+    /// What an operator should do next, while the member is still down.
+    pub(super) const fn next_step(self) -> &'static str {
+        match self {
+            Self::Crashed | Self::Stopped | Self::Ended | Self::PortClosed => {
+                "check on its host that it runs, and read the end of its log and the kernel's"
+            }
+            Self::Hung | Self::Paused => "check on its host whether the process is stopped, swaps or lacks CPU",
+            Self::Unreachable | Self::Vanished | Self::Rebooted | Self::CutOff => {
+                "check that its machine runs, and then its network"
+            }
+            Self::NotReceiving | Self::NotSending | Self::Rejected => "check its firewall, for UDP and TCP",
+            Self::Partition | Self::AccuserCutOff | Self::Loss => "check the network between it and its accuser",
+            Self::WrongKey | Self::WrongLabel | Self::TlsRefused => "compare its settings with those of its accuser",
+            Self::Unknown => "ask on its own host, or again when it is back",
         }
     }
 }
@@ -58,7 +83,7 @@ impl Cause {
 pub(super) fn find(evidence: &Evidence<'_>) -> (Cause, String) {
     let Evidence { survey, since, until, .. } = *evidence;
     let own = || survey.lanes.iter().enumerate().filter(|(_, lane)| *lane.member == *evidence.member);
-    let outside = if evidence.has_ended() { Cause::Ended } else { Cause::Unknown };
+    let outside = from_outside(evidence);
     let Some((lane, summary)) = own().filter(|(_, lane)| lane.start <= since).max_by_key(|(_, lane)| lane.start) else {
         let text = match own().next() {
             Some(_) => "begins later; only that of the process before, such as FILE.old, would tell",
@@ -78,6 +103,19 @@ pub(super) fn find(evidence: &Evidence<'_>) -> (Cause, String) {
         // A lost packet may have begun the doubt, but a member that went on running would have ended it.
         (Cause::Loss, _) if summary.end < until => after_the_end(evidence, summary, outside),
         found => found,
+    }
+}
+
+/// What the others have seen, without the member's own recording.
+fn from_outside(evidence: &Evidence<'_>) -> Cause {
+    if evidence.has_ended() {
+        Cause::Ended
+    } else if evidence.is_heard_but_deaf() {
+        Cause::NotReceiving
+    } else if evidence.has_accepted() && !evidence.is_heard_late() {
+        Cause::Hung
+    } else {
+        Cause::Unknown
     }
 }
 

@@ -97,7 +97,29 @@ impl<'a> Evidence<'a> {
 
     /// Whether the accuser is known to have had no answer from the member's host, not even from a closed port.
     pub(super) fn is_host_silent(&self) -> bool {
-        self.port_refused().is_none() && (self.has_accuser || self.silence.is_some())
+        self.port_refused().is_none() && !self.has_accepted() && (self.has_accuser || self.silence.is_some())
+    }
+
+    /// Whether its host has accepted a connection while the member did not answer.
+    pub(super) fn has_accepted(&self) -> bool {
+        let is_connected = |entry: &Entry| entry.find("probe_connected").is_some_and(|it| it.is_about(self.member));
+        self.during.iter().any(is_connected)
+    }
+
+    /// Whether a packet has come from it in the second half of its silence.
+    pub(super) fn is_heard_late(&self) -> bool {
+        self.last_heard().is_some_and(|heard| heard.time > self.since.midpoint(self.until))
+    }
+
+    /// Whether it has gone on pinging those who judged it, but has answered nobody.
+    pub(super) fn is_heard_but_deaf(&self) -> bool {
+        let (judges, middle) = (self.judges(), self.since.midpoint(self.until));
+        let mut heard = self.during.iter().filter(|entry| self.is_from_member(entry));
+        let is_late_ping = |entry: &Entry| entry.time > middle && entry.find("ping").is_some();
+        self.until - self.since > SECOND
+            && self.port_refused().is_none()
+            && heard.clone().any(|entry| is_late_ping(entry) && judges.contains(&*entry.member))
+            && heard.all(|entry| entry.find("ack").is_none() || entry.time < self.since + SECOND / 4)
     }
 
     fn is_port_check(&self, entry: &Entry) -> bool {

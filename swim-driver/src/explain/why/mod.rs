@@ -50,6 +50,8 @@ pub struct Explanation {
     /// Whether it has returned as a new process, and the cause that would follow from that.
     has_restarted: bool,
     if_restarted: Option<Cause>,
+    /// Whether it went on sending while it did not answer.
+    was_heard: bool,
     /// When the member began to miss answers.
     since: Time,
     cause: Cause,
@@ -146,6 +148,7 @@ impl<'a> Inquiry<'a> {
                 returned: None,
                 has_restarted: false,
                 if_restarted: None,
+                was_heard: false,
                 since: entry.time,
                 cause: Cause::Unknown,
                 lines: Vec::new(),
@@ -161,14 +164,43 @@ impl<'a> Inquiry<'a> {
             let cause = refusal.as_ref().map_or(cause, |(cause, _)| *cause);
             lines.extend(refusal.map(|(_, text)| ("refused", text)).into_iter().chain([("its recording", own)]));
             let if_restarted = cause::if_restarted(&evidence).filter(|_| cause == Cause::Unknown);
-            (failure.since, failure.cause, failure.lines, failure.if_restarted) =
-                (evidence.since, cause, lines, if_restarted);
+            (failure.since, failure.was_heard) = (evidence.since, evidence.is_heard_late());
+            failure.cause = cause;
+            failure.lines = lines;
+            failure.if_restarted = if_restarted;
             self.examined += 1;
         }
     }
 }
 
+/// What a dial to the address of a failed member has met.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialled {
+    Accepted,
+    Refused,
+    Silent,
+}
+
 impl Explanation {
+    /// Adds what an agent finds while the member is still down: the result of a dial, and who has failed with it.
+    pub fn note_still_down(&mut self, dialled: Dialled, together: &[String]) {
+        let (cause, text) = match dialled {
+            Dialled::Accepted => (Cause::Hung, "accepts connections"),
+            Dialled::Refused => (Cause::PortClosed, "refuses connections"),
+            Dialled::Silent => (Cause::Unreachable, "does not answer"),
+        };
+        // A member that is still heard does not hang.
+        if self.cause == Cause::Unknown && !(dialled == Dialled::Accepted && self.was_heard) {
+            self.cause = cause;
+        }
+        self.lines.push(("its port now", text.to_owned()));
+        if !together.is_empty() {
+            let names = list(together.iter().map(String::as_str));
+            self.lines.push(("failed with", format!("{names}; look for what they share")));
+        }
+        self.lines.push(("next step", self.cause.next_step().to_owned()));
+    }
+
     /// Whether the cluster was told, or the member of this lane has reported it.
     pub fn matters_to(&self, lane: usize) -> bool {
         !self.is_unconfirmed || self.reports.contains_key(&lane)

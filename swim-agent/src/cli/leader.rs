@@ -1,0 +1,54 @@
+//! The command `leader`.
+
+use core::time::Duration;
+use std::process::ExitCode;
+
+use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
+use crate::cli::format::{FORMAT, report, wants_json};
+use crate::cli::{Command, Failure};
+use crate::config::flags::Parsed;
+use crate::printable::shown;
+
+pub(crate) const COMMAND: Command = Command {
+    name: "leader",
+    synopsis: "Tells whether the agent leads an election",
+    usage: "[options] name",
+    about: "\
+Tells who leads an election in which the agent takes part; see its flag
+-election. Exits with 0 and prints the fencing token if this agent leads, with
+2 and the name if another member does, with 3 and the reason if nobody does,
+and with 1 after an error. This is no lock: a failover can skip or repeat a run.
+
+Example:  leader cron && ./job",
+    flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),
+    prefix: "",
+    run,
+};
+
+fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
+    let [election] = parsed.rest.as_slice() else {
+        return Err(Failure::Usage("Exactly one election must be specified."));
+    };
+    let json = wants_json(parsed)?;
+    let mut client = connect(parsed)?;
+    let lead = client.set_patience(PATIENCE).and_then(|()| client.leader(election));
+    let lead = lead.map_err(|error| Failure::Message(format!("Error asking for the leader: {error}")))?;
+    let (code, text) = match (lead.token, &lead.leader) {
+        (Some(token), _) => (0, token.to_string()),
+        (None, Some(name)) => (2, shown(name).to_string()),
+        (None, None) => (3, format!("Nobody leads: {}", shown(lead.reason.as_deref().unwrap_or_default()))),
+    };
+    let result = serde_json::json!({
+        "election": election,
+        "leads": code == 0,
+        "leader": lead.leader,
+        // As text, because many readers of JSON round large numbers.
+        "token": lead.token.map(|token| token.to_string()),
+        "reason": lead.reason,
+    });
+    report(json, &result, &text)?;
+    Ok(ExitCode::from(code))
+}
+
+/// A later answer may be from a lease that has ended since.
+const PATIENCE: Duration = Duration::from_secs(2);

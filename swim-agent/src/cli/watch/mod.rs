@@ -1,0 +1,106 @@
+//! The command `watch`. `lists.rs` follows the agent, and `runs.rs` runs the user's command with each list.
+
+mod lists;
+mod runs;
+
+use std::collections::BTreeMap;
+use std::io::{IsTerminal as _, stdout};
+use std::process::ExitCode;
+
+use tokio::sync::watch;
+
+use self::lists::{Format, News};
+use crate::cli::connection::{RPC_ADDR, RPC_AUTH, address, token};
+use crate::cli::format::{FORMAT, wants_json};
+use crate::cli::{Command, Failure, say};
+use crate::config::flags::{Flag, Kind, Parsed};
+use crate::config::parse_tag;
+use crate::io_text::io_text;
+use crate::platform::{Signals, reader_is_gone};
+use crate::printable::printable_lines;
+use crate::rpc::client::Wanted;
+
+const fn filter(name: &'static str, hint: &'static str, help: &'static str) -> Flag {
+    Flag { name, kind: Kind::Text, hint, help }
+}
+
+pub(crate) const COMMAND: Command = Command {
+    name: "watch",
+    synopsis: "Runs a command whenever the live members change",
+    usage: "[options] [-- command [args]]",
+    about: "\
+Runs a command with the whole list of live members on its standard input, at
+the start and whenever that would differ. The list is sorted by name, and has
+the format of event handlers. A failed run is repeated. No list is passed on
+while the agent is down, has not joined, or may be cut off. Without a command,
+the lists are printed.
+
+Example:  watch -tag role=web -- ./update-servers",
+    flags: Some(&[
+        Flag {
+            name: "alone",
+            kind: Kind::Bool,
+            hint: "",
+            help: "Pass on the list even if the agent has lost all other members.",
+        },
+        FORMAT,
+        filter("name", "=<regexp>", "Only members whose name matches."),
+        filter("role", "=<regexp>", "The same as -tag role=<regexp>."),
+        filter("status", "=<regexp>", "Members whose status matches, in place of the live ones."),
+        filter("tag", " <key>=<regexp>", "Only members whose tag matches. May be given several times."),
+        filter("value", "=key", "With -format=json, add this value of each member."),
+        RPC_ADDR,
+        RPC_AUTH,
+    ]),
+    prefix: "",
+    run,
+};
+
+fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
+    let format = match (wants_json(parsed)?, parsed.rest.is_empty()) {
+        (false, _) => Format::Lines,
+        (true, false) => Format::Json,
+        (true, true) => Format::JsonLine,
+    };
+    let mut tags = parsed.all("tag").map(parse_tag).collect::<Result<BTreeMap<_, _>, _>>().map_err(Failure::Message)?;
+    tags.extend(parsed.text("role").filter(|role| !role.is_empty()).map(|role| ("role".to_owned(), role.to_owned())));
+    let text = |flag| parsed.text(flag).unwrap_or_default().to_owned();
+    let value = parsed.text("value").map(str::to_owned);
+    if value.is_some() && format == Format::Lines {
+        return Err(Failure::Usage("-value needs -format=json."));
+    }
+    let wanted =
+        Wanted { tags, status: text("status"), name: text("name"), value, trusts_alone: parsed.is_on("alone") };
+    let failed = |error| Failure::Message(format!("Error watching members: {}", io_text(&error)));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
+    runtime.block_on(async {
+        let mut signals = Signals::new().map_err(failed)?;
+        let news = lists::follow(address(parsed), token(parsed), wanted, format);
+        match parsed.rest.split_first() {
+            Some((program, arguments)) => runs::repeat(program, arguments, news, &mut signals).await,
+            None => print(news, &mut signals).await,
+        }
+    })
+}
+
+/// Prints each list. In text, an empty line ends it.
+async fn print(mut news: watch::Receiver<News>, signals: &mut Signals) -> Result<ExitCode, Failure> {
+    let mut last = None;
+    loop {
+        tokio::select! {
+            _ = news.changed() => {}
+            _ = signals.next() => return Ok(ExitCode::SUCCESS),
+        }
+        let list = news.borrow_and_update().list()?;
+        if let Some(text) = list.as_deref().filter(|_| list != last) {
+            let escaped = text.split('\t').map(printable_lines).collect::<Vec<_>>().join("\t");
+            if !say(if stdout().is_terminal() { &escaped } else { text }) {
+                return Ok(ExitCode::FAILURE);
+            }
+            last = list;
+        }
+        if reader_is_gone() {
+            return Ok(ExitCode::FAILURE);
+        }
+    }
+}

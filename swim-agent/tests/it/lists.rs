@@ -1,0 +1,99 @@
+//! `swim watch`, which hands the list of live members to a command.
+
+use std::fs;
+
+use crate::support::{Agent, Directory, Running, reserved};
+
+/// Prints the names in a list on one line.
+const NAMES: [&str; 4] = ["--", "sh", "-c", "echo list: $(cut -f1)."];
+
+fn watch(rpc: &str, arguments: &[&str]) -> Running {
+    Running::start(&[&["watch", &format!("-rpc-addr={rpc}")], arguments].concat())
+}
+
+#[test]
+fn the_command_gets_the_whole_sorted_list_after_each_change() {
+    let c = Agent::start("c", &["-tag=role=web"]);
+    let join = format!("-join={}", c.bind);
+    let (a, _other) = (Agent::start("a", &[&join, "-tag=role=web"]), Agent::start("other", &[&join]));
+    let mut watch = watch(&c.rpc, &[&["-tag=role=web"], &NAMES[..]].concat());
+    watch.wait_for("list: a c.");
+    let _b = Agent::start("b", &[&join, "-tag=role=web"]);
+    watch.wait_for("list: a b c.");
+    drop(a);
+    watch.wait_for("list: b c.");
+    assert_eq!(watch.output.matches("list: a b c.").count(), 1, "the same list is passed on once");
+}
+
+#[test]
+fn no_list_is_passed_on_while_the_agent_is_down_or_looks_for_its_seeds() {
+    let (seed, rpc) = (reserved(), reserved().to_string());
+    let flags = [&*format!("-retry-join={seed}"), "-retry-interval=1s", &format!("-rpc-addr={rpc}")].map(str::to_owned);
+    let start = |bind| Agent::start("b", &[&flags[0], &flags[1], &flags[2], &format!("-bind={bind}")]);
+    let (mut watch, bind) = (watch(&rpc, &NAMES), reserved());
+    watch.wait_for("it cannot be asked");
+    let b = start(bind);
+    watch.wait_for("its last join has failed");
+    let _a = Agent::start("a", &[&format!("-bind={seed}")]);
+    watch.wait_for("list: a b.");
+    assert_eq!(watch.output.matches("list:").count(), 1, "{}", watch.output);
+
+    watch.forget();
+    drop(b);
+    watch.wait_for("it cannot be asked");
+    let b = start(bind);
+    let _c = Agent::start("c", &[&format!("-join={}", b.bind)]);
+    watch.wait_for("list: a b c.");
+    assert!(!watch.output.contains("list: b."), "{}", watch.output);
+}
+
+#[test]
+fn only_a_flag_lets_the_last_survivor_go_on() {
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &[&format!("-join={}", a.bind)]);
+    let (mut careful, mut trusting) = (watch(&a.rpc, &NAMES), watch(&a.rpc, &[&["-alone"], &NAMES[..]].concat()));
+    careful.wait_for("list: a b.");
+    careful.forget();
+    trusting.wait_for("list: a b.");
+    trusting.forget();
+    drop(b);
+    trusting.wait_for("list: a.");
+    careful.wait_for("it has lost all other members");
+    assert!(!careful.output.contains("list:"), "{}", careful.output);
+}
+
+#[test]
+fn a_failed_run_is_repeated_and_signals_reach_the_command() {
+    let (directory, a) = (Directory::new("watch"), Agent::start("a", &[]));
+    let mark = directory.path().join("has run");
+    let script = r#"test -e "$0" || { touch "$0"; exit 7; }
+        trap 'echo stopped; exit' TERM; echo running; while sleep 0.1; do :; done"#;
+    let mut watch = watch(&a.rpc, &["--", "sh", "-c", script, mark.to_str().unwrap()]);
+    watch.wait_for("It runs again");
+    watch.wait_for("running");
+    watch.signal("TERM");
+    assert_eq!(watch.ended(), Some(0));
+    assert!(watch.output.contains("stopped") && fs::exists(mark).unwrap(), "{}", watch.output);
+}
+
+#[test]
+fn json_has_the_value_that_is_asked_for() {
+    let a = Agent::start("a", &[]);
+    let mut watch = watch(&a.rpc, &["-format=json", "-value=weight"]);
+    watch.wait_for(r#""name":"a""#);
+    a.swim("set", &["weight", "seventeen"]);
+    watch.wait_for("seventeen");
+}
+
+#[test]
+fn mistakes_end_it() {
+    let a = Agent::start("a", &[]);
+    for (arguments, words) in [
+        (&["-name=("][..], "bad filter"),
+        (&["-value=weight"], "-format=json"),
+        (&["--", "/no/such/program"], "Error running /no/such/program"),
+    ] {
+        let said = a.swim("watch", arguments);
+        assert!(said.code == Some(1) && (said.stdout.clone() + &said.stderr).contains(words), "{said:?}");
+    }
+}
