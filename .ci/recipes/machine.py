@@ -1,0 +1,69 @@
+"""A host with the files of the recipes, an agent that is set up as docs/operating.md says, and no systemd."""
+
+import asyncio
+import json
+import os
+import signal
+import subprocess
+from pathlib import Path
+
+import network
+import page
+
+KEY = "HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8="
+# Stands in for the units of HAProxy, as Debian has it, and of an application.
+SYSTEMCTL = """#!/bin/sh
+cd "$ROOT"
+case "$*" in
+    "reload-or-restart haproxy")
+        cp etc/haproxy/haproxy.cfg "loaded.$(date +%s%N)"
+        if [ -s haproxy.pid ]; then kill -USR2 "$(cat haproxy.pid)"; sleep 0.2
+        else haproxy -W -D -f "$ROOT/etc/haproxy/haproxy.cfg" -p "$ROOT/haproxy.pid"; fi ;;
+    "restart app") echo "$SERF_SELF_NAME" >> ../restarted; if [ -e deadly ]; then kill -9 "$(cat agent.pid)"; fi ;;
+    *) exit 1 ;;
+esac
+"""
+REPORT = '#!/bin/sh\necho "$1" >> "$ROOT/../reports"\n'
+
+
+class Machine:
+    def __init__(self, number: int, swim: str, member: str, role: str, recipes: list[str]) -> None:
+        self.name, self.address, self.member = f"m{number}", network.address(number), member
+        self.root = Path(self.name).resolve()
+        page.install(self.root)
+        for folder in "etc/swim", "var/lib/swim", "var/cache/pages":
+            (self.root / folder).mkdir(parents=True)
+        programs = self.root / "usr/local/bin"
+        (programs / "swim").symlink_to(swim)
+        for name, text in ("systemctl", SYSTEMCTL), ("report", REPORT):
+            (programs / name).write_text(text)
+            (programs / name).chmod(0o755)
+        (self.root / "etc/hosts").write_text("127.0.0.1 localhost\n")
+        packaged = (page.ROOT / "swim-agent/dist/swim.json").read_text().replace("/var/", f"{self.root}/var/")
+        seeds = [network.address(0), network.address(1)]
+        own = {"node_name": member, "retry_join": seeds, "encrypt_key": KEY, "allowed_networks": [network.SUBNET]}
+        (self.root / "etc/swim/swim.json").write_text(json.dumps(json.loads(packaged) | own))
+        (self.root / "var/lib/swim/tags").write_text(json.dumps({"role": role}))
+        for word in recipes:
+            (self.root / f"etc/swim/{word}.json").write_text(page.settings(word, self.root))
+        self.environment = os.environ | {"PATH": f"{programs}:{os.environ['PATH']}", "ROOT": str(self.root)}
+
+    async def spawn(self, *command: str) -> asyncio.subprocess.Process:
+        with (self.root / "log").open("a") as log:
+            line = [*network.inside(self.name).split(), *command]
+            return await asyncio.create_subprocess_exec(
+                *line, env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
+
+    async def run(self, script: str) -> int:
+        return await (await self.spawn("sh", "-c", script)).wait()
+
+    async def start(self) -> None:
+        if await (await self.spawn(*page.unit_command("swim.service.d/purge.conf", "ExecStartPre", self.root))).wait():
+            raise RuntimeError("ExecStartPre has failed")
+        self.agent = await self.spawn("swim", "agent", f"-config-dir={self.root}/etc/swim")
+        (self.root / "agent.pid").write_text(str(self.agent.pid))
+
+    async def stop(self, how: signal.Signals = signal.SIGINT) -> None:
+        self.agent.send_signal(how)
+        await self.agent.wait()
