@@ -38,10 +38,10 @@ impurities() { # target
     local target=$1 line crate enabled
     while IFS='|' read -r line enabled; do
         crate=${line%% *}
-        if grep -qxF -- "$crate" <<<"$(tr -s ' \n' '\n' <<<"$forbidden")" && ! allowed "$crate" "$target"; then
+        if [[ " $forbidden " == *[[:space:]]"$crate"[[:space:]]* ]] && ! allowed "$crate" "$target"; then
             echo "$line is linked on $target"
         fi
-        if grep -qxF std <<<"$(tr ',' '\n' <<<"$enabled")" && ! allowed "$crate/std" "$target"; then
+        if [[ ,$enabled, == *,std,* ]] && ! allowed "$crate/std" "$target"; then
             echo "$line has its feature std on, on $target"
         fi
     done
