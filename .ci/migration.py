@@ -2,7 +2,9 @@
 """Follows docs/migrating.md with real agents, under a stream of events: ten of Serf become a native cluster, which
 then gets a label.
 
-    .ci/migration.py SWIM
+    .ci/migration.py SWIM [--bare]
+
+With `--bare`, the agents have no snapshots, Serf has its key in a flag, and the only seed is replaced last.
 
 Needs `serf`, `ip`, and root or user namespaces.
 """
@@ -22,6 +24,9 @@ from pathlib import Path
 from threading import Event, Thread
 
 SWIM, MEMBERS = os.path.abspath(sys.argv[1]), range(1, 11)
+BARE = "--bare" in sys.argv[2:]
+ORDER = [*MEMBERS[1:], 1] if BARE else [*MEMBERS]
+SHORT, LONG = (base64.b64encode(os.urandom(size)).decode() for size in (16, 32))
 HANDLER = "echo $SERF_EVENT ${SERF_USER_EVENT:--} $(date +%s.%N) >>$SERF_SELF_NAME.events"
 agents: dict[int, subprocess.Popen[bytes]] = {}
 sent: list[str] = []
@@ -44,7 +49,8 @@ def start(member: int, program: str, *flags: str) -> None:
         agents[member].send_signal(signal.SIGTERM if agents[member].args[0] == "serf" else signal.SIGINT)
         agents[member].wait()
     line = [program, "agent", f"-node=m{member}", f"-bind=127.0.0.{member}", f"-rpc-addr=127.0.0.{member}:7373", *flags]
-    line += [f"-keyring-file=m{member}.keys", f"-snapshot=m{member}.snapshot", "-rejoin", f"-event-handler=*={HANDLER}"]
+    line += [f"-encrypt={SHORT}" if BARE and program == "serf" else f"-keyring-file=m{member}.keys"]
+    line += [f"-event-handler=*={HANDLER}", *([] if BARE else [f"-snapshot=m{member}.snapshot", "-rejoin"])]
     agents[member] = subprocess.Popen([*line, "-retry-join=127.0.0.1"], stdout=subprocess.DEVNULL)
     wait("one cluster", lambda: all(swim(it, "members", check=False).count("alive") == len(agents) for it in agents))
 
@@ -91,14 +97,13 @@ def delay() -> str:
 
 
 def main() -> None:
-    short, long = (base64.b64encode(os.urandom(size)).decode() for size in (16, 32))
     for member in MEMBERS:
-        Path(f"m{member}.keys").write_text(json.dumps([short]))
+        Path(f"m{member}.keys").write_text(json.dumps([SHORT]))
         start(member, "serf")
     print("Serf:", delay())
-    for member in MEMBERS:
-        if member == MEMBERS[-1]:
-            assert f"m{member}: it is a Serf agent" in swim(1, "wire", "native", check=False)
+    for member in ORDER:
+        if member == ORDER[-1]:
+            assert f"m{member}: it is a Serf agent" in swim(2, "wire", "native", check=False)
         with stream(member % 10 + 1, arrives=False):
             start(member, SWIM)
     print("swim on Serf's wire:", delay())
@@ -106,7 +111,7 @@ def main() -> None:
 
     before = [sum(kind != "user" for kind, *_ in handled(it)) for it in MEMBERS]
     with stream(2):
-        for step in f"-install={long}", f"-use={long}", f"-remove={short}":
+        for step in f"-install={LONG}", f"-use={LONG}", f"-remove={SHORT}":
             swim(1, "keys", step)
         time.sleep(1)
         swim(1, "wire", "native")
@@ -117,8 +122,10 @@ def main() -> None:
     os.symlink(SWIM, "serf")
     for mode in "accept", "send", "only":
         for member in MEMBERS:
-            with stream(member % 10 + 1):
-                start(member, "./serf", "-label=blue", f"-label-mode={mode}")
+            # Without a snapshot, a member does not get the events from its restart.
+            with stream(member % 10 + 1, arrives=not BARE):
+                start(member, "./serf", "-label=blue", f"-label-mode={mode}", *(["-wire=native"] * (mode == "only")))
+        assert all(f"label_mode = {mode}" in swim(member, "info") for member in MEMBERS), mode
     for member in MEMBERS:
         names = [name for kind, name, _ in handled(member) if kind == "user"]
         assert len(names) == len(set(names)) and "native" in swim(member, "wire").splitlines()[0], member

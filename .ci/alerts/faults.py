@@ -169,6 +169,19 @@ def outage_beyond_the_retention(scene: Scene) -> None:
     drop()
 
 
+@raises("EventsLost")
+def loss_before_the_first_scrape(scene: Scene) -> None:
+    outage_beyond_the_retention(scene)
+    while not any('outcome="missed"' in name and value != "0" for name, value in scene.scrapes[-1].items()):
+        scene.await_scrape()
+    del scene.scrapes[:-1]
+
+
+@raises("NoLeader")
+def too_few_participants(scene: Scene) -> None:
+    scene.cluster(2, "-election=cron:5")
+
+
 @raises("TlsRefused", "TlsReloadFails", "TlsExpiring")
 def bad_certificates(scene: Scene) -> None:
     scene.command(1, "tls -days=3 m")
@@ -176,5 +189,5 @@ def bad_certificates(scene: Scene) -> None:
     scene.cluster(2, *TLS)
     scene.start(3, *(flag.replace("=tls/", "=other/") for flag in TLS))
     Path("tls/m.pem").write_text("damaged")
-    # Some series exist only with datagrams.
-    scene.start(4, seed=4)
+    # Some series exist only with datagrams, or with an election.
+    scene.start(4, "-election=cron:1", seed=4)

@@ -13,7 +13,7 @@ from random import Random
 from time import time as now
 
 import network
-from history import TOLERANCE, Fault, History, Process
+from history import TOLERANCE, VOTERS, Fault, History, Process
 from host import SEEDS, VERSION_LEN, Host
 from rpc import Record, Rpc
 
@@ -36,6 +36,17 @@ def note_value(process: Process, record: Record) -> None:
     process.write("values", now(), record["Member"], record["Key"], int((record["Value"] or "0")[:VERSION_LEN]))
 
 
+async def report_leads(process: Process, rpc: Rpc) -> None:
+    """Writes the same lines as an embedded member does while it leads."""
+    while True:
+        before, reply, after = now(), await rpc.call("leader", Name="job"), now()
+        if "Token" not in reply:
+            return
+        if reply["Token"] is not None:
+            process.write("leads", reply["Token"], before, after)
+        await asyncio.sleep(0.05)
+
+
 class Agent(Host):
     is_agent = True
 
@@ -46,6 +57,9 @@ class Agent(Host):
         super().__init__(history, number)
         self.programs, self.random = programs, Random(f"{seed} {number}")
         self.consumers, self.flags = ["rpc", *handlers], SECURITY[history.security]
+        # As `swim event` does by default. The names differ, so no event may be merged with another.
+        self.coalesces = number % 3 == 2
+        self.votes = False  # Whether it takes part in the election of the embedded members.
         settings = json.loads(PACKAGED_SETTINGS.read_text().replace("/var/lib/swim/", "")) | {
             "node_name": self.name,
             "label": label,
@@ -63,14 +77,24 @@ class Agent(Host):
 
     async def start(self) -> None:
         address = [f"-advertise={self.address}"] if self.old else []
-        await self.launch(self.programs[self.old], "agent", "-config-file=swim.json", *self.flags, *address)
+        flags = [*self.flags, *address, *([f"-election=job:{VOTERS}"] if self.votes else [])]
+        await self.launch(self.programs[self.old], "agent", "-config-file=swim.json", *flags)
         subscriber = await self.connect()
+        if self.votes:
+            self.reporting = asyncio.create_task(report_leads(self.process, await self.connect()))
         await asyncio.sleep(self.random.random())
         await subscriber.call("stream", partial(note_event, self.process), Type="user,missed", Origins=True)
         rpc = self.rpc = await self.connect()
         await rpc.call("stream", partial(note_value, self.process), Type="value")
         await rpc.call("stream", lambda query: rpc.call("respond", ID=query["ID"], Payload=b"here"), Type="query")
         self.writer, self.ready = await self.connect(), True
+
+    async def start_on_serfs_wire(self) -> asyncio.subprocess.Process:
+        """Starts a process that only leaves a snapshot behind. A program with this name guesses Serf's wire."""
+        Path(self.name, "serf").symlink_to(self.programs[0])
+        line = [*network.inside(self.name).split(), "env", "PROCESS=before", "./serf", "agent", "-config-file=swim.json"]
+        line += [f"-advertise={self.address}"]
+        return await asyncio.create_subprocess_exec(*line, cwd=self.name, stdout=subprocess.DEVNULL)
 
     async def connect(self) -> Rpc:
         while self.child.returncode is None:
@@ -91,7 +115,8 @@ class Agent(Host):
         self.child.send_signal(self.random.choice((signal.SIGINT, signal.SIGTERM)))
 
     async def offer_event(self, name: str) -> bool:
-        return not (await self.writer.call("event", Name=name, Payload=os.urandom(150), Coalesce=False))["Error"]
+        reply = await self.writer.call("event", Name=name, Payload=os.urandom(150), Coalesce=self.coalesces)
+        return not reply["Error"]
 
     async def offer_value(self, key: str, value: str) -> bool:
         return not (await self.writer.call("set-value", Key=key, Value=value.encode()))["Error"]
@@ -119,7 +144,8 @@ class Agent(Host):
         if any(is_since_fault(json.loads(line)) for line in lines if f"EventMemberFailed: {member} " in line):
             said = await self.command("why", f"-save=why-{len(self.history.causes)}", member)
             cause = said["cause"] if said and is_since_fault(said) else "none"
-            self.history.causes.append((fault.end, fault.kind, cause, now() - began, f"{self.process} says {said}"))
+            kind = fault.kind + ("" if fault.end < began else ", still down")
+            self.history.causes.append((began, kind, cause, now() - began, f"{self.process} says {said}"))
 
     async def versions(self, member: str) -> dict[str, int]:
         values = (await self.rpc.call("get-values", Name=member)).get("Values") or {}

@@ -24,12 +24,29 @@ class Cluster:
         self.agents = [host for host in hosts if isinstance(host, Agent)]
         self.credentials = Credentials(self.names)
 
-    async def start(self) -> None:
+    async def start(self, wire: str = "native") -> None:
         await network.shell(f"cc -O2 -shared -fPIC -o clock.so '{CLOCK}' -ldl")
         await network.create(self.names)
         await self.credentials.install(self.agents[0])
+        if wire == "serf":
+            await self.come_from_serf()
         async with self.trouble():
             await asyncio.gather(*(host.start() for host in self.hosts))
+
+    async def come_from_serf(self) -> None:
+        """Lets the agents have an event on Serf's wire, change to the native one, and stop."""
+        children = [await agent.start_on_serfs_wire() for agent in self.agents]
+        await asyncio.sleep(2)
+        for agent in self.agents:
+            await agent.command("ready", f"-members={len(self.agents)}", "-timeout=2m")
+        await self.agents[0].command("event", "long-ago")
+        await asyncio.sleep(5)
+        for arguments, wire in ((), "serf"), (("native",), "native"):
+            if (said := await self.agents[0].command("wire", *arguments)).get("wire") != wire:
+                raise RuntimeError(f"the wire is not {wire}: {said}")
+        for child in children:
+            child.terminate()
+            await child.wait()
 
     def freeze(self) -> None:
         """Ends the run without another fault. The processes are killed with their namespace."""

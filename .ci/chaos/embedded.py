@@ -3,7 +3,7 @@
 import asyncio
 from collections import deque
 
-from history import TOLERANCE, History
+from history import TOLERANCE, VOTERS, History
 from host import SEEDS, Host
 
 RUNTIMES = ("tokio", "smol", "async-std")
@@ -19,7 +19,7 @@ class Embedded(Host):
 
     async def start(self) -> None:
         self.published = {}  # Values end with their process.
-        settings = [self.history.security, str(TOLERANCE), str(len(RUNTIMES)), *SEEDS]
+        settings = [self.history.security, str(TOLERANCE), str(VOTERS), *SEEDS]
         await self.launch(self.program, self.runtime, self.name, "0.0.0.0:7946", *settings)
         self.listening = asyncio.create_task(self.listen())
         if not await self.statuses():

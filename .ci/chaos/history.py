@@ -6,6 +6,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from time import time as now
 
+VOTERS = 5  # In the play `faults`: the embedded members, and two agents.
 TOLERANCE = 5  # The stall tolerance of all members, in seconds.
 NETWORK_FAULTS = ("cut", "deaf", "mute", "partition", "loss", "lease")
 

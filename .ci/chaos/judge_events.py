@@ -7,6 +7,8 @@ from history import History, Process
 from receipts import Consumer, Missed, read_consumers
 
 UNDER_WAY = 3  # Seconds within which an event arrives in a calm cluster.
+COALESCING = 3  # Seconds for which an agent may hold back an event that was sent with the defaults.
+GAP_WAIT = 30  # Seconds after which a member gives up an event that a later one has overtaken.
 
 
 class EventJudge:
@@ -31,7 +33,7 @@ class EventJudge:
             if consumer.host == process.host:
                 got = [it.event for it in consumer.deliveries if it.process.start <= process.start]
                 time = min(time, self.sent[got[-1]] if got else self.history.start)
-        return self.history.trouble_around(time)[0] - UNDER_WAY
+        return self.history.trouble_around(time)[0] - UNDER_WAY - COALESCING
 
     def queued_at_kills(self, consumer: Consumer) -> set[str]:
         """The events that reached other consumers of a killed process after the last one that this consumer got."""
@@ -69,6 +71,15 @@ class EventJudge:
         settled = self.history.trouble_around(self.sent[event])[1]
         return any(process.stop > settled for process in (self.sender[event], *self.receivers[event]))
 
+    def was_retained(self, event: str, reporter: Process) -> bool:
+        """Whether a process could have got an event that it reports as missed. A restart of its own is an excuse."""
+        sent = self.sent[event]
+        settled = self.history.trouble_around(sent)[1]
+        for fault in self.history.faults_near(sent + UNDER_WAY):
+            if not fault.alone or (fault.end - fault.start >= GAP_WAIT and sent < fault.start + UNDER_WAY):
+                return False
+        return reporter.start + UNDER_WAY < sent and self.sender[event].stop > settled + GAP_WAIT
+
     def named_in(self, report: Missed) -> set[str]:
         if not (first := report.first):
             return set()
@@ -101,7 +112,7 @@ class EventJudge:
 
     def check_complete(self, consumer: Consumer) -> None:
         lives, queued = self.history.lives(consumer.host), self.queued_at_kills(consumer)
-        named = {event for report in consumer.reports for event in self.named_in(report)}
+        named = {event: report.process for report in consumer.reports for event in self.named_in(report)}
         # A report without an origin stands for as many events as it counts, of those that were due in its process.
         counted = {it: sum(r.events for r in consumer.reports if r.process is it and not r.first) for it in lives}
         for event in sorted(self.events - consumer.events(), key=self.sent.__getitem__):
@@ -113,11 +124,13 @@ class EventJudge:
                 excuse = "all who had it have ended"
             if not excuse and (told := [it for it in lives if counted[it] and self.is_due_in(it, event)]):
                 counted[told[0]] -= 1
-                excuse = "reported as a count"
+                excuse, named[event] = "reported as a count", told[0]
             process = next((it for it in lives if self.sent[event] < it.end), lives[-1])
             place = f"{consumer.kind} of {process} lacks"
             if excuse and self.history.play == "restarts":  # Here, the sender outlives each restart.
                 self.wrong["event-retained", place, ""].append(event)
+            elif event in named and self.was_retained(event, named[event]):
+                self.wrong["event-retained", place, self.excuse(event, lives)].append(event)
             else:
                 self.wrong["event-or-missed", place, excuse].append(event)
 

@@ -1,4 +1,4 @@
-"""At most one embedded member leads, each leader has a higher token, and a calm cluster has a leader."""
+"""At most one member leads, each leader has a higher token, and a calm cluster has a leader."""
 
 import itertools
 from dataclasses import dataclass
@@ -37,6 +37,7 @@ def judge(history: History, findings: Findings) -> None:
         return
     terms = sorted((term for process in history.processes for term in read_terms(process)), key=lambda it: it.start)
     findings.checked["tokens"] = len({term.token for term in terms})
+    findings.checked["tokens of agents"] = len({term.token for term in terms if term.process.is_agent})
     for first, second in itertools.combinations(terms, 2):
         leader = second.process
         if first.process is not leader and second.start < first.end and first.start < second.end:

@@ -63,8 +63,8 @@ class Nemesis:
     async def roll(self, random: Random) -> None:
         """Restarts some agents in turn. Beside the last release, each is upgraded or rolled back."""
         for agent in random.sample(self.cluster.agents, 3):
-            # The last release would excuse all that happens to the only slow handler.
-            agent.old ^= len(agent.programs) > 1 and "slow-handler" not in agent.consumers
+            # The last release cannot vote, and would excuse all that happens to the only slow handler, whose agent does.
+            agent.old ^= len(agent.programs) > 1 and not agent.votes
             await self.fault("restart", agent, True, random)
             await self.cluster.settle()
 
@@ -89,16 +89,16 @@ class Nemesis:
         outgoing, incoming = network.border(fault.hosts)
         match fault.kind:
             case "restart" | "kill" | "stranger":
-                await self.restart(fault.kind, victim, random)
+                await self.restart(fault, victim, random)
             case "power":
                 async with network.dropping(outgoing, incoming, also_arp=True):
                     await victim.stop(kill=True)
                     await network.forget_connections(victim.name)
-                    await asyncio.sleep(seconds)
+                    await self.hold(fault, seconds)
                 await victim.start()
             case "pause" | "hiccup":
                 victim.freeze()
-                await asyncio.sleep(seconds if fault.kind == "pause" else TOLERANCE / 2)
+                await self.hold(fault, seconds if fault.kind == "pause" else TOLERANCE / 2)
                 victim.thaw()
             case "suspend":
                 await suspend(victim, seconds)
@@ -118,14 +118,32 @@ class Nemesis:
             case "cut" | "partition" | "deaf" | "mute":
                 matches = {"deaf": [incoming], "mute": [outgoing]}.get(fault.kind, [outgoing, incoming])
                 async with network.dropping(*matches):
-                    await asyncio.sleep(seconds)
+                    await self.hold(fault, seconds)
 
-    async def restart(self, kind: str, victim: Host, random: Random) -> None:
+    async def hold(self, fault: Fault, seconds: float) -> None:
+        """Lets a fault last."""
+        await asyncio.sleep(seconds)
+
+    async def restart(self, fault: Fault, victim: Host, random: Random) -> None:
         sender = random.choice(self.cluster.hosts)
         if sender.ready and victim.consumers != ["rpc"]:
             await sender.send_events(BACKLOG)
         await victim.send_events(random.choice((1, 50)))
-        await victim.stop(kill=kind == "kill")
+        await victim.stop(kill=fault.kind == "kill")
         seconds = random.choice((0, 2, 5, 10))
-        await (self.cluster.agents[0].run_stranger(victim, seconds) if kind == "stranger" else asyncio.sleep(seconds))
+        if fault.kind == "stranger":
+            await self.cluster.agents[0].run_stranger(victim, seconds)
+        else:
+            await self.hold(fault, seconds)
         await victim.start()
+
+
+class Inquisitor(Nemesis):
+    """Lets each fault last until an agent has reported its victim as failed, and has been asked why."""
+
+    async def hold(self, fault: Fault, seconds: float) -> None:
+        asker = self.random.choice([it for it in self.cluster.agents if it.name not in fault.hosts])
+        while (await asker.statuses())[fault.hosts[0]] != "failed":
+            await asyncio.sleep(0.2)
+        await asyncio.sleep(1)
+        await asker.explain(fault)

@@ -11,9 +11,11 @@ from bare import Bare
 from cluster import Cluster
 from embedded import RUNTIMES, Embedded
 from history import Fault, History
-from nemesis import Nemesis
+from judge_causes import TRUE_WHILE_DOWN
+from nemesis import Inquisitor, Nemesis
 
 REST_SECONDS = 11
+FAILURES_ASKED = 60
 REPAIR_SECONDS = 40  # The bound of the rule `event-or-missed`.
 KEY, TLS, LENIENT = SECURITY["key"], SECURITY["tls"], "-encrypt-verify-incoming=false"
 # The flags of each round of restarts, as in docs/security.md.
@@ -32,9 +34,10 @@ async def faults(history: History, options: Namespace) -> None:
     handlers = {2: ["quick-handler", "slow-handler"], 3: ["quick-handler"]}
     agents = [Agent(history, number, programs, handlers.get(number, []), options.seed) for number in range(6)]
     agents[1].old = agents[4].old = bool(options.old)
+    agents[2].votes = agents[3].votes = True
     embedded = [Embedded(history, number, options.member, it) for number, it in enumerate(RUNTIMES, len(agents))]
     cluster = Cluster(history, [*agents, *embedded])
-    await cluster.start()
+    await cluster.start(options.begin)
     await asyncio.sleep(5)
     idle = await network.bytes_per_second()
 
@@ -102,4 +105,17 @@ async def bare(history: History, options: Namespace) -> None:
     cluster.freeze()
 
 
-PLAYS = {"bare": bare, "faults": faults, "restarts": restarts}
+async def why(history: History, options: Namespace) -> None:
+    """Members of a cluster of six fail in turn, and `swim why` is asked about each while it is down."""
+    cluster = Cluster(history, [Agent(history, number, [options.agent], [], options.seed) for number in range(6)])
+    await cluster.start()
+    nemesis = Inquisitor(cluster, list(TRUE_WHILE_DOWN), Random(options.seed))
+    while len(history.causes) < FAILURES_ASKED:
+        await asyncio.sleep(REST_SECONDS)
+        async with cluster.trouble():
+            await nemesis.fault(next(nemesis.first), nemesis.random.choice(cluster.hosts), True, nemesis.random)
+    await cluster.drain()
+    cluster.freeze()
+
+
+PLAYS = {"bare": bare, "faults": faults, "restarts": restarts, "why": why}

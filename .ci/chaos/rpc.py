@@ -9,7 +9,7 @@ import msgpack
 
 Record = dict[str, Any]
 Listener = Callable[[Record], object]
-REPLIES_WITH_BODY = ("members", "get-values", "install-key", "use-key", "remove-key")
+REPLIES_WITH_BODY = ("members", "get-values", "leader", "install-key", "use-key", "remove-key")
 
 
 class Rpc(asyncio.Protocol):
