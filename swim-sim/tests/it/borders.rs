@@ -75,6 +75,7 @@ impl Case {
             now
         };
         keep_up(secs(10)).await;
+        assert_eq!(seen.abnormal.get(), Duration::ZERO, "the load alone has jammed the border: {self:?}");
         sim.partition(&[&zone(0)]);
         let healed = keep_up(self.outage).await;
         sim.heal();

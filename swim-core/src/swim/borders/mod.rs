@@ -150,11 +150,16 @@ impl Borders {
             self.by_zone.entry(zone).and_modify(|border| border.rtt.note_ping(rtt.min(cap)));
             self.typical.note_ping(rtt.min(self.rto() * 2));
         }
-        self.note_queueing(now, zone, rtt);
+        self.note_queueing(now, zone, 0, rtt);
     }
 
-    /// Records the round-trip time of a packet of the tree.
-    pub(in crate::swim) fn note_ack(&mut self, now: Instant, zone: ZoneId, rtt: Duration) {
+    /// Records that the tree is about to send a message with `len` bytes to this zone.
+    pub(in crate::swim) fn note_offer(&mut self, zone: ZoneId, len: usize) {
+        self.by_zone.entry(zone).and_modify(|border| border.queue.note_offer(len));
+    }
+
+    /// Records the round-trip time of a packet of the tree with `len` bytes.
+    pub(in crate::swim) fn note_ack(&mut self, now: Instant, zone: ZoneId, len: usize, rtt: Duration) {
         if !self.is_outlier(zone, rtt) {
             self.by_zone.entry(zone).and_modify(|border| border.rtt.note(rtt));
             // Nearly all packets stay at home, so their times are not typical of the members.
@@ -162,7 +167,7 @@ impl Borders {
                 self.typical.note(rtt);
             }
         }
-        self.note_queueing(now, zone, rtt);
+        self.note_queueing(now, zone, len, rtt);
     }
 
     /// The zone of a member. Reading it from the metadata takes time, which a cluster without zones is spared.
@@ -222,7 +227,7 @@ impl Borders {
         self.by_zone.get(&zone).and_then(|border| border.rtt.rto()).unwrap_or_else(guess)
     }
 
-    fn note_queueing(&mut self, now: Instant, zone: ZoneId, rtt: Duration) {
+    fn note_queueing(&mut self, now: Instant, zone: ZoneId, len: usize, rtt: Duration) {
         if !self.is_foreign(zone) {
             return;
         }
@@ -230,7 +235,7 @@ impl Borders {
         let jitter = self.home.and_then(|home| self.by_zone.get(&home)).map_or(Duration::ZERO, |it| it.rtt.jitter());
         let Some(border) = self.by_zone.get_mut(&zone) else { return };
         let queueing = border.rtt.queueing(rtt);
-        border.queue.note(now, rtt, queueing, jitter);
+        border.queue.note(now, len, rtt, queueing, jitter);
         if queueing > QUEUEING_MAX {
             border.strain(now, sharers);
         } else if border.answers_owed > 0 {

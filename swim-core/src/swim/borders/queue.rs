@@ -14,20 +14,23 @@ pub(super) struct QueueDetector {
     score: u8,
     /// When the last late answer that counts has come.
     counted: Instant,
+    /// The longest packet that has had a prompt answer.
+    proven_len: usize,
     is_narrow: bool,
 }
 
 impl Default for QueueDetector {
     fn default() -> Self {
-        Self { score: PROMPT_AT_FIRST, counted: Instant::ZERO, is_narrow: true }
+        Self { score: PROMPT_AT_FIRST, counted: Instant::ZERO, proven_len: PING_LEN, is_narrow: true }
     }
 }
 
 impl QueueDetector {
-    /// Takes a round trip, of which `queueing` was spent in queues. Busy hosts also delay answers within our own zone,
-    /// by up to `jitter`.
-    pub(super) fn note(&mut self, now: Instant, rtt: Duration, queueing: Duration, jitter: Duration) {
+    /// Takes the round trip of a packet with `len` bytes, of which `queueing` was spent in queues. Busy hosts also delay
+    /// answers within our own zone, by up to `jitter`.
+    pub(super) fn note(&mut self, now: Instant, len: usize, rtt: Duration, queueing: Duration, jitter: Duration) {
         if queueing <= jitter.clamp(LATE_MIN, LATE_MAX) {
+            self.proven_len = self.proven_len.max(len);
             self.score = self.score.saturating_sub(1);
             self.is_narrow &= self.score > 0;
         } else if now - self.counted >= rtt {
@@ -35,6 +38,12 @@ impl QueueDetector {
             self.score = (self.score + LATE_WEIGHT).min(SCORE_MAX);
             self.is_narrow |= self.score >= NARROW_FROM;
         }
+    }
+
+    /// Must be called before a message is sent. Short packets pass even a narrow link promptly, so a much longer one has
+    /// to wait for its answer as at a narrow border. Otherwise its copies would fill the link before we have noticed.
+    pub(super) const fn note_offer(&mut self, len: usize) {
+        self.is_narrow |= len > self.proven_len * 2;
     }
 
     pub(super) const fn is_narrow(&self) -> bool {
@@ -48,6 +57,8 @@ pub(super) const LATE_MAX: Duration = Duration::from_millis(25);
 /// The first answers may all have waited in a queue, so that the shortest round trip is unknown. If members held nothing
 /// back meanwhile, a forming cluster could jam a narrow border before anybody has measured it.
 const PROMPT_AT_FIRST: u8 = 3;
+/// About the length of a ping.
+const PING_LEN: usize = 100;
 /// A late answer outweighs so many prompt ones.
 const LATE_WEIGHT: u8 = 4;
 /// It takes three late answers.

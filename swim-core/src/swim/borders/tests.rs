@@ -17,7 +17,7 @@ fn zones(members: usize) -> Borders {
     let mut borders = Borders::new(millis(10));
     borders.track(at(0), HOME, members, true);
     borders.track(at(0), FAR, members, false);
-    (0..3).for_each(|_| borders.note_ack(at(0), FAR, millis(20)));
+    (0..3).for_each(|_| borders.note_ack(at(0), FAR, 50, millis(20)));
     borders
 }
 
@@ -25,7 +25,7 @@ fn zones(members: usize) -> Borders {
 fn strained(members: usize) -> Borders {
     let mut borders = zones(members);
     for second in 1..=3 {
-        borders.note_ack(at(second * 1000), FAR, millis(200));
+        borders.note_ack(at(second * 1000), FAR, 50, millis(200));
     }
     borders
 }
@@ -44,8 +44,22 @@ fn only_a_delay_that_persists_makes_a_border_narrow() {
     ];
     for (name, answers, is_narrow) in table {
         let mut borders = zones(30);
-        answers.iter().for_each(|(now, rtt)| borders.note_ack(at(*now), FAR, millis(*rtt)));
+        answers.iter().for_each(|(now, rtt)| borders.note_ack(at(*now), FAR, 50, millis(*rtt)));
         assert_eq!(borders.is_narrow(FAR), is_narrow, "{name}");
+    }
+}
+
+#[test]
+fn short_packets_do_not_show_that_long_ones_pass() {
+    for (rtt, is_narrow) in [(20, false), (40, true)] {
+        let mut borders = zones(30);
+        borders.note_offer(FAR, 100);
+        assert!(!borders.is_narrow(FAR));
+        borders.note_offer(FAR, 500);
+        assert!(borders.is_narrow(FAR));
+        borders.note_ack(at(1000), FAR, 500, millis(rtt));
+        borders.note_offer(FAR, 500);
+        assert_eq!(borders.is_narrow(FAR), is_narrow);
     }
 }
 
@@ -55,7 +69,7 @@ fn a_border_is_narrow_until_it_has_been_measured() {
         let mut borders = Borders::new(millis(10));
         borders.track(at(0), HOME, 30, true);
         borders.track(at(0), FAR, 30, false);
-        (1..).zip(round_trips).for_each(|(step, rtt)| borders.note_ack(at(step * 2000), FAR, millis(*rtt)));
+        (1..).zip(round_trips).for_each(|(step, rtt)| borders.note_ack(at(step * 2000), FAR, 50, millis(*rtt)));
         assert_eq!(borders.is_narrow(FAR), is_narrow, "{round_trips:?}");
     }
 }
@@ -64,11 +78,11 @@ fn a_border_is_narrow_until_it_has_been_measured() {
 fn delays_that_also_occur_at_home_are_no_queue() {
     let mut borders = zones(30);
     for step in 1..=20 {
-        borders.note_ack(at(step * 100), HOME, millis(if step % 2 == 0 { 15 } else { 1 }));
+        borders.note_ack(at(step * 100), HOME, 50, millis(if step % 2 == 0 { 15 } else { 1 }));
     }
-    (21..=30).for_each(|step| borders.note_ack(at(step * 100), FAR, millis(32)));
+    (21..=30).for_each(|step| borders.note_ack(at(step * 100), FAR, 50, millis(32)));
     assert!(!borders.is_narrow(FAR) && !borders.is_narrow(HOME));
-    (31..=33).for_each(|step| borders.note_ack(at(step * 100), FAR, millis(60)));
+    (31..=33).for_each(|step| borders.note_ack(at(step * 100), FAR, 50, millis(60)));
     assert!(borders.is_narrow(FAR));
 }
 
@@ -83,7 +97,7 @@ fn prompt_answers_end_the_strain_and_then_make_a_border_wide() {
         for answer in 0..12 {
             let expected = if answer < answers { State::Strained } else { State::Narrow };
             assert_eq!(borders.state(later, FAR), expected, "{members} members, {answer} answers");
-            borders.note_ack(later, FAR, millis(20));
+            borders.note_ack(later, FAR, 50, millis(20));
         }
         assert_eq!(borders.state(later, FAR), State::Wide);
     }
@@ -120,9 +134,9 @@ fn each_zone_has_its_own_timeout() {
     let mut borders = Borders::new(millis(10));
     borders.track(at(0), HOME, 1, true);
     borders.track(at(0), FAR, 1, false);
-    borders.note_ack(at(0), FAR, millis(200));
+    borders.note_ack(at(0), FAR, 50, millis(200));
     assert_eq!(borders.rto_to(HOME), millis(600), "until it has been measured");
-    (0..1000).for_each(|_| borders.note_ack(at(0), HOME, millis(1)));
+    (0..1000).for_each(|_| borders.note_ack(at(0), HOME, 50, millis(1)));
     assert!(borders.rto_to(HOME) < millis(2));
     assert_eq!([borders.rto_to(FAR), borders.rto_to(ZoneId::NONE), borders.rto()], [millis(600); 3]);
 }
@@ -130,7 +144,7 @@ fn each_zone_has_its_own_timeout() {
 #[test]
 fn an_outage_does_not_lengthen_the_timeout_of_a_wide_border() {
     for (mut borders, is_long) in [(zones(30), false), (strained(30), true)] {
-        borders.note_ack(at(9000), FAR, millis(3000));
+        borders.note_ack(at(9000), FAR, 50, millis(3000));
         assert_eq!(borders.rto_to(FAR) > millis(1000), is_long);
     }
 }
@@ -140,7 +154,7 @@ fn only_so_many_zones_without_members_are_kept() {
     let mut borders = Borders::new(millis(10));
     for zone in (1..200).map(ZoneId) {
         [1, 0].into_iter().for_each(|members| borders.track(at(0), zone, members, false));
-        borders.note_ack(at(0), zone, millis(200));
+        borders.note_ack(at(0), zone, 50, millis(200));
     }
     assert!(borders.by_zone.len() <= ZONES_KEPT);
 }

@@ -187,6 +187,7 @@ impl Reliable {
         peer.position = Some(position);
         peer.zone = zone;
         peer.is_abroad = self.borders.is_foreign(zone);
+        self.borders.note_offer(zone, delivery.len());
         peer.is_narrow = self.borders.is_narrow(zone);
         // An old measurement may be from another route.
         if cx.now - peer.last_ack > review::TROUBLE_LASTS
@@ -253,7 +254,7 @@ impl Reliable {
         loop {
             let peer = &self.peers[id as usize];
             let is_backing_off = cx.now < peer.window.not_before && !peer.is_unresponsive();
-            if peer.waiting.is_empty() || !peer.may_send() || is_backing_off || !self.take_turn(cx, id) {
+            if !peer.has_packet_to_send() || is_backing_off || !self.take_turn(cx, id) {
                 break;
             }
             let peer = &mut self.peers[id as usize];
@@ -528,7 +529,7 @@ impl Reliable {
     /// acknowledge earlier packets or to get its turn.
     fn next_delivery(&self, id: PeerId) -> Option<Instant> {
         let peer = &self.peers[id as usize];
-        if peer.waiting.is_empty() || !peer.may_send() || peer.is_in_line {
+        if !peer.has_packet_to_send() || peer.is_in_line {
             return None;
         }
         if peer.is_unresponsive() {

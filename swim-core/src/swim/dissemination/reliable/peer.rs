@@ -282,10 +282,10 @@ impl Peer {
         }
     }
 
-    /// Whether another packet may be sent now. A peer that does not answer gets only one packet at a time.
-    pub(super) fn may_send(&self) -> bool {
+    /// Whether messages wait, and another packet may be sent now. A peer that does not answer gets one at a time.
+    pub(super) fn has_packet_to_send(&self) -> bool {
         let is_doubtful = self.is_unresponsive() || self.is_narrow && self.silent_since.is_some();
-        self.in_flight < if is_doubtful { 1 } else { self.window.packets() }
+        !self.waiting.is_empty() && self.in_flight < if is_doubtful { 1 } else { self.window.packets() }
     }
 
     /// How long a delivery has been held up, not counting the time in which the peer was unresponsive.
@@ -298,7 +298,7 @@ impl Peer {
     }
 
     pub(super) fn wants_retry(&self) -> bool {
-        self.is_unresponsive() && !self.waiting.is_empty() && self.may_send()
+        self.is_unresponsive() && self.has_packet_to_send()
     }
 
     pub(super) fn is_idle(&self) -> bool {

@@ -59,7 +59,7 @@ impl Reliable {
         let first = usize::from(packet_id.copy).checked_sub(1);
         if let Some(at) = first.and_then(|copy| sent.times.get(copy)).filter(|_| packet_id.copy <= sent.copies) {
             let rtt = (cx.now - *at).min(rtt_max);
-            self.borders.note_ack(cx.now, peer.zone, rtt);
+            self.borders.note_ack(cx.now, peer.zone, len, rtt);
             peer.is_narrow = self.borders.is_narrow(peer.zone);
             peer.note_rtt(cx.now, rtt, self.borders.rto_to(peer.zone));
         }
@@ -112,7 +112,7 @@ impl Reliable {
             // If it took longer, the member was probably stalled.
             peer.note_rtt(cx.now, cx.now - at, self.borders.rto_to(peer.zone));
             if peer.is_abroad {
-                self.borders.note_ack(cx.now, peer.zone, cx.now - at);
+                self.borders.note_ack(cx.now, peer.zone, 0, cx.now - at);
                 peer.is_narrow = self.borders.is_narrow(peer.zone);
             }
             self.loss.retract();

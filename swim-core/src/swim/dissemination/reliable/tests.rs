@@ -371,7 +371,7 @@ fn behind_a_wide_border_only_a_repeated_stall_lengthens_the_timeout() {
 #[test]
 fn only_the_last_event_for_each_peer_is_stranded() {
     let mut scene = Scene::new();
-    scene.reliable.borders.note_ack(scene.start, ZoneId::NONE, Duration::from_secs(1));
+    scene.reliable.borders.note_ack(scene.start, ZoneId::NONE, 50, Duration::from_secs(1));
     // This peer answers, but has a backlog.
     (0..40).for_each(|_| scene.enqueue(3, scene.delivery(1000)));
     for peer in [2, 3] {
@@ -408,7 +408,7 @@ fn a_node_that_stops_and_its_relay_repeat_what_is_lost_at_a_strained_border() {
         scene.reliable.borders.note_heard(scene.start, far);
         for millis in [20, 200, 200, 200] {
             scene.parts.now += Duration::from_millis(millis);
-            scene.reliable.borders.note_ack(scene.parts.now, far, Duration::from_millis(millis));
+            scene.reliable.borders.note_ack(scene.parts.now, far, 50, Duration::from_millis(millis));
         }
         let position = RingPosition { hash: 2, member: MemberId(2) };
         let delivery = Delivery { is_relayed, moves, range, ..scene.delivery(10) };
