@@ -69,6 +69,12 @@ struct Vote {
     until: Instant,
 }
 
+impl Vote {
+    fn is_for(&self, holder: &Name, run: u64) -> bool {
+        self.holder == *holder && self.run == run
+    }
+}
+
 /// The state of this member as a candidate or as the leader.
 #[derive(Debug)]
 struct Candidacy {
@@ -224,9 +230,8 @@ impl Election {
                 }
                 let has_lost = terms.is_some_and(|terms| !terms.has_majority) && self.leads(now).is_some();
                 let terms = terms.and_then(|_| self.terms(now));
-                let is_of_candidate = |vote: &Vote| vote.holder == *from && vote.run == run;
                 match self.vote.as_ref().filter(|vote| now < vote.until) {
-                    Some(vote) if !is_of_candidate(vote) => {
+                    Some(vote) if !vote.is_for(from, run) => {
                         let holder = vote.holder.clone();
                         send(from, Message::Refuse { holder: holder.as_bytes() });
                         // The holder may have given up, and its `Release` may be lost. Then it answers with another.
@@ -261,7 +266,7 @@ impl Election {
                 }
             }
             Message::Release { run, number } => {
-                let is_meant = |vote: &mut Vote| vote.holder == *from && vote.run == run && vote.number < number;
+                let is_meant = |vote: &mut Vote| vote.is_for(from, run) && vote.number < number;
                 if self.vote.take_if(is_meant).is_some() {
                     self.stands_at = now + TICK * 2;
                     // A candidate that has lost has met a rival, and so would we.

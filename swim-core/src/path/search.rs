@@ -203,7 +203,7 @@ impl Search {
                     (self.round, self.due) = (NARROW_ROUND, now);
                 }
                 (self.has_stream, self.stream_asked) = (true, None);
-                if self.passed == 0 && self.wanted > 0 && self.may_tunnel && self.round > STREAM_ROUND {
+                if self.passes_only_streams() && self.may_tunnel && self.round > STREAM_ROUND {
                     self.len_max = 0;
                 }
                 if self.is_over() {
@@ -231,7 +231,7 @@ impl Search {
         let is_short = (1..self.wanted).contains(&self.passed);
         if is_short && round >= NARROW_ROUND {
             (self.len_max, self.wanted) = (self.passed, full);
-        } else if self.passed == 0 && self.wanted > 0 && self.has_stream && self.may_tunnel && round > STREAM_ROUND {
+        } else if self.passes_only_streams() && self.may_tunnel && round > STREAM_ROUND {
             self.len_max = 0;
         }
         let pause = match round {
@@ -340,7 +340,11 @@ impl Search {
     }
 
     const fn is_blocked(&self) -> bool {
-        self.passed == 0 && self.wanted > 0 && self.has_stream && !self.is_advertise_unreachable()
+        self.passes_only_streams() && !self.is_advertise_unreachable()
+    }
+
+    const fn passes_only_streams(&self) -> bool {
+        self.passed == 0 && self.wanted > 0 && self.has_stream
     }
 
     const fn is_cut(&self) -> bool {

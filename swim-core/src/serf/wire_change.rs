@@ -3,9 +3,8 @@
 
 use alloc::vec::Vec;
 
-use crate::ids::{KeyringChange, MemberId, Name};
+use crate::ids::{MemberId, Name};
 use crate::roster::Roster;
-use crate::serf::Serf;
 use crate::swim::members::cluster_id::is_of_changed_wire;
 use crate::wire::reader::Reader;
 use crate::wire::serf::kind;
@@ -44,17 +43,18 @@ impl Answer {
         });
         Self { consent, loses_keys, failed: failed.collect() }
     }
-}
 
-impl Serf {
-    pub(super) fn encode_wire_answer(&self, roster: &Roster) -> Vec<u8> {
-        let consent = self.wire_change.consent;
-        let needs_new_keys = consent == Consent::ShortKey || self.last_keyring_change() > KeyringChange::default();
-        let flags = if needs_new_keys && !self.config.keyring_stored { LOSES_KEYS } else { 0 };
-        let mut out = alloc::vec![consent as u8, flags];
-        for name in self.records.failed().iter().map(|id| roster.slot(*id).name.as_bytes()) {
+    /// Includes as many of the `failed` members as fit into about `room` bytes.
+    pub(super) fn write<'a>(
+        consent: Consent,
+        loses_keys: bool,
+        failed: impl Iterator<Item = &'a [u8]>,
+        room: usize,
+    ) -> Vec<u8> {
+        let mut out = alloc::vec![consent as u8, if loses_keys { LOSES_KEYS } else { 0 }];
+        for name in failed {
             if let Ok(len) = u8::try_from(name.len())
-                && out.len() + name.len() < self.config.query_response_size_limit / 2
+                && out.len() + name.len() < room
             {
                 out.push(len);
                 out.extend_from_slice(name);

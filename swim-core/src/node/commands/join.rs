@@ -187,7 +187,7 @@ impl Core {
     /// come from the disk of another cluster's machine.
     pub(super) fn drop_borrowed_identity(&mut self) {
         let seeds = &self.serf.healer.seeds;
-        if seeds.is_borrowed && seeds.points_anywhere() && !seeds.has_met_members() {
+        if seeds.is_borrowed && seeds.awaits_members() {
             self.swim.restore_cluster(0);
         }
     }

@@ -147,6 +147,11 @@ impl Seeds {
         !self.list.is_empty() || !self.joined.is_empty() || self.has_unresolved
     }
 
+    /// Whether we have been told where our cluster is, but have not met it yet.
+    pub(crate) fn awaits_members(&self) -> bool {
+        self.points_anywhere() && !self.has_met_members()
+    }
+
     /// Number of seeds, our own address included. All unresolved names count as one.
     pub(super) fn count(&self) -> usize {
         self.list.len() + usize::from(self.own.is_some()) + usize::from(self.has_unresolved)

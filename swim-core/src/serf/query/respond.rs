@@ -7,14 +7,15 @@ use core::time::Duration;
 
 use super::{Pending, Return, Seen};
 use crate::cx::Cx;
-use crate::ids::{LamportTime, QueryId};
+use crate::ids::{KeyringChange, LamportTime, QueryId};
 use crate::log::{Escaped, log_some};
+use crate::roster::Roster;
 use crate::serf::Serf;
 use crate::serf::event::Event;
 use crate::serf::member::Status;
 use crate::serf::query::keys::KeyOperation;
 use crate::serf::status::name_conflict;
-use crate::serf::wire_change;
+use crate::serf::wire_change::{self, Consent};
 use crate::swim::Swim;
 use crate::swim::dissemination::reliable::QUERIES_MAX;
 use crate::timers::Timer;
@@ -90,7 +91,7 @@ impl Serf {
         match name {
             PING => {} // The asker only wants the ack.
             wire_change::QUERY => {
-                let answer = self.encode_wire_answer(cx.roster);
+                let answer = self.wire_answer(cx.roster);
                 self.respond_internally(cx, swim, &to, &answer);
             }
             name_conflict::QUERY => self.answer_conflict(cx, swim, &to, payload),
@@ -102,6 +103,14 @@ impl Serf {
                 }
             },
         }
+    }
+
+    fn wire_answer(&self, roster: &Roster) -> Vec<u8> {
+        let consent = self.wire_change.consent;
+        let needs_new_keys = consent == Consent::ShortKey || self.last_keyring_change() > KeyringChange::default();
+        let loses_keys = needs_new_keys && !self.config.keyring_stored;
+        let failed = self.records.failed().iter().map(|id| roster.slot(*id).name.as_bytes());
+        wire_change::Answer::write(consent, loses_keys, failed, self.config.query_response_size_limit / 2)
     }
 
     /// Whether this query has not been received before. A new query is remembered, so that it is recognised when it
