@@ -162,6 +162,25 @@ fn a_crash_is_not_blamed_on_the_host_if_nobody_recorded_has_dialled() {
     }
 }
 
+/// Its journal has no gap, so what it did after the pause seems to have happened during it.
+#[test]
+fn a_machine_whose_clocks_all_stood_still_is_not_said_to_have_run() {
+    let directory = Directory::new("frozen");
+    run(1, async |sim| {
+        let adjust = |options: &mut Options| (options.trace, options.journal_bytes_max) = (None, 128 << 10);
+        let scene = Scene::start(sim, &directory, adjust).await;
+        sim.sleep(secs(60)).await;
+        sim.partition(&[&["d"]]);
+        sim.freeze("d", secs(8));
+        sim.sleep(secs(8)).await;
+        sim.heal();
+        sim.sleep(secs(10)).await;
+        NAMES.into_iter().for_each(|name| _ = directory.write(name, scene.member(name).journal().unwrap()));
+    });
+    let said = printed(&directory, &NAMES, &["--why=d"]);
+    assert!(said.contains("paused virtual machine") && !said.contains("it ran"), "{said}");
+}
+
 #[test]
 #[ignore = "takes minutes"]
 fn no_cause_is_wrong_in_a_thousand() {

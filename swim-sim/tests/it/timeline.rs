@@ -151,7 +151,7 @@ fn an_explanation_says_what_its_recordings_show() {
 
     let bystander = ["a", "b"].into_iter().find(|name| *name != accuser).unwrap();
     let partial = &objects(&directory, &[bystander], &["--why=d"])[0];
-    assert_eq!((&partial["cause"], &partial["accuser"]), (&"unknown".into(), &whole["accuser"]), "{partial}");
+    assert_eq!((&partial["cause"], &partial["accuser"]), (&"not_receiving".into(), &whole["accuser"]), "{partial}");
     assert!(partial["details"]["its_recording"].as_str().unwrap().starts_with("was not given"), "{partial}");
     assert_eq!(objects(&directory, &[accuser, "d"], &["--why=d"])[0]["cause"], "not_receiving");
     // The member that heard nothing has declared all others failed.

@@ -99,7 +99,8 @@ pub(super) fn find(evidence: &Evidence<'_>) -> (Cause, String) {
     if !summary.covers(since, until.min(summary.end)) {
         return (outside, "has a gap at this time".to_owned());
     }
-    match paused(evidence, lane).unwrap_or_else(|| from_traffic(evidence, lane)) {
+    let found = paused(evidence, lane).or_else(|| Some((outside, clock_conflict(evidence, lane)?)));
+    match found.unwrap_or_else(|| from_traffic(evidence, lane)) {
         // A lost packet may have begun the doubt, but a member that went on running would have ended it.
         (Cause::Loss, _) if summary.end < until => after_the_end(evidence, summary, outside),
         found => found,
@@ -167,6 +168,18 @@ fn paused(evidence: &Evidence<'_>, lane: usize) -> Option<(Cause, String)> {
         Cause::Paused,
         format!("shows that it stood still for {} to {}{times}, after {start}", length(min), length(max)),
     ))
+}
+
+/// Says so if the member's packets seem to arrive long before they are sent. Its entries are then from another time.
+fn clock_conflict(evidence: &Evidence<'_>, lane: usize) -> Option<String> {
+    let lead = |entry: &Entry| match entry.packet()?.fate {
+        Fate::Arrived { delay, .. } => Some(-delay),
+        Fate::Unknown | Fate::Unrecorded | Fate::Lost => None,
+    };
+    let lead = evidence.during.iter().filter(|entry| entry.lane == lane).filter_map(lead).max()?;
+    (lead > SECOND).then(|| {
+        format!("is off by {} here: its clocks are wrong, or stood still, as in a paused virtual machine", length(lead))
+    })
 }
 
 /// How many packets in one direction have arrived within a second, of those whose fate is known.
