@@ -88,6 +88,7 @@ fn is_alone(agent: &Agent) -> bool {
 async fn join(agent: Arc<Agent>, mut changes: watch::Receiver<Plan>) {
     // `attempts` counts only the failures that may make the agent exit.
     let (mut attempts, mut pauses) = (0_u64, 0_u32);
+    let mut was_first = false;
     loop {
         let Plan { seeds, lists, replay, backoff, retries_max } = changes.borrow_and_update().clone();
         if seeds.is_empty() && lists.is_empty() {
@@ -123,9 +124,11 @@ async fn join(agent: Arc<Agent>, mut changes: watch::Receiver<Plan>) {
         }
         let pause = backoff.pause(pauses);
         pauses = pauses.saturating_add(1);
-        if !error.is_first {
+        // The first agent of a cluster is healthy, so once is enough.
+        if !(was_first && error.is_first) {
             warn!(target: "agent", "Join failed: {}, retrying in {}", error.text, go_duration(pause));
         }
+        was_first = error.is_first;
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             // `changed` fails only if the agent is exiting.

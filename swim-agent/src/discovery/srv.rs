@@ -11,7 +11,6 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::discovery::dns::{self, Service};
 use crate::discovery::nameservers::{self, Nameservers, with_zone};
-use crate::handle::ready::ONLY_ITSELF;
 use crate::printable::printable;
 
 /// Resolves service names to addresses of members.
@@ -228,6 +227,9 @@ const NAMES_MAX: usize = 16;
 const LIMIT: Duration = Duration::from_secs(15);
 /// Maximum number of targets of one service that are looked up at once.
 const LOOKUPS_MAX: usize = 16;
+
+/// How the error of a service's name ends if this member is its only target.
+pub(crate) const ONLY_ITSELF: &str = ": nobody but this member";
 
 #[cfg(test)]
 mod tests {

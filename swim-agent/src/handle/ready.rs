@@ -8,6 +8,7 @@ use swim_tokio::swim_core::{ExchangeError, StreamFailure};
 use swim_tokio::{SeedError, Status};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::discovery::srv::ONLY_ITSELF;
 use crate::handle::Agent;
 
 #[derive(Debug)]
@@ -177,8 +178,6 @@ impl Agent {
     }
 }
 
-/// How the error of a service's name ends if this member is its only target.
-pub(crate) const ONLY_ITSELF: &str = ": nobody but this member";
 /// The words of our own resolver, glibc, musl, the BSDs and Windows.
 const NO_SUCH_NAME: [&str; 8] = [
     "no such host",

@@ -102,6 +102,7 @@ const CORE_LINES: &[(&str, &str, &str)] = &[
     ("crash_confirmed",      "memberlist", "The process of {member} has ended without notice: its connection and its port are closed"),
     ("crash_detection_unavailable", "memberlist", "A crash of {member} at {peer} would be noticed only after the stall tolerance: it has turned crash detection off, or a proxy or an address translation is between us"),
     ("member_silent",        "memberlist", "{member} does not answer, asking others to ping it"),
+    ("probe_connected",      "memberlist", "{member} does not answer, but its host accepts connections"),
     ("stall_tolerance_derived", "memberlist", "The stall tolerance is {ms} ms with {members} members, and grows with the cluster; set stall_tolerance to keep it constant"),
     ("member_degraded",      "memberlist", "{member} is alive, but most of its answers get lost or come late"),
     ("member_well",          "memberlist", "{member} answers well again"),

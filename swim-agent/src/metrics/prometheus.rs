@@ -5,7 +5,6 @@ use core::fmt::{Display, Write as _};
 use swim_driver::metric_table::{COUNTERS, GAUGES, Known};
 
 use crate::VERSION;
-use crate::handle::elections::Lead;
 use crate::metrics::Own;
 
 /// Formats all metrics.
@@ -43,14 +42,13 @@ pub(super) fn text(known: &Known, own: &Own) -> String {
     text.0
 }
 
-/// Formats the metrics of these elections.
-pub(crate) fn leads(elections: &[(&str, Lead)]) -> String {
+/// Formats the metrics of these elections. Each has its name, and a value for each row of [`ELECTIONS`].
+pub(crate) fn leads(elections: &[(&str, [bool; 2])]) -> String {
     let mut text = Text::default();
-    let tests: [fn(&Lead) -> bool; 2] = [|it| matches!(it, Lead::Local(_)), |it| !matches!(it, Lead::Nobody(_))];
-    for ((name, help), is_so) in ELECTIONS.into_iter().zip(tests).filter(|_| !elections.is_empty()) {
+    for (row, (name, help)) in ELECTIONS.into_iter().enumerate().filter(|_| !elections.is_empty()) {
         text.family(name, "gauge", help);
-        for (election, lead) in elections {
-            text.value(name, &format!("election={}", quoted(election)), u8::from(is_so(lead)));
+        for (election, values) in elections {
+            text.value(name, &format!("election={}", quoted(election)), u8::from(values[row]));
         }
     }
     text.0

@@ -121,7 +121,7 @@ fn compare(captured: &Captured, environment: Option<&Agent>) {
     let call = captured.call();
     let mut command = command(&captured.arguments.iter().map(String::as_str).collect::<Vec<_>>());
     command.envs(environment.map(|agent| ("SERF_RPC_ADDR", &agent.rpc)));
-    let (found, expected) = (run(command), &captured.finished);
+    let (found, expected) = (run(command).without_key_warning(), &captured.finished);
     if call == "help members" {
         // Serf has no such command. Our program prints the help of `members`.
         assert_eq!(found.code, Some(0), "{call}: {found:?}");

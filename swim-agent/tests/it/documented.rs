@@ -13,8 +13,9 @@ fn commands_and_flags_exist() {
     let (mut lines, mut unknown) = (0, Vec::new());
     for (page, line) in documented() {
         let words = shlex::split(&line).unwrap_or_else(|| panic!("{page}: a quote is not closed: {line}"));
-        // Stop at an operator of the shell. What follows it is not part of this command.
-        let mut words = words.iter().take_while(|word| !matches!(&word[..], "|" | ">" | ">>" | "&&" | "&" | ";"));
+        // Stop at an operator of the shell, or at the command that `watch` runs.
+        let mut words =
+            words.iter().take_while(|word| !matches!(&word[..], "|" | ">" | ">>" | "&&" | "&" | ";" | "--"));
         let Some(command) = words.next().filter(|word| word.starts_with(|c: char| c.is_ascii_lowercase())) else {
             continue; // A flag of `swim` itself, or a placeholder.
         };

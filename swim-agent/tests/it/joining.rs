@@ -66,7 +66,8 @@ fn one_list_for_all_members() {
         if flag == "-join" {
             assert!(a.output.contains("No other member answers yet."), "{}", a.output);
         }
-        a.wait_for_several(3, "[WARN] agent: Join failed: ");
+        a.wait_for_several(4, "Joining cluster...");
+        assert_eq!(a.output.matches("[WARN] agent: Join failed: ").count(), 1, "{}", a.output);
         let b = start("b", &second);
         a.wait_for("[INFO] agent: Join completed. Synced with 1 initial agents");
         alive(&b, 2);

@@ -43,10 +43,11 @@ fn every_command_has_a_document() {
     assert!(reached["query_seconds"].as_f64() >= reached["last_ack_seconds"].as_f64(), "{reached}");
 
     let changed = json!({ "messages": {}, "nodes": 2 });
-    assert_eq!(ask("keys", &[&format!("-install={other}")]), changed);
-    assert_eq!(ask("keys", &[&format!("-use={other}")]), changed);
+    let change = |flag: String| document(&a.swim("keys", &["-format=json", &flag]).without_key_warning(), 0);
+    assert_eq!(change(format!("-install={other}")), changed);
+    assert_eq!(change(format!("-use={other}")), changed);
     assert_eq!(ask("keys", &["-list"])["keys"], json!({ key: 2, other: 2 }));
-    assert_eq!(ask("keys", &[&format!("-remove={key}")]), changed);
+    assert_eq!(change(format!("-remove={key}")), changed);
 
     // No member has this name, so nobody acknowledges the query. As in Serf, `Acks` is then `null` and not an empty
     // list.

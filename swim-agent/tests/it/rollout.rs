@@ -20,12 +20,11 @@ fn a_member_that_dies_before_it_answers_fails_the_query() {
 fn filters_and_flags_that_do_something_else_than_it_seems() {
     let a = Agent::start("a", &["-tag=env=preprod", "-event-handler=query=echo done"]);
     #[rustfmt::skip]
-    let table: [(&[&str], i32, &str, bool); 5] = [
+    let table: [(&[&str], i32, &str, bool); 4] = [
         // the arguments; the exit code, a part of standard error, and whether the member answers
         (&["-tag=env=preprod", "deploy"], 0, "",                 true),
         (&["-tag=env=prod", "deploy"],    0, "also goes to a",   true),
         (&["-tag=env=^prod$", "deploy"],  0, "no live member",   false),
-        (&["-tag=env=(", "deploy"],       1, "RE2",              false),
         (&["deploy", "-node=b"],          0, "-node=b",          true),
     ];
     for (arguments, code, words, answers) in table {
@@ -33,4 +32,6 @@ fn filters_and_flags_that_do_something_else_than_it_seems() {
         assert_eq!((said.code, said.stdout.contains("done")), (Some(code), answers), "{said:?}");
         assert!(said.stderr.contains(words) && said.stderr.is_empty() == words.is_empty(), "{said:?}");
     }
+    let said = a.swim("query", &["-until-answered", "-tag=env=(", "deploy"]);
+    assert!(said.code == Some(1) && said.stdout.contains("RE2"), "{said:?}");
 }

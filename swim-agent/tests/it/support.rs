@@ -110,6 +110,12 @@ impl Finished {
         let stdout = self.stdout.split_inclusive('\n').filter(|line| !line.contains(" is in use. Waiting ")).collect();
         Self { stdout, ..self }
     }
+
+    /// Without the warning about members that do not store their keys. Serf has none.
+    pub(crate) fn without_key_warning(self) -> Self {
+        let stderr = self.stderr.split_inclusive('\n').filter(|line| !line.contains("not store their keys")).collect();
+        Self { stderr, ..self }
+    }
 }
 
 /// Runs `swim` with `arguments`, and waits until it exits.

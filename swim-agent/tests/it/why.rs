@@ -25,7 +25,7 @@ fn any_agent_explains_a_pause() {
     };
     all_see(&[&a, &b, &c]);
     let misspelt = a.swim("why", &["nobody"]);
-    assert!(misspelt.code == Some(1) && misspelt.stderr.contains("No member is called"), "{misspelt:?}");
+    assert!(misspelt.code == Some(1) && misspelt.stdout.contains("No member is called"), "{misspelt:?}");
     c.signal("STOP");
     all_see(&[&a, &b]);
     let meanwhile = why(&a, &["../c"]);
