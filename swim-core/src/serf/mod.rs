@@ -384,6 +384,7 @@ impl Serf {
 
     /// Writes the wire format and the identity of our cluster to the snapshot if they have changed.
     pub(crate) fn follow_cluster(&mut self, cx: &mut Cx<'_>, swim: &Swim) {
+        self.cursor.note_clusters(swim.cluster_id.ids().len());
         self.snapshot.on_cluster(cx.stats, self.codec, swim.cluster_id.get());
     }
 

@@ -80,6 +80,7 @@ impl Operator<'_> {
     }
 
     async fn pause_one(&self, place: usize) -> Checked {
+        self.wait(CALM).await?;
         let paused = self.machine_in(place);
         let name = self.cluster(paused).local().name;
         self.note_cut(&[paused], None, PAUSE);
@@ -88,7 +89,7 @@ impl Operator<'_> {
         for sender in (0..self.script.members).filter(|sender| *sender != place).take(TURNS as usize) {
             events.push(self.send_numbered(self.machine_in(sender)).await?);
         }
-        let bound = ms(if self.setting.transport == Transports::Udp { 50 } else { 200 });
+        let bound = ms(if self.setting.transport == Transports::Udp { 50 } else { 400 });
         let behind = |it: &Process| if it.name == name { None } else { lacks(it, &events) };
         self.within("quick-events", bound, || self.any(behind)).await?;
         self.wait(PAUSE).await
@@ -129,3 +130,5 @@ const PAUSE: Duration = secs(2);
 const LEAVE: Duration = secs(3);
 /// Repair begins with the ack to a probe, so it can be later than in the scorecard by a probe interval.
 const MARGIN: Duration = secs(1);
+/// After this time without a fault, the timeouts of the tree no longer show the last one.
+const CALM: Duration = secs(15);

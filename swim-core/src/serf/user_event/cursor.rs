@@ -20,6 +20,8 @@ pub(crate) struct Cursor {
     /// Whether the cluster has taken us for failed since. Our clocks may have stood still, so that later events seem to
     /// be older than our join.
     was_absent: bool,
+    /// How many clusters have been merged into ours, as far as we know.
+    clusters: usize,
     has_met: bool,
     /// Whether the snapshot knows of a cluster, and its identity, which is 0 if it has none.
     pub(in crate::serf) cluster: Option<u64>,
@@ -72,6 +74,7 @@ impl Cursor {
             joined,
             joined_ltime: floor,
             was_absent: false,
+            clusters: 0,
             has_met: false,
             cluster: None,
             next_expiry: MENTIONED_WITHIN,
@@ -134,6 +137,12 @@ impl Cursor {
     /// Must be called when we have had to refute our failure.
     pub(in crate::serf) const fn note_absence(&mut self) {
         self.was_absent = self.has_met;
+    }
+
+    /// A cluster that is merged with ours has an event clock of its own, which says nothing about our absence.
+    pub(in crate::serf) const fn note_clusters(&mut self, count: usize) {
+        self.was_absent &= count == self.clusters;
+        self.clusters = count;
     }
 
     /// Notes that we are done with the events up to this Lamport time, without a head that says so.

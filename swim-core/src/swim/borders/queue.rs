@@ -35,7 +35,8 @@ impl QueueDetector {
             self.is_narrow &= self.score > 0;
         } else if now - self.counted >= rtt {
             self.counted = now;
-            self.score = (self.score + LATE_WEIGHT).min(SCORE_MAX);
+            let weight = if self.is_narrow || queueing < STALL_MIN { LATE_WEIGHT } else { 1 };
+            self.score = (self.score + weight).min(SCORE_MAX);
             self.is_narrow |= self.score >= NARROW_FROM;
         }
     }
@@ -54,6 +55,9 @@ impl QueueDetector {
 /// The limits of the time in queues from which an answer is late. An ack may wait for 2 ms.
 const LATE_MIN: Duration = Duration::from_millis(5);
 pub(super) const LATE_MAX: Duration = Duration::from_millis(25);
+/// TCP waits at least so long before it repeats a segment. After an outage, its connections resume one after the other,
+/// so such a delay is weak evidence.
+const STALL_MIN: Duration = Duration::from_millis(200);
 /// The first answers may all have waited in a queue, so that the shortest round trip is unknown. If members held nothing
 /// back meanwhile, a forming cluster could jam a narrow border before anybody has measured it.
 const PROMPT_AT_FIRST: u8 = 3;

@@ -39,7 +39,7 @@ fn only_a_delay_that_persists_makes_a_border_narrow() {
         ("delayed acks",      &[(100, 24), (200, 24), (300, 24)],                       false),
         ("two stalls",        &[(1000, 900), (2000, 900)],                              false),
         ("an outage",         &[(3000, 2000), (3001, 1500), (3002, 900), (3003, 100)],  false),
-        ("a long queue",      &[(1000, 900), (2000, 900), (3000, 900)],                 true),
+        ("TCP after it",      &[(1000, 900), (2000, 900), (3000, 900), (4000, 900)],    false),
         ("a queue at times",  &[(100, 30), (200, 20), (300, 30), (400, 20), (500, 30)], true),
     ];
     for (name, answers, is_narrow) in table {
@@ -47,6 +47,16 @@ fn only_a_delay_that_persists_makes_a_border_narrow() {
         answers.iter().for_each(|(now, rtt)| borders.note_ack(at(*now), FAR, 50, millis(*rtt)));
         assert_eq!(borders.is_narrow(FAR), is_narrow, "{name}");
     }
+}
+
+#[test]
+fn a_very_long_queue_shows_later() {
+    let mut borders = zones(30);
+    let answers = (1..20).find(|second| {
+        borders.note_ack(at(second * 1000), FAR, 50, millis(900));
+        borders.is_narrow(FAR)
+    });
+    assert_eq!(answers, Some(9));
 }
 
 #[test]
