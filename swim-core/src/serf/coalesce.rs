@@ -204,6 +204,17 @@ pub(crate) struct UserCoalescer {
     merged: Vec<HeldEvent>,
     len: usize,
     max: usize,
+    /// When we have last sent an event that may be coalesced.
+    last_own: Option<Instant>,
+}
+
+/// What we know about when an event was sent.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sending {
+    /// This is too late if the event has waited in the tree or in a tunnel.
+    pub(super) time: Micros,
+    /// At least so long after its sender's last event that may be coalesced.
+    pub(super) pause: Duration,
 }
 
 /// When the first and the last event of a burst were sent.
@@ -234,7 +245,12 @@ impl UserCoalescer {
     /// all delayed events are reported.
     pub(super) fn new(period: Duration, quiescence: Duration, max: usize) -> Self {
         let window = Window { period, quiescence, end: None };
-        Self { window, burst: Burst::default(), held: BTreeMap::new(), merged: Vec::new(), len: 0, max }
+        Self { window, burst: Burst::default(), held: BTreeMap::new(), merged: Vec::new(), len: 0, max, last_own: None }
+    }
+
+    /// Must be called when we send an event that may be coalesced. Returns the milliseconds since the last one.
+    pub(super) fn note_own_event(&mut self, now: Instant) -> Option<u32> {
+        self.last_own.replace(now).map(|last| u32::try_from((now - last).as_millis()).unwrap_or(u32::MAX))
     }
 
     pub(super) fn is_on(&self) -> bool {
@@ -247,13 +263,13 @@ impl UserCoalescer {
         events: &mut EventQueue,
         event: &UserEvent<'_>,
         origin: Option<EventOrigin>,
-        sent: Micros,
+        sent: Sending,
     ) {
-        if self.held.is_empty() || !self.burst.includes(sent, &self.window) {
+        if !self.is_in_burst(origin.as_ref(), sent) {
             self.end_burst();
-            self.burst.first = sent;
+            self.burst.first = sent.time;
         }
-        self.burst.last = sent;
+        self.burst.last = sent.time;
         let latest = self.held.entry(event.name.into()).or_default();
         if latest.first().is_some_and(|held| held.ltime < event.ltime) {
             self.len -= latest.len();
@@ -269,6 +285,13 @@ impl UserCoalescer {
             cx.timers.disarm(Timer::FlushUserEvents);
             self.flush(cx.stats, events);
         }
+    }
+
+    fn is_in_burst(&self, origin: Option<&EventOrigin>, sent: Sending) -> bool {
+        let sender = origin.map(|origin| &origin.member);
+        let is_of_sender = |held: &HeldEvent| held.origin.as_ref().map(|origin| &origin.member) == sender;
+        let is_apart = sent.pause >= self.window.quiescence && self.held.values().flatten().any(is_of_sender);
+        !self.held.is_empty() && !is_apart && self.burst.includes(sent.time, &self.window)
     }
 
     fn end_burst(&mut self) {

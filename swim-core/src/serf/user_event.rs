@@ -11,16 +11,18 @@ mod timeline;
 
 use alloc::vec::Vec;
 use core::fmt;
+use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::buffer::UserEvents;
 use self::buffer::Verdict;
 pub(crate) use self::cursor::{Cursor, History};
-use self::logs::{Micros, micros};
+use self::logs::micros;
 use crate::cx::Cx;
 use crate::ids::LamportTime;
 use crate::log::{Escaped, log_some};
+use crate::serf::coalesce::Sending;
 use crate::serf::event::{Event, EventOrigin};
 use crate::serf::queues::Queue;
 use crate::serf::{Serf, broadcast};
@@ -121,13 +123,17 @@ impl Serf {
         write_origin(self.codec, origin, &mut encoded);
         if self.logs.is_some() {
             self.number_own_event(cx, event, is_told, &mut encoded);
+            let len = encoded.len();
             // Later events stay behind this one anyway.
-            if let Some(version) = self.records.values.take_own_change() {
-                let len = encoded.len();
+            let version = self.records.values.take_own_change();
+            if let Some(pause) = event.coalesce.then(|| self.user_coalescer.note_own_event(cx.now)).flatten() {
+                Header::write_version(version.unwrap_or(0), &mut encoded);
+                Header::write_pause(pause, &mut encoded);
+            } else if let Some(version) = version {
                 Header::write_version(version, &mut encoded);
-                if encoded.len() > swim.dissemination.body_len_max() {
-                    encoded.truncate(len);
-                }
+            }
+            if encoded.len() > swim.dissemination.body_len_max() {
+                encoded.truncate(len);
             }
         } else {
             self.handle_user_event(cx, event, origin);
@@ -178,7 +184,7 @@ impl Serf {
                 {
                     self.logs.iter_mut().for_each(|logs| logs.await_values(cx.now, &stamp, version));
                 }
-                self.handle_numbered(cx, event, &header, path)
+                self.handle_numbered(cx, event, &header, Header::read_pause(rest), path)
             }
             None => self.handle_user_event(cx, event, origin),
         }
@@ -195,7 +201,7 @@ impl Serf {
             Verdict::New => {
                 self.cursor.note_unmarked(ltime);
                 self.snapshot.on_user_event(cx.stats, ltime);
-                self.tell_user(cx, event, None, micros(cx.now));
+                self.tell_user(cx, event, None, Sending { time: micros(cx.now), pause: Duration::ZERO });
                 true
             }
             Verdict::Known | Verdict::KnownWithoutNumber | Verdict::Unwanted => false,
@@ -276,7 +282,7 @@ impl Serf {
     }
 
     /// Reports a user event to the application, immediately or after coalescing.
-    fn tell_user(&mut self, cx: &mut Cx<'_>, event: &Message<'_>, origin: Option<EventOrigin>, sent: Micros) {
+    fn tell_user(&mut self, cx: &mut Cx<'_>, event: &Message<'_>, origin: Option<EventOrigin>, sent: Sending) {
         let Message { ltime, name, coalesce, .. } = *event;
         let payload = event.payload.as_deref();
         cx.stats.user_events += 1;

@@ -90,6 +90,11 @@ pub struct Config {
 }
 
 impl Config {
+    /// Whether messages that are not encrypted are refused.
+    fn demands_encryption(&self) -> bool {
+        self.verify_incoming && !self.keyring.is_empty()
+    }
+
     /// A configuration for the native wire format, without a label and without keys. Messages are compressed if this
     /// build supports compression.
     pub fn native() -> Self {

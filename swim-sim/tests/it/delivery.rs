@@ -415,3 +415,23 @@ fn a_member_that_catches_up_merges_only_the_events_that_were_sent_together() {
         assert_eq!(payloads, ["a", "c", "d"], "{name}");
     }
 }
+
+#[test]
+fn events_that_have_waited_at_their_sender_are_merged_only_if_they_were_sent_together() {
+    let mut net = five(1, |config| {
+        config.serf.user_coalesce_period = secs(3);
+        config.serf.user_quiescent_period = secs(1);
+    });
+    net.partition(&[&["n4"]]);
+    for (payload, pause) in [("a", 1200), ("b", 100), ("c", 1200), ("d", 100)] {
+        let event = UserEvent { name: b"purge", payload: Some(payload.as_bytes()), coalesce: true };
+        net.on("n4", |node, now| node.user_event(now, event)).expect("the event is short");
+        net.run_for(ms(pause));
+    }
+    net.heal();
+    net.run_for(secs(20));
+    for name in ["n1", "n4"] {
+        let payloads = Vec::from_iter(net.user_events(name).into_iter().map(|told| told.payload));
+        assert_eq!(payloads, ["a", "c", "d"], "{name}");
+    }
+}

@@ -12,6 +12,7 @@ use crate::ids::{Generation, Incarnation, MemberId};
 use crate::log::{emit, log_some};
 use crate::roster::Roster;
 use crate::serf::Serf;
+use crate::serf::coalesce::Sending;
 use crate::serf::event::Event;
 use crate::serf::snapshot::mark::Head;
 use crate::swim::Swim;
@@ -61,6 +62,7 @@ impl Serf {
         cx: &mut Cx<'_>,
         event: &Message<'_>,
         header: &Header<'_>,
+        pause: u32,
         path: Path,
     ) -> bool {
         if !self.is_acceptable(cx, event) {
@@ -72,7 +74,8 @@ impl Serf {
         }
         // A comparison of recent events ends only if we also remember those that we leave out.
         let entry = (log.is_some() || path == Path::Repair).then(|| self.make_entry(cx.now, event, header));
-        if let (Some(logs), Some(log), Some(entry)) = (&mut self.logs, log, entry) {
+        if let (Some(logs), Some(log), Some(mut entry)) = (&mut self.logs, log, entry) {
+            entry.content.pause = pause;
             logs.accept(cx.now, log, entry, path != Path::Repair);
         }
         self.follow_logs(cx);
@@ -129,7 +132,7 @@ impl Serf {
                 (Found::Event(event, age), Some(before)) => {
                     let stamp = Stamp { number: before.number + 1, ..before };
                     let is_new =
-                        self.handle_numbered(cx, &event, &Header { stamp, ltime: event.ltime, age }, Path::Repair);
+                        self.handle_numbered(cx, &event, &Header { stamp, ltime: event.ltime, age }, 0, Path::Repair);
                     cx.stats.user_events_fetched += u64::from(is_new);
                     (last, brought.has_events) = (Some(stamp), true);
                 }
@@ -230,7 +233,7 @@ impl Serf {
             if takes_recent && self.witness_event(cx, event.ltime) {
                 self.logs.iter_mut().for_each(|logs| logs.begin_with(cx.now, &mut self.cursor, header));
             }
-            self.handle_numbered(cx, event, header, Path::Repair);
+            self.handle_numbered(cx, event, header, 0, Path::Repair);
         }
         heads.iter().for_each(|head| self.handle_header(cx, head, sender));
         self.follow_logs(cx);
@@ -241,7 +244,8 @@ impl Serf {
         while let Some(output) = self.logs.as_mut().and_then(Logs::poll) {
             match output {
                 Output::Event(origin, Entry { position, content, .. }) => {
-                    self.tell_user(cx, &content.at(position.ltime), Some(origin), position.sent);
+                    let sent = Sending { time: position.sent, pause: Duration::from_millis(content.pause.into()) };
+                    self.tell_user(cx, &content.at(position.ltime), Some(origin), sent);
                 }
                 // The earlier process has counted and coalesced it.
                 Output::Repeat(origin, Entry { position, content, .. }) => {

@@ -181,7 +181,7 @@ fn the_sender_of_a_long_event_makes_no_difference() {
 /// if it arrives up to 30 seconds late.
 #[test]
 fn late_events_are_heard() {
-    let second = core::time::Duration::from_secs(1);
+    let second = Duration::from_secs(1);
     let mut scene = Scene::of(small(), Codec::Native);
     assert!(hear(&mut scene, 1000, "first"));
     assert!(!hear(&mut scene, 900, "from before we came"));

@@ -40,7 +40,7 @@ pub(in crate::wire) fn check_head(config: &Config, inner: &[u8]) -> Result<u8, D
                 Err(DatagramError::Unsupported)
             } else if sealed && config.keyring.is_empty() {
                 Err(DatagramError::SealedWithoutKeys)
-            } else if !sealed && config.verify_incoming && !config.keyring.is_empty() {
+            } else if !sealed && config.demands_encryption() {
                 Err(DatagramError::NotSealed)
             } else if sealed == (flags & FLAG_CRC != 0) {
                 // The flags must announce either encryption or a checksum. Here they announce both or neither.

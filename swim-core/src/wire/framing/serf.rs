@@ -33,7 +33,7 @@ impl FrameReader {
         if first == kind::ENCRYPT {
             return self.advance_serf_sealed(config, start);
         }
-        if config.verify_incoming && !config.keyring.is_empty() {
+        if config.demands_encryption() {
             return Err(StreamError::NotSealed);
         }
         let received = self.buf.get(start..).unwrap_or_default();

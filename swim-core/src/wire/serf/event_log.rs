@@ -89,6 +89,16 @@ impl<'a> Header<'a> {
         if reader.remaining() == 0 { None } else { native::read(reader).ok() }
     }
 
+    /// Appends to the version how many milliseconds have passed since the sender's last event that may be coalesced.
+    pub(crate) fn write_pause(millis: u32, out: &mut Vec<u8>) {
+        native::write(&millis, out);
+    }
+
+    /// Reads that pause after [`read_version`](Self::read_version); 0 if there is none.
+    pub(crate) fn read_pause(reader: &mut Reader<'_>) -> u32 {
+        if reader.remaining() == 0 { 0 } else { native::read(reader).unwrap_or(0) }
+    }
+
     /// Reads a list item: a header, or the byte 0. A header never begins with 0.
     pub(crate) fn read_optional(reader: &mut Reader<'a>) -> Option<Self> {
         if reader.rest().first() == Some(&NO_HEADER) { reader.u8().ok().and(None) } else { Self::read(reader) }

@@ -55,6 +55,8 @@ pub(crate) struct Content {
     name_len: u16,
     has_payload: bool,
     coalesce: bool,
+    /// The milliseconds since the sender's last event that may be coalesced, or 0 if we do not know them.
+    pub(crate) pause: u32,
 }
 
 impl Content {
@@ -66,7 +68,7 @@ impl Content {
         let (head, tail) = Arc::get_mut(&mut bytes).expect("the bytes are not shared yet").split_at_mut(name.len());
         head.copy_from_slice(name);
         tail.copy_from_slice(payload.unwrap_or_default());
-        Self { bytes, name_len: name.len() as u16, has_payload: payload.is_some(), coalesce: event.coalesce }
+        Self { bytes, name_len: name.len() as u16, has_payload: payload.is_some(), coalesce: event.coalesce, pause: 0 }
     }
 
     /// The name, followed by the payload.
