@@ -114,7 +114,7 @@ pub(crate) enum Change {
     Restarted(MemberId),
     /// We have raised our own generation.
     GenerationRaised,
-    /// We have refuted the claim that we have failed, whether we have heard it or only expect it.
+    /// Others have taken this process for failed, as we have heard or have to expect.
     Accused,
     /// A member has died or left, according to the member with this name.
     Departed(MemberId, Name),

@@ -134,7 +134,7 @@ impl Cursor {
         true
     }
 
-    /// Must be called when we have had to refute our failure.
+    /// Must be called when others have taken this process for failed.
     pub(in crate::serf) const fn note_absence(&mut self) {
         self.was_absent = self.has_met;
     }

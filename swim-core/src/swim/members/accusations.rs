@@ -6,7 +6,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::cx::Cx;
-use crate::ids::{Incarnation, MemberId};
+use crate::ids::{Generation, Incarnation, MemberId};
 use crate::log::log;
 use crate::outbox::Outgoing;
 use crate::roster::Roster;
@@ -48,6 +48,7 @@ impl Swim {
         if !self.protocol.is_native() || self.left || !cx.roster.is_called(self.local, accusation.node) {
             return self.weigh_dead(cx, accusation, grounds, path);
         }
+        self.note_accusation(cx.roster, grounds.generation);
         if !self.succeed(cx, grounds.generation, accusation.incarnation) {
             self.handle_dead(cx, accusation);
         }
@@ -58,6 +59,13 @@ impl Swim {
             cx.outbox.push_answer(Outgoing::Notice { member: self.local, to: from });
         }
         Outcome::Known
+    }
+
+    /// Notes the claim that a process with our name has failed. One about an earlier process says nothing about us.
+    pub(super) fn note_accusation(&mut self, roster: &Roster, generation: Generation) {
+        if generation == roster.generation(self.local) {
+            self.changes.push_back(Change::Accused);
+        }
     }
 
     /// Handles the claim that a member has died or left.
@@ -185,7 +193,6 @@ impl Swim {
         }
         if id == self.local {
             self.refute(cx, "suspect", accusation.from, accusation.incarnation);
-            self.changes.push_back(Change::Accused);
             return;
         }
         self.table.set(id, State::Suspect, accusation.incarnation, cx.now, cx.targets);
@@ -214,7 +221,6 @@ impl Swim {
         }
         if id == self.local && !self.left {
             self.refute(cx, "dead", accusation.from, accusation.incarnation);
-            self.changes.push_back(Change::Accused);
             return Outcome::Known;
         }
         self.depart(cx, id, told, accusation.incarnation, Some(accusation));

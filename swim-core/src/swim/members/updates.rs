@@ -137,6 +137,7 @@ impl Swim {
             if let Some(ip) = ip {
                 self.match_ip_encoding(cx, ip); // So that our refutation has our address in the same form as the entry.
             }
+            self.note_accusation(cx.roster, generation);
             if self.succeed(cx, generation, incarnation) {
                 return;
             }
