@@ -52,7 +52,7 @@ impl Cause {
             Self::WrongLabel => ("wrong_label", "it and its accuser had different labels or wire formats"),
             Self::TlsRefused => ("tls_refused", "TLS refused the connections between it and its accuser"),
             Self::Rejected => ("rejected", "it ran, but a firewall rejected connections to it"),
-            Self::Hung => ("hung", "its host accepted connections, but its process did not answer"),
+            Self::Hung => ("hung", "its host accepts connections, but its process does not answer"),
             Self::Unreachable => ("unreachable", "its host does not answer: it is off, stands still, or is cut off"),
             Self::PortClosed => {
                 ("port_closed", "its port refuses connections: it has ended, or a firewall rejects them")
@@ -113,8 +113,6 @@ fn from_outside(evidence: &Evidence<'_>) -> Cause {
         Cause::Ended
     } else if evidence.is_heard_but_deaf() {
         Cause::NotReceiving
-    } else if evidence.has_accepted() && !evidence.is_heard_late() {
-        Cause::Hung
     } else {
         Cause::Unknown
     }

@@ -462,14 +462,14 @@ impl Logs {
         let Some(log) = self.logs.get_mut(&id) else { return };
         self.known_sum.iter_mut().for_each(|sum| sum.take_out(id, log));
         let output = if log.rewound().is_some() { Output::Repeat } else { Output::Event };
+        // Coalescing needs the event's own age, also if the one before it has come without any.
+        let told = (!entry.is_told).then(|| output(log.origin(entry.position.number), entry.clone()));
         entry.position.sent = entry.position.sent.max(log.done.sent);
         (log.done, log.known, log.has_begun) = (entry.position, log.known.max(entry.position.number), true);
         log.is_resumed = false;
         log.has_had = true;
         self.output.push_back(Output::Done(id, log.head()));
-        if !entry.is_told {
-            self.output.push_back(output(log.origin(entry.position.number), entry.clone()));
-        }
+        self.output.extend(told);
         self.retained_bytes += entry.size();
         push(&mut log.retained, entry);
         push(&mut self.retained, id);
