@@ -282,9 +282,14 @@ impl UserCoalescer {
         }
         cx.timers.arm(Timer::FlushUserEvents, self.window.heard(cx.now));
         if self.len >= self.max {
-            cx.timers.disarm(Timer::FlushUserEvents);
-            self.flush(cx.stats, events);
+            self.close(cx, events);
         }
+    }
+
+    /// Reports the delayed events before the window is over.
+    pub(super) fn close(&mut self, cx: &mut Cx<'_>, events: &mut EventQueue) {
+        cx.timers.disarm(Timer::FlushUserEvents);
+        self.flush(cx.stats, events);
     }
 
     fn is_in_burst(&self, origin: Option<&EventOrigin>, sent: Sending) -> bool {

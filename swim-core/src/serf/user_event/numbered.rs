@@ -257,6 +257,8 @@ impl Serf {
                 Output::Missed(origin, count) => {
                     log_some!(cx, WARN, "user_events_missed", member = origin.member, count = count);
                     cx.stats.user_events_missed = cx.stats.user_events_missed.saturating_add(count);
+                    // The report must not overtake the events before the gap.
+                    self.user_coalescer.close(cx, &mut self.events);
                     self.events.push_missed(cx.stats, origin, count);
                 }
                 Output::Done(id, head) => self.snapshot.on_head(cx.stats, id, head),
