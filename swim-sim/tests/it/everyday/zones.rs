@@ -93,7 +93,7 @@ fn a_paused_member_does_not_stall_its_zone() {
 
 /// Without the pause, the 10 000 events take a quarter of a second.
 #[test]
-#[ignore = "slow"]
+#[ignore = "fails: with TCP, one seed takes 1.5 s"]
 fn a_paused_member_does_not_hold_up_a_burst() {
     with_both_transports(0..6, async |rig, rng| {
         let names = rig.start(30, rng, |_| {}).await;
