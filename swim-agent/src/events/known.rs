@@ -187,6 +187,17 @@ mod tests {
     /// After events were dropped, `catch_up` finds the missing changes in the list of members. If the event for such a
     /// change arrives later, it is not passed to the handlers again.
     #[test]
+    fn a_move_has_the_old_address_and_the_new_one() {
+        let (old, other) = (member("a", Status::Alive), member("b", Status::Alive));
+        let mut new = old.clone();
+        new.address = ([10, 9, 8, 7], 7946).into();
+        let mut known = Known::new(vec![old.clone(), other.clone()]);
+        assert_eq!(known.moved(&[new.clone(), other]), [(old, new.clone())]);
+        known.note(MemberEvent::Update, core::slice::from_ref(&new));
+        assert_eq!(known.moved(&[new]), []);
+    }
+
+    #[test]
     fn late_events_are_no_news() {
         let mut known = Known::default();
         let members = [member("b", Status::Alive)];

@@ -296,6 +296,7 @@ fn the_first_member_of_a_service_starts_alone() {
         // `-retry-max=1` allows two attempts. The third one shows that attempts do not count if the DNS records contain
         // the agent itself.
         a.wait_for_several(4, "Joining cluster...");
+        assert_eq!(a.swim("ready", &["-timeout=1m"]).code, Some(0), "it is the first");
         nameserver.change(Manner::Tells { members: vec![own, later], addresses: true });
         let b = Agent::start("b", &[&format!("-bind={later}")]);
         a.wait_for("[INFO] agent: Join completed. Synced with 1 initial agents");
