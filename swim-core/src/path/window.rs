@@ -33,6 +33,13 @@ impl Window {
         self.packets = self.packets.min(PACKETS_INITIAL);
     }
 
+    /// Begins with the minimum window of RFC 9002, on a path that is known to be congested.
+    pub(crate) fn restart(&mut self, now: Instant) {
+        if self.packets > 2 {
+            *self = Self { packets: 2, acks: 0, reduced: now, not_before: now };
+        }
+    }
+
     pub(crate) const fn packets(&self) -> usize {
         self.packets as usize
     }

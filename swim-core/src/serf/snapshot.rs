@@ -381,7 +381,7 @@ impl SnapshotLog {
         address: SocketAddr,
         time: LamportTime,
     ) {
-        if !self.enabled || self.left.is_some() {
+        if !self.follows_members() {
             return;
         }
         self.unmet.remove(name);
@@ -402,6 +402,11 @@ impl SnapshotLog {
             self.written.event = time;
             self.push(stats, Record::EventClock(time));
         }
+    }
+
+    /// Whether members and their cluster are recorded.
+    const fn follows_members(&self) -> bool {
+        self.enabled && self.left.is_none()
     }
 
     /// Whether user events and queries are recorded.
@@ -470,7 +475,7 @@ impl SnapshotLog {
 
     /// Writes the wire format and the identity of our cluster if they have changed. Cheap if they have not.
     pub(crate) fn on_cluster(&mut self, stats: &mut Stats, wire: Codec, cluster: u64) {
-        if !self.enabled || self.left.is_some() {
+        if !self.follows_members() {
             return;
         }
         if self.wire != Some(wire) {
@@ -485,7 +490,7 @@ impl SnapshotLog {
 
     /// Records that the local node has begun to leave.
     pub(crate) fn on_leave(&mut self, stats: &mut Stats) {
-        if self.enabled && self.left.is_none() {
+        if self.follows_members() {
             self.left = Some(self.written.member);
             self.push(stats, Record::Leave);
         }

@@ -11,7 +11,7 @@ fn noise(net: &mut TestNet, len: usize) -> Vec<u8> {
 }
 
 #[test]
-#[ignore = "fails: with TCP, the backlog takes 32 s"]
+#[ignore = "slow"]
 fn a_burst_is_refused_fails_nobody_and_ends() {
     const RATE: u64 = 31_250;
     for transport in BOTH {

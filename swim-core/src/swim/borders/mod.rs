@@ -49,6 +49,8 @@ struct Border {
     /// It applies to peers whose own round trip has not been measured.
     rtt: RttEstimator,
     queue: QueueDetector,
+    /// Whether the last answer has waited in a long queue, or has been held up in another way.
+    was_last_answer_slow: bool,
     strained_until: Instant,
     /// How many answers have to come without delay before the strain is over. Each member of a large zone sees few.
     answers_owed: u32,
@@ -236,7 +238,8 @@ impl Borders {
         let Some(border) = self.by_zone.get_mut(&zone) else { return };
         let queueing = border.rtt.queueing(rtt);
         border.queue.note(now, len, rtt, queueing, jitter);
-        if queueing > QUEUEING_MAX {
+        border.was_last_answer_slow = queueing > QUEUEING_MAX;
+        if border.was_last_answer_slow {
             border.strain(now, sharers);
         } else if border.answers_owed > 0 {
             border.answers_owed -= 1;

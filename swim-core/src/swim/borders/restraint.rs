@@ -1,4 +1,4 @@
-//! How much each mechanism holds back at a border. At a wide one, each answer is "as usual".
+//! How much each mechanism holds back at a border. At a wide one whose answers are prompt, it does not.
 
 use core::time::Duration;
 
@@ -28,8 +28,11 @@ impl Borders {
         is_tunnelled: bool,
     ) -> ProbeRestraint {
         let pace = self.sharers();
-        match self.state(now, zone) {
-            State::Strained if self.silence(now, zone) < stall_tolerance => {
+        let state = self.state(now, zone);
+        // A sudden load makes members fail sooner than it makes a border narrow, so here one slow answer is enough.
+        let is_slow = state == State::Strained || self.border(zone).is_some_and(|it| it.was_last_answer_slow);
+        match state {
+            _ if is_slow && self.silence(now, zone) < stall_tolerance => {
                 ProbeRestraint { pace, tolerance: pace.min(4) }
             }
             State::Strained => ProbeRestraint { pace, tolerance: 1 },
@@ -124,7 +127,7 @@ impl Borders {
     /// Whether to go on waiting for importers that have declined. If congestion holds them up, it would not help if the
     /// whole zone joined them.
     pub(crate) fn waits_for_importers(&self, now: Instant, zone: ZoneId, rng: &mut Rng) -> bool {
-        self.is_strained(now, zone) && !is_one_in(self.home_len() * 2, rng)
+        self.leaves_to_neighbours(now, zone, 2, rng)
     }
 
     /// Whether to put off one of so many `tests` of paths. All members of our zone have the same doubts, and their
@@ -133,7 +136,12 @@ impl Borders {
         let fade = TESTS_FADE_IN * (self.restraint(zone) - 1);
         let ago = if fade.is_zero() { fade } else { rng.duration_below(fade) };
         let then = Instant::ZERO + (now - Instant::ZERO).saturating_sub(ago);
-        self.is_strained(then, zone) && !is_one_in(self.home_len() * tests, rng)
+        self.leaves_to_neighbours(then, zone, tests, rng)
+    }
+
+    /// Under strain, our whole zone takes one of so many `chances` that each of its members has.
+    fn leaves_to_neighbours(&self, now: Instant, zone: ZoneId, chances: usize, rng: &mut Rng) -> bool {
+        self.is_strained(now, zone) && !is_one_in(self.home_len() * chances, rng)
     }
 }
 

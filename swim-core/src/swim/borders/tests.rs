@@ -130,6 +130,17 @@ fn nothing_is_held_back_at_a_wide_border_even_in_an_outage() {
 }
 
 #[test]
+fn after_a_slow_answer_probes_hold_back_until_the_next_prompt_one() {
+    let mut borders = zones(64);
+    for (now, rtt, pace, tolerance) in [(1000, 600, 8, 4), (2000, 20, 1, 1)] {
+        borders.note_ack(at(now), FAR, 50, millis(rtt));
+        borders.note_heard(at(now), FAR);
+        assert!(!borders.is_narrow(FAR));
+        assert_eq!(borders.probe_restraint(at(now), FAR, millis(5000), true), ProbeRestraint { pace, tolerance });
+    }
+}
+
+#[test]
 fn the_silence_of_a_zone_proves_nothing_unless_we_have_probed_it() {
     let (mut borders, second) = (strained(20), millis(1000));
     assert!(!borders.shares_verdicts(at(4000), FAR, second));

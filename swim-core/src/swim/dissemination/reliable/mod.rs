@@ -195,6 +195,10 @@ impl Reliable {
         {
             peer.rtt = RttEstimator::default();
         }
+        // A whole window for each new peer would bypass the queues whose age slows the sender down.
+        if cx.now - peer.last_ack > recovery::LATE_MAX && self.borders.is_strained(cx.now, zone) {
+            peer.window.restart(cx.now);
+        }
         let due = delivery.since + delivery.batch_delay;
         peer.due = if peer.waiting.is_empty() { due } else { peer.due.min(due) };
         self.queued_bytes -= peer.len;
