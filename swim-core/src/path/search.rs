@@ -203,7 +203,7 @@ impl Search {
                     (self.round, self.due) = (NARROW_ROUND, now);
                 }
                 (self.has_stream, self.stream_asked) = (true, None);
-                if self.passes_only_streams() && self.may_tunnel && self.round > STREAM_ROUND {
+                if self.needs_tunnel(self.round) {
                     self.len_max = 0;
                 }
                 if self.is_over() {
@@ -231,7 +231,7 @@ impl Search {
         let is_short = (1..self.wanted).contains(&self.passed);
         if is_short && round >= NARROW_ROUND {
             (self.len_max, self.wanted) = (self.passed, full);
-        } else if self.passes_only_streams() && self.may_tunnel && round > STREAM_ROUND {
+        } else if self.needs_tunnel(round) {
             self.len_max = 0;
         }
         let pause = match round {
@@ -341,6 +341,10 @@ impl Search {
 
     const fn is_blocked(&self) -> bool {
         self.passes_only_streams() && !self.is_advertise_unreachable()
+    }
+
+    const fn needs_tunnel(&self, round: u32) -> bool {
+        self.passes_only_streams() && self.may_tunnel && round > STREAM_ROUND
     }
 
     const fn passes_only_streams(&self) -> bool {

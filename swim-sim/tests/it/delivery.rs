@@ -440,11 +440,12 @@ fn events_that_have_waited_at_their_sender_are_merged_only_if_they_were_sent_tog
 fn a_report_of_missed_events_does_not_overtake_a_coalesced_one() {
     let mut net = five(1, |config| {
         config.serf.event_retention = secs(5);
+        config.serf.event_buffer = 4;
         config.serf.user_coalesce_period = secs(120);
         config.serf.user_quiescent_period = secs(100);
     });
     let event = UserEvent { name: b"purge", payload: None, coalesce: true };
-    for _ in 0..2 {
+    for _ in 0..20 {
         net.on("n1", |node, now| node.user_event(now, event)).expect("the event is short");
         net.run_for(secs(1));
         net.partition(&[&["n4"]]);
@@ -452,10 +453,7 @@ fn a_report_of_missed_events_does_not_overtake_a_coalesced_one() {
     net.run_for(secs(40));
     net.heal();
     net.run_for(secs(150));
-    let told = net.events("n4").iter().filter_map(|(_, event)| match event {
-        Event::User { .. } => Some("event"),
-        Event::Missed { .. } => Some("missed"),
-        _ => None,
-    });
-    assert_eq!(Vec::from_iter(told), ["event", "missed"]);
+    let told = net.events("n4").iter().filter(|(_, event)| matches!(event, Event::User { .. } | Event::Missed { .. }));
+    let told = Vec::from_iter(told);
+    assert!(matches!(told[..], [(_, Event::User { .. }), (_, Event::Missed { .. }), ..]), "{told:?}");
 }

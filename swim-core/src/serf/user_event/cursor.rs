@@ -134,7 +134,7 @@ impl Cursor {
         true
     }
 
-    /// Must be called when others have taken this process for failed.
+    /// Must be called when others have taken this process for failed, or its clocks seem to have stood still.
     pub(in crate::serf) const fn note_absence(&mut self) {
         self.was_absent = self.has_met;
     }
@@ -195,6 +195,11 @@ impl Cursor {
     /// The age of an event was measured with the clocks of other members, which may run a little faster than ours.
     pub(super) fn is_before_join(&self, now: Instant, at: Position) -> bool {
         at.ltime < self.later_from() && at.sent + (micros(now) - at.sent) / DRIFT_ONE_IN < self.joined
+    }
+
+    /// Whether an event is before our join by its age, and after it by its Lamport time.
+    pub(super) fn has_conflicting_times(&self, now: Instant, at: Position) -> bool {
+        at.ltime >= self.joined_ltime && self.is_before_join(now, at)
     }
 
     /// The Lamport time from which events count as later than our join, whatever their age.

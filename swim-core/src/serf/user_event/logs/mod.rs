@@ -172,6 +172,12 @@ impl Logs {
         aged.map(|log| log.done.ltime).max()
     }
 
+    /// Whether an event must be recent: it is new to us, although its `sender` has long been in reach.
+    pub(super) fn is_recent(&self, now: Instant, stamp: &Stamp<'_>, sender: MemberId) -> bool {
+        let known = self.logs.get(&LogId::of(stamp.name, stamp.generation)).map_or(0, |log| log.done.number);
+        stamp.number > known && now - self.reach.changed(sender) >= COMPARED_WITHIN
+    }
+
     /// The number for our next event.
     pub(super) fn own_next(&self) -> u64 {
         self.logs.get(&self.own).map_or(1, Log::next).min(NUMBER_MAX)
@@ -498,6 +504,8 @@ fn shrink<T>(queue: &mut VecDeque<T>) {
 
 /// See [`Logs::forgotten`].
 pub(super) const COMPARED_FOR: Micros = EVENT_RETENTION_MAX.as_micros() as Micros;
+/// When a member has been in reach for this long, repair has shown us its log.
+const COMPARED_WITHIN: Duration = Duration::from_secs(10);
 const ALWAYS_NEW_FOR: Micros = 1_000_000;
 const SWEEP_EVERY: Duration = Duration::from_secs(3600);
 /// A log outlives its sender by two days, so 10 000 senders with a deploy a day need up to 40 000.
