@@ -103,7 +103,9 @@ impl Reliable {
         }
         (peer.last_ack, peer.silent_since) = (cx.now, None);
         self.pacer.on_ack(cx.now, 0, true, false);
-        let Some(index) = peer.given_up.iter().position(|(number, _)| *number == packet_id.number) else { return };
+        let Some(index) = peer.given_up.iter().position(|(number, _)| *number == packet_id.number) else {
+            return self.schedule(cx, id);
+        };
         let sent = peer.given_up[index].1;
         if packet_id.copy == 1
             && let (_, at) = peer.given_up.remove(index)

@@ -10,7 +10,7 @@ use core::time::Duration;
 use super::congestion::HOPS_MAX;
 use super::decision::{Action, Census, Condition, Flow, Waiting, action};
 use super::peer::{Delivery, TRIED_FOR, Undelivered};
-use super::{Reliable, WAITING_MAX};
+use super::{PeerId, Reliable, WAITING_MAX};
 use crate::cx::Cx;
 use crate::swim::dissemination::{RingPosition, Urgency};
 use crate::time::Instant;
@@ -111,7 +111,10 @@ impl Reliable {
             if peer.waiting.is_empty() && peer.in_flight == 0 {
                 self.unresponsive.reset(now, peer);
             }
+            // More packets may be in flight now.
+            self.schedule(cx, id as PeerId);
         }
+        let peer = &mut self.peers[id];
         if !peer.is_unresponsive() && (flow == Flow::Congested || !self.can_fetch) {
             let notice = peer.notice_within(now, TRIED_FOR / 2);
             self.congestion = self.congestion.max(notice).max((peer.lag(now) > QUEUE_AGE_MAX).then_some(HOPS_MAX));
