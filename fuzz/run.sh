@@ -10,6 +10,9 @@
 # Each run continues from the last one: new inputs are kept in working/, and the committed corpus is the starting point.
 # If an input causes a failure, it is stored in artifacts/, and the script fails. Needs a stable Rust compiler, and a
 # C++ compiler for libFuzzer. cargo-fuzz is not needed, but the compiler flags are the same as those of cargo-fuzz.
+#
+# The exception is `node`. A run of it passes so much code that libFuzzer would spend most of its time on tracing the
+# compares and on weighing inputs by entropy, so it does without both. `lone_node` has them, with short inputs.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
@@ -32,7 +35,7 @@ fi
 host=$(rustc -vV | sed -n 's/^host: //p')
 flags='--cfg fuzzing -Ccodegen-units=1 -Cpasses=sancov-module'
 for argument in sanitizer-coverage-level=4 sanitizer-coverage-inline-8bit-counters sanitizer-coverage-pc-table \
-    sanitizer-coverage-trace-compares simplifycfg-branch-fold-threshold=0; do
+    simplifycfg-branch-fold-threshold=0; do
     flags+=" -Cllvm-args=-$argument"
 done
 built=target
@@ -42,20 +45,38 @@ if $sanitize; then
     flags+=' -Zsanitizer=address'
     built=target/asan
 fi
-# Build only the crates that these targets need.
-bins=(--no-default-features --features link-libfuzzer)
+
+# Builds only the crates that these targets need.
+build() { # folder, more flags, targets
+    local folder=$1 more=$2 bins=() target features
+    shift 2
+    for target in "$@"; do
+        features=$(sed -n "/^name = \"$target\"/,/^$/s/^required-features = ..\(.*\)..$/\1/p" Cargo.toml)
+        bins+=(--bin "$target" --features "$features")
+    done
+    [[ $# -eq 0 ]] || RUSTFLAGS="$flags $more" cargo build --quiet --release --target "$host" --target-dir "$folder" \
+        --no-default-features --features link-libfuzzer "${bins[@]}"
+}
+
+traced=() untraced=()
 for target in "$@"; do
-    bins+=(--bin "$target" --features "$(sed -n "/^name = \"$target\"/,/^$/s/^required-features = ..\(.*\)..$/\1/p" Cargo.toml)")
+    if [[ $target == node ]]; then untraced+=("$target"); else traced+=("$target"); fi
 done
-RUSTFLAGS=$flags cargo build --quiet --release --target "$host" --target-dir "$built" "${bins[@]}"
+build "$built" -Cllvm-args=-sanitizer-coverage-trace-compares "${traced[@]}"
+build "$built/untraced" '' "${untraced[@]}"
 
 # Prints the numbers of the run, as a line for results.tsv.
 fuzz() { # target
     local log=working/$1.log TIMEFORMAT='cpu: %U %S' LC_ALL=C
+    local folder=$built options=(-max_len=4096)
+    case $1 in
+    node) folder=$built/untraced options+=(-entropic=0) ;;
+    lone_node) options=(-max_len=256 -entropic_scale_per_exec_time=1) ;;
+    esac
     mkdir -p "working/$1" "artifacts/$1"
     # libFuzzer reads both folders, but writes only to the first one, so the committed corpus does not change.
-    { time "$built/$host/release/$1" "working/$1" "corpus/$1" -max_total_time="$seconds" -print_final_stats=1 \
-        -dict=dictionary.txt -timeout=20 -rss_limit_mb=1024 -max_len=4096 -artifact_prefix="artifacts/$1/"; } \
+    { time "$folder/$host/release/$1" "working/$1" "corpus/$1" -max_total_time="$seconds" -print_final_stats=1 \
+        -dict=dictionary.txt -timeout=20 -rss_limit_mb=1024 "${options[@]}" -artifact_prefix="artifacts/$1/"; } \
         >"$log" 2>&1 || touch "working/$1.crashed"
     awk -v target="$1" '
         $3 == "cov:" { edges = $4 }

@@ -48,6 +48,7 @@ pub const TARGETS: &[(&str, Body)] = &[
     ("election", election::run),
     ("journal", journal::run),
     ("keyring", keyring::run),
+    ("lone_node", node::run_alone),
     #[cfg(feature = "compression")]
     ("lzw", lzw::run),
     ("node", node::run),

@@ -136,6 +136,16 @@ pub fn run(bytes: &[u8]) {
     play(bytes);
 }
 
+/// As [`run`], but no other nodes run: bit 6 of the first byte is ignored. That reaches less code, but is much faster.
+///
+/// # Panics
+///
+/// If an invariant does not hold.
+pub fn run_alone(bytes: &[u8]) {
+    let mut input = Bytes(bytes);
+    steps(Setting::alone(input.u8()), &mut input).finish();
+}
+
 /// Runs a node with this input.
 pub(super) fn play(bytes: &[u8]) -> End {
     let mut input = Bytes(bytes);

@@ -18,6 +18,11 @@ impl Setting {
         if first.has_others() { Self(first.0 | u16::from(input.u8()) << 8) } else { first }
     }
 
+    /// The setting that this byte selects, without other nodes.
+    pub(super) fn alone(first: u8) -> Self {
+        Self(u16::from(first & !(1 << 6)))
+    }
+
     /// The same setting with a recording, and without encryption.
     pub(super) fn recorded(self) -> Self {
         Self(self.0 & !2 | 8)
