@@ -48,7 +48,7 @@ impl Operator<'_> {
                 self.wait(ms(2500)).await?;
                 self.bring_back(place, Back::Same).await;
                 self.reunite().await?;
-                self.within("quick-values", self.for_transport(ms(500)) + MARGIN, || self.stale()).await
+                self.within("quick-values", self.for_transport(ms(500)) + MARGIN / 2, || self.stale()).await
             }
             Routine::Leave(place) => {
                 let began = self.sim.clock();
@@ -128,7 +128,8 @@ fn lacks(process: &Process, events: &[[u8; 8]]) -> Option<String> {
 const TURNS: u32 = 20;
 const PAUSE: Duration = secs(2);
 const LEAVE: Duration = secs(3);
-/// Repair begins with the ack to a probe, so it can be later than in the scorecard by a probe interval.
-const MARGIN: Duration = secs(1);
-/// After this time without a fault, the timeouts of the tree no longer show the last one.
-const CALM: Duration = secs(15);
+/// Repair begins with the ack to a probe, whose target may lack the same. So it can be later than in the scorecard by two
+/// probe intervals.
+const MARGIN: Duration = secs(2);
+/// After this time without a fault, a border that an overload has made narrow is wide again.
+const CALM: Duration = secs(150);

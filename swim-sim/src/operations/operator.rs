@@ -2,7 +2,9 @@
 
 use core::cell::{Cell, RefCell};
 use core::ops::Range;
+use core::pin::pin;
 use core::sync::atomic::{AtomicU64, Ordering};
+use core::task::{Context, Poll, Waker};
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -176,8 +178,9 @@ impl<'a> Operator<'a> {
         forbid("one-cluster", members[0].use_native_wire().await.err().map(|error| error.to_string()))?;
         self.sim.sleep(secs(5)).await;
         for (member, mut events) in members.into_iter().zip(readers) {
-            // An event that nobody has read would be reported to the next process.
-            while events.next().await.is_some_and(|event| !matches!(event, Event::User { .. })) {}
+            // An event that nobody has read would be reported to the next process. Gossip may have missed a member.
+            let mut cx = Context::from_waker(Waker::noop());
+            while let Poll::Ready(Some(_)) = pin!(events.next()).poll(&mut cx) {}
             member.shutdown().await;
         }
         self.machines.keys().for_each(|machine| self.sim.crash(machine));

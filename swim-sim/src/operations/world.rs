@@ -186,7 +186,7 @@ impl World {
         Self::draw(seed).0
     }
 
-    /// The names of the rules that are checked: [`RULES`], and more. Each has a row in `docs/guarantees.md`.
+    /// The names of the rules that are checked: [`RULES`], and more. Each has a row in `docs/reference/rules.md`.
     pub fn rules() -> impl Iterator<Item = &'static str> {
         RULES.into_iter().chain([
             "true-failed",
