@@ -3,6 +3,7 @@
 #![doc = include_str!("../GUIDE.md")]
 
 // Each folder uses only those below it in `tests/layers.rs`. Log events name their targets, which filters rely on.
+// Hidden items are for the agent and the simulator only, and not covered by semantic versioning.
 #[cfg(feature = "conformance")]
 pub mod conformance;
 #[cfg(feature = "explain")]
@@ -22,13 +23,14 @@ mod tasks;
 #[cfg(test)]
 mod testing;
 
-// For the agent only, and not covered by semantic versioning.
 pub use crate::files::trace::TraceOptions;
 pub use crate::handle::change::{Change, MemberValue};
 pub use crate::handle::cluster::Cluster;
 pub use crate::handle::errors::{
     AnswerError, AskError, LeaveError, MessageError, PingError, SetTagsError, SetValueError, UserEventError,
 };
+#[doc(hidden)]
+pub use crate::handle::feed::Feed;
 pub use crate::handle::keys::{KeyReport, Keys, KeysError};
 pub use crate::handle::leader::Leader;
 #[doc(hidden)]

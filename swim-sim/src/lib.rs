@@ -8,7 +8,7 @@
 //! | let proptest or a fuzzer choose the faults | [`schedule`] |
 //! | try many seeds | [`for_seeds`] |
 //! | add latency, loss and firewalls | [`network`] |
-//! | test with the events of a real incident | [`Recording`] |
+//! | test with the members, values and events of a real incident | [`Recording`] |
 //!
 //! `docs/testing-programs.md` in the repository is the guide.
 //!
@@ -38,7 +38,7 @@
 // `checks/`, and shortens those that break a rule. `experiments/` has measurements, and `report/` shows their results.
 // `cli/` is the command-line program, and `fuzzing.rs` turns a fuzzer's input into plans. `operations/` plays
 // what operators do to whole programs, and checks the guarantees. `runtime/` runs such programs, and `schedule/` lets
-// a fuzzer choose their faults. `recording.rs` opens a member's recording.
+// a fuzzer choose their faults. `recording.rs` opens a member's recording, and `playback.rs` plays it to a program.
 pub mod application;
 pub mod checks;
 pub mod digest;
@@ -48,6 +48,7 @@ pub mod fuzzing;
 pub mod network;
 pub mod operations;
 pub mod plan;
+mod playback;
 pub mod puppet;
 mod recording;
 pub mod report;
@@ -61,6 +62,7 @@ pub mod test_net;
 pub mod world;
 
 pub use crate::network::Latency;
+pub use crate::playback::Playback;
 pub use crate::puppet::{Puppet, Relay};
 pub use crate::recording::Recording;
 #[cfg(feature = "tokio")]

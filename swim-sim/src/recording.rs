@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use swim_core::node::trace::journal::{self, Entry};
+use swim_core::node::trace::lists::{self, History};
 use swim_core::node::trace::{Output, Replay, ReplayError, Step};
 use swim_core::{Admission, Event, Key, Keyring};
 
@@ -97,8 +98,8 @@ impl Recording {
     ///
     /// # Errors
     ///
-    /// Those of [`replay`](Self::replay) and of [`Replay::step`]. Only a recording from before 0.1.3 has to be replayed
-    /// for its events, and can give [`ReplayError::Diverged`].
+    /// Fails if the bytes are not a recording, or are damaged. Only one from before 0.1.3 has to be replayed for its
+    /// events. That needs its keys, and can give the errors of [`replay`](Self::replay) and of [`Replay::step`].
     pub fn events(&self) -> Result<Vec<(Duration, Event)>, ReplayError> {
         let mut events = if self.has_inputs() { self.events_of_inputs()? } else { Vec::new() };
         let mut next = events.len() as u64;
@@ -116,11 +117,15 @@ impl Recording {
         Ok(events)
     }
 
+    pub(crate) fn history(&self) -> Result<History, ReplayError> {
+        if self.has_inputs() { lists::history_of(&self.bytes) } else { Ok(History::default()) }
+    }
+
     fn events_of_inputs(&self) -> Result<Vec<(Duration, Event)>, ReplayError> {
-        let (mut replay, mut events) = (self.replay()?, Vec::new());
         if journal::run_of(&self.bytes).is_some() {
             return journal::events_of(&self.bytes);
         }
+        let (mut replay, mut events) = (self.replay()?, Vec::new());
         let start = replay.now();
         loop {
             let time = replay.peek().map_or(Duration::ZERO, |(at, _)| at - start);

@@ -559,8 +559,10 @@ impl Node {
         record: impl FnOnce(&mut Recorder, &A),
         act: impl FnOnce(&mut Self, A) -> T,
     ) -> T {
-        if let Some(recorder) = &mut self.recorder {
-            record(recorder, &given);
+        if let Some(mut recorder) = self.recorder.take() {
+            recorder.follow(self);
+            record(&mut recorder, &given);
+            self.recorder = Some(recorder);
         }
         trace::journal::write::advance(&mut self.core, now);
         if self.core.swim.has_slept(now) {

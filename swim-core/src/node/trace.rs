@@ -13,7 +13,8 @@
 //! the format version. Version 2, whose header is bincode like an input, can still be read.
 //!
 //! If the header has a `run`, the record of each `Input::PollEvent` goes on with the event that the program got.
-//! Earlier builds ignore both.
+//! Since 0.1.5, that of another input may go on with the changes of the live members (`lists.rs`). Earlier builds
+//! ignore all three.
 //!
 //! A trace contains the seed, from which every nonce follows, and everything that the node received: keep it
 //! confidential.
@@ -26,6 +27,8 @@ mod events;
 pub(super) mod format;
 #[doc(hidden)]
 pub mod journal;
+#[doc(hidden)]
+pub mod lists;
 pub(super) mod recorder;
 mod replay;
 #[doc(hidden)]

@@ -6,6 +6,7 @@
 pub(crate) mod change;
 pub(crate) mod cluster;
 pub(crate) mod errors;
+pub(crate) mod feed;
 #[cfg(feature = "explain")]
 mod journals;
 pub(crate) mod keys;

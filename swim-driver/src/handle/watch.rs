@@ -1,18 +1,23 @@
 //! The live members, and a way to wait until they change.
 
 use core::fmt;
+use core::pin::Pin;
+use core::task::{Context, Poll, ready};
 use core::time::Duration;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use event_listener::listener;
+use futures_core::Stream;
 use futures_lite::future::or;
 use swim_core::serf::member::{Member, MemberInfo, Status};
 
 use crate::handle::change::{self, Change, MemberValue, is_same};
 use crate::handle::cluster::Cluster;
 use crate::runtime::Runtime;
+use crate::state::member_version::Changes;
 use crate::state::shared::Shared;
+use crate::sync::latch::Latch;
 
 impl<R: Runtime> Cluster<R> {
     /// Watches which members are alive. Use this instead of [`events`](Self::events) if you need the current members
@@ -72,8 +77,23 @@ impl<R: Runtime> Cluster<R> {
 ///
 /// [`changed`](Self::changed), [`changes`](Self::changes) and [`value_changes`](Self::value_changes) all advance the
 /// same list, so use one `Watch` for each.
+///
+/// As a [`Stream`], it gives a copy of the list whenever [`changed`](Self::changed) would return true.
+///
+/// ```
+/// # use swim_tokio::{Cluster, Options};
+/// use futures_lite::StreamExt;
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+/// let mut sizes = cluster.watch().map(|members| members.len());
+/// assert_eq!(sizes.next().await, Some(1));
+/// # Ok(())
+/// # }
+/// ```
 pub struct Watch<R: Runtime> {
-    shared: Arc<Shared<R>>,
+    source: Arc<dyn Watched<R>>,
     is_wanted: Box<dyn Fn(&MemberInfo) -> bool + Send + Sync>,
     with_leaving: bool,
     members: Vec<MemberInfo>,
@@ -81,6 +101,48 @@ pub struct Watch<R: Runtime> {
     seen: Option<u64>,
     /// The list is not copied again before this time.
     next: Instant,
+    /// What the stream waits for. The mutex only makes it `Sync`.
+    waiting: Mutex<Option<Pin<Box<dyn Future<Output = ()> + Send>>>>,
+}
+
+/// Where a watch gets its list: a member, or a recording.
+pub(crate) trait Watched<R>: Send + Sync {
+    fn signals(&self) -> Signals<'_, R>;
+    fn members(&self, with_leaving: bool) -> Vec<MemberInfo>;
+}
+
+pub(crate) struct Signals<'a, R> {
+    pub(crate) runtime: &'a R,
+    pub(crate) changes: &'a Changes,
+    pub(crate) stopping: &'a Latch,
+    pub(crate) awaited: &'a Latch,
+}
+
+impl<R: Runtime> Watched<R> for Shared<R> {
+    fn signals(&self) -> Signals<'_, R> {
+        let Self { runtime, changes, stopping, consumers, .. } = self;
+        Signals { runtime, changes, stopping, awaited: &consumers.awaited }
+    }
+
+    fn members(&self, with_leaving: bool) -> Vec<MemberInfo> {
+        let is_listed = |member: &Member<'_>| {
+            (member.status() == Status::Alive || with_leaving && member.status() == Status::Leaving)
+                && !member.awaits_values()
+        };
+        self.read(|node| node.members().filter(is_listed).map(Member::to_info).collect())
+    }
+}
+
+impl<R: Runtime> Signals<'_, R> {
+    /// Waits until the time `not_before`, or else until the list has `changed`.
+    async fn wait(self, not_before: Option<Instant>, changed: impl Future<Output = ()>) {
+        if let Some(next) = not_before {
+            or(self.stopping.wait(), self.runtime.sleep_until(next)).await;
+        } else {
+            self.awaited.raise();
+            or(self.stopping.wait(), changed).await;
+        }
+    }
 }
 
 /// The outcome of [`Watch::refresh`].
@@ -94,9 +156,9 @@ pub(crate) enum Refreshed {
 }
 
 impl<R: Runtime> Watch<R> {
-    pub(crate) fn new(shared: Arc<Shared<R>>) -> Self {
-        let next = shared.runtime.now();
-        Self { shared, is_wanted: Box::new(|_| true), with_leaving: true, members: Vec::new(), seen: None, next }
+    pub(crate) fn new(source: Arc<dyn Watched<R>>) -> Self {
+        let (next, is_wanted) = (source.signals().runtime.now(), Box::new(|_: &MemberInfo| true));
+        Self { source, is_wanted, with_leaving: true, members: Vec::new(), seen: None, next, waiting: Mutex::new(None) }
     }
 
     /// Leaves out the members that have [announced their leave](Cluster::announce_leave), so that they get no new work.
@@ -207,46 +269,40 @@ impl<R: Runtime> Watch<R> {
 
     /// Waits for a new list, and returns the one that it replaces.
     async fn advance(&mut self) -> Option<Vec<MemberInfo>> {
-        let shared = self.shared.clone();
+        let source = self.source.clone();
         loop {
-            listener!(shared.changes.signal => changed);
-            match self.refresh() {
+            listener!(source.signals().changes.signal => changed);
+            let not_before = match self.refresh() {
                 Refreshed::New { old } => return Some(old),
-                Refreshed::Same if shared.stopping.is_raised() => return None,
-                Refreshed::Same => {
-                    shared.consumers.awaited.raise();
-                    or(shared.stopping.wait(), changed).await;
-                }
-                Refreshed::NotBefore(next) => or(shared.stopping.wait(), shared.runtime.sleep_until(next)).await,
-            }
+                Refreshed::Same if source.signals().stopping.is_raised() => return None,
+                Refreshed::Same => None,
+                Refreshed::NotBefore(next) => Some(next),
+            };
+            source.signals().wait(not_before, changed).await;
         }
     }
 
     /// Takes the current list, without waiting. Then keeps this list for ten times as long as it took to copy it,
     /// because copying blocks the node, and in a large cluster, something changes all the time.
     pub(crate) fn refresh(&mut self) -> Refreshed {
-        let version = self.shared.changes.version();
+        let Signals { runtime, changes, stopping, .. } = self.source.signals();
+        let version = changes.version();
         if self.seen == Some(version) {
             return Refreshed::Same;
         }
-        let started = self.shared.runtime.now();
-        if started < self.next && !self.shared.stopping.is_raised() {
+        let started = runtime.now();
+        if started < self.next && !stopping.is_raised() {
             return Refreshed::NotBefore(self.next);
         }
-        let is_listed = |member: &Member<'_>| {
-            (member.status() == Status::Alive || self.with_leaving && member.status() == Status::Leaving)
-                && !member.awaits_values()
-        };
-        let mut members: Vec<_> =
-            self.shared.read(|node| node.members().filter(is_listed).map(Member::to_info).collect());
+        let mut members = self.source.members(self.with_leaving);
         members.retain(|member| (self.is_wanted)(member));
         let is_first = self.seen.replace(version).is_none();
         let is_new = is_first
             || members.len() != self.members.len()
             || !self.members.iter().zip(&members).all(|(old, new)| is_same(old, new));
         let old = is_new.then(|| core::mem::replace(&mut self.members, members));
-        let took = self.shared.runtime.now() - started;
-        self.next = self.shared.after((took * 10).min(PAUSE_MAX));
+        let took = runtime.now() - started;
+        self.next = runtime.now() + (took * 10).min(PAUSE_MAX);
         old.map_or(Refreshed::Same, |old| Refreshed::New { old })
     }
 
@@ -254,6 +310,29 @@ impl<R: Runtime> Watch<R> {
     /// call.
     pub fn members(&self) -> &[MemberInfo] {
         &self.members
+    }
+}
+
+impl<R: Runtime> Stream for Watch<R> {
+    type Item = Vec<MemberInfo>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Vec<MemberInfo>>> {
+        loop {
+            let waiting = self.waiting.get_mut().unwrap_or_else(PoisonError::into_inner);
+            if let Some(wait) = waiting {
+                ready!(wait.as_mut().poll(cx));
+                *waiting = None;
+            }
+            let source = self.source.clone();
+            let changed = source.signals().changes.signal.listen();
+            let not_before = match self.refresh() {
+                Refreshed::New { .. } => return Poll::Ready(Some(self.members.clone())),
+                Refreshed::Same if source.signals().stopping.is_raised() => return Poll::Ready(None),
+                Refreshed::Same => None,
+                Refreshed::NotBefore(next) => Some(next),
+            };
+            self.waiting = Mutex::new(Some(Box::pin(async move { source.signals().wait(not_before, changed).await })));
+        }
     }
 }
 

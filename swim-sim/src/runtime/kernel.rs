@@ -25,14 +25,25 @@ pub(super) type Process = usize;
 /// A task that runs on behalf of a process.
 pub(super) type BoxedTask = core::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// A task that runs tasks of its own: whether any of them is ready, and its waker.
-type Executor = (Box<dyn Fn() -> bool + Send>, Waker);
+/// A task that runs tasks of its own, on another runtime.
+pub(super) trait Executor: Send + Sync {
+    fn process(&self) -> Process;
+    /// Wakes the task if any of its own is ready.
+    fn wake_if_ready(&self);
+    /// Calls `poll` in the context of the other runtime, so that all tasks of the process can use its timers.
+    fn enter(&self, poll: &mut dyn FnMut());
+}
 
 /// State that the sockets and the executor share.
 #[derive(Debug)]
 pub(super) struct Kernel {
-    /// The real time at which the simulation began. The clock that programs see starts at this time.
+    /// The clock that programs see starts at this time. It stays ahead of the real one, because tokio's clock starts at
+    /// the real time, and can only be set forward.
     origin: StdInstant,
+    #[cfg(all(feature = "tokio", tokio_unstable))]
+    pub(super) seed: u64,
+    /// The virtual time until which a recording is known to play. The test does not wait in vain before that.
+    pub(super) plays_until: AtomicU64,
     /// The virtual time in nanoseconds.
     now: AtomicU64,
     state: Mutex<State>,
@@ -57,7 +68,7 @@ pub(super) struct State {
     pub(super) local: BTreeMap<(Instant, u64), Local>,
     pub(super) actions: VecDeque<(Process, Action)>,
     pub(super) spawned: VecDeque<(Process, BoxedTask)>,
-    pub(super) executors: BTreeMap<u64, Executor>,
+    pub(super) executors: BTreeMap<u64, Arc<dyn Executor>>,
     pub(super) random: Rng,
     serial: u64,
 }
@@ -106,6 +117,16 @@ pub(super) struct Machine {
     pub(super) datagrams: BTreeMap<u16, Datagrams>,
     pub(super) listeners: BTreeMap<u16, Backlog>,
     next_port: u16,
+    pub(super) stop: StopSignal,
+}
+
+/// The request to stop, like `SIGTERM`.
+#[derive(Debug, Default)]
+pub(super) struct StopSignal {
+    /// Whether the program takes care of it. If not, it ends the process.
+    pub(super) is_handled: bool,
+    pub(super) is_raised: bool,
+    pub(super) waiting: Vec<Waker>,
 }
 
 /// The datagrams that wait at a port.
@@ -187,7 +208,10 @@ impl Kernel {
             serial: 0,
         };
         Arc::new(Self {
-            origin: StdInstant::now(),
+            origin: StdInstant::now() + Duration::from_secs(7 * 24 * 3600),
+            #[cfg(all(feature = "tokio", tokio_unstable))]
+            seed,
+            plays_until: AtomicU64::new(0),
             now: AtomicU64::new(0),
             state: Mutex::new(state),
             ready: Mutex::default(),
@@ -257,7 +281,7 @@ impl Kernel {
     pub(super) fn next_ready(&self) -> Option<usize> {
         let next = || self.ready.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
         next().or_else(|| {
-            self.lock().executors.values().filter(|(has_work, _)| has_work()).for_each(|(_, task)| task.wake_by_ref());
+            self.lock().executors.values().for_each(|executor| executor.wake_if_ready());
             next()
         })
     }
@@ -312,7 +336,8 @@ impl State {
 
 impl Machine {
     pub(super) fn new(ip: IpAddr) -> Self {
-        Self { ip, datagrams: BTreeMap::new(), listeners: BTreeMap::new(), next_port: FIRST_FREE_PORT }
+        let (datagrams, listeners, stop) = Default::default();
+        Self { ip, datagrams, listeners, next_port: FIRST_FREE_PORT, stop }
     }
 
     /// If `address` belongs to this machine, returns it with the machine's IP address in place of a loopback or

@@ -120,6 +120,27 @@ impl Simulation {
         self.end(self.process(name), tasks::End::Kill);
     }
 
+    /// Stops the program on a machine in good order, as a deploy does with `SIGTERM`, and waits until it has ended.
+    ///
+    /// A program that has called [`Simulated::stop_requested`] gets 30 s for that, and is then killed. Any other ends
+    /// at once, as if its `main` had returned.
+    pub async fn stop(&self, name: &str) {
+        let Some(process) = self.process(name) else { return };
+        let is_handled = self.outside().kernel.lock().machine(process).is_ok_and(|machine| {
+            machine.stop.is_raised = true;
+            machine.stop.waiting.drain(..).for_each(core::task::Waker::wake);
+            machine.stop.is_handled
+        });
+        if !is_handled {
+            return self.end(Some(process), tasks::End::Exit);
+        }
+        let deadline = self.clock() + GRACE_PERIOD;
+        while self.process(name) == Some(process) && self.clock() < deadline {
+            self.sleep(crate::ms(10)).await;
+        }
+        self.end(self.process(name).filter(|running| *running == process), tasks::End::Kill);
+    }
+
     /// Like [`crash`](Self::crash), but nothing answers at the machine's address until it is restarted.
     pub fn power_off(&self, name: &str) {
         self.end(self.process(name), tasks::End::PowerOff);
@@ -214,6 +235,9 @@ impl Simulation {
         self.world().digest()
     }
 }
+
+/// The default of Kubernetes.
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// What precedes the error of a program in the message of the panic.
 pub(crate) const PROGRAM_FAILED: &str = " has failed: ";

@@ -5,6 +5,7 @@ use core::fmt;
 use core::future::poll_fn;
 use core::net::{IpAddr, SocketAddr};
 use core::pin::Pin;
+use core::sync::atomic::Ordering;
 use core::task::{Context, Poll};
 use core::time::Duration;
 use std::io;
@@ -16,7 +17,7 @@ use swim_core::Instant;
 use swim_core::ids::StreamId;
 use swim_driver::{Listener, Runtime, Udp};
 
-use super::kernel::{Action, Backlog, Connection, Datagrams, Kernel, Local, Process};
+use super::kernel::{Action, Backlog, Connection, Datagrams, Kernel, Local, Machine, Process};
 use super::wire;
 
 /// The runtime of one simulated machine: its clock, sockets, tasks and random numbers.
@@ -58,6 +59,22 @@ impl Simulated {
     /// The address of this machine.
     pub fn ip(&self) -> IpAddr {
         self.kernel.lock().machine(self.process).map_or(IpAddr::from([0; 4]), |machine| machine.ip)
+    }
+
+    /// Completes when the test [stops](crate::Simulation::stop) this machine's program. Use it in place of `SIGTERM`.
+    /// From this call on, the program has to end by itself then.
+    pub fn stop_requested(&self) -> impl Future<Output = ()> + Send + use<> {
+        let _ended = self.kernel.lock().machine(self.process).map(|machine| machine.stop.is_handled = true);
+        let Self { kernel, process } = self.clone();
+        poll_fn(move |cx| match kernel.lock().machine(process) {
+            Ok(Machine { stop, .. }) if !stop.is_raised => {
+                if !stop.waiting.iter().any(|waker| waker.will_wake(cx.waker())) {
+                    stop.waiting.push(cx.waker().clone());
+                }
+                Poll::Pending
+            }
+            _ => Poll::Ready(()),
+        })
     }
 
     fn bind(&self, address: SocketAddr, is_udp: bool) -> io::Result<SocketAddr> {
@@ -121,6 +138,12 @@ impl Simulated {
     /// The clock of the simulation, which no suspend stops.
     pub(crate) fn clock(&self) -> StdInstant {
         self.kernel.clock()
+    }
+
+    /// Sleeps, and lets the test wait meanwhile, however long it takes.
+    pub(crate) async fn idle_until(&self, deadline: StdInstant) {
+        self.kernel.plays_until.fetch_max(self.kernel.time_of(deadline).as_nanos(), Ordering::Relaxed);
+        self.sleep_until(deadline).await;
     }
 }
 

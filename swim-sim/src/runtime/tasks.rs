@@ -292,7 +292,10 @@ impl Simulation {
         task.waker.is_ready.store(false, Ordering::Release);
         let waker = Waker::from(task.waker.clone());
         let runtime = task.runtime.clone();
-        let polled = runtime.enter(|| task.work.as_mut().poll(&mut Context::from_waker(&waker)));
+        let executor = self.kernel.lock().executors.values().rfind(|it| it.process() == runtime.process).cloned();
+        let mut polled = Poll::Pending;
+        let mut poll = || polled = task.work.as_mut().poll(&mut Context::from_waker(&waker));
+        runtime.enter(|| if let Some(executor) = executor { executor.enter(&mut poll) } else { poll() });
         if polled.is_pending() {
             self.tasks.borrow_mut().tasks.insert(id, task);
             return;
@@ -342,7 +345,8 @@ impl Simulation {
         };
         let next = [self.world().next_event(), timer, local, resumes].into_iter().flatten().min();
         let next = next.expect("the test waits, but nothing is left that could wake it").max(self.kernel.now());
-        let waits_since = self.waits_since.get();
+        let waits_since =
+            self.waits_since.get().max(Instant::from_nanos(self.kernel.plays_until.load(Ordering::Relaxed)));
         assert!(
             next - waits_since < WAIT_MAX,
             "the test has waited for {WAIT_MAX:?} for something that does not happen"

@@ -23,6 +23,7 @@ pub struct Faults {
     machines: Vec<&'static str>,
     actions: Vec<&'static str>,
     has_bursts: bool,
+    has_stops: bool,
     /// With churn: the machines that do not run at first.
     spares: Option<Vec<&'static str>>,
 }
@@ -36,7 +37,7 @@ impl Faults {
     /// Unless there are 1 to 192 machines.
     pub fn new(machines: &[&'static str]) -> Self {
         assert!((1..=usize::from(KIND)).contains(&machines.len()), "faults need 1 to {KIND} machines");
-        Self { machines: machines.to_vec(), actions: Vec::new(), has_bursts: false, spares: None }
+        Self { machines: machines.to_vec(), actions: Vec::new(), has_bursts: false, has_stops: false, spares: None }
     }
 
     /// Adds actions of the test's own, such as a request or a deployment: see [`Schedule::play_with`].
@@ -56,6 +57,13 @@ impl Faults {
     #[must_use]
     pub fn with_bursts(self) -> Self {
         Self { has_bursts: true, ..self }
+    }
+
+    /// Turns half of the crashes into [orderly stops](Step::Stop), and half of the pauses into
+    /// [suspends](Step::Suspend).
+    #[must_use]
+    pub fn with_stops(self) -> Self {
+        Self { has_stops: true, ..self }
     }
 
     /// Lets machines be added, replaced and moved to new addresses. The test creates the `spares` like the other
@@ -89,7 +97,7 @@ impl Faults {
                 _ => Some(duration(wait)).filter(|wait| !wait.is_zero()).map(Step::Wait),
             };
             let step = self.step(kind, machine.into(), how, &down);
-            if let Some(Step::Crash(name) | Step::PowerOff(name) | Step::Replace(name, _)) = step {
+            if let Some(Step::Crash(name) | Step::PowerOff(name) | Step::Stop(name) | Step::Replace(name, _)) = step {
                 down.push(name);
             }
             if let Some(Step::Restart(name) | Step::Add(name) | Step::Move(name) | Step::Replace(_, name)) = step {
@@ -123,6 +131,8 @@ impl Faults {
             0..2 if is_churn => Step::Add(spare()?),
             2..6 if is_churn => Step::Move(name),
             _ if is_churn => Step::Replace((0..=others).map(after).find(|it| !down.contains(it))?, spare()?),
+            0 | 1 if self.has_stops && how % 2 == 1 => Step::Stop(name),
+            5 if self.has_stops => Step::Suspend(name, duration(how)),
             0 => Step::Crash(name),
             1 => Step::PowerOff(name),
             2 | 3 => Step::Restart(name),

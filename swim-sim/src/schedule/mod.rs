@@ -56,8 +56,8 @@ pub struct Schedule {
     pub steps: Vec<Step>,
 }
 
-/// One step of a [`Schedule`]. Machines are given by their names. Only [`Wait`](Self::Wait), [`Settle`](Self::Settle)
-/// and perhaps an [`Action`](Self::Action) take time.
+/// One step of a [`Schedule`]. Machines are given by their names. Only [`Wait`](Self::Wait), [`Settle`](Self::Settle),
+/// [`Stop`](Self::Stop) and perhaps an [`Action`](Self::Action) take time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Step {
@@ -94,6 +94,10 @@ pub enum Step {
     Move(&'static str),
     /// The network is healed, and nothing happens until all checks of [`Simulation::when_calm`] have run.
     Settle,
+    /// The program stops in good order: see [`Simulation::stop`]. The next step follows when it has ended.
+    Stop(&'static str),
+    /// Like [`Pause`](Self::Pause), but the machine's clock stands still too: see [`Simulation::suspend`].
+    Suspend(&'static str, Duration),
 }
 
 impl Schedule {
@@ -138,7 +142,8 @@ impl Schedule {
     }
 
     /// Like [`run`](Self::run), but if the test fails, runs it up to 1000 more times to find the shortest schedule
-    /// with which it panics at the same place in the code.
+    /// with which it panics at the same place in the code. Then runs that one 20 times, and says so if it does not
+    /// always fail.
     ///
     /// The first call wraps the process's panic hook, so that these panics are not printed and do not end a fuzzer.
     /// All other panics, such as those of other threads, reach the hook as before. With `panic = "abort"`, nothing
@@ -153,14 +158,39 @@ impl Schedule {
         let Some(failure) = attempt(self) else { return };
         // Print this now, because a fuzzer's time limit may end the process during the search.
         eprintln!("shrinking a schedule of {} steps, with which the test {failure}", self.steps.len());
-        if !attempt(self).is_some_and(|again| again.is_like(&failure)) {
+        let fails_again = |schedule: &Self, failure: &Failure| attempt(schedule).is_some_and(|it| it.is_like(failure));
+        let count =
+            |schedule: &Self, failure: &Failure, runs| (0..runs).filter(|_| fails_again(schedule, failure)).count();
+        if !fails_again(self, &failure) {
+            let failed = 1 + count(self, &failure, REPEATS - 2);
             panic!(
-                "the test {failure}\n\nA second run did not fail in this way, so the schedule cannot be shrunk. Look \
-                 for state that outlives a run, and for randomness or time that is not the runtime's.\n\n{self:?}\n"
+                "the test {failure}\n\nA second run did not fail in this way, so the schedule cannot be shrunk. {}\n\n\
+                 {self:?}\n",
+                repeatability(failed)
             );
         }
         let (shortest, failure) = shrink::shrink(self.clone(), failure, attempt);
+        let verdict = repeatability(count(&shortest, &failure, REPEATS));
         let source = paste::test(&shortest, core::any::type_name::<T>());
-        panic!("the test {failure}\n\nTo repeat it, paste this next to the test's function:\n\n{source}");
+        panic!("the test {failure}\n\n{verdict}\n\nTo repeat it, paste this next to the test's function:\n\n{source}");
     }
 }
+
+/// Says in how many of the repeated runs a schedule has `failed`, and why that may not be all.
+fn repeatability(failed: usize) -> String {
+    let count = format!("It has failed in {failed} of {REPEATS} runs.");
+    if failed == REPEATS {
+        return count;
+    }
+    let tokio = if cfg!(all(feature = "tokio", not(tokio_unstable))) {
+        "tokio's `select!` and `watch`, unless all is built with `--cfg tokio_unstable`; "
+    } else {
+        ""
+    };
+    format!(
+        "{count} The likely causes are: {tokio}the order of a `HashMap`; randomness or time that is not the runtime's; \
+         threads; and files or other state that outlives a run."
+    )
+}
+
+const REPEATS: usize = 20;

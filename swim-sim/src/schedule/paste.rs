@@ -46,6 +46,7 @@ fn source(step: &Step) -> String {
     match step {
         Step::Wait(time) => format!("Wait({})", duration(*time)),
         Step::Pause(name, time) => format!("Pause({name:?}, {})", duration(*time)),
+        Step::Suspend(name, time) => format!("Suspend({name:?}, {})", duration(*time)),
         Step::Partition(group) => format!("Partition(vec!{group:?})"),
         Step::Crash(_)
         | Step::PowerOff(_)
@@ -59,6 +60,7 @@ fn source(step: &Step) -> String {
         | Step::Replace(..)
         | Step::Move(_)
         | Step::Settle
+        | Step::Stop(_)
         | Step::Action(..) => format!("{step:?}"),
     }
 }

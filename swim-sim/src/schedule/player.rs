@@ -53,11 +53,17 @@ impl<'a> Player<'a> {
                 sim.renumber(name);
                 self.start(name);
             }
+            Step::Stop(name) => {
+                sim.stop(name).await;
+                self.stopped.insert(name);
+            }
             Step::Pause(name, time) => {
                 sim.pause(name, time);
-                let until = self.paused_until.entry(name).or_insert(sim.clock());
-                *until = (sim.clock() + time).max(*until);
-                self.calm_from = self.calm_from.max(*until);
+                self.note_pause(name, time);
+            }
+            Step::Suspend(name, time) => {
+                sim.suspend(name, time);
+                self.note_pause(name, time);
             }
             Step::Partition(ref group) => sim.partition(&[group]),
             Step::Cut(from, to) => sim.network().cut(sim.address(from), sim.address(to)),
@@ -94,6 +100,12 @@ impl<'a> Player<'a> {
             self.stopped.remove(name);
             self.paused_until.remove(name);
         }
+    }
+
+    fn note_pause(&mut self, name: &'static str, time: Duration) {
+        let until = self.paused_until.entry(name).or_insert(self.sim.clock());
+        *until = (self.sim.clock() + time).max(*until);
+        self.calm_from = self.calm_from.max(*until);
     }
 
     fn heal(&mut self) {

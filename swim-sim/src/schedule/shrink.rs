@@ -80,6 +80,7 @@ fn simpler(step: &Step) -> Vec<Step> {
     match *step {
         Step::Wait(time) => shorter(time).map(Step::Wait).collect(),
         Step::Pause(name, time) => shorter(time).map(|time| Step::Pause(name, time)).collect(),
+        Step::Suspend(name, time) => shorter(time).map(|time| Step::Suspend(name, time)).collect(),
         Step::Partition(ref group) if group.len() > 1 => {
             (0..group.len()).map(|out| Step::Partition([&group[..out], &group[out + 1..]].concat())).collect()
         }
@@ -96,6 +97,7 @@ fn simpler(step: &Step) -> Vec<Step> {
         | Step::Replace(..)
         | Step::Move(_)
         | Step::Settle
+        | Step::Stop(_)
         | Step::Action(..) => Vec::new(),
     }
 }

@@ -79,6 +79,19 @@ fn names_and_tags_do_nothing_to_a_terminal() {
 }
 
 #[test]
+fn a_dump_warns_unless_a_checkpoint_vouches_for_it() {
+    let (directory, whole) = (Directory::new("vouched"), recorded(&[]));
+    let warns =
+        |bytes: &[u8], arguments| text(&replay(&directory.write("a", bytes), arguments).stderr).contains("vouches");
+    assert!(!warns(&whole, &["--dump"]) && !warns(&whole, &["--dump", "--until=1"]));
+    // The last 36 bytes are a checkpoint.
+    let (unchecked, mut diverging) = (&whole[..whole.len() - 36], whole.clone());
+    *diverging.last_mut().unwrap() ^= 1;
+    assert!(warns(unchecked, &["--dump"]) && warns(&diverging, &["--dump"]));
+    assert!(!warns(unchecked, &[]) && !warns(unchecked, &["--dump", "--until=1"]));
+}
+
+#[test]
 fn the_lock_of_a_killed_member_is_skipped() {
     let directory = Directory::new("lock");
     let lock = directory.write("a.swim-lock", b"");
@@ -142,8 +155,9 @@ fn a_sealed_life_needs_its_keys() {
     let with = replay(&file, &["--keyring", ring.to_str().unwrap()]);
     assert!(with.status.success(), "{with:?}");
     let recording = Recording::open(&file).unwrap();
-    assert_eq!(recording.events().unwrap_err(), ReplayError::UnknownKey(keys[0].id()));
-    assert!(recording.with_keys(keys.into_iter().rev()).events().unwrap().len() > 5);
+    assert!(recording.events().unwrap().len() > 5, "the events need no key");
+    assert_eq!(recording.replay().unwrap_err(), ReplayError::UnknownKey(keys[0].id()));
+    assert!(recording.with_keys(keys.into_iter().rev()).replay().unwrap().run().is_ok());
     let bad = directory.write("bad", r#"["short"]"#);
     let bad = replay(&file, &["--keyring", bad.to_str().unwrap()]);
     assert!(text(&bad.stderr).contains("a key must be 16, 24 or 32 bytes in base64"), "{bad:?}");

@@ -154,7 +154,7 @@ fn announced_values_may_never_come() {
 }
 
 #[test]
-#[ignore = "a long experiment; .ci/run runs it"]
+#[ignore = "a long experiment; .ci/full runs it"]
 fn a_newcomer_gets_everything_at_once() {
     newcomer(150);
 }

@@ -33,22 +33,34 @@ pub fn run_of(trace: &[u8]) -> Option<u64> {
 ///
 /// Fails if the trace is damaged, or has no [run](run_of).
 pub fn events_of(trace: &[u8]) -> Result<Vec<(Duration, Event)>, ReplayError> {
-    let (mut rest, mut events, mut time, mut inputs) = (header(trace)?.1, Vec::new(), Duration::ZERO, 0);
-    while let Some((record, after)) = split(rest) {
-        if record.is_empty() {
-            rest = after.get(CHECKPOINT_LEN..).unwrap_or_default();
-            continue;
-        }
-        let damaged = || ReplayError::Damaged { inputs };
-        let (since, input): (u64, Input<'_>) = decode(record).ok_or_else(damaged)?;
-        time = time.saturating_add(Duration::from_nanos(since));
-        if input == Input::PollEvent {
-            let (_, _, Decoded(event)): (u64, Input<'_>, _) = decode(record).ok_or_else(damaged)?;
+    let mut events = Vec::new();
+    for_each_input(header(trace)?.1, |time, input, record| {
+        if *input == Input::PollEvent {
+            let (_, _, Decoded(event)): (u64, Input<'_>, _) = decode(record)?;
             events.push((time, event));
         }
-        (rest, inputs) = (after, inputs + 1);
-    }
+        Some(())
+    })?;
     Ok(events)
+}
+
+/// Passes each input of the `records` to `read`, with its time and its whole record. `None` means that it is damaged.
+pub(super) fn for_each_input(
+    mut records: &[u8],
+    mut read: impl FnMut(Duration, &Input<'_>, &[u8]) -> Option<()>,
+) -> Result<(), ReplayError> {
+    let (mut time, mut inputs) = (Duration::ZERO, 0);
+    while let Some((record, after)) = split(records) {
+        if record.is_empty() {
+            records = after.get(CHECKPOINT_LEN..).unwrap_or_default();
+            continue;
+        }
+        let (since, input): (u64, Input<'_>) = decode(record).ok_or(ReplayError::Damaged { inputs })?;
+        time = time.saturating_add(Duration::from_nanos(since));
+        read(time, &input, record).ok_or(ReplayError::Damaged { inputs })?;
+        (records, inputs) = (after, inputs + 1);
+    }
+    Ok(())
 }
 
 pub(super) struct Encoded<'a>(pub(super) &'a Event);
@@ -102,7 +114,7 @@ enum ErrorMirror {
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "MemberInfo")]
-struct MemberMirror {
+pub(super) struct MemberMirror {
     name: Name,
     address: SocketAddr,
     status: Status,

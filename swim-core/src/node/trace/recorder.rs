@@ -2,10 +2,12 @@
 
 use alloc::vec::Vec;
 
+use crate::node::Node;
 use crate::node::config::Config;
 use crate::node::input::{Input, StreamAction, Transmit};
 use crate::node::trace::events::Encoded;
 use crate::node::trace::format::{CHECKPOINT_EVERY, Header, Outputs, encode, write_header};
+use crate::node::trace::lists::{Change, Recorded};
 use crate::serf::event::Event;
 use crate::time::Instant;
 use crate::versions::COMMIT;
@@ -16,6 +18,9 @@ pub(crate) struct Recorder {
     last: Instant,
     outputs: Outputs,
     since_checkpoint: u32,
+    list: Recorded,
+    /// They go into the record of the next input.
+    changes: Vec<Change>,
     /// Encoded records that have not been passed to the trace's sink yet.
     pub(crate) written: Vec<u8>,
 }
@@ -35,13 +40,23 @@ impl Recorder {
         };
         let mut written = Vec::new();
         write_header(&header, &mut written);
-        Self { last: now, outputs: Outputs::default(), since_checkpoint: 0, written }
+        let (outputs, list, changes) = Default::default();
+        Self { last: now, outputs, since_checkpoint: 0, list, changes, written }
+    }
+
+    /// Must be called before each input.
+    pub(crate) fn follow(&mut self, node: &mut Node) {
+        self.changes = self.list.update(node);
     }
 
     pub(crate) fn input(&mut self, now: Instant, input: &Input<'_>) {
         let since = (now - self.last).as_nanos() as u64;
         self.last = self.last.max(now);
-        encode(&(since, input), &mut self.written);
+        if self.changes.is_empty() {
+            encode(&(since, input), &mut self.written);
+        } else {
+            encode(&(since, input, core::mem::take(&mut self.changes)), &mut self.written);
+        }
     }
 
     /// Records that the application has fetched an event. `Node::poll_event` gets no time, so this method uses the time

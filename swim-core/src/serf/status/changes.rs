@@ -26,6 +26,9 @@ impl Serf {
     }
 
     pub(crate) fn handle_change(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, change: Change) {
+        if let Change::Joined(id) | Change::Updated(id) | Change::Moved(id) | Change::Restarted(id) = change {
+            self.records.touch(id);
+        }
         // A process that starts without values must not show those of the one before. If it brings values, they replace
         // the old ones in one step, so that none seems to be removed in between.
         if let Change::Joined(id) | Change::Updated(id) | Change::Restarted(id) = change
@@ -45,7 +48,10 @@ impl Serf {
             Change::Updated(id) => self.on_updated(cx, swim, id),
             Change::Moved(id) => self.on_moved(cx, swim, id),
             Change::Restarted(id) => self.on_restarted(cx, swim, id),
-            Change::GenerationRaised => self.renew_values(cx, swim),
+            Change::GenerationRaised => {
+                self.records.touch(self.local);
+                self.renew_values(cx, swim);
+            }
             Change::Accused => self.cursor.note_absence(),
             Change::Departed(id, accuser) => {
                 self.on_departed(cx, swim, id, &accuser);

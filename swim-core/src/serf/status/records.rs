@@ -22,6 +22,8 @@ pub(crate) struct Records {
     /// How often a status has changed.
     pub(crate) changes: u64,
     pub(crate) values: Store,
+    /// For a recording: the members that may have changed since it has last looked. `None` stands for all.
+    touched: Option<Vec<MemberId>>,
 }
 
 /// What Serf's layer knows about one member.
@@ -42,6 +44,16 @@ impl Records {
         self.records.get(id.index()).copied().unwrap_or_default()
     }
 
+    /// Notes that a member may have changed in a way that a list of members shows.
+    pub(crate) fn touch(&mut self, id: MemberId) {
+        self.touched.iter_mut().for_each(|touched| touched.push(id));
+    }
+
+    /// The members that may have changed since the last call. They are collected only from the first call on.
+    pub(crate) fn take_touched(&mut self) -> Vec<MemberId> {
+        self.touched.replace(Vec::new()).unwrap_or_else(|| (0..self.records.len() as u32).map(MemberId).collect())
+    }
+
     /// Adds a member or changes its status, and updates the lists of failed, left and leaving members.
     pub(crate) fn set_status(&mut self, id: MemberId, status: Status) {
         while self.records.len() <= id.index() {
@@ -52,6 +64,7 @@ impl Records {
             return;
         }
         self.changes += 1;
+        self.touch(id);
         self.values.on_status();
         self.delist(id);
         self.len += usize::from(before.is_none());
@@ -76,12 +89,14 @@ impl Records {
             self.delist(id);
             self.records[id.index()] = Record::default();
             self.len -= 1;
+            self.touch(id);
             self.values.remove(id);
         }
     }
 
     pub(crate) fn forget_values(&mut self) {
         self.values = Store::default();
+        self.touched = None;
     }
 
     pub(crate) fn values(&self, id: MemberId) -> Values {

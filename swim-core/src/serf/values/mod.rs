@@ -98,6 +98,22 @@ impl Values {
         self.0.is_none()
     }
 
+    /// The keys that only one of the two has, or whose values differ.
+    pub(crate) fn keys_unlike(&self, other: &Self) -> Vec<String> {
+        let keys: BTreeSet<_> = self.map().keys().chain(other.map().keys()).collect();
+        keys.into_iter().filter(|key| self.map().get(*key) != other.map().get(*key)).map(|key| (**key).into()).collect()
+    }
+
+    /// Sets or removes these keys, so that they are as in `other`.
+    pub(crate) fn copy_from(&mut self, other: &Self, keys: &[String]) {
+        for key in keys {
+            match other.map().get(key.as_str()) {
+                Some(stored) => self.insert(key, stored.clone()),
+                None => _ = self.remove(key),
+            }
+        }
+    }
+
     fn map(&self) -> &Map {
         static NONE: Map = Map::new();
         self.0.as_deref().unwrap_or(&NONE)
@@ -220,6 +236,7 @@ impl Serf {
         });
         self.note_announced(cx.now, &message);
         broadcast(cx, swim, &message, Path::Local);
+        self.records.touch(self.local);
         self.events.push(cx.stats, || Event::Values { member: owner, changed: [key.into()].into() });
     }
 

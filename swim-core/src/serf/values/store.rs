@@ -316,6 +316,7 @@ impl Serf {
             cx.stats.values_over_limit += 1;
             return Outcome::Known;
         };
+        self.records.touch(owner);
         if merged.is_new {
             cx.stats.values_received += 1;
             log_some!(cx, DEBUG, "values_changed", member = Escaped(update.owner), version = update.version);

@@ -50,7 +50,7 @@ impl Check {
         let mut checkpoints = 0_u64;
         // The first difference from the recording, for example because another build reacts differently to the same
         // input. The replay goes on after it, because the rest of the recording is still worth showing.
-        let (mut diverged, mut found) = (None, false);
+        let (mut diverged, mut found, mut is_checked) = (None, false, false);
         let is_stopped = loop {
             let next = replay.peek();
             if let Some((at, input)) = &next {
@@ -77,6 +77,9 @@ impl Check {
                 let _ = writeln!(lines, "{since} {line}");
             });
             write!(out, "{lines}")?;
+            if step != Ok(Step::End) {
+                is_checked = step == Ok(Step::Checkpoint);
+            }
             match step {
                 Ok(Step::Input(_)) if self.hashes => {
                     writeln!(out, "{since} #{} {:016x}", replay.inputs(), replay.digest())?
@@ -92,6 +95,9 @@ impl Check {
                 }
                 Err(error) => {
                     self.end(&replay, checkpoints, out)?;
+                    if self.dump {
+                        eprintln!("{UNCHECKED}");
+                    }
                     return Ok(vec![damage_text(&replay, &error)]);
                 }
             }
@@ -104,7 +110,11 @@ impl Check {
             writeln!(out, "stopped as told after {} s", time(replay.now() - start).trim_start())?;
         }
         let missing = self.until_event.as_ref().filter(|_| !found).map(|text| format!("no event contains {text:?}"));
-        Ok(cut_off_text(&replay).filter(|_| !is_stopped).or(diverged).into_iter().chain(missing).collect())
+        let cut_off = cut_off_text(&replay).filter(|_| !is_stopped);
+        if self.dump && (diverged.is_some() || !is_checked && !passes_next_checkpoint(&mut replay)) {
+            eprintln!("{UNCHECKED}");
+        }
+        Ok(cut_off.or(diverged).into_iter().chain(missing).collect())
     }
 
     fn end(&self, replay: &Replay<'_>, checkpoints: u64, out: &mut impl Write) -> io::Result<()> {
@@ -114,6 +124,13 @@ impl Check {
         writeln!(out, "{} inputs, {checkpoints} checkpoints passed, outputs {:016x}", replay.inputs(), replay.digest())
     }
 }
+
+fn passes_next_checkpoint(replay: &mut Replay<'_>) -> bool {
+    core::iter::repeat_with(|| replay.step(|_| ())).find(|step| !matches!(step, Ok(Step::Input(_))))
+        == Some(Ok(Step::Checkpoint))
+}
+
+const UNCHECKED: &str = "warning: no checkpoint vouches for this state, so the member may have had another";
 
 pub(super) fn damage_text(replay: &Replay<'_>, error: &ReplayError) -> Failure {
     format!("at byte {}: {error}", replay.position())

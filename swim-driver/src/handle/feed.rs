@@ -1,0 +1,86 @@
+//! Watches and event queues without a member behind them, for tests that play a recording.
+
+use core::fmt;
+use std::sync::{Arc, Mutex};
+
+use swim_core::node::trace::lists::{Change, List};
+use swim_core::{Event, MemberInfo, Status};
+
+use crate::handle::watch::{Signals, Watch, Watched};
+use crate::runtime::Runtime;
+use crate::state::events::{Consumers, Events};
+use crate::state::member_version::Changes;
+use crate::sync::latch::Latch;
+use crate::sync::lock::lock;
+
+/// For `swim-sim` only, and not covered by semantic versioning.
+pub struct Feed<R> {
+    runtime: R,
+    list: Mutex<List>,
+    changes: Changes,
+    consumers: Consumers,
+    ended: Latch,
+}
+
+impl<R: Runtime> Feed<R> {
+    /// A feed with no members yet.
+    pub fn new(runtime: R) -> Self {
+        let (list, changes, consumers, ended) = Default::default();
+        Self { runtime, list, changes, consumers, ended }
+    }
+
+    /// As [`Cluster::watch`](crate::Cluster::watch).
+    pub fn watch(self: &Arc<Self>) -> Watch<R> {
+        Watch::new(self.clone())
+    }
+
+    /// As [`Cluster::events`](crate::Cluster::events).
+    pub fn events(&self) -> Events {
+        let events = self.consumers.add();
+        if self.ended.is_raised() {
+            self.consumers.close(true);
+        }
+        events
+    }
+
+    /// Changes the list of the watches.
+    pub fn change(&self, change: Change) {
+        lock(&self.list).apply(change);
+        self.changes.note(0, true);
+    }
+
+    /// Gives an event to each reader.
+    pub fn publish(&self, event: Event) {
+        let members = lock(&self.list).len();
+        self.consumers.publish(&mut vec![(event, None)], members);
+    }
+
+    /// Ends the watches and the events, as when a member stops.
+    pub fn end(&self) {
+        self.ended.raise();
+        self.consumers.close(true);
+    }
+}
+
+impl<R: Runtime> Watched<R> for Feed<R> {
+    fn signals(&self) -> Signals<'_, R> {
+        Signals {
+            runtime: &self.runtime,
+            changes: &self.changes,
+            stopping: &self.ended,
+            awaited: &self.consumers.awaited,
+        }
+    }
+
+    fn members(&self, with_leaving: bool) -> Vec<MemberInfo> {
+        let mut members = lock(&self.list).members();
+        members.retain(|member| with_leaving || member.status == Status::Alive);
+        members
+    }
+}
+
+impl<R> fmt::Debug for Feed<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Feed").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,123 @@
+//! Plays a recording to a program's watches and readers, in virtual time.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use swim_core::Event;
+use swim_core::node::trace::ReplayError;
+use swim_core::node::trace::lists::Change;
+use swim_driver::{Events, Feed, Runtime as _, Watch};
+
+use crate::{Recording, Simulated};
+
+/// A recording that is being played. See [`Recording::play`].
+#[derive(Debug)]
+pub struct Playback {
+    feed: Arc<Feed<Simulated>>,
+    lacks: Vec<&'static str>,
+}
+
+enum Item {
+    Change(Change),
+    Event(Event),
+}
+
+impl Recording {
+    /// Begins to play what the member's program has seen, at the times at which it did. Functions that take a
+    /// [`Watch`] or [`Events`] run on it unchanged. Both end with the recording.
+    ///
+    /// It needs no keys, and every later version plays the same, unless the recording is from before 0.1.3.
+    ///
+    /// ```
+    /// use swim_sim::{Recording, TestNet, block_on, secs};
+    /// # let mut net = TestNet::lan(1, 42);
+    /// # let host = net.start_recorded("n2");
+    /// # net.run_for(secs(1));
+    /// # net.join("n2", "n1");
+    /// # net.run_for(secs(5));
+    /// # let recording = Recording::from(net.world_mut().take_trace(host));
+    ///
+    /// block_on(1, async {
+    ///     let (mut watch, mut sizes) = (recording.play().unwrap().watch(), Vec::new());
+    ///     while watch.changed().await {
+    ///         sizes.push(watch.members().len());
+    ///     }
+    ///     assert_eq!(sizes, [1, 2]);
+    /// });
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Those of [`events`](Self::events).
+    ///
+    /// # Panics
+    ///
+    /// Outside of a simulated machine.
+    pub fn play(&self) -> Result<Playback, ReplayError> {
+        let runtime = Simulated::current().expect("a recording is played on a simulated machine, as in `block_on`");
+        let (events, history) = (self.events()?, self.history()?);
+        let end = events.last().map_or(history.end, |(time, _)| history.end.max(*time));
+        let has_lists = !history.changes.is_empty();
+        let lacks = [(!has_lists, NO_LISTS), (has_lists && end > history.end, ENDS_AS_JOURNAL)];
+        let mut lacks = Vec::from_iter(lacks.into_iter().filter_map(|(applies, text)| applies.then_some(text)));
+
+        let mut items = Vec::from_iter(history.changes.into_iter().map(|(time, change)| (time, Item::Change(change))));
+        for (time, event) in events {
+            if !has_lists || time > history.end {
+                items.extend(Change::of_event(&event).map(|change| (time, Item::Change(change))));
+                if matches!(event, Event::Missed { .. }) && !lacks.contains(&MISSED) {
+                    lacks.push(MISSED);
+                }
+            }
+            items.push((time, Item::Event(event)));
+        }
+        items.sort_by_key(|(time, _)| *time);
+        lacks.iter().for_each(|lack| eprintln!("the recording {lack}"));
+
+        let feed = Arc::new(Feed::new(runtime.clone()));
+        // A watch begins with the member itself.
+        if let Some(first) = items.iter().position(|(_, item)| matches!(item, Item::Change(_)))
+            && let (_, Item::Change(change)) = items.remove(first)
+        {
+            feed.change(change);
+        }
+        runtime.spawn(feed_in_time(runtime.clone(), feed.clone(), items, end));
+        Ok(Playback { feed, lacks })
+    }
+}
+
+async fn feed_in_time(runtime: Simulated, feed: Arc<Feed<Simulated>>, items: Vec<(Duration, Item)>, end: Duration) {
+    let start = runtime.now();
+    for (time, item) in items {
+        runtime.idle_until(start + time).await;
+        match item {
+            Item::Change(change) => feed.change(change),
+            Item::Event(event) => feed.publish(event),
+        }
+    }
+    runtime.idle_until(start + end).await;
+    feed.end();
+}
+
+impl Playback {
+    /// The live members with their tags and values, as [`Cluster::watch`](swim_driver::Cluster::watch) has shown them.
+    pub fn watch(&self) -> Watch<Simulated> {
+        self.feed.watch()
+    }
+
+    /// The events from now on, as [`Cluster::events`](swim_driver::Cluster::events) has given them, but without their
+    /// origins. Call it before the first `await` to get them all.
+    pub fn events(&self) -> Events {
+        self.feed.events()
+    }
+
+    /// What the recording lacks, each as the rest of a sentence. [`Recording::play`] prints them too.
+    pub fn lacks(&self) -> &[&'static str] {
+        &self.lacks
+    }
+}
+
+const NO_LISTS: &str = "is a journal, or from before 0.1.5. A watch changes only with the events about members, so it \
+                        has their values as they were then";
+const ENDS_AS_JOURNAL: &str = "ends as a journal. From there on, a watch changes only with the events about members";
+const MISSED: &str = "lacks the events that `Event::Missed` counts, so a watch may list wrong members";

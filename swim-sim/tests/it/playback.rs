@@ -1,0 +1,138 @@
+//! Tests that a recording gives a program the watches and events that it has had.
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+use core::cell::RefCell;
+use core::time::Duration;
+use std::rc::Rc;
+
+use futures_lite::StreamExt as _;
+use futures_lite::future::zip;
+use swim_driver::{Cluster, Event, Events, Key, Options, Runtime as _, TraceOptions, Watch};
+use swim_sim::{Recording, Simulated, block_on, ms, run, secs};
+
+use crate::replay::Directory;
+
+type Seen<T> = Vec<(Duration, T)>;
+type Observed = ((Seen<String>, Seen<String>), Seen<Event>);
+
+async fn lists(mut watch: Watch<Simulated>) -> Seen<String> {
+    let (runtime, mut seen) = (Simulated::current().unwrap(), Seen::new());
+    let start = runtime.now();
+    while let Some(members) = watch.next().await {
+        let list = Vec::from_iter(members.iter().map(|it| (&it.name, it.address, it.tags(), &it.values)));
+        // A slow reader may skip the lists within one instant.
+        seen.pop_if(|(time, _)| *time == runtime.now() - start);
+        seen.push((runtime.now() - start, format!("{list:?}")));
+    }
+    seen
+}
+
+async fn observe([all, staying]: [Watch<Simulated>; 2], mut events: Events) -> Observed {
+    let events = async {
+        let (runtime, mut seen) = (Simulated::current().unwrap(), Seen::new());
+        let start = runtime.now();
+        while let Some(event) = events.next().await {
+            seen.push((runtime.now() - start, event));
+        }
+        seen
+    };
+    zip(zip(lists(all), lists(staying.without_leaving())), events).await
+}
+
+/// `b` changes its values and tags, restarts with the same first value, and leaves slowly. `c` crashes.
+fn incident(directory: &Directory, is_coalesced: bool) -> (Recording, Observed) {
+    let (path, observed) = (directory.0.join(format!("{is_coalesced}.trace")), Rc::new(RefCell::new(None)));
+    let options = |name: &str| {
+        let mut options = Options::lan(name, ([0, 0, 0, 0], 7946).into());
+        options.seeds = vec!["a".into()];
+        options.config.wire.keyring.add(Key::new(&[7; 32]).unwrap()).unwrap();
+        options.config.values.insert("first".into(), name.into());
+        options
+    };
+    run(1, async |sim| {
+        let (file, slot) = (path.clone(), observed.clone());
+        sim.node("a", move |runtime| {
+            let (mut options, slot, stop) = (options("a"), slot.clone(), runtime.stop_requested());
+            options.trace = Some(TraceOptions::new(&file));
+            if is_coalesced {
+                (options.config.serf.coalesce_period, options.config.serf.quiescent_period) = (secs(3), secs(1));
+            }
+            async move {
+                let cluster = Cluster::<Simulated>::start(options).await.unwrap();
+                let observing = observe([cluster.watch(), cluster.watch()], cluster.events());
+                let acting = async {
+                    runtime.sleep_until(runtime.now() + secs(4)).await;
+                    cluster.set("own", "1").unwrap();
+                    stop.await;
+                    cluster.shutdown().await;
+                };
+                slot.replace(Some(zip(observing, acting).await.0));
+            }
+        });
+        for name in ["b", "c"] {
+            sim.node(name, move |runtime| async move {
+                let cluster = Cluster::<Simulated>::start(options(name)).await.unwrap();
+                let pause = || runtime.sleep_until(runtime.now() + secs(5));
+                pause().await;
+                cluster.set("load", "high").unwrap();
+                cluster.user_event(b"deploy", Some(name.as_bytes()), false).unwrap();
+                cluster.set_tags([("role", "web")].into_iter().collect()).await.unwrap();
+                pause().await;
+                cluster.remove("load").unwrap();
+                pause().await;
+                cluster.announce_leave();
+                pause().await;
+                cluster.leave().await.unwrap();
+            });
+        }
+        sim.sleep(secs(12)).await;
+        sim.crash("b");
+        sim.restart("b");
+        sim.power_off("c");
+        sim.sleep(secs(40)).await;
+        sim.stop("a").await;
+    });
+    (Recording::open(&path).unwrap(), observed.take().unwrap())
+}
+
+#[test]
+fn watches_and_events_are_as_they_were_and_come_at_their_times() {
+    let directory = Directory::new("playback");
+    for is_coalesced in [false, true] {
+        let (recording, ((all, staying), events)) = incident(&directory, is_coalesced);
+        assert!(all.len() > 10 && all != staying, "{all:#?}");
+        let played = block_on(2, async {
+            let playback = recording.play().unwrap();
+            assert!(playback.lacks().is_empty());
+            observe([playback.watch(), playback.watch()], playback.events()).await
+        });
+        assert_eq!(played.0.0, all);
+        assert_eq!(played.0.1, staying);
+        assert_eq!(played.1, events);
+    }
+}
+
+#[test]
+fn older_recordings_and_journals_give_their_members_and_say_what_they_lack() {
+    for file in ["with_events.trace", "version1.journal"] {
+        let recording = Recording::open(format!("../swim-core/src/node/trace/recordings/{file}")).unwrap();
+        let (lacks, (lists, events)) = block_on(1, async {
+            let playback = recording.play().unwrap();
+            let sizes = playback.watch().map(|members| members.len()).collect::<Vec<_>>();
+            (playback.lacks().join("\n"), zip(sizes, playback.events().collect::<Vec<_>>()).await)
+        });
+        assert!(lacks.contains("before 0.1.5") && lists.iter().any(|size| *size > 1), "{file}: {lacks}, {lists:?}");
+        assert_eq!(events, Vec::from_iter(recording.events().unwrap().into_iter().map(|(_, event)| event)));
+    }
+}
+
+#[test]
+fn a_reader_that_comes_after_the_end_does_not_wait() {
+    let recording = Recording::open("../swim-core/src/node/trace/recordings/with_events.trace").unwrap();
+    block_on(1, async {
+        let (playback, runtime) = (recording.play().unwrap(), Simulated::current().unwrap());
+        playback.watch().count().await;
+        runtime.sleep_until(runtime.now() + ms(1)).await;
+        assert_eq!((playback.events().count().await, playback.watch().count().await), (0, 1));
+    });
+}
