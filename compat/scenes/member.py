@@ -51,6 +51,7 @@ class Member:
             encrypt_key=KEY,
             rpc_addr=f"unix:../{self.name}.rpc",
             log_format="json",
+            tags_file="tags",
             event_handlers=[
                 f"user=echo $SERF_USER_EVENT >> ../{self.name}.events",
                 f'{",".join(STATUS_AFTER)}=sed "s/^/$SERF_EVENT /" >> ../{self.name}.changes',

@@ -91,6 +91,8 @@ async def second_start(stage: Stage, member: Member) -> None:
 
 
 async def kill(stage: Stage, member: Member) -> None:
+    # An event comes again unless the snapshot has it, which would be a matter of chance.
+    await sleep(3)
     await stage.stop(member, SIGKILL)
     await stage.until_listed(stage.members[:2], member, "failed")
     await member.start()
@@ -265,6 +267,20 @@ async def outputs(stage: Stage) -> None:
     }
 
 
+async def rollout(stage: Stage) -> None:
+    """A script asks one member after the other, and checks the exit codes. No handler answers at the second."""
+    first, second = await hosts(stage, "10.0.0", 2)
+    member = stage.install(first)
+    member.configure(event_handlers=[*member.settings["event_handlers"], "query:deploy=echo done"])
+    await member.start()
+    await stage.until_joined([member, await stage.start(second, retry_join=["10.0.0.1"])])
+    for name in "m1", "m2":
+        for flags in [], ["-until-answered"]:
+            query = await member.command("query", "-timeout=3s", f"-node={name}", *flags, "deploy")
+            await query.communicate()
+            stage.notes[f"exit code of {' '.join(['query', *flags])} for {name}"] = str(query.returncode)
+
+
 SETUPS: list[Setup] = [plain, docker, two_networks, public, named]
 ACTS: list[Act] = [address_goes, new_lease, address_comes, nothing, reload, kill, restart, second_start, late_stream]
 SINGLE: list[Scene] = [
@@ -282,6 +298,7 @@ SINGLE: list[Scene] = [
     mounted_values_file,
     recordings,
     outputs,
+    rollout,
 ]
 # The slow ones come first.
 SCENES: dict[str, Scene] = {scene.__name__: scene for scene in SINGLE}

@@ -19,6 +19,7 @@ BY_CHANCE = {
     "isolated",
     "lines_held_back",
     "refuted",
+    "seeds_unreachable",
     "Script slow execution exceeding",
     "this member has stood still",
 }

@@ -184,6 +184,19 @@ until_listed 2 10.0.1.1
 }
 
 #[test]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+fn handlers_that_follow_joins_and_departures_end_with_the_address_that_works() {
+    on_two_hosts(
+        r#"
+touch servers
+agent 1 -join=10.0.1.1 '-event-handler=member-join=cut -f1,2 >>servers' \
+    '-event-handler=member-leave,member-failed=while read name rest; do sed -i "/^$name/d" servers; done'
+agent 2 -join=10.0.1.1
+until [ "$(grep ^m2 servers | cut -f2)" = 10.0.1.2 ]; do sleep 0.1; done"#,
+    );
+}
+
+#[test]
 #[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) with iproute2 and nft"]
 fn hosts_that_share_two_networks_keep_their_addresses() {
     let strict = "sh -c 'echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter'";
