@@ -2,10 +2,11 @@
 # Runs each fuzz target for the given number of seconds. As soon as a target ends, adds its executions and the CPU
 # seconds that it has really got to its line in results.tsv. Remove that file to count from zero.
 #
-#   fuzz/run.sh [-j jobs] [-n] [-a] seconds [target ...]
+#   fuzz/run.sh [-j jobs] [-n] [-a] [-m] seconds [target ...]
 #
 # -j: number of targets to run in parallel, by default 2. -n: do not change results.tsv. -a: use the address sanitizer,
 # which halves the speed. Its numbers cannot be compared with those in results.tsv, so -a implies -n.
+# -m: afterwards, replace corpus/TARGET/minimised with few inputs that reach all known edges. Commit them.
 #
 # Each run continues from the last one: new inputs are kept in working/, and the committed corpus is the starting point.
 # If an input causes a failure, it is stored in artifacts/, and the script fails. Needs a stable Rust compiler, and a
@@ -16,11 +17,12 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
-jobs=2 keep=false sanitize=false
-while getopts j:na option; do
+jobs=2 keep=false sanitize=false minimise=false
+while getopts j:nam option; do
     case $option in
     j) jobs=$OPTARG ;;
     n) keep=true ;;
+    m) minimise=true ;;
     a) sanitize=true keep=true ;;
     *) exit 2 ;;
     esac
@@ -78,6 +80,12 @@ fuzz() { # target
     { time "$folder/$host/release/$1" "working/$1" "corpus/$1" -max_total_time="$seconds" -print_final_stats=1 \
         -dict=dictionary.txt -timeout=20 -rss_limit_mb=1024 "${options[@]}" -artifact_prefix="artifacts/$1/"; } \
         >"$log" 2>&1 || touch "working/$1.crashed"
+    if $minimise; then
+        local few=working/$1.minimised
+        rm -rf "$few" && mkdir "$few"
+        "$folder/$host/release/$1" -set_cover_merge=1 -use_counters=0 "${options[0]}" "$few" "working/$1" "corpus/$1" \
+            >"$few.log" 2>&1 && rm -rf "corpus/$1/minimised" && mv "$few" "corpus/$1/minimised"
+    fi
     awk -v target="$1" '
         $3 == "cov:" { edges = $4 }
         $1 == "stat::number_of_executed_units:" { executions = $2 }
@@ -104,7 +112,7 @@ rm -f working/*.crashed
 echo "$head"
 # Only this one reader writes results.tsv, so targets that end together do not disturb each other.
 export -f fuzz
-export built host seconds
+export built host seconds minimise
 printf '%s\n' "$@" | xargs -n 1 -P "$jobs" bash -c 'fuzz "$0"' | while read -r line; do
     echo "$line"
     $keep || record "$line"

@@ -261,6 +261,7 @@ impl Material {
         let folder = fuzz.join("corpus").join(target);
         let entries = fs::read_dir(folder).expect("the corpus is there");
         let mut paths: Vec<_> = entries.map(|entry| entry.expect("readable").path()).collect();
+        paths.retain(|path| path.is_file());
         paths.sort();
         paths.iter().map(|path| fs::read(path).expect("readable")).filter(|file| !file.is_empty()).collect()
     }

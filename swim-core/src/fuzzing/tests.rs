@@ -20,10 +20,9 @@ fn corpus(target: &str) -> Vec<(String, Vec<u8>)> {
     let folder = fuzz.join("corpus").join(target);
     let entries = fs::read_dir(&folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     let mut files: Vec<_> = entries
-        .map(|entry| {
-            let path = entry.unwrap().path();
-            (path.file_name().unwrap().to_string_lossy().into_owned(), fs::read(&path).unwrap())
-        })
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.is_file())
+        .map(|path| (path.file_name().unwrap().to_string_lossy().into_owned(), fs::read(&path).unwrap()))
         .collect();
     files.sort();
     assert!(!files.is_empty(), "no corpus in {}", folder.display());
@@ -49,6 +48,16 @@ fn corpora() {
     for (target, body) in TARGETS {
         for (name, bytes) in corpus(target) {
             attack(&format!("{target}: {name}"), *body, &bytes);
+        }
+    }
+}
+
+/// These inputs are many, so the other tests leave them out.
+#[test]
+fn minimised_corpora() {
+    for (target, body) in [("node", node::run as Body), ("lone_node", node::run_alone)] {
+        for (name, bytes) in corpus(&format!("{target}/minimised")) {
+            attack(&format!("{target}: {name}"), body, &bytes);
         }
     }
 }

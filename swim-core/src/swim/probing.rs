@@ -161,7 +161,7 @@ impl Swim {
     }
 
     pub(crate) fn handle_ack(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber, has_digest: bool) -> Option<Answered> {
-        if self.is_isolated() && !cx.paths.has_datagrams() && self.table.active() > 0 {
+        if self.is_isolated_in_tunnels(cx) && self.table.active() > 0 {
             // The news of our death is stuck in stalled tunnels, so do not wait for it.
             self.refute_unseen(cx);
         }
@@ -276,6 +276,10 @@ impl Swim {
         self.observer.isolation.contact(now, self.stall_tolerance())
     }
 
+    fn is_isolated_in_tunnels(&self, cx: &Cx<'_>) -> bool {
+        self.is_isolated() && !cx.paths.has_datagrams()
+    }
+
     /// Whether another member has answered us after this time, or has acknowledged what we have broadcast then.
     pub(crate) fn has_been_heard_since(&self, time: Instant) -> bool {
         self.observer.isolation.last_answer() > time || self.dissemination.is_confirmed(time)
@@ -306,7 +310,7 @@ impl Swim {
         if let Some(member) = sought {
             self.ping_for(cx, PingPurpose::Return(cx.roster.address(member)), member);
         }
-        if self.is_isolated() && !cx.paths.has_datagrams() {
+        if self.is_isolated_in_tunnels(cx) {
             for member in self.choose(cx.targets, RETURN_PINGS, |_| true) {
                 self.drop_stalled_tunnels(cx.roster, member);
                 self.ping_once(cx, member);

@@ -131,5 +131,5 @@ const LEAVE: Duration = secs(3);
 /// Repair begins with the ack to a probe, whose target may lack the same. So it can be later than in the scorecard by two
 /// probe intervals.
 const MARGIN: Duration = secs(2);
-/// After this time without a fault, a border that an overload has made narrow is wide again.
-const CALM: Duration = secs(150);
+/// After this time without a fault, the tree no longer avoids the members that it has hit.
+const CALM: Duration = secs(15);

@@ -189,9 +189,10 @@ impl Reliable {
         peer.is_abroad = self.borders.is_foreign(zone);
         self.borders.note_offer(zone, delivery.len());
         peer.is_narrow = self.borders.is_narrow(zone);
-        // An old measurement may be from another route.
+        // An old measurement may be from an outage, or from another route. Pings keep that of a zone current.
+        let is_far_too_short = |old: Duration| old.max(RTO_MIN) * 8 < self.borders.rto_to(zone);
         if cx.now - peer.last_ack > review::TROUBLE_LASTS
-            && peer.rtt.rto().is_some_and(|old| old.max(RTO_MIN) * 8 < self.borders.rto_to(zone))
+            && (zone != ZoneId::NONE || peer.rtt.rto().is_some_and(is_far_too_short))
         {
             peer.rtt = RttEstimator::default();
         }
