@@ -268,17 +268,16 @@ async def outputs(stage: Stage) -> None:
 
 
 async def rollout(stage: Stage) -> None:
-    """A script asks one member after the other, and checks the exit codes. No handler answers at the second."""
-    first, second = await hosts(stage, "10.0.0", 2)
-    member = stage.install(first)
-    member.configure(event_handlers=[*member.settings["event_handlers"], "query:deploy=echo done"])
-    await member.start()
-    await stage.until_joined([member, await stage.start(second, retry_join=["10.0.0.1"])])
+    """A script asks one member after the other, and checks the exit codes. The deploy kills the second."""
+    for host, script in zip(await hosts(stage, "10.0.0", 2), ["echo done", "sleep 1; kill -9 $PPID"], strict=True):
+        member = stage.install(host, retry_join=["10.0.0.1"])
+        member.configure(event_handlers=[*member.settings["event_handlers"], f"query:deploy={script}"])
+        await member.start()
+    await stage.until_joined(stage.members)
     for name in "m1", "m2":
-        for flags in [], ["-until-answered"]:
-            query = await member.command("query", "-timeout=3s", f"-node={name}", *flags, "deploy")
-            await query.communicate()
-            stage.notes[f"exit code of {' '.join(['query', *flags])} for {name}"] = str(query.returncode)
+        query = await stage.members[0].command("query", "-timeout=20s", f"-node={name}", "-until-answered", "deploy")
+        await query.communicate()
+        stage.notes[f"exit code of query -until-answered for {name}"] = str(query.returncode)
 
 
 SETUPS: list[Setup] = [plain, docker, two_networks, public, named]
