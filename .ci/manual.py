@@ -54,7 +54,7 @@ def testing(crate: Path) -> None:
     write(crate / "src/lib.rs", "")
     # Only here is tokio seeded, so that these tests can demand that a failure repeats.
     shutil.copy(ROOT / "swim-sim/tests/it/tokio_code.rs", crate / "tests")
-    write(crate / "tests/seeded.rs", "#[cfg(not(tokio_unstable))]\ncompile_error!(\"the set-up lacks the flag\");\n")
+    write(crate / "tests/seeded.rs", '#[cfg(not(tokio_unstable))]\ncompile_error!("the set-up lacks the flag");\n')
     cargo(crate, "test")
     cargo(crate / "fuzz", "check")
 

@@ -2,6 +2,7 @@
 # Prints the screen of `swim top` for docs/top.txt, with 120 by 36 characters. Runs ten agents, and kills one of them.
 #
 #   cargo build -p swim-agent && docs/top.sh target/debug/swim > docs/top.txt
+#   docs/top.sh target/debug/swim -e | docs/screen.py > docs/top.svg     # with colours, for the README
 #
 # Needs tmux (Debian: apt-get install tmux) and Linux, where all of 127.0.0.0/8 can be used. Starts ten agents on
 # 127.0.7.1 to 127.0.7.10, and stops them at the end.
@@ -80,4 +81,4 @@ wait_until 'its failure is shown' 60 shows 'member-failed +db-2'
 # Sort by status, so that the failed member comes first.
 tmux -L "$socket" send-keys s
 wait_until 'it is the first row' 10 shows 'STATUS\^'
-tmux -L "$socket" capture-pane -p
+tmux -L "$socket" capture-pane -p "${@:2}"

@@ -1,6 +1,6 @@
 """What the agents report about other members is true, and comes in time.
 
-The bounds are wider than those of docs/guarantees.md, because all members share one busy machine.
+The bounds are wider than those of docs/reference/rules.md, because all members share one busy machine.
 """
 
 import itertools

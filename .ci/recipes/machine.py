@@ -42,8 +42,8 @@ class Machine:
         packaged = (page.ROOT / "swim-agent/dist/swim.json").read_text().replace("/var/", f"{self.root}/var/")
         seeds = [network.address(0), network.address(1)]
         own = {"node_name": member, "retry_join": seeds, "encrypt_key": KEY, "allowed_networks": [network.SUBNET]}
-        (self.root / "etc/swim/swim.json").write_text(json.dumps(json.loads(packaged) | own))
-        (self.root / "var/lib/swim/tags").write_text(json.dumps({"role": role}))
+        tags = {"tags": {"role": role}}
+        (self.root / "etc/swim/swim.json").write_text(json.dumps(json.loads(packaged) | own | tags))
         for word in recipes:
             (self.root / f"etc/swim/{word}.json").write_text(page.settings(word, self.root))
         self.environment = os.environ | {"PATH": f"{programs}:{os.environ['PATH']}", "ROOT": str(self.root)}

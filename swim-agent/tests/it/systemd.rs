@@ -86,18 +86,18 @@ fn handlers_do_not_inherit_the_socket() {
     Agent::start_with(supervised, "127.0.0.1", "a", &["-log-level=debug", handler]).wait_for("script output: [kept]");
 }
 
-/// An agent starts with the configuration in `dist/`. The test changes only the file paths in it.
+/// An agent starts with the configuration in `dist/`. The test changes only the file paths in it, and adds tags.
 #[test]
 fn the_first_configuration_works() {
     let directory = Directory::new("dist");
     let text = std::fs::read_to_string(dist("swim.json")).unwrap();
     assert!(text.contains("\"/var/lib/swim/"), "{text}");
     directory.write("swim.json", &text.replace("/var/lib/swim/", ""));
+    directory.write("tags.json", r#"{"tags": {"role": "web"}}"#);
     let agent = Agent::start_in(directory.path(), &["-config-dir=."]);
     assert!(agent.output.contains("Snapshot: true"), "{}", agent.output);
-    assert_eq!(agent.swim("tags", &["-set", "role=web"]).code, Some(0));
+    assert!(agent.swim("members", &[]).stdout.ends_with("role=web\n"));
     assert!(directory.path().join("snapshot").exists());
-    assert!(directory.path().join("tags").exists());
 }
 
 /// The unit has the settings on which the promises in its comments and in docs/operating.md depend (systemd.kill(5),
