@@ -163,8 +163,9 @@ struct Entry {
 }
 
 impl Entry {
+    #[inline]
     fn is_before(&self, other: &Self) -> bool {
-        (self.at, self.timer) < (other.at, other.timer)
+        if self.at == other.at { self.timer < other.timer } else { self.at < other.at }
     }
 }
 
@@ -181,19 +182,15 @@ impl Timers {
     /// Arms `timer`. If it was already armed, replaces its deadline. Takes O(log n) time for n timers.
     pub(crate) fn arm(&mut self, timer: Timer, at: Instant) {
         let number = self.number(timer).unwrap_or_else(|| self.allocate(timer));
+        let entry = Entry { at, timer, number };
         let index = match self.places[number as usize] {
             NOWHERE => {
-                self.heap.push(Entry { at, timer, number });
-                self.places[number as usize] = self.heap.len() as u32 - 1;
+                self.heap.push(entry);
                 self.heap.len() - 1
             }
-            index => {
-                self.heap[index as usize].at = at;
-                index as usize
-            }
+            index => index as usize,
         };
-        let index = self.sift_up(index);
-        self.sift_down(index);
+        self.sift(index, entry);
     }
 
     /// Disarms `timer`. Returns whether it was armed.
@@ -251,45 +248,39 @@ impl Timers {
             self.numbers.remove(&timer);
             self.free.push(number);
         }
-        if let Some(moved) = self.heap.get(index) {
-            self.places[moved.number as usize] = index as u32;
-            let index = self.sift_up(index);
-            self.sift_down(index);
+        if let Some(&moved) = self.heap.get(index) {
+            self.sift(index, moved);
         }
     }
 
-    fn sift_up(&mut self, mut index: usize) -> usize {
-        while index > 0 {
-            let parent = (index - 1) / 2;
-            if !self.heap[index].is_before(&self.heap[parent]) {
-                break;
-            }
-            self.swap(parent, index);
+    /// Puts an entry into the free position `index`, or as far above or below it as the order of the heap demands.
+    fn sift(&mut self, mut index: usize, entry: Entry) {
+        while let Some(parent) =
+            index.checked_sub(1).map(|before| before / 2).filter(|it| entry.is_before(&self.heap[*it]))
+        {
+            self.put(index, self.heap[parent]);
             index = parent;
         }
-        index
+        while let Some(child) = self.first_child(index).filter(|it| self.heap[*it].is_before(&entry)) {
+            self.put(index, self.heap[child]);
+            index = child;
+        }
+        self.put(index, entry);
     }
 
-    fn sift_down(&mut self, mut index: usize) {
-        loop {
-            let left = 2 * index + 1;
-            let Some(child) = self.heap.get(left) else { return };
-            let least = match self.heap.get(left + 1) {
-                Some(right) if right.is_before(child) => left + 1,
-                Some(_) | None => left,
-            };
-            if !self.heap[least].is_before(&self.heap[index]) {
-                return;
-            }
-            self.swap(index, least);
-            index = least;
+    /// The position of the child that is due first.
+    fn first_child(&self, index: usize) -> Option<usize> {
+        let first = 2 * index + 1;
+        match self.heap.get(first..)? {
+            [left, right, ..] => Some(first + usize::from(right.is_before(left))),
+            [_] => Some(first),
+            [] => None,
         }
     }
 
-    fn swap(&mut self, a: usize, b: usize) {
-        self.heap.swap(a, b);
-        self.places[self.heap[a].number as usize] = a as u32;
-        self.places[self.heap[b].number as usize] = b as u32;
+    fn put(&mut self, index: usize, entry: Entry) {
+        self.heap[index] = entry;
+        self.places[entry.number as usize] = index as u32;
     }
 }
 

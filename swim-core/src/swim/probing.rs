@@ -433,14 +433,11 @@ impl Swim {
         self.observer.stall_tolerance(&self.config, &self.table)
     }
 
-    /// The member to which we hold a connection, to learn of its crash.
-    pub(crate) fn watched(&mut self) -> Option<MemberId> {
-        self.dissemination.successor().filter(|_| self.config.crash_detection && !self.left)
-    }
-
-    /// The member that holds such a connection to us.
-    pub(crate) fn watcher(&mut self) -> Option<MemberId> {
-        self.watched().and(self.dissemination.successors().next_back())
+    /// The member to which we hold a connection, to learn of its crash, and the one that holds such a connection to us.
+    pub(crate) fn watch_pair(&mut self) -> Option<[MemberId; 2]> {
+        let mut others = self.dissemination.successors();
+        let watched = others.next().filter(|_| self.config.crash_detection && !self.left)?;
+        Some([watched, others.next_back().unwrap_or(watched)])
     }
 
     /// Must be called when a connection to `peer` has ended without notice. Many members may see that, so only the one

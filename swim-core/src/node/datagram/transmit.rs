@@ -330,7 +330,9 @@ impl Core {
             packet.push_bytes(update);
             packet.room()
         });
-        self.serf.fill(&mut self.stats, room_for_user(packet), |message| push_user(packet, message));
+        if self.serf.has_broadcasts() {
+            self.serf.fill(&mut self.stats, room_for_user(packet), |message| push_user(packet, message));
+        }
     }
 
     /// Whether the receiver is known to understand packets with a checksum header.

@@ -116,11 +116,12 @@ impl Core {
     /// Must be called at each probe tick.
     pub(crate) fn keep_watch(&mut self, now: Instant) {
         let (mut cx, swim, tunnels) = self.tunnel_parts(now);
-        if let Some(member) = swim.watched().filter(|member| may_tunnel(&cx, swim, Some(*member))) {
+        let Some(pair @ [watched, _]) = swim.watch_pair() else { return };
+        if may_tunnel(&cx, swim, Some(watched)) {
             let times = (swim.config().probe_interval, swim.stall_tolerance());
-            tunnels.keep_watch(&mut cx, member, times, &|cx, peer| is_fit(cx, swim, peer));
+            tunnels.keep_watch(&mut cx, watched, times, &|cx, peer| is_fit(cx, swim, peer));
         }
-        for peer in [swim.watched(), swim.watcher()].map(|it| Some(cx.roster.address(it?))).into_iter().flatten() {
+        for peer in pair.map(|member| cx.roster.address(member)) {
             tunnels.keep_pair(&mut cx, peer, &|cx, peer| is_fit(cx, swim, peer));
         }
     }
