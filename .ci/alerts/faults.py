@@ -189,5 +189,5 @@ def bad_certificates(scene: Scene) -> None:
     scene.cluster(2, *TLS)
     scene.start(3, *(flag.replace("=tls/", "=other/") for flag in TLS))
     Path("tls/m.pem").write_text("damaged")
-    # Some series exist only with datagrams, or with an election.
-    scene.start(4, "-election=cron:1", seed=4)
+    # Some series exist only with datagrams.
+    scene.start(4, seed=4)

@@ -77,10 +77,10 @@ groups:
           summary: This member has missed user events that nobody retains any more.
           manual: docs/troubleshooting.md#events-or-answers-are-missing
       - alert: SwimNoLeader
-        expr: max by (job, election) (swim_leader_known) == 0
+        expr: swim_elections_without_leader > 0
         for: 2m
         annotations:
-          summary: Nobody leads an election. The command `swim leader` has the reason.
+          summary: This member knows no leader of an election. The command `swim leader` has the reason.
           manual: docs/agent.md#elections
       - alert: SwimTlsRefused
         expr: increase(swim_tls_refusals_total[10m]) > 0

@@ -87,8 +87,7 @@ pub(crate) async fn answer(agent: Arc<Agent>, request: Request) -> Response {
             Err(reason) => Response::error("400 Bad Request", &reason),
         },
         Page::Metrics => {
-            let values = |lead: Lead| [matches!(lead, Lead::Local(_)), !matches!(lead, Lead::Nobody(_))];
-            let leads = Vec::from_iter(agent.leads().map(|(election, lead)| (election, values(lead))));
+            let leads = Vec::from_iter(agent.leads());
             let text = agent.metrics.exposition(&agent.cluster) + &prometheus::leads(&leads);
             Response::ok(TEXT_FORMAT, Cow::Owned(text.into_bytes()))
         }

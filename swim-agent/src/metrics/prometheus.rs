@@ -5,6 +5,7 @@ use core::fmt::{Display, Write as _};
 use swim_driver::metric_table::{COUNTERS, GAUGES, Known};
 
 use crate::VERSION;
+use crate::handle::elections::Lead;
 use crate::metrics::Own;
 
 /// Formats all metrics.
@@ -42,14 +43,17 @@ pub(super) fn text(known: &Known, own: &Own) -> String {
     text.0
 }
 
-/// Formats the metrics of these elections. Each has its name, and a value for each row of [`ELECTIONS`].
-pub(crate) fn leads(elections: &[(&str, [bool; 2])]) -> String {
+/// Formats the metrics of the agent's elections.
+pub(crate) fn leads(elections: &[(&str, Lead)]) -> String {
     let mut text = Text::default();
-    for (row, (name, help)) in ELECTIONS.into_iter().enumerate().filter(|_| !elections.is_empty()) {
-        text.family(name, "gauge", help);
-        for (election, values) in elections {
-            text.value(name, &format!("election={}", quoted(election)), u8::from(values[row]));
-        }
+    let [(leader, leader_help), (vacant, vacant_help)] = ELECTIONS;
+    text.family(vacant, "gauge", vacant_help);
+    text.value(vacant, "", elections.iter().filter(|(_, lead)| matches!(lead, Lead::Nobody(_))).count());
+    if !elections.is_empty() {
+        text.family(leader, "gauge", leader_help);
+    }
+    for (election, lead) in elections {
+        text.value(leader, &format!("election={}", quoted(election)), u8::from(matches!(lead, Lead::Local(_))));
     }
     text.0
 }
@@ -78,7 +82,7 @@ fn quoted(value: &str) -> String {
 
 pub(crate) const ELECTIONS: [(&str, &str); 2] = [
     ("swim_leader", "1 if this agent leads the election."),
-    ("swim_leader_known", "1 if it knows a leader of the election, itself included."),
+    ("swim_elections_without_leader", "Elections of this agent in which it knows no leader."),
 ];
 
 /// Names and descriptions of the metrics that come from the agent, and not from its cluster member.
@@ -128,6 +132,17 @@ mod tests {
         let mut known = Known::default();
         known.io.receive_drops = Some(0);
         assert!(text(&known, &Own::default()).contains("swim_socket_errors_total{what=\"receive_dropped\"} 0\n"));
+    }
+
+    /// An alert must find its series on every agent.
+    #[test]
+    fn elections_without_a_leader_are_always_counted() {
+        assert!(leads(&[]).ends_with("\nswim_elections_without_leader 0\n"));
+        let text = leads(&[("a", Lead::Nobody(String::new())), ("b", Lead::Local(1)), ("c", Lead::Other("m".into()))]);
+        assert!(
+            text.contains("\nswim_elections_without_leader 1\n") && text.contains("{election=\"b\"} 1\n"),
+            "{text}"
+        );
     }
 
     /// Each metric has one description, directly before all of its values.

@@ -37,7 +37,7 @@ fn one_agent_leads_and_another_takes_over_with_a_higher_token() {
     let said = a.swim("leader", &["cron"]);
     assert!(said.code == Some(3) && said.stdout.contains("1 of 3"), "{said:?}");
     assert!(get(&a, "/leader/cron").starts_with("HTTP/1.1 503"));
-    assert!(get(&a, "/metrics").contains("swim_leader_known{election=\"cron\"} 0"));
+    assert!(get(&a, "/metrics").contains("swim_elections_without_leader 1\n"));
     assert_eq!(a.swim("leader", &["other"]).code, Some(1));
     assert!(get(&a, "/leader/other").starts_with("HTTP/1.1 404"));
 
