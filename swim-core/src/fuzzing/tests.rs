@@ -3,6 +3,7 @@
 
 extern crate std;
 
+use core::ops::RangeBounds;
 use std::path::Path;
 use std::string::String;
 use std::vec::Vec;
@@ -52,14 +53,25 @@ fn corpora() {
     }
 }
 
-/// These inputs are many, so the other tests leave them out.
-#[test]
-fn minimised_corpora() {
+/// Replays the minimised inputs with these lengths. They are many, so the other tests leave them out.
+fn replay_minimised(lengths: impl RangeBounds<usize>) {
     for (target, body) in [("node", node::run as Body), ("lone_node", node::run_alone)] {
-        for (name, bytes) in corpus(&format!("{target}/minimised")) {
-            attack(&format!("{target}: {name}"), body, &bytes);
+        let inputs = corpus(&format!("{target}/minimised"));
+        for (name, bytes) in inputs.iter().filter(|(_, bytes)| lengths.contains(&bytes.len())) {
+            attack(&format!("{target}: {name}"), body, bytes);
         }
     }
+}
+
+#[test]
+fn short_minimised_inputs() {
+    replay_minimised(..=256);
+}
+
+#[test]
+#[ignore = "takes long; `.ci/full fuzz` runs it"]
+fn long_minimised_inputs() {
+    replay_minimised(257..);
 }
 
 #[test]
