@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use super::congestion::HOPS_MAX;
 use super::decision::{Action, Census, Condition, Flow, Waiting, action};
-use super::peer::{Delivery, TRIED_FOR, Undelivered};
+use super::peer::{Delivery, Peer, TRIED_FOR, Undelivered};
 use super::{PeerId, Reliable, WAITING_MAX};
 use crate::cx::Cx;
 use crate::swim::dissemination::{RingPosition, Urgency};
@@ -80,13 +80,16 @@ impl Reliable {
         let members = self.borders.members(zone);
         let is_strained = self.borders.is_strained(now, zone) && self.borders.silence(now, zone) < TROUBLE_LASTS / 2;
         let mut census = Census { members, is_strained, ..Census::default() };
+        // A slow peer with a queue always counts. Otherwise the border would be blamed for that queue.
+        let has_caught_up = |peer: &Peer| {
+            peer.len == 0 && (now - peer.last_ack < TRIED_FOR / 2 || now - peer.last_data_sent >= TROUBLE_LASTS / 2)
+        };
         for peer in there() {
             census.notices += usize::from(peer.notice_within(now, QUEUE_AGE_MAX * 2).is_some());
             match peer.condition(now) {
                 Condition::Prompt if peer.last_ack <= outage || now - peer.last_ack > TROUBLE_LASTS => {}
                 Condition::Prompt => census.prompt += 1,
-                Condition::Lagging if peer.len == 0 && now - peer.last_ack < TRIED_FOR / 2 => {}
-                Condition::Lagging if peer.is_slow && now - peer.last_data_sent >= TROUBLE_LASTS / 2 => {}
+                Condition::Lagging if has_caught_up(peer) => {}
                 Condition::Lagging => census.lagging += 1,
                 Condition::Silent | Condition::Unresponsive => census.silent += 1,
             }

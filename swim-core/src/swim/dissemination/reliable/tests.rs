@@ -50,6 +50,18 @@ impl Scene {
         self.reliable.on_ack(&mut self.parts.cx(), packet.to, packet.id.unwrap());
     }
 
+    /// Gives our zone and a `far` one five members each, and lets the answers from there show a long queue.
+    fn strain(&mut self, far: ZoneId) {
+        let borders = &mut self.reliable.borders;
+        borders.track(self.parts.now, ZoneId(1), 5, true);
+        borders.track(self.parts.now, far, 5, false);
+        borders.note_heard(self.parts.now, far);
+        for millis in [20, 200, 200, 200] {
+            self.parts.now += Duration::from_millis(millis);
+            borders.note_ack(self.parts.now, far, 50, Duration::from_millis(millis));
+        }
+    }
+
     /// Runs until so many ms after the start.
     fn run(&mut self, millis: u64) {
         let end = self.start + Duration::from_millis(millis);
@@ -402,14 +414,8 @@ fn a_node_that_stops_and_its_relay_repeat_what_is_lost_at_a_strained_border() {
         (false, true, 0, Range::place(2), false),
     ] {
         let (mut scene, far) = (Scene::new(), ZoneId(2));
-        scene.reliable.borders.track(scene.start, ZoneId(1), 5, true);
-        scene.reliable.borders.track(scene.start, far, 5, false);
         scene.reliable.can_fetch = true;
-        scene.reliable.borders.note_heard(scene.start, far);
-        for millis in [20, 200, 200, 200] {
-            scene.parts.now += Duration::from_millis(millis);
-            scene.reliable.borders.note_ack(scene.parts.now, far, 50, Duration::from_millis(millis));
-        }
+        scene.strain(far);
         let position = RingPosition { hash: 2, member: MemberId(2) };
         let delivery = Delivery { is_relayed, moves, range, ..scene.delivery(10) };
         scene.reliable.enqueue(&mut scene.parts.cx(), address(2), position, far, delivery);
@@ -419,6 +425,19 @@ fn a_node_that_stops_and_its_relay_repeat_what_is_lost_at_a_strained_border() {
         scene.run(1400);
         assert_eq!(scene.times(2).len() > 1, is_repeated, "{row:?}");
     }
+}
+
+#[test]
+fn a_slow_peer_explains_a_strained_border_also_while_nothing_can_be_sent_to_it() {
+    let (mut scene, far) = (Scene::new(), ZoneId(2));
+    // No packet has gone to the peer in this time.
+    scene.parts.now += review::TROUBLE_LASTS;
+    scene.strain(far);
+    let (position, delivery) = (RingPosition { hash: 2, member: MemberId(2) }, scene.delivery(10));
+    assert_eq!(scene.reliable.assess(scene.parts.now, far), Flow::Congested);
+    scene.reliable.enqueue(&mut scene.parts.cx(), address(2), position, far, delivery);
+    scene.reliable.peers[0].is_slow = true;
+    assert_eq!(scene.reliable.assess(scene.parts.now, far), Flow::Open);
 }
 
 #[test]
