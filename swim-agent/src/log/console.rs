@@ -210,26 +210,45 @@ fn json_line(level: Level, text: &str) -> String {
     json::line(&Entry { time: &time, level, component: "agent", text, event: None, fields: &[] })
 }
 
+/// Tells a stream of lines from a quiet log. It is a leaky bucket, which loses one line in each `interval`.
+struct Meter {
+    interval: Duration,
+    /// How long the bucket takes to run empty after the last line.
+    level: Duration,
+    last_line: Instant,
+}
+
+impl Meter {
+    const fn new(interval: Duration, now: Instant) -> Self {
+        Self { interval, level: Duration::ZERO, last_line: now }
+    }
+
+    fn add_line(&mut self, now: Instant) {
+        let left = self.level.saturating_sub(now - self.last_line);
+        self.level = (left + self.interval).min(self.interval * STREAM_LINES);
+        self.last_line = now;
+    }
+
+    fn is_stream(&self) -> bool {
+        self.level > self.interval * (STREAM_LINES - 1)
+    }
+}
+
 fn write_lines(mut jobs: Receiver<Job>, bytes: &AtomicUsize, output: impl Write, pause: Duration) {
     let mut output = BufWriter::new(output);
-    let mut counted_since = Instant::now();
-    let mut count = 0;
+    let mut meter = Meter::new(pause / LINES_PER_PAUSE, Instant::now());
     // Ignore errors: if the output no longer exists, the agent continues without it.
     while let Some(job) = jobs.blocking_recv() {
         match job {
             Job::Line(line) => {
                 bytes.fetch_sub(line.len(), Ordering::Relaxed);
                 let _ = writeln!(output, "{line}");
-                if counted_since.elapsed() > pause {
-                    counted_since = Instant::now();
-                    count = 0;
-                }
-                count += 1;
+                meter.add_line(Instant::now());
                 // Flush only when no further line waits. In a burst, many lines are then written together, so that this
                 // thread keeps up and no lines are lost.
                 if jobs.is_empty() {
                     let _ = output.flush();
-                    if count >= STREAM_LINES {
+                    if meter.is_stream() {
                         thread::park_timeout(pause);
                     }
                 }
@@ -249,8 +268,10 @@ const BYTES_MAX: usize = 4 << 20;
 /// Maximum number of log lines that are held back until the agent has started. If there are more, the oldest are
 /// dropped.
 const HELD_MAX: usize = 512;
-/// So many lines within a [`PAUSE`] are a stream. A start logs fewer.
-const STREAM_LINES: usize = 48;
+/// So many lines at once are a stream. A start logs fewer.
+const STREAM_LINES: u32 = 48;
+/// More lines than this in each [`PAUSE`] become a stream if they go on. That is 50 a second.
+const LINES_PER_PAUSE: u32 = 4;
 /// How long lines gather after a write in a stream, unless they have more than [`BATCH_LEN`] bytes.
 const PAUSE: Duration = Duration::from_millis(80);
 const BATCH_LEN: usize = 32 << 10;
@@ -298,6 +319,23 @@ mod tests {
             console.log(Level::Info, "b".into());
             cause(&console);
             assert_eq!(&line(), b"    b\n");
+        }
+    }
+
+    #[test]
+    fn a_burst_or_a_steady_rate_is_a_stream_until_the_log_is_quiet() {
+        // The ms between two lines, and the first of 1 000 lines that belongs to a stream.
+        for (millis, expected) in [(0, Some(48)), (10, Some(94)), (20, None), (1000, None)] {
+            let mut now = Instant::now();
+            let mut meter = Meter::new(PAUSE / LINES_PER_PAUSE, now);
+            let mut is_stream_after = |millis| {
+                now += Duration::from_millis(millis);
+                meter.add_line(now);
+                meter.is_stream()
+            };
+            let streamed = Vec::from_iter((1..=1000).filter(|_| is_stream_after(millis)));
+            assert_eq!(streamed.first().copied(), expected, "{millis} ms");
+            assert!(!is_stream_after(40), "{millis} ms");
         }
     }
 
