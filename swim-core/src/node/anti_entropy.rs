@@ -77,6 +77,9 @@ impl Core {
         }
         let sums = self.event_sums(now, member, &digest);
         let events = sums.map(|(_, own, theirs)| own != theirs);
+        if let (None | Some(false), Some(logs)) = (events, &mut self.serf.logs) {
+            logs.agreed = now;
+        }
         if let (Some((Set::Logs(cut), ..)), Some(false), Some(logs)) = (sums, events, &mut self.serf.logs) {
             logs.confirm_own(now, cut);
             self.serf.end_event_gossip(&self.roster, &self.swim);

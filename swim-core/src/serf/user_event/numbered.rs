@@ -92,7 +92,7 @@ impl Serf {
         }
         let sender = cx.roster.find(header.stamp.name).filter(|id| self.records.get(*id).status == Some(Status::Alive));
         let sender = sender.filter(|id| cx.roster.generation(*id).is_same_process(header.stamp.generation));
-        if self.logs.as_ref().zip(sender).is_some_and(|(logs, id)| logs.is_recent(cx.now, &header.stamp, id)) {
+        if self.logs.as_ref().zip(sender).is_some_and(|(logs, id)| logs.is_recent(&header.stamp, id)) {
             self.cursor.note_absence();
         }
     }

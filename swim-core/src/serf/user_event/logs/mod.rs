@@ -56,6 +56,8 @@ pub(crate) struct Logs {
     swept: Instant,
     credit: Credit,
     known_sum: Option<KnownSum>,
+    /// When the digest of another member has last shown no event that we lack.
+    pub(crate) agreed: Instant,
     /// When [`on_timer`](Self::on_timer) is due, at the latest.
     wake: Option<Instant>,
     /// How long an event normally takes to reach all members.
@@ -124,6 +126,7 @@ impl Logs {
             swept: now,
             credit: Credit { left: burst, max: burst, since: micros(now) },
             known_sum: None,
+            agreed: now,
             wake: None,
             settling: SETTLING_MIN,
             reach: Reach::new(now),
@@ -172,10 +175,11 @@ impl Logs {
         aged.map(|log| log.done.ltime).max()
     }
 
-    /// Whether an event must be recent: it is new to us, although its `sender` has long been in reach.
-    pub(super) fn is_recent(&self, now: Instant, stamp: &Stamp<'_>, sender: MemberId) -> bool {
+    /// Whether an event must be recent: it is new to us, although its `sender` had long been in reach when we last
+    /// agreed with another member. Time alone shows nothing, because we may have had no digests.
+    pub(super) fn is_recent(&self, stamp: &Stamp<'_>, sender: MemberId) -> bool {
         let known = self.logs.get(&LogId::of(stamp.name, stamp.generation)).map_or(0, |log| log.done.number);
-        stamp.number > known && now - self.reach.changed(sender) >= COMPARED_WITHIN
+        stamp.number > known && self.agreed - self.reach.changed(sender) >= COMPARED_WITHIN
     }
 
     /// The number for our next event.

@@ -70,6 +70,16 @@ proptest! {
 }
 
 #[test]
+fn a_new_event_is_recent_only_if_a_digest_has_agreed_long_after_its_sender_came() {
+    let (mut logs, sender) = (logs(&Config::default()), MemberId(1));
+    logs.reach.note_change(at(5000), sender);
+    for (agreed, expected) in [(0, false), (14_999, false), (15_000, true)] {
+        logs.agreed = at(agreed);
+        assert_eq!(logs.is_recent(&header(b"a", 1).stamp, sender), expected, "{agreed} ms");
+    }
+}
+
+#[test]
 fn the_waits_for_several_holes_do_not_add_up_and_a_pause_does_not_count() {
     let mut logs = logs(&Config::default());
     for number in [2, 5, 6] {
