@@ -88,7 +88,9 @@ pub(crate) async fn answer(agent: Arc<Agent>, request: Request) -> Response {
         },
         Page::Metrics => {
             let leads = Vec::from_iter(agent.leads());
-            let text = agent.metrics.exposition(&agent.cluster) + &prometheus::leads(&leads);
+            let without_leader = leads.iter().filter(|(_, lead)| matches!(lead, Lead::Nobody(_))).count();
+            let led = Vec::from_iter(leads.iter().map(|(election, lead)| (*election, matches!(lead, Lead::Local(_)))));
+            let text = agent.metrics.exposition(&agent.cluster) + &prometheus::leads(&led, without_leader);
             Response::ok(TEXT_FORMAT, Cow::Owned(text.into_bytes()))
         }
     }

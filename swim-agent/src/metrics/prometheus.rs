@@ -5,7 +5,6 @@ use core::fmt::{Display, Write as _};
 use swim_driver::metric_table::{COUNTERS, GAUGES, Known};
 
 use crate::VERSION;
-use crate::handle::elections::Lead;
 use crate::metrics::Own;
 
 /// Formats all metrics.
@@ -43,17 +42,17 @@ pub(super) fn text(known: &Known, own: &Own) -> String {
     text.0
 }
 
-/// Formats the metrics of the agent's elections.
-pub(crate) fn leads(elections: &[(&str, Lead)]) -> String {
+/// Formats the metrics of the agent's elections: whether it leads each, and how many have no leader.
+pub(crate) fn leads(elections: &[(&str, bool)], without_leader: usize) -> String {
     let mut text = Text::default();
     let [(leader, leader_help), (vacant, vacant_help)] = ELECTIONS;
     text.family(vacant, "gauge", vacant_help);
-    text.value(vacant, "", elections.iter().filter(|(_, lead)| matches!(lead, Lead::Nobody(_))).count());
+    text.value(vacant, "", without_leader);
     if !elections.is_empty() {
         text.family(leader, "gauge", leader_help);
     }
-    for (election, lead) in elections {
-        text.value(leader, &format!("election={}", quoted(election)), u8::from(matches!(lead, Lead::Local(_))));
+    for (election, is_leader) in elections {
+        text.value(leader, &format!("election={}", quoted(election)), u8::from(*is_leader));
     }
     text.0
 }
@@ -137,8 +136,8 @@ mod tests {
     /// An alert must find its series on every agent.
     #[test]
     fn elections_without_a_leader_are_always_counted() {
-        assert!(leads(&[]).ends_with("\nswim_elections_without_leader 0\n"));
-        let text = leads(&[("a", Lead::Nobody(String::new())), ("b", Lead::Local(1)), ("c", Lead::Other("m".into()))]);
+        assert!(leads(&[], 0).ends_with("\nswim_elections_without_leader 0\n"));
+        let text = leads(&[("a", false), ("b", true)], 1);
         assert!(
             text.contains("\nswim_elections_without_leader 1\n") && text.contains("{election=\"b\"} 1\n"),
             "{text}"
