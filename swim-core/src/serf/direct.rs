@@ -102,8 +102,7 @@ impl Serf {
         }
         // Accept a message from a member in any status, even a failed one: the member itself knows best whether it is
         // alive. A message with our own name as its sender is forged.
-        let known = |id: &MemberId| *id != self.local && self.records.get(*id).status.is_some();
-        let sender = cx.roster.find(from).filter(known).ok_or(Refusal::Stranger)?;
+        let sender = self.records.find_other(cx.roster, self.local, from).ok_or(Refusal::Stranger)?;
         if payload.len() > self.config.message_size_limit {
             return Err(Refusal::TooLong);
         }

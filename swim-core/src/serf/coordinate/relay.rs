@@ -35,7 +35,7 @@ impl Coordinates {
             let WireCoordinate { vec, error, adjustment, height } = coordinate;
             // Round up, so that a coordinate never becomes younger on its way.
             let age = age.saturating_add(1);
-            if let Some(id) = cx.roster.find(name).filter(|id| *id != self.local && records.get(*id).status.is_some())
+            if let Some(id) = records.find_other(cx.roster, self.local, name)
                 && self.find(id).is_none_or(|at| age < now.wrapping_sub(self.peers[at].sent))
                 && let Ok(coordinate) = Coordinate::from_parts(&vec, error, adjustment, height)
             {

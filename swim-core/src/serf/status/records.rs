@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::ids::{LamportTime, MemberId};
-use crate::roster::push_tight;
+use crate::roster::{Roster, push_tight};
 use crate::serf::member::Status;
 use crate::serf::values::Values;
 use crate::serf::values::store::Store;
@@ -42,6 +42,11 @@ pub(crate) struct Record {
 impl Records {
     pub(crate) fn get(&self, id: MemberId) -> Record {
         self.records.get(id.index()).copied().unwrap_or_default()
+    }
+
+    /// The member with this name, in whatever status, unless that is `local`.
+    pub(crate) fn find_other(&self, roster: &Roster, local: MemberId, name: &[u8]) -> Option<MemberId> {
+        roster.find(name).filter(|id| *id != local && self.get(*id).status.is_some())
     }
 
     /// Notes that a member may have changed in a way that a list of members shows.

@@ -400,7 +400,7 @@ impl Tree {
         let Self { ours, ring, zones, load, reliable, subranges, .. } = self;
         let (roster, has_zones) = (&*cx.roster, !zones.is_empty());
         let zone = |id| if has_zones { ZoneId::of(roster.zone(id)) } else { ZoneId::NONE };
-        let good = |id| table.state(id) == Some(State::Alive) && reliable.is_good(roster.address(id), zone(id));
+        let good = |id| can_forward(roster, table, reliable, id, zone(id));
         // If our packets are scarce, send to few members, and leave the rest to them.
         let width = if reliable.is_paced() { FANOUT_PACED } else { load.fanout() };
         let turn = load.turn().filter(|_| !is_batched && reliable.is_smooth(zones.of(ours.member)));
@@ -447,9 +447,7 @@ impl Tree {
     }
 
     fn can_relay(&self, roster: &Roster, table: &Table, id: MemberId) -> bool {
-        table.state(id) == Some(State::Alive)
-            && self.reliable.is_good(roster.address(id), self.zones.of(id))
-            && self.belongs_on_ring(roster, id)
+        can_forward(roster, table, &self.reliable, id, self.zones.of(id)) && self.belongs_on_ring(roster, id)
     }
 
     /// Asks another member to cover the `range` of a `receiver` that does not answer, because perhaps only our
@@ -524,4 +522,8 @@ const FANOUT_PACED: usize = 2;
 
 fn position(roster: &Roster, member: MemberId) -> RingPosition {
     RingPosition { hash: ring_hash(roster.slot(member).name.as_bytes()), member }
+}
+
+fn can_forward(roster: &Roster, table: &Table, reliable: &Reliable, member: MemberId, zone: ZoneId) -> bool {
+    table.state(member) == Some(State::Alive) && reliable.is_good(roster.address(member), zone)
 }
