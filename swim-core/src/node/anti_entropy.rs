@@ -32,7 +32,7 @@ use crate::wire::message::anti_entropy::{self, Compare, Digest, FINGERPRINT_LEN,
 use crate::wire::message::tree::ring_hash;
 use crate::wire::message::{State, kind};
 use crate::wire::reader::Reader;
-use crate::wire::serf::event_log::Header;
+use crate::wire::serf::event_log::{Header, Reading};
 
 impl Core {
     /// The digest at the end of our acks. It consists of our incarnation, our Lamport clocks, and checksums of the
@@ -77,9 +77,6 @@ impl Core {
         }
         let sums = self.event_sums(now, member, &digest);
         let events = sums.map(|(_, own, theirs)| own != theirs);
-        if let (None | Some(false), Some(logs)) = (events, &mut self.serf.logs) {
-            logs.agreed = now;
-        }
         if let (Some((Set::Logs(cut), ..)), Some(false), Some(logs)) = (sums, events, &mut self.serf.logs) {
             logs.confirm_own(now, cut);
             self.serf.end_event_gossip(&self.roster, &self.swim);
@@ -226,10 +223,12 @@ impl Core {
             return;
         }
         let with_logs = known.filter(|id| self.roster.capabilities(*id).generations);
+        let (reading, step) = if set.has_ages() { split_reading(step) } else { (None, step) };
+        self.serf.cursor.compare_clocks(now, with_logs.and(reading));
         if let (Set::Logs(_), Step::Items(items), Some(member)) = (set, step, with_logs) {
             let (mut cx, _, serf) = self.parts(now);
             for header in items.filter_map(|item| Header::read(&mut Reader::new(item))) {
-                serf.handle_header(&mut cx, &header, Some(member));
+                serf.handle_header(&mut cx, &serf.dated(now, header, reading), Some(member));
             }
             return;
         }
@@ -333,6 +332,7 @@ impl Core {
     /// Sends a member the messages that it lacks, as far as the limit on packets per second allows.
     fn send_items(&mut self, now: Instant, member: MemberId, set: Set, messages: &[Vec<u8>]) {
         let room = self.room_for_step();
+        let reading = self.serf.cursor.lag.reading(now).filter(|_| set.has_ages()).map(Reading::to_item);
         let mut rest = messages;
         while !rest.is_empty() {
             let mut left = room;
@@ -355,7 +355,7 @@ impl Core {
             self.stats.compares_mended += packet.len() as u64;
             self.send_step(member, set, |out| {
                 anti_entropy::items(out);
-                packet.iter().for_each(|message| anti_entropy::item(message, out));
+                reading.iter().chain(packet).for_each(|message| anti_entropy::item(message, out));
             });
         }
     }
@@ -439,6 +439,12 @@ impl Turn {
     }
 }
 
+/// Takes out the reading of the time of day with which items may begin.
+fn split_reading(step: Step<'_>) -> (Option<Reading>, Step<'_>) {
+    let Step::Items(mut items) = step else { return (None, step) };
+    items.next().and_then(Reading::from_item).map_or((None, step), |reading| (Some(reading), Step::Items(items)))
+}
+
 fn encode_all<K>(keys: Vec<K>, encode: impl Fn(K, &mut Vec<u8>)) -> Vec<Vec<u8>> {
     let encoded = keys.into_iter().take(ITEMS_MAX).map(|key| {
         let mut message = Vec::new();
@@ -458,7 +464,7 @@ const fn name_of(set: Set) -> &'static str {
 }
 
 /// Number of bytes in a packet that are reserved for what precedes the hashes or messages, such as the sender's name
-/// and the list of ranges.
+/// and the list of ranges, or for a reading of the time of day.
 const OVERHEAD_MAX: usize = 200;
 /// Maximum number of members, events or value updates that we send in response to one message. The next comparison
 /// finds the remaining ones.

@@ -20,8 +20,8 @@ use crate::time::{Instant, TimeOfDay};
 
 impl Node {
     /// Tells the node the time since 1970. It is the lower limit of a new fencing token, a replay shows it, and it
-    /// reveals that the machine was suspended. Call this at the start, and whenever your driver wakes up, before the
-    /// other inputs. It has an effect only if the time of day has jumped.
+    /// reveals that the machine was suspended or paused. Call this at the start, and whenever your driver wakes up,
+    /// before the other inputs. It has an effect only if the time of day has jumped.
     pub fn note_time_of_day(&mut self, now: Instant, since_epoch: Duration) {
         let (known, new) = (self.core.elections.time_of_day, TimeOfDay { since_epoch, at: now });
         let slept = known.map_or(Duration::ZERO, |known| new.ahead_of(known));
@@ -36,6 +36,7 @@ impl Node {
             let (mut cx, layers, elections) = core.election_parts(now);
             elections.set_time_of_day(&mut cx, layers, new, slept);
             let (mut cx, swim, serf) = core.parts(now);
+            serf.cursor.lag.set_own(new);
             if !slept.is_zero() {
                 serf.on_sleep(&cx, slept);
             }

@@ -12,14 +12,14 @@ use crate::node::stream::role::Role;
 use crate::path::search::Search;
 use crate::rate::Backoff;
 use crate::roster::Roster;
-use crate::serf::user_event::logs::{Ask, Source};
+use crate::serf::user_event::logs::{Ask, Micros, Source};
 use crate::swim::Swim;
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::message::StreamMessage;
 use crate::wire::message::anti_entropy::{self, Set};
 use crate::wire::message::tree::ZoneId;
-use crate::wire::serf::event_log::{IMPORT, REQUEST_LEN_MAX, WANTED_LEN_MAX};
+use crate::wire::serf::event_log::{Found, IMPORT, REQUEST_LEN_MAX, Reading, WANTED_LEN_MAX};
 use crate::wire::serf::kind;
 
 #[derive(Debug)]
@@ -41,6 +41,8 @@ struct Running {
     ask: Ask,
     is_abroad: bool,
     since: Instant,
+    /// The lag of our clocks that the request has allowed for.
+    lag: Micros,
     /// When we stop waiting for a packet. `None` for a stream, which has its own timer.
     until: Option<Instant>,
 }
@@ -154,7 +156,8 @@ impl Core {
             self.send_step(ask.member, Set::NO_LOGS, |out| anti_entropy::fetch(&request, out));
             Some(now + self.swim.dissemination.settling_time_with(rto))
         };
-        self.event_fetch.running = Some(Running { ask, is_abroad, since: now, until });
+        self.event_fetch.running =
+            Some(Running { ask, is_abroad, since: now, lag: self.serf.cursor.lag.get(now), until });
     }
 
     /// Answers the request in a packet from `member`.
@@ -177,6 +180,7 @@ impl Core {
     fn answer_request(&mut self, now: Instant, request: &[u8], room: usize, out: &mut Vec<u8>) -> bool {
         let (mut cx, _, serf) = self.parts(now);
         let is_valid = serf.logs.as_mut().is_some_and(|logs| logs.answer(now, request, room, out));
+        serf.cursor.lag.reading(now).map(Found::Reading).iter().for_each(|part| part.write(out));
         serf.follow_logs(&mut cx);
         is_valid
     }
@@ -185,7 +189,7 @@ impl Core {
     pub(super) fn handle_event_packet(&mut self, now: Instant, member: MemberId, answer: &[u8]) {
         let running =
             self.event_fetch.running.take_if(|running| running.until.is_some() && running.ask.member == member);
-        self.take_answer(now, member, answer, running.as_ref().map(|running| &running.ask));
+        self.take_answer(now, member, answer, running);
     }
 
     pub(super) fn handle_event_stream(
@@ -195,7 +199,7 @@ impl Core {
     ) -> Result<(), ExchangeError> {
         let answer = &request::answer(kind::EVENTS_FOUND, answer)?[1..];
         let fetch = &mut self.event_fetch;
-        let Some(Running { ask, is_abroad, since, .. }) = fetch.running.take() else { return Ok(()) };
+        let Some(running @ Running { is_abroad, since, .. }) = fetch.running.take() else { return Ok(()) };
         fetch.failures = 0;
         let room = &mut fetch.rooms[usize::from(is_abroad)];
         if now - since > QUICK + self.swim.dissemination.rto().min(QUICK * 2) * 2 {
@@ -203,7 +207,7 @@ impl Core {
         } else if answer.len() > *room / 2 {
             *room = (*room * 2).min(ROOM_MAX);
         }
-        self.take_answer(now, ask.member, answer, Some(&ask));
+        self.take_answer(now, running.ask.member, answer, Some(running));
         Ok(())
     }
 
@@ -218,9 +222,12 @@ impl Core {
         self.fetch_events(now);
     }
 
-    fn take_answer(&mut self, now: Instant, member: MemberId, answer: &[u8], ask: Option<&Ask>) {
+    fn take_answer(&mut self, now: Instant, member: MemberId, answer: &[u8], running: Option<Running>) {
         let (mut cx, _, serf) = self.parts(now);
-        let brought = serf.handle_found_events(&mut cx, member, answer, ask);
+        serf.cursor.compare_clocks(now, Reading::from_answer(answer));
+        // If we have asked for too little, the answer does not show what the member lacks.
+        let ask = running.filter(|running| running.lag >= serf.cursor.lag.get(now)).map(|running| running.ask);
+        let brought = serf.handle_found_events(&mut cx, member, answer, ask.as_ref());
         self.event_fetch.was_cut_short = brought.is_cut_short;
         self.fetch_events(now);
     }

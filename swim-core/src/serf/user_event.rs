@@ -5,6 +5,7 @@
 mod buffer;
 mod cursor;
 mod digest;
+mod lag;
 pub(crate) mod logs;
 mod numbered;
 mod timeline;
@@ -30,7 +31,7 @@ use crate::swim::Swim;
 use crate::swim::dissemination::{Path, Reach};
 use crate::wire::message::Bytes;
 use crate::wire::reader::Reader;
-use crate::wire::serf::event_log::{Header, Stamp};
+use crate::wire::serf::event_log::{Header, Reading, Stamp};
 use crate::wire::serf::{Origin, PushPullState, UserEvent as Message, write_origin};
 
 /// A message for the applications on all members. See [`Node::user_event`](crate::Node::user_event). Later versions
@@ -254,7 +255,7 @@ impl Serf {
                 self.cursor.pass(last);
             }
         }
-        let heads: Vec<_> = core::iter::from_fn(|| Header::read_optional(rest)).collect();
+        let mut heads: Vec<_> = core::iter::from_fn(|| Header::read_optional(rest)).collect();
         let mut numbered = Vec::new();
         for slot in state.events.clone() {
             for event in slot.events {
@@ -264,6 +265,11 @@ impl Serf {
                     None => _ = self.handle_user_event(cx, &event, None),
                 }
             }
+        }
+        let reading = Reading::read(rest);
+        self.cursor.compare_clocks(cx.now, reading);
+        for header in heads.iter_mut().chain(numbered.iter_mut().map(|(_, header)| header)) {
+            *header = self.dated(cx.now, *header, reading);
         }
         self.merge_logs(cx, sender, &heads, numbered, history);
     }

@@ -20,6 +20,7 @@ mod everyday;
 mod experiments;
 mod faults;
 mod floods;
+mod frozen;
 mod gate;
 mod gossip;
 mod healing;

@@ -65,6 +65,11 @@ pub(super) fn message(which: u8, input: &mut Bytes<'_>) -> Kind {
                 _ => match input.u64() % 4 {
                     0 => Found::More,
                     2 => Found::Dropped(header(input)),
+                    3 => Found::Reading(event_log::Reading {
+                        since_epoch: input.u64(),
+                        lag: input.u64(),
+                        lag_age: input.u64(),
+                    }),
                     _ => Found::Pending(LogId(input.u64().to_le_bytes())),
                 },
             });

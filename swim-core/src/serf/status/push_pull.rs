@@ -17,7 +17,7 @@ use crate::swim::Swim;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
 use crate::wire::message::{Entry, PushPull};
-use crate::wire::serf::event_log::{NO_HEADER, SKIPS_EVENTS};
+use crate::wire::serf::event_log::{NO_HEADER, Reading, SKIPS_EVENTS};
 use crate::wire::serf::{Clocks, Join, Leave, SerfMessage};
 
 impl Serf {
@@ -88,7 +88,7 @@ impl Serf {
     ) -> u64 {
         let records = || self.records.iter().filter(|(id, _)| skipped.binary_search(id).is_err());
         let mut logs = self.encode_logs(now, roster, len_max == 0);
-        let len_max = len_max.saturating_sub(logs.len());
+        let len_max = len_max.saturating_sub(logs.len() + Reading::LEN_MAX);
         let heads_len = logs.len();
         if len_max > 0 {
             self.encode_event_headers(now, &mut logs);
@@ -128,6 +128,8 @@ impl Serf {
         self.codec.encode_serf_push_pull(&self.clocks(), statuses, left, events, out);
         logs.truncate(if fitting > Part::UserEvents { logs.len() } else { heads_len });
         let skips = logs == [NO_HEADER] && !self.cursor.has_met() && !self.cursor.resumes() && !self.cursor.replays();
+        let reading = self.cursor.lag.reading(now).filter(|_| heads_len > 0);
+        reading.iter().for_each(|reading| reading.write(&mut logs));
         out.extend_from_slice(if skips { &SKIPS_EVENTS } else { &logs });
         left_out
     }

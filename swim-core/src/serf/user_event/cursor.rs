@@ -4,21 +4,23 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use super::lag::Lag;
 use super::logs::{COMPARED_FOR, LOGS_MAX, Micros, Position, SLEEP_MAX, micros};
 use crate::ids::{Generation, LamportTime};
 use crate::serf::snapshot::mark::{Head, Marks};
 use crate::time::Instant;
 use crate::wire::serf::Origin;
-use crate::wire::serf::event_log::LogId;
+use crate::wire::serf::event_log::{LogId, Reading};
 
 #[derive(Debug)]
 pub(crate) struct Cursor {
     /// When we first met our cluster; until then, when we started.
     joined: Micros,
-    /// The event clock of the cluster then.
-    joined_ltime: LamportTime,
-    /// Whether the cluster has taken us for failed since. Our clocks may have stood still, so that later events seem to
-    /// be older than our join.
+    /// The event clock of the cluster then; until then, the highest time.
+    pub(super) joined_ltime: LamportTime,
+    /// Our clocks may have stood still for this long since, so that later events seem to be older than our join.
+    pub(crate) lag: Lag,
+    /// Whether the cluster has taken us for failed, and no member has shown us our lag since.
     was_absent: bool,
     /// How many clusters have been merged into ours, as far as we know.
     clusters: usize,
@@ -72,7 +74,8 @@ impl Cursor {
         let (joined, floor) = (micros(now), LamportTime(0));
         Self {
             joined,
-            joined_ltime: floor,
+            joined_ltime: LamportTime(u64::MAX),
+            lag: Lag::new(),
             was_absent: false,
             clusters: 0,
             has_met: false,
@@ -134,9 +137,14 @@ impl Cursor {
         true
     }
 
-    /// Must be called when others have taken this process for failed, or its clocks seem to have stood still.
+    /// Must be called when others have taken this process for failed.
     pub(in crate::serf) const fn note_absence(&mut self) {
         self.was_absent = self.has_met;
+    }
+
+    /// Must be called with the reading in a message, before the ages in that message are judged.
+    pub(crate) fn compare_clocks(&mut self, now: Instant, reading: Option<Reading>) {
+        self.was_absent &= !reading.is_some_and(|reading| self.lag.compare(now, reading));
     }
 
     /// A cluster that is merged with ours has an event clock of its own, which says nothing about our absence.
@@ -194,12 +202,10 @@ impl Cursor {
 
     /// The age of an event was measured with the clocks of other members, which may run a little faster than ours.
     pub(super) fn is_before_join(&self, now: Instant, at: Position) -> bool {
-        at.ltime < self.later_from() && at.sent + (micros(now) - at.sent) / DRIFT_ONE_IN < self.joined
-    }
-
-    /// Whether an event is before our join by its age, and after it by its Lamport time.
-    pub(super) fn has_conflicting_times(&self, now: Instant, at: Position) -> bool {
-        at.ltime >= self.joined_ltime && self.is_before_join(now, at)
+        // Our lag may be due to a wrong clock, which must not bring us the logs that we have yet to hear of.
+        let may_be_later = at.ltime >= self.joined_ltime || micros(now) - self.joined > MENTIONED_WITHIN;
+        let joined = self.joined - if may_be_later { self.lag.get(now) } else { 0 };
+        at.ltime < self.later_from() && at.sent + (micros(now) - at.sent) / DRIFT_ONE_IN < joined
     }
 
     /// The Lamport time from which events count as later than our join, whatever their age.
@@ -209,9 +215,9 @@ impl Cursor {
         if self.was_absent { self.joined_ltime } else { LamportTime(u64::MAX) }
     }
 
-    /// In microseconds.
+    /// In microseconds, including our lag.
     pub(super) fn since_join(&self, now: Instant) -> u64 {
-        u64::try_from(micros(now) - self.joined).unwrap_or(0)
+        u64::try_from(micros(now) + self.lag.get(now) - self.joined).unwrap_or(0)
     }
 
     /// The first Lamport time of the owed events from before the join.

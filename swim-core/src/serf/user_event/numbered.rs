@@ -14,7 +14,6 @@ use crate::roster::Roster;
 use crate::serf::Serf;
 use crate::serf::coalesce::Sending;
 use crate::serf::event::Event;
-use crate::serf::member::Status;
 use crate::serf::snapshot::mark::Head;
 use crate::swim::Swim;
 use crate::swim::dissemination::Path;
@@ -23,7 +22,7 @@ use crate::timers::Timer;
 use crate::wire::message::ProbeDigest;
 use crate::wire::reader::Reader;
 use crate::wire::serf::UserEvent as Message;
-use crate::wire::serf::event_log::{Found, Header, LogId, NO_HEADER, Stamp};
+use crate::wire::serf::event_log::{Found, Header, LogId, NO_HEADER, Reading, Stamp};
 
 /// What the answer to a request for events has brought.
 #[derive(Clone, Copy, Debug, Default)]
@@ -69,7 +68,6 @@ impl Serf {
         if !self.is_acceptable(cx, event) {
             return false;
         }
-        self.look_for_absence(cx, header);
         let log = self.logs.as_mut().and_then(|logs| logs.hear_of(cx.now, &mut self.cursor, header, None, true));
         if let (Some(logs), None) = (&mut self.logs, log) {
             logs.check_copy(cx.now, header, event);
@@ -82,19 +80,6 @@ impl Serf {
         }
         self.follow_logs(cx);
         log.is_some()
-    }
-
-    /// An event that seems older than our join, but that we would have heard of long ago if it were, shows that our
-    /// clocks have stood still. The claim that we have failed shows that too, but may come later, or never.
-    fn look_for_absence(&mut self, cx: &Cx<'_>, header: &Header<'_>) {
-        if !self.cursor.has_conflicting_times(cx.now, Position::of(cx.now, header)) {
-            return;
-        }
-        let sender = cx.roster.find(header.stamp.name).filter(|id| self.records.get(*id).status == Some(Status::Alive));
-        let sender = sender.filter(|id| cx.roster.generation(*id).is_same_process(header.stamp.generation));
-        if self.logs.as_ref().zip(sender).is_some_and(|(logs, id)| logs.is_recent(&header.stamp, id)) {
-            self.cursor.note_absence();
-        }
     }
 
     fn is_acceptable(&mut self, cx: &mut Cx<'_>, event: &Message<'_>) -> bool {
@@ -112,9 +97,13 @@ impl Serf {
         Entry { position, content, is_told: verdict == Verdict::KnownWithoutNumber }
     }
 
+    /// See [`Logs::dated`].
+    pub(crate) fn dated<'a>(&self, now: Instant, header: Header<'a>, reading: Option<Reading>) -> Header<'a> {
+        self.logs.as_ref().map_or(header, |logs| logs.dated(now, &self.cursor, header, reading))
+    }
+
     /// Handles the news that `informant` is done with the event of this header.
     pub(crate) fn handle_header(&mut self, cx: &mut Cx<'_>, header: &Header<'_>, informant: Option<MemberId>) {
-        self.look_for_absence(cx, header);
         if self.witness_event(cx, header.ltime)
             && let Some(logs) = &mut self.logs
         {
@@ -162,6 +151,7 @@ impl Serf {
                     }
                 }
                 (Found::More, _) => brought.is_cut_short = true,
+                (Found::Reading(_), _) => {}
             }
         }
         if let (Some(logs), Some(ask)) = (&mut self.logs, ask) {

@@ -57,6 +57,11 @@ pub(crate) enum Set {
 impl Set {
     /// For the steps that fetch events, which need no time.
     pub(crate) const NO_LOGS: Self = Self::Logs(LamportTime(0));
+
+    /// Whether its items tell the ages of events.
+    pub(crate) const fn has_ages(self) -> bool {
+        matches!(self, Self::Logs(_) | Self::Events(_))
+    }
 }
 
 /// A received message of kind [`COMPARE`](kind::COMPARE), with which two members compare what they know.

@@ -105,6 +105,46 @@ impl<'a> Header<'a> {
     }
 }
 
+/// The time of day of a member that tells the ages of events. All in microseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Reading {
+    pub(crate) since_epoch: u64,
+    /// How far it knows the clock of some member to be ahead of its own.
+    pub(crate) lag: u64,
+    /// How long ago that member has read its clock.
+    pub(crate) lag_age: u64,
+}
+
+impl Reading {
+    pub(crate) const LEN_MAX: usize = 27;
+
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Option<Self> {
+        native::read(reader).ok()
+    }
+
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        native::write(self, out);
+    }
+
+    /// `None` if this item of a comparison is a header or a message.
+    pub(crate) fn from_item(item: &[u8]) -> Option<Self> {
+        Self::read(&mut Reader::new(item.strip_prefix(&[NO_HEADER])?))
+    }
+
+    pub(crate) fn to_item(self) -> Vec<u8> {
+        let mut item = alloc::vec![NO_HEADER];
+        self.write(&mut item);
+        item
+    }
+
+    /// The reading in the answer to a [`Request`].
+    pub(crate) fn from_answer(answer: &[u8]) -> Option<Self> {
+        let reader = &mut Reader::new(answer);
+        let Found::Reading(reading) = core::iter::from_fn(|| Found::read(reader)).last()? else { return None };
+        Some(reading)
+    }
+}
+
 /// Ends the headers in a full state, and stands for an event without a number.
 pub(crate) const NO_HEADER: u8 = 0;
 /// Ends a full state without logs and events if its sender would discard the recent events in the answer.
@@ -155,6 +195,8 @@ pub(crate) enum Found<'a> {
     /// The member whose log this is has said that it has dropped the events up to this one. This, too, answers only a
     /// request with [`IMPORT`].
     Dropped(Header<'a>),
+    /// This is the last part, because older members stop reading there.
+    Reading(Reading),
 }
 
 impl<'a> Found<'a> {
@@ -166,6 +208,7 @@ impl<'a> Found<'a> {
             MORE => Some(Self::More),
             PENDING => native::read(reader).ok().map(Self::Pending),
             DROPPED => Header::read(reader).map(Self::Dropped),
+            READING => Reading::read(reader).map(Self::Reading),
             _ => None,
         }
     }
@@ -184,6 +227,10 @@ impl<'a> Found<'a> {
                 out.push(DROPPED);
                 header.write(out);
             }
+            Self::Reading(reading) => {
+                out.push(READING);
+                reading.write(out);
+            }
             Self::More => out.push(MORE),
             Self::Pending(log) => {
                 out.push(PENDING);
@@ -198,6 +245,7 @@ const EVENT: u8 = 1;
 const MORE: u8 = 2;
 const PENDING: u8 = 3;
 const DROPPED: u8 = 4;
+const READING: u8 = 5;
 
 /// As the first range of a request, this asks the receiver to fetch from other zones what it lacks. No log has such
 /// events, so older members skip it.
@@ -232,6 +280,22 @@ mod tests {
         for invalid in [Stamp { number: NUMBER_MAX + 1, ..STAMP }, Stamp { name: &[b'n'; NAME_LEN_MAX + 1], ..STAMP }] {
             assert_eq!(Stamp::read(&mut Reader::new(&written(|out| invalid.write(out)))), None);
         }
+    }
+
+    #[test]
+    fn readings() {
+        let reading = Reading { since_epoch: 300, lag: 9, lag_age: 7 };
+        assert_eq!(reading.to_item(), b"\0\xfb\x2c\x01\x09\x07");
+        assert_eq!(Reading::from_item(&reading.to_item()), Some(reading));
+        assert_eq!(Header::read(&mut Reader::new(&reading.to_item())), None, "older members skip it");
+        assert_eq!(Reading::from_item(&written(|out| STAMP.write(out))), None);
+
+        let answer = written(|out| [Found::More, Found::Reading(reading)].iter().for_each(|part| part.write(out)));
+        assert_eq!(answer, b"\x02\x05\xfb\x2c\x01\x09\x07");
+        assert_eq!((Reading::from_answer(&answer), Reading::from_answer(&[MORE])), (Some(reading), None));
+
+        let longest = Reading { since_epoch: u64::MAX, lag: u64::MAX, lag_age: u64::MAX };
+        assert_eq!(written(|out| longest.write(out)).len(), Reading::LEN_MAX);
     }
 
     #[test]

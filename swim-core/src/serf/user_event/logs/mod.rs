@@ -24,7 +24,8 @@ use self::fork::{Forks, event_fingerprint};
 pub(crate) use self::gaps::Ask;
 use self::gaps::Gap;
 use self::log::Log;
-pub(in crate::serf) use self::log::{Content, Entry, Micros, Position, micros};
+pub(crate) use self::log::Micros;
+pub(in crate::serf) use self::log::{Content, Entry, Position, micros};
 pub(in crate::serf) use self::reach::Reach;
 pub(crate) use self::search::Source;
 pub(in crate::serf) use self::sleep::SLEEP_MAX;
@@ -53,11 +54,11 @@ pub(crate) struct Logs {
     retained_bytes_max: usize,
     /// Logs whose last event was sent until then may have been forgotten.
     evicted: Micros,
+    /// The highest Lamport time in the logs that we have forgotten.
+    evicted_ltime: LamportTime,
     swept: Instant,
     credit: Credit,
     known_sum: Option<KnownSum>,
-    /// When the digest of another member has last shown no event that we lack.
-    pub(crate) agreed: Instant,
     /// When [`on_timer`](Self::on_timer) is due, at the latest.
     wake: Option<Instant>,
     /// How long an event normally takes to reach all members.
@@ -123,10 +124,10 @@ impl Logs {
             retention: config.event_retention.as_micros() as Micros,
             retained_bytes_max: config.event_retention_bytes,
             evicted: Micros::MIN,
+            evicted_ltime: LamportTime(0),
             swept: now,
             credit: Credit { left: burst, max: burst, since: micros(now) },
             known_sum: None,
-            agreed: now,
             wake: None,
             settling: SETTLING_MIN,
             reach: Reach::new(now),
@@ -173,13 +174,6 @@ impl Logs {
     pub(super) fn last_aged(&self, now: Instant) -> Option<LamportTime> {
         let aged = self.logs.values().filter(|log| log.done.sent < micros(now) - COMPARED_FOR / 2);
         aged.map(|log| log.done.ltime).max()
-    }
-
-    /// Whether an event must be recent: it is new to us, although its `sender` had long been in reach when we last
-    /// agreed with another member. Time alone shows nothing, because we may have had no digests.
-    pub(super) fn is_recent(&self, stamp: &Stamp<'_>, sender: MemberId) -> bool {
-        let known = self.logs.get(&LogId::of(stamp.name, stamp.generation)).map_or(0, |log| log.done.number);
-        stamp.number > known && self.agreed - self.reach.changed(sender) >= COMPARED_WITHIN
     }
 
     /// The number for our next event.
@@ -405,6 +399,7 @@ impl Logs {
     fn forget(&mut self, logs: &[(Micros, LogId)], until: Micros) {
         for (_, id) in logs {
             let Some(log) = self.logs.remove(id) else { continue };
+            self.evicted_ltime = self.evicted_ltime.max(log.done.ltime);
             self.gaps.remove(id);
             self.forks.others.remove(id);
             self.retained_bytes -= log.retained.iter().map(Entry::size).sum::<usize>();
@@ -508,8 +503,6 @@ fn shrink<T>(queue: &mut VecDeque<T>) {
 
 /// See [`Logs::forgotten`].
 pub(super) const COMPARED_FOR: Micros = EVENT_RETENTION_MAX.as_micros() as Micros;
-/// When a member has been in reach for this long, repair has shown us its log.
-const COMPARED_WITHIN: Duration = Duration::from_secs(10);
 const ALWAYS_NEW_FOR: Micros = 1_000_000;
 const SWEEP_EVERY: Duration = Duration::from_secs(3600);
 /// A log outlives its sender by two days, so 10 000 senders with a deploy a day need up to 40 000.

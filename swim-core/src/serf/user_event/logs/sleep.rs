@@ -1,15 +1,20 @@
-//! The ages of our events after the time of day has jumped ahead (`node/clock.rs`).
+//! The ages of events on a machine whose monotonic clock has stood still.
 //!
-//! If the machine has slept, they are older than they seem, and would pass for new with members that have forgotten
-//! them. If its clock was only set, they are not, and must stay retained. So each log has a *doubt* until the cluster
-//! settles it. Meanwhile, a log that may be forgotten is treated as forgotten.
+//! If our time of day jumps ahead (`node/clock.rs`), our machine may have slept. Our events are then older than they
+//! seem, and would pass for new with members that have forgotten them. If its clock was only set, they are not, and
+//! must stay retained. So each log has a *doubt* until the cluster settles it. Meanwhile, a log that may be forgotten
+//! is treated as forgotten.
+//!
+//! A machine whose time of day has stood still as well sees no jump. Then the others correct the ages that it tells.
 
 use core::cmp::Ordering;
 use core::time::Duration;
 
 use super::log::{Log, Micros, Position, micros};
 use super::{COMPARED_FOR, Logs};
+use crate::serf::user_event::Cursor;
 use crate::time::Instant;
+use crate::wire::serf::event_log::{Header, Reading};
 
 /// The events of a log up to the number `until` may be older by `slept`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -65,6 +70,27 @@ impl Logs {
             log.doubt = Doubt { slept, until: log.held.keys().last().copied().unwrap_or(log.done.number) };
         }
         (self.woke, self.known_sum) = (Some((now, refutations)), None);
+    }
+
+    /// Corrects the age in a header that has come with this `reading`.
+    ///
+    /// A member that was paused for more than a day has logs that we have never known, or have forgotten, and takes
+    /// them for new. As its clock may merely be wrong, the Lamport time of the event has to be old too.
+    pub(crate) fn dated<'a>(
+        &self,
+        now: Instant,
+        cursor: &Cursor,
+        header: Header<'a>,
+        reading: Option<Reading>,
+    ) -> Header<'a> {
+        let lag = reading.map(|reading| cursor.lag.of_other(now, reading));
+        let Some(lag) = lag.filter(|lag| *lag > COMPARED_FOR) else { return header };
+        let is_old = header.ltime < cursor.joined_ltime || header.ltime <= self.evicted_ltime;
+        if is_old && !cursor.is_before_join(now, Position::of(now, &header)) {
+            Header { age: header.age.saturating_add_signed(lag), ..header }
+        } else {
+            header
+        }
     }
 
     /// If the others have declared us failed around the jump, we have indeed slept.

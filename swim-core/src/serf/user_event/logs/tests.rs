@@ -4,9 +4,10 @@ use proptest::prelude::*;
 
 use super::log::ENTRY_OVERHEAD;
 use super::*;
+use crate::time::TimeOfDay;
 use crate::wire::reader::Reader;
 use crate::wire::serf::UserEvent;
-use crate::wire::serf::event_log::{Found, IMPORT, Wanted};
+use crate::wire::serf::event_log::{Found, IMPORT, Reading, Wanted};
 
 const GENERATION: Generation = Generation::new(1, 7);
 
@@ -70,13 +71,37 @@ proptest! {
 }
 
 #[test]
-fn a_new_event_is_recent_only_if_a_digest_has_agreed_long_after_its_sender_came() {
-    let (mut logs, sender) = (logs(&Config::default()), MemberId(1));
-    logs.reach.note_change(at(5000), sender);
-    for (agreed, expected) in [(0, false), (14_999, false), (15_000, true)] {
-        logs.agreed = at(agreed);
-        assert_eq!(logs.is_recent(&header(b"a", 1).stamp, sender), expected, "{agreed} ms");
-    }
+fn a_lag_makes_no_event_owed_that_the_seed_had_unless_we_have_had_time_to_hear_of_all_logs() {
+    let mut cursor = cursor();
+    cursor.lag.set_own(TimeOfDay { since_epoch: Duration::ZERO, at: at(0) });
+    cursor.compare_clocks(at(0), Some(Reading { since_epoch: 300_000_000, lag: 0, lag_age: 0 }));
+    let is_owed = |cursor: &Cursor, millis, ltime, sent: Micros| {
+        cursor.is_owed(at(millis), Position { number: 1, ltime: LamportTime(ltime), sent: sent * 1_000_000 })
+    };
+    assert!(!is_owed(&cursor, 0, 9, -200), "we have met nobody");
+    cursor.meet(at(0), LamportTime(5), true);
+    assert!(is_owed(&cursor, 0, 5, -200) && !is_owed(&cursor, 0, 5, -400));
+    assert!(!is_owed(&cursor, 60_000, 4, -200));
+    assert!(is_owed(&cursor, 60_001, 4, -200) && !is_owed(&cursor, 60_001, 4, -400));
+}
+
+#[test]
+fn an_event_is_older_than_it_seems_if_it_may_have_stood_still_with_its_informant_for_a_day() {
+    let (mut logs, mut cursor, day) = (logs(&Config::default()), cursor(), COMPARED_FOR as u64);
+    cursor.lag.set_own(TimeOfDay { since_epoch: Duration::from_micros(3 * day), at: at(0) });
+    cursor.meet(at(0), LamportTime(5), true);
+    let age_of = |logs: &Logs, number, age, behind| {
+        let reading = Reading { since_epoch: 3 * day + 1_000_000 - behind, lag: 0, lag_age: 0 };
+        logs.dated(at(1000), &cursor, Header { age, ..header(b"a", number) }, Some(reading)).age
+    };
+    assert_eq!(age_of(&logs, 4, 7, 2 * day), 2 * day + 7);
+    assert_eq!(age_of(&logs, 4, 7, day), 7, "our seed would have known its log");
+    assert_eq!(age_of(&logs, 4, 2_000_000, 2 * day), 2_000_000, "our snapshot may lack it");
+    assert_eq!(age_of(&logs, 5, 7, 2 * day), 7, "it is later than our join");
+
+    arrive(&mut logs, at(0), &Header { ltime: LamportTime(9), ..header(b"a", 1) }, 1);
+    logs.forget(&[(0, id(b"a"))], 0);
+    assert_eq!([9, 10].map(|number| age_of(&logs, number, 7, 2 * day)), [2 * day + 7, 7]);
 }
 
 #[test]
@@ -155,6 +180,7 @@ fn an_answer_shows_what_is_not_there() {
             Found::Event(event, _) => alloc::format!("{}", event.ltime),
             Found::Dropped(_) => "dropped".into(),
             Found::More => "more".into(),
+            Found::Reading(_) => "reading".into(),
             Found::Pending(_) => "pending".into(),
         });
         parts.collect::<Vec<_>>().join(", ")
