@@ -1,5 +1,7 @@
 //! One member is away while another sends events. Back again, it must get each of them, or be told.
 
+use core::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::delivery::{GAP_WAIT, say};
@@ -13,6 +15,8 @@ pub(super) enum Absence {
     Stopped,
     /// All its clocks stand still, for longer than it has been a member.
     Frozen,
+    /// The same, but all others restart before the events, so that nobody remembers the member or accuses it.
+    FrozenInDeploy,
     /// It is cut off. The events may be merged, but are too far apart for that.
     CutOff,
 }
@@ -22,7 +26,7 @@ impl Absence {
         let is_possible = match self {
             Self::Stopped => script.snapshots,
             // A lease needs a clock that runs.
-            Self::Frozen => !script.election,
+            Self::Frozen | Self::FrozenInDeploy => !script.election,
             Self::CutOff => true,
         };
         is_possible && script.members <= 12
@@ -34,6 +38,7 @@ impl Operator<'_> {
         let away = self.machine_in(place).to_owned();
         let sending = (place + 1) % self.script.members;
         let pause = self.sim.clock() - self.all.borrow().running[&away].started + secs(120);
+        let others = Vec::from_iter((0..self.script.members).filter(|other| *other != place));
         match absence {
             Absence::Stopped => {
                 self.stop(place, Stop::Shutdown).await;
@@ -43,6 +48,17 @@ impl Operator<'_> {
                 self.cut(&[&away], pause);
                 self.sim.freeze(&away, pause);
                 self.wait(secs(10)).await?;
+            }
+            Absence::FrozenInDeploy => {
+                let pause = pause + DEPLOY_STEP * others.len() as u32;
+                self.cut(&[&away], pause);
+                self.sim.freeze(&away, pause);
+                self.wait(secs(10)).await?;
+                for &other in &others {
+                    self.stop(other, Stop::Shutdown).await;
+                    self.bring_back(other, Back::Same).await;
+                    self.wait(DEPLOY_STEP).await?;
+                }
             }
             Absence::CutOff => self.cut(&[&away], secs(20)),
         }
@@ -63,12 +79,12 @@ impl Operator<'_> {
         };
         match absence {
             Absence::Stopped => {
-                for other in (0..self.script.members).filter(|other| *other != place) {
+                for other in others {
                     self.renew(other).await?;
                 }
                 self.bring_back(place, Back::Same).await;
             }
-            Absence::Frozen => self.wait(pause - secs(30)).await?,
+            Absence::Frozen | Absence::FrozenInDeploy => self.wait(pause - secs(30)).await?,
             Absence::CutOff => {}
         }
         self.sim.heal();
@@ -90,5 +106,6 @@ impl Operator<'_> {
     }
 }
 
+const DEPLOY_STEP: Duration = Duration::from_secs(30);
 /// The name of the events that may be merged.
 pub(super) const PURGE: &[u8] = b"purge";

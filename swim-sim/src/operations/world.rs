@@ -323,7 +323,8 @@ impl World {
         // A lease needs a clock that runs.
         setting.freezes = dealer.deal("freezes", &[false, true]) && !script.election;
         setting.is_from_serf = dealer.deal("from-serf", &[false, false, true]) && script.snapshots;
-        let absences = [None, None, Some(Absence::Stopped), Some(Absence::Frozen), Some(Absence::CutOff)];
+        let absences =
+            [None, Some(Absence::FrozenInDeploy), Some(Absence::Stopped), Some(Absence::Frozen), Some(Absence::CutOff)];
         if let Some(absence) = dealer.deal("absence", &absences).filter(|it| it.suits(&script)) {
             scenes.insert(0, (Act::Absence(seed as usize % members, absence), None));
         }
