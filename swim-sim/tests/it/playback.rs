@@ -136,3 +136,15 @@ fn a_reader_that_comes_after_the_end_does_not_wait() {
         assert_eq!((playback.events().count().await, playback.watch().count().await), (0, 1));
     });
 }
+
+#[test]
+fn the_lists_in_a_recording_of_0_1_5_keep_opening() {
+    let recording = Recording::open("../compat/files/40f5d258/recording").unwrap();
+    let (lacks, lists) = block_on(1, async {
+        let playback = recording.play().unwrap();
+        (playback.lacks().join("\n"), playback.watch().collect::<Vec<_>>().await)
+    });
+    assert!(!lacks.contains("before 0.1.5") && lists.iter().any(|list| list.len() == 4), "{lacks}");
+    let last = Vec::from_iter(lists.last().unwrap().iter().map(|it| (it.name.to_string(), it.value("shards"))));
+    assert_eq!(last, [("a".to_owned(), Some(&b"1-9"[..])), ("b".to_owned(), None)]);
+}
