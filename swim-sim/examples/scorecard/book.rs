@@ -145,8 +145,10 @@ impl Book {
         let running = Vec::from_iter((0..self.processes.len()).filter(|id| self.processes[*id].ended.is_none()));
         for &own in &running {
             for &sender in &running {
-                self.count_lost(own, sender, Kind::Event);
-                self.count_lost(own, sender, Kind::Value);
+                for kind in [Kind::Event, Kind::Value] {
+                    let has = self.processes[own].has(kind, sender).unwrap_or(0);
+                    self.count_lost(own, sender, kind, has..self.processes[sender].sent[kind as usize].len());
+                }
             }
         }
         self.processes.clear();
@@ -191,6 +193,10 @@ impl Book {
         let sender = (head >> 32) as usize;
         let number = (head & 0xffff_ffff) as usize;
         let before = self.processes[own].has(kind, sender).replace(number).unwrap_or(0);
+        // Until a process is synced, its first event of a sender may have any number.
+        if matches!(kind, Kind::Event) && self.processes[own].ready.is_some() {
+            self.count_lost(own, sender, kind, before..number - 1);
+        }
         // A value also stands for those that it has replaced.
         let delivered = match kind {
             Kind::Event => number - 1..number,
@@ -239,10 +245,9 @@ impl Book {
         }
     }
 
-    /// Counts the last messages of `sender` that `own` is owed, and lacks.
-    fn count_lost(&mut self, own: usize, sender: usize, kind: Kind) {
-        let has = self.processes[own].has(kind, sender).unwrap_or(0);
-        for index in has..self.processes[sender].sent[kind as usize].len() {
+    /// Counts those of the `lacking` messages of `sender` that `own` is owed.
+    fn count_lost(&mut self, own: usize, sender: usize, kind: Kind, lacking: Range<usize>) {
+        for index in lacking {
             let sent = self.processes[sender].sent[kind as usize][index];
             if self.processes[own].ready.is_none_or(|ready| ready <= sent) {
                 self.row_at(sent).lost += 1;

@@ -14,10 +14,10 @@ mod stage;
 mod table;
 mod topology;
 
-use std::fs;
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::{fs, thread};
 
 use clap::builder::{PossibleValuesParser, RangedU64ValueParser};
 use clap::{Parser, value_parser};
@@ -41,12 +41,12 @@ struct Args {
     /// Play these scenes instead of each deployment's own
     #[arg(long, value_delimiter = ',', ignore_case = true)]
     scenes: Vec<Scene>,
-    /// The seeds [default: 1,2,3, and with --against 1 to 10]
+    /// The seeds [default: 1,2,3, and with --against 1 to 5]
     #[arg(long, value_delimiter = ',')]
     seeds: Vec<u64>,
-    /// List the cells that are clearly worse than in this table with every seed, and exit with 1 if there are any
+    /// List the cells that are clearly worse than in this table, and exit with 1 if there are any; may be repeated
     #[arg(long, value_name = "TABLE")]
-    against: Option<PathBuf>,
+    against: Vec<PathBuf>,
     /// Change the number of members
     #[arg(long, value_parser = RangedU64ValueParser::<usize>::new().range(3..=5000))]
     members: Option<usize>,
@@ -73,13 +73,7 @@ struct Args {
 fn main() -> ExitCode {
     let args = Args::parse();
     let out = &mut io::stdout();
-    let outcome = match &args.against {
-        Some(path) => fs::read_to_string(path)
-            .and_then(|text| text.parse().map_err(io::Error::other))
-            .map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
-            .and_then(|old| args.compare(&old, out)),
-        None => args.print(out),
-    };
+    let outcome = if args.against.is_empty() { args.print(out) } else { args.compare(out) };
     outcome.unwrap_or_else(|error| {
         eprintln!("scorecard: {error}");
         ExitCode::from(2)
@@ -91,37 +85,49 @@ impl Args {
         writeln!(out, "{}", table::heading())?;
         for deployment in self.chosen() {
             writeln!(out, "# {}", deployment.limits())?;
-            let mut worst = Table::default();
-            for seed in self.seeds_or(&[1, 2, 3]) {
-                worst.merge(self.play(deployment, *seed), f64::max);
-            }
-            write!(out, "{worst}")?;
+            write!(out, "{}", Table::worst(&self.play_all(deployment, self.seeds_or(&[1, 2, 3]))))?;
         }
         Ok(ExitCode::SUCCESS)
     }
 
-    /// One lost packet or one choice of a victim can decide a longest time, so a cell counts as worse only if it is with
-    /// every seed. Further seeds cannot change the verdict once no such cell is left, and are not played.
-    fn compare(&self, old: &Table, out: &mut impl Write) -> io::Result<ExitCode> {
+    fn compare(&self, out: &mut impl Write) -> io::Result<ExitCode> {
+        let old = self.against.iter().map(|path| read(path)).collect::<io::Result<Vec<_>>>()?;
+        let worse_cells = |new: Table| {
+            let mut all = Vec::new();
+            for (path, old) in self.against.iter().zip(&old) {
+                let cells = new.worse_than(old).map_err(io::Error::other)?;
+                all.extend(cells.iter().map(|cell| format!("{cell} ({})", path.display())));
+            }
+            io::Result::Ok(all)
+        };
         let mut verdict = ExitCode::SUCCESS;
         for deployment in self.chosen() {
-            let mut best = Table::default();
-            let mut played = Vec::new();
-            for seed in self.seeds_or(&[1, 2, 3, 4, 5, 6, 7, 8, 9, 10]) {
-                best.merge(self.play(deployment, *seed), f64::min);
-                played.push(seed);
-                if best.worse_than(old).map_err(io::Error::other)?.is_empty() {
-                    break;
-                }
+            let mut seeds = self.play_all(deployment, self.seeds_or(&[1, 2, 3]));
+            // If three of the five seeds are within all bounds, so is the median.
+            if self.seeds.is_empty() && !worse_cells(Table::worst(&seeds))?.is_empty() {
+                seeds.extend(self.play_all(deployment, &[4, 5]));
             }
-            let worse = best.worse_than(old).map_err(io::Error::other)?;
-            writeln!(out, "{}: {} cells are clearly worse with the seeds {played:?}", deployment.name, worse.len())?;
+            let worse = worse_cells(Table::typical(&seeds))?;
+            writeln!(out, "{}: {} cells are clearly worse with {} seeds", deployment.name, worse.len(), seeds.len())?;
             for cell in worse {
                 writeln!(out, "  {cell}")?;
                 verdict = ExitCode::FAILURE;
             }
         }
         Ok(verdict)
+    }
+
+    fn play_all(&self, deployment: Deployment, seeds: &[u64]) -> Vec<Table> {
+        // The lines about slow deliveries do not name their seed.
+        let at_once = if self.slower.is_some() { 1 } else { SEEDS_AT_ONCE };
+        let mut tables = Vec::new();
+        for seeds in seeds.chunks(at_once) {
+            thread::scope(|scope| {
+                let runs = Vec::from_iter(seeds.iter().map(|seed| scope.spawn(move || self.play(deployment, *seed))));
+                tables.extend(runs.into_iter().map(|run| run.join().expect("the simulation has panicked")));
+            });
+        }
+        tables
     }
 
     fn play(&self, deployment: Deployment, seed: u64) -> Table {
@@ -162,3 +168,10 @@ impl Args {
         if self.seeds.is_empty() { default } else { &self.seeds }
     }
 }
+
+fn read(path: &Path) -> io::Result<Table> {
+    let table = fs::read_to_string(path).and_then(|text| text.parse().map_err(io::Error::other));
+    table.map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
+}
+
+const SEEDS_AT_ONCE: usize = 3;

@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use self::Bound::{Slack, Zero};
 use crate::book::Kind::{Event, Value};
 
 /// The measurements of one scene. `docs/testing.md` says what each means.
@@ -59,34 +60,42 @@ impl Row {
 
 pub(crate) struct Column {
     pub(crate) name: &'static str,
-    /// A cell is clearly worse if it exceeds 1.5 times the old one by more than this.
-    pub(crate) slack: f64,
+    pub(crate) bound: Bound,
     pub(crate) cell: fn(&mut Row) -> f64,
+}
+
+/// When a cell is clearly worse than an old one.
+#[derive(Clone, Copy)]
+pub(crate) enum Bound {
+    /// If the median of the seeds exceeds 1.5 times the old cell by more than this.
+    Slack(f64),
+    /// If it is not 0 with any seed.
+    Zero,
 }
 
 #[rustfmt::skip]
 pub(crate) const COLUMNS: &[Column] = &[
-    Column { name: "ev-p50",   slack: 2.0,   cell: |row| quantile(&mut row.deliveries[Event as usize].delays, 0.5) },
-    Column { name: "ev-p99",   slack: 20.0,  cell: |row| quantile(&mut row.deliveries[Event as usize].delays, 0.99) },
-    Column { name: "ev-max",   slack: 100.0, cell: |row| quantile(&mut row.deliveries[Event as usize].delays, 1.0) },
-    Column { name: "val-p50",  slack: 5.0,   cell: |row| quantile(&mut row.deliveries[Value as usize].delays, 0.5) },
-    Column { name: "val-p99",  slack: 20.0,  cell: |row| quantile(&mut row.deliveries[Value as usize].delays, 0.99) },
-    Column { name: "val-max",  slack: 100.0, cell: |row| quantile(&mut row.deliveries[Value as usize].delays, 1.0) },
-    Column { name: "ev-back",  slack: 200.0, cell: |row| millis(row.deliveries[Event as usize].back.0) },
-    Column { name: "val-back", slack: 200.0, cell: |row| millis(row.deliveries[Value as usize].back.0) },
-    Column { name: "listed",   slack: 600.0, cell: |row| millis(row.listed.0) },
-    Column { name: "val-1st",  slack: 600.0, cell: |row| millis(row.first_value.0) },
-    Column { name: "gone",     slack: 50.0,  cell: |row| millis(row.gone.0) },
-    Column { name: "leave",    slack: 50.0,  cell: |row| millis(row.leave.0) },
-    Column { name: "no-lead",  slack: 350.0, cell: |row| millis(row.leaderless) },
-    Column { name: "refused",  slack: 0.0,   cell: |row| row.refused as f64 },
-    Column { name: "missed",   slack: 0.0,   cell: |row| row.missed as f64 },
-    Column { name: "lost",     slack: 0.0,   cell: |row| row.lost as f64 },
-    Column { name: "false",    slack: 0.0,   cell: |row| row.false_failures as f64 },
-    Column { name: "kB/s",     slack: 1.0,   cell: |row| mean(&row.kilobytes) },
-    Column { name: "kB/s-max", slack: 5.0,   cell: |row| quantile(&mut row.kilobytes, 1.0) },
-    Column { name: "pk/s",     slack: 5.0,   cell: |row| mean(&row.packets) },
-    Column { name: "pk/s-max", slack: 25.0,  cell: |row| quantile(&mut row.packets, 1.0) },
+    Column { name: "ev-p50",   bound: Slack(2.0),   cell: |row| quantile(&mut row.deliveries[Event as usize].delays, 0.5) },
+    Column { name: "ev-p99",   bound: Slack(20.0),  cell: |row| quantile(&mut row.deliveries[Event as usize].delays, 0.99) },
+    Column { name: "ev-max",   bound: Slack(100.0), cell: |row| quantile(&mut row.deliveries[Event as usize].delays, 1.0) },
+    Column { name: "val-p50",  bound: Slack(5.0),   cell: |row| quantile(&mut row.deliveries[Value as usize].delays, 0.5) },
+    Column { name: "val-p99",  bound: Slack(20.0),  cell: |row| quantile(&mut row.deliveries[Value as usize].delays, 0.99) },
+    Column { name: "val-max",  bound: Slack(100.0), cell: |row| quantile(&mut row.deliveries[Value as usize].delays, 1.0) },
+    Column { name: "ev-back",  bound: Slack(200.0), cell: |row| millis(row.deliveries[Event as usize].back.0) },
+    Column { name: "val-back", bound: Slack(200.0), cell: |row| millis(row.deliveries[Value as usize].back.0) },
+    Column { name: "listed",   bound: Slack(600.0), cell: |row| millis(row.listed.0) },
+    Column { name: "val-1st",  bound: Slack(600.0), cell: |row| millis(row.first_value.0) },
+    Column { name: "gone",     bound: Slack(50.0),  cell: |row| millis(row.gone.0) },
+    Column { name: "leave",    bound: Slack(50.0),  cell: |row| millis(row.leave.0) },
+    Column { name: "no-lead",  bound: Slack(350.0), cell: |row| millis(row.leaderless) },
+    Column { name: "refused",  bound: Slack(0.0),   cell: |row| row.refused as f64 },
+    Column { name: "missed",   bound: Zero,         cell: |row| row.missed as f64 },
+    Column { name: "lost",     bound: Zero,         cell: |row| row.lost as f64 },
+    Column { name: "false",    bound: Zero,         cell: |row| row.false_failures as f64 },
+    Column { name: "kB/s",     bound: Slack(1.0),   cell: |row| mean(&row.kilobytes) },
+    Column { name: "kB/s-max", bound: Slack(5.0),   cell: |row| quantile(&mut row.kilobytes, 1.0) },
+    Column { name: "pk/s",     bound: Slack(5.0),   cell: |row| mean(&row.packets) },
+    Column { name: "pk/s-max", bound: Slack(25.0),  cell: |row| quantile(&mut row.packets, 1.0) },
 ];
 
 fn millis(time: Duration) -> f64 {
@@ -98,7 +107,7 @@ fn mean(values: &[f64]) -> f64 {
 }
 
 /// 0 if there are no values.
-fn quantile(values: &mut [f64], share: f64) -> f64 {
+pub(crate) fn quantile(values: &mut [f64], share: f64) -> f64 {
     let Some(last) = values.len().checked_sub(1) else { return 0.0 };
     *values.select_nth_unstable_by((last as f64 * share).round() as usize, f64::total_cmp).1
 }

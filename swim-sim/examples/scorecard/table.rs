@@ -3,7 +3,7 @@
 use core::fmt;
 use core::str::FromStr;
 
-use crate::row::{COLUMNS, Row};
+use crate::row::{Bound, COLUMNS, Row, quantile};
 
 /// Lines with a label and a cell for each column.
 #[derive(Debug, Default, PartialEq)]
@@ -16,17 +16,17 @@ impl Table {
         self.lines.push((label, COLUMNS.iter().map(|column| (column.cell)(&mut row)).collect()));
     }
 
-    /// Takes in the same lines from another seed. `choose` picks one of two cells.
-    pub(crate) fn merge(&mut self, other: Self, choose: fn(f64, f64) -> f64) {
-        if self.lines.is_empty() {
-            *self = other;
-            return;
-        }
-        for ((_, cells), (_, others)) in self.lines.iter_mut().zip(other.lines) {
-            for (cell, other) in cells.iter_mut().zip(others) {
-                *cell = choose(*cell, other);
-            }
-        }
+    /// The worst of each cell among these tables, which have the same lines.
+    pub(crate) fn worst(seeds: &[Self]) -> Self {
+        Self::combine(seeds, |_| 1.0)
+    }
+
+    /// What is compared: the worst count of faults, and the median of all else.
+    pub(crate) fn typical(seeds: &[Self]) -> Self {
+        Self::combine(seeds, |bound| match bound {
+            Bound::Slack(_) => 0.5,
+            Bound::Zero => 1.0,
+        })
     }
 
     /// Describes each cell that is clearly worse than in `old`. Fails if `old` lacks a line.
@@ -37,12 +37,28 @@ impl Table {
                 return Err(format!("the old table has no line {label}"));
             };
             for ((column, cell), old_cell) in COLUMNS.iter().zip(cells).zip(old_cells) {
-                if *cell > old_cell * 1.5 + column.slack {
+                let limit = match column.bound {
+                    Bound::Slack(slack) => old_cell * 1.5 + slack,
+                    Bound::Zero => 0.0,
+                };
+                if *cell > limit {
                     worse.push(format!("{label} {}: {} -> {}", column.name, show(*old_cell), show(*cell)));
                 }
             }
         }
         Ok(worse)
+    }
+
+    /// Takes the quantile of each cell that `share` gives for its column.
+    fn combine(seeds: &[Self], share: fn(Bound) -> f64) -> Self {
+        let mut lines = seeds[0].lines.clone();
+        for (line, (_, cells)) in lines.iter_mut().enumerate() {
+            for (column, cell) in cells.iter_mut().enumerate() {
+                let mut all = Vec::from_iter(seeds.iter().map(|seed| seed.lines[line].1[column]));
+                *cell = quantile(&mut all, share(COLUMNS[column].bound));
+            }
+        }
+        Self { lines }
     }
 }
 
@@ -97,8 +113,12 @@ mod tests {
     use crate::deployments::DEPLOYMENTS;
 
     fn with_gone(millis: u64) -> Table {
+        with(|row| row.gone.note(swim_sim::ms(millis)))
+    }
+
+    fn with(change: impl FnOnce(&mut Row)) -> Table {
         let mut row = Row::default();
-        row.gone.note(swim_sim::ms(millis));
+        change(&mut row);
         let counters = ["datagrams_sent", "bytes_sent", "stream_bytes_sent", "tunnel_packets_sent"];
         row.note_counters(&counters.map(|name| (name, 0)).into(), swim_sim::secs(1));
         let mut table = Table::default();
@@ -115,11 +135,17 @@ mod tests {
 
     #[test]
     fn seeds_are_merged_cell_by_cell() {
-        let mut table = Table::default();
-        for millis in [20, 30, 10] {
-            table.merge(with_gone(millis), f64::max);
+        let seeds = [20, 30, 10].map(with_gone);
+        assert_eq!([Table::worst(&seeds), Table::typical(&seeds)], [30, 20].map(with_gone));
+    }
+
+    #[test]
+    fn a_fault_with_one_seed_is_worse_whatever_the_old_table_says() {
+        let faults: [fn(&mut Row); 3] = [|row| row.missed = 1, |row| row.lost = 1, |row| row.false_failures = 1];
+        for fault in faults {
+            let typical = Table::typical(&[with_gone(0), with(fault), with_gone(0)]);
+            assert_eq!(typical.worse_than(&with(fault)).unwrap().len(), 1);
         }
-        assert_eq!(table, with_gone(30));
     }
 
     #[test]
