@@ -10,12 +10,18 @@ fn play_all(folder: &str) {
     let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).expect("the folder exists");
     let paths = Vec::from_iter(entries.flatten().map(|entry| entry.path()).filter(|path| path.is_file()));
     assert!(!paths.is_empty());
-    for path in paths {
-        let world: World = fs::read_to_string(&path).expect("it is text").parse().expect("it is a world");
-        let report = world.run();
-        assert_eq!(report.broken, [], "{}", path.display());
-        report.late.iter().for_each(|late| println!("{} is late: {late}", path.display()));
-    }
+    std::thread::scope(|scope| {
+        for half in paths.chunks(paths.len().div_ceil(2)) {
+            scope.spawn(move || half.iter().for_each(|path| play(path)));
+        }
+    });
+}
+
+fn play(path: &Path) {
+    let world: World = fs::read_to_string(path).expect("it is text").parse().expect("it is a world");
+    let report = world.run();
+    assert_eq!(report.broken, [], "{}", path.display());
+    report.late.iter().for_each(|late| println!("{} is late: {late}", path.display()));
 }
 
 #[test]
