@@ -38,6 +38,10 @@ SUITE = [
     ("transport.rs", "QueryAnswer::AllAnswered => panic!", "_ => panic!"),
 ]
 
+# Lines that the agent has printed only since some release. The released tests compare whole outputs, so they get them
+# without these lines.
+ADDED_LINES = {"stdout": [" is in use. Waiting "], "stderr": ["not store their keys"]}
+
 
 def toml(value):
     """Formats a value as TOML. Strings and lists have the same form as in JSON."""
@@ -116,6 +120,7 @@ def prepare(today, tree):
     (tree / HOME / "Cargo.toml").write_text("\n".join(lines) + "\n")
     (tree / HOME / "released.rs").touch()
     suite(tree / "swim-driver")
+    hide_added_lines(tree / HOME / "tests/it")
 
     root = (today / "Cargo.toml").read_text()
     members = f'members = [\n    "{tree.name}/{HOME}",\n    "{tree.name}/swim-driver",'
@@ -126,6 +131,19 @@ def prepare(today, tree):
     (workspace / "Cargo.lock").write_text((today / "Cargo.lock").read_text())
     for crate in CRATES:
         (workspace / crate).symlink_to(today / crate)
+
+
+def hide_added_lines(tests: Path) -> None:
+    """Filters the output of commands, except for the lines that these tests know."""
+    sources = "".join(path.read_text() for path in tests.rglob("*.rs"))
+    filters = [
+        f"let {output}: String = {output}.split_inclusive('\\n').filter(|it| !it.contains({toml(text)})).collect(); "
+        for output, texts in ADDED_LINES.items()
+        for text in texts
+        if text not in sources
+    ]
+    support, result = tests / "support.rs", "Finished { code: child.wait().unwrap().code(), stdout, stderr }"
+    support.write_text(support.read_text().replace(result, "".join(filters) + result))
 
 
 def suite(driver):

@@ -2,6 +2,7 @@
 
 import re
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 
 
 @dataclass(frozen=True)
@@ -47,6 +48,11 @@ class Difference:
             value = "more" if self.new.value > self.old.value else "less"
         return f"{self.scene}: {self.observation}: {value}"
 
+    def is_called(self, name: str) -> bool:
+        """Only the scene in `name` may be a pattern."""
+        pattern, _, rest = name.partition(": ")
+        return fnmatchcase(self.scene, pattern) and self.name() == f"{self.scene}: {rest}"
+
     def __str__(self) -> str:
         if isinstance(self.new, Amount):
             return f'"{self.name()}" ({self.new}, was {self.old})'
@@ -71,8 +77,11 @@ class Corrections:
         lines = re.findall(r'^(\w+) "(.+?)" (\S.*)$', text, re.MULTILINE)
         self.reasons: dict[str, str] = {name: reason for commit, name, reason in lines if commit == release}
 
+    def reason(self, difference: Difference) -> str | None:
+        return next((reason for name, reason in self.reasons.items() if difference.is_called(name)), None)
+
     def breaks(self, differences: list[Difference]) -> list[Difference]:
-        return [it for it in differences if not it.is_addition() and it.name() not in self.reasons]
+        return [it for it in differences if not it.is_addition() and not self.reason(it)]
 
     def unused(self, differences: list[Difference]) -> list[str]:
-        return sorted(self.reasons.keys() - {it.name() for it in differences})
+        return sorted(name for name in self.reasons if not any(it.is_called(name) for it in differences))

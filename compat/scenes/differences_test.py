@@ -27,6 +27,12 @@ class Differences(unittest.TestCase):
         self.assertEqual(breaks(old, old | {"member m3": "left"}), ["undock: member m3: left"])
         self.assertEqual(breaks(old, moved | {"member m2": "failed"}), ["undock: member m2: failed"])
 
+    def test_only_the_scene_may_be_a_pattern(self) -> None:
+        corrections = Corrections('old "*: warning: absent" why\nold "dock.*: member: *" why', "old")
+        found = compare("dock.kill", {"warning": "at m1", "member": "alive"}, {"member": "failed"})
+        self.assertEqual([it.name() for it in corrections.breaks(found)], ["dock.kill: member: failed"])
+        self.assertEqual(corrections.unused(found), ["dock.*: member: *"])
+
     def test_a_line_needs_a_reason(self) -> None:
         self.assertEqual(breaks({"warning isolated": "logged"}, {}), ["undock: warning isolated: absent"])
 

@@ -78,6 +78,12 @@ class Host:
         await self.ip(*commands)
         return self
 
+    async def plug_again(self, device: str, address: str, metric: int | None = None) -> None:
+        """The new interface has another hardware address, so the other hosts must forget the old one."""
+        await self.plug(device, address, metric)
+        for host in self.site.hosts:
+            await host.ip("neigh flush all")
+
     async def install_docker(self) -> Self:
         await self.ip("link add name docker0 up type bridge", "address add 172.17.0.1/16 dev docker0")
         return self

@@ -142,6 +142,13 @@ class Member:
         events = [line.split() for line in self.lines("changes")]
         return {name: f"{STATUS_AFTER[event]} at {address}" for event, name, address, *_ in events}
 
+    def history(self) -> dict[str, list[str]]:
+        """All that the handler has got about each member, in order."""
+        changes: dict[str, list[str]] = {}
+        for event, name, address, *_ in map(str.split, self.lines("changes")):
+            changes.setdefault(name, []).append(f"{event.removeprefix('member-')} {address}")
+        return changes
+
     def warnings(self) -> set[str]:
         """The kinds of warnings and errors: the name of the log event, or else the first words."""
         records = [json.loads(line) for line in self.lines("log") if line.startswith("{")]

@@ -1,6 +1,7 @@
 """The scenes: each act on each kind of host, and some that need hosts of their own.
 
-A scene expects nothing. It acts, and then waits for as long as a reaction could take to begin.
+A scene expects nothing. It acts, and then waits for as long as a reaction could take to begin. If the act
+lasts, the scene also says how to undo it.
 """
 
 import json
@@ -27,6 +28,10 @@ async def hosts(stage: Stage, subnet: str, count: int = 3) -> list[Host]:
 
 async def plain(stage: Stage) -> list[Member]:
     return await stage.cluster(await hosts(stage, "10.0.0"), "10.0.0.1")
+
+
+async def serfs_wire(stage: Stage) -> list[Member]:
+    return await stage.cluster(await hosts(stage, "10.0.0"), "10.0.0.1", wire="serf")
 
 
 async def docker(stage: Stage) -> list[Member]:
@@ -60,28 +65,41 @@ async def nothing(stage: Stage, member: Member) -> None:
 
 async def address_comes(stage: Stage, member: Member) -> None:
     await member.host.plug("wg0", "10.8.0.3", metric=50)
+    stage.undo_by(lambda: member.host.ip("link del wg0"))
     await sleep(10)
 
 
 async def address_goes(stage: Stage, member: Member) -> None:
     await member.host.ip("link del eth0")
+    stage.undo_by(lambda: member.host.plug_again("eth0", f"{member.host.subnets['eth0']}.3", metric=100))
     await sleep(20)
 
 
 async def new_lease(stage: Stage, member: Member) -> None:
-    """The host and its name get another address. The old one goes when the agent has had the time to notice."""
-    subnet = member.host.subnets["eth0"]
-    await member.host.ip(f"address add {subnet}.13/24 dev eth0 metric 100")
-    stage.site.name(m3=f"{subnet}.13")
-    await sleep(15)
-    await member.host.ip(f"address del {subnet}.3/24 dev eth0")
+    await change_lease(stage, member.host, old=3, new=13)
+    stage.undo_by(lambda: change_lease(stage, member.host, old=13, new=3))
     await sleep(10)
+
+
+async def change_lease(stage: Stage, host: Host, old: int, new: int) -> None:
+    """The host and its name get another address. The old one goes when the agent has had the time to notice."""
+    subnet = host.subnets["eth0"]
+    await host.ip(f"address add {subnet}.{new}/24 dev eth0 metric 100")
+    stage.site.name(m3=f"{subnet}.{new}")
+    await sleep(15)
+    await host.ip(f"address del {subnet}.{old}/24 dev eth0")
 
 
 async def reload(stage: Stage, member: Member) -> None:
-    member.configure(event_handlers=[*member.settings["event_handlers"], "user=touch reloaded"])
-    member.signal(SIGHUP)
+    handlers = member.settings["event_handlers"]
+    await reconfigure(member, event_handlers=[*handlers, "user=touch reloaded-$SERF_USER_EVENT"])
+    stage.undo_by(lambda: reconfigure(member, event_handlers=handlers))
     await sleep(10)
+
+
+async def reconfigure(member: Member, **settings: list[str]) -> None:
+    member.configure(**settings)
+    member.signal(SIGHUP)
 
 
 async def second_start(stage: Stage, member: Member) -> None:
@@ -125,8 +143,8 @@ async def reload_with_other_seeds(stage: Stage) -> None:
     six = await hosts(stage, "10.0.0", 6)
     *_, member = await stage.cluster(six[:3], "10.0.0.1")
     await stage.cluster(six[3:], "10.0.0.4")
-    member.configure(retry_join=["10.0.0.4"])
-    member.signal(SIGHUP)
+    await reconfigure(member, retry_join=["10.0.0.4"])
+    stage.undo_by(lambda: reconfigure(member, retry_join=["10.0.0.1"]))
     await sleep(80)
 
 
@@ -135,6 +153,7 @@ async def undocked_laptop(stage: Stage) -> None:
     *others, laptop = await hosts(stage, "10.0.0")
     await stage.cluster([*others, await laptop.plug("wlan0", "10.0.0.6", metric=600)], "10.0.0.1")
     await laptop.ip("link del eth0")
+    stage.undo_by(lambda: laptop.plug_again("eth0", "10.0.0.3", metric=100))
     await sleep(20)
 
 
@@ -142,10 +161,47 @@ async def public_lease(stage: Stage) -> None:
     """A host changes from a private network to one with public addresses."""
     await stage.site.router("10.0.0", "198.51.100")
     *_, laptop = await plain(stage)
-    # In this order, because chance would decide what the agent notices in a gap between the two addresses.
     await laptop.host.plug("wlan0", "198.51.100.3", metric=600)
-    await laptop.host.ip("address flush dev eth0")
+    await laptop.host.ip("link del eth0")
+    stage.undo_by(lambda: laptop.host.plug_again("eth0", "10.0.0.3", metric=100))
     await sleep(20)
+
+
+async def public_lease_after_gap(stage: Stage) -> None:
+    """The same, but the host has no address in between."""
+    await stage.site.router("10.0.0", "198.51.100")
+    *_, laptop = await plain(stage)
+    await laptop.host.ip("link del eth0")
+    await sleep(20)
+    await laptop.host.plug("wlan0", "198.51.100.3", metric=600)
+    await stage.recover()
+
+
+async def vpn_restart(stage: Stage, **settings: str) -> None:
+    """Servers reach each other only through a VPN. That of one is gone for a while, and returns with its address."""
+    servers = [await stage.site.host(f"{subnet}.1") for subnet in ("192.0.2", "198.51.100", "203.0.113")]
+    for number, server in enumerate(servers, 1):
+        await server.plug("wg0", f"10.8.0.{number}")
+    await stage.cluster(servers, "10.8.0.1", **settings)
+    await servers[2].ip("address flush dev wg0")
+    await sleep(22)
+    await servers[2].ip("address add 10.8.0.3/24 dev wg0")
+    await stage.recover()
+
+
+async def walled_pod(stage: Stage) -> None:
+    """Two pods have one name. A firewall drops all that comes to the second."""
+    first, second = await hosts(stage, "10.0.0", 2)
+    stage.site.name(pods="10.0.0.1")
+    await stage.start(first, retry_join=["10.0.0.1"])
+    stage.site.name(**{"pods second": "10.0.0.2"})
+    await second.shell('nft "table wall { chain input { type filter hook input priority 0; iifname eth0 drop; }; }"')
+    pod = await stage.start(second, retry_join=["pods"])
+    stage.undo_by(lambda: stage.until_joined(stage.members))
+    stage.undo_by(lambda: second.shell("nft delete table wall"))
+    probe = await pod.command("ready", "-timeout=30s")
+    await probe.communicate()
+    stage.notes["exit code of ready"] = str(probe.returncode)
 
 
 async def link_down(stage: Stage) -> None:
@@ -155,13 +211,19 @@ async def link_down(stage: Stage) -> None:
     await laptop.plug("wlan0", "10.0.2.3", metric=600)
     await stage.cluster([*await hosts(stage, "10.0.0", 2), await laptop.install_docker()], "10.0.0.1")
     await laptop.ip("link set eth0 down")
+    stage.undo_by(lambda: laptop.ip("link set eth0 up", "route add default via 10.0.1.254 metric 100"))
     await sleep(20)
 
 
 async def name_moves(stage: Stage) -> None:
     """Another member's host takes over a name that a running member advertises."""
+
+    async def point_at(address: str) -> None:
+        stage.site.name(m3=address)
+
     await named(stage)
-    stage.site.name(m3="10.0.0.2")
+    await point_at("10.0.0.2")
+    stage.undo_by(lambda: point_at("10.0.0.3"))
     await sleep(25)
 
 
@@ -180,6 +242,28 @@ async def bridged_servers(stage: Stage) -> None:
         await server.plug("eth2", f"10.0.1.{number}")
     await stage.cluster(servers, "10.0.1.1")
     await sleep(10)
+
+
+async def named_bridge(stage: Stage) -> None:
+    """Servers have a VPN. One also has a network of Docker, whose bridge has a name of the operator's choice."""
+    servers = await hosts(stage, "198.51.100")
+    await servers[2].plug("br-mail", "172.22.1.1")
+    rule = "ip saddr 172.22.1.0/24 oifname != br-mail masquerade"
+    await servers[2].shell(f'nft "table nat {{ chain out {{ type nat hook postrouting priority 100; {rule}; }}; }}"')
+    for number, server in enumerate(servers, 1):
+        await stage.start(await server.plug("wg0", f"10.8.0.{number}"), retry_join=["10.8.0.1"])
+    await sleep(20)
+
+
+async def wire_change(stage: Stage) -> None:
+    """The last member that needs Serf's wire leaves, and the others change to the native one."""
+    first, *others = await hosts(stage, "10.0.0", 4)
+    old = await stage.start(first, wire="serf")
+    members = await stage.cluster(others, "10.0.0.1")
+    await stage.stop(old, SIGINT)
+    await stage.until_listed(members, old, "left")
+    await members[0].ask("wire", "native")
+    await sleep(5)
 
 
 async def without_netlink(stage: Stage) -> None:
@@ -282,14 +366,20 @@ async def rollout(stage: Stage) -> None:
 
 SETUPS: list[Setup] = [plain, docker, two_networks, public, named]
 ACTS: list[Act] = [address_goes, new_lease, address_comes, nothing, reload, kill, restart, second_start, late_stream]
+ACTS_ON_SERFS_WIRE: list[Act] = [address_comes, reload, kill, restart]
 SINGLE: list[Scene] = [
     reload_with_other_seeds,
     undocked_laptop,
+    vpn_restart,
+    walled_pod,
     public_lease,
+    public_lease_after_gap,
     link_down,
     name_moves,
     name_is_loopback,
     bridged_servers,
+    named_bridge,
+    wire_change,
     without_netlink,
     monitor_after_restart,
     kill_after_event,
@@ -301,4 +391,6 @@ SINGLE: list[Scene] = [
 ]
 # The slow ones come first.
 SCENES: dict[str, Scene] = {scene.__name__: scene for scene in SINGLE}
+SCENES["serfs_wire.vpn_restart"] = partial(vpn_restart, wire="serf")
+SCENES |= {f"serfs_wire.{act.__name__}": partial(act_on, serfs_wire, act) for act in ACTS_ON_SERFS_WIRE}
 SCENES |= {f"{setup.__name__}.{act.__name__}": partial(act_on, setup, act) for act in ACTS for setup in SETUPS}

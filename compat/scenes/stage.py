@@ -4,12 +4,14 @@ import asyncio
 import signal
 import time
 from collections import defaultdict
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from differences import Amount, Observations
 from hosts import Host, Site
-from member import Member, until
+from member import Member, Stuck, until
 
 # Times to exit that differ by less count as the same, in seconds.
 EXIT_TOLERANCE = 3
@@ -33,6 +35,7 @@ class Stage:
         self.site = Site(folder)
         self.members: list[Member] = []
         self.notes: Observations = {}
+        self.undo_steps: list[Callable[[], Awaitable[object]]] = []
 
     def install(self, host: Host, **settings: Any) -> Member:
         """Sets up the next member, without starting it. They are called m1, m2 and so on."""
@@ -71,6 +74,27 @@ class Stage:
         self.notes[f"exit code of {member.name} {when}"] = str(await member.wait())
         self.notes[f"seconds to exit of {member.name} {when}"] = Amount(time.monotonic() - began, EXIT_TOLERANCE)
 
+    def undo_by(self, step: Callable[[], Awaitable[object]]) -> None:
+        """Notes how to take back what the scene has just done. The twin compares before and after that."""
+        self.undo_steps.append(step)
+
+    async def undo(self) -> None:
+        self.notes = {}
+        for step in reversed(self.undo_steps):
+            await step()
+        await self.recover()
+        await self.members[0].send_event("undone")
+
+    async def recover(self) -> None:
+        """Gives the members the time to find each other again. Whether they do is observed, and not expected."""
+
+        async def has_no_failures() -> bool:
+            return not any([view.startswith("failed") for it in self.members for view in (await it.members()).values()])
+
+        await asyncio.sleep(10)
+        with suppress(Stuck):
+            await until("no member has failed", has_no_failures)
+
     async def observe(self) -> Observations:
         """The present state. `notes` has what the scene has observed on its way."""
         seen: Observations = {}
@@ -85,6 +109,8 @@ class Stage:
         for member in self.members:
             seen[f"process {member.name}"] = "runs" if member.is_running() else f"ended with {await member.wait()}"
             seen[f"events for the handler of {member.name}"] = listing(member.lines("events"))
+            for name, changes in member.history().items():
+                seen[f"history of {name} for the handler of {member.name}"] = ", ".join(changes)
             seen |= {f"stream {kind} of {member.name}": listing(names) for kind, names in member.streams.items()}
             seen |= {f"file {path.relative_to(self.folder)}": "present" for path in member.folder.rglob("*")}
             for kind in member.warnings() - BY_CHANCE:

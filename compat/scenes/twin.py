@@ -14,7 +14,7 @@ from pathlib import Path
 import network
 from differences import Corrections, Difference, compare
 from member import Stuck
-from scenes import SCENES
+from scenes import SCENES, Scene
 from stage import Stage
 
 SCENES_AT_ONCE = 16
@@ -44,16 +44,23 @@ class Twin:
     async def play(self, scene: str) -> None:
         """Plays both sides at the same time, so that a busy machine slows them alike."""
         old, new = [Stage(program, self.folder / scene / side) for side, program in self.programs.items()]
-        if all(await asyncio.gather(self.play_side(scene, old), self.play_side(scene, new))):
-            found = compare(scene, old.notes, new.notes) + await self.lasting_differences(scene, old, new)
-            self.differences += found
-            self.show(found)
+        has_played = await self.play_step(scene, SCENES[scene], old, new)
+        if has_played and old.undo_steps:
+            await self.play_step(f"{scene}.undone", Stage.undo, old, new)
         for stage in old, new:
             await stage.clear()
 
-    async def play_side(self, scene: str, stage: Stage) -> bool:
+    async def play_step(self, scene: str, step: Scene, old: Stage, new: Stage) -> bool:
+        if not all(await asyncio.gather(self.play_side(scene, step, old), self.play_side(scene, step, new))):
+            return False
+        found = compare(scene, old.notes, new.notes) + await self.lasting_differences(scene, old, new)
+        self.differences += found
+        self.show(found)
+        return True
+
+    async def play_side(self, scene: str, step: Scene, stage: Stage) -> bool:
         try:
-            await SCENES[scene](stage)
+            await step(stage)
         except (Stuck, OSError) as error:
             self.stuck.append(scene)
             print(f"STUCK      {scene}, with the {stage.folder.name} agent: {error}", flush=True)
@@ -71,14 +78,14 @@ class Twin:
             if alike == LOOKS_ALIKE or (alike == 0 and look >= LOOKS_MAX):
                 break
         for stage, seen in (old, before), (new, after):
-            (stage.folder / "observed").write_text(json.dumps(stage.notes | seen, indent=1, default=str))
+            (stage.folder / f"{scene}.observed").write_text(json.dumps(stage.notes | seen, indent=1, default=str))
         return found
 
     def show(self, differences: list[Difference]) -> None:
         for difference in differences:
             if difference.is_addition():
                 print(f"added      {difference.name()}", flush=True)
-            elif reason := self.corrections.reasons.get(difference.name()):
+            elif reason := self.corrections.reason(difference):
                 print(f"corrected  {difference}: {reason}", flush=True)
             else:
                 print(f"DIFFERENT  {difference}", flush=True)
@@ -118,9 +125,8 @@ def main() -> int:
     twin = Twin(options.old.resolve(strict=True), options.new.resolve(strict=True), corrections, folder)
     asyncio.run(twin.play_all(scenes))
 
-    for name in corrections.unused(twin.differences):
-        scene, _, _ = name.partition(":")
-        if scene in scenes or scene not in SCENES:
+    if len(scenes) == len(SCENES):
+        for name in corrections.unused(twin.differences):
             print(f'unused     "{name}" is in compat/corrections, but there is no such difference')
     breaks = corrections.breaks(twin.differences)
     seconds = time.monotonic() - began
