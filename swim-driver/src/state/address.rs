@@ -38,6 +38,10 @@ struct State {
     problem: Option<Problem>,
     /// See [`Facts::has_fallen_back`].
     has_fallen_back: bool,
+    /// How many probes had been answered at the last check.
+    acks: u64,
+    /// See [`Facts::is_masqueraded`].
+    masqueraded: Option<IpAddr>,
 }
 
 /// The facts of a `host` that wants to reach these `peers`, and whose member advertises `present`.
@@ -73,6 +77,8 @@ impl Address {
             is_open,
             problem: None,
             has_fallen_back: false,
+            acks: 0,
+            masqueraded: None,
         };
         Self { state: Mutex::new(state), questioned: Signal::new() }
     }
@@ -142,7 +148,11 @@ impl Address {
     /// Revises the choice. Returns the address to which the node has to move.
     pub(crate) fn revise(&self, node: &Node, now: Instant, facts: Facts) -> Option<SocketAddr> {
         let state = &mut *lock(&self.state);
-        let facts = state.complete(node, now, facts);
+        let mut facts = state.complete(node, now, facts);
+        if facts.is_masqueraded(state.choice.address.ip()) {
+            state.masqueraded = Some(state.choice.address.ip());
+        }
+        facts.bridges.extend(state.masqueraded);
         let choice = &mut state.choice;
         let former = choice.address;
         choice.revise(&facts);
@@ -176,7 +186,11 @@ impl State {
             Some(end) if now < end || trial_time.is_zero() => Trial::Running,
             Some(_) => Trial::Over,
         };
+        let earlier_acks = core::mem::replace(&mut self.acks, node.stats().probes_acked_directly);
         Facts {
+            now,
+            has_new_acks: self.acks > earlier_acks,
+            misses_members: node.standing().misses_members,
             has_seeds_elsewhere: self.seeds.iter().any(|seed| !facts.host.contains(seed)),
             has_fallen_back: self.has_fallen_back,
             trial,
@@ -194,6 +208,11 @@ fn warn_of(problem: Problem, address: SocketAddr) {
         Problem::Lost(address) => warn!(
             target: "swim_driver::address", %address, setting = %"`bind` and `advertise`",
             "nobody can reach this member, because the host has lost its address; check the settings and restart"
+        ),
+        Problem::Stranded(lost) => warn!(
+            target: "swim_driver::address", %address, %lost, setting = %"`advertise`",
+            "nobody can reach this member, because the host has lost its address, and no member answers at the new \
+             one; restore the address, or let all members advertise a network that they share"
         ),
         Problem::WrongGuess(source) => warn!(
             target: "swim_driver::address", %address, %source, setting = %"`advertise`",

@@ -2,9 +2,12 @@
 
 use core::net::{IpAddr, SocketAddr};
 
+use swim_core::Instant;
+
 /// What is known about the host and the member at one moment.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Facts {
+    pub(crate) now: Instant,
     /// The host's addresses, in the order of [`Runtime::host_addresses`](crate::Runtime::host_addresses).
     pub(crate) host: Vec<IpAddr>,
     /// Those on bridges for containers. A dial from there passes through NAT, so its success proves nothing.
@@ -25,7 +28,11 @@ pub(crate) struct Facts {
     pub(crate) trial: Trial,
     /// Whether a member has ever reached us at our address.
     pub(crate) was_reached: bool,
+    /// Whether a member has answered a probe since the last check.
+    pub(crate) has_new_acks: bool,
     pub(crate) is_alone: bool,
+    /// Whether we know of members that have failed.
+    pub(crate) misses_members: bool,
     /// Whether the members have had the time to answer since our start.
     pub(crate) is_late: bool,
     /// On Serf's wire, members take a new address only when the old one has stopped answering.
@@ -61,6 +68,12 @@ impl Facts {
 
     pub(super) fn has_no_cluster(&self) -> bool {
         self.is_late && self.is_alone
+    }
+
+    /// Whether our `present` address behaves like one on a bridge for containers, whatever its interface is called: no
+    /// route leaves from it, and dials from it succeed, but no member reaches us there.
+    pub(crate) fn is_masqueraded(&self, present: IpAddr) -> bool {
+        self.has_failed_trial() && self.contacts.contains(&present) && !self.is_routed(present)
     }
 
     /// Whether this is a bridge for containers that has no seed or member behind it.

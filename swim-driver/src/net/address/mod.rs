@@ -4,6 +4,7 @@
 //! Nothing here looks at the system: `state/address.rs` gathers the [`Facts`].
 
 mod facts;
+mod loss;
 #[cfg(test)]
 mod tests;
 
@@ -13,6 +14,7 @@ use core::net::{IpAddr, SocketAddr};
 use swim_core::Network;
 
 pub(crate) use self::facts::{Facts, Trial};
+use self::loss::Loss;
 
 /// What the settings say about the address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +44,8 @@ pub(crate) enum Reason {
 pub(crate) enum Problem {
     /// The host has lost this address, and the settings or the host leave no other.
     Lost(IpAddr),
+    /// We have moved because the host has lost this address, and no member has answered since.
+    Stranded(IpAddr),
     /// We have guessed our address, and the routes leave from this other one.
     WrongGuess(IpAddr),
     /// The wanted name has only a loopback address, although the seeds are on other hosts.
@@ -92,6 +96,7 @@ pub(crate) struct Choice {
     proven: Vec<IpAddr>,
     /// The last address on which the member has depended while the host had it.
     owned: Option<IpAddr>,
+    loss: Loss,
 }
 
 impl Wanted {
@@ -130,6 +135,7 @@ impl Choice {
             default: None,
             proven: Vec::new(),
             owned: None,
+            loss: Loss::new(facts),
         };
         (choice.address, choice.reason) = match choice.wanted {
             Wanted::Exactly(it) if it.port() == 0 => ((it.ip(), bound.port()).into(), Reason::Setting),
@@ -165,6 +171,9 @@ impl Choice {
             && !facts.host.contains(&ip)
         {
             return Some(Problem::Lost(ip));
+        }
+        if let Some(ip) = self.loss.stranded_from(facts) {
+            return Some(Problem::Stranded(ip));
         }
         if self.reason == Reason::Name && self.address.ip().is_loopback() && facts.has_seeds_elsewhere {
             return Some(Problem::LoopbackName);
@@ -203,8 +212,9 @@ impl Choice {
     }
 
     fn follow_host(&mut self, facts: &Facts) {
-        let candidates = self.destinations(facts);
         let present = self.address.ip();
+        self.loss.look(present, facts);
+        let candidates = self.destinations(facts);
         if !candidates.contains(&present) {
             self.default = None;
             // It may have worked only since our last look.
@@ -220,6 +230,7 @@ impl Choice {
                 (0, 0) => self.fallback(),
             };
         }
+        self.loss.note_choice(present, ip, facts);
         self.address.set_ip(ip);
         self.note_if_proven(&candidates, facts);
     }
@@ -244,10 +255,13 @@ impl Choice {
             Preference::Unrefuted => {
                 let ip = present?;
                 let may_work = self.default == present && !facts.has_failed_trial();
-                ((may_work || facts.is_binding()) && !facts.is_idle_bridge(ip)).then_some(ip)
+                let is_binding = facts.is_binding() && !self.loss.awaits_answer();
+                ((may_work || is_binding) && !facts.is_idle_bridge(ip)).then_some(ip)
             }
             Preference::DefaultAfterAll => self.default.filter(|ip| usage(ip).0 >= usage(&self.address.ip()).0.max(1)),
-            Preference::Proven => self.proven.iter().copied().find(|ip| candidates.contains(ip)),
+            Preference::Proven => {
+                self.proven.iter().copied().find(|ip| candidates.contains(ip) && !facts.is_idle_bridge(*ip))
+            }
             Preference::InUse => self.default.into_iter().chain(present).find(is_used),
             Preference::MostUsed => candidates.iter().copied().filter(is_used).min_by_key(|ip| Reverse(usage(ip))),
             Preference::Present => present,
@@ -270,8 +284,13 @@ impl Choice {
         let mut all = self.candidates(facts);
         all.retain(|ip| !facts.is_down(*ip) && (*ip == present || !facts.is_idle_bridge(*ip)));
         let names_network = self.wanted != Wanted::Any || !self.allowed.is_empty();
-        if !names_network && is_private(present) && all.iter().any(|ip| is_private(*ip)) {
+        if names_network || !is_private(present) {
+            return all;
+        }
+        if all.iter().any(|ip| is_private(*ip)) {
             all.retain(|ip| is_private(*ip));
+        } else {
+            all.retain(|ip| !self.loss.is_too_early_for(*ip, facts.now));
         }
         all
     }

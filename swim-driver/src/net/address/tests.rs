@@ -1,3 +1,7 @@
+use core::time::Duration;
+
+use swim_core::Instant;
+
 use super::*;
 
 /// Reads the addresses of a host. Behind each, `*` marks the default route, `>` a route to a seed or member, `!` a
@@ -27,12 +31,17 @@ fn start(settings: &str, host: &str) -> Option<Choice> {
     Choice::new(wanted, bound, Vec::from_iter(get("allowed=").map(|it| it.parse().unwrap())), &facts(host))
 }
 
-/// Each step has the facts, and the address that is advertised afterwards.
+fn at(seconds: u64, host: &str) -> Facts {
+    Facts { now: Instant::after_origin(Duration::from_secs(seconds)), ..facts(host) }
+}
+
+/// Each step has the facts, and the address that is advertised when they have lasted for half a minute.
 #[track_caller]
 fn follow(settings: &str, steps: &[(&str, &str)]) {
     let mut choice = start(settings, steps[0].0).unwrap();
-    for (host, expected) in steps {
-        choice.revise(&facts(host));
+    for (minute, (host, expected)) in (0..).zip(steps) {
+        choice.revise(&at(minute * 60, host));
+        choice.revise(&at(minute * 60 + 30, host));
         assert_eq!(choice.address.ip().to_string(), *expected, "{host}");
     }
 }
@@ -133,9 +142,56 @@ fn a_member_returns_to_a_vpn_that_went_down_right_after_the_join() {
     let mut lost = facts("203.0.113.5*>!");
     lost.contacts.push(choice.address.ip());
     choice.revise(&lost);
+    choice.revise(&at(30, "203.0.113.5*>!"));
     assert_eq!(choice.address.ip().to_string(), "203.0.113.5");
     choice.revise(&facts("203.0.113.5*! 10.8.0.5>"));
     assert_eq!(choice.address.ip().to_string(), "10.8.0.5");
+}
+
+#[test]
+fn only_a_public_address_that_the_host_has_had_all_along_has_to_wait() {
+    let (both, vpn, public) = ("203.0.113.5* 10.8.0.5>!.", "10.8.0.5>!.", "203.0.113.5*>.");
+    #[rustfmt::skip]
+    let table = [
+        // the host at each time, and whether the member ends at its public address
+        (&[(0, both), (10, public), (39, public)][..],            false),
+        (&[(0, both), (10, public), (40, public)],                true),
+        (&[(0, both), (10, public), (30, both), (50, public)],    false),
+        (&[(0, both), (10, "127.0.0.1"), (12, public)],           false),
+        (&[(0, both), (10, "203.0.113.5*> 10.8.0.5-.")],          false),
+        (&[(0, vpn), (10, public)],                               true),
+        (&[(0, vpn), (10, both), (12, public)],                   true),
+        (&[(0, vpn), (10, both), (38, both), (40, public)],       false),
+    ];
+    for (steps, is_public) in table {
+        let mut choice = start("", steps[0].1).unwrap();
+        steps.iter().for_each(|(seconds, host)| choice.revise(&at(*seconds, host)));
+        assert_eq!(!is_private(choice.address.ip()), is_public, "{steps:?}");
+    }
+}
+
+#[test]
+fn a_new_address_at_which_nobody_answers_is_reported_and_binds_no_member_of_serfs_wire() {
+    let (both, public) = ("203.0.113.5* 10.8.0.5>!.", "203.0.113.5*>.");
+    let facts = |seconds, host, has_new_acks| Facts {
+        is_on_serfs_wire: true,
+        misses_members: true,
+        has_new_acks,
+        ..at(seconds, host)
+    };
+    for is_answered in [false, true] {
+        let mut choice = start("", both).unwrap();
+        let vpn = choice.address.ip();
+        choice.revise(&facts(10, public, true));
+        choice.revise(&facts(40, public, false));
+        choice.revise(&facts(54, public, is_answered));
+        assert_eq!(choice.problem(&facts(54, public, false)), None);
+        assert_eq!(choice.problem(&at(55, public)), None, "it has nobody to miss");
+        assert_eq!(choice.problem(&facts(55, public, false)), (!is_answered).then_some(Problem::Stranded(vpn)));
+        choice.revise(&facts(60, both, true));
+        assert_eq!(choice.address.ip() == vpn, !is_answered);
+        assert_eq!(choice.problem(&facts(90, both, false)), None);
+    }
 }
 
 #[test]

@@ -1,0 +1,68 @@
+//! The time after the host has lost the member's address. It often comes back, as after the restart of a VPN, and the
+//! host's other addresses may be of no use to the cluster.
+
+use core::net::IpAddr;
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use swim_core::Instant;
+
+use super::Facts;
+
+#[derive(Clone, Debug)]
+pub(super) struct Loss {
+    /// The addresses that the host last had beside ours, each with the time until which it counts as a new lease.
+    new_until: BTreeMap<IpAddr, Instant>,
+    /// Since when the host has lacked our address.
+    missing_since: Option<Instant>,
+    /// The lost address from which we have moved, and when. `None` once a member has answered at the new one.
+    moved: Option<(IpAddr, Instant)>,
+}
+
+impl Loss {
+    pub(super) fn new(facts: &Facts) -> Self {
+        let new_until = facts.host.iter().map(|ip| (*ip, Instant::ZERO)).collect();
+        Self { new_until, missing_since: None, moved: None }
+    }
+
+    /// Must be called before each choice.
+    pub(super) fn look(&mut self, present: IpAddr, facts: &Facts) {
+        if !facts.host.contains(&present) || facts.is_down(present) {
+            self.missing_since.get_or_insert(facts.now);
+            return;
+        }
+        self.missing_since = None;
+        let until = |ip| self.new_until.get(ip).copied().unwrap_or(facts.now + RETURNS_WITHIN);
+        self.new_until = facts.host.iter().map(|ip| (*ip, until(ip))).collect();
+    }
+
+    /// Must be called after each choice. Acks count only now, because they may have come through a network that has
+    /// just returned.
+    pub(super) fn note_choice(&mut self, former: IpAddr, chosen: IpAddr, facts: &Facts) {
+        if chosen != former {
+            self.moved = self.missing_since.take().map(|_| (former, facts.now));
+        } else if facts.has_new_acks {
+            self.moved = None;
+        }
+    }
+
+    /// Whether the host has had this address all along, and ours may still come back.
+    pub(super) fn is_too_early_for(&self, ip: IpAddr, now: Instant) -> bool {
+        let (Some(since), Some(new_until)) = (self.missing_since, self.new_until.get(&ip)) else { return false };
+        *new_until <= since && now - since < RETURNS_WITHIN
+    }
+
+    /// Whether we have replaced a lost address by one at which no member has answered yet.
+    pub(super) const fn awaits_answer(&self) -> bool {
+        self.moved.is_some()
+    }
+
+    /// The lost address, if its replacement has turned out to be useless.
+    pub(super) fn stranded_from(&self, facts: &Facts) -> Option<IpAddr> {
+        let (lost, at) = self.moved?;
+        (facts.misses_members && facts.now - at >= ANSWERED_WITHIN).then_some(lost)
+    }
+}
+
+const RETURNS_WITHIN: Duration = Duration::from_secs(30);
+const ANSWERED_WITHIN: Duration = Duration::from_secs(15);
