@@ -293,7 +293,9 @@ impl Core {
         }
         // The port of an incoming connection is not that of the member.
         let is_there = |member| self.roster.address(member).ip().to_canonical() == from.ip().to_canonical();
-        self.swim.cluster_id.ids().first().copied().is_some_and(is_of_changed_wire) && self.swim.others().any(is_there)
+        // Our own answer to the query about the change may still be on its way to us.
+        let mut members = self.swim.others().chain([self.swim.local()]);
+        self.swim.cluster_id.ids().first().copied().is_some_and(is_of_changed_wire) && members.any(is_there)
     }
 }
 
