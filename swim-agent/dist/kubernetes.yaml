@@ -60,7 +60,9 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
-          # A pod that cannot join stops the rollout. One that has been ready stays so, also in a partition.
+          # A pod stops the rollout if the others cannot read it, or are silent. If all refuse its connections, as with
+          # a network policy that rejects packets, it takes itself for the first, and is ready. Add -members=2 to rule
+          # that out. Without it, a pod that has been ready stays so, also in a partition.
           readinessProbe:
             exec:
               command: [swim, ready, -timeout=2s]

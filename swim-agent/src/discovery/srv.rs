@@ -28,6 +28,8 @@ pub(crate) struct Expanded {
     pub(crate) failed: Vec<String>,
     /// Whether this member itself was among the targets. Its addresses are not in `seeds`.
     pub(crate) met_itself: bool,
+    /// The other targets of the names that have this member among theirs.
+    pub(crate) sharing_our_name: Vec<SocketAddr>,
     /// Each name that could be resolved, with all its addresses as one seed, those of this member included.
     pub(crate) targets: Vec<(String, String)>,
 }
@@ -73,7 +75,10 @@ impl Services {
                 let count = targets.len();
                 expanded.targets.push((seed.clone(), as_one_seed(&targets)));
                 drop_own(&mut targets);
-                expanded.met_itself |= targets.len() < count;
+                if targets.len() < count {
+                    expanded.met_itself = true;
+                    expanded.sharing_our_name.extend(&targets);
+                }
                 targets
             });
             match others {

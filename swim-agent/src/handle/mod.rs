@@ -166,7 +166,7 @@ impl Agent {
         listed: Option<Vec<(Origin, String)>>,
     ) -> Result<Joined, NotJoined> {
         info!(target: "agent", "joining: [{}] replay: {replay}", printable(&seeds.join(" ")));
-        let Expanded { seeds, mut failed, mut met_itself, targets } =
+        let Expanded { seeds, mut failed, mut met_itself, sharing_our_name, targets } =
             self.patiently(self.expand(seeds), listed.as_deref().filter(|_| !replay)).await;
         let mut met = Vec::from_iter(failed.iter().map(|line| Seed::of_lookup(line)));
         met.extend(unlisted.iter().map(|_| Seed::MayRun));
@@ -194,7 +194,10 @@ impl Agent {
                     return Ok(joined);
                 }
                 Err(error) => {
-                    met.extend(error.failed.iter().map(|failure| Seed::of(&failure.error)));
+                    for failure in &error.failed {
+                        let is_of_our_service = failure.address.is_some_and(|it| sharing_our_name.contains(&it));
+                        met.push(Seed::of(&failure.error, failure.shares_our_name || is_of_our_service));
+                    }
                     met_foreign = error
                         .failed
                         .iter()
@@ -212,7 +215,7 @@ impl Agent {
         } else {
             warn!(target: "agent", "error joining: {text}");
             if are_configured {
-                self.readiness.note_join(Outcome::Failed(text.clone()));
+                self.readiness.note_join(Outcome::failed(&text, &met));
             }
         }
         Err(NotJoined { text, met_itself, met_only_itself, is_first, met_foreign })

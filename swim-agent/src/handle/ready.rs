@@ -42,17 +42,31 @@ pub(super) enum Seed {
     Itself,
     /// Nobody answers there, or its name does not exist.
     Absent,
+    /// It is silent, and has one name with us. Such a name usually lists the pods that run, so we may be walled in.
+    SilentFellow,
     /// Somebody answers, or the attempt proves nothing.
     MayRun,
 }
 
+impl Outcome {
+    pub(super) fn failed(error: &str, seeds: &[Seed]) -> Self {
+        let advice = if seeds.contains(&Seed::SilentFellow) { SILENT_FELLOWS } else { "" };
+        Self::Failed(format!("{error}{advice}"))
+    }
+}
+
 impl Seed {
-    pub(super) fn of(error: &SeedError) -> Self {
+    pub(super) fn of(error: &SeedError, shares_our_name: bool) -> Self {
         use StreamFailure::{Refused, TimedOut, Unreachable};
         match error {
             SeedError::Itself => Self::Itself,
-            SeedError::Exchange(ExchangeError::TimedOut | ExchangeError::Stream(Refused | Unreachable | TimedOut)) => {
-                Self::Absent
+            SeedError::Exchange(ExchangeError::Stream(Refused)) => Self::Absent,
+            SeedError::Exchange(ExchangeError::TimedOut | ExchangeError::Stream(Unreachable | TimedOut)) => {
+                if shares_our_name {
+                    Self::SilentFellow
+                } else {
+                    Self::Absent
+                }
             }
             SeedError::Resolve(text) => Self::of_lookup(text),
             SeedError::Exchange(_) | SeedError::Tls(_) | _ => Self::MayRun,
@@ -154,6 +168,7 @@ impl Agent {
         let is_synced = join == Outcome::First || timeout(MOMENT, self.cluster.synced()).await == Ok(true);
         let standing = self.cluster.standing();
         let unreadable = standing.unreadable;
+        let is_early = self.readiness.started.elapsed() < ANSWER_TIME;
         match join {
             Outcome::Failed(error) if standing.others == 0 && !is_synced => {
                 Err(format!("its last join has failed: {}", error.trim_end()))
@@ -161,7 +176,11 @@ impl Agent {
             _ if unreadable > standing.others => Err(format!(
                 "{unreadable} of its seeds or former members answer, but cannot read it. Compare the keys and labels"
             )),
-            _ if standing.is_rejoining && standing.others == 0 && self.readiness.started.elapsed() < REJOIN_TIME => {
+            // The first to answer may have the same wrong key.
+            _ if is_early && standing.others > 0 && unreadable + standing.pending > standing.others => {
+                Err("most of its seeds have yet to answer".into())
+            }
+            _ if is_early && standing.is_rejoining && standing.others == 0 => {
                 Err("it is trying the members of its snapshot".into())
             }
             _ if is_synced => Ok(()),
@@ -178,6 +197,8 @@ impl Agent {
     }
 }
 
+const SILENT_FELLOWS: &str = "The name of its seeds has other addresses, which are silent. A firewall may hide them, so \
+    it does not begin a cluster of its own. If those hosts are off, start one of them, or list the seeds one by one";
 /// The words of our own resolver, glibc, musl, the BSDs and Windows.
 const NO_SUCH_NAME: [&str; 8] = [
     "no such host",
@@ -192,14 +213,24 @@ const NO_SUCH_NAME: [&str; 8] = [
 /// A member that has caught up finds that out with one ping.
 const MOMENT: Duration = Duration::from_millis(100);
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// An only seed waits so long for the answers of its former members. Their hosts may be gone.
-const REJOIN_TIME: Duration = Duration::from_secs(3);
+/// An agent waits so long for the answers of its seeds and former members. Their hosts may be gone.
+const ANSWER_TIME: Duration = Duration::from_secs(3);
 /// The bound of the guarantee `quick-return`.
 const REUNION: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn silence_behind_our_own_name_proves_nothing() {
+        use StreamFailure::{Refused, TimedOut, Unreachable};
+        for (failure, expected) in [(Refused, true), (TimedOut, false), (Unreachable, false)] {
+            let seeds = [Seed::Itself, Seed::of(&SeedError::Exchange(ExchangeError::Stream(failure)), true)];
+            assert_eq!(is_first(&seeds, false), expected, "{failure}");
+            assert_eq!(Outcome::failed("", &seeds) == Outcome::Failed(String::new()), expected);
+        }
+    }
 
     #[test]
     fn who_is_first() {
@@ -217,7 +248,7 @@ mod tests {
             (SeedError::Exchange(ExchangeError::Closed),                          [false, false]),
         ];
         for (error, expected) in table {
-            let seeds = [Seed::Itself, Seed::of(&error)];
+            let seeds = [Seed::Itself, Seed::of(&error, false)];
             assert_eq!([false, true].map(|remembers| is_first(&seeds, remembers)), expected, "{error}");
         }
     }

@@ -46,3 +46,16 @@ fn a_seed_with_a_wrong_key_is_not_ready() {
     let said = seed.swim("ready", &["-timeout=0s"]);
     assert!(said.code == Some(1) && said.stdout.contains("key"), "{said:?}");
 }
+
+#[test]
+fn two_agents_with_the_same_wrong_key_are_not_ready() {
+    let right =
+        ["a", "b", "c"].map(|name| Agent::start(name, &["-encrypt=HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8="]));
+    let key = "-encrypt=T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s=";
+    let seeds = right.each_ref().map(|agent| format!("-retry-join={}", agent.bind));
+    let mut first = Agent::start("first", &[key, &seeds[0], &seeds[1], &seeds[2]]);
+    first.wait_for("joining");
+    let _second = Agent::start("second", &[key, &format!("-join={}", first.bind)]);
+    let said = first.swim("ready", &["-timeout=2s"]);
+    assert_eq!(said.code, Some(1), "{said:?}");
+}

@@ -15,6 +15,8 @@ pub struct Standing {
     pub is_rejoining: bool,
     /// How many seeds and former members have answered its last dial, but could not read it.
     pub unreadable: usize,
+    /// How many seeds its joins are still trying.
+    pub pending: usize,
 }
 
 impl Node {
@@ -29,6 +31,7 @@ impl Node {
             misses_members: is_rejoining || core.serf.healer.misses_any() || !core.serf.records().failed().is_empty(),
             is_rejoining,
             unreadable: core.dials.unreadable.iter().filter(is_stranger).count(),
+            pending: core.commands.joins.values().map(|join| join.pending()).sum(),
         }
     }
 

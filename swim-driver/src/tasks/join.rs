@@ -70,6 +70,9 @@ pub struct SeedFailure {
     pub address: Option<SocketAddr>,
     /// Why the attempt failed.
     pub error: SeedError,
+    /// For the agent: whether the host name that has given this address has also given one of this member.
+    #[doc(hidden)]
+    pub shares_our_name: bool,
 }
 
 /// Why a seed was not reached.
@@ -114,7 +117,7 @@ impl core::error::Error for JoinError {}
 
 impl fmt::Display for SeedFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, address, error } = self;
+        let Self { seed, address, error, .. } = self;
         match address {
             Some(address) if address.to_string() != *seed => write!(f, "{seed} ({address}): {error}"),
             Some(_) | None => write!(f, "{seed}: {error}"),
@@ -153,6 +156,7 @@ struct Target {
     address: SocketAddr,
     /// Whether the join has begun to try this address.
     tried: bool,
+    shares_our_name: bool,
     result: Option<Result<(), SeedError>>,
 }
 
@@ -312,7 +316,7 @@ impl Seeds {
             let targets = match targets {
                 Ok(targets) => targets,
                 Err(error) => {
-                    failed.push(SeedFailure { seed: text, address: None, error });
+                    failed.push(SeedFailure { seed: text, address: None, error, shares_our_name: false });
                     continue;
                 }
             };
@@ -322,6 +326,7 @@ impl Seeds {
             failed.extend(targets.into_iter().filter(is_listed).map(|target| SeedFailure {
                 seed: text.clone(),
                 address: Some(target.address),
+                shares_our_name: target.shares_our_name,
                 error: match target.result {
                     Some(Err(error)) => error,
                     Some(Ok(())) | None => unanswered.clone(),
@@ -356,12 +361,13 @@ fn targets(found: &Found<'_>, is_own: impl Fn(SocketAddr) -> bool, seed: &str) -
                 continue;
             }
         };
+        let shares_our_name = addresses.iter().any(|address| is_own(from_socket(*address)));
         for address in addresses {
             let address = from_socket(*address);
             // Skip duplicates: some resolvers return each address several times, once per socket type.
             if seen.insert(address) {
                 let result = is_own(address).then_some(Err(SeedError::Itself));
-                targets.push(Target { address, tried: false, result });
+                targets.push(Target { address, tried: false, shares_our_name, result });
             }
         }
     }
@@ -442,7 +448,12 @@ mod tests {
     use crate::testing::{OWN, shared};
 
     fn seed(text: &str, addresses: &[SocketAddr]) -> Seed {
-        let targets = addresses.iter().map(|address| Target { address: *address, tried: false, result: None });
+        let targets = addresses.iter().map(|address| Target {
+            address: *address,
+            tried: false,
+            shares_our_name: false,
+            result: None,
+        });
         Seed { text: text.into(), targets: Ok(targets.collect()) }
     }
 
@@ -517,6 +528,16 @@ mod tests {
         let errors: Vec<_> = seeds.failed_for(JoinErrorKind::NoSeed).failed.into_iter().map(|f| f.error).collect();
         let unanswered = SeedError::Exchange(ExchangeError::TimedOut);
         assert_eq!(errors, [SeedError::Itself, SeedError::Itself, unanswered]);
+    }
+
+    #[test]
+    fn a_name_is_shared_only_with_its_own_addresses() {
+        let (shared, at) = (shared(), |host| SocketAddr::from(([10, 0, 9, host], 7)));
+        shared.runtime.knows("pods", vec![at(1), OWN]);
+        shared.runtime.knows("others", vec![at(2), at(3)]);
+        let seeds = block_on(Seeds::resolve(&shared, &["pods,others,10.0.9.4"]));
+        let sharing = seeds.targets().filter(|target| target.shares_our_name).map(|target| target.address);
+        assert_eq!(Vec::from_iter(sharing), [at(1), OWN]);
     }
 
     #[test]

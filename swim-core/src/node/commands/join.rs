@@ -28,6 +28,13 @@ pub(crate) struct Join {
     reached: usize,
 }
 
+impl Join {
+    /// The number of seeds without a result.
+    pub(crate) fn pending(&self) -> usize {
+        self.waiting.len() + self.running
+    }
+}
+
 impl Node {
     /// Joins the seeds' cluster. To do so, the node exchanges full states with the seeds, with up to 8 of them at the
     /// same time. There is one reply for each seed, [`Reply::SeedReached`] or [`Reply::SeedFailed`], and then

@@ -125,6 +125,7 @@ impl Core {
 
     /// Handles the failure of a stream for a full state exchange: tries again, or reports the error.
     pub(super) fn on_dial_failed(&mut self, now: Instant, dial: Dial, purpose: Purpose, error: ExchangeError) {
+        self.dials.note_result(dial.peer, Err(error)); // The further attempts may take seconds.
         if self.try_other_wire(now, dial, purpose, error) || self.dial_later(now, dial, error) {
             return;
         }
