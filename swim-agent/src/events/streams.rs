@@ -2,11 +2,13 @@
 //!
 //! An agent that restarts with a snapshot gets the user events that it has missed before any client has connected
 //! again. So it keeps each for the first stream that asks for it, and tells the second that it has missed it. It tells
-//! no further one, because a client may answer such a report with a new stream.
+//! no further one, because a client may answer such a report with a new stream. A stream that gets an event live
+//! is the first for that event.
 
+use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use swim_driver::files::backlog::Consumer;
 use swim_tokio::EVENTS_MAX;
@@ -22,8 +24,16 @@ pub(crate) const STREAMS: Consumer = 0;
 #[derive(Debug)]
 pub(crate) struct Streams {
     sender: Sender<Arc<AgentEvent>>,
-    /// The user events since a restart, in order. `None` without a restart, and once the start is over.
-    early: Mutex<Option<Vec<Early>>>,
+    /// `None` without a restart, and once the start is over.
+    start: Mutex<Option<Start>>,
+}
+
+#[derive(Debug, Default)]
+struct Start {
+    /// The user events since the restart, in order.
+    early: Vec<Early>,
+    /// The filters of the streams that take events. They end with their subscription.
+    takers: Vec<(Client, Weak<[Filter]>)>,
 }
 
 #[derive(Debug)]
@@ -35,33 +45,35 @@ struct Early {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Kept,
-    Taken,
+    Taken(Client),
     Reported,
 }
 
 pub(crate) struct Subscription {
     first: VecDeque<Arc<AgentEvent>>,
     later: Receiver<Arc<AgentEvent>>,
+    filters: Option<Arc<[Filter]>>,
 }
 
-/// The early events that a client has taken, by their index.
-pub(crate) type Taken = Vec<usize>;
+/// Tells the RPC connections apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Client(u64);
+
+impl Client {
+    pub(crate) fn new() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
+}
 
 impl Streams {
     pub(crate) fn new(is_restart: bool) -> Self {
-        Self { sender: Sender::new(STREAM_EVENTS_MAX), early: Mutex::new(is_restart.then(Vec::new)) }
+        Self { sender: Sender::new(STREAM_EVENTS_MAX), start: Mutex::new(is_restart.then(Start::default)) }
     }
 
     pub(crate) fn send(&self, event: Arc<AgentEvent>) {
-        if let (Some(early), Some((count, _))) = (&mut *self.early(), event.user_events()) {
-            if early.len() < EVENTS_MAX {
-                early.push(Early { event: Arc::clone(&event), state: State::Kept });
-            } else {
-                // One more entry counts the rest.
-                let rest = early.drain(EVENTS_MAX..).next().filter(|rest| rest.state == State::Kept);
-                let count = rest.map_or(0, |rest| rest.count()).saturating_add(count);
-                early.push(Early { event: Arc::new(AgentEvent::Missed { count, origin: None }), state: State::Kept });
-            }
+        if let Some(start) = &mut *self.start() {
+            start.keep(&event);
         }
         // An error only means that no client has subscribed.
         let _ = self.sender.send(event);
@@ -69,29 +81,31 @@ impl Streams {
 
     /// Subscribes to the events from now on.
     pub(crate) fn subscribe(&self) -> Subscription {
-        Subscription { first: VecDeque::new(), later: self.sender.subscribe() }
+        Subscription { first: VecDeque::new(), later: self.sender.subscribe(), filters: None }
     }
 
-    /// Like [`subscribe`](Self::subscribe), but begins with the early events that match, and adds them to `taken`.
-    pub(crate) fn catch_up(&self, filters: &[Filter], taken: &mut Taken) -> Subscription {
+    /// Like [`subscribe`](Self::subscribe), but begins with the early events that match, and takes them.
+    pub(crate) fn catch_up(&self, filters: &[Filter], client: Client) -> Subscription {
         let mut subscription = self.subscribe();
+        let Some(start) = &mut *self.start() else { return subscription };
+        start.takers.retain(|(_, filters)| filters.strong_count() > 0);
+        start.takers.push((client, Arc::downgrade(subscription.filters.insert(filters.into()))));
         let wants_reports = filters.contains(&Filter::Missed);
         let mut count: u64 = 0;
-        for (index, early) in self.early().iter_mut().flatten().enumerate() {
+        for early in &mut start.early {
             if !filters.iter().any(|filter| filter.matches(&early.event)) {
                 continue;
             }
             match early.state {
                 State::Kept => {
-                    early.state = State::Taken;
-                    taken.push(index);
+                    early.state = State::Taken(client);
                     subscription.first.push_back(Arc::clone(&early.event));
                 }
-                State::Taken if wants_reports => {
+                State::Taken(_) if wants_reports => {
                     early.state = State::Reported;
                     count = count.saturating_add(early.count());
                 }
-                State::Taken | State::Reported => {}
+                State::Taken(_) | State::Reported => {}
             }
         }
         if count > 0 {
@@ -100,15 +114,17 @@ impl Streams {
         subscription
     }
 
-    /// Keeps these events again, because their client has turned out to be an onlooker.
-    pub(crate) fn give_back(&self, taken: Taken) {
-        if let Some(early) = &mut *self.early() {
-            taken.into_iter().for_each(|index| early[index].state = State::Kept);
+    /// Keeps the events of this client's streams again, because it has turned out to be an onlooker.
+    pub(crate) fn give_back(&self, client: Client) {
+        let Some(start) = &mut *self.start() else { return };
+        start.takers.retain(|(taker, _)| *taker != client);
+        for early in start.early.iter_mut().filter(|early| early.state == State::Taken(client)) {
+            early.state = State::Kept;
         }
     }
 
     pub(crate) fn end_start(&self) {
-        *self.early() = None;
+        *self.start() = None;
     }
 
     /// Waits until all streams have taken their events.
@@ -120,14 +136,31 @@ impl Streams {
 
     /// How many events wait for the slowest stream, or for the first.
     pub(crate) fn waiting(&self) -> u64 {
-        let early = self.early();
-        let kept = early.iter().flatten().filter(|early| early.state == State::Kept);
+        let start = self.start();
+        let kept = start.iter().flat_map(|start| &start.early).filter(|early| early.state == State::Kept);
         let early = kept.map(Early::count).fold(0, u64::saturating_add);
         early.max(self.sender.len() as u64)
     }
 
-    fn early(&self) -> MutexGuard<'_, Option<Vec<Early>>> {
-        self.early.lock().unwrap_or_else(PoisonError::into_inner)
+    fn start(&self) -> MutexGuard<'_, Option<Start>> {
+        self.start.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Start {
+    fn keep(&mut self, event: &Arc<AgentEvent>) {
+        let Some((count, _)) = event.user_events() else { return };
+        let matches = |filters: Arc<[Filter]>| filters.iter().any(|filter| filter.matches(event));
+        let taker = self.takers.iter().find(|(_, filters)| filters.upgrade().is_some_and(matches));
+        let state = taker.map_or(State::Kept, |(client, _)| State::Taken(*client));
+        if self.early.len() < EVENTS_MAX {
+            self.early.push(Early { event: Arc::clone(event), state });
+        } else {
+            // One more entry counts the rest.
+            let rest = self.early.drain(EVENTS_MAX..).next().filter(|rest| rest.state == State::Kept);
+            let count = rest.map_or(0, |rest| rest.count()).saturating_add(count);
+            self.early.push(Early { event: Arc::new(AgentEvent::Missed { count, origin: None }), state: State::Kept });
+        }
     }
 }
 
@@ -155,25 +188,29 @@ mod tests {
 
     fn streams(is_restart: bool, names: &str) -> Streams {
         let streams = Streams::new(is_restart);
+        send(&streams, names);
+        streams
+    }
+
+    fn send(streams: &Streams, names: &str) {
         for name in names.bytes() {
             let (ltime, name) = (LamportTime(1), [name].into());
             streams.send(Arc::new(AgentEvent::User { ltime, name, payload: None, coalesce: false, origin: None }));
         }
-        streams
     }
 
     /// The names of the events with which a stream begins. Missed ones are shown as their count in brackets.
-    fn first(streams: &Streams, filter: &str, taken: &mut Taken) -> String {
+    fn first(streams: &Streams, filter: &str, client: Client) -> String {
         let show = |event: Arc<AgentEvent>| match (&*event, event.user_events()) {
             (AgentEvent::User { name, .. }, _) => String::from_utf8_lossy(name).into_owned(),
             (_, missed) => format!("[{}]", missed.unwrap().0),
         };
-        streams.catch_up(&Filter::parse_list(filter).unwrap(), taken).first.into_iter().map(show).collect()
+        streams.catch_up(&Filter::parse_list(filter).unwrap(), client).first.into_iter().map(show).collect()
     }
 
     #[test]
     fn a_first_start_keeps_nothing() {
-        assert_eq!(first(&streams(false, "xy"), "user,missed", &mut Taken::new()), "");
+        assert_eq!(first(&streams(false, "xy"), "user,missed", Client::new()), "");
     }
 
     #[test]
@@ -188,17 +225,30 @@ mod tests {
             ("*,missed", ""),
         ];
         for (filter, expected) in table {
-            assert_eq!(first(&streams, filter, &mut Taken::new()), expected, "{filter}");
+            assert_eq!(first(&streams, filter, Client::new()), expected, "{filter}");
         }
     }
 
     #[test]
     fn an_onlooker_gives_back_what_it_has_taken() {
-        let (streams, mut taken) = (streams(true, "xy"), Taken::new());
-        assert_eq!(first(&streams, "user:x", &mut Taken::new()), "x");
-        assert_eq!(first(&streams, "*", &mut taken), "y");
-        streams.give_back(taken);
-        assert_eq!(first(&streams, "user", &mut Taken::new()), "y");
+        let (streams, onlooker) = (streams(true, "xy"), Client::new());
+        assert_eq!(first(&streams, "user:x", Client::new()), "x");
+        assert_eq!(first(&streams, "*", onlooker), "y");
+        streams.give_back(onlooker);
+        assert_eq!(first(&streams, "user", Client::new()), "y");
+    }
+
+    #[test]
+    fn an_open_stream_takes_the_events_that_it_gets_live() {
+        let (streams, onlooker) = (streams(true, ""), Client::new());
+        let open = |filter, client| streams.catch_up(&Filter::parse_list(filter).unwrap(), client);
+        let _monitors = [streams.subscribe(), open("*", onlooker)];
+        streams.give_back(onlooker);
+        let job = open("user:x", Client::new());
+        send(&streams, "xxy");
+        drop(job);
+        send(&streams, "x");
+        assert_eq!(first(&streams, "user,missed", Client::new()), "[2]yx");
     }
 
     #[test]
@@ -206,6 +256,6 @@ mod tests {
         let kept = "x".repeat(EVENTS_MAX);
         let streams = streams(true, &format!("{kept}yyy"));
         assert_eq!(streams.waiting(), EVENTS_MAX as u64 + 3);
-        assert_eq!(first(&streams, "user,missed", &mut Taken::new()), format!("{kept}[3]"));
+        assert_eq!(first(&streams, "user,missed", Client::new()), format!("{kept}[3]"));
     }
 }

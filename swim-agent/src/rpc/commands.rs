@@ -226,7 +226,7 @@ impl Session {
         // Subscribe to events before replying, because the client expects every event that happens after the reply.
         let events = match is_from_now {
             true => self.agent.events.subscribe(),
-            false => self.agent.events.catch_up(&filters, &mut self.taken),
+            false => self.agent.events.catch_up(&filters, self.stream_client),
         };
         self.reply(seq, "", None).await?;
         let (stop, stopped) = oneshot::channel();
@@ -252,7 +252,7 @@ impl Session {
             return self.reply(seq, "Monitor already exists", None).await;
         }
         // Serf's `monitor`, and that of earlier versions, opens a stream for all events first.
-        self.agent.events.give_back(core::mem::take(&mut self.taken));
+        self.agent.events.give_back(self.stream_client);
         self.reply(seq, "", None).await?;
         let (stop, stopped) = oneshot::channel();
         self.monitor = Some((seq, stop));

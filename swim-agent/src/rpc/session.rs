@@ -15,7 +15,7 @@ use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, error, info, warn};
 
-use crate::events::streams::Taken;
+use crate::events::streams::Client;
 use crate::handle::{Agent, Exit};
 use crate::rpc::commands::Command;
 use crate::rpc::filter::FilterError;
@@ -35,7 +35,7 @@ pub(crate) struct Session {
     authenticated: bool,
     /// The client's event streams, by the sequence number of the request that started each of them.
     pub(super) streams: BTreeMap<u64, Stop>,
-    pub(super) taken: Taken,
+    pub(super) stream_client: Client,
     /// The live members at the last `watch-members`.
     pub(super) watch: Option<Box<swim_tokio::Watch>>,
     pub(super) monitor: Option<(u64, Stop)>,
@@ -58,7 +58,7 @@ impl Session {
             agent,
             handshaken: false,
             streams: BTreeMap::new(),
-            taken: Taken::new(),
+            stream_client: Client::new(),
             watch: None,
             monitor: None,
             queries: Arc::default(),
