@@ -172,8 +172,7 @@ impl Handlers {
                     // Most scripts for Serf keep a list by joins and departures alone.
                     let (old, new): (Vec<_>, Vec<_>) = known.moved(members).into_iter().unzip();
                     if *kind == MemberEvent::Update && !old.is_empty() {
-                        queue.add_changes(MemberEvent::Leave, &old);
-                        queue.add_changes(MemberEvent::Join, &new);
+                        queue.add_moves(&old, &new);
                     }
                     queue.add_changes(*kind, &known.note(*kind, members));
                 }

@@ -35,6 +35,8 @@ pub(crate) struct Queue {
     /// The kind of membership change that can still be added to the latest turn. `None` if no change can be added to
     /// it.
     open: Option<MemberEvent>,
+    /// The members that have moved, while their joins wait for the scripts that handle their leaves.
+    arriving: BTreeMap<Name, MemberInfo>,
 }
 
 /// The queue of one handler: the events and changes that wait for it.
@@ -51,6 +53,8 @@ struct Line {
     /// For each member, the turns whose `changes` contain it, in ascending order. Without this index, all turns would
     /// have to be searched to find a member's changes, and thousands of turns may wait while a script hangs.
     turns: BTreeMap<Name, Vec<u64>>,
+    /// The members whose changes the script has got last.
+    last_members: BTreeSet<Name>,
 }
 
 /// Changes of the same kind. One run of a script handles them.
@@ -61,7 +65,14 @@ struct Changes {
 
 impl Queue {
     pub(crate) fn new(policy: Policy, list: Vec<Arc<Handler>>) -> Self {
-        Self { policy, lines: list.into_iter().map(Line::new).collect(), running: Vec::new(), turn: 0, open: None }
+        Self {
+            policy,
+            lines: list.into_iter().map(Line::new).collect(),
+            running: Vec::new(),
+            turn: 0,
+            open: None,
+            arriving: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -75,7 +86,7 @@ impl Queue {
     /// Number of waiting events: user events, queries, changes to published values and membership changes. An event
     /// that waits for several handlers is counted once for each of them.
     pub(crate) fn waiting(&self) -> usize {
-        self.lines.iter().map(Line::waiting).sum()
+        self.lines.iter().map(Line::waiting).sum::<usize>() + self.arriving.len()
     }
 
     /// Queues a user event or a query for the handlers whose filter matches.
@@ -170,18 +181,62 @@ impl Queue {
         for member in members {
             let is_unannounced =
                 |lines: &[Line]| lines.iter().any(|line| line.turn_of(MemberEvent::Join, &member.name).is_some());
-            let had_join = is_unannounced(&self.lines);
-            self.cancel_out(kind, &member.name);
-            let has_lost_join = had_join && !is_unannounced(&self.lines);
+            let had_join = is_unannounced(&self.lines) || self.arriving.contains_key(&member.name);
+            if kind != MemberEvent::Update {
+                self.arriving.remove(&member.name);
+                self.cancel_out(kind, &member.name);
+            } else if let Some(arriving) = self.arriving.get_mut(&member.name) {
+                arriving.clone_from(member);
+            }
+            let has_lost_join = had_join && !is_unannounced(&self.lines) && !self.arriving.contains_key(&member.name);
             for line in &mut self.lines {
                 if has_lost_join && line.waits_elsewhere(kind, member) {
                     // No handler has heard of the member's latest address, so it is still the old one that has to go.
                 } else if line.handler.filter.wants(kind) {
                     line.change(self.turn, kind, member);
-                } else {
-                    line.refresh(kind, member);
                 }
+                line.refresh(kind, member);
             }
+        }
+    }
+
+    /// Queues a leave at the `old` address of each member, and a join at the `new` one. If the scripts for the two ran
+    /// at the same time, the leave could remove a live member from their list.
+    pub(crate) fn add_moves(&mut self, old: &[MemberInfo], new: &[MemberInfo]) {
+        self.add_changes(MemberEvent::Leave, old);
+        self.add_changes(MemberEvent::Join, new);
+        for member in new {
+            if self.policy.at_once > 1 && self.is_leaving(&member.name) {
+                self.join_lines().for_each(|line| line.drop_changes(&member.name, |_, _| true));
+                self.arriving.insert(member.name.clone(), member.clone());
+            }
+        }
+    }
+
+    /// Whether a handler that gets only leaves has yet to finish one of this member.
+    fn is_leaving(&self, name: &Name) -> bool {
+        let runs = |line: &Line| is_among(&self.running, &line.handler) && line.last_members.contains(name);
+        let mut lines = self.lines.iter().filter(|line| line.handler.filter == Filter::Members(MemberEvent::Leave));
+        lines.any(|line| line.turns.contains_key(name) || runs(line))
+    }
+
+    /// The queues of the handlers that get only joins.
+    fn join_lines(&mut self) -> impl Iterator<Item = &mut Line> {
+        self.lines.iter_mut().filter(|line| line.handler.filter == Filter::Members(MemberEvent::Join))
+    }
+
+    /// Queues the joins of the moved members whose leaves have been handled.
+    fn finish_moves(&mut self) {
+        let arrived = Vec::from_iter(self.arriving.values().filter(|it| !self.is_leaving(&it.name)).cloned());
+        if arrived.is_empty() {
+            return;
+        }
+        self.turn += 1;
+        self.open = None;
+        let turn = self.turn;
+        for member in arrived {
+            self.arriving.remove(&member.name);
+            self.join_lines().for_each(|line| line.change(turn, MemberEvent::Join, &member));
         }
     }
 
@@ -193,11 +248,12 @@ impl Queue {
     ///
     /// If several scripts may run at the same time, one of them may already have handled the failure while the first
     /// join still waits for another script. So in this case, a later change is dropped only if a change of kind `kind`
-    /// precedes it in the same handler's queue, or if the new change makes it pointless (see [`outdates`]). The same
-    /// holds for a new update, because two updates say nothing about failures and joins between them.
+    /// precedes it in the same handler's queue, or if the new change makes it pointless (see [`outdates`]).
+    ///
+    /// An update cancels nothing, because two updates say nothing about the leaves and joins between them.
     fn cancel_out(&mut self, kind: MemberEvent, name: &Name) {
         let Some(first) = self.lines.iter().filter_map(|line| line.turn_of(kind, name)).min() else { return };
-        let in_order = self.policy.at_once == 1 && kind != MemberEvent::Update;
+        let in_order = self.policy.at_once == 1;
         for line in &mut self.lines {
             let own = line.turn_of(kind, name).unwrap_or(u64::MAX);
             line.drop_changes(name, |turn, other| {
@@ -211,6 +267,7 @@ impl Queue {
         if self.running.len() >= self.policy.at_once {
             return None;
         }
+        self.finish_moves();
         let free = self.lines.iter_mut().filter(|line| !is_among(&self.running, &line.handler));
         let (turn, line) = free.filter_map(|line| Some((line.first()?, line))).min_by_key(|(turn, _)| *turn)?;
         let (handler, event) = (Arc::clone(&line.handler), line.take(turn)?);
@@ -289,6 +346,7 @@ impl Line {
             values: BTreeSet::new(),
             changes: BTreeMap::new(),
             turns: BTreeMap::new(),
+            last_members: BTreeSet::new(),
         }
     }
 
@@ -330,6 +388,7 @@ impl Line {
         };
         let (kind, members) = (changes.kind, changes.members.values().take(MEMBERS_MAX).cloned().collect::<Vec<_>>());
         members.iter().for_each(|member| self.drop_changes(&member.name, |turn, _| turn == first));
+        self.last_members = members.iter().map(|member| member.name.clone()).collect();
         Some(Arc::new(AgentEvent::Members { kind, members }))
     }
 
@@ -373,9 +432,8 @@ impl Line {
         self.insert(self.turn_of(kind, &member.name).unwrap_or(turn), kind, member);
     }
 
-    /// Keeps the data of waiting changes up to date. A handler of joins gets no updates, and a handler of updates gets
-    /// no joins. So after an update, this puts the member's latest data into its waiting join, and after a join into
-    /// its waiting update. Otherwise, the last run of a script could get old tags.
+    /// Keeps the data of waiting changes up to date. After an update, this puts the member's latest data into its
+    /// waiting join, and after a join into its waiting update. Otherwise, the last run of a script could get old tags.
     fn refresh(&mut self, kind: MemberEvent, member: &MemberInfo) {
         let other = match kind {
             MemberEvent::Join => MemberEvent::Update,

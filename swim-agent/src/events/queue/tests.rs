@@ -127,7 +127,7 @@ fn waiting_changes_are_merged() {
         (&[Failed, Join],                          "failed,join"),
         (&[Failed, Join, Failed],                  "failed"),
         (&[Join, Failed, Join, Failed, Join],      "join"),
-        (&[Update, Failed, Join, Update],          "update"),
+        (&[Update, Failed, Join, Update],          "update,failed,join"),
         (&[Failed, Leave, Reap],                   "failed,leave,reap"),
         (&[Failed, Reap, Join, Leave],             "failed,reap,join,leave"),
     ];
@@ -390,4 +390,65 @@ fn a_full_queue_runs_the_handlers_for_missed() {
         queue.ended(&handler);
     }
     assert_eq!(counts, ["a1", "a1", "b7", "b30"]);
+}
+
+fn at_port(port: u16) -> [MemberInfo; 1] {
+    let mut member = member("m");
+    member.address.set_port(port);
+    [member]
+}
+
+fn move_port(queue: &mut Queue, old: u16, new: u16) {
+    queue.add_moves(&at_port(old), &at_port(new));
+    queue.add_changes(MemberEvent::Update, &at_port(new));
+}
+
+/// Ends the running scripts, and starts all that may start. Shows the kind and the port of each.
+fn next_round(queue: &mut Queue) -> String {
+    queue.running.clear();
+    let show = |(_, event): (_, Arc<AgentEvent>)| {
+        let AgentEvent::Members { kind, members } = &*event else { panic!("{event:?}") };
+        format!("{kind:?}{}", members[0].address.port())
+    };
+    core::iter::from_fn(|| queue.next()).map(show).collect()
+}
+
+#[test]
+fn a_waiting_update_hides_no_move() {
+    let mut queue = Queue::new(SERFS, vec![handler("a")]);
+    queue.add_changes(MemberEvent::Update, &at_port(1));
+    move_port(&mut queue, 1, 2);
+    assert_eq!([(); 4].map(|()| next_round(&mut queue)), ["Update2", "Leave1", "Join2", ""]);
+}
+
+#[test]
+fn the_join_of_a_move_waits_for_its_leave() {
+    type Meanwhile = fn(&mut Queue);
+    let table: [(Meanwhile, _); 4] = [
+        (|_| (), ["Join2", ""]),
+        (|queue| move_port(queue, 2, 3), ["Leave2", "Join3"]),
+        (|queue| queue.add_changes(MemberEvent::Update, &at_port(9)), ["Join9", ""]),
+        (|queue| queue.add_changes(MemberEvent::Failed, &at_port(2)), ["Failed2", ""]),
+    ];
+    for (meanwhile, expected) in table {
+        let list = ["member-join=j", "member-leave=l", "member-failed=f"].map(handler);
+        let mut queue = Queue::new(Policy { at_once: 4, ..SERFS }, list.to_vec());
+        move_port(&mut queue, 1, 2);
+        assert_eq!(next_round(&mut queue), "Leave1");
+        queue.add(&change(MemberEvent::Join, &["other"]));
+        assert_eq!(next(&mut queue).as_deref(), Some("j join other"));
+        meanwhile(&mut queue);
+        assert_eq!([(); 2].map(|()| next_round(&mut queue)), expected);
+    }
+}
+
+#[test]
+fn two_moves_in_a_row_take_back_the_first_address() {
+    for at_once in [1, 4] {
+        let list = ["member-join=j", "member-leave=l"].map(handler);
+        let mut queue = Queue::new(Policy { at_once, ..SERFS }, list.to_vec());
+        move_port(&mut queue, 1, 2);
+        move_port(&mut queue, 2, 3);
+        assert_eq!([(); 3].map(|()| next_round(&mut queue)), ["Leave1", "Join3", ""]);
+    }
 }
