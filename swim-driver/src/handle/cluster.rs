@@ -238,6 +238,7 @@ impl<R: Runtime> Cluster<R> {
         if seeds.is_empty() {
             return Ok(Joined::default());
         }
+        shared.consumers.forget_first_join();
         let resolving = async { Some(Seeds::resolve(shared, seeds).await) };
         let stopped = async {
             shared.stopping.wait().await;
@@ -279,6 +280,9 @@ impl<R: Runtime> Cluster<R> {
 
     /// Subscribes to the events that occur from now on. Each subscription has its own queue.
     ///
+    /// Another task that waits for members makes the member join its seeds at once. A subscription within 1.5 s of the
+    /// start still gets the joins, unless `join` was called, or [`synced`](Self::synced) or `wait_for` has returned.
+    ///
     /// With a snapshot, the first subscription also gets the user events since the start, if it begins within a minute.
     /// After an orderly restart, each gets the user events that the one in its place had not read, so subscribe in the
     /// same order. In the minute after a restart, a further subscription begins with an
@@ -312,7 +316,8 @@ impl<R: Runtime> Cluster<R> {
     pub fn events(&self) -> Events {
         // Add the queue while the node is locked, so that the member cannot stop in the meantime. If it stops later,
         // `stop` closes the queue. If it has already stopped, the queue is closed here.
-        self.shared().with_all(|guarded, _| {
+        self.shared().with_all(|guarded, now| {
+            self.shared().consumers.expire_first_join(now);
             let events = self.shared().consumers.add();
             if guarded.stopped {
                 self.shared().consumers.close(false);

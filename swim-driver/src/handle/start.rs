@@ -259,8 +259,12 @@ pub(crate) async fn start<R: Runtime>(
     }
     // Until the program waits, it may be about to subscribe, and must not miss the joins. The agent joins by itself.
     if !is_agent {
+        let started = shared.now();
         shared.spawn(|shared| async move {
             if unless(shared.stopping.wait(), shared.consumers.awaited.wait()).await.is_some() {
+                if shared.names.are_configured() {
+                    shared.consumers.keep_first_join(started);
+                }
                 shared.call(|node, now| node.hurry_seeds(now));
             }
         });

@@ -1,6 +1,7 @@
 //! Event queues between a member and its application, one per consumer.
 
 mod consumers;
+mod first_join;
 
 use core::fmt;
 use core::pin::Pin;

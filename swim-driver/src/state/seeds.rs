@@ -98,6 +98,12 @@ impl Names {
         state.has_new_names |= has_new_names;
     }
 
+    /// Whether the member has seeds, or sources of seeds.
+    pub(crate) fn are_configured(&self) -> bool {
+        let state = lock(&self.state);
+        !state.given.is_empty() || state.sources.is_some()
+    }
+
     /// Replaces the sources. Those that stay keep their addresses. Returns whether these are the first.
     pub(crate) fn replace_sources(&self, sources: &[SeedSource]) -> bool {
         let mut state = lock(&self.state);

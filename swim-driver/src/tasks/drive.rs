@@ -8,6 +8,7 @@ use std::time::Instant as StdInstant;
 
 use event_listener::listener;
 use futures_lite::future::{or, pending, yield_now};
+use swim_core::serf::config::Life;
 use swim_core::{Event, EventOrigin};
 use tracing::{error, info, warn};
 
@@ -104,10 +105,13 @@ fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
         }
         if let Some(snapshot) = &shared.snapshot {
             snapshot.follow(&mut guarded.node);
-            shared.consumers.tidy(now);
+            shared.consumers.tidy(now, guarded.stops_at.is_some() || guarded.node.node().life() != Life::Alive);
         }
         while let Some(event) = guarded.node.poll_event_with_origin() {
             events.push(event);
+        }
+        if !events.is_empty() {
+            shared.consumers.expire_first_join(now);
         }
         if let Some(trace) = &shared.trace {
             // With coalescing, the event about a change comes later than the change.

@@ -30,6 +30,7 @@ impl Scene<'_> {
     async fn start_at(&self, machine: &str, name: &str, seed: &str) -> Cluster<Simulated> {
         let mut options = Options::lan(name, ([0, 0, 0, 0], 7946).into());
         options.snapshot = Some(self.disks.join(name));
+        options.rejoin_after_leave = true;
         let cluster = Cluster::start_on(self.sim.runtime(machine), options).await.unwrap();
         let _alone = cluster.join(&[seed]).await;
         self.sim.sleep(secs(5)).await;
@@ -224,4 +225,53 @@ fn a_member_waits_for_its_port_only_if_its_snapshot_is_claimed() {
             assert_eq!(scene.sim.clock() - began > secs(1), waits);
         }
     });
+}
+
+#[test]
+fn a_reader_that_is_dropped_for_the_leave_keeps_its_events_beside_another() {
+    story("leave", async |scene, a| {
+        let b = scene.start("b").await;
+        let (worker, _logger) = (b.events(), b.events());
+        drop(worker);
+        futures_lite::future::zip(b.leave(), scene.send(&a, "xy")).await.0.unwrap();
+        assert_eq!(take(&mut scene.restart(b).await.events(), 9).await, "xy");
+    });
+}
+
+#[test]
+fn a_task_that_hurries_the_join_costs_another_no_joins() {
+    let table = [
+        ("watch", 100, 1),
+        ("events", 100, 1),
+        ("watch", 2000, 0),
+        ("synced", 100, 0),
+        ("wait_for", 100, 0),
+        ("join", 100, 0),
+    ];
+    for (first, delay, expected) in table {
+        story("hurry", async |scene, _a| {
+            let mut options = Options::lan("b", ([0, 0, 0, 0], 7946).into());
+            options.seeds = vec!["a".into()];
+            let b = Cluster::start_on(scene.sim.runtime("b"), options).await.unwrap();
+            let mut watch = b.watch();
+            if first == "events" {
+                poll_once(b.events().next()).await;
+            } else {
+                while poll_once(watch.changed()).await.is_some() {}
+            }
+            match first {
+                "synced" => assert!(b.synced().await),
+                "wait_for" => assert!(b.wait_for(2).await),
+                "join" => _ = b.join(&["a"]).await.unwrap(),
+                _ => {}
+            }
+            scene.sim.sleep(ms(delay)).await;
+            assert_eq!(b.members().len(), 2);
+            let (mut late, mut joins) = (b.events(), 0);
+            while let Some(Some(event)) = poll_once(late.next()).await {
+                joins += usize::from(matches!(event, Event::Member { .. }));
+            }
+            assert_eq!(joins, expected, "{delay} ms after {first}");
+        });
+    }
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use swim_core::{Event, EventOrigin, Instant};
 
+use super::first_join::FirstJoin;
 use super::{Events, Queue, user_events};
 use crate::files::backlog::{Backlog, Consumer, Run, SUBSCRIBED_WITHIN, Unread};
 use crate::sync::latch::Latch;
@@ -29,6 +30,8 @@ pub(super) struct State {
     lasting: Option<Lasting>,
     /// Its queues, from the stop until the snapshot is complete.
     saved: Vec<Arc<Queue>>,
+    first_join: Option<FirstJoin>,
+    knows_of_join: bool,
 }
 
 #[derive(Debug)]
@@ -40,6 +43,8 @@ struct Lasting {
     early: Option<u64>,
     /// Whether a late reader is told of those. That ends when one has read the report, because it may then start over.
     tells_late_readers: bool,
+    /// Whether the member has begun to leave or to shut down.
+    is_ending: bool,
 }
 
 #[derive(Debug, Default)]
@@ -65,7 +70,8 @@ enum Reader {
 impl Consumers {
     pub(crate) fn resume(&self, backlog: Backlog) {
         let tells_late_readers = backlog.is_restart();
-        lock(&self.state).lasting = Some(Lasting { backlog, places: Vec::new(), early: Some(0), tells_late_readers });
+        lock(&self.state).lasting =
+            Some(Lasting { backlog, places: Vec::new(), early: Some(0), tells_late_readers, is_ending: false });
     }
 
     pub(crate) fn take_backlog(&self) -> Option<Backlog> {
@@ -74,14 +80,37 @@ impl Consumers {
 
     /// Adds a consumer.
     pub(crate) fn add(&self) -> Events {
-        let State { plain, lasting, .. } = &mut *lock(&self.state);
+        let State { plain, lasting, first_join, .. } = &mut *lock(&self.state);
         let queue = lasting.as_mut().and_then(Lasting::subscribe).unwrap_or_else(|| {
             let queue = Arc::new(Queue::default());
             plain.retain(|queue| queue.strong_count() > 0);
             plain.push(Arc::downgrade(&queue));
             queue
         });
+        if let Some(first_join) = first_join {
+            first_join.repeat_to(&queue);
+        }
         Events { queue, awaited: self.awaited.clone() }
+    }
+
+    /// Must be called when a member that has `started` at this time hurries its first join.
+    pub(crate) fn keep_first_join(&self, started: Instant) {
+        let state = &mut *lock(&self.state);
+        if !state.knows_of_join {
+            state.first_join = Some(FirstJoin::new(started));
+        }
+    }
+
+    /// Must be called when the program joins by itself, or learns that it has joined. It expects no earlier events then.
+    pub(crate) fn forget_first_join(&self) {
+        let state = &mut *lock(&self.state);
+        state.knows_of_join = true;
+        state.first_join = None;
+    }
+
+    /// Must be called before [`add`](Self::add) and [`publish`](Self::publish).
+    pub(crate) fn expire_first_join(&self, now: Instant) {
+        lock(&self.state).first_join.take_if(|first_join| first_join.is_over(now));
     }
 
     /// Ceases to wait for readers that have not subscribed.
@@ -93,8 +122,9 @@ impl Consumers {
     }
 
     /// Notices readers that have been dropped, and forgets them after a while.
-    pub(crate) fn tidy(&self, now: Instant) {
+    pub(crate) fn tidy(&self, now: Instant, is_ending: bool) {
         let Some(lasting) = &mut lock(&self.state).lasting else { return };
+        lasting.is_ending = is_ending;
         lasting.review();
         for place in &mut lasting.places {
             match place.reader {
@@ -112,6 +142,9 @@ impl Consumers {
         }
         let mut wakers = Vec::new();
         let mut state = lock(&self.state);
+        if let Some(first_join) = &mut state.first_join {
+            first_join.keep(events, members);
+        }
         if let Some(lasting) = &mut state.lasting {
             lasting.publish(events, members, &mut wakers);
         }
@@ -201,8 +234,9 @@ impl Lasting {
     /// Takes the repeated events out of `events`, and gives copies of the others to all places.
     fn publish(&mut self, events: &mut Vec<Item>, members: usize, wakers: &mut Vec<Waker>) {
         self.places();
-        let Self { backlog, places, early, .. } = self;
-        let has_readers = !places.iter().all(Place::is_free);
+        let Self { backlog, places, early, is_ending, .. } = self;
+        // A program that is ending drops its readers one by one, and none takes over from another.
+        let may_be_replaced = !*is_ending && !places.iter().all(Place::is_free);
         *early = early.map(|count| events.iter().map(|(event, _)| user_events(event)).fold(count, u64::saturating_add));
         // All repeats of a sender come before its new events, so they may go first.
         events.retain_mut(|item| {
@@ -217,12 +251,12 @@ impl Lasting {
                 };
                 if let Some(place) = usize::try_from(consumer).ok().and_then(|index| places.get_mut(index)) {
                     place.has_repeats = true;
-                    wakers.extend(place.push(&[(event, Some(origin))], members, has_readers));
+                    wakers.extend(place.push(&[(event, Some(origin))], members, may_be_replaced));
                 }
             }
             false
         });
-        wakers.extend(places.iter().filter_map(|place| place.push(events, members, has_readers)));
+        wakers.extend(places.iter().filter_map(|place| place.push(events, members, may_be_replaced)));
     }
 
     /// Notes in the snapshot what is in the queues, and returns them.
@@ -269,13 +303,13 @@ impl Place {
         if waiting.has_read { places.iter().position(is_successor) } else { None }
     }
 
-    fn push(&self, events: &[Item], members: usize, has_readers: bool) -> Option<Waker> {
+    fn push(&self, events: &[Item], members: usize, may_be_replaced: bool) -> Option<Waker> {
         let of_users = events.iter().filter(|(event, _)| user_events(event) > 0);
         match self.reader {
             Reader::Gone => None,
             Reader::Subscribed if !self.is_free() => self.queue.push(events.iter().cloned(), members),
             // Another reader may be doing the work of the dropped one, so the events must not come again.
-            Reader::Subscribed | Reader::Dropped(_) if has_readers => {
+            Reader::Subscribed | Reader::Dropped(_) if may_be_replaced => {
                 let missed = &mut lock(&self.queue.0).missed;
                 *missed = of_users.map(|(event, _)| user_events(event)).fold(*missed, u64::saturating_add);
                 None
