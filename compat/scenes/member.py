@@ -19,6 +19,8 @@ PACKAGED_SETTINGS = Path(__file__).resolve().parents[2] / "swim-agent/dist/swim.
 KEY = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE="
 # What a handler knows about a member after each event.
 STATUS_AFTER = {"member-join": "alive", "member-update": "alive", "member-failed": "failed", "member-leave": "left"}
+# A member on a busy host may be declared failed before it has noticed its new address. Both forms count as one move.
+MOVE = re.compile(r"(?:leave|failed) ([\d.]+), join (?!\1\b)([\d.]+)(?:, update \2\b)?")
 
 
 class Stuck(Exception):
@@ -142,12 +144,12 @@ class Member:
         events = [line.split() for line in self.lines("changes")]
         return {name: f"{STATUS_AFTER[event]} at {address}" for event, name, address, *_ in events}
 
-    def history(self) -> dict[str, list[str]]:
+    def history(self) -> dict[str, str]:
         """All that the handler has got about each member, in order."""
         changes: dict[str, list[str]] = {}
         for event, name, address, *_ in map(str.split, self.lines("changes")):
             changes.setdefault(name, []).append(f"{event.removeprefix('member-')} {address}")
-        return changes
+        return {name: MOVE.sub(r"move from \1 to \2", ", ".join(its)) for name, its in changes.items()}
 
     def warnings(self) -> set[str]:
         """The kinds of warnings and errors: the name of the log event, or else the first words."""

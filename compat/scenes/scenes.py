@@ -71,8 +71,17 @@ async def address_comes(stage: Stage, member: Member) -> None:
 
 async def address_goes(stage: Stage, member: Member) -> None:
     await member.host.ip("link del eth0")
-    stage.undo_by(lambda: member.host.plug_again("eth0", f"{member.host.subnets['eth0']}.3", metric=100))
-    await sleep(20)
+    stage.undo_by(lambda: address_returns(member.host))
+    await sleep(30)
+
+
+async def address_returns(host: Host) -> None:
+    """Packets pass only when the agent has had the time to notice. Otherwise, chance would decide whether the others
+    hear of the address that it has had meanwhile. In `vpn_restart`, they pass at once."""
+    await host.shell('nft "table port { chain output { type filter hook output priority 0; oifname eth0 drop; }; }"')
+    await host.plug_again("eth0", f"{host.subnets['eth0']}.3", metric=100)
+    await sleep(12)
+    await host.shell("nft delete table port")
 
 
 async def new_lease(stage: Stage, member: Member) -> None:

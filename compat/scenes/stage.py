@@ -110,7 +110,7 @@ class Stage:
             seen[f"process {member.name}"] = "runs" if member.is_running() else f"ended with {await member.wait()}"
             seen[f"events for the handler of {member.name}"] = listing(member.lines("events"))
             for name, changes in member.history().items():
-                seen[f"history of {name} for the handler of {member.name}"] = ", ".join(changes)
+                seen[f"history of {name} for the handler of {member.name}"] = changes
             seen |= {f"stream {kind} of {member.name}": listing(names) for kind, names in member.streams.items()}
             seen |= {f"file {path.relative_to(self.folder)}": "present" for path in member.folder.rglob("*")}
             for kind in member.warnings() - BY_CHANCE:
