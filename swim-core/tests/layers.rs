@@ -69,8 +69,7 @@ const ROUTERS: [(&str, &str, &str); 3] = [
     ("Serf", "serf", "
         coalesce coordinate direct mod partition/reconnect query query/completion query/filter query/keys
         query/keys/stored query/repeat query/respond queues status/changes status/intent status/leave
-        status/name_conflict status/push_pull status/reap user_event user_event/digest user_event/numbered
-        values/mod values/store"),
+        status/name_conflict status/push_pull status/reap user_event/send values/mod values/store"),
     ("Core", "node", "
         anti_entropy catch_up commands/direct commands/join commands/mod datagram/prefetch datagram/receive
         datagram/transmit drain event_fetch mod paths strays stream/budget stream/crowding stream/dial

@@ -31,8 +31,7 @@ use crate::wire::codec::Codec;
 use crate::wire::message::anti_entropy::{self, Compare, Digest, FINGERPRINT_LEN, ITEM_OVERHEAD, Set, Step};
 use crate::wire::message::tree::ring_hash;
 use crate::wire::message::{State, kind};
-use crate::wire::reader::Reader;
-use crate::wire::serf::event_log::{Header, Reading};
+use crate::wire::serf::event_log::Reading;
 
 impl Core {
     /// The digest at the end of our acks. It consists of our incarnation, our Lamport clocks, and checksums of the
@@ -44,7 +43,7 @@ impl Core {
             members,
             incarnation: self.swim.incarnation(self.swim.local()),
             clocks: self.serf.clocks(),
-            events: self.serf.event_digest(now, self.swim.dissemination.settling_time(), with_logs),
+            events: self.serf.user_events.event_digest(now, self.swim.dissemination.settling_time(), with_logs),
             values: self.serf.values_sum(&self.roster),
             generations: with_generations
                 .then(|| (self.swim.generations_sum(), self.roster.generation(self.swim.local()))),
@@ -77,8 +76,8 @@ impl Core {
         }
         let sums = self.event_sums(now, member, &digest);
         let events = sums.map(|(_, own, theirs)| own != theirs);
-        if let (Some((Set::Logs(cut), ..)), Some(false), Some(logs)) = (sums, events, &mut self.serf.logs) {
-            logs.confirm_own(now, cut);
+        if let (Some((Set::Logs(cut), ..)), Some(false)) = (sums, events) {
+            self.serf.user_events.note_agreement(now, cut);
             self.serf.end_event_gossip(&self.roster, &self.swim);
         }
         let values = self.serf.values_sum(&self.roster) != digest.values;
@@ -93,9 +92,9 @@ impl Core {
     fn event_sums(&mut self, now: Instant, member: MemberId, digest: &Digest) -> Option<(Set, u32, u32)> {
         let (span, theirs) = digest.events?;
         if span.from.0 == 0 && self.roster.capabilities(member).generations {
-            return Some((Set::Logs(span.to), self.serf.logs.as_mut()?.sum(now, span.to), theirs));
+            return Some((Set::Logs(span.to), self.serf.user_events.log_sum(now, span.to)?, theirs));
         }
-        Some((Set::Events(span), self.serf.event_sum(now, span)?, theirs))
+        Some((Set::Events(span), self.serf.user_events.event_sum(now, span)?, theirs))
     }
 
     /// Whether a digest comes from another process than the one that we know under the member's name.
@@ -224,12 +223,11 @@ impl Core {
         }
         let with_logs = known.filter(|id| self.roster.capabilities(*id).generations);
         let (reading, step) = if set.has_ages() { split_reading(step) } else { (None, step) };
-        self.serf.cursor.compare_clocks(now, with_logs.and(reading));
+        self.serf.user_events.compare_clocks(now, with_logs.and(reading));
         if let (Set::Logs(_), Step::Items(items), Some(member)) = (set, step, with_logs) {
             let (mut cx, _, serf) = self.parts(now);
-            for header in items.filter_map(|item| Header::read(&mut Reader::new(item))) {
-                serf.handle_header(&mut cx, &serf.dated(now, header, reading), Some(member));
-            }
+            let (events, serf) = &mut serf.lend();
+            events.handle_heads(&mut cx, serf, member, items, reading);
             return;
         }
         if let (Step::Found(answer), Some(member)) = (step, with_logs) {
@@ -311,11 +309,10 @@ impl Core {
                 Turn::new(&Generations(&members), || self.swim.active(), encode, received, room)
             }
             Set::Events(span) => {
-                let events = self.serf.events_in(now, span);
+                let events = self.serf.user_events.events_in(now, span);
                 Turn::new(&events, || events.present().count(), |key, out| events.encode(key, out), received, room)
             }
-            Set::Logs(cut) => self.serf.logs.as_ref().map_or_else(Turn::default, |logs| {
-                let heads = logs.heads(now, cut);
+            Set::Logs(cut) => self.serf.user_events.log_heads(now, cut).map_or_else(Turn::default, |heads| {
                 Turn::new(&heads, || heads.present().count(), |id, out| heads.encode(id, out), received, room)
             }),
             Set::Values => {
@@ -332,7 +329,7 @@ impl Core {
     /// Sends a member the messages that it lacks, as far as the limit on packets per second allows.
     fn send_items(&mut self, now: Instant, member: MemberId, set: Set, messages: &[Vec<u8>]) {
         let room = self.room_for_step();
-        let reading = self.serf.cursor.lag.reading(now).filter(|_| set.has_ages()).map(Reading::to_item);
+        let reading = self.serf.user_events.reading(now).filter(|_| set.has_ages()).map(Reading::to_item);
         let mut rest = messages;
         while !rest.is_empty() {
             let mut left = room;

@@ -36,10 +36,7 @@ impl Node {
             let (mut cx, layers, elections) = core.election_parts(now);
             elections.set_time_of_day(&mut cx, layers, new, slept);
             let (mut cx, swim, serf) = core.parts(now);
-            serf.cursor.lag.set_own(new);
-            if !slept.is_zero() {
-                serf.on_sleep(&cx, slept);
-            }
+            serf.user_events.set_time_of_day(&cx, new, slept);
             if swim.has_slept(now + slept) {
                 swim.wake_up(&mut cx, now + slept);
             }

@@ -58,7 +58,8 @@ impl Node {
             let has_long_event = now < core::mem::take(&mut core.drain.long_event_until);
             core.drain.is_exchanging |= has_long_event;
             let (mut cx, swim, serf) = core.parts(now);
-            serf.stop_coalescing(&mut cx);
+            let (events, parts) = &mut serf.lend();
+            events.stop_coalescing(&mut cx, parts);
             swim.drain(&mut cx, if has_long_event { EXCHANGES } else { 0 });
         });
     }

@@ -15,11 +15,10 @@ use crate::roster::Roster;
 use crate::serf::user_event::logs::{Ask, Micros, Source};
 use crate::swim::Swim;
 use crate::time::Instant;
-use crate::timers::Timer;
 use crate::wire::message::StreamMessage;
 use crate::wire::message::anti_entropy::{self, Set};
 use crate::wire::message::tree::ZoneId;
-use crate::wire::serf::event_log::{Found, IMPORT, REQUEST_LEN_MAX, Reading, WANTED_LEN_MAX};
+use crate::wire::serf::event_log::{REQUEST_LEN_MAX, Reading, WANTED_LEN_MAX};
 use crate::wire::serf::kind;
 
 #[derive(Debug)]
@@ -61,14 +60,9 @@ impl Default for EventFetch {
 }
 
 impl Core {
-    /// Handles [`Timer::EventLogs`].
+    /// Handles [`Timer::EventLogs`](crate::timers::Timer::EventLogs).
     pub(super) fn on_event_logs_timer(&mut self, now: Instant) {
-        if let Some(logs) = &mut self.serf.logs {
-            if self.swim.is_mute() {
-                logs.pause_waits(now);
-            }
-            logs.on_timer(now);
-        }
+        self.serf.user_events.on_timer(now, self.swim.is_mute());
         self.fetch_events(now);
     }
 
@@ -84,22 +78,20 @@ impl Core {
         }
         let until = self.event_fetch.running.as_ref().and_then(|running| running.until).or(rests_until);
         let (mut cx, _, serf) = self.parts(now);
-        if let Some(until) = until.filter(|until| cx.timers.deadline(Timer::EventLogs).is_none_or(|at| *until < at)) {
-            cx.timers.arm(Timer::EventLogs, until);
-        }
-        serf.follow_logs(&mut cx);
+        let (events, serf) = &mut serf.lend();
+        events.end_round(&mut cx, serf, until);
     }
 
     fn next_ask(&mut self, now: Instant) -> Option<Ask> {
         let ranges_max = (self.room_for_step().saturating_sub(REQUEST_LEN_MAX) / WANTED_LEN_MAX).max(2) - 1;
         let (cx, swim, serf) = self.parts(now);
-        let (logs, coordinates) = (serf.logs.as_mut()?, serf.coordinates.as_ref());
+        let coordinates = serf.coordinates.as_ref();
         let distance = |id| coordinates.and_then(|all| Some(all.get(id)?.distance_to(&all.own())));
         let is_abroad = |id| cx.roster.zone(id) != cx.roster.zone(swim.local());
         let zone = |id| ZoneId::of(cx.roster.zone(id));
         let borders = swim.dissemination.borders();
         let mut ranked = None;
-        logs.next_ask(now, &serf.cursor, ranges_max, |source, lacking| {
+        serf.user_events.next_ask(now, ranges_max, |source, lacking| {
             let is_fit = |id: MemberId| cx.roster.capabilities(id).generations && !lacking.contains(&id);
             let preferred = match source {
                 Source::Informant(id) => Some(id),
@@ -134,9 +126,7 @@ impl Core {
     fn send_ask(&mut self, now: Instant, ask: Ask) {
         let rto = self.swim.dissemination.rto();
         let (fetch, peer) = (&self.event_fetch, self.roster.address(ask.member));
-        let Some(logs) = &self.serf.logs else { return };
         let mut request = Vec::new();
-        let wanted = [ask.is_import.then_some(IMPORT).as_slice(), &ask.wanted].concat();
         let is_abroad = self.is_abroad(ask.member);
         let is_beyond_packets = self.paths.iter().any(Search::is_beyond_packets);
         let until = if (fetch.was_cut_short || is_beyond_packets || ask.count() > FEW) && now >= fetch.next_stream {
@@ -147,17 +137,17 @@ impl Core {
             // The member judges the ages of its events when the request arrives, which may be as late as this.
             let deadline = now + patience + rto.min(QUICK * 2) * 4;
             let room = fetch.rooms[usize::from(is_abroad)];
-            logs.request(deadline, &self.serf.cursor, &ask.wanted, room).write(&wanted, &mut request);
+            self.serf.user_events.encode_request(deadline, &ask, room, &mut request);
             self.start_request(peer, Role::Events, deadline, request);
             None
         } else {
             let room = self.room_for_step().saturating_sub(self.paths.shortfall(now, peer));
-            logs.request(now, &self.serf.cursor, &ask.wanted, room).write(&wanted, &mut request);
+            self.serf.user_events.encode_request(now, &ask, room, &mut request);
             self.send_step(ask.member, Set::NO_LOGS, |out| anti_entropy::fetch(&request, out));
             Some(now + self.swim.dissemination.settling_time_with(rto))
         };
         self.event_fetch.running =
-            Some(Running { ask, is_abroad, since: now, lag: self.serf.cursor.lag.get(now), until });
+            Some(Running { ask, is_abroad, since: now, lag: self.serf.user_events.lag(now), until });
     }
 
     /// Answers the request in a packet from `member`.
@@ -179,10 +169,8 @@ impl Core {
 
     fn answer_request(&mut self, now: Instant, request: &[u8], room: usize, out: &mut Vec<u8>) -> bool {
         let (mut cx, _, serf) = self.parts(now);
-        let is_valid = serf.logs.as_mut().is_some_and(|logs| logs.answer(now, request, room, out));
-        serf.cursor.lag.reading(now).map(Found::Reading).iter().for_each(|part| part.write(out));
-        serf.follow_logs(&mut cx);
-        is_valid
+        let (events, serf) = &mut serf.lend();
+        events.answer(&mut cx, serf, request, room, out)
     }
 
     /// Handles the answer in a packet from `member`. It may come after we have stopped waiting for it.
@@ -214,8 +202,8 @@ impl Core {
     /// Goes on with packets for a while. But a single closed port only shows that this member has stopped.
     pub(super) fn on_event_stream_failed(&mut self, now: Instant, is_refused: bool) {
         let fetch = &mut self.event_fetch;
-        match (fetch.running.take(), &mut self.serf.logs) {
-            (Some(running), Some(logs)) if is_refused && fetch.failures == 0 => logs.ask_again_by(now, &running.ask),
+        match fetch.running.take() {
+            Some(running) if is_refused && fetch.failures == 0 => self.serf.user_events.ask_again(now, &running.ask),
             _ => (fetch.next_stream, fetch.rooms) = (now + STREAM_BACKOFF.pause(fetch.failures), [ROOM_MIN; 2]),
         }
         fetch.failures = fetch.failures.saturating_add(1);
@@ -224,10 +212,11 @@ impl Core {
 
     fn take_answer(&mut self, now: Instant, member: MemberId, answer: &[u8], running: Option<Running>) {
         let (mut cx, _, serf) = self.parts(now);
-        serf.cursor.compare_clocks(now, Reading::from_answer(answer));
+        let (events, serf) = &mut serf.lend();
+        events.compare_clocks(now, Reading::from_answer(answer));
         // If we have asked for too little, the answer does not show what the member lacks.
-        let ask = running.filter(|running| running.lag >= serf.cursor.lag.get(now)).map(|running| running.ask);
-        let brought = serf.handle_found_events(&mut cx, member, answer, ask.as_ref());
+        let ask = running.filter(|running| running.lag >= events.lag(now)).map(|running| running.ask);
+        let brought = events.handle_found_events(&mut cx, serf, member, answer, ask.as_ref());
         self.event_fetch.was_cut_short = brought.is_cut_short;
         self.fetch_events(now);
     }

@@ -647,7 +647,7 @@ impl Core {
             } else if let Some(input) = serf.election_inputs.pop_front() {
                 let (mut cx, layers, elections) = self.election_parts(now);
                 elections.handle(&mut cx, layers, input);
-            } else if let Some(step) = serf.logs.as_mut().and_then(|logs| logs.poll_fork()) {
+            } else if let Some(step) = serf.user_events.poll_fork() {
                 serf.mend_fork(cx, swim, step);
             } else if serf.has_new_wants() {
                 self.fetch_values(now);

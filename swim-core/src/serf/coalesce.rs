@@ -6,7 +6,6 @@
 //! separate windows. User events that must not be coalesced are reported immediately, even if earlier events are still
 //! delayed.
 
-use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::hash::BuildHasher;
@@ -16,34 +15,36 @@ use core::time::Duration;
 use foldhash::quality::FixedState;
 
 use crate::cx::Cx;
-use crate::ids::{LamportTime, MemberId, Name};
+use crate::ids::{MemberId, Name};
 use crate::serf::Serf;
-use crate::serf::event::{Event, EventOrigin, EventQueue, MemberEvent};
+use crate::serf::event::{Event, EventQueue, MemberEvent};
 use crate::serf::member::MemberInfo;
-use crate::serf::user_event::logs::Micros;
 use crate::stats::Stats;
 use crate::time::Instant;
 use crate::timers::Timer;
-use crate::wire::serf::UserEvent;
 
 /// A time window in which events are delayed. It closes `period` after the first event, or earlier if `quiescence`
 /// passes without another event.
 #[derive(Debug)]
-struct Window {
-    period: Duration,
-    quiescence: Duration,
+pub(super) struct Window {
+    pub(super) period: Duration,
+    pub(super) quiescence: Duration,
     /// When the window closes at the latest. `None` while it is closed.
-    end: Option<Instant>,
+    pub(super) end: Option<Instant>,
 }
 
 impl Window {
+    pub(super) const fn new(period: Duration, quiescence: Duration) -> Self {
+        Self { period, quiescence, end: None }
+    }
+
     /// Whether events are delayed at all. If either period is zero, they are not.
-    fn is_on(&self) -> bool {
+    pub(super) fn is_on(&self) -> bool {
         !self.period.is_zero() && !self.quiescence.is_zero()
     }
 
     /// Registers an event. Returns the time at which the window closes if no other event follows.
-    fn heard(&mut self, now: Instant) -> Instant {
+    pub(super) fn heard(&mut self, now: Instant) -> Instant {
         let end = *self.end.get_or_insert(now + self.period);
         end.min(now + self.quiescence)
     }
@@ -114,7 +115,7 @@ impl MemberCoalescer {
     /// `max` is the number of members whose events can be delayed at the same time. When it is reached, the window
     /// closes, and all delayed events are reported.
     pub(super) fn new(period: Duration, quiescence: Duration, max: usize) -> Self {
-        let window = Window { period, quiescence, end: None };
+        let window = Window::new(period, quiescence);
         Self { window, held: BTreeMap::new(), last: Vec::new(), join_replaces_update: false, max }
     }
 
@@ -190,144 +191,9 @@ impl MemberCoalescer {
     }
 }
 
-/// Delays user events until the window closes. Of the events with the same name that were sent in one burst, it keeps
-/// only the one with the highest Lamport time. If several of them have this time, it keeps them all.
-///
-/// Usually a window has one burst. But a member that catches up gets the events of many at once.
-#[derive(Debug)]
-pub(crate) struct UserCoalescer {
-    window: Window,
-    burst: Burst,
-    /// The events of the current burst, by name.
-    held: BTreeMap<Box<[u8]>, Vec<HeldEvent>>,
-    /// Those of the earlier bursts in this window.
-    merged: Vec<HeldEvent>,
-    len: usize,
-    max: usize,
-    /// When we have last sent an event that may be coalesced.
-    last_own: Option<Instant>,
-}
-
-/// What we know about when an event was sent.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Sending {
-    /// This is too late if the event has waited in the tree or in a tunnel.
-    pub(super) time: Micros,
-    /// At least so long after its sender's last event that may be coalesced.
-    pub(super) pause: Duration,
-}
-
-/// When the first and the last event of a burst were sent.
-#[derive(Debug, Default)]
-struct Burst {
-    first: Micros,
-    last: Micros,
-}
-
-#[derive(Debug)]
-struct HeldEvent {
-    ltime: LamportTime,
-    name: Box<[u8]>,
-    payload: Option<Box<[u8]>>,
-    origin: Option<EventOrigin>,
-}
-
-impl Burst {
-    /// Whether an event would have been in one window with this burst, if all had arrived when they were sent.
-    fn includes(&self, sent: Micros, window: &Window) -> bool {
-        let apart = |other: Micros| Duration::from_micros(sent.abs_diff(other));
-        apart(self.first) < window.period && apart(self.last) < window.quiescence
-    }
-}
-
-impl UserCoalescer {
-    /// `max` is the number of events that can be delayed at the same time. When it is reached, the window closes, and
-    /// all delayed events are reported.
-    pub(super) fn new(period: Duration, quiescence: Duration, max: usize) -> Self {
-        let window = Window { period, quiescence, end: None };
-        Self { window, burst: Burst::default(), held: BTreeMap::new(), merged: Vec::new(), len: 0, max, last_own: None }
-    }
-
-    /// Must be called when we send an event that may be coalesced. Returns the milliseconds since the last one.
-    pub(super) fn note_own_event(&mut self, now: Instant) -> Option<u32> {
-        self.last_own.replace(now).map(|last| u32::try_from((now - last).as_millis()).unwrap_or(u32::MAX))
-    }
-
-    pub(super) fn is_on(&self) -> bool {
-        self.window.is_on()
-    }
-
-    pub(super) fn hold(
-        &mut self,
-        cx: &mut Cx<'_>,
-        events: &mut EventQueue,
-        event: &UserEvent<'_>,
-        origin: Option<EventOrigin>,
-        sent: Sending,
-    ) {
-        if !self.is_in_burst(origin.as_ref(), sent) {
-            self.end_burst();
-            self.burst.first = sent.time;
-        }
-        self.burst.last = sent.time;
-        let latest = self.held.entry(event.name.into()).or_default();
-        if latest.first().is_some_and(|held| held.ltime < event.ltime) {
-            self.len -= latest.len();
-            latest.clear();
-        }
-        if latest.first().is_none_or(|held| held.ltime == event.ltime) {
-            let payload = event.payload.as_deref().map(Into::into);
-            latest.push(HeldEvent { ltime: event.ltime, name: event.name.into(), payload, origin });
-            self.len += 1;
-        }
-        cx.timers.arm(Timer::FlushUserEvents, self.window.heard(cx.now));
-        if self.len >= self.max {
-            self.close(cx, events);
-        }
-    }
-
-    /// Reports the delayed events before the window is over.
-    pub(super) fn close(&mut self, cx: &mut Cx<'_>, events: &mut EventQueue) {
-        cx.timers.disarm(Timer::FlushUserEvents);
-        self.flush(cx.stats, events);
-    }
-
-    fn is_in_burst(&self, origin: Option<&EventOrigin>, sent: Sending) -> bool {
-        let sender = origin.map(|origin| &origin.member);
-        let is_of_sender = |held: &HeldEvent| held.origin.as_ref().map(|origin| &origin.member) == sender;
-        let is_apart = sent.pause >= self.window.quiescence && self.held.values().flatten().any(is_of_sender);
-        !self.held.is_empty() && !is_apart && self.burst.includes(sent.time, &self.window)
-    }
-
-    fn end_burst(&mut self) {
-        self.merged.extend(mem::take(&mut self.held).into_values().flatten());
-    }
-
-    /// Reports the delayed events by their Lamport times, which keeps the order of each sender.
-    fn flush(&mut self, stats: &mut Stats, events: &mut EventQueue) {
-        self.window.end = None;
-        self.len = 0;
-        self.end_burst();
-        self.merged.sort_by_key(|event| event.ltime);
-        for HeldEvent { ltime, name, payload, origin } in mem::take(&mut self.merged) {
-            events.push_from(stats, origin, || Event::User { ltime, name, payload, coalesce: true });
-        }
-    }
-}
-
 impl Serf {
     pub(crate) fn flush_members(&mut self, cx: &mut Cx<'_>) {
         self.member_coalescer.flush(cx.stats, &mut self.events);
-    }
-
-    pub(crate) fn flush_user_events(&mut self, cx: &mut Cx<'_>) {
-        self.user_coalescer.flush(cx.stats, &mut self.events);
-    }
-
-    /// Reports user events at once from now on. Those that a shutdown finds held back would be lost.
-    pub(crate) fn stop_coalescing(&mut self, cx: &mut Cx<'_>) {
-        self.user_coalescer.window.period = Duration::ZERO;
-        self.flush_user_events(cx);
     }
 }
 
@@ -336,12 +202,14 @@ mod tests {
     use alloc::string::String;
 
     use super::*;
+    use crate::ids::LamportTime;
     use crate::serf::config::Config;
     use crate::serf::member::Status;
     use crate::serf::tests::Scene;
     use crate::testing::{accusation, address, alive, heard};
     use crate::wire::codec::Codec;
     use crate::wire::message::Bytes;
+    use crate::wire::serf::UserEvent;
 
     /// A configuration with the coalescing periods of HashiCorp's Serf agent: a window closes after three seconds, or
     /// after one second without events.
@@ -366,7 +234,7 @@ mod tests {
     fn hear(scene: &mut Scene, time: u64, name: &str, payload: &str, coalesce: bool) {
         let payload = Some(Bytes::from(payload.as_bytes()));
         let event = UserEvent { ltime: LamportTime(time), name: name.as_bytes(), payload, coalesce };
-        scene.serf.handle_user_event(&mut scene.parts.cx(), &event, None);
+        scene.hear_event(&event, None);
     }
 
     /// The events that were reported since the last call. A user event is shown as its payload, a member event as its

@@ -14,6 +14,7 @@
 //! contact it, because then any stranger could set its clocks.
 
 use crate::ids::LamportTime;
+use crate::stats::Stats;
 
 /// One of Serf's three Lamport clocks. They are for joins and leaves, for user events, and for queries.
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +54,15 @@ impl LamportClock {
     /// Moves the clock forward to `time`, however far that is. `time` must come from a trusted node.
     pub(crate) fn adopt(&mut self, time: LamportTime) {
         self.0 = self.0.max(time);
+    }
+
+    /// Moves past the `time` in a snapshot. Sets an implausible one to 0: otherwise we would ignore all user events or
+    /// queries up to it, and write it to the snapshot again.
+    pub(crate) fn restore(&mut self, stats: &mut Stats, time: &mut LamportTime) {
+        if !self.witness(*time) {
+            *time = LamportTime(0);
+            stats.lamport_times_refused += 1;
+        }
     }
 }
 

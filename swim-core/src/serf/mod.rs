@@ -43,7 +43,7 @@ use crate::ids::{CommandId, LamportTime, MemberId};
 use crate::log::{Escaped, log_some};
 use crate::rng::{Rng, Stream};
 use crate::roster::Roster;
-use crate::serf::coalesce::{MemberCoalescer, UserCoalescer};
+use crate::serf::coalesce::MemberCoalescer;
 use crate::serf::config::Config;
 use crate::serf::coordinate::Coordinates;
 use crate::serf::direct::{Delivery, ElectionInput};
@@ -60,9 +60,7 @@ use crate::serf::status::leave::Leaving;
 use crate::serf::status::name_conflict::NameConflict;
 use crate::serf::status::records::Records;
 use crate::serf::tags::Tags;
-use crate::serf::user_event::Cursor;
-use crate::serf::user_event::UserEvents;
-use crate::serf::user_event::logs::Logs;
+use crate::serf::user_event::{SerfParts, UserEvents};
 use crate::serf::values::Expiries;
 use crate::serf::wire_change::WireChange;
 use crate::stats::Stats;
@@ -85,22 +83,18 @@ pub(crate) struct Serf {
     local: MemberId,
     tags: Tags,
     clock: LamportClock,
-    event_clock: LamportClock,
     query_clock: LamportClock,
     pub(crate) records: Records,
     recent_intents: RecentIntents,
     intents: BroadcastQueue,
     pub(crate) user_events: UserEvents,
-    /// `None` unless this node runs the native protocol.
-    pub(crate) logs: Option<Logs>,
-    pub(crate) cursor: Cursor,
+    event_gossip: BroadcastQueue,
     queries: Queries,
     keys: Keys,
     pub(crate) wire_change: WireChange,
     name_conflict: NameConflict,
     leaving: Leaving,
     pub(crate) member_coalescer: MemberCoalescer,
-    user_coalescer: UserCoalescer,
     events: EventQueue,
     /// The node empties this after each input.
     pub(crate) election_inputs: VecDeque<ElectionInput>,
@@ -123,14 +117,12 @@ impl Serf {
             local: swim.local(),
             tags,
             clock: LamportClock::started(),
-            event_clock: LamportClock::started(),
             query_clock: LamportClock::started(),
             records: Records::default(),
             recent_intents: RecentIntents::default(),
             intents: BroadcastQueue::default(),
-            user_events: UserEvents::new(codec == Codec::Native),
-            logs: None,
-            cursor: Cursor::new(cx.now),
+            user_events: UserEvents::new(cx, &config, codec, swim.local()),
+            event_gossip: BroadcastQueue::default(),
             queries: Queries::new(),
             keys: Keys::default(),
             wire_change: WireChange::default(),
@@ -139,11 +131,6 @@ impl Serf {
             member_coalescer: MemberCoalescer::new(
                 config.coalesce_period,
                 config.quiescent_period,
-                config.event_queue_max,
-            ),
-            user_coalescer: UserCoalescer::new(
-                config.user_coalesce_period,
-                config.user_quiescent_period,
                 config.event_queue_max,
             ),
             events: EventQueue::new(config.event_queue_max, config.message_bytes_max),
@@ -157,11 +144,25 @@ impl Serf {
             announced_until: Instant::ZERO,
             config,
         };
-        serf.reset_logs(cx);
         serf.arm_reaper(cx);
         serf.arm_reconnect(cx);
         serf.healer.arm(cx);
         serf
+    }
+
+    /// The user events, and the parts of this layer on which they work.
+    pub(crate) const fn lend(&mut self) -> (&mut UserEvents, SerfParts<'_>) {
+        let Self { user_events, records, events, snapshot, .. } = self;
+        (user_events, SerfParts { records, events, snapshot })
+    }
+
+    pub(crate) fn expire_events(&mut self, cx: &Cx<'_>) {
+        self.user_events.expire(cx, &mut self.snapshot, |name| self.healer.misses(name));
+    }
+
+    pub(crate) fn flush_user_events(&mut self, cx: &mut Cx<'_>) {
+        let (events, serf) = &mut self.lend();
+        events.flush(cx, serf);
     }
 
     /// Handles a Serf message, whether it was sent to all members or only to us.
@@ -217,10 +218,9 @@ impl Serf {
             }
             Ok(SerfMessage::UserEvent(event)) => {
                 log_some!(cx, DEBUG, "user_event", event = Escaped(event.name), time = event.ltime);
-                if self.receive_user_event(cx, &event, reader, path) {
-                    if broadcast(cx, swim, bytes, path) == Reach::Partial {
-                        self.queue_user_event(cx, swim, bytes);
-                    }
+                let (events, serf) = &mut self.lend();
+                if events.receive_user_event(cx, serf, &event, reader, path) {
+                    self.spread_user_event(cx, swim, bytes, path);
                     return Outcome::New;
                 }
             }
@@ -277,7 +277,7 @@ impl Serf {
     /// Like [`fill`](Self::fill), but without intents.
     pub(crate) fn fill_events(&mut self, stats: &mut Stats, mut room: usize, mut push: impl FnMut(&[u8]) -> usize) {
         let limit = retransmit_limit(self.retransmit_mult, self.records.len());
-        for queue in [&mut self.queries.broadcasts, &mut self.user_events.broadcasts] {
+        for queue in [&mut self.queries.broadcasts, &mut self.event_gossip] {
             queue.fill(limit, room, |body| {
                 stats.serf_messages_sent += 1;
                 room = push(body);
@@ -287,7 +287,7 @@ impl Serf {
     }
 
     pub(crate) fn has_broadcasts(&self) -> bool {
-        !(self.intents.is_empty() && self.queries.broadcasts.is_empty() && self.user_events.broadcasts.is_empty())
+        !(self.intents.is_empty() && self.queries.broadcasts.is_empty() && self.event_gossip.is_empty())
     }
 
     /// Whether a message or our leave still has to be gossiped, or values may still be requested.
@@ -303,14 +303,13 @@ impl Serf {
     /// Changes the wire format, after the SWIM layer has done so.
     pub(crate) fn switch_wire(&mut self, cx: &Cx<'_>, codec: Codec) {
         self.codec = codec;
-        self.reset_logs(cx);
-        self.user_events.accept_late(codec == Codec::Native);
+        self.user_events.switch_wire(cx, codec);
         if codec == Codec::Serf {
             self.records.forget_values(); // Serf's wire format has no values.
             self.expiries = Expiries::default();
         }
         // Drop the waiting broadcasts. They are encoded in the previous format.
-        for queue in [&mut self.intents, &mut self.queries.broadcasts, &mut self.user_events.broadcasts] {
+        for queue in [&mut self.intents, &mut self.queries.broadcasts, &mut self.event_gossip] {
             *queue = BroadcastQueue::default();
         }
     }
@@ -319,7 +318,7 @@ impl Serf {
     /// have no numbers, so only the slow comparison of recent events would make up for them.
     pub(crate) fn leave_serfs_wire(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) {
         let mut waiting = Vec::new();
-        self.user_events.broadcasts.fill(1, usize::MAX, |message| {
+        self.event_gossip.fill(1, usize::MAX, |message| {
             waiting.push(message.to_vec());
             usize::MAX
         });
@@ -355,42 +354,25 @@ impl Serf {
     /// Restores the state of an earlier run from its snapshot. Events and queries that the earlier run had already
     /// received are not reported again.
     pub(crate) fn restore(&mut self, stats: &mut Stats, name: &[u8], mut restored: Restored) {
-        let times = &mut restored.clocks;
-        let clocks = [
-            (&mut self.clock, &mut times.member),
-            (&mut self.event_clock, &mut times.event),
-            (&mut self.query_clock, &mut times.query),
-        ];
-        for (clock, time) in clocks {
-            if !clock.witness(*time) {
-                // Discard an implausible time. Otherwise we would ignore all user events or queries up to that time,
-                // and write the time to the snapshot again.
-                *time = LamportTime(0);
-                stats.lamport_times_refused += 1;
-            }
-        }
-        let after = |time: LamportTime| LamportTime(time.0.saturating_add(1));
-        self.user_events.ignore_before(after(times.event));
-        self.queries.min_time = self.queries.min_time.max(after(times.query));
-        let is_used = times.event > LamportTime(0) || !restored.alive.is_empty() || restored.marks.writer.is_some();
-        if is_used && !self.cursor.resume(name, restored.marks.clone(), times.event) {
-            restored.marks.writer = None;
-            self.drop_heads("another member has written it");
-        }
-        self.cursor.cluster = restored.cluster.or((!restored.alive.is_empty()).then_some(0));
-        self.healer.on_restored(!restored.alive.is_empty(), self.event_clock.time() > LamportTime(1));
+        self.clock.restore(stats, &mut restored.clocks.member);
+        self.query_clock.restore(stats, &mut restored.clocks.query);
+        self.queries.min_time = self.queries.min_time.max(LamportTime(restored.clocks.query.0.saturating_add(1)));
+        let (events, serf) = &mut self.lend();
+        events.restore(stats, serf, name, &mut restored);
+        self.healer.on_restored(!restored.alive.is_empty(), self.user_events.time() > LamportTime(1));
         self.snapshot.restore(restored);
     }
 
     /// Writes the wire format and the identity of our cluster to the snapshot if they have changed.
     pub(crate) fn follow_cluster(&mut self, cx: &mut Cx<'_>, swim: &Swim) {
-        self.cursor.note_clusters(swim.cluster_id.ids().len());
+        self.user_events.note_clusters(swim.cluster_id.ids().len());
         self.snapshot.on_cluster(cx.stats, self.codec, swim.cluster_id.get());
     }
 
     /// Writes the time of the Lamport clock for joins and leaves to the snapshot, either now or after a short delay.
     pub(crate) fn follow_clock(&mut self, cx: &mut Cx<'_>) {
-        self.follow_cursor(cx);
+        let (events, serf) = &mut self.lend();
+        events.follow_cursor(cx, serf);
         if let Some(at) = self.snapshot.on_clock(cx.stats, cx.now, self.clock.time()) {
             cx.timers.arm(Timer::Snapshot, at);
         }
@@ -402,7 +384,7 @@ impl Serf {
 
     /// All records of a snapshot that describes the current state.
     pub(crate) fn snapshot_records<'a>(&'a self, roster: &'a Roster) -> impl Iterator<Item = Record<'a>> {
-        self.snapshot.records(roster, &self.records, self.heads())
+        self.snapshot.records(roster, &self.records, self.user_events.heads())
     }
 
     /// Sets and announces new tags. The caller has checked their length. Returns whether there are other live members.
@@ -425,7 +407,7 @@ impl Serf {
     }
 
     pub(crate) fn times(&self) -> (LamportTime, LamportTime, LamportTime) {
-        (self.clock.time(), self.event_clock.time(), self.query_clock.time())
+        (self.clock.time(), self.user_events.time(), self.query_clock.time())
     }
 
     pub(crate) fn coordinates(&self) -> Option<&Coordinates> {
@@ -437,13 +419,12 @@ impl Serf {
     }
 
     pub(crate) fn event_queue_len(&self) -> usize {
-        self.user_events.broadcasts.len()
+        self.event_gossip.len()
     }
 
     pub(crate) fn check(&self) {
         self.records.check();
-        self.user_events.check(&self.config);
-        self.logs.iter().for_each(Logs::check);
+        self.user_events.check();
         self.keys.check();
         self.healer.check();
     }

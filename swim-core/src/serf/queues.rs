@@ -43,7 +43,7 @@ impl Serf {
         let queue = match which {
             Queue::Intents => &mut self.intents,
             Queue::Queries => &mut self.queries.broadcasts,
-            Queue::UserEvents => &mut self.user_events.broadcasts,
+            Queue::UserEvents => &mut self.event_gossip,
         };
         let dropped = queue.bound(max);
         let depth = queue.len();
@@ -61,11 +61,11 @@ impl Serf {
     /// Must be called when another member has turned out to have our user events. Gossip takes minutes for those that
     /// piled up while the tree was broken. Once it is whole, members that still lack them fetch them sooner.
     pub(crate) fn end_event_gossip(&mut self, roster: &Roster, swim: &Swim) {
-        if !self.user_events.broadcasts.is_empty()
+        if !self.event_gossip.is_empty()
             && swim.reach_of(Path::Tree) == Reach::All
             && self.records.iter().all(|(id, _)| !swim.is_active(id) || roster.capabilities(id).generations)
         {
-            self.user_events.broadcasts.prune(0);
+            self.event_gossip.prune(0);
         }
     }
 
@@ -106,7 +106,7 @@ impl Serf {
         match which {
             Queue::Intents => self.intents.len(),
             Queue::Queries => self.queries.broadcasts.len(),
-            Queue::UserEvents => self.user_events.broadcasts.len(),
+            Queue::UserEvents => self.event_gossip.len(),
         }
     }
 }

@@ -26,6 +26,12 @@ pub(super) struct Scene {
 }
 
 impl Scene {
+    /// Hands over a user event without a number. Returns whether it is new.
+    pub(super) fn hear_event(&mut self, event: &UserEvent<'_>, origin: Option<crate::wire::serf::Origin>) -> bool {
+        let (events, serf) = &mut self.serf.lend();
+        events.handle_user_event(&mut self.parts.cx(), serf, event, origin)
+    }
+
     pub(super) fn new() -> Self {
         Self::of(Config::default(), Codec::Native)
     }
@@ -321,7 +327,7 @@ fn impossible_clocks_of_a_snapshot_are_forgotten() {
     let clocks = Clocks { member: LamportTime(40), event: far, query: far };
     scene.serf.restore(&mut scene.parts.stats, b"n1", Restored { clocks, ..Restored::default() });
     assert_eq!(scene.parts.stats.lamport_times_refused, 2);
-    assert_eq!((scene.serf.clock.time(), scene.serf.event_clock.time()), (LamportTime(41), LamportTime(1)));
+    assert_eq!((scene.serf.clock.time(), scene.serf.user_events.time()), (LamportTime(41), LamportTime(1)));
     let event = user_event::UserEvent { name: b"deploy", payload: None, coalesce: false };
     scene.serf.user_event(&mut scene.parts.cx(), &mut scene.swim, &event).unwrap();
     assert!(matches!(scene.serf.poll_event(), Some(Event::User { .. })));
@@ -495,7 +501,7 @@ fn floods_do_not_fill_the_log() {
     });
     hear(&mut scene, &encoded(&asked(2000, 1)));
     flood(&mut scene, &["query_old"], &|scene, id| hear(scene, &encoded(&asked(1, id))));
-    assert!(scene.serf.event_clock.witness(LamportTime(2000)));
+    assert!(scene.serf.user_events.witness_event(&mut scene.parts.cx(), LamportTime(2000)));
     flood(&mut scene, &["user_event_old"], &|scene, _| {
         let event = UserEvent { ltime: LamportTime(1), name: b"deploy", payload: None, coalesce: false };
         let mut message = Vec::new();
@@ -700,7 +706,7 @@ fn implausible_times_are_refused() {
     assert!(!scene.serf.handle_leave_intent(&mut scene.parts.cx(), &mut scene.swim, &leave));
     assert!(!scene.serf.handle_join_intent(&mut scene.parts.cx(), &Join { ltime: end, node: b"stranger" }));
     let event = UserEvent { ltime: end, name: b"e", payload: None, coalesce: false };
-    assert!(!scene.serf.handle_user_event(&mut scene.parts.cx(), &event, None));
+    assert!(!scene.hear_event(&event, None));
     assert_eq!((scene.serf.times(), scene.parts.stats.lamport_times_refused), (times, 3));
 
     let mut state = Vec::new();
@@ -718,14 +724,14 @@ fn implausible_times_are_refused() {
     // `merge` was told to ignore all user events with a lower Lamport time than the event clock in the state. But the
     // time of that clock has been refused, so even an event with time 1 is still accepted.
     let event = UserEvent { ltime: LamportTime(1), ..event };
-    assert!(scene.serf.handle_user_event(&mut scene.parts.cx(), &event, None));
+    assert!(scene.hear_event(&event, None));
 
     // The times in an old cluster are high, but plausible. They are accepted in one step, however low our own clocks
     // are.
     let old = LamportTime(1 << 50);
     assert!(scene.leave(old.0));
     assert_eq!(scene.status(), Some(Leaving));
-    assert!(scene.serf.handle_user_event(&mut scene.parts.cx(), &UserEvent { ltime: old, ..event }, None));
+    assert!(scene.hear_event(&UserEvent { ltime: old, ..event }, None));
 }
 
 #[test]

@@ -1,13 +1,21 @@
 //! User events: messages that an application sends to all members (docs/protocol/serf.md 9). Each is reported once,
 //! however often it is received. The native protocol numbers events for that (`user_event/logs/`). Events without a
 //! number are recognised because `user_event/buffer.rs` remembers the recent ones.
+//!
+//! This file takes an event from the packet to the application, and `numbered.rs` does so for the logs. `send.rs`
+//! broadcasts our own. `digest.rs`, `fetch.rs` and `full_state.rs` repair what the broadcast has missed, and `cursor.rs`
+//! says which of those events are meant for us.
 
 mod buffer;
+mod coalesce;
 mod cursor;
 mod digest;
+mod fetch;
+mod full_state;
 mod lag;
 pub(crate) mod logs;
 mod numbered;
+mod send;
 mod timeline;
 
 use alloc::vec::Vec;
@@ -16,23 +24,26 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::buffer::UserEvents;
-use self::buffer::Verdict;
-pub(crate) use self::cursor::{Cursor, History};
-use self::logs::micros;
+use self::buffer::{Buffer, Verdict};
+use self::coalesce::{Sending, UserCoalescer};
+use self::cursor::Cursor;
+pub(crate) use self::cursor::History;
+use self::logs::{Logs, micros};
 use crate::cx::Cx;
-use crate::ids::LamportTime;
+use crate::ids::{LamportTime, MemberId};
 use crate::log::{Escaped, log_some};
-use crate::serf::coalesce::Sending;
-use crate::serf::event::{Event, EventOrigin};
-use crate::serf::queues::Queue;
-use crate::serf::{Serf, broadcast};
+use crate::serf::config::Config;
+use crate::serf::event::{Event, EventOrigin, EventQueue};
+use crate::serf::lamport::LamportClock;
+use crate::serf::snapshot::SnapshotLog;
+use crate::serf::status::records::Records;
 use crate::swim::Swim;
-use crate::swim::dissemination::{Path, Reach};
+use crate::swim::dissemination::Path;
+use crate::wire::codec::Codec;
 use crate::wire::message::Bytes;
 use crate::wire::reader::Reader;
-use crate::wire::serf::event_log::{Header, Reading, Stamp};
-use crate::wire::serf::{Origin, PushPullState, UserEvent as Message, write_origin};
+use crate::wire::serf::event_log::{Header, Stamp};
+use crate::wire::serf::{Origin, UserEvent as Message, write_origin};
 
 /// A message for the applications on all members. See [`Node::user_event`](crate::Node::user_event). Later versions
 /// will not add fields.
@@ -91,43 +102,116 @@ impl core::error::Error for EventTooLarge {}
 /// event, and we accept none.
 pub const USER_EVENT_LEN_MAX: usize = 9 * 1024;
 
-impl Serf {
-    /// Sends a user event to all members. Returns its Lamport time.
-    pub(crate) fn user_event(
+/// All that a node knows about user events. An event comes in through this type, and leaves it for the application.
+#[derive(Debug)]
+pub(crate) struct UserEvents {
+    config: Config,
+    codec: Codec,
+    local: MemberId,
+    clock: LamportClock,
+    buffer: Buffer,
+    /// `None` unless this node runs the native protocol.
+    logs: Option<Logs>,
+    cursor: Cursor,
+    coalescer: UserCoalescer,
+}
+
+/// What the Serf layer lends to its [`UserEvents`] for one call.
+pub(crate) struct SerfParts<'a> {
+    pub(super) records: &'a mut Records,
+    pub(super) events: &'a mut EventQueue,
+    pub(super) snapshot: &'a mut SnapshotLog,
+}
+
+impl UserEvents {
+    pub(super) fn new(cx: &Cx<'_>, config: &Config, codec: Codec, local: MemberId) -> Self {
+        let mut new = Self {
+            config: config.clone(),
+            codec,
+            local,
+            clock: LamportClock::started(),
+            buffer: Buffer::new(codec == Codec::Native),
+            logs: None,
+            cursor: Cursor::new(cx.now),
+            coalescer: UserCoalescer::new(
+                config.user_coalesce_period,
+                config.user_quiescent_period,
+                config.event_queue_max,
+            ),
+        };
+        new.reset_logs(cx);
+        new
+    }
+
+    pub(super) fn switch_wire(&mut self, cx: &Cx<'_>, codec: Codec) {
+        self.codec = codec;
+        self.reset_logs(cx);
+        self.buffer.accept_late(codec == Codec::Native);
+    }
+
+    /// The time of the event clock, which is that of our next event.
+    pub(super) fn time(&self) -> LamportTime {
+        self.clock.time()
+    }
+
+    /// Takes the event clock of the first cluster that we meet, which we cannot check.
+    pub(super) fn adopt_time(&mut self, time: LamportTime) {
+        self.clock.adopt(time);
+    }
+
+    /// Handles [`Timer::FlushUserEvents`](crate::timers::Timer::FlushUserEvents).
+    pub(crate) fn flush(&mut self, cx: &mut Cx<'_>, serf: &mut SerfParts<'_>) {
+        self.coalescer.flush(cx.stats, serf.events);
+    }
+
+    /// Reports events at once from now on. Those that a shutdown finds held back would be lost.
+    pub(crate) fn stop_coalescing(&mut self, cx: &mut Cx<'_>, serf: &mut SerfParts<'_>) {
+        self.coalescer.turn_off();
+        self.flush(cx, serf);
+    }
+
+    pub(super) fn check(&self) {
+        self.buffer.check(&self.config);
+        self.logs.iter().for_each(Logs::check);
+    }
+
+    /// Takes an event of our application. Returns the message that has to be broadcast.
+    fn send(
         &mut self,
         cx: &mut Cx<'_>,
-        swim: &mut Swim,
+        serf: &mut SerfParts<'_>,
+        swim: &Swim,
         event: &UserEvent<'_>,
-    ) -> Result<LamportTime, EventTooLarge> {
+    ) -> Result<Vec<u8>, EventTooLarge> {
         let UserEvent { name, payload, coalesce } = *event;
         self.check_len(name.len() + payload.unwrap_or_default().len(), false)?;
-        let ltime = self.event_clock.time();
-        let event = Message { ltime, name, payload: payload.map(Bytes::from), coalesce };
+        let event = Message { ltime: self.clock.time(), name, payload: payload.map(Bytes::from), coalesce };
         let mut encoded = Vec::with_capacity(name.len() + payload.unwrap_or_default().len() + buffer::EVENT_OVERHEAD);
         self.codec.encode_serf_user_event(&event, &mut encoded);
         self.check_len(encoded.len(), true)?;
-        self.send_event(cx, swim, &event, encoded, false);
-        Ok(ltime)
+        Ok(self.send_event(cx, serf, swim, &event, encoded, false))
     }
 
-    /// Sends an event with the current Lamport time. Our own application gets it too, unless it `is_told` already.
+    /// Completes the message of an event with the current Lamport time. Our own application gets the event too, unless
+    /// it `is_told` already.
     fn send_event(
         &mut self,
         cx: &mut Cx<'_>,
-        swim: &mut Swim,
+        serf: &mut SerfParts<'_>,
+        swim: &Swim,
         event: &Message<'_>,
         mut encoded: Vec<u8>,
         is_told: bool,
-    ) {
-        self.event_clock.increment();
+    ) -> Vec<u8> {
+        self.clock.increment();
         let origin = Some(Origin::of(cx.roster.slot(swim.local()).name.as_bytes()));
         write_origin(self.codec, origin, &mut encoded);
         if self.logs.is_some() {
-            self.number_own_event(cx, event, is_told, &mut encoded);
+            self.number_own_event(cx, serf, event, is_told, &mut encoded);
             let len = encoded.len();
             // Later events stay behind this one anyway.
-            let version = self.records.values.take_own_change();
-            if let Some(pause) = event.coalesce.then(|| self.user_coalescer.note_own_event(cx.now)).flatten() {
+            let version = serf.records.values.take_own_change();
+            if let Some(pause) = event.coalesce.then(|| self.coalescer.note_own_event(cx.now)).flatten() {
                 Header::write_version(version.unwrap_or(0), &mut encoded);
                 Header::write_pause(pause, &mut encoded);
             } else if let Some(version) = version {
@@ -137,11 +221,9 @@ impl Serf {
                 encoded.truncate(len);
             }
         } else {
-            self.handle_user_event(cx, event, origin);
+            self.handle_user_event(cx, serf, event, origin);
         }
-        if broadcast(cx, swim, &encoded, Path::Local) == Reach::Partial {
-            self.queue_user_event(cx, swim, &encoded);
-        }
+        encoded
     }
 
     fn check_len(&self, len: usize, encoded: bool) -> Result<(), EventTooLarge> {
@@ -158,20 +240,21 @@ impl Serf {
     pub(super) fn receive_user_event(
         &mut self,
         cx: &mut Cx<'_>,
+        serf: &mut SerfParts<'_>,
         event: &Message<'_>,
         rest: &mut Reader<'_>,
         path: Path,
     ) -> bool {
         let origin = Origin::read(self.codec, rest);
         if self.logs.is_none() {
-            return self.handle_user_event(cx, event, origin);
+            return self.handle_user_event(cx, serf, event, origin);
         }
         match Stamp::read(rest) {
             Some(stamp) => {
                 // Gossip does not name its cluster, and may be meant for a node that had our address. If the event is
                 // one of ours after all, repair brings it.
                 let is_known = |id| cx.roster.generation(id).is_same_process(stamp.generation);
-                let is_stranger = |from| self.records.iter().all(|(id, _)| cx.roster.address(id) != from);
+                let is_stranger = |from| serf.records.iter().all(|(id, _)| cx.roster.address(id) != from);
                 if path == Path::Gossip
                     && !cx.roster.find(stamp.name).is_some_and(is_known)
                     && cx.packet.from.is_some_and(is_stranger)
@@ -181,28 +264,34 @@ impl Serf {
                 let header = Header { stamp, ltime: event.ltime, age: Header::read_age(rest) };
                 if let Some(version) = Header::read_version(rest)
                     && let Some(sender) = cx.roster.find(stamp.name).filter(|id| is_known(*id))
-                    && self.records.version_of(cx.roster, sender) < version
+                    && serf.records.version_of(cx.roster, sender) < version
                 {
                     self.logs.iter_mut().for_each(|logs| logs.await_values(cx.now, &stamp, version));
                 }
-                self.handle_numbered(cx, event, &header, Header::read_pause(rest), path)
+                self.handle_numbered(cx, serf, event, &header, Header::read_pause(rest), path)
             }
-            None => self.handle_user_event(cx, event, origin),
+            None => self.handle_user_event(cx, serf, event, origin),
         }
     }
 
     /// Handles a user event without a number from any member, including ourselves. Returns whether it is new.
-    pub(super) fn handle_user_event(&mut self, cx: &mut Cx<'_>, event: &Message<'_>, origin: Option<Origin>) -> bool {
+    pub(super) fn handle_user_event(
+        &mut self,
+        cx: &mut Cx<'_>,
+        serf: &mut SerfParts<'_>,
+        event: &Message<'_>,
+        origin: Option<Origin>,
+    ) -> bool {
         let Message { ltime, name, .. } = *event;
         if !self.witness_event(cx, ltime) {
             return false;
         }
-        let current = self.event_clock.time();
-        match self.user_events.remember(&self.config, (cx.now, current), event, origin, None) {
+        let current = self.clock.time();
+        match self.buffer.remember(&self.config, (cx.now, current), event, origin, None) {
             Verdict::New => {
                 self.cursor.note_unmarked(ltime);
-                self.snapshot.on_user_event(cx.stats, ltime);
-                self.tell_user(cx, event, None, Sending { time: micros(cx.now), pause: Duration::ZERO });
+                serf.snapshot.on_user_event(cx.stats, ltime);
+                self.tell_user(cx, serf, event, None, Sending { time: micros(cx.now), pause: Duration::ZERO });
                 true
             }
             Verdict::Known | Verdict::KnownWithoutNumber | Verdict::Unwanted => false,
@@ -219,86 +308,30 @@ impl Serf {
     }
 
     /// Moves the event clock past `time`. Returns false if the time is implausible.
-    fn witness_event(&mut self, cx: &mut Cx<'_>, time: LamportTime) -> bool {
-        let is_plausible = self.event_clock.witness(time);
+    pub(super) fn witness_event(&mut self, cx: &mut Cx<'_>, time: LamportTime) -> bool {
+        let is_plausible = self.clock.witness(time);
         cx.stats.lamport_times_refused += u64::from(!is_plausible);
         is_plausible
     }
 
-    /// Merges the user events in the state of the member `sender` into ours. Before this call, our event clock must
-    /// have caught up with the event clock in that state.
-    pub(super) fn merge_user_events(
+    /// Reports a user event to the application, immediately or after coalescing.
+    fn tell_user(
         &mut self,
         cx: &mut Cx<'_>,
-        sender: &[u8],
-        state: &PushPullState<'_>,
-        history: History,
+        serf: &mut SerfParts<'_>,
+        event: &Message<'_>,
+        origin: Option<EventOrigin>,
+        sent: Sending,
     ) {
-        let sender = cx.roster.find(sender).filter(|id| *id != self.local);
-        let rest = &mut Reader::new(if self.logs.is_some() { state.rest() } else { &[] });
-        self.follow_cursor(cx);
-        let has_logs = rest.remaining() > 0;
-        let is_first = sender.is_some() && self.cursor.meet(cx.now, self.event_clock.time(), has_logs);
-        let skips = match history {
-            History::Skipped | History::SkippedBefore => true,
-            History::Replayed => false,
-            History::Brought if state.events.clone().next().is_some() => false,
-            // Our cluster has found us. Version 0.1.2 would bring us its day-old events, without their numbers.
-            History::Usual | History::Brought => is_first && has_logs && !self.cursor.resumes(),
-        };
-        // If the other node's event clock is still ahead of ours, we have refused its time as implausible.
-        if skips && state.clocks.event <= self.event_clock.time() {
-            let last = LamportTime(state.clocks.event.0.saturating_sub(1));
-            self.user_events.ignore_before(state.clocks.event);
-            self.snapshot.on_user_event(cx.stats, last);
-            if is_first && !has_logs {
-                self.cursor.pass(last);
-            }
-        }
-        let mut heads: Vec<_> = core::iter::from_fn(|| Header::read_optional(rest)).collect();
-        let mut numbered = Vec::new();
-        for slot in state.events.clone() {
-            for event in slot.events {
-                let event = Message { ltime: slot.ltime, name: event.name, payload: event.payload, coalesce: false };
-                match Header::read_optional(rest) {
-                    Some(header) => numbered.push((event, Header { ltime: slot.ltime, ..header })),
-                    None => _ = self.handle_user_event(cx, &event, None),
-                }
-            }
-        }
-        let reading = Reading::read(rest);
-        self.cursor.compare_clocks(cx.now, reading);
-        for header in heads.iter_mut().chain(numbered.iter_mut().map(|(_, header)| header)) {
-            *header = self.dated(cx.now, *header, reading);
-        }
-        self.merge_logs(cx, sender, &heads, numbered, history);
-    }
-
-    /// Queues an encoded user event for gossip.
-    pub(super) fn queue_user_event(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, encoded: &[u8]) {
-        if !self.fits(cx, encoded) {
-            return; // Full state exchanges will deliver it.
-        }
-        if swim.active() == 0 && self.logs.is_some() && self.cursor.has_met() {
-            return; // Our cluster gets it by repair when we are back. Gossip would repeat it for minutes.
-        }
-        self.user_events.broadcasts.insert(None, None, |buf| buf.extend_from_slice(encoded));
-        self.bound(cx, Queue::UserEvents);
-        swim.gossip_events(cx);
-    }
-
-    /// Reports a user event to the application, immediately or after coalescing.
-    fn tell_user(&mut self, cx: &mut Cx<'_>, event: &Message<'_>, origin: Option<EventOrigin>, sent: Sending) {
         let Message { ltime, name, coalesce, .. } = *event;
         let payload = event.payload.as_deref();
         cx.stats.user_events += 1;
-        let Self { events, user_coalescer, .. } = self;
-        if coalesce && user_coalescer.is_on() {
-            user_coalescer.hold(cx, events, event, origin, sent);
+        if coalesce && self.coalescer.is_on() {
+            self.coalescer.hold(cx, serf.events, event, origin, sent);
             return;
         }
         let event = || Event::User { ltime, name: name.into(), payload: payload.map(Into::into), coalesce };
-        events.push_from(cx.stats, origin, event);
+        serf.events.push_from(cx.stats, origin, event);
     }
 }
 

@@ -171,7 +171,8 @@ impl Node {
         let input = || Input::RewindEvents { member, generation, first };
         self.enter(now, input, |core| {
             let (mut cx, _, serf) = core.parts(now);
-            serf.rewind(&mut cx, &Stamp { name: member, generation: Generation(generation), number: first })
+            let (events, serf) = &mut serf.lend();
+            events.rewind(&mut cx, serf, &Stamp { name: member, generation: Generation(generation), number: first })
         })
     }
 
@@ -212,9 +213,9 @@ impl Core {
             self.commands.done(id, Err(CommandError::NoSeed));
         } else {
             if replay {
-                self.serf.cursor.replay(crate::ids::LamportTime(u64::MAX));
+                self.serf.user_events.ask_for_replay();
             }
-            let (is_again, waiting) = (self.serf.cursor.has_met(), seeds.iter().copied().collect());
+            let (is_again, waiting) = (self.serf.user_events.cursor().has_met(), seeds.iter().copied().collect());
             let join = Join { replay, needs_evidence, is_again, waiting, running: 0, reached: 0 };
             self.commands.joins.insert(id, join);
             self.continue_join(now, id);

@@ -88,7 +88,7 @@ impl Core {
                     generations: self.swim.generations_sum(),
                     failed: self.serf.next_failed(&self.roster),
                     values: self.serf.values_fingerprints(&self.roster, target),
-                    fork: self.serf.fork_of(now, &self.roster, target),
+                    fork: self.serf.user_events.fork_of(now, &self.roster, target),
                 });
                 packet.push(|buf| {
                     codec.encode_ping(&Ping { seq, node, source }, buf);
@@ -140,7 +140,8 @@ impl Core {
                 let source = self.swim.source(&self.roster);
                 let generations = self.swim.generations_sum();
                 let ping = self.swim.pings.send(now, seq)?;
-                let fork = self.roster.find(&ping.node).and_then(|id| self.serf.fork_of(now, &self.roster, id));
+                let fork =
+                    self.roster.find(&ping.node).and_then(|id| self.serf.user_events.fork_of(now, &self.roster, id));
                 packet.push(|buf| {
                     codec.encode_ping(&Ping { seq, node: &ping.node, source }, buf);
                     if fork.is_some() {

@@ -207,12 +207,12 @@ impl Core {
             let member = self.roster.find(entry.name).filter(|id| *id != self.swim.local());
             member.is_some_and(|id| entry.address() == Some(self.roster.address(id)))
         };
-        let cursor = &self.serf.cursor;
+        let cursor = self.serf.user_events.cursor();
         let is_new = || !cursor.has_met() || !state.entries.iter().any(is_known);
         let is_remembered = || is_remembered_in(&self.roster, &self.swim, state.user_state);
         let was_known = |entry: &Entry<'_>| is_known(entry) || self.serf.snapshot.awaits(entry.name, entry.address());
         let is_ours = || cursor.is_of(&from.ids) || state.entries.iter().any(was_known) || is_remembered();
-        if cursor.resumes() && self.serf.logs.is_some() && is_ours() {
+        if cursor.resumes() && self.serf.user_events.has_logs() && is_ours() {
             History::Usual
         } else if cursor.replays() && !options.ignore_old && is_new() {
             History::Replayed
@@ -251,10 +251,13 @@ impl Core {
         let mut user_state = Vec::new();
         let room = MESSAGE_LEN_MAX.saturating_sub(members.len_max());
         // The peer would take our recent events for those of a node that joins it, although they may be older than it.
-        let is_finding = purpose == Purpose::Unite && self.serf.cursor.has_met() && self.serf.logs.is_some();
+        let is_finding =
+            purpose == Purpose::Unite && self.serf.user_events.cursor().has_met() && self.serf.user_events.has_logs();
         // After a partition, many members exchange their states at once. Their events would clog a narrow link.
         let is_routine = asked.map_or(automatic, |(_, from)| from.automatic && from.seeding.is_some());
-        let spares = is_routine && !self.drain.is_exchanging && self.serf.are_events_fetchable(now, &self.roster);
+        let spares = is_routine
+            && !self.drain.is_exchanging
+            && self.serf.user_events.are_events_fetchable(now, &self.roster, self.serf.records());
         let encode = if is_finding || spares { Serf::encode_members } else { Serf::encode_state };
         let left_out = match asked {
             Some((theirs, _)) => self.serf.encode_answer(now, &self.roster, theirs, (room, !spares), &mut user_state),

@@ -10,7 +10,6 @@ use crate::log::log;
 use crate::serf::Serf;
 use crate::serf::config::Life;
 use crate::serf::member::Status;
-use crate::serf::user_event::logs::Logs;
 use crate::swim::Swim;
 use crate::timers::Timer;
 use crate::wire::message::tree::ZoneId;
@@ -26,7 +25,7 @@ impl Serf {
     /// one that lacks events of a failed member, because it would have given them up by then.
     pub(crate) fn seek_return(&self, cx: &mut Cx<'_>, swim: &mut Swim) {
         if !self.config.reconnect_interval.is_zero() && self.life() == Life::Alive {
-            let senders = self.logs.iter().flat_map(Logs::awaited_senders).filter_map(|name| cx.roster.find(name));
+            let senders = self.user_events.awaited_senders().filter_map(|name| cx.roster.find(name));
             let awaited = Vec::from_iter(senders.filter(|id| self.records.get(*id).status == Some(Status::Failed)));
             swim.seek_return(cx, self.records.failed(), &awaited);
         }

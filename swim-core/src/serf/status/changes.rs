@@ -10,7 +10,6 @@ use crate::serf::config::EVENT_RETENTION_MAX;
 use crate::serf::event::{Event, MemberEvent};
 use crate::serf::member::{Member, Status};
 use crate::serf::status::intent::Intent;
-use crate::serf::user_event::logs::Reach;
 use crate::swim::detector::witness::degraded::is_degraded;
 use crate::swim::protocol::may_bring_values;
 use crate::swim::{Change, Swim};
@@ -38,11 +37,7 @@ impl Serf {
             self.handle_change(cx, swim, change);
             return self.events.push(cx.stats, || Event::Values { member: cx.roster.slot(id).name.clone(), changed });
         }
-        match (&change, &mut self.logs) {
-            (Change::Joined(id) | Change::Departed(id, _), Some(logs)) => logs.reach.note_change(cx.now, *id),
-            (Change::IsolationOver(_), Some(logs)) => logs.reach = Reach::new(cx.now),
-            _ => {}
-        }
+        self.user_events.on_change(cx.now, &change);
         match change {
             Change::Joined(id) => self.on_joined(cx, swim, id),
             Change::Updated(id) => self.on_updated(cx, swim, id),
@@ -52,7 +47,7 @@ impl Serf {
                 self.records.touch(self.local);
                 self.renew_values(cx, swim);
             }
-            Change::Accused => self.cursor.note_absence(),
+            Change::Accused => {}
             Change::Departed(id, accuser) => {
                 self.on_departed(cx, swim, id, &accuser);
                 self.hurry_leave(cx, swim);
@@ -87,7 +82,7 @@ impl Serf {
         let record = self.records.get(id);
         // Only a full state shows the events that it has sent more than a day ago.
         let was_away = record.status == Some(Status::Failed) || self.healer.misses(&cx.roster.slot(id).name);
-        if was_away && self.logs.is_some() && cx.now - record.leave_time > EVENT_RETENTION_MAX / 2 {
+        if was_away && self.user_events.has_logs() && cx.now - record.leave_time > EVENT_RETENTION_MAX / 2 {
             swim.exchange_instead(cx, id);
         }
         match record.status {

@@ -17,7 +17,7 @@ use crate::swim::Swim;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
 use crate::wire::message::{Entry, PushPull};
-use crate::wire::serf::event_log::{NO_HEADER, Reading, SKIPS_EVENTS};
+use crate::wire::serf::event_log::{Reading, SKIPS_EVENTS};
 use crate::wire::serf::{Clocks, Join, Leave, SerfMessage};
 
 impl Serf {
@@ -87,11 +87,11 @@ impl Serf {
         out: &mut Vec<u8>,
     ) -> u64 {
         let records = || self.records.iter().filter(|(id, _)| skipped.binary_search(id).is_err());
-        let mut logs = self.encode_logs(now, roster, len_max == 0);
+        let mut logs = self.user_events.encode_logs(now, roster, len_max == 0);
         let len_max = len_max.saturating_sub(logs.len() + Reading::LEN_MAX);
         let heads_len = logs.len();
         if len_max > 0 {
-            self.encode_event_headers(now, &mut logs);
+            self.user_events.encode_event_headers(now, &mut logs);
         }
         let (fitting, left_out) = self.fitting(roster, records(), len_max, logs.len() - heads_len);
         let fitting = fitting.min(end);
@@ -122,15 +122,12 @@ impl Serf {
         };
         let leavers = || sent().filter(|(id, record)| is_leaving(*id, record));
         let left = Counted { len: leavers().count(), iter: leavers().map(|(id, _)| roster.slot(id).name.as_bytes()) };
-        let events = self.user_events.ring(&self.config, self.event_clock.time());
+        let events = self.user_events.ring();
         let events = events.map(|slot| slot.filter(|_| fitting > Part::UserEvents));
         let events = events.map(|slot| slot.map(|(time, slot)| (time, slot.events())));
         self.codec.encode_serf_push_pull(&self.clocks(), statuses, left, events, out);
         logs.truncate(if fitting > Part::UserEvents { logs.len() } else { heads_len });
-        let skips = logs == [NO_HEADER] && !self.cursor.has_met() && !self.cursor.resumes() && !self.cursor.replays();
-        let reading = self.cursor.lag.reading(now).filter(|_| heads_len > 0);
-        reading.iter().for_each(|reading| reading.write(&mut logs));
-        out.extend_from_slice(if skips { &SKIPS_EVENTS } else { &logs });
+        self.user_events.finish_state(now, &logs, out);
         left_out
     }
 
@@ -150,7 +147,7 @@ impl Serf {
             *len += times * (roster.slot(id).name.as_bytes().len() + NAME_OVERHEAD_MAX);
             *count += 1;
         }
-        let (events, events_len) = self.user_events.ring_len(&self.config, self.event_clock.time());
+        let (events, events_len) = self.user_events.ring_len();
         parts[Part::UserEvents as usize].1 = events_len + headers_len;
         let mut room = len_max.saturating_sub(REST_LEN_MAX + self.config.event_buffer);
         for (n, (part, len, _)) in parts.into_iter().enumerate() {
@@ -168,7 +165,7 @@ impl Serf {
     pub(crate) fn adopt_clocks(&mut self, bytes: &[u8]) {
         if let Ok(SerfMessage::PushPull(state)) = self.codec.decode_serf(bytes) {
             self.clock.adopt(state.clocks.member);
-            self.event_clock.adopt(state.clocks.event);
+            self.user_events.adopt_time(state.clocks.event);
             self.query_clock.adopt(state.clocks.query);
         }
     }
@@ -183,8 +180,10 @@ impl Serf {
     /// others. It ignores events and queries that are older than its clocks. If we did not catch up, it would ignore
     /// ours.
     pub(crate) fn witness_clocks(&mut self, cx: &mut Cx<'_>, theirs: Clocks) {
-        let clocks = [&mut self.clock, &mut self.event_clock, &mut self.query_clock];
-        for (clock, time) in clocks.into_iter().zip([theirs.member, theirs.event, theirs.query]) {
+        if let Some(before) = theirs.event.0.checked_sub(1) {
+            self.user_events.witness_event(cx, LamportTime(before));
+        }
+        for (clock, time) in [(&mut self.clock, theirs.member), (&mut self.query_clock, theirs.query)] {
             if let Some(before) = time.0.checked_sub(1)
                 && !clock.witness(LamportTime(before))
             {
@@ -259,7 +258,8 @@ impl Serf {
             // refutation, it would continue to believe this. In HashiCorp's Serf, such an error persists.
             self.refute_leave(cx, swim);
         }
-        self.merge_user_events(cx, sender, &state, history);
+        let (events, serf) = &mut self.lend();
+        events.merge_user_events(cx, serf, sender, &state, history);
     }
 }
 
@@ -360,7 +360,7 @@ mod tests {
             for (time, name, payload) in [(1 << 30, "deploy", &[0; 300]), ((1 << 30) + 1, "deploy", &[1; 300])] {
                 let (ltime, name, payload) = (LamportTime(time), name.as_bytes(), Some(Bytes::from(&payload[..])));
                 let event = UserEvent { ltime, name, payload, coalesce: false };
-                assert!(scene.serf.handle_user_event(&mut scene.parts.cx(), &event, None));
+                assert!(scene.hear_event(&event, None));
             }
 
             let mut seen = Vec::new();
@@ -392,7 +392,7 @@ mod tests {
         let event_buffer = crate::node::config::BUFFER_MAX;
         let mut scene = Scene::of(Config { event_buffer, ..Config::default() }, Codec::Serf);
         let event = UserEvent { ltime: LamportTime(9), name: b"deploy", payload: None, coalesce: false };
-        assert!(scene.serf.handle_user_event(&mut scene.parts.cx(), &event, None));
+        assert!(scene.hear_event(&event, None));
         let room = crate::wire::framing::MESSAGE_LEN_MAX;
         let mut bytes = Vec::new();
         assert_eq!(scene.serf.encode_state(scene.parts.now, &scene.parts.roster, room, &mut bytes), 0);

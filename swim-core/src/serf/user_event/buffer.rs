@@ -12,15 +12,14 @@ use crate::serf::user_event::USER_EVENT_LEN_MAX;
 use crate::serf::user_event::digest::Settled;
 use crate::serf::user_event::logs::{Content, Position};
 use crate::serf::user_event::timeline::Timeline;
-use crate::swim::dissemination::queue::BroadcastQueue;
 use crate::time::Instant;
 use crate::wire::message::anti_entropy::{Span, fingerprint};
 use crate::wire::serf::event_log::LogId;
 use crate::wire::serf::{Origin, UserEvent};
 
-/// The recent user events, and the queue of events that still have to be gossiped.
+/// The recent user events.
 #[derive(Debug)]
-pub(crate) struct UserEvents {
+pub(super) struct Buffer {
     pub(super) slots: Timeline<Slot>,
     /// Total size of the stored events in bytes, including [`EVENT_OVERHEAD`] for each.
     bytes: usize,
@@ -38,7 +37,6 @@ pub(crate) struct UserEvents {
     /// The last computed sum of the events' fingerprints, and the span of Lamport times that it covers. `None` if the
     /// events have changed since then.
     pub(super) known_sum: Option<(Span, u32)>,
-    pub(in crate::serf) broadcasts: BroadcastQueue,
 }
 
 /// Two past readings of the event clock. They serve to estimate the lowest Lamport time of an event that is at most
@@ -112,7 +110,7 @@ impl Late {
     const START: Self = Self { long_ago: LamportTime(0), recent: LamportTime(0), since: Instant::ZERO };
 }
 
-impl UserEvents {
+impl Buffer {
     /// If `accept_late` is set, events are remembered for at least [`LATE_MAX`], even if `event_buffer` is too small
     /// for them.
     pub(in crate::serf) fn new(accept_late: bool) -> Self {
@@ -126,7 +124,6 @@ impl UserEvents {
             had_turn: false,
             settled: Settled::default(),
             known_sum: None,
-            broadcasts: BroadcastQueue::default(),
         }
     }
 

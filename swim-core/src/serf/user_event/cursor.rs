@@ -19,14 +19,14 @@ pub(crate) struct Cursor {
     /// The event clock of the cluster then; until then, the highest time.
     pub(super) joined_ltime: LamportTime,
     /// Our clocks may have stood still for this long since, so that later events seem to be older than our join.
-    pub(crate) lag: Lag,
+    pub(super) lag: Lag,
     /// Whether the cluster has taken us for failed, and no member has shown us our lag since.
     was_absent: bool,
     /// How many clusters have been merged into ours, as far as we know.
     clusters: usize,
     has_met: bool,
     /// Whether the snapshot knows of a cluster, and its identity, which is 0 if it has none.
-    pub(in crate::serf) cluster: Option<u64>,
+    pub(super) cluster: Option<u64>,
     /// How long after the join the heads are next looked through.
     next_expiry: Micros,
     past: Past,

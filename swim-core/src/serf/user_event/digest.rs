@@ -5,16 +5,19 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::ids::LamportTime;
-use crate::serf::Serf;
+use crate::cx::Cx;
+use crate::ids::{LamportTime, MemberId};
 use crate::serf::config::Config;
-use crate::serf::user_event::buffer::UserEvents;
-use crate::serf::user_event::logs::Logs;
+use crate::serf::user_event::buffer::Buffer;
+use crate::serf::user_event::logs::{Heads, Logs};
+use crate::serf::user_event::{SerfParts, UserEvents};
 use crate::swim::anti_entropy::ranges::ReconciledSet;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
 use crate::wire::message::anti_entropy::Span;
 use crate::wire::message::kind;
+use crate::wire::reader::Reader;
+use crate::wire::serf::event_log::{Header, Reading};
 use crate::wire::serf::write_origin;
 
 /// The last two readings of the event clock. Events with a Lamport time lower than `before` are so old that all members
@@ -41,7 +44,7 @@ impl Settled {
     }
 }
 
-impl UserEvents {
+impl Buffer {
     /// Summarises the events that all members should have by now: returns the span of their Lamport times, and the sum
     /// of their fingerprints. The sum is 0 if we have missed all of them. Returns `None` if there can be no such
     /// events.
@@ -65,7 +68,7 @@ impl UserEvents {
     }
 }
 
-impl Serf {
+impl UserEvents {
     /// Summarises our recent user events, so that other members can compare them with their own: returns the span of
     /// their Lamport times, and the sum of their fingerprints. `settling` is how long an event normally takes to reach
     /// all members; more recent events are not included.
@@ -73,7 +76,7 @@ impl Serf {
     /// For a member that `has_logs`, the span begins with 0 and the sum is that of the logs. If there are also events
     /// without a number, the two kinds of digests take turns.
     pub(crate) fn event_digest(&mut self, now: Instant, settling: Duration, has_logs: bool) -> Option<(Span, u32)> {
-        let (events, current) = (&mut self.user_events, self.event_clock.time());
+        let (events, current) = (&mut self.buffer, self.clock.time());
         events.settled.after = settling;
         if let Some(logs) = &mut self.logs {
             logs.settling = settling;
@@ -92,20 +95,49 @@ impl Serf {
     /// Adds up the fingerprints of our user events whose Lamport times are in `span`. `None` if we may have forgotten
     /// or ignored some of them.
     pub(crate) fn event_sum(&mut self, now: Instant, span: Span) -> Option<u32> {
-        let first = self.user_events.first(&self.config, now, self.event_clock.time());
-        let is_comparable = first.max(self.user_events.min_time) <= span.from && span.from <= span.to;
-        is_comparable.then(|| self.user_events.sum(span))
+        let first = self.buffer.first(&self.config, now, self.clock.time());
+        let is_comparable = first.max(self.buffer.min_time) <= span.from && span.from <= span.to;
+        is_comparable.then(|| self.buffer.sum(span))
+    }
+
+    /// The sum of the [`log_heads`](Self::log_heads).
+    pub(crate) fn log_sum(&mut self, now: Instant, cut: LamportTime) -> Option<u32> {
+        Some(self.logs.as_mut()?.sum(now, cut))
+    }
+
+    /// Must be called when another member has the same sum.
+    pub(crate) fn note_agreement(&mut self, now: Instant, cut: LamportTime) {
+        self.logs.iter_mut().for_each(|logs| logs.confirm_own(now, cut));
+    }
+
+    /// How far each log had come at a Lamport time.
+    pub(crate) fn log_heads(&self, now: Instant, cut: LamportTime) -> Option<Heads<'_>> {
+        Some(self.logs.as_ref()?.heads(now, cut))
+    }
+
+    /// Handles the heads in which a `member` differs from us.
+    pub(crate) fn handle_heads<'a>(
+        &mut self,
+        cx: &mut Cx<'_>,
+        serf: &mut SerfParts<'_>,
+        member: MemberId,
+        items: impl Iterator<Item = &'a [u8]>,
+        reading: Option<Reading>,
+    ) {
+        for header in items.filter_map(|item| Header::read(&mut Reader::new(item))) {
+            self.handle_header(cx, serf, &self.dated(cx.now, header, reading), Some(member));
+        }
     }
 
     /// Our user events in a span of Lamport times.
     pub(crate) fn events_in(&self, now: Instant, span: Span) -> Events<'_> {
-        Events { events: &self.user_events, logs: self.logs.as_ref(), now, codec: self.codec, span }
+        Events { events: &self.buffer, logs: self.logs.as_ref(), now, codec: self.codec, span }
     }
 }
 
 /// The user events in a span of Lamport times, as a set that can be compared with that of another member.
 pub(crate) struct Events<'a> {
-    events: &'a UserEvents,
+    events: &'a Buffer,
     logs: Option<&'a Logs>,
     now: Instant,
     codec: Codec,

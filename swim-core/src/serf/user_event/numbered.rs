@@ -5,35 +5,29 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::buffer::{Numbered, Verdict, first_in_ring};
-use super::logs::{Ask, Content, Entry, Fork, ForkStep, Logs, Micros, Output, Position, SLEEP_MAX, micros};
-use super::{History, USER_EVENT_LEN_MAX};
+use super::coalesce::Sending;
+use super::logs::{Content, Entry, Fork, ForkStep, Logs, Micros, Output, Position, Reach, SLEEP_MAX};
+use super::{Cursor, SerfParts, USER_EVENT_LEN_MAX, UserEvents};
 use crate::cx::Cx;
-use crate::ids::{Generation, Incarnation, MemberId};
+use crate::ids::{Generation, LamportTime, MemberId, Name};
 use crate::log::{emit, log_some};
 use crate::roster::Roster;
-use crate::serf::Serf;
-use crate::serf::coalesce::Sending;
 use crate::serf::event::Event;
 use crate::serf::snapshot::mark::Head;
+use crate::serf::snapshot::{Restored, SnapshotLog};
+use crate::stats::Stats;
+use crate::swim::Change;
 use crate::swim::Swim;
 use crate::swim::dissemination::Path;
-use crate::time::Instant;
+use crate::time::{Instant, TimeOfDay};
 use crate::timers::Timer;
 use crate::wire::message::ProbeDigest;
-use crate::wire::reader::Reader;
 use crate::wire::serf::UserEvent as Message;
-use crate::wire::serf::event_log::{Found, Header, LogId, NO_HEADER, Reading, Stamp};
+use crate::wire::serf::event_log::{Header, LogId, Reading, Stamp};
 
-/// What the answer to a request for events has brought.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Brought {
-    pub(crate) has_events: bool,
-    pub(crate) is_cut_short: bool,
-}
-
-impl Serf {
+impl UserEvents {
     /// Begins with empty logs if we run the native protocol, and does without them otherwise.
-    pub(in crate::serf) fn reset_logs(&mut self, cx: &Cx<'_>) {
+    pub(super) fn reset_logs(&mut self, cx: &Cx<'_>) {
         let (name, generation) = (cx.roster.slot(self.local).name.as_bytes(), cx.roster.generation(self.local));
         self.logs = (generation != Generation::NONE).then(|| Logs::new(cx.now, &self.config, name, generation));
     }
@@ -42,6 +36,7 @@ impl Serf {
     pub(super) fn number_own_event(
         &mut self,
         cx: &mut Cx<'_>,
+        serf: &mut SerfParts<'_>,
         event: &Message<'_>,
         is_told: bool,
         encoded: &mut Vec<u8>,
@@ -53,13 +48,14 @@ impl Serf {
         if let Some(logs) = &mut self.logs {
             logs.append_own(cx.now, &stamp, Entry { is_told, ..entry });
         }
-        self.follow_logs(cx);
+        self.follow_logs(cx, serf);
     }
 
     /// Handles a numbered event of another member. Returns whether it is new.
     pub(super) fn handle_numbered(
         &mut self,
         cx: &mut Cx<'_>,
+        serf: &mut SerfParts<'_>,
         event: &Message<'_>,
         header: &Header<'_>,
         pause: u32,
@@ -78,7 +74,7 @@ impl Serf {
             entry.content.pause = pause;
             logs.accept(cx.now, log, entry, path != Path::Repair);
         }
-        self.follow_logs(cx);
+        self.follow_logs(cx, serf);
         log.is_some()
     }
 
@@ -92,182 +88,55 @@ impl Serf {
     fn make_entry(&mut self, now: Instant, event: &Message<'_>, header: &Header<'_>) -> Entry {
         let log = LogId::of(header.stamp.name, header.stamp.generation);
         let (position, content) = (Position::of(now, header), Content::of(event));
-        let (times, numbered) = ((now, self.event_clock.time()), Some((Numbered { log, position }, &content)));
-        let verdict = self.user_events.remember(&self.config, times, event, Some(log.origin()), numbered);
+        let (times, numbered) = ((now, self.clock.time()), Some((Numbered { log, position }, &content)));
+        let verdict = self.buffer.remember(&self.config, times, event, Some(log.origin()), numbered);
         Entry { position, content, is_told: verdict == Verdict::KnownWithoutNumber }
     }
 
     /// See [`Logs::dated`].
-    pub(crate) fn dated<'a>(&self, now: Instant, header: Header<'a>, reading: Option<Reading>) -> Header<'a> {
+    pub(super) fn dated<'a>(&self, now: Instant, header: Header<'a>, reading: Option<Reading>) -> Header<'a> {
         self.logs.as_ref().map_or(header, |logs| logs.dated(now, &self.cursor, header, reading))
     }
 
     /// Handles the news that `informant` is done with the event of this header.
-    pub(crate) fn handle_header(&mut self, cx: &mut Cx<'_>, header: &Header<'_>, informant: Option<MemberId>) {
+    pub(super) fn handle_header(
+        &mut self,
+        cx: &mut Cx<'_>,
+        serf: &mut SerfParts<'_>,
+        header: &Header<'_>,
+        informant: Option<MemberId>,
+    ) {
         if self.witness_event(cx, header.ltime)
             && let Some(logs) = &mut self.logs
         {
             logs.hear_of(cx.now, &mut self.cursor, header, informant, false);
-            self.follow_logs(cx);
+            self.follow_logs(cx, serf);
         }
-    }
-
-    /// Handles the answer of `member` to a request for events; to the one in `ask`, if we still wait for that.
-    pub(crate) fn handle_found_events(
-        &mut self,
-        cx: &mut Cx<'_>,
-        member: MemberId,
-        answer: &[u8],
-        ask: Option<&Ask>,
-    ) -> Brought {
-        let (reader, mut brought) = (&mut Reader::new(answer), Brought::default());
-        let (mut last, mut log) = (None, None);
-        while let Some(part) = Found::read(reader) {
-            match (part, last) {
-                (Found::After(header), _) => {
-                    self.handle_header(cx, &header, None);
-                    let id = LogId::of(header.stamp.name, header.stamp.generation);
-                    if let Some(logs) = self.logs.as_mut().filter(|_| ask.is_some()) {
-                        let by = (member, cx.roster.is_called(member, header.stamp.name));
-                        logs.note_passed(cx.now, &self.cursor, id, by, Position::of(cx.now, &header));
-                        logs.find_sender(id, cx.roster);
-                    }
-                    (last, log) = (Some(header.stamp), Some(id));
-                }
-                (Found::Event(event, age), Some(before)) => {
-                    let stamp = Stamp { number: before.number + 1, ..before };
-                    let is_new =
-                        self.handle_numbered(cx, &event, &Header { stamp, ltime: event.ltime, age }, 0, Path::Repair);
-                    cx.stats.user_events_fetched += u64::from(is_new);
-                    (last, brought.has_events) = (Some(stamp), true);
-                }
-                (Found::Event(..), None) => cx.stats.messages_malformed += 1,
-                (Found::Pending(id), _) => self.logs.iter_mut().for_each(|logs| logs.note_pending(cx.now, id)),
-                (Found::Dropped(header), _) => {
-                    self.handle_header(cx, &header, None);
-                    if let (Some(logs), Some(sender)) = (&mut self.logs, cx.roster.find(header.stamp.name)) {
-                        let id = LogId::of(header.stamp.name, header.stamp.generation);
-                        logs.note_passed(cx.now, &self.cursor, id, (sender, true), Position::of(cx.now, &header));
-                    }
-                }
-                (Found::More, _) => brought.is_cut_short = true,
-                (Found::Reading(_), _) => {}
-            }
-        }
-        if let (Some(logs), Some(ask)) = (&mut self.logs, ask) {
-            let cut_short = log.or(ask.wanted.first().map(|wanted| wanted.log)).filter(|_| brought.is_cut_short);
-            logs.on_answered(cx.now, ask, cut_short, brought.has_events);
-        }
-        brought
-    }
-
-    /// What follows the fields of our state in a full exchange: how far each log has come.
-    ///
-    /// If it `is_brief`, it has only the newest. A joiner tells by their age that other logs' events are not for it.
-    pub(in crate::serf) fn encode_logs(&self, now: Instant, roster: &Roster, is_brief: bool) -> Vec<u8> {
-        let mut out = Vec::new();
-        if let Some(logs) = &self.logs {
-            let mut heads: Vec<_> = logs.headers(now, roster).collect();
-            if is_brief && heads.len() > BRIEF_HEADS_MAX {
-                heads.select_nth_unstable_by_key(BRIEF_HEADS_MAX, |head| {
-                    (head.age, head.stamp.name, head.stamp.generation)
-                });
-                heads.truncate(BRIEF_HEADS_MAX);
-                heads.sort_by_key(|head| (head.stamp.name, head.stamp.generation));
-            }
-            heads.iter().for_each(|header| header.write(&mut out));
-            out.push(NO_HEADER);
-        }
-        out
-    }
-
-    /// Appends the header of each recent event in our state, in the same order.
-    pub(in crate::serf) fn encode_event_headers(&self, now: Instant, out: &mut Vec<u8>) {
-        let Some(logs) = &self.logs else { return };
-        let slots = self.user_events.ring(&self.config, self.event_clock.time()).flatten();
-        for numbered in slots.flat_map(|(_, slot)| slot.numbers()) {
-            match numbered.and_then(|Numbered { log, position }| logs.header(now, log, position)) {
-                Some(header) => header.write(out),
-                None => out.push(NO_HEADER),
-            }
-        }
-    }
-
-    /// Whether every member can fetch all our recent events, so that a state for one of them needs only the heads.
-    pub(crate) fn are_events_fetchable(&self, now: Instant, roster: &Roster) -> bool {
-        let Some(logs) = &self.logs else { return false };
-        let slots = || self.user_events.ring(&self.config, self.event_clock.time()).flatten();
-        // With a short retention, each state of a reunion would otherwise take all recent events across the border.
-        // Many old events would not pass a narrow one within the time of a stream.
-        let (has_zone, are_many) = (roster.zone(self.local).is_some(), slots().count() > OLD_EVENTS_MAX);
-        let is_spared = |at: Position| has_zone && (are_many || micros(now) - at.sent < SHORT_RETENTION);
-        slots()
-            .flat_map(|(_, slot)| slot.numbers())
-            .all(|it| it.is_some_and(|it| logs.retains(it.log, it.position) || is_spared(it.position)))
-            && self.records.iter().all(|(id, _)| roster.capabilities(id).generations)
-    }
-
-    /// Merges the logs in the state of the member `sender`, and those of its recent events that have a number.
-    pub(super) fn merge_logs(
-        &mut self,
-        cx: &mut Cx<'_>,
-        sender: Option<MemberId>,
-        heads: &[Header<'_>],
-        mut events: Vec<(Message<'_>, Header<'_>)>,
-        history: History,
-    ) {
-        for header in heads.iter().chain(events.iter().map(|(_, header)| header)) {
-            if self.cursor.is_outdated(Position::of(cx.now, header)) {
-                self.cursor.last_outdated = self.cursor.last_outdated.max(header.ltime);
-            }
-        }
-        for head in heads.iter().filter(|_| history == History::Skipped) {
-            if self.witness_event(cx, head.ltime)
-                && let Some(logs) = &mut self.logs
-            {
-                logs.begin_after(cx.now, &mut self.cursor, head);
-            }
-        }
-        // A snapshot says more exactly which of the earlier events are wanted.
-        let takes_recent = matches!(history, History::Brought | History::Replayed) && !self.cursor.resumes();
-        if history == History::Replayed {
-            // The state of a busy seed has no events, so they may have to be fetched.
-            self.cursor.replay(first_in_ring(&self.config, self.event_clock.time()));
-        }
-        events.sort_by_key(|(event, _)| event.ltime);
-        for (event, header) in &events {
-            if takes_recent && self.witness_event(cx, event.ltime) {
-                self.logs.iter_mut().for_each(|logs| logs.begin_with(cx.now, &mut self.cursor, header));
-            }
-            self.handle_numbered(cx, event, header, 0, Path::Repair);
-        }
-        heads.iter().for_each(|head| self.handle_header(cx, head, sender));
-        self.follow_logs(cx);
     }
 
     /// Tells the application what the logs have for it, and sets their timer.
-    pub(crate) fn follow_logs(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn follow_logs(&mut self, cx: &mut Cx<'_>, serf: &mut SerfParts<'_>) {
         while let Some(output) = self.logs.as_mut().and_then(Logs::poll) {
             match output {
                 Output::Event(origin, Entry { position, content, .. }) => {
                     let sent = Sending { time: position.sent, pause: Duration::from_millis(content.pause.into()) };
-                    self.tell_user(cx, &content.at(position.ltime), Some(origin), sent);
+                    self.tell_user(cx, serf, &content.at(position.ltime), Some(origin), sent);
                 }
                 // The earlier process has counted and coalesced it.
                 Output::Repeat(origin, Entry { position, content, .. }) => {
                     let (Message { ltime, coalesce, .. }, (name, payload)) =
                         (content.at(position.ltime), content.parts());
                     let event = || Event::User { ltime, name: name.into(), payload: payload.map(Into::into), coalesce };
-                    self.events.push_from(cx.stats, Some(origin), event);
+                    serf.events.push_from(cx.stats, Some(origin), event);
                 }
                 Output::Missed(origin, count) => {
                     log_some!(cx, WARN, "user_events_missed", member = origin.member, count = count);
                     cx.stats.user_events_missed = cx.stats.user_events_missed.saturating_add(count);
                     // The report must not overtake the events before the gap.
-                    self.user_coalescer.close(cx, &mut self.events);
-                    self.events.push_missed(cx.stats, origin, count);
+                    self.coalescer.close(cx, serf.events);
+                    serf.events.push_missed(cx.stats, origin, count);
                 }
-                Output::Done(id, head) => self.snapshot.on_head(cx.stats, id, head),
+                Output::Done(id, head) => serf.snapshot.on_head(cx.stats, id, head),
                 Output::Evicted(time) => self.cursor.note_unmarked(time),
             }
         }
@@ -278,25 +147,88 @@ impl Serf {
         }
     }
 
+    /// Must be called when we have the values of the `sender` up to this `version`.
+    pub(in crate::serf) fn on_values(
+        &mut self,
+        cx: &mut Cx<'_>,
+        serf: &mut SerfParts<'_>,
+        sender: impl FnOnce() -> LogId,
+        version: u64,
+    ) {
+        if let Some(logs) = &mut self.logs {
+            logs.on_values(cx.now, sender, version);
+            self.follow_logs(cx, serf);
+        }
+    }
+
+    /// Must be called with each change of the members.
+    pub(in crate::serf) fn on_change(&mut self, now: Instant, change: &Change) {
+        match (change, &mut self.logs) {
+            (Change::Joined(id) | Change::Departed(id, _), Some(logs)) => logs.reach.note_change(now, *id),
+            (Change::IsolationOver(_), Some(logs)) => logs.reach = Reach::new(now),
+            (Change::Accused, _) => self.cursor.note_absence(),
+            _ => {}
+        }
+    }
+
+    /// See [`Cursor::note_clusters`].
+    pub(in crate::serf) const fn note_clusters(&mut self, count: usize) {
+        self.cursor.note_clusters(count);
+    }
+
+    /// Goes on where the snapshot of an earlier run ends.
+    pub(in crate::serf) fn restore(
+        &mut self,
+        stats: &mut Stats,
+        serf: &mut SerfParts<'_>,
+        name: &[u8],
+        restored: &mut Restored,
+    ) {
+        self.clock.restore(stats, &mut restored.clocks.event);
+        let time = restored.clocks.event;
+        self.buffer.ignore_before(LamportTime(time.0.saturating_add(1)));
+        let is_used = time > LamportTime(0) || !restored.alive.is_empty() || restored.marks.writer.is_some();
+        if is_used && !self.cursor.resume(name, restored.marks.clone(), time) {
+            restored.marks.writer = None;
+            self.drop_heads(serf, "another member has written it");
+        }
+        self.cursor.cluster = restored.cluster.or((!restored.alive.is_empty()).then_some(0));
+    }
+
+    /// Asks for the recent events of the cluster that we are about to join.
+    pub(crate) fn ask_for_replay(&mut self) {
+        self.cursor.replay(LamportTime(u64::MAX));
+    }
+
+    /// Which events we are owed.
+    pub(crate) const fn cursor(&self) -> &Cursor {
+        &self.cursor
+    }
+
+    /// Whether this node numbers its events.
+    pub(crate) const fn has_logs(&self) -> bool {
+        self.logs.is_some()
+    }
+
     /// Keeps the snapshot's cursor up to date, and notices if the one that we began with was stale.
-    pub(in crate::serf) fn follow_cursor(&mut self, cx: &mut Cx<'_>) {
+    pub(in crate::serf) fn follow_cursor(&mut self, cx: &mut Cx<'_>, serf: &mut SerfParts<'_>) {
         let own = cx.roster.generation(self.local);
         if self.cursor.drop_if_stale(own) {
-            self.drop_heads("another process has run since");
+            self.drop_heads(serf, "another process has run since");
         }
-        if self.snapshot.follows_events()
+        if serf.snapshot.follows_events()
             && self.logs.is_some()
             && let Some(kept) = self.cursor.to_keep(own)
         {
-            self.snapshot.on_cursor(cx.stats, cx.roster.slot(self.local).name.as_bytes(), kept);
+            serf.snapshot.on_cursor(cx.stats, cx.roster.slot(self.local).name.as_bytes(), kept);
         }
     }
 
     /// Does without the heads of a snapshot that our last process has not written.
-    pub(in crate::serf) fn drop_heads(&mut self, reason: &'static str) {
+    fn drop_heads(&mut self, serf: &mut SerfParts<'_>, reason: &'static str) {
         emit!(WARN, "snapshot_stale", reason = reason);
         self.logs.iter_mut().for_each(Logs::doubt_resumed);
-        self.snapshot.rewrite();
+        serf.snapshot.rewrite();
     }
 
     /// Where we stand in each log.
@@ -305,28 +237,37 @@ impl Serf {
     }
 
     /// Forgets the events and the logs that nobody needs any more.
-    pub(crate) fn expire_events(&mut self, cx: &Cx<'_>) {
+    pub(in crate::serf) fn expire(
+        &mut self,
+        cx: &Cx<'_>,
+        snapshot: &mut SnapshotLog,
+        may_return: impl Fn(&Name) -> bool,
+    ) {
         let Some(logs) = &mut self.logs else { return };
-        let buffered = first_in_ring(&self.config, self.event_clock.time());
+        let buffered = first_in_ring(&self.config, self.clock.time());
         logs.confirm_sleep(cx.now, cx.stats.refutations);
         logs.expire(cx.now);
-        logs.sweep(cx.now, cx.roster, buffered, |name| self.healer.misses(name));
+        logs.sweep(cx.now, cx.roster, buffered, may_return);
         if self.cursor.expire(cx.now, || logs.last_aged(cx.now)) {
-            self.snapshot.rewrite();
+            snapshot.rewrite();
         }
     }
 
-    /// Our clock may have stood still for this long.
-    pub(crate) fn on_sleep(&mut self, cx: &Cx<'_>, slept: Duration) {
+    /// The time of day has jumped. If it has jumped ahead, our clock may have stood still for so long.
+    pub(crate) fn set_time_of_day(&mut self, cx: &Cx<'_>, time: TimeOfDay, slept: Duration) {
+        self.cursor.lag.set_own(time);
+        if slept.is_zero() {
+            return;
+        }
         let slept = slept.as_micros().min(SLEEP_MAX as u128) as Micros;
         self.cursor.on_sleep(slept);
         self.logs.iter_mut().for_each(|logs| logs.on_sleep(cx.now, slept, cx.stats.refutations));
     }
 
     /// See [`Logs::rewind`].
-    pub(crate) fn rewind(&mut self, cx: &mut Cx<'_>, first: &Stamp<'_>) -> Option<u64> {
+    pub(crate) fn rewind(&mut self, cx: &mut Cx<'_>, serf: &mut SerfParts<'_>, first: &Stamp<'_>) -> Option<u64> {
         let head = self.logs.as_mut()?.rewind(cx.now, &mut self.cursor, first);
-        self.follow_logs(cx);
+        self.follow_logs(cx, serf);
         head
     }
 
@@ -335,8 +276,8 @@ impl Serf {
         self.logs.as_ref()?.fork(now, || log_of(roster, member))
     }
 
-    /// Compares what a prober knows of our values and events with what we have sent.
-    pub(crate) fn check_own_history(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, digest: &ProbeDigest<'_>) {
+    /// Compares what a prober knows of our events with what we have sent.
+    pub(super) fn check_own_log(&mut self, cx: &mut Cx<'_>, digest: &ProbeDigest<'_>) {
         if let Some((first, head)) = &digest.fork
             && self.witness_event(cx, head.ltime)
             && let Some(logs) = &mut self.logs
@@ -344,41 +285,36 @@ impl Serf {
             let fork = Fork { first: *first, head: Position::of(cx.now, head) };
             logs.note_own_fork(LogId::of(head.stamp.name, head.stamp.generation), fork);
         }
-        if let Some((version, content)) = digest.values
-            && self.values_fingerprints(cx.roster, self.local).is_some_and(|own| own.0 == version && own.1 != content)
-        {
-            swim.raise_generation(cx, cx.roster.generation(self.local), Incarnation::NONE);
-        }
     }
 
-    /// Acts on the news that a process was restored from a snapshot of its memory.
-    #[cold]
-    pub(crate) fn mend_fork(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, step: ForkStep) {
-        match step {
-            ForkStep::Tell(name) => {
-                if let Some(member) = cx.roster.find(name.as_bytes()) {
-                    swim.ping_once(cx, member);
-                }
-            }
-            ForkStep::Mend(forked, fork) => {
-                if forked == log_of(cx.roster, self.local) {
-                    swim.become_new_process(cx);
-                }
-                let Some(logs) = &mut self.logs else { return };
-                for content in logs.leave_fork(forked, fork, log_of(cx.roster, self.local)) {
-                    let (event, mut encoded) = (content.at(self.event_clock.time()), Vec::new());
-                    self.codec.encode_serf_user_event(&event, &mut encoded);
-                    self.send_event(cx, swim, &event, encoded, true);
-                }
-            }
+    #[inline]
+    pub(crate) fn poll_fork(&mut self) -> Option<ForkStep> {
+        self.logs.as_mut()?.poll_fork()
+    }
+
+    /// Goes on in a new log if the `forked` one is ours. Returns the events that have to be sent again.
+    pub(super) fn leave_fork(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, forked: LogId, fork: Fork) -> Vec<Content> {
+        if forked == log_of(cx.roster, self.local) {
+            swim.become_new_process(cx);
         }
+        let Some(logs) = &mut self.logs else { return Vec::new() };
+        logs.leave_fork(forked, fork, log_of(cx.roster, self.local))
+    }
+
+    /// Returns the message for such an event.
+    pub(super) fn send_again(
+        &mut self,
+        cx: &mut Cx<'_>,
+        serf: &mut SerfParts<'_>,
+        swim: &Swim,
+        content: &Content,
+    ) -> Vec<u8> {
+        let (event, mut encoded) = (content.at(self.clock.time()), Vec::new());
+        self.codec.encode_serf_user_event(&event, &mut encoded);
+        self.send_event(cx, serf, swim, &event, encoded, true)
     }
 }
 
 fn log_of(roster: &Roster, member: MemberId) -> LogId {
     LogId::of(roster.slot(member).name.as_bytes(), roster.generation(member))
 }
-
-const BRIEF_HEADS_MAX: usize = 128;
-const SHORT_RETENTION: Micros = 1_800_000_000;
-const OLD_EVENTS_MAX: usize = 128;

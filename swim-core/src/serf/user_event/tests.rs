@@ -19,7 +19,7 @@ fn small() -> Config {
 
 fn hear(scene: &mut Scene, time: u64, name: &str) -> bool {
     let event = Message { ltime: LamportTime(time), name: name.as_bytes(), payload: None, coalesce: true };
-    let is_new = scene.serf.handle_user_event(&mut scene.parts.cx(), &event, None);
+    let is_new = scene.hear_event(&event, None);
     scene.serf.check();
     is_new
 }
@@ -95,8 +95,9 @@ fn our_own_is_told_at_once_and_spread() {
 #[test]
 fn a_span_with_ignored_events_is_not_compared() {
     let mut scene = Scene::of(Config::default(), Codec::Native);
-    scene.serf.user_events.ignore_before(LamportTime(5));
-    let mut sum = |from| scene.serf.event_sum(scene.parts.now, Span { from: LamportTime(from), to: LamportTime(9) });
+    scene.serf.user_events.buffer.ignore_before(LamportTime(5));
+    let mut sum =
+        |from| scene.serf.user_events.event_sum(scene.parts.now, Span { from: LamportTime(from), to: LamportTime(9) });
     assert_eq!((sum(4), sum(5)), (None, Some(0)));
 }
 
@@ -170,8 +171,12 @@ fn the_sender_of_a_long_event_makes_no_difference() {
         let sums = [None, Some(Origin::of(b"a"))].map(|origin| {
             let mut scene = Scene::of(Config::default(), Codec::Native);
             let event = Message { ltime: LamportTime(1), name: &name, payload: None, coalesce: false };
-            assert!(scene.serf.handle_user_event(&mut scene.parts.cx(), &event, origin));
-            scene.serf.event_sum(scene.parts.now, Span { from: LamportTime(1), to: LamportTime(1) }).unwrap()
+            assert!(scene.hear_event(&event, origin));
+            scene
+                .serf
+                .user_events
+                .event_sum(scene.parts.now, Span { from: LamportTime(1), to: LamportTime(1) })
+                .unwrap()
         });
         assert_eq!(sums[0] != sums[1], differs, "{len} bytes");
     }
@@ -211,7 +216,7 @@ fn what_makes_an_event() {
     for (name, payload, is_new) in table {
         let payload = payload.map(|payload| Bytes::from(payload.as_bytes()));
         let event = Message { ltime: LamportTime(1), name: name.as_bytes(), payload, coalesce: !is_new };
-        assert_eq!(scene.serf.handle_user_event(&mut scene.parts.cx(), &event, None), is_new, "{event:?}");
+        assert_eq!(scene.hear_event(&event, None), is_new, "{event:?}");
     }
     assert_eq!(scene.parts.stats.user_events_over_limit, 1);
 }
@@ -336,8 +341,7 @@ fn their_length_is_not_underestimated() {
         for time in 0..512 {
             assert!(hear(&mut scene, (1 << 62) + time, ""));
         }
-        let (taken, len_max) =
-            (state_len(&scene) - without, scene.serf.user_events.ring_len(&Config::default(), scene.serf.times().1).1);
+        let (taken, len_max) = (state_len(&scene) - without, scene.serf.user_events.ring_len().1);
         assert!((1024..=len_max).contains(&taken), "{codec:?}: {taken} of {len_max}");
     }
 }
@@ -346,7 +350,7 @@ fn their_length_is_not_underestimated() {
 /// past that time.
 #[test]
 fn the_last_time_of_all() {
-    let mut events = UserEvents::new(false);
+    let mut events = Buffer::new(false);
     let last = LamportTime(u64::MAX);
     let mut remember = |ltime, name: &[u8]| {
         let event = Message { ltime, name, payload: None, coalesce: false };

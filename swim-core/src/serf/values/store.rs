@@ -325,11 +325,9 @@ impl Serf {
             let member = cx.roster.slot(owner).name.clone();
             self.events.push(cx.stats, || Event::Values { member, changed: merged.changed });
         }
-        if let Some(logs) = &mut self.logs {
-            let sender = || LogId::of(update.owner, Generation(update.generation));
-            logs.on_values(cx.now, sender, self.records.version_of(cx.roster, owner));
-            self.follow_logs(cx);
-        }
+        let version = self.records.version_of(cx.roster, owner);
+        let (events, serf) = &mut self.lend();
+        events.on_values(cx, serf, || LogId::of(update.owner, Generation(update.generation)), version);
         let is_announced = update.since == update.version;
         if self.want_values(cx, swim, owner, is_announced) && is_announced {
             return if merged.is_new { Outcome::Deferred(owner) } else { Outcome::DeferredKnown(owner) };

@@ -18,6 +18,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
+pub(super) use self::exchange::Heads;
 use self::exchange::KnownSum;
 pub(crate) use self::fork::{Fork, ForkStep};
 use self::fork::{Forks, event_fingerprint};
