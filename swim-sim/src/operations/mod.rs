@@ -15,6 +15,7 @@
 mod absence;
 mod alarms;
 mod checks;
+mod clocks;
 mod delivery;
 mod everyday;
 mod ledger;

@@ -6,7 +6,7 @@ use core::pin::pin;
 use core::sync::atomic::{AtomicU64, Ordering};
 use core::task::{Context, Poll, Waker};
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Instant;
@@ -46,6 +46,8 @@ pub(super) struct Operator<'a> {
     pub(super) border: Vec<FaultId>,
     /// Each with its number, in the order in which they were added.
     pub(super) machines: BTreeMap<String, usize>,
+    /// The machines whose time of day is wrong.
+    pub(super) wrong_clocks: BTreeSet<String>,
     /// The source of new names and values.
     count: u64,
     /// The directory of the snapshots.
@@ -102,6 +104,7 @@ impl<'a> Operator<'a> {
             was_proxied: false,
             border: Vec::new(),
             machines: BTreeMap::new(),
+            wrong_clocks: BTreeSet::new(),
             count: 0,
             disks: unused_directory(),
         }
@@ -137,6 +140,7 @@ impl<'a> Operator<'a> {
                 }
                 self.start_traffic(act).await?;
                 self.act(act).await?;
+                self.correct_clocks();
                 if let Some(left) = self.obstacle_left() {
                     self.wait(left).await?;
                 }
@@ -194,6 +198,7 @@ impl<'a> Operator<'a> {
             Act::Spells(ref spells) => self.cast(spells).await?,
             Act::Routine(routine) => self.routine(routine).await?,
             Act::Absence(place, absence) => self.absence(place, absence).await?,
+            Act::Offline(place) => self.send_offline(place).await?,
             Act::Wait(time) => self.wait(time).await?,
             Act::ZoneCut(time) => {
                 self.cut(&self.zone(0), time);
@@ -517,6 +522,7 @@ impl<'a> Operator<'a> {
         } else {
             self.add_machine(&machine);
         }
+        self.start_clock(&machine);
         while !self.all.borrow().running.contains_key(&machine) {
             self.sim.sleep(ms(1)).await;
         }

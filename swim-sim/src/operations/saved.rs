@@ -67,6 +67,7 @@ fn extent(act: &Act) -> (usize, Duration) {
         }),
         Act::Bridge(place, time) | Act::Step(Step::Move(place, _, time)) => (place, time),
         Act::CutRestart(place)
+        | Act::Offline(place)
         | Act::Absence(place, _)
         | Act::Step(Step::Stranger(place, _) | Step::Join(place) | Step::Talk(place) | Step::Retire(place)) => {
             (place, Duration::ZERO)

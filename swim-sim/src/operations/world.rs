@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::absence::Absence;
+use super::clocks::{self, Clocks};
 use super::everyday::Routine;
 use super::ledger::{Report, report};
 use super::load::Trouble;
@@ -67,6 +68,8 @@ pub(super) struct Setting {
     pub(super) excuses_lateness: bool,
     /// Whether [`Unequal::Tolerance`] leaves those bounds as they are that do not depend on the tolerance.
     pub(super) has_tight_bounds: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) clocks: Option<Clocks>,
 }
 
 /// In what every third machine differs from the others.
@@ -133,6 +136,8 @@ pub(super) enum Act {
     Routine(Routine),
     /// The member in this place misses events, and comes back.
     Absence(usize, Absence),
+    /// The member in this place sends an event while it is cut off, after all others have been replaced.
+    Offline(usize),
 }
 
 /// A fault of the network that overlaps with an act.
@@ -329,6 +334,12 @@ impl World {
             scenes.insert(0, (Act::Absence(seed as usize % members, absence), None));
         }
         let mut world = Self { script, setting, scenes };
+        let sign = dealer.deal("clocks", &[0, 0, 0, 1, -1]);
+        let error = sign * dealer.deal("clock-error", &clocks::ERRORS);
+        let are_corrected = dealer.deal("clock-steps", &[false, true]);
+        if error != 0 {
+            world.set_clocks(Clocks { error, are_corrected });
+        }
         if EVERYDAY.contains(&dealer.scale) {
             world.make_everyday(rng);
             // It no longer has all the values that were dealt.
@@ -339,6 +350,21 @@ impl World {
             world.scenes.extend(routines.map(|routine| (Act::Routine(routine), None)));
         }
         (world, dealer)
+    }
+
+    /// Also adds the scenes in which a wrong clock looks most like a pause: members meet that do not know each other.
+    fn set_clocks(&mut self, clocks: Clocks) {
+        let Script { members, seeds, election, .. } = self.script;
+        // The rule `token-grows` demands right clocks.
+        if election {
+            return;
+        }
+        self.setting.clocks = Some(clocks);
+        if members <= 6 {
+            let new_seeds = Step::Restart(0..seeds, Stop::Leave, secs(1), Back::Empty);
+            self.scenes.insert(0, (Act::Offline(members - 1), None));
+            self.scenes.push((Act::Step(new_seeds), None));
+        }
     }
 
     /// Large zones on fast links are what most clusters have, but the decks would seldom deal them.
@@ -394,6 +420,7 @@ const SIMPLIFICATIONS: &[fn(&mut World)] = &[
     |world| world.setting.call = Call::Nothing,
     |world| world.setting.reader = Reader::None,
     |world| world.setting.suspends = false,
+    |world| world.setting.clocks = None,
     |world| world.setting.freezes = false,
     |world| world.setting.is_from_serf = false,
     |world| world.setting.moves_disks = false,

@@ -51,8 +51,8 @@ pub(super) struct Kernel {
     ready: Mutex<VecDeque<usize>>,
     /// For each process that has been suspended: until when, and for how long in all.
     suspends: Mutex<BTreeMap<Process, (Instant, Duration)>>,
-    /// For each process that has been frozen: how far its time of day is behind.
-    lags: Mutex<BTreeMap<Process, Duration>>,
+    /// For each process that has been frozen, or whose clock has been set: how far its time of day is ahead, in ns.
+    offsets: Mutex<BTreeMap<Process, i128>>,
 }
 
 /// Everything that `Kernel` keeps behind one lock. Code that holds the lock must not drop futures, because their
@@ -216,7 +216,7 @@ impl Kernel {
             state: Mutex::new(state),
             ready: Mutex::default(),
             suspends: Mutex::default(),
-            lags: Mutex::default(),
+            offsets: Mutex::default(),
         })
     }
 
@@ -253,12 +253,16 @@ impl Kernel {
 
     /// The time since 1970, as a process sees it.
     pub(super) fn time_of_day(&self, process: Process) -> Duration {
-        let lags = self.lags.lock().unwrap_or_else(PoisonError::into_inner);
-        (self.now() - Instant::ZERO).saturating_sub(lags.get(&process).copied().unwrap_or_default())
+        let offset = self.offsets().get(&process).copied().unwrap_or(0);
+        Duration::from_nanos((i128::from(self.now().as_nanos()) + offset).clamp(0, u64::MAX.into()) as u64)
     }
 
-    pub(super) fn set_back_time_of_day(&self, process: Process, time: Duration) {
-        *self.lags.lock().unwrap_or_else(PoisonError::into_inner).entry(process).or_default() += time;
+    pub(super) fn step_time_of_day(&self, process: Process, nanos: i128) {
+        *self.offsets().entry(process).or_default() += nanos;
+    }
+
+    fn offsets(&self) -> MutexGuard<'_, BTreeMap<Process, i128>> {
+        self.offsets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The virtual time at which the programs' clock shows `time`.

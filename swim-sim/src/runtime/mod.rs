@@ -182,7 +182,15 @@ impl Simulation {
     pub fn freeze(&self, name: &str, time: Duration) {
         if let Some(process) = self.process(name) {
             self.suspend(name, time);
-            self.outside().kernel.set_back_time_of_day(process, time);
+            self.outside().kernel.step_time_of_day(process, -(time.as_nanos() as i128));
+        }
+    }
+
+    /// For our own tests: sets the time of day of the running program ahead, or back. It begins in 1970.
+    #[doc(hidden)]
+    pub fn step_clock(&self, name: &str, seconds: i64) {
+        if let Some(process) = self.process(name) {
+            self.outside().kernel.step_time_of_day(process, i128::from(seconds) * 1_000_000_000);
         }
     }
 
