@@ -19,7 +19,8 @@ use crate::wire::serf::UserEvent;
 /// Delays user events until the window closes. Of the events with the same name that were sent in one burst, it keeps
 /// only the one with the highest Lamport time. If several of them have this time, it keeps them all.
 ///
-/// Usually a window has one burst. But a member that catches up gets the events of many at once.
+/// Usually a window has one burst. But a member that catches up gets the events of many at once, and one sender
+/// after the other. So bursts are formed twice: in the order of arrival, and at the end in the order of sending.
 #[derive(Debug)]
 pub(super) struct UserCoalescer {
     window: Window,
@@ -48,6 +49,7 @@ pub(super) struct Sending {
 struct Burst {
     first: Micros,
     last: Micros,
+    number: u64,
 }
 
 #[derive(Debug)]
@@ -56,6 +58,9 @@ struct HeldEvent {
     name: Box<[u8]>,
     payload: Option<Box<[u8]>>,
     origin: Option<EventOrigin>,
+    sent: Micros,
+    /// The number of the burst in which it has arrived.
+    burst: u64,
 }
 
 impl Burst {
@@ -96,20 +101,17 @@ impl UserCoalescer {
         sent: Sending,
     ) {
         if !self.is_in_burst(origin.as_ref(), sent) {
-            self.end_burst();
-            self.burst.first = sent.time;
+            self.begin_burst(sent.time);
         }
-        self.burst.last = sent.time;
-        let latest = self.held.entry(event.name.into()).or_default();
-        if latest.first().is_some_and(|held| held.ltime < event.ltime) {
-            self.len -= latest.len();
-            latest.clear();
-        }
-        if latest.first().is_none_or(|held| held.ltime == event.ltime) {
-            let payload = event.payload.as_deref().map(Into::into);
-            latest.push(HeldEvent { ltime: event.ltime, name: event.name.into(), payload, origin });
-            self.len += 1;
-        }
+        let payload = event.payload.as_deref().map(Into::into);
+        self.add(HeldEvent {
+            ltime: event.ltime,
+            name: event.name.into(),
+            payload,
+            origin,
+            sent: sent.time,
+            burst: self.burst.number,
+        });
         cx.timers.arm(Timer::FlushUserEvents, self.window.heard(cx.now));
         if self.len >= self.max {
             self.close(cx, events);
@@ -129,17 +131,57 @@ impl UserCoalescer {
         !self.held.is_empty() && !is_apart && self.burst.includes(sent.time, &self.window)
     }
 
+    fn begin_burst(&mut self, sent: Micros) {
+        self.end_burst();
+        self.burst = Burst { first: sent, last: sent, number: self.burst.number + 1 };
+    }
+
+    /// Adds an event to the current burst.
+    fn add(&mut self, event: HeldEvent) {
+        self.burst.last = event.sent;
+        let latest = self.held.entry(event.name.clone()).or_default();
+        if latest.first().is_some_and(|held| held.ltime < event.ltime) {
+            self.len -= latest.len();
+            latest.clear();
+        }
+        if latest.first().is_none_or(|held| held.ltime == event.ltime) {
+            latest.push(event);
+            self.len += 1;
+        }
+    }
+
+    /// Forms the bursts anew. Two events of one sender stay apart if they were so, because their times may be too late.
+    fn merge_across_senders(&mut self) {
+        self.end_burst();
+        let mut all = mem::take(&mut self.merged);
+        all.sort_by_key(|event| event.sent);
+        let mut arrived_in = BTreeMap::new();
+        for event in all {
+            let sender = event.origin.as_ref().map(|origin| origin.member.clone());
+            let is_apart = arrived_in.get(&sender).is_some_and(|burst| *burst != event.burst);
+            if self.held.is_empty() || is_apart || !self.burst.includes(event.sent, &self.window) {
+                self.begin_burst(event.sent);
+                arrived_in.clear();
+            }
+            arrived_in.insert(sender, event.burst);
+            self.add(event);
+        }
+    }
+
     fn end_burst(&mut self) {
         self.merged.extend(mem::take(&mut self.held).into_values().flatten());
     }
 
     /// Reports the delayed events by their Lamport times, which keeps the order of each sender.
     pub(super) fn flush(&mut self, stats: &mut Stats, events: &mut EventQueue) {
+        if !self.merged.is_empty() {
+            self.merge_across_senders();
+        }
         self.window.end = None;
         self.len = 0;
         self.end_burst();
         self.merged.sort_by_key(|event| event.ltime);
-        for HeldEvent { ltime, name, payload, origin } in mem::take(&mut self.merged) {
+        for HeldEvent { ltime, name, payload, origin, .. } in mem::take(&mut self.merged) {
             events.push_from(stats, origin, || Event::User { ltime, name, payload, coalesce: true });
         }
     }
