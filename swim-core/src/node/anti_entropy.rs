@@ -223,7 +223,9 @@ impl Core {
         }
         let with_logs = known.filter(|id| self.roster.capabilities(*id).generations);
         let (reading, step) = if set.has_ages() { split_reading(step) } else { (None, step) };
-        self.serf.user_events.compare_clocks(now, with_logs.and(reading));
+        if let Some(member) = with_logs {
+            self.compare_clocks(now, member, reading);
+        }
         if let (Set::Logs(_), Step::Items(items), Some(member)) = (set, step, with_logs) {
             let (mut cx, _, serf) = self.parts(now);
             let (events, serf) = &mut serf.lend();
@@ -291,6 +293,21 @@ impl Core {
         self.send_items(now, member, set, &items);
         if !step.is_empty() {
             self.send_step(member, set, |out| out.extend_from_slice(&step));
+        }
+    }
+
+    /// Takes the reading with which a member's items begin, and answers with ours if the member needs that.
+    fn compare_clocks(&mut self, now: Instant, member: MemberId, reading: Option<Reading>) {
+        let (mut cx, swim, serf) = self.parts(now);
+        serf.user_events.compare_clocks(&mut cx, member, reading);
+        if serf.user_events.needs_our_time(now, reading)
+            && let Some(ours) = serf.user_events.reading(now)
+            && swim.reconciler.may_answer(&mut cx)
+        {
+            self.send_step(member, Set::NO_LOGS, |out| {
+                anti_entropy::items(out);
+                anti_entropy::item(&ours.to_item(), out);
+            });
         }
     }
 

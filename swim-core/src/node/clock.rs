@@ -8,8 +8,7 @@
 //! | our lease as a leader | is that much shorter |
 //! | the vote that we have given, and all timers | stay as they are |
 //! | the members | are checked, as after a pause |
-//! | our join | is that much longer ago |
-//! | the user events that we have | are that much older, once the cluster confirms it (`logs/sleep.rs`) |
+//! | our join, and our user events | are that much older, once the cluster confirms it (`user_event/clock.rs`) |
 
 use core::time::Duration;
 
@@ -36,7 +35,7 @@ impl Node {
             let (mut cx, layers, elections) = core.election_parts(now);
             elections.set_time_of_day(&mut cx, layers, new, slept);
             let (mut cx, swim, serf) = core.parts(now);
-            serf.user_events.set_time_of_day(&cx, new, slept);
+            serf.user_events.set_time_of_day(new);
             if swim.has_slept(now + slept) {
                 swim.wake_up(&mut cx, now + slept);
             }

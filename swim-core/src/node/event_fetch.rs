@@ -40,8 +40,8 @@ struct Running {
     ask: Ask,
     is_abroad: bool,
     since: Instant,
-    /// The lag of our clocks that the request has allowed for.
-    lag: Micros,
+    /// The time lost in pauses that the request has allowed for.
+    lost_time: Micros,
     /// When we stop waiting for a packet. `None` for a stream, which has its own timer.
     until: Option<Instant>,
 }
@@ -147,7 +147,7 @@ impl Core {
             Some(now + self.swim.dissemination.settling_time_with(rto))
         };
         self.event_fetch.running =
-            Some(Running { ask, is_abroad, since: now, lag: self.serf.user_events.lag(now), until });
+            Some(Running { ask, is_abroad, since: now, lost_time: self.serf.user_events.lost_time(), until });
     }
 
     /// Answers the request in a packet from `member`.
@@ -213,9 +213,9 @@ impl Core {
     fn take_answer(&mut self, now: Instant, member: MemberId, answer: &[u8], running: Option<Running>) {
         let (mut cx, _, serf) = self.parts(now);
         let (events, serf) = &mut serf.lend();
-        events.compare_clocks(now, Reading::from_answer(answer));
+        events.compare_clocks(&mut cx, member, Reading::from_answer(answer));
         // If we have asked for too little, the answer does not show what the member lacks.
-        let ask = running.filter(|running| running.lag >= events.lag(now)).map(|running| running.ask);
+        let ask = running.filter(|running| running.lost_time == events.lost_time()).map(|running| running.ask);
         let brought = events.handle_found_events(&mut cx, serf, member, answer, ask.as_ref());
         self.event_fetch.was_cut_short = brought.is_cut_short;
         self.fetch_events(now);

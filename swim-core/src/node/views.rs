@@ -51,6 +51,8 @@ pub struct Summary {
     pub paths_degraded: usize,
     /// Number of open tunnels: TCP connections that carry packets where datagrams do not pass.
     pub tunnels: usize,
+    /// How far the time of day of this node is from that of the members that it has last heard, in whole seconds.
+    pub clock_skew: Duration,
 }
 
 impl Node {
@@ -289,6 +291,7 @@ impl Node {
                 .count()
                 .max(self.core.paths.black_hole.is_found().into()),
             tunnels: self.core.tunnels.len(),
+            clock_skew: serf.user_events.clock_skew(),
             sealed: self.envelope.is_sealing(),
         }
     }

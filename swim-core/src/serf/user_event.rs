@@ -4,18 +4,20 @@
 //!
 //! This file takes an event from the packet to the application, and `numbered.rs` does so for the logs. `send.rs`
 //! broadcasts our own. `digest.rs`, `fetch.rs` and `full_state.rs` repair what the broadcast has missed, and `cursor.rs`
-//! says which of those events are meant for us.
+//! says which of those events are meant for us, also after the pauses that `clock.rs` finds.
 
 mod buffer;
+mod clock;
 mod coalesce;
 mod cursor;
 mod digest;
 mod fetch;
 mod full_state;
-mod lag;
 pub(crate) mod logs;
 mod numbered;
+mod pauses;
 mod send;
+mod skew;
 mod timeline;
 
 use alloc::vec::Vec;
@@ -25,10 +27,12 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use self::buffer::{Buffer, Verdict};
+use self::clock::Clock;
 use self::coalesce::{Sending, UserCoalescer};
 use self::cursor::Cursor;
 pub(crate) use self::cursor::History;
 use self::logs::{Logs, micros};
+use self::skew::Skew;
 use crate::cx::Cx;
 use crate::ids::{LamportTime, MemberId};
 use crate::log::{Escaped, log_some};
@@ -114,6 +118,11 @@ pub(crate) struct UserEvents {
     logs: Option<Logs>,
     cursor: Cursor,
     coalescer: UserCoalescer,
+    /// `None` unless the driver tells us the time of day.
+    wall_clock: Option<Clock>,
+    /// Whether the last member with which we have compared logs tells no time, as before 0.1.5.
+    is_told_no_time: bool,
+    skew: Skew,
 }
 
 /// What the Serf layer lends to its [`UserEvents`] for one call.
@@ -132,6 +141,9 @@ impl UserEvents {
             clock: LamportClock::started(),
             buffer: Buffer::new(codec == Codec::Native),
             logs: None,
+            wall_clock: None,
+            is_told_no_time: false,
+            skew: Skew::default(),
             cursor: Cursor::new(cx.now),
             coalescer: UserCoalescer::new(
                 config.user_coalesce_period,

@@ -554,6 +554,14 @@ pub const GAUGES: &[Gauge] = &[
         |summary| Some(u64::from(summary.health_score))
     ),
     gauge!(
+        clock_skew,
+        "swim_clock_skew_seconds",
+        "",
+        "swim.clock_skew",
+        "How far the clock of this host is from those of the other members, ahead or behind.",
+        |summary| Some(summary.clock_skew.as_secs())
+    ),
+    gauge!(
         degraded,
         "swim_degraded",
         "",

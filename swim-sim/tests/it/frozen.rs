@@ -15,7 +15,7 @@ const PAUSE: Duration = Duration::from_secs(400);
 const SEEDS: u64 = 12;
 
 /// The sorted names of the events that a member has got, with `?` for each missed one.
-fn heard_by(members: &Members<'_>, name: &str) -> String {
+pub(crate) fn heard_by(members: &Members<'_>, name: &str) -> String {
     let mut names = Vec::new();
     for event in members.log(name) {
         if let Event::User { name, .. } = event {
@@ -28,11 +28,11 @@ fn heard_by(members: &Members<'_>, name: &str) -> String {
     names.concat()
 }
 
-fn send(members: &Members<'_>, sender: &str, name: &str) {
+pub(crate) fn send(members: &Members<'_>, sender: &str, name: &str) {
     members.at(sender).user_event(name.as_bytes(), None, false).unwrap();
 }
 
-async fn stop(members: &Members<'_>, names: &[&str]) {
+pub(crate) async fn stop(members: &Members<'_>, names: &[&str]) {
     for name in names {
         members.take(name).shutdown().await;
         members.sim.stop(name).await;
@@ -181,5 +181,48 @@ fn a_member_that_was_paused_for_days_brings_no_old_events() {
         sim.heal();
         sim.sleep(secs(200)).await;
         assert_eq!(["a", "b", "c"].map(|name| heard_by(members, name)), ["x", "x", "oldx"]);
+    });
+}
+
+#[test]
+fn a_newcomer_whose_seed_has_just_woken_gets_no_events_of_that_pause() {
+    stories(SEEDS, async |members, rng| {
+        let sim = members.sim;
+        members.start(&["a", "c", "d"], rng, |_| ()).await;
+        sim.partition(&[&["c", "d"]]);
+        sim.freeze("a", PAUSE);
+        sim.sleep(secs(10)).await;
+        send(members, "d", "x");
+        sim.sleep(PAUSE).await;
+        members.launch("e", |_| ());
+        sim.partition(&[&["c", "d"]]);
+        sim.sleep(secs(10)).await;
+        sim.heal();
+        sim.sleep(secs(90)).await;
+        assert_eq!(["a", "e"].map(|name| heard_by(members, name)), ["x", ""]);
+    });
+}
+
+#[test]
+fn a_member_that_catches_up_merges_the_events_of_many_senders() {
+    stories(3, async |members, rng| {
+        let sim = members.sim;
+        let as_in_the_agent = |options: &mut swim_driver::Options| {
+            options.config.serf.user_coalesce_period = secs(3);
+            options.config.serf.user_quiescent_period = secs(1);
+        };
+        members.start(&["a", "b", "c", "d"], rng, as_in_the_agent).await;
+        sim.partition(&[&["c"]]);
+        for _ in 0..4 {
+            sim.sleep(secs(10)).await;
+            for sender in ["a", "b", "d"] {
+                members.at(sender).user_event(b"x", None, true).unwrap();
+                sim.sleep(ms(50)).await;
+            }
+        }
+        sim.sleep(secs(10)).await;
+        sim.heal();
+        sim.sleep(secs(60)).await;
+        assert_eq!(["a", "c"].map(|name| heard_by(members, name)), ["xxxx"; 2]);
     });
 }

@@ -6,6 +6,7 @@ mod answers;
 mod borders;
 mod choice;
 mod churn;
+mod clocks;
 mod clusters;
 mod compare;
 mod conformance;

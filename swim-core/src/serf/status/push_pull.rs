@@ -26,12 +26,12 @@ impl Serf {
     /// who invents members could make the state longer than any receiver accepts. The part without members and events
     /// is always included, even if it is longer than `len_max`. Returns the number of omitted members and events.
     pub(crate) fn encode_state(&self, now: Instant, roster: &Roster, len_max: usize, out: &mut Vec<u8>) -> u64 {
-        self.encode_parts(now, roster, (len_max, Part::None), &[], out)
+        self.encode_parts(now, roster, (len_max, Part::None), None, out)
     }
 
     /// Like [`encode_state`](Self::encode_state), but without the recent user events.
     pub(crate) fn encode_members(&self, now: Instant, roster: &Roster, len_max: usize, out: &mut Vec<u8>) -> u64 {
-        self.encode_parts(now, roster, (len_max, Part::UserEvents), &[], out)
+        self.encode_parts(now, roster, (len_max, Part::UserEvents), None, out)
     }
 
     /// Like [`encode_state`](Self::encode_state), but in answer to the state `theirs`. On the native wire, the answer
@@ -48,7 +48,7 @@ impl Serf {
         let skips = matches!(self.codec.decode_serf(theirs.user_state), Ok(SerfMessage::PushPull(it))
             if it.rest() == SKIPS_EVENTS && it.events.clone().next().is_none());
         let end = if has_events && !skips { Part::None } else { Part::UserEvents };
-        self.encode_parts(now, roster, (len_max, end), &self.needless_for(roster, theirs), out)
+        self.encode_parts(now, roster, (len_max, end), Some(theirs), out)
     }
 
     /// The departed members that the sender of `theirs` has no use for, sorted. It needs all that it lists: it may
@@ -77,15 +77,16 @@ impl Serf {
         unasked
     }
 
-    /// Encodes at most the parts before `end`, without the members in the sorted list `skipped`.
+    /// Encodes at most the parts before `end`, possibly in answer to the state `theirs`.
     fn encode_parts(
         &self,
         now: Instant,
         roster: &Roster,
         (len_max, end): (usize, Part),
-        skipped: &[MemberId],
+        theirs: Option<&PushPull<'_>>,
         out: &mut Vec<u8>,
     ) -> u64 {
+        let skipped = theirs.map_or_else(Vec::new, |theirs| self.needless_for(roster, theirs));
         let records = || self.records.iter().filter(|(id, _)| skipped.binary_search(id).is_err());
         let mut logs = self.user_events.encode_logs(now, roster, len_max == 0);
         let len_max = len_max.saturating_sub(logs.len() + Reading::LEN_MAX);
@@ -127,7 +128,7 @@ impl Serf {
         let events = events.map(|slot| slot.map(|(time, slot)| (time, slot.events())));
         self.codec.encode_serf_push_pull(&self.clocks(), statuses, left, events, out);
         logs.truncate(if fitting > Part::UserEvents { logs.len() } else { heads_len });
-        self.user_events.finish_state(now, &logs, out);
+        self.user_events.finish_state(now, &logs, theirs.is_some(), out);
         left_out
     }
 

@@ -4,13 +4,13 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::lag::Lag;
+use super::clock::Signs;
 use super::logs::{COMPARED_FOR, LOGS_MAX, Micros, Position, SLEEP_MAX, micros};
 use crate::ids::{Generation, LamportTime};
 use crate::serf::snapshot::mark::{Head, Marks};
 use crate::time::Instant;
 use crate::wire::serf::Origin;
-use crate::wire::serf::event_log::{LogId, Reading};
+use crate::wire::serf::event_log::LogId;
 
 #[derive(Debug)]
 pub(crate) struct Cursor {
@@ -18,10 +18,9 @@ pub(crate) struct Cursor {
     joined: Micros,
     /// The event clock of the cluster then; until then, the highest time.
     pub(super) joined_ltime: LamportTime,
-    /// Our clocks may have stood still for this long since, so that later events seem to be older than our join.
-    pub(super) lag: Lag,
-    /// Whether the cluster has taken us for failed, and no member has shown us our lag since.
+    /// See [`Signs`].
     was_absent: bool,
+    has_lost_touch: bool,
     /// How many clusters have been merged into ours, as far as we know.
     clusters: usize,
     has_met: bool,
@@ -75,7 +74,7 @@ impl Cursor {
         Self {
             joined,
             joined_ltime: LamportTime(u64::MAX),
-            lag: Lag::new(),
+            has_lost_touch: false,
             was_absent: false,
             clusters: 0,
             has_met: false,
@@ -137,14 +136,18 @@ impl Cursor {
         true
     }
 
-    /// Must be called when others have taken this process for failed.
-    pub(in crate::serf) const fn note_absence(&mut self) {
-        self.was_absent = self.has_met;
+    /// Notes whether we may have been away for longer than we know, as when others have taken us for failed.
+    pub(super) const fn set_absent(&mut self, was_absent: bool) {
+        self.was_absent = was_absent && self.has_met;
     }
 
-    /// Must be called with the reading in a message, before the ages in that message are judged.
-    pub(crate) fn compare_clocks(&mut self, now: Instant, reading: Option<Reading>) {
-        self.was_absent &= !reading.is_some_and(|reading| self.lag.compare(now, reading));
+    pub(super) const fn note_lost_touch(&mut self) {
+        self.has_lost_touch = self.has_met;
+    }
+
+    pub(super) fn signs(&self) -> Signs {
+        let Self { joined, was_absent, has_lost_touch, .. } = *self;
+        Signs { joined: self.has_met.then_some(joined), was_absent, has_lost_touch }
     }
 
     /// A cluster that is merged with ours has an event clock of its own, which says nothing about our absence.
@@ -202,10 +205,7 @@ impl Cursor {
 
     /// The age of an event was measured with the clocks of other members, which may run a little faster than ours.
     pub(super) fn is_before_join(&self, now: Instant, at: Position) -> bool {
-        // Our lag may be due to a wrong clock, which must not bring us the logs that we have yet to hear of.
-        let may_be_later = at.ltime >= self.joined_ltime || micros(now) - self.joined > MENTIONED_WITHIN;
-        let joined = self.joined - if may_be_later { self.lag.get(now) } else { 0 };
-        at.ltime < self.later_from() && at.sent + (micros(now) - at.sent) / DRIFT_ONE_IN < joined
+        at.ltime < self.later_from() && at.sent + (micros(now) - at.sent) / DRIFT_ONE_IN < self.joined
     }
 
     /// The Lamport time from which events count as later than our join, whatever their age.
@@ -215,9 +215,9 @@ impl Cursor {
         if self.was_absent { self.joined_ltime } else { LamportTime(u64::MAX) }
     }
 
-    /// In microseconds, including our lag.
+    /// In microseconds.
     pub(super) fn since_join(&self, now: Instant) -> u64 {
-        u64::try_from(micros(now) + self.lag.get(now) - self.joined).unwrap_or(0)
+        u64::try_from(micros(now) - self.joined).unwrap_or(0)
     }
 
     /// The first Lamport time of the owed events from before the join.
@@ -243,9 +243,9 @@ impl Cursor {
         self.heads.len() < count
     }
 
-    /// Our clock may have stood still for this long. If it has not, the logs know what was before our join.
-    pub(super) fn on_sleep(&mut self, slept: Micros) {
-        self.joined = (self.joined - slept).max(-SLEEP_MAX);
+    /// Our clock has stood still for this long.
+    pub(super) fn on_pause(&mut self, len: Micros) {
+        self.joined = (self.joined - len).max(-SLEEP_MAX);
     }
 
     /// Whether we have yet to meet the cluster of our snapshot.

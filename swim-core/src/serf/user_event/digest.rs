@@ -125,7 +125,9 @@ impl UserEvents {
         reading: Option<Reading>,
     ) {
         for header in items.filter_map(|item| Header::read(&mut Reader::new(item))) {
-            self.handle_header(cx, serf, &self.dated(cx.now, header, reading), Some(member));
+            if let Some(header) = self.vetted(cx.now, header, reading) {
+                self.handle_header(cx, serf, &header, Some(member));
+            }
         }
     }
 

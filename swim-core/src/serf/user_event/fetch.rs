@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::logs::{Ask, Logs, Micros, Position, Source};
+use super::logs::{Ask, Logs, Position, Source};
 use super::{SerfParts, UserEvents};
 use crate::cx::Cx;
 use crate::ids::MemberId;
@@ -10,7 +10,7 @@ use crate::swim::dissemination::Path;
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::reader::Reader;
-use crate::wire::serf::event_log::{Found, Header, IMPORT, LogId, Reading, Stamp};
+use crate::wire::serf::event_log::{Found, Header, IMPORT, LogId, Stamp};
 
 /// What the answer to a request for events has brought.
 #[derive(Clone, Copy, Debug, Default)]
@@ -79,18 +79,6 @@ impl UserEvents {
     /// See [`Logs::awaited_senders`].
     pub(in crate::serf) fn awaited_senders(&self) -> impl Iterator<Item = &[u8]> {
         self.logs.iter().flat_map(Logs::awaited_senders)
-    }
-
-    pub(crate) fn reading(&self, now: Instant) -> Option<Reading> {
-        self.cursor.lag.reading(now)
-    }
-
-    pub(crate) fn lag(&self, now: Instant) -> Micros {
-        self.cursor.lag.get(now)
-    }
-
-    pub(crate) fn compare_clocks(&mut self, now: Instant, reading: Option<Reading>) {
-        self.cursor.compare_clocks(now, reading);
     }
 
     /// Handles the answer of `member` to a request for events; to the one in `ask`, if we still wait for that.

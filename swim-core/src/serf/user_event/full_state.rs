@@ -26,9 +26,11 @@ impl UserEvents {
         self.buffer.ring_len(&self.config, self.clock.time())
     }
 
-    /// Appends the end of our state, which has these encoded `headers` of logs and events.
-    pub(in crate::serf) fn finish_state(&self, now: Instant, headers: &[u8], out: &mut Vec<u8>) {
-        if headers == [NO_HEADER] && !self.cursor.has_met() && !self.cursor.resumes() && !self.cursor.replays() {
+    /// Appends the end of our state, which has these encoded `headers` of logs and events. An answer always has
+    /// our time, because a newcomer takes it from there.
+    pub(in crate::serf) fn finish_state(&self, now: Instant, headers: &[u8], is_answer: bool, out: &mut Vec<u8>) {
+        let wants_none = !self.cursor.has_met() && !self.cursor.resumes() && !self.cursor.replays();
+        if headers == [NO_HEADER] && wants_none && !is_answer {
             out.extend_from_slice(&SKIPS_EVENTS);
         } else if self.logs.is_some() {
             out.extend_from_slice(headers);
@@ -96,6 +98,15 @@ impl UserEvents {
         let rest = &mut Reader::new(if self.logs.is_some() { state.rest() } else { &[] });
         self.follow_cursor(cx, serf);
         let has_logs = rest.remaining() > 0;
+        let mut heads: Vec<_> = core::iter::from_fn(|| Header::read_optional(rest)).collect();
+        let events = || state.events.clone().flat_map(|slot| slot.events.map(move |event| (slot.ltime, event)));
+        let headers: Vec<_> =
+            events().map_while(|_| (rest.remaining() > 0).then(|| Header::read_optional(rest))).collect();
+        let reading = Reading::read(rest);
+        if let Some(sender) = sender {
+            self.is_told_no_time |= has_logs && state.rest() != SKIPS_EVENTS;
+            self.compare_clocks(cx, sender, reading);
+        }
         let is_first = sender.is_some() && self.cursor.meet(cx.now, self.clock.time(), has_logs);
         let skips = match history {
             History::Skipped | History::SkippedBefore => true,
@@ -113,21 +124,19 @@ impl UserEvents {
                 self.cursor.pass(last);
             }
         }
-        let mut heads: Vec<_> = core::iter::from_fn(|| Header::read_optional(rest)).collect();
         let mut numbered = Vec::new();
-        for slot in state.events.clone() {
-            for event in slot.events {
-                let event = Message { ltime: slot.ltime, name: event.name, payload: event.payload, coalesce: false };
-                match Header::read_optional(rest) {
-                    Some(header) => numbered.push((event, Header { ltime: slot.ltime, ..header })),
-                    None => _ = self.handle_user_event(cx, serf, &event, None),
+        for ((ltime, event), header) in events().zip(headers.into_iter().chain(core::iter::repeat(None))) {
+            let event = Message { ltime, name: event.name, payload: event.payload, coalesce: false };
+            match header {
+                Some(header) => {
+                    numbered.extend(self.vetted(cx.now, Header { ltime, ..header }, reading).map(|it| (event, it)))
                 }
+                None => _ = self.handle_user_event(cx, serf, &event, None),
             }
         }
-        let reading = Reading::read(rest);
-        self.cursor.compare_clocks(cx.now, reading);
-        for header in heads.iter_mut().chain(numbered.iter_mut().map(|(_, header)| header)) {
-            *header = self.dated(cx.now, *header, reading);
+        // Heads after which we begin anyway need no ages.
+        if history != History::Skipped {
+            heads = heads.into_iter().filter_map(|head| self.vetted(cx.now, head, reading)).collect();
         }
         self.merge_logs(cx, serf, sender, &heads, numbered, history);
     }

@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use super::buffer::{Numbered, Verdict, first_in_ring};
 use super::coalesce::Sending;
-use super::logs::{Content, Entry, Fork, ForkStep, Logs, Micros, Output, Position, Reach, SLEEP_MAX};
+use super::logs::{Content, Entry, Fork, ForkStep, Logs, Output, Position, Reach};
 use super::{Cursor, SerfParts, USER_EVENT_LEN_MAX, UserEvents};
 use crate::cx::Cx;
 use crate::ids::{Generation, LamportTime, MemberId, Name};
@@ -19,11 +19,11 @@ use crate::stats::Stats;
 use crate::swim::Change;
 use crate::swim::Swim;
 use crate::swim::dissemination::Path;
-use crate::time::{Instant, TimeOfDay};
+use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::message::ProbeDigest;
 use crate::wire::serf::UserEvent as Message;
-use crate::wire::serf::event_log::{Header, LogId, Reading, Stamp};
+use crate::wire::serf::event_log::{Header, LogId, Stamp};
 
 impl UserEvents {
     /// Begins with empty logs if we run the native protocol, and does without them otherwise.
@@ -93,11 +93,6 @@ impl UserEvents {
         Entry { position, content, is_told: verdict == Verdict::KnownWithoutNumber }
     }
 
-    /// See [`Logs::dated`].
-    pub(super) fn dated<'a>(&self, now: Instant, header: Header<'a>, reading: Option<Reading>) -> Header<'a> {
-        self.logs.as_ref().map_or(header, |logs| logs.dated(now, &self.cursor, header, reading))
-    }
-
     /// Handles the news that `informant` is done with the event of this header.
     pub(super) fn handle_header(
         &mut self,
@@ -163,10 +158,13 @@ impl UserEvents {
 
     /// Must be called with each change of the members.
     pub(in crate::serf) fn on_change(&mut self, now: Instant, change: &Change) {
+        if matches!(change, Change::Departed(..) | Change::Restarted(_) | Change::Accused) {
+            self.cursor.note_lost_touch();
+        }
         match (change, &mut self.logs) {
             (Change::Joined(id) | Change::Departed(id, _), Some(logs)) => logs.reach.note_change(now, *id),
             (Change::IsolationOver(_), Some(logs)) => logs.reach = Reach::new(now),
-            (Change::Accused, _) => self.cursor.note_absence(),
+            (Change::Accused, _) => self.cursor.set_absent(true),
             _ => {}
         }
     }
@@ -245,23 +243,11 @@ impl UserEvents {
     ) {
         let Some(logs) = &mut self.logs else { return };
         let buffered = first_in_ring(&self.config, self.clock.time());
-        logs.confirm_sleep(cx.now, cx.stats.refutations);
         logs.expire(cx.now);
         logs.sweep(cx.now, cx.roster, buffered, may_return);
         if self.cursor.expire(cx.now, || logs.last_aged(cx.now)) {
             snapshot.rewrite();
         }
-    }
-
-    /// The time of day has jumped. If it has jumped ahead, our clock may have stood still for so long.
-    pub(crate) fn set_time_of_day(&mut self, cx: &Cx<'_>, time: TimeOfDay, slept: Duration) {
-        self.cursor.lag.set_own(time);
-        if slept.is_zero() {
-            return;
-        }
-        let slept = slept.as_micros().min(SLEEP_MAX as u128) as Micros;
-        self.cursor.on_sleep(slept);
-        self.logs.iter_mut().for_each(|logs| logs.on_sleep(cx.now, slept, cx.stats.refutations));
     }
 
     /// See [`Logs::rewind`].

@@ -106,24 +106,46 @@ impl<'a> Header<'a> {
 }
 
 /// The time of day of a member that tells the ages of events. All in microseconds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reading {
     pub(crate) since_epoch: u64,
-    /// How far it knows the clock of some member to be ahead of its own.
+    /// How far that is behind because of pauses. In 0.1.5, how far it is behind the clock of any member.
     pub(crate) lag: u64,
-    /// How long ago that member has read its clock.
+    /// In 0.1.5, how long ago that member has read its clock.
     pub(crate) lag_age: u64,
+    /// Since 0.1.6.
+    pub(crate) cluster: Option<ClusterTime>,
+}
+
+/// The time that members pass on to each other, which is `began` plus `age`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClusterTime {
+    /// The time of day at which some member has begun to count.
+    pub(crate) began: u64,
+    pub(crate) age: u64,
+    /// False until the sender has met its cluster.
+    pub(crate) is_shared: bool,
 }
 
 impl Reading {
-    pub(crate) const LEN_MAX: usize = 27;
+    pub(crate) const LEN_MAX: usize = 47;
 
     pub(crate) fn read(reader: &mut Reader<'_>) -> Option<Self> {
-        native::read(reader).ok()
+        let (since_epoch, lag, lag_age) = native::read(reader).ok()?;
+        let mut cluster = None;
+        if reader.rest().first() == Some(&CLUSTER_TIME) {
+            reader.u8().ok()?;
+            cluster = Some(native::read(reader).ok()?);
+        }
+        Some(Self { since_epoch, lag, lag_age, cluster })
     }
 
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
-        native::write(self, out);
+        native::write(&(self.since_epoch, self.lag, self.lag_age), out);
+        if let Some(time) = &self.cluster {
+            out.push(CLUSTER_TIME);
+            native::write(time, out);
+        }
     }
 
     /// `None` if this item of a comparison is a header or a message.
@@ -246,6 +268,8 @@ const MORE: u8 = 2;
 const PENDING: u8 = 3;
 const DROPPED: u8 = 4;
 const READING: u8 = 5;
+/// It follows a reading. No part has this number, so members of 0.1.5 stop there.
+const CLUSTER_TIME: u8 = 6;
 
 /// As the first range of a request, this asks the receiver to fetch from other zones what it lacks. No log has such
 /// events, so older members skip it.
@@ -284,7 +308,7 @@ mod tests {
 
     #[test]
     fn readings() {
-        let reading = Reading { since_epoch: 300, lag: 9, lag_age: 7 };
+        let reading = Reading { since_epoch: 300, lag: 9, lag_age: 7, cluster: None };
         assert_eq!(reading.to_item(), b"\0\xfb\x2c\x01\x09\x07");
         assert_eq!(Reading::from_item(&reading.to_item()), Some(reading));
         assert_eq!(Header::read(&mut Reader::new(&reading.to_item())), None, "older members skip it");
@@ -294,7 +318,12 @@ mod tests {
         assert_eq!(answer, b"\x02\x05\xfb\x2c\x01\x09\x07");
         assert_eq!((Reading::from_answer(&answer), Reading::from_answer(&[MORE])), (Some(reading), None));
 
-        let longest = Reading { since_epoch: u64::MAX, lag: u64::MAX, lag_age: u64::MAX };
+        let reading = Reading { cluster: Some(ClusterTime { began: 3, age: 4, is_shared: true }), ..reading };
+        assert_eq!(reading.to_item(), b"\0\xfb\x2c\x01\x09\x07\x06\x03\x04\x01");
+        assert_eq!(Reading::from_answer(&written(|out| Found::Reading(reading).write(out))), Some(reading));
+
+        let cluster = Some(ClusterTime { began: u64::MAX, age: u64::MAX, is_shared: true });
+        let longest = Reading { since_epoch: u64::MAX, lag: u64::MAX, lag_age: u64::MAX, cluster };
         assert_eq!(written(|out| longest.write(out)).len(), Reading::LEN_MAX);
     }
 

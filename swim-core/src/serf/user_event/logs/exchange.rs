@@ -160,8 +160,9 @@ impl Logs {
         let Some(log) = self.logs.get(&wanted.log).filter(|log| log.done.number >= wanted.first) else {
             return Some(());
         };
-        let is_unwanted =
-            |at: Position| at.number < wanted.first || at.age(now) > request.age_max && at.ltime < request.replay_from;
+        let is_unwanted = |at: Position| {
+            at.number < wanted.first || log.age_of(now, at) > request.age_max && at.ltime < request.replay_from
+        };
         let start = log.retained.partition_point(|entry| is_unwanted(entry.position));
         let pause = log.pauses.iter().find(|at| at.number >= wanted.first && is_unwanted(**at));
         if let Some(at) = pause.filter(|_| !is_unwanted(log.dropped)) {
@@ -174,7 +175,7 @@ impl Logs {
                 push(Found::After(log.header(now, before)))?;
             }
             let Some(entry) = log.retained.get(index).filter(|_| before.number < wanted.last) else { break };
-            push(Found::Event(entry.content.at(entry.position.ltime), entry.position.age(now)))?;
+            push(Found::Event(entry.content.at(entry.position.ltime), log.age_of(now, entry.position)))?;
             last = Some(entry.position.number);
         }
         Some(())

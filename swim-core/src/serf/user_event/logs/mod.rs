@@ -71,8 +71,6 @@ pub(crate) struct Logs {
     fetched: Option<Instant>,
     /// The events that wait for their sender's values: for which version, and until when.
     awaited: BTreeMap<(LogId, u64), (u64, Instant)>,
-    /// When the time of day has jumped, and our refutations until then, while the cluster may still confirm a sleep.
-    woke: Option<(Instant, u64)>,
     output: VecDeque<Output>,
 }
 
@@ -135,7 +133,6 @@ impl Logs {
             reordering: (Duration::ZERO, now),
             fetched: None,
             awaited: BTreeMap::new(),
-            woke: None,
             output: VecDeque::new(),
         }
     }

@@ -1,20 +1,18 @@
 //! The ages of events on a machine whose monotonic clock has stood still.
 //!
-//! If our time of day jumps ahead (`node/clock.rs`), our machine may have slept. Our events are then older than they
-//! seem, and would pass for new with members that have forgotten them. If its clock was only set, they are not, and
-//! must stay retained. So each log has a *doubt* until the cluster settles it. Meanwhile, a log that may be forgotten
-//! is treated as forgotten.
-//!
-//! A machine whose time of day has stood still as well sees no jump. Then the others correct the ages that it tells.
+//! After a pause (`clock.rs`), our earlier events are older than they seem, and would pass for new with members that have
+//! forgotten them. A jump of our time of day shows which events those are. Without one, they may also be from after the
+//! pause, and must stay retained. So each log then has a *doubt* until another member tells its age. Meanwhile, a log
+//! that may be forgotten is treated as forgotten.
 
 use core::cmp::Ordering;
-use core::time::Duration;
 
 use super::log::{Log, Micros, Position, micros};
 use super::{COMPARED_FOR, Logs};
 use crate::serf::user_event::Cursor;
+use crate::serf::user_event::clock::Staleness;
 use crate::time::Instant;
-use crate::wire::serf::event_log::{Header, Reading};
+use crate::wire::serf::event_log::{Header, LogId};
 
 /// The events of a log up to the number `until` may be older by `slept`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,7 +43,7 @@ impl Log {
         match theirs.number.cmp(&self.done.number) {
             _ if slept == 0 || self.done.number > until => return false,
             Ordering::Equal if !is_here => self.settle_doubt(older.clamp(0, slept)),
-            Ordering::Greater if older > CONFIRMED_WITHIN.as_micros() as Micros => self.settle_doubt(slept),
+            Ordering::Greater if older > CLEARLY_OLDER => self.settle_doubt(slept),
             Ordering::Less | Ordering::Equal | Ordering::Greater => return false,
         }
         true
@@ -53,6 +51,10 @@ impl Log {
 
     fn settle_doubt(&mut self, slept: Micros) {
         let until = core::mem::take(&mut self.doubt).until;
+        self.make_older(until, slept);
+    }
+
+    fn make_older(&mut self, until: u64, slept: Micros) {
         let retained = self.retained.iter_mut().chain(self.held.values_mut()).map(|entry| &mut entry.position);
         let all =
             retained.chain(&mut self.pauses).chain([&mut self.done, &mut self.dropped, &mut self.dropped_by_sender]);
@@ -61,48 +63,46 @@ impl Log {
 }
 
 impl Logs {
-    /// `refutations` is how often we have had to refute our death so far.
-    pub(in crate::serf) fn on_sleep(&mut self, now: Instant, slept: Micros, refutations: u64) {
-        // An earlier jump that nothing has confirmed was no sleep.
-        let adds_up = self.woke.is_some();
+    /// Our clock has stood still for so long, `at` this time if we know it.
+    pub(in crate::serf) fn on_pause(&mut self, len: Micros, at: Option<Micros>) {
         for log in self.logs.values_mut() {
-            let slept = if adds_up { (log.doubt.slept + slept).min(SLEEP_MAX) } else { slept };
-            log.doubt = Doubt { slept, until: log.held.keys().last().copied().unwrap_or(log.done.number) };
+            let last = log.held.keys().last().copied().unwrap_or(log.done.number);
+            match at {
+                Some(at) => {
+                    let before = log.before(log.retained.partition_point(|entry| entry.position.sent <= at));
+                    log.make_older(if before.sent <= at { before.number } else { 0 }, len);
+                }
+                None if log.doubt.until == last => log.doubt.slept = (log.doubt.slept + len).min(SLEEP_MAX),
+                None => log.doubt = Doubt { slept: len, until: last },
+            }
         }
-        (self.woke, self.known_sum) = (Some((now, refutations)), None);
+        self.known_sum = None;
     }
 
-    /// Corrects the age in a header that has come with this `reading`.
-    ///
-    /// A member that was paused for more than a day has logs that we have never known, or have forgotten, and takes
-    /// them for new. As its clock may merely be wrong, the Lamport time of the event has to be old too.
-    pub(crate) fn dated<'a>(
+    /// Keeps a member that may be stale from making an old event pass for one after our join. Repair brings a header
+    /// again if we ignore it here.
+    pub(in crate::serf::user_event) fn vetted<'a>(
         &self,
         now: Instant,
         cursor: &Cursor,
         header: Header<'a>,
-        reading: Option<Reading>,
-    ) -> Header<'a> {
-        let lag = reading.map(|reading| cursor.lag.of_other(now, reading));
-        let Some(lag) = lag.filter(|lag| *lag > COMPARED_FOR) else { return header };
-        let is_old = header.ltime < cursor.joined_ltime || header.ltime <= self.evicted_ltime;
-        if is_old && !cursor.is_before_join(now, Position::of(now, &header)) {
-            Header { age: header.age.saturating_add_signed(lag), ..header }
-        } else {
-            header
-        }
-    }
-
-    /// If the others have declared us failed around the jump, we have indeed slept.
-    pub(in crate::serf) fn confirm_sleep(&mut self, now: Instant, refutations: u64) {
-        self.woke.take_if(|(at, _)| now - *at > CONFIRMED_WITHIN);
-        if self.woke.take_if(|(_, before)| refutations > *before).is_some() {
-            self.logs.values_mut().for_each(|log| log.settle_doubt(log.doubt.slept));
-            self.known_sum = None;
+        staleness: Staleness,
+    ) -> Option<Header<'a>> {
+        match staleness {
+            Staleness::Current => Some(header),
+            _ if cursor.is_before_join(now, Position::of(now, &header)) => Some(header),
+            Staleness::Unaware => {
+                self.logs.contains_key(&LogId::of(header.stamp.name, header.stamp.generation)).then_some(header)
+            }
+            // Its clock may merely be wrong, so the Lamport time has to be old too.
+            Staleness::Behind(lag) if header.ltime < cursor.joined_ltime || header.ltime <= self.evicted_ltime => {
+                Some(Header { age: header.age.saturating_add_signed(lag), ..header })
+            }
+            Staleness::Behind(_) => Some(header),
         }
     }
 }
 
 /// Nothing is remembered for so long, so a longer sleep makes no difference.
 pub(in crate::serf) const SLEEP_MAX: Micros = 1000 * COMPARED_FOR;
-const CONFIRMED_WITHIN: Duration = Duration::from_secs(120);
+const CLEARLY_OLDER: Micros = 120_000_000;

@@ -4,10 +4,10 @@ use proptest::prelude::*;
 
 use super::log::ENTRY_OVERHEAD;
 use super::*;
-use crate::time::TimeOfDay;
+use crate::serf::user_event::clock::Staleness;
 use crate::wire::reader::Reader;
 use crate::wire::serf::UserEvent;
-use crate::wire::serf::event_log::{Found, IMPORT, Reading, Wanted};
+use crate::wire::serf::event_log::{Found, IMPORT, Wanted};
 
 const GENERATION: Generation = Generation::new(1, 7);
 
@@ -71,35 +71,20 @@ proptest! {
 }
 
 #[test]
-fn a_lag_makes_no_event_owed_that_the_seed_had_unless_we_have_had_time_to_hear_of_all_logs() {
-    let mut cursor = cursor();
-    cursor.lag.set_own(TimeOfDay { since_epoch: Duration::ZERO, at: at(0) });
-    cursor.compare_clocks(at(0), Some(Reading { since_epoch: 300_000_000, lag: 0, lag_age: 0 }));
-    let is_owed = |cursor: &Cursor, millis, ltime, sent: Micros| {
-        cursor.is_owed(at(millis), Position { number: 1, ltime: LamportTime(ltime), sent: sent * 1_000_000 })
-    };
-    assert!(!is_owed(&cursor, 0, 9, -200), "we have met nobody");
-    cursor.meet(at(0), LamportTime(5), true);
-    assert!(is_owed(&cursor, 0, 5, -200) && !is_owed(&cursor, 0, 5, -400));
-    assert!(!is_owed(&cursor, 60_000, 4, -200));
-    assert!(is_owed(&cursor, 60_001, 4, -200) && !is_owed(&cursor, 60_001, 4, -400));
-}
-
-#[test]
-fn an_event_is_older_than_it_seems_if_it_may_have_stood_still_with_its_informant_for_a_day() {
+fn a_stale_member_cannot_make_an_old_event_pass_for_a_new_one() {
     let (mut logs, mut cursor, day) = (logs(&Config::default()), cursor(), COMPARED_FOR as u64);
-    cursor.lag.set_own(TimeOfDay { since_epoch: Duration::from_micros(3 * day), at: at(0) });
     cursor.meet(at(0), LamportTime(5), true);
-    let age_of = |logs: &Logs, number, age, behind| {
-        let reading = Reading { since_epoch: 3 * day + 1_000_000 - behind, lag: 0, lag_age: 0 };
-        logs.dated(at(1000), &cursor, Header { age, ..header(b"a", number) }, Some(reading)).age
+    let vetted = |logs: &Logs, header, staleness| logs.vetted(at(1000), &cursor, header, staleness).map(|it| it.age);
+    let age_of = |logs: &Logs, number, age, behind: u64| {
+        vetted(logs, Header { age, ..header(b"a", number) }, Staleness::Behind(behind as Micros)).unwrap()
     };
+    assert_eq!(vetted(&logs, header(b"a", 9), Staleness::Unaware), None);
     assert_eq!(age_of(&logs, 4, 7, 2 * day), 2 * day + 7);
-    assert_eq!(age_of(&logs, 4, 7, day), 7, "our seed would have known its log");
     assert_eq!(age_of(&logs, 4, 2_000_000, 2 * day), 2_000_000, "our snapshot may lack it");
     assert_eq!(age_of(&logs, 5, 7, 2 * day), 7, "it is later than our join");
 
     arrive(&mut logs, at(0), &Header { ltime: LamportTime(9), ..header(b"a", 1) }, 1);
+    assert_eq!(vetted(&logs, header(b"a", 9), Staleness::Unaware), Some(0), "we know where that log stands");
     logs.forget(&[(0, id(b"a"))], 0);
     assert_eq!([9, 10].map(|number| age_of(&logs, number, 7, 2 * day)), [2 * day + 7, 7]);
 }
@@ -205,25 +190,24 @@ fn shown(logs: &Logs, now: Instant) -> (u64, bool) {
 }
 
 #[test]
-fn a_jump_of_the_clock_ages_events_as_far_as_the_cluster_confirms() {
+fn a_pause_ages_the_events_that_are_known_to_be_from_before_it() {
     #[rustfmt::skip]
     let table = [
-        // jump   refutes  a peer's age    shown
+        // pause  jumped   a peer's age    shown
         (60_000,  false,   None,           (1000, true)),
         (60_000,  true,    None,           (61_000, true)),
         (60_000,  false,   Some(61_000),   (61_000, true)),
         (3 * DAY, false,   None,           (3 * DAY + 1000, false)),
         (3 * DAY, false,   Some(1000),     (1000, true)),
     ];
-    for (jump, refutes, age, expected) in table {
+    for (pause, has_jumped, age, expected) in table {
         let (mut logs, now) = (logs(&Config::default()), at(1000));
         arrive(&mut logs, at(0), &header(b"a", 1), 1);
-        logs.on_sleep(now, jump as Micros * 1000, 0);
-        logs.confirm_sleep(now, refutes.into());
+        logs.on_pause(pause as Micros * 1000, has_jumped.then_some(micros(now)));
         if let Some(age) = age {
             logs.hear_of(now, &mut cursor(), &Header { age: age * 1000, ..header(b"a", 1) }, None, false);
         }
-        assert_eq!(shown(&logs, now), expected, "{jump} {refutes} {age:?}");
+        assert_eq!(shown(&logs, now), expected, "{pause} {has_jumped} {age:?}");
     }
 }
 
@@ -449,7 +433,7 @@ fn an_event_waits_for_values_but_not_for_good() {
 fn an_event_that_was_sent_during_our_sleep_keeps_its_age() {
     let (mut logs, slept) = (logs(&Config::default()), 2 * COMPARED_FOR);
     arrive(&mut logs, at(0), &header(b"a", 1), 1);
-    logs.on_sleep(at(1000), slept, 0);
+    logs.on_pause(slept, None);
     arrive(&mut logs, at(1000), &Header { age: slept as u64, ..header(b"a", 2) }, 1);
     assert_eq!((told(&mut logs).len(), logs.sum(at(1000), LamportTime(9))), (2, 0), "it is too old to be compared");
 }

@@ -1,0 +1,255 @@
+//! Finds out for how long our monotonic clock has stood still (docs/protocol/repair.md 7).
+//!
+//! That happens when a machine sleeps, or when a hypervisor pauses it. The events of the pause then seem older than our
+//! join, and our earlier events too young. The time of day cannot tell, because it is often wrong, or set. So members
+//! share a *cluster time*, which a newcomer takes from its seed, and which only monotonic clocks move on. If that of the
+//! others has run ahead of ours, we have lost time.
+//!
+//! Each count of the cluster time is an *epoch*. It begins with the time of day of its first member, and has that as its
+//! name. Only if we do not know a member's epoch, as when all others have begun anew, do we rely on its time of day.
+//!
+//! A clock is given here by its *origin*: what it showed when our monotonic clock was at 0.
+
+use alloc::vec::Vec;
+
+use super::logs::{COMPARED_FOR, Micros, micros};
+use crate::time::{Instant, TimeOfDay};
+use crate::wire::serf::event_log::{ClusterTime, Reading};
+
+#[derive(Debug)]
+pub(super) struct Clock {
+    /// Our time of day.
+    own: Micros,
+    /// The same at our join, or lower if it has been set back since.
+    at_join: Micros,
+    /// The time of day that is furthest ahead among those that we have heard of. A jump of ours beyond it may be a
+    /// sleep, and counts here only once the cluster has had the time to say so.
+    leading: Micros,
+    jumped: Micros,
+    /// The one that we tell others comes first.
+    epochs: Vec<Epoch>,
+    /// How long we know our monotonic clock to have stood still since our join.
+    lost: Micros,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Epoch {
+    began: Micros,
+    origin: Micros,
+    /// How much of the lost time `origin` includes.
+    lost: Micros,
+}
+
+/// What speaks for a pause, apart from clocks.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Signs {
+    /// When we have met our cluster. Until then, a pause makes no difference.
+    pub(super) joined: Option<Micros>,
+    /// Whether others have taken us for failed, and no reading has shown since how long we were away.
+    pub(super) was_absent: bool,
+    /// Whether we have ever lost a member, or been lost. Otherwise, the members that we know have not been replaced.
+    pub(super) has_lost_touch: bool,
+}
+
+/// Time that our monotonic clock has not counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Pause {
+    pub(super) len: Micros,
+    /// When it was, if a jump of our time of day shows that.
+    pub(super) at: Option<Micros>,
+}
+
+/// What the reading of another member has shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Finding {
+    pub(super) pause: Option<Pause>,
+    /// Whether we may have been away for longer than we know.
+    pub(super) may_have_lost_more: bool,
+}
+
+/// Whether a member may have been paused for more than a day without knowing. It would then have logs that we have
+/// never known, or have forgotten, and take them for new.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Staleness {
+    Current,
+    /// It corrects the ages of its events when it has heard our time.
+    Unaware,
+    /// It runs 0.1.5, which leaves the correction to us. Its time of day is so far behind.
+    Behind(Micros),
+}
+
+impl Clock {
+    pub(super) fn new(time: TimeOfDay) -> Self {
+        let own = origin_of(time);
+        let epoch = Epoch { began: own + micros(time.at), origin: own, lost: 0 };
+        Self { own, at_join: own, leading: own, jumped: micros(time.at), epochs: alloc::vec![epoch], lost: 0 }
+    }
+
+    /// Must be called when the time of day has jumped after our join.
+    pub(super) fn set(&mut self, time: TimeOfDay) {
+        let own = origin_of(time);
+        if own > self.own + TOLERANCE {
+            self.jumped = micros(time.at);
+        }
+        self.own = own;
+        self.at_join = self.at_join.min(own);
+    }
+
+    /// Takes a jump for a sleep, because there is nobody to ask.
+    pub(super) fn believe_jump(&mut self) -> Option<Pause> {
+        let pause = self.note_lost(self.jump())?;
+        self.leading = self.own;
+        Some(Pause { at: None, ..pause })
+    }
+
+    /// Takes the reading of another member.
+    pub(super) fn compare(&mut self, now: Instant, reading: Reading, signs: Signs) -> Finding {
+        let theirs = origin_in(now, reading);
+        let finding = match reading.cluster.and_then(|time| Epoch::of(now, time)) {
+            Some(epoch) => {
+                let finding = self.compare_epoch(epoch, theirs, signs);
+                if signs.joined.is_none() {
+                    self.put_first(epoch);
+                } else if reading.cluster.is_some_and(|time| time.is_shared) {
+                    self.merge(epoch);
+                }
+                finding
+            }
+            None => self.compare_time_of_day(theirs, signs),
+        };
+        self.leading = self.leading.max(theirs);
+        if micros(now) - self.jumped > CONFIRMED_WITHIN {
+            self.leading = self.leading.max(self.own);
+        }
+        finding
+    }
+
+    /// Must be called after [`compare`](Self::compare).
+    pub(super) fn staleness(&self, now: Instant, reading: Reading) -> Staleness {
+        let Some(time) = reading.cluster else {
+            let lag = self.own.min(self.cluster_time()) - origin_in(now, reading);
+            return if lag > COMPARED_FOR { Staleness::Behind(lag) } else { Staleness::Current };
+        };
+        match Epoch::of(now, time) {
+            Some(theirs) if time.is_shared && self.cluster_time() - theirs.origin > COMPARED_FOR => Staleness::Unaware,
+            Some(_) | None => Staleness::Current,
+        }
+    }
+
+    /// What we tell others. Members of 0.1.5 correct our ages by `since_epoch`, so it leaves out a possible sleep.
+    pub(super) fn reading(&self, now: Instant, has_joined: bool) -> Reading {
+        let (before_jump, Epoch { began, origin, .. }) = (self.own - self.jump(), self.epochs[0]);
+        let age = (origin + micros(now) - began) as u64;
+        Reading {
+            since_epoch: (before_jump + micros(now)) as u64,
+            lag: (self.own.max(self.at_join + self.lost) - before_jump) as u64,
+            lag_age: 0,
+            cluster: Some(ClusterTime { began: began as u64, age, is_shared: has_joined }),
+        }
+    }
+
+    pub(super) const fn lost(&self) -> Micros {
+        self.lost
+    }
+
+    pub(super) const fn time_of_day(&self) -> Micros {
+        self.own
+    }
+
+    pub(super) fn cluster_time(&self) -> Micros {
+        self.epochs[0].origin
+    }
+
+    /// How long we may have slept. A step that only catches up with another member's clock does not count.
+    fn jump(&self) -> Micros {
+        (self.own - self.leading).max(0)
+    }
+
+    fn compare_epoch(&mut self, epoch: Epoch, time_of_day: Micros, signs: Signs) -> Finding {
+        let Some(joined) = signs.joined else { return Finding { pause: None, may_have_lost_more: false } };
+        let Some(&known) = self.epochs.iter().find(|it| it.began == epoch.began) else {
+            // One wrong clock is not enough: both that of this member and that of its first must be ahead.
+            let lead = time_of_day.min(epoch.origin) - self.leading;
+            // If this cluster has replaced ours, it has begun after our join.
+            let replaced = if signs.has_lost_touch { joined - (epoch.began - epoch.origin) } else { 0 };
+            return Finding { pause: self.note_lost(lead.min(replaced.max(self.jump()))), may_have_lost_more: false };
+        };
+        let mut lost = known.lost + epoch.origin - known.origin;
+        let is_behind = lost < self.lost - TOLERANCE;
+        if !signs.was_absent {
+            // It may be our seed that was paused, and has given us a stale time. Then our time of day has kept up.
+            lost = lost.min((time_of_day - self.at_join).abs());
+        }
+        Finding { pause: self.note_lost(lost - self.lost), may_have_lost_more: signs.was_absent && is_behind }
+    }
+
+    /// A member of 0.1.5 can confirm a sleep. Otherwise, its clock may be wrong, so Lamport times have to decide.
+    fn compare_time_of_day(&mut self, theirs: Micros, signs: Signs) -> Finding {
+        let lead = theirs - self.leading;
+        let pause = self.note_lost(lead.min(self.jump()));
+        let is_suspected = signs.was_absent || signs.has_lost_touch && lead > TOLERANCE;
+        Finding { pause, may_have_lost_more: is_suspected && (theirs - self.at_join - self.lost).abs() > TOLERANCE }
+    }
+
+    fn note_lost(&mut self, len: Micros) -> Option<Pause> {
+        if len <= TOLERANCE {
+            return None;
+        }
+        self.lost = (self.lost + len).min(TIME_MAX);
+        Some(Pause { len, at: (len <= self.jump() + TOLERANCE).then_some(self.jumped) })
+    }
+
+    /// The later time wins, because the other may be that of a paused member. Among equal ones, the older epoch does.
+    fn merge(&mut self, theirs: Epoch) {
+        let ours = self.epochs[0];
+        let lead = theirs.origin - ours.origin;
+        self.put_first(theirs);
+        if lead < -TOLERANCE || lead <= TOLERANCE && ours.began < theirs.began {
+            self.put_first(ours);
+        }
+    }
+
+    /// We remember the other epochs, because their members can still show us a pause.
+    fn put_first(&mut self, epoch: Epoch) {
+        let known = self.epochs.iter().position(|it| it.began == epoch.began).map(|at| self.epochs.remove(at));
+        let latest = match known {
+            Some(known) if epoch.origin <= known.origin + TOLERANCE => known,
+            Some(_) | None => Epoch { lost: self.lost, ..epoch },
+        };
+        self.epochs.truncate(EPOCHS_MAX - 1);
+        self.epochs.insert(0, latest);
+    }
+}
+
+impl Epoch {
+    /// `None` if the time is implausible.
+    fn of(now: Instant, ClusterTime { began, age, .. }: ClusterTime) -> Option<Self> {
+        let time = bounded(began.saturating_add(age));
+        (time < TIME_MAX).then(|| Self { began: bounded(began), origin: time - micros(now), lost: 0 })
+    }
+}
+
+/// The time of day of another member. The lag that one of 0.1.5 tells may come from any wrong clock.
+pub(super) fn origin_in(now: Instant, reading: Reading) -> Micros {
+    let lag = if reading.cluster.is_some() { reading.lag } else { 0 };
+    bounded(reading.since_epoch.saturating_add(lag)) - micros(now)
+}
+
+fn origin_of(TimeOfDay { since_epoch, at }: TimeOfDay) -> Micros {
+    bounded(since_epoch.as_micros()) - micros(at)
+}
+
+fn bounded(micros: impl Into<u128>) -> Micros {
+    micros.into().min(TIME_MAX as u128) as Micros
+}
+
+/// Keeps sums of times from overflowing. The limit is 36 000 years.
+const TIME_MAX: Micros = 1 << 60;
+/// Smaller differences are normal among clocks that NTP sets, and include the time in transit.
+const TOLERANCE: Micros = 1_000_000;
+/// A jump that a reading so much later does not confirm was no sleep.
+const CONFIRMED_WITHIN: Micros = 120_000_000;
+const EPOCHS_MAX: usize = 8;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,138 @@
+use core::time::Duration;
+
+use super::*;
+
+const SECOND: u64 = 1_000_000;
+const DAY: u64 = 86_400;
+const NOW: Instant = Instant::ZERO;
+const CALM: Signs = Signs { joined: Some(0), was_absent: false, has_lost_touch: false };
+const BEREFT: Signs = Signs { has_lost_touch: true, ..CALM };
+const ABSENT: Signs = Signs { was_absent: true, ..BEREFT };
+
+fn time(seconds: u64) -> TimeOfDay {
+    TimeOfDay { since_epoch: Duration::from_secs(seconds), at: NOW }
+}
+
+/// The reading of a member of 0.1.5.
+fn old(time_of_day: u64, lag: u64) -> Reading {
+    Reading { since_epoch: time_of_day * SECOND, lag: lag * SECOND, lag_age: 0, cluster: None }
+}
+
+fn reading(time_of_day: u64, began: u64, cluster_time: u64) -> Reading {
+    let time = ClusterTime { began: began * SECOND, age: (cluster_time - began) * SECOND, is_shared: true };
+    Reading { cluster: Some(time), ..old(time_of_day, 0) }
+}
+
+/// Has joined the epoch 500 at 1000, when its own clock showed `own`.
+fn joined(own: u64) -> Clock {
+    let mut clock = Clock::new(time(own));
+    assert_eq!(clock.compare(NOW, reading(1000, 500, 1000), Signs::default()).pause, None);
+    clock
+}
+
+#[test]
+fn what_counts_as_a_pause() {
+    #[rustfmt::skip]
+    let table = [
+        // our time of day at the join and now; signs; the reading; the lost seconds, and whether there may be more
+        ("paused",                          1000, 1000, CALM,   reading(1400, 500, 1400),  400, false),
+        ("paused, told by a slow host",     1000, 1000, CALM,   reading(7, 500, 1400),     400, false),
+        ("paused with a fast clock",        1400, 1400, ABSENT, reading(1400, 500, 1400),  400, false),
+        ("paused after it was set back",    1400, 1000, CALM,   reading(1400, 500, 1400),  400, false),
+        ("suspended with a fast clock",     9000, 9400, CALM,   reading(1400, 500, 1400),  400, false),
+        ("our seed was paused",             1400, 1400, CALM,   reading(1400, 500, 1400),  0,   false),
+        ("the other was paused for longer", 1000, 1000, ABSENT, reading(900, 500, 900),    0,   true),
+        ("a slow clock",                    7,    7,    ABSENT, reading(1000, 500, 1000),  0,   false),
+        ("a fast host",                     1000, 1000, ABSENT, reading(9000, 500, 1000),  0,   false),
+        ("all step ahead",                  1000, 9000, ABSENT, reading(9000, 500, 1000),  0,   false),
+
+        ("paused, and all are new",         1000, 1000, BEREFT, reading(1400, 1010, 1400), 390, false),
+        ("suspended, and all are new",      1000, 1400, CALM,   reading(1400, 1390, 1400), 400, false),
+        ("set by NTP, and all are new",     7,    1000, ABSENT, reading(1000, 900, 1000),  0,   false),
+        ("a merge with a fast cluster",     1000, 1000, CALM,   reading(9000, 8000, 9000), 0,   false),
+        ("a merge through a fast host",     1000, 1000, ABSENT, reading(9000, 100, 1000),  0,   false),
+        ("its first member was fast",       1000, 1000, ABSENT, reading(1000, 8000, 9000), 0,   false),
+        ("a fast seed has begun anew",      1000, 1000, BEREFT, reading(9000, 9000, 9000), 0,   false),
+
+        ("0.1.5 confirms a sleep",          1000, 1400, ABSENT, old(1400, 0),              400, false),
+        ("0.1.5 is ahead after a deploy",   1000, 1000, BEREFT, old(1400, 0),              0,   true),
+        ("0.1.5 is behind",                 1000, 1000, ABSENT, old(7, 0),                 0,   true),
+        ("0.1.5 is fast",                   1000, 1000, CALM,   old(9000, 0),              0,   false),
+        ("0.1.5 has heard a fast host",     1000, 1000, ABSENT, old(1000, 8000),           0,   false),
+    ];
+    for (name, at_join, now, signs, reading, lost, may_be_more) in table {
+        let mut clock = joined(at_join);
+        clock.set(time(now));
+        let finding = clock.compare(NOW, reading, signs);
+        assert_eq!((clock.lost() as u64, finding.may_have_lost_more), (lost * SECOND, may_be_more), "{name}");
+        assert_eq!(clock.compare(NOW, reading, ABSENT).pause, None, "{name}: it counts once");
+    }
+}
+
+#[test]
+fn a_merge_neither_erases_a_pause_nor_repeats_it() {
+    let mut clock = joined(1000);
+    clock.compare(NOW, reading(1000, 600, 1000), CALM);
+    let lens =
+        [1400, 500, 600].map(|began| clock.compare(NOW, reading(1400, began, 1400), ABSENT).pause.map(|it| it.len));
+    assert_eq!(lens, [None, Some(400 * SECOND as Micros), None]);
+}
+
+#[test]
+fn the_later_time_wins_and_then_the_older_epoch() {
+    for (began, time, is_shared, wins) in [
+        (900, 1400, true, true),
+        (900, 1400, false, false),
+        (100, 900, true, false),
+        (100, 1000, true, true),
+        (900, 1001, true, false),
+    ] {
+        let (mut clock, mut theirs) = (joined(1000), reading(1000, began, time));
+        theirs.cluster.as_mut().unwrap().is_shared = is_shared;
+        clock.compare(NOW, theirs, CALM);
+        assert_eq!(clock.reading(NOW, true), if wins { theirs } else { reading(1000, 500, 1000) });
+    }
+    let mut clock = joined(1000);
+    (0..20).for_each(|began| _ = clock.compare(NOW, reading(1000, began, 100), CALM));
+    assert_eq!((clock.epochs.len(), clock.reading(NOW, true)), (EPOCHS_MAX, reading(1000, 500, 1000)));
+}
+
+#[test]
+fn members_of_0_1_5_are_told_of_a_pause_and_of_a_possible_sleep() {
+    let told = |clock: &Clock| Reading { cluster: None, ..clock.reading(NOW, true) };
+    let (mut paused, mut stepped) = (joined(1000), joined(1000));
+    paused.compare(NOW, reading(1400, 500, 1400), CALM);
+    stepped.set(time(1400));
+    assert_eq!([told(&paused), told(&stepped)], [old(1000, 400); 2]);
+    paused.set(time(1400));
+    stepped.compare(NOW + Duration::from_secs(121), reading(1121, 500, 1121), CALM);
+    assert_eq!([told(&paused), told(&stepped)], [old(1400, 0); 2]);
+}
+
+#[test]
+fn only_a_member_that_is_more_than_a_day_behind_may_be_stale() {
+    let mut clock = Clock::new(time(9 * DAY));
+    clock.compare(NOW, reading(3 * DAY, 0, 3 * DAY), Signs::default());
+    let newcomer = Clock::new(time(0)).reading(NOW, false);
+    for reading in [reading(0, 0, 2 * DAY), old(2 * DAY, 0), newcomer] {
+        assert_eq!(clock.staleness(NOW, reading), Staleness::Current, "{reading:?}");
+    }
+    assert_eq!(clock.staleness(NOW, reading(3 * DAY, 0, DAY)), Staleness::Unaware);
+    assert_eq!(clock.staleness(NOW, old(DAY, 2 * DAY)), Staleness::Behind(2 * COMPARED_FOR));
+}
+
+#[test]
+fn extreme_times_do_not_overflow() {
+    let values = [0, TIME_MAX as u64 - 1, u64::MAX];
+    let mut clock = Clock::new(time(0));
+    for case in 0..3_usize.pow(6) {
+        let [own, since_epoch, lag, began, age, now] = [1, 3, 9, 27, 81, 243].map(|digit| values[case / digit % 3]);
+        let now = Instant::from_nanos(now);
+        let reading =
+            Reading { since_epoch, lag, lag_age: 0, cluster: Some(ClusterTime { began, age, is_shared: true }) };
+        clock.set(TimeOfDay { at: now, ..time(own) });
+        clock.compare(now, reading, ABSENT);
+        clock.staleness(now, reading);
+        assert!((0..=TIME_MAX).contains(&clock.lost()) && clock.reading(now, true).since_epoch < 1 << 62);
+    }
+}
