@@ -186,11 +186,13 @@ async def public_lease_after_gap(stage: Stage) -> None:
     await stage.recover()
 
 
-async def vpn_restart(stage: Stage, **settings: str) -> None:
+async def vpn_restart(stage: Stage, has_lan: bool = False, **settings: str) -> None:
     """Servers reach each other only through a VPN. That of one is gone for a while, and returns with its address."""
     servers = [await stage.site.host(f"{subnet}.1") for subnet in ("192.0.2", "198.51.100", "203.0.113")]
     for number, server in enumerate(servers, 1):
         await server.plug("wg0", f"10.8.0.{number}")
+    if has_lan:
+        await servers[2].plug("eth1", "192.168.5.3")
     await stage.cluster(servers, "10.8.0.1", **settings)
     await servers[2].ip("address flush dev wg0")
     await sleep(22)
@@ -400,6 +402,7 @@ SINGLE: list[Scene] = [
 ]
 # The slow ones come first.
 SCENES: dict[str, Scene] = {scene.__name__: scene for scene in SINGLE}
+SCENES["with_lan.vpn_restart"] = partial(vpn_restart, has_lan=True)
 SCENES["serfs_wire.vpn_restart"] = partial(vpn_restart, wire="serf")
 SCENES |= {f"serfs_wire.{act.__name__}": partial(act_on, serfs_wire, act) for act in ACTS_ON_SERFS_WIRE}
 SCENES |= {f"{setup.__name__}.{act.__name__}": partial(act_on, setup, act) for act in ACTS for setup in SETUPS}

@@ -168,7 +168,7 @@ impl Agent {
         let is_synced = join == Outcome::First || timeout(MOMENT, self.cluster.synced()).await == Ok(true);
         let standing = self.cluster.standing();
         let unreadable = standing.unreadable;
-        let is_early = self.readiness.started.elapsed() < ANSWER_TIME;
+        let age = self.readiness.started.elapsed();
         match join {
             Outcome::Failed(error) if standing.others == 0 && !is_synced => {
                 Err(format!("its last join has failed: {}", error.trim_end()))
@@ -177,10 +177,10 @@ impl Agent {
                 "{unreadable} of its seeds or former members answer, but cannot read it. Compare the keys and labels"
             )),
             // The first to answer may have the same wrong key.
-            _ if is_early && standing.others > 0 && unreadable + standing.pending > standing.others => {
+            _ if age < REFUSAL_TIME && standing.others > 0 && unreadable + standing.pending > standing.others => {
                 Err("most of its seeds have yet to answer".into())
             }
-            _ if is_early && standing.is_rejoining && standing.others == 0 => {
+            _ if age < REJOIN_TIME && standing.is_rejoining && standing.others == 0 => {
                 Err("it is trying the members of its snapshot".into())
             }
             _ if is_synced => Ok(()),
@@ -213,8 +213,10 @@ const NO_SUCH_NAME: [&str; 8] = [
 /// A member that has caught up finds that out with one ping.
 const MOMENT: Duration = Duration::from_millis(100);
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// An agent waits so long for the answers of its seeds and former members. Their hosts may be gone.
-const ANSWER_TIME: Duration = Duration::from_secs(3);
+/// A seed that cannot read us says so within this time.
+const REFUSAL_TIME: Duration = Duration::from_secs(1);
+/// An only seed waits so long for the answers of its former members. Their hosts may be gone.
+const REJOIN_TIME: Duration = Duration::from_secs(3);
 /// The bound of the guarantee `quick-return`.
 const REUNION: Duration = Duration::from_secs(2);
 

@@ -2,6 +2,7 @@
 
 use core::convert::Infallible;
 use core::fmt;
+use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;
 use std::path::Path;
 use std::sync::Arc;
@@ -56,6 +57,8 @@ use crate::tasks::{address, refresh, save_keys};
 #[must_use = "the member stops when its last handle is dropped"]
 pub struct Cluster<R: Runtime> {
     handle: Arc<Handle<R>>,
+    /// Whether this handle, or the one of which it is a clone, has waited for the first members.
+    has_seen_join: AtomicBool,
 }
 
 impl<R: Runtime> Cluster<R> {
@@ -281,7 +284,8 @@ impl<R: Runtime> Cluster<R> {
     /// Subscribes to the events that occur from now on. Each subscription has its own queue.
     ///
     /// Another task that waits for members makes the member join its seeds at once. A subscription within 1.5 s of the
-    /// start still gets the joins, unless `join` was called, or [`synced`](Self::synced) or `wait_for` has returned.
+    /// start still gets the joins, unless `join` was called, or [`synced`](Self::synced) or `wait_for` has returned
+    /// on this handle. Give a task that waits in the background a clone.
     ///
     /// With a snapshot, the first subscription also gets the user events since the start, if it begins within a minute.
     /// After an orderly restart, each gets the user events that the one in its place had not read, so subscribe in the
@@ -318,7 +322,7 @@ impl<R: Runtime> Cluster<R> {
         // `stop` closes the queue. If it has already stopped, the queue is closed here.
         self.shared().with_all(|guarded, now| {
             self.shared().consumers.expire_first_join(now);
-            let events = self.shared().consumers.add();
+            let events = self.shared().consumers.add_with(!self.has_seen_join.load(Ordering::Relaxed));
             if guarded.stopped {
                 self.shared().consumers.close(false);
             }
@@ -650,7 +654,12 @@ impl<R: Runtime> Cluster<R> {
     }
 
     pub(crate) fn new(shared: Arc<Shared<R>>) -> Self {
-        Self { handle: Arc::new(Handle { shared }) }
+        Self { handle: Arc::new(Handle { shared }), has_seen_join: AtomicBool::new(false) }
+    }
+
+    /// Later subscriptions through this handle do not expect the events of the first join.
+    pub(super) fn note_join_seen(&self) {
+        self.has_seen_join.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn shared(&self) -> &Arc<Shared<R>> {
@@ -660,7 +669,7 @@ impl<R: Runtime> Cluster<R> {
 
 impl<R: Runtime> Clone for Cluster<R> {
     fn clone(&self) -> Self {
-        Self { handle: self.handle.clone() }
+        Self { handle: self.handle.clone(), has_seen_join: self.has_seen_join.load(Ordering::Relaxed).into() }
     }
 }
 

@@ -41,7 +41,7 @@ impl<R: Runtime> Cluster<R> {
             let (is_synced, peer) =
                 shared.read(|node| (node.is_synced(), node.oldest_peer().map(|peer| peer.name().clone())));
             if is_synced || shared.closed.is_raised() {
-                shared.consumers.forget_first_join();
+                self.note_join_seen();
                 return is_synced;
             }
             let pause = |pause| or(shared.closed.wait(), shared.runtime.sleep_until(shared.after(pause)));

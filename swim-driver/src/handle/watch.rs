@@ -59,7 +59,7 @@ impl<R: Runtime> Cluster<R> {
         let mut watch = self.watch();
         while watch.changed().await {
             if watch.members().len() >= count {
-                self.shared().consumers.forget_first_join();
+                self.note_join_seen();
                 return true;
             }
         }

@@ -186,7 +186,12 @@ impl State {
             Some(end) if now < end || trial_time.is_zero() => Trial::Running,
             Some(_) => Trial::Over,
         };
-        let earlier_acks = core::mem::replace(&mut self.acks, node.stats().probes_acked_directly);
+        let is_on_serfs_wire = node.config().wire.codec == Codec::Serf;
+        let stats = node.stats();
+        // On Serf's wire, an answer on a stream shows only that we reach the member.
+        let by_stream = if is_on_serfs_wire { 0 } else { stats.probes_acked_by_stream };
+        let acks = stats.probes_acked_directly + stats.probes_acked_late + by_stream;
+        let earlier_acks = core::mem::replace(&mut self.acks, acks);
         Facts {
             now,
             has_new_acks: self.acks > earlier_acks,
@@ -197,7 +202,7 @@ impl State {
             was_reached: node.was_reached(),
             is_alone,
             is_late: now - *self.first_check.get_or_insert(now) >= PATIENCE,
-            is_on_serfs_wire: node.config().wire.codec == Codec::Serf,
+            is_on_serfs_wire,
             ..facts
         }
     }
@@ -207,7 +212,8 @@ fn warn_of(problem: Problem, address: SocketAddr) {
     match problem {
         Problem::Lost(address) => warn!(
             target: "swim_driver::address", %address, setting = %"`bind` and `advertise`",
-            "nobody can reach this member, because the host has lost its address; check the settings and restart"
+            "nobody can reach this member, because the host has lost its address; if that does not come back, \
+             check the settings and restart"
         ),
         Problem::Stranded(lost) => warn!(
             target: "swim_driver::address", %address, %lost, setting = %"`advertise`",

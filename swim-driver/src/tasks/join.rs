@@ -361,12 +361,14 @@ fn targets(found: &Found<'_>, is_own: impl Fn(SocketAddr) -> bool, seed: &str) -
                 continue;
             }
         };
-        let shares_our_name = addresses.iter().any(|address| is_own(from_socket(*address)));
+        let own = Vec::from_iter(addresses.iter().copied().map(from_socket).filter(|address| is_own(*address)));
         for address in addresses {
             let address = from_socket(*address);
             // Skip duplicates: some resolvers return each address several times, once per socket type.
             if seen.insert(address) {
                 let result = is_own(address).then_some(Err(SeedError::Itself));
+                // An address of the other family may be that of our own host.
+                let shares_our_name = own.iter().any(|own| own.is_ipv4() == address.is_ipv4());
                 targets.push(Target { address, tried: false, shares_our_name, result });
             }
         }
@@ -533,7 +535,7 @@ mod tests {
     #[test]
     fn a_name_is_shared_only_with_its_own_addresses() {
         let (shared, at) = (shared(), |host| SocketAddr::from(([10, 0, 9, host], 7)));
-        shared.runtime.knows("pods", vec![at(1), OWN]);
+        shared.runtime.knows("pods", vec![at(1), OWN, "[fd00::1]:7".parse().unwrap()]);
         shared.runtime.knows("others", vec![at(2), at(3)]);
         let seeds = block_on(Seeds::resolve(&shared, &["pods,others,10.0.9.4"]));
         let sharing = seeds.targets().filter(|target| target.shares_our_name).map(|target| target.address);

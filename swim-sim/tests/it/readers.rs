@@ -245,6 +245,7 @@ fn a_task_that_hurries_the_join_costs_another_no_joins() {
         ("events", 100, 1),
         ("watch", 2000, 0),
         ("synced", 100, 0),
+        ("another task is synced", 100, 1),
         ("wait_for", 100, 0),
         ("join", 100, 0),
     ];
@@ -261,13 +262,14 @@ fn a_task_that_hurries_the_join_costs_another_no_joins() {
             }
             match first {
                 "synced" => assert!(b.synced().await),
+                "another task is synced" => assert!(b.clone().synced().await),
                 "wait_for" => assert!(b.wait_for(2).await),
                 "join" => _ = b.join(&["a"]).await.unwrap(),
                 _ => {}
             }
             scene.sim.sleep(ms(delay)).await;
             assert_eq!(b.members().len(), 2);
-            let (mut late, mut joins) = (b.events(), 0);
+            let (mut late, mut joins) = (b.clone().events(), 0);
             while let Some(Some(event)) = poll_once(late.next()).await {
                 joins += usize::from(matches!(event, Event::Member { .. }));
             }

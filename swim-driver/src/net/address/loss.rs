@@ -7,12 +7,16 @@ use std::collections::BTreeMap;
 
 use swim_core::Instant;
 
-use super::Facts;
+use super::{Facts, is_private};
 
 #[derive(Clone, Debug)]
 pub(super) struct Loss {
     /// The addresses that the host last had beside ours, each with the time until which it counts as a new lease.
     new_until: BTreeMap<IpAddr, Instant>,
+    /// Whether the default route left from another address then, as it does beside a VPN.
+    was_secondary: bool,
+    /// Whether we had live members then.
+    had_members: bool,
     /// Since when the host has lacked our address.
     missing_since: Option<Instant>,
     /// The lost address from which we have moved, and when. `None` once a member has answered at the new one.
@@ -22,7 +26,7 @@ pub(super) struct Loss {
 impl Loss {
     pub(super) fn new(facts: &Facts) -> Self {
         let new_until = facts.host.iter().map(|ip| (*ip, Instant::ZERO)).collect();
-        Self { new_until, missing_since: None, moved: None }
+        Self { new_until, was_secondary: false, had_members: false, missing_since: None, moved: None }
     }
 
     /// Must be called before each choice.
@@ -32,6 +36,10 @@ impl Loss {
             return;
         }
         self.missing_since = None;
+        self.was_secondary = facts.default_route.is_some_and(|ip| ip != present);
+        if self.moved.is_none() {
+            self.had_members = !facts.is_alone;
+        }
         let until = |ip| self.new_until.get(ip).copied().unwrap_or(facts.now + RETURNS_WITHIN);
         self.new_until = facts.host.iter().map(|ip| (*ip, until(ip))).collect();
     }
@@ -46,10 +54,11 @@ impl Loss {
         }
     }
 
-    /// Whether the host has had this address all along, and ours may still come back.
+    /// Whether the host has had this address all along, and ours may still come back. A host that has lost its main
+    /// network, as an undocked laptop has, goes on in its next private one at once.
     pub(super) fn is_too_early_for(&self, ip: IpAddr, now: Instant) -> bool {
         let (Some(since), Some(new_until)) = (self.missing_since, self.new_until.get(&ip)) else { return false };
-        *new_until <= since && now - since < RETURNS_WITHIN
+        (self.was_secondary || !is_private(ip)) && *new_until <= since && now - since < RETURNS_WITHIN
     }
 
     /// Whether we have replaced a lost address by one at which no member has answered yet.
@@ -60,7 +69,7 @@ impl Loss {
     /// The lost address, if its replacement has turned out to be useless.
     pub(super) fn stranded_from(&self, facts: &Facts) -> Option<IpAddr> {
         let (lost, at) = self.moved?;
-        (facts.misses_members && facts.now - at >= ANSWERED_WITHIN).then_some(lost)
+        (self.had_members && facts.misses_members && facts.now - at >= ANSWERED_WITHIN).then_some(lost)
     }
 }
 

@@ -289,9 +289,8 @@ impl Choice {
         }
         if all.iter().any(|ip| is_private(*ip)) {
             all.retain(|ip| is_private(*ip));
-        } else {
-            all.retain(|ip| !self.loss.is_too_early_for(*ip, facts.now));
         }
+        all.retain(|ip| !self.loss.is_too_early_for(*ip, facts.now));
         all
     }
 

@@ -171,6 +171,25 @@ fn only_a_public_address_that_the_host_has_had_all_along_has_to_wait() {
 }
 
 #[test]
+fn another_private_address_has_to_wait_unless_the_host_has_lost_its_main_network() {
+    for (host, waits) in [("192.168.1.5* 10.8.0.5>!", true), ("10.8.0.5*>! 192.168.1.5", false)] {
+        let mut choice = start("", host).unwrap();
+        choice.revise(&at(2, host));
+        choice.revise(&at(4, "192.168.1.5*>."));
+        assert_eq!(choice.address.ip().to_string() == "10.8.0.5", waits, "{host}");
+    }
+}
+
+#[test]
+fn a_member_that_was_alone_before_its_new_lease_does_not_blame_that() {
+    let facts = |seconds, host| Facts { is_alone: true, misses_members: true, ..at(seconds, host) };
+    let mut choice = start("", "10.0.0.5*.").unwrap();
+    choice.revise(&facts(2, "10.0.0.5*."));
+    choice.revise(&facts(4, "10.0.0.6*."));
+    assert_eq!(choice.problem(&facts(60, "10.0.0.6*.")), None);
+}
+
+#[test]
 fn a_new_address_at_which_nobody_answers_is_reported_and_binds_no_member_of_serfs_wire() {
     let (both, public) = ("203.0.113.5* 10.8.0.5>!.", "203.0.113.5*>.");
     let facts = |seconds, host, has_new_acks| Facts {

@@ -80,6 +80,10 @@ impl Consumers {
 
     /// Adds a consumer.
     pub(crate) fn add(&self) -> Events {
+        self.add_with(false)
+    }
+
+    pub(crate) fn add_with(&self, wants_first_join: bool) -> Events {
         let State { plain, lasting, first_join, .. } = &mut *lock(&self.state);
         let queue = lasting.as_mut().and_then(Lasting::subscribe).unwrap_or_else(|| {
             let queue = Arc::new(Queue::default());
@@ -87,7 +91,7 @@ impl Consumers {
             plain.push(Arc::downgrade(&queue));
             queue
         });
-        if let Some(first_join) = first_join {
+        if wants_first_join && let Some(first_join) = first_join {
             first_join.repeat_to(&queue);
         }
         Events { queue, awaited: self.awaited.clone() }
@@ -101,14 +105,14 @@ impl Consumers {
         }
     }
 
-    /// Must be called when the program joins by itself, or learns that it has joined. It expects no earlier events then.
+    /// Must be called when the program joins by itself. It expects no earlier events then.
     pub(crate) fn forget_first_join(&self) {
         let state = &mut *lock(&self.state);
         state.knows_of_join = true;
         state.first_join = None;
     }
 
-    /// Must be called before [`add`](Self::add) and [`publish`](Self::publish).
+    /// Must be called before [`add_with`](Self::add_with) and [`publish`](Self::publish).
     pub(crate) fn expire_first_join(&self, now: Instant) {
         lock(&self.state).first_join.take_if(|first_join| first_join.is_over(now));
     }
