@@ -52,14 +52,14 @@ Example:  query -tag role=web -timeout=5s load",
         Flag {
             name: "timeout",
             kind: Kind::Duration,
-            hint: "=15s",
-            help: "How long to wait for answers. The default grows with the cluster.",
+            hint: "=3s",
+            help: "How long to wait for answers. The default is about 3s with the profile\nlan, and grows with the cluster.",
         },
         Flag {
             name: "until-answered",
             kind: Kind::Bool,
             hint: "",
-            help: "End when all asked members have answered. Fail if one that was named or\nhas acknowledged does not, or if a filter is invalid.",
+            help: "End when all asked members have answered. Fail if one that was named or\nhas acknowledged does not, if none acknowledges, or if a filter is\ninvalid.",
         },
         RPC_ADDR,
         RPC_AUTH,
@@ -97,7 +97,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let mut client = connect(parsed)?;
     exit_on_interrupt(1, None);
     warn_of_late_flag(&COMMAND, payload);
-    check_filters(&mut client, &question)?;
+    let audience = find_audience(&mut client, &question)?;
     let failed = |error| Failure::Message(format!("Error sending query: {error}"));
     client.query(&question).map_err(failed)?;
     if as_text {
@@ -105,7 +105,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     }
     let mut answers = Answers { acks: None, responses: BTreeMap::new() };
     let mut responses = 0_usize;
-    let mut expected = BTreeSet::from_iter(nodes.iter().cloned());
+    let mut acked = BTreeSet::new();
     let mut answered = BTreeSet::new();
     let all_answered = loop {
         let answer = match client.progress().map_err(failed)? {
@@ -115,9 +115,9 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         };
         let from = answer.from;
         match answer.payload {
-            None if !shows_acks => _ = expected.insert(from),
+            None if !shows_acks => _ = acked.insert(from),
             None => {
-                expected.insert(from.clone());
+                acked.insert(from.clone());
                 if as_text {
                     say(&format!("Ack from '{}'", shown(&from)));
                 }
@@ -142,16 +142,48 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     } else {
         say(&render(Some("json"), &answers, String::new)?);
     }
-    let silent = Vec::from_iter(expected.difference(&answered).cloned());
-    if until_answered && !silent.is_empty() {
-        complain(&format!("No answer from: {}", listed(&silent)));
-        return Ok(ExitCode::FAILURE);
+    if !until_answered {
+        return Ok(ExitCode::SUCCESS);
     }
-    Ok(if until_answered && !all_answered { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    let is_complete = report_missing(&nodes, &audience, &acked, &answered);
+    Ok(if is_complete && all_answered { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Warns of filters for tags that probably select other members than the user means.
-fn check_filters(client: &mut Client<Box<dyn Stream>>, question: &Question<'_>) -> Result<(), Failure> {
+/// Names the members whose answers are missing. Returns whether the query counts as answered.
+fn report_missing(
+    named: &[String],
+    audience: &Audience,
+    acked: &BTreeSet<String>,
+    answered: &BTreeSet<String>,
+) -> bool {
+    let mut expected = acked.clone();
+    expected.extend(named.iter().filter(|name| !audience.excused.contains(*name)).cloned());
+    if acked.is_empty() && answered.is_empty() {
+        expected.extend(audience.asked.iter().cloned());
+    }
+    let unreached = audience.asked.difference(&expected).filter(|name| !answered.contains(*name));
+    let unreached = Vec::from_iter(unreached.cloned());
+    if !unreached.is_empty() {
+        warn(&format!("listed as alive at the start, but not reached: {}", listed(&unreached)));
+    }
+    let silent = Vec::from_iter(expected.difference(answered).cloned());
+    if !silent.is_empty() {
+        complain(&format!("No answer from: {}", listed(&silent)));
+    }
+    silent.is_empty()
+}
+
+/// The live members just before a query, without those that `-node` leaves out.
+#[derive(Default)]
+struct Audience {
+    /// Those that are known to match the filters for tags.
+    asked: BTreeSet<String>,
+    /// The others. They owe an answer only if they acknowledge.
+    excused: BTreeSet<String>,
+}
+
+/// Finds out whom the query asks. Warns of filters for tags that probably select other members than the user means.
+fn find_audience(client: &mut Client<Box<dyn Stream>>, question: &Question<'_>) -> Result<Audience, Failure> {
     let tags = &question.tags;
     if let Some((key, text)) = tags.iter().find(|(_, text)| Expression::read(text).is_none()) {
         let text = format!("the filter {}={} is not in RE2's syntax, so no member is asked", shown(key), shown(text));
@@ -159,34 +191,36 @@ fn check_filters(client: &mut Client<Box<dyn Stream>>, question: &Question<'_>) 
             return Err(Failure::Message(format!("Error sending query: {text}")));
         }
         warn(&text);
-        return Ok(());
+        return Ok(Audience::default());
     }
-    if tags.is_empty() {
-        return Ok(());
+    if tags.is_empty() && !question.until_answered {
+        return Ok(Audience::default());
     }
     let members = client.members_filtered(&BTreeMap::new(), "alive", "");
     let mut members = members.map_err(|error| Failure::Message(format!("Error sending query: {error}")))?;
     members.retain(|member| question.nodes.is_empty() || question.nodes.contains(&member.name));
+    let names = |members: &[Member]| BTreeSet::from_iter(members.iter().map(|member| member.name.clone()));
     let anywhere = tags.iter().map(|(key, text)| (key.clone(), format!("(?s:.*)(?:{text})(?s:.*)"))).collect();
     // The filters of a list have limits that those of a query lack.
     let (Ok(anywhere), Ok(whole)) = (Filter::whole(anywhere, "", ""), Filter::whole(tags.clone(), "", "")) else {
-        return Ok(());
+        return Ok(Audience { asked: BTreeSet::new(), excused: names(&members) });
     };
     let matches =
         |filter: &Filter, member: &Member| filter.matches(b"", "", |key| member.tags.get(key).map(Into::into));
-    members.retain(|member| matches(&anywhere, member));
-    if members.is_empty() {
+    let (asked, excused): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| matches(&anywhere, member));
+    if asked.is_empty() && !tags.is_empty() {
         warn("no live member matches the filters.");
     }
     let has_anchors = tags.values().all(|text| text.starts_with('^') || text.ends_with('$'));
-    members.retain(|member| !matches(&whole, member));
-    if !members.is_empty() && !has_anchors {
-        let names = listed(&Vec::from_iter(members.into_iter().map(|member| member.name)));
+    let partly =
+        Vec::from_iter(asked.iter().filter(|member| !matches(&whole, member)).map(|member| member.name.clone()));
+    if !partly.is_empty() && !has_anchors {
+        let names = listed(&partly);
         warn(&format!(
             "the query also goes to {names}, where only a part of the tag matches. Write -tag 'key=^value$'."
         ));
     }
-    Ok(())
+    Ok(Audience { asked: names(&asked), excused: names(&excused) })
 }
 
 /// Prints a response. Most responses are the output of a script and end in a line feed, which is left out. On a

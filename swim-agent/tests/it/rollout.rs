@@ -1,6 +1,6 @@
 //! `swim query` as a way to run a command across the cluster: its exit code, and its warnings.
 
-use crate::support::Agent;
+use crate::support::{Agent, Running};
 
 #[test]
 fn a_member_that_dies_before_it_answers_fails_the_query() {
@@ -34,4 +34,33 @@ fn filters_and_flags_that_do_something_else_than_it_seems() {
     }
     let said = a.swim("query", &["-until-answered", "-tag=env=(", "deploy"]);
     assert!(said.code == Some(1) && said.stdout.contains("RE2"), "{said:?}");
+}
+
+#[test]
+fn a_named_member_that_the_tags_leave_out_owes_no_answer() {
+    let web = Agent::start("web", &["-tag=role=web", "-event-handler=query=echo done"]);
+    let _db = Agent::start("db", &[&format!("-join={}", web.bind)]);
+    web.members_until(|members| members.matches("alive").count() == 2);
+    for (nodes, code) in [(&["-node=web", "-node=db"][..], 0), (&["-node=db"], 0), (&["-node=web", "-node=typo"], 1)] {
+        let said = web.swim("query", &[nodes, &["-until-answered", "-timeout=1h", "-tag=role=web", "deploy"]].concat());
+        assert_eq!(said.code, Some(code), "{said:?}");
+    }
+}
+
+#[test]
+fn a_member_that_is_never_reached_is_named() {
+    let patient = "-stall-tolerance=1m";
+    let a = Agent::start("a", &[patient, "-event-handler=query=echo done"]);
+    let b = Agent::start("b", &[patient, "-tag=role=db", &format!("-join={}", a.bind)]);
+    a.members_until(|members| members.matches("alive").count() == 2);
+    b.signal("STOP");
+    let rpc = format!("-rpc-addr={}", a.rpc);
+    let [mut of_all, mut of_b] = [&["deploy"][..], &["-tag=role=db", "deploy"]].map(|arguments| {
+        let mut query = Running::start(&[&["query", &rpc, "-until-answered", "-timeout=1h"], arguments].concat());
+        query.wait_for("dispatched");
+        query
+    });
+    a.swim("force-leave", &["-prune", "b"]);
+    assert!(of_all.ended() == Some(0) && of_all.output.contains("not reached: b"), "{}", of_all.output);
+    assert!(of_b.ended() == Some(1) && of_b.output.contains("No answer from: b"), "{}", of_b.output);
 }
