@@ -8,6 +8,7 @@ mod dev;
 mod distinct_files;
 mod foreign_wire;
 mod notify;
+mod obstacles;
 pub(crate) mod plan;
 mod predecessor;
 mod reload;

@@ -1,21 +1,43 @@
 //! The command `validate`.
 
+use std::path::PathBuf;
+use std::process::ExitCode;
+
 use crate::agent::validate::validate;
-use crate::cli::Command;
 use crate::cli::agent::launch;
+use crate::cli::{Command, Failure, warn};
+use crate::config::flags::{Parsed, bool_value};
 use crate::config::table::FLAGS;
 
 pub(crate) const COMMAND: Command = Command {
     name: "validate",
     synopsis: "Checks the settings of an agent",
-    usage: "[options]",
+    usage: "[options] [path...]",
     about: "\
 Takes the flags of the command agent, and checks the settings, keys and
-certificates as a start would. It opens no port, takes no lock and writes no
-file, so it can run beside the agent.
+certificates as a start would. Each path is read like -config-dir. It warns of
+paths, addresses and seeds that would not work on this host. It opens no port,
+takes no lock and writes no file, so it can run beside the agent.
 
 Example:  validate -config-dir=/etc/swim",
     flags: Some(FLAGS),
     prefix: "==> ",
-    run: |parsed| Ok(validate(&launch(parsed)?)),
+    run,
 };
+
+fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
+    let mut launch = launch(parsed)?;
+    // An agent starts with `-rejoin true -node=a`, although it ignores the last two words.
+    let is_path = |word: &&String| !word.is_empty() && !word.starts_with('-') && bool_value(word).is_none();
+    let paths = Vec::from_iter(parsed.rest.iter().take_while(is_path).map(PathBuf::from));
+    if !paths.is_empty() {
+        warn("the arguments are read as settings, but 'swim agent' ignores arguments. Give it -config-dir=PATH.");
+    }
+    if let Some(word) = parsed.rest.get(paths.len()) {
+        // The value may be a key.
+        let name = word.split('=').next().unwrap_or_default();
+        warn(&format!("'{name}' and all that follows is ignored. Put flags first, and write booleans as -flag=true."));
+    }
+    launch.sources.extend(paths);
+    Ok(validate(&launch, warn))
+}

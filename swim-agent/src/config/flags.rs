@@ -132,7 +132,7 @@ impl Parsed {
     }
 }
 
-fn bool_value(text: &str) -> Option<bool> {
+pub(crate) fn bool_value(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::{Agent, Directory, swim};
+use crate::support::{Agent, Directory, command, run, swim};
 
 #[test]
 fn it_runs_beside_the_agent_and_writes_nothing() {
@@ -18,7 +18,7 @@ fn it_runs_beside_the_agent_and_writes_nothing() {
         let mut arguments = vec!["validate"];
         arguments.extend(ports.iter().chain(&flags).map(String::as_str));
         let said = swim(&arguments);
-        assert!(said.code == Some(0) && said.stdout.contains("valid"), "{said:?}");
+        assert!(said.code == Some(0) && said.stdout.contains("valid") && said.stderr.is_empty(), "{said:?}");
     }
     assert_eq!(fs::read_dir(unused.path()).unwrap().count(), 0);
 }
@@ -39,5 +39,69 @@ fn it_refuses_what_a_start_refuses() {
             let said = swim(&[command, "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", &flag]);
             assert_eq!(said.code, Some(1), "{command} {flag}: {said:?}");
         }
+    }
+}
+
+#[test]
+fn arguments_are_read_as_settings() {
+    let directory = Directory::new("validate");
+    let path = directory.path().to_str().unwrap();
+    let passes_with = |arguments: &[&str], warning: &str| {
+        let said = swim(&[&["validate", "-bind=127.0.0.1"], arguments].concat());
+        assert!(said.code == Some(0) && said.stderr.contains(warning), "{said:?}");
+    };
+    passes_with(&[path], "no file called *.json");
+    passes_with(&[&directory.write("good.json", "{}")], "'swim agent' ignores arguments");
+    passes_with(&[path, "-node=a"], "'-node' and all that follows is ignored");
+    passes_with(&["-replay", "true"], "'true' and all that follows is ignored");
+    directory.write("bad.json", "{");
+    assert_eq!(swim(&["validate", path]).code, Some(1));
+    Agent::start("a", &[path]);
+}
+
+#[cfg(unix)]
+#[test]
+fn it_warns_of_what_would_not_work_on_this_host() {
+    let directory = Directory::new("validate");
+    directory.write("text", "something else");
+    let long = format!("-rpc-addr=unix:{}", "x".repeat(200));
+    #[rustfmt::skip]
+    let table = [
+        ("-snapshot=typo/snapshot",     "typo: no such file"),
+        ("-snapshot=new/",              "names a directory"),
+        ("-record=typo/trace",          "typo: no such file"),
+        ("-record=text/trace",          "not a directory"),
+        ("-record=text",                "is not a recording"),
+        ("-rpc-addr=unix:typo/rpc",     "typo: no such file"),
+        ("-rpc-addr=unix:text",         "no socket"),
+        (&long,                         "too long"),
+        ("-bind=203.0.113.9",           "203.0.113.9:7946: no interface"),
+        ("-bind=[fe80::1]",             "link-local"),
+        ("-rpc-addr=203.0.113.9",       "203.0.113.9:7373: no interface"),
+        ("-metrics-addr=0.0.0.0:7373",  "-rpc-addr has the same port"),
+        ("-rpc-addr=127.0.0.1:7946",    "-bind has the same port"),
+        ("-advertise=203.0.113.0/24",   "203.0.113.0/24"),
+        ("-join=127.0.0.1:x",           "port is not a number"),
+        ("-retry-join=a b",             "not a host name"),
+        ("-join=a..b",                  "a..b"),
+        ("-seeds-file=typo",            "typo"),
+    ];
+    for (flag, warning) in table {
+        let mut validate = command(&["validate", "-bind=127.0.0.1", flag]);
+        validate.current_dir(directory.path());
+        let said = run(validate);
+        assert!(said.code == Some(0) && said.stderr.contains(warning), "{flag}: {said:?}");
+    }
+    assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
+}
+
+#[test]
+fn allowed_networks_are_compared_with_the_address_of_a_start() {
+    let directory = Directory::new("validate");
+    let file = directory.write("a.json", r#"{"allowed_networks": ["203.0.113.0/24"]}"#);
+    for (flag, warns) in [("-bind=203.0.113.9", false), ("-advertise=203.0.113.0/24", false), ("-bind=127.0.0.1", true)]
+    {
+        let said = swim(&["validate", "-config-file", &file, flag]);
+        assert_eq!(said.stdout.contains("allowed_networks"), warns, "{flag}: {said:?}");
     }
 }

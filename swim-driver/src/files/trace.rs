@@ -128,17 +128,24 @@ fn nth(path: &Path, n: u32) -> PathBuf {
 
 /// Renames the files of the trace at `options.path`. They replace those of the trace that was renamed before.
 fn move_old(options: &TraceOptions) -> io::Result<()> {
-    check_is_trace(&options.path)?;
+    check_movable(&options.path)?;
     let old = suffixed(&options.path, ".old");
-    if old.exists() {
-        check_is_trace(&old).map_err(|error| io::Error::new(error.kind(), format!("{} {error}", old.display())))?;
-    }
     let crash = suffixed(&options.path, ".crash");
     let is_first_crash = |ran| !crash.exists() || ran >= CRASH_LOOP_MAX && check_is_trace(&crash).is_ok();
     if old.exists() && journal::crashed_after(&old).is_some_and(is_first_crash) {
         rename(options, &old, &crash);
     }
     rename(options, &options.path, &old);
+    Ok(())
+}
+
+/// Checks that [`move_old`] would rename and replace nothing but traces.
+pub(crate) fn check_movable(path: &Path) -> io::Result<()> {
+    check_is_trace(path)?;
+    let old = suffixed(path, ".old");
+    if old.exists() {
+        check_is_trace(&old).map_err(|error| io::Error::new(error.kind(), format!("{} {error}", old.display())))?;
+    }
     Ok(())
 }
 

@@ -4,6 +4,7 @@
 //! files adds one subject to `Cluster`.
 
 pub(crate) mod change;
+mod check;
 pub(crate) mod cluster;
 pub(crate) mod errors;
 pub(crate) mod feed;

@@ -1,6 +1,6 @@
 //! Starts a member: binds the sockets, opens the files, creates the node, and then starts the tasks.
 
-use core::net::{IpAddr, Ipv4Addr, SocketAddr};
+use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::io;
@@ -61,30 +61,6 @@ impl<R: Runtime> Cluster<R> {
     #[doc(hidden)]
     pub fn take_backlog(&self) -> Option<Backlog> {
         self.shared().consumers.take_backlog()
-    }
-}
-
-impl Options {
-    /// For the agent: makes those checks of a start that need no port and no lock, and write nothing.
-    #[doc(hidden)]
-    pub fn check(&self) -> Result<(), StartError> {
-        let mut config = self.config.clone();
-        #[cfg(feature = "tls-no-provider")]
-        if let Some(tls) = self.tls.clone() {
-            crate::net::tls::Endpoint::new(tls, &mut config).map_err(StartError::Tls)?;
-        }
-        // Unless the address is given, a start chooses it, and the system may choose the port.
-        config.advertise = self.advertise.unwrap_or_else(|| (Ipv4Addr::LOCALHOST, PORT).into());
-        if config.advertise.port() == 0 {
-            config.advertise.set_port(PORT);
-        }
-        config.validate()?;
-        settings::check(&config)?;
-        let Some(path) = &self.snapshot else { return Ok(()) };
-        match crate::files::snapshot::recognition::check(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(StartError::Snapshot(path.clone(), error)),
-            Ok(()) | Err(_) => Ok(()),
-        }
     }
 }
 
@@ -292,7 +268,7 @@ pub(crate) async fn start<R: Runtime>(
     Ok(cluster)
 }
 
-async fn choose_address<R: Runtime>(
+pub(super) async fn choose_address<R: Runtime>(
     runtime: &R,
     wanted: Wanted,
     bound: SocketAddr,

@@ -8,12 +8,18 @@ use tracing::warn;
 
 /// Refuses settings with which the member can be in no cluster. Warns of those that only disable one function.
 pub(crate) fn check(config: &Config) -> Result<(), ConfigError> {
-    if let Some((field, reason)) = fatal(config).next() {
-        return Err(ConfigError::Unusable { field, reason });
-    }
+    check_usable(config)?;
     harmful(config)
         .for_each(|(setting, effect)| warn!(target: "swim_driver::settings", %setting, "check this setting: {effect}"));
     Ok(())
+}
+
+/// Like [`check`], but without the warnings.
+pub(crate) fn check_usable(config: &Config) -> Result<(), ConfigError> {
+    match fatal(config).next() {
+        Some((field, reason)) => Err(ConfigError::Unusable { field, reason }),
+        None => Ok(()),
+    }
 }
 
 fn fatal(config: &Config) -> impl Iterator<Item = (&'static str, &'static str)> {

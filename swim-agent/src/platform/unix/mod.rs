@@ -9,7 +9,8 @@ mod shell;
 mod signals;
 mod sockets;
 
-use std::io::stdout;
+use std::io::{self, stderr, stdout};
+use std::path::Path;
 
 pub(crate) use children::start_reaper;
 pub(crate) use notify::{NotifySocket, monotonic_microseconds};
@@ -17,9 +18,13 @@ pub(crate) use open_files::raise as raise_open_files;
 pub(crate) use outputs::hand_over_outputs;
 pub(crate) use pipes::open_stream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{Access, access, fstat};
 pub(crate) use shell::{Pipes, Process, Shell, fault, os_string, quoted};
 pub(crate) use signals::{Dumps, Signals, pass_on};
-pub(crate) use sockets::{EMSGSIZE, ENOBUFS, UnixListener, allow_restart, dial_unix, share_port, syslog_paths};
+pub(crate) use sockets::{
+    EMSGSIZE, ENOBUFS, UnixListener, allow_restart, check_socket_path, dial_unix, is_port_privileged, share_port,
+    syslog_paths,
+};
 
 /// The system's nameservers and search domains, in the format of `resolv.conf(5)`. Empty if the file is missing.
 pub(crate) fn resolver_configuration() -> Vec<u8> {
@@ -33,6 +38,19 @@ pub(crate) fn reader_is_gone() -> bool {
     let mut polled = [PollFd::new(&stdout, PollFlags::OUT)];
     let now = Timespec { tv_sec: 0, tv_nsec: 0 };
     poll(&mut polled, Some(&now)).is_ok() && polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
+}
+
+/// Whether standard output and standard error go to the same terminal, file or pipe.
+pub(crate) fn outputs_are_one() -> bool {
+    match (fstat(stdout()), fstat(stderr())) {
+        (Ok(output), Ok(errors)) => output.st_dev == errors.st_dev && output.st_ino == errors.st_ino,
+        (Err(_), _) | (_, Err(_)) => false,
+    }
+}
+
+/// Asks whether this user may write to a file or a directory, without opening it.
+pub(crate) fn check_writable(path: &Path) -> io::Result<()> {
+    Ok(access(path, Access::WRITE_OK)?)
 }
 
 /// Makes the terminal interpret escape sequences, and returns whether it does.

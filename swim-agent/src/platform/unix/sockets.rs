@@ -95,6 +95,21 @@ async fn remove_stale(path: &Path) -> Result<(), String> {
     Err(format!("bind: address already in use: {why}"))
 }
 
+/// Checks that a socket can have this path, and that no other kind of file is there.
+pub(crate) fn check_socket_path(path: &Path) -> Result<(), String> {
+    SockAddr::unix(path).map_err(|_| "the path is too long for a socket")?;
+    if fs::symlink_metadata(path).is_ok_and(|found| !found.file_type().is_socket()) {
+        return Err("something that is no socket is there".into());
+    }
+    Ok(())
+}
+
+/// Whether Linux lets this user bind the port only with `CAP_NET_BIND_SERVICE`.
+pub(crate) fn is_port_privileged(port: u16) -> bool {
+    let first_free = fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start").unwrap_or_default();
+    !rustix::process::geteuid().is_root() && (1..first_free.trim().parse().unwrap_or(0)).contains(&port)
+}
+
 /// Connects to the socket at `path`. `timeout` limits the connecting and each write.
 pub(crate) fn dial_unix(path: &str, timeout: Duration) -> io::Result<Socket> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;

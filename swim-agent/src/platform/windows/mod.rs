@@ -12,8 +12,8 @@ use ipconfig::{Adapter, OperStatus};
 pub(crate) use shell::{Pipes, Process, Shell, fault, hand_over_outputs, os_string, quoted};
 pub(crate) use signals::{Dumps, Signals, pass_on};
 pub(crate) use sockets::{
-    EMSGSIZE, ENOBUFS, NotifySocket, UnixListener, allow_restart, dial_unix, monotonic_microseconds, share_port,
-    syslog_paths,
+    EMSGSIZE, ENOBUFS, NotifySocket, UnixListener, allow_restart, check_socket_path, dial_unix, is_port_privileged,
+    monotonic_microseconds, share_port, syslog_paths,
 };
 
 /// The system's nameservers and search domains, in the format of `resolv.conf(5)`. Leaves out what cannot be read.
@@ -59,6 +59,17 @@ pub(crate) fn raise_open_files() -> Option<u64> {
 /// Returns `false`, because only a write shows whether the program that reads the standard output has exited.
 pub(crate) fn reader_is_gone() -> bool {
     false
+}
+
+/// Whether standard output and standard error both go to the console. Files and pipes are not compared.
+pub(crate) fn outputs_are_one() -> bool {
+    use std::io::{IsTerminal as _, stderr, stdout};
+    stdout().is_terminal() && stderr().is_terminal()
+}
+
+/// Only checks that the file or directory exists. Access control lists are not read.
+pub(crate) fn check_writable(path: &std::path::Path) -> std::io::Result<()> {
+    path.metadata().map(drop)
 }
 
 /// Makes the terminal interpret escape sequences, and returns whether it does.

@@ -26,6 +26,14 @@ impl UnixListener {
     }
 }
 
+pub(crate) fn check_socket_path(_path: &Path) -> Result<(), String> {
+    Err("Unix sockets are not supported on Windows".into())
+}
+
+pub(crate) const fn is_port_privileged(_port: u16) -> bool {
+    false
+}
+
 pub(crate) fn dial_unix(_path: &str, _timeout: Duration) -> io::Result<Socket> {
     Err(io::Error::new(io::ErrorKind::Unsupported, NO_UNIX_SOCKETS))
 }
