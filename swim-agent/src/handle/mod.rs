@@ -14,6 +14,7 @@ pub(crate) mod values;
 use core::time::Duration;
 use std::sync::Arc;
 
+use swim_tokio::swim_core::Codec;
 use swim_tokio::swim_core::ids::Name;
 use swim_tokio::swim_core::serf::query::Query;
 use swim_tokio::{Answers, AskError, Cluster, Joined, LeaveError, SeedError, UserEventError};
@@ -262,6 +263,11 @@ impl Agent {
     pub(crate) async fn leave(&self) -> Result<(), LeaveError> {
         info!(target: "agent", "requesting graceful leave from Serf");
         self.cluster.leave().await
+    }
+
+    /// The wire format in use, as `-wire` names it.
+    pub(crate) fn wire_name(&self) -> &'static str {
+        if self.cluster.config().wire.codec == Codec::Serf { "serf" } else { "native" }
     }
 
     pub(crate) fn exit(&self, exit: Exit) {

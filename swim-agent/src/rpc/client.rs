@@ -243,8 +243,8 @@ impl<S: Read + Write> Client<S> {
         Ok(LeaderReply { leader, reason, token: if token == Value::Nil { None } else { token.as_unsigned() } })
     }
 
-    /// Waits until the live members may have changed, but not the first time. The inner error is the agent's doubt.
-    pub(crate) fn watch_members(&mut self, wanted: &Wanted) -> Result<Result<Vec<Watched>, String>, ClientError> {
+    /// Waits until the live members may have changed, but not the first time.
+    pub(crate) fn watch_members(&mut self, wanted: &Wanted) -> Result<WatchReply, ClientError> {
         let body = [
             ("Tags", Value::map(wanted.tags.iter().map(|(key, value)| (key, Value::text(value))))),
             ("Status", Value::text(&wanted.status)),
@@ -253,14 +253,15 @@ impl<S: Read + Write> Client<S> {
             ("Alone", Value::Bool(wanted.trusts_alone)),
         ];
         self.request("watch-members", Some(Value::map(body)))?;
-        let mut reply = Fields::new(self.read()?, &["Doubt", "Members"])?;
+        let mut reply = Fields::new(self.read()?, &["Doubt", "Members", "Wire"])?;
         let doubt = reply.text("Doubt")?;
         let decode = |entry| {
             let mut fields = Fields::new(entry, &["Member", "Value"])?;
             Ok(Watched { member: Member::decode(fields.value("Member"))?, value: fields.optional_bytes("Value")? })
         };
         let members = reply.list("Members")?.into_iter().map(decode).collect::<Result<_, DecodeError>>()?;
-        Ok(if doubt.is_empty() { Ok(members) } else { Err(doubt) })
+        let members = if doubt.is_empty() { Ok(members) } else { Err(doubt) };
+        Ok(WatchReply { members, is_serfs_wire: reply.text("Wire")? == "serf" })
     }
 
     /// Why the agent is not ready, unless it is.
@@ -480,6 +481,14 @@ pub(crate) struct Wanted {
     pub(crate) value: Option<String>,
     /// Whether the list counts although the agent has lost all other members.
     pub(crate) trusts_alone: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct WatchReply {
+    /// The error is the agent's doubt.
+    pub(crate) members: Result<Vec<Watched>, String>,
+    /// An agent of 0.1.5 does not tell this.
+    pub(crate) is_serfs_wire: bool,
 }
 
 #[derive(Debug)]

@@ -35,7 +35,9 @@ impl Session {
                 Ok(members) => (String::new(), members),
                 Err(error) => (format!("bad filter: {error}"), Vec::new()),
             };
-        let body = [("Doubt", Value::text(doubt.unwrap_or_default())), ("Members", Value::List(members))];
+        let wire = Value::text(self.agent.wire_name());
+        let body =
+            [("Doubt", Value::text(doubt.unwrap_or_default())), ("Members", Value::List(members)), ("Wire", wire)];
         self.reply(seq, &error, Some(Value::map(body))).await
     }
 }

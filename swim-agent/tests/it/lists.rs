@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::{Agent, Directory, Running, reserved};
+use crate::support::{Agent, Directory, Running, after, command, reserved};
 
 /// Prints the names in a list on one line.
 const NAMES: [&str; 4] = ["--", "sh", "-c", "echo list: $(cut -f1)."];
@@ -96,4 +96,63 @@ fn mistakes_end_it() {
         let said = a.swim("watch", arguments);
         assert!(said.code == Some(1) && (said.stdout.clone() + &said.stderr).contains(words), "{said:?}");
     }
+}
+
+#[test]
+fn an_agent_that_comes_back_without_its_cluster_is_doubted() {
+    let rpc = reserved().to_string();
+    let flag = format!("-rpc-addr={rpc}");
+    let join = |seed: &Agent, name| Agent::start(name, &[&format!("-join={}", seed.bind)]);
+    let a = Agent::start("a", &[&flag]);
+    let others = ["b", "c", "d"].map(|name| join(&a, name));
+    a.members_until(|members| members.matches("alive").count() == 4);
+    let mut careful = watch(&rpc, &[&["-name=[bf]"], &NAMES[..]].concat());
+    let mut trusting = watch(&rpc, &[&["-alone"], &NAMES[..]].concat());
+    careful.wait_for("list: b.");
+    trusting.wait_for("list: a b c d.");
+    drop(a);
+    drop(others);
+
+    let a = Agent::start("a", &[&flag]);
+    trusting.wait_for("list: a.");
+    careful.wait_for("it has come back alone");
+    let _e = join(&a, "e");
+    careful.wait_for("it has come back with 2 of 4");
+    let _f = join(&a, "f");
+    careful.wait_for("list: f.");
+    assert!(!careful.output.contains("list: ."), "{}", careful.output);
+}
+
+#[test]
+fn it_warns_of_serfs_wire() {
+    for (wire, warnings) in [("-wire=serf", 1), ("-wire=native", 0)] {
+        let a = Agent::start("a", &[wire]);
+        let mut watch = watch(&a.rpc, &NAMES);
+        watch.wait_for("list: a.");
+        let _b = Agent::start("b", &[wire, &format!("-join={}", a.bind)]);
+        watch.wait_for("list: a b.");
+        assert_eq!(watch.output.matches("Serf's wire").count(), warnings, "{}", watch.output);
+    }
+}
+
+#[test]
+fn an_ignored_hangup_stays_ignored() {
+    let a = Agent::start("a", &[]);
+    let script = "kill -HUP $PPID $$; echo list: $(cut -f1).";
+    let mut nohup = command(&["watch", &format!("-rpc-addr={}", a.rpc), "--", "sh", "-c", script]);
+    after("trap '' HUP")(&mut nohup);
+    let mut watch = Running::spawn(nohup);
+    watch.wait_for("list: a.");
+    let _b = Agent::start("b", &[&format!("-join={}", a.bind)]);
+    watch.wait_for("list: a b.");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_command_that_hangs_is_reported() {
+    let a = Agent::start("a", &[]);
+    let mut watch = watch(&a.rpc, &["--", "sleep", "150"]);
+    watch.wait_for("sleep has been running for 30s");
+    watch.signal("TERM");
+    assert_eq!(watch.ended(), Some(0));
 }

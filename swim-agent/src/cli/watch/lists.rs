@@ -1,16 +1,19 @@
 //! Follows the agent's list of live members, through its restarts.
 
+use core::convert::Infallible;
 use core::time::Duration;
 use std::sync::Arc;
 use std::thread;
+use std::time::Instant;
 
 use tokio::sync::watch;
 
+use super::shrinkage::Shrinkage;
 use crate::cli::format::{json_line, render};
 use crate::cli::members::Members;
-use crate::cli::{Failure, complain};
+use crate::cli::{Failure, complain, warn};
 use crate::events::script::line_of;
-use crate::rpc::client::{Client, ClientError, Wanted, Watched};
+use crate::rpc::client::{Client, ClientError, Stream, Wanted, WatchReply, Watched};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Format {
@@ -46,20 +49,24 @@ struct Follower {
     news: watch::Sender<News>,
     /// The doubt that was last reported, unless a list has come since.
     doubt: Option<String>,
+    shrinkage: Shrinkage,
+    has_warned_of_wire: bool,
 }
 
 /// Starts a thread, which runs until the process ends or it has sent an error. There is news at least once a second.
 pub(super) fn follow(address: String, token: String, wanted: Wanted, format: Format) -> watch::Receiver<News> {
     let (news, receiver) = watch::channel(News::Doubt);
-    let mut follower = Follower { wanted, format, news, doubt: None };
+    let mut follower =
+        Follower { wanted, format, news, doubt: None, shrinkage: Shrinkage::default(), has_warned_of_wire: false };
     thread::spawn(move || {
         loop {
-            match follower.listen(&address, &token) {
+            let Err(error) = follower.listen(&address, &token);
+            match error {
                 // The token or a filter is wrong, or the agent does not know the command.
-                error @ (ClientError::Refused(_) | ClientError::Decode(_)) => {
+                ClientError::Refused(_) | ClientError::Decode(_) => {
                     return drop(follower.news.send_replace(News::Error(error.to_string())));
                 }
-                error @ (ClientError::Dial(_) | ClientError::Closed | ClientError::TimedOut) => {
+                ClientError::Dial(_) | ClientError::Closed | ClientError::TimedOut => {
                     follower.note_doubt(format!("it cannot be asked: {error}"));
                 }
             }
@@ -70,18 +77,27 @@ pub(super) fn follow(address: String, token: String, wanted: Wanted, format: For
 }
 
 impl Follower {
-    fn listen(&mut self, address: &str, token: &str) -> ClientError {
-        let connected = Client::connect(address, token).and_then(|it| it.set_patience(PATIENCE).map(|()| it));
-        let mut client = match connected {
-            Ok(client) => client,
-            Err(error) => return error,
-        };
+    fn listen(&mut self, address: &str, token: &str) -> Result<Infallible, ClientError> {
+        let mut client = Client::connect(address, token)?;
+        client.set_patience(PATIENCE)?;
+        self.shrinkage.note_connection();
+        let mut before = Census::take(&mut client)?;
         loop {
-            match client.watch_members(&self.wanted) {
-                Ok(Ok(members)) => self.note_list(members),
-                Ok(Err(doubt)) => self.note_doubt(doubt),
-                Err(error) => return error,
+            let WatchReply { members, is_serfs_wire } = client.watch_members(&self.wanted)?;
+            let after = Census::take(&mut client)?;
+            if (is_serfs_wire || after.has_chosen_serfs_wire) && !self.has_warned_of_wire {
+                self.has_warned_of_wire = true;
+                warn(SERFS_WIRE);
             }
+            match members {
+                Ok(members) if self.wanted.trusts_alone => self.note_list(members),
+                Ok(members) => match self.shrinkage.doubt(Instant::now(), before.live, after.live) {
+                    Some(doubt) => self.note_doubt(doubt),
+                    None => self.note_list(members),
+                },
+                Err(doubt) => self.note_doubt(doubt),
+            }
+            before = after;
             thread::sleep(PACE);
         }
     }
@@ -112,10 +128,30 @@ impl Follower {
     }
 }
 
+/// What the `stats` of an agent of any version tell about its whole cluster.
+struct Census {
+    live: usize,
+    has_chosen_serfs_wire: bool,
+}
+
+impl Census {
+    fn take(client: &mut Client<Box<dyn Stream>>) -> Result<Self, ClientError> {
+        let serf = client.stats()?.remove("serf").unwrap_or_default();
+        let count = |key: &str| serf.get(key).and_then(|text| text.parse::<usize>().ok()).unwrap_or(0);
+        Ok(Self {
+            live: count("members").saturating_sub(count("failed")).saturating_sub(count("left")),
+            has_chosen_serfs_wire: serf.get("wire").is_some_and(|wire| wire == "serf"),
+        })
+    }
+}
+
 fn line(Watched { member, .. }: &Watched) -> Option<String> {
     let tags = Vec::from_iter(member.tags.iter().map(|(key, value)| (key.as_str(), value.as_str())));
     String::from_utf8(line_of(member.name.as_bytes(), member.address?.ip(), &tags)).ok()
 }
+
+const SERFS_WIRE: &str = "on Serf's wire, an agent that is cut off declares the others failed one by one, so a list of \
+    live members shrinks. A list with -status='alive|failed' does not. See also 'swim wire'.";
 
 /// The pause between two lists. So a deploy causes at most four runs a second.
 const PACE: Duration = Duration::from_millis(250);

@@ -1,7 +1,9 @@
 //! The command `watch`. `lists.rs` follows the agent, and `runs.rs` runs the user's command with each list.
+//! `shrinkage.rs` doubts an agent that has come back without its cluster.
 
 mod lists;
 mod runs;
+mod shrinkage;
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, stdout};
@@ -41,7 +43,7 @@ Example:  watch -tag role=web -- ./update-servers",
             name: "alone",
             kind: Kind::Bool,
             hint: "",
-            help: "Pass on the list even if the agent has lost all other members.",
+            help: "Pass on the list even if the agent has lost all other members, or has\ncome back from a restart with half of them or fewer.",
         },
         FORMAT,
         filter("name", "=<regexp>", "Only members whose name matches."),
@@ -74,7 +76,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let failed = |error| Failure::Message(format!("Error watching members: {}", io_text(&error)));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
     runtime.block_on(async {
-        let mut signals = Signals::new().map_err(failed)?;
+        let mut signals = Signals::respecting_nohup().map_err(failed)?;
         let news = lists::follow(address(parsed), token(parsed), wanted, format);
         match parsed.rest.split_first() {
             Some((program, arguments)) => runs::repeat(program, arguments, news, &mut signals).await,

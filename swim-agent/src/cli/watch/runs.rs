@@ -8,10 +8,10 @@ use swim_tokio::swim_core::Backoff;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use super::lists::News;
-use crate::cli::{Failure, complain};
+use crate::cli::{Failure, complain, warn};
 use crate::io_text::io_text;
 use crate::platform::{Signals, fault, pass_on};
 
@@ -65,9 +65,15 @@ async fn run(program: &str, arguments: &[String], list: &str, signals: &mut Sign
     // A command need not read its input.
     let feeding = tokio::spawn(async move { stdin?.write_all(input.as_bytes()).await.ok() });
     let mut is_ending = false;
+    let began = Instant::now();
+    let mut patience = SLOW;
     let status = loop {
         tokio::select! {
             status = child.wait() => break status,
+            () = sleep_until(began + patience) => {
+                warn(&format!("{program} has been running for {patience:?}. It gets no new list until it has ended."));
+                patience *= 2;
+            }
             signal = signals.next() => {
                 is_ending = true;
                 child.id().inspect(|id| pass_on(signal, *id));
@@ -78,4 +84,6 @@ async fn run(program: &str, arguments: &[String], list: &str, signals: &mut Sign
     status.map(|status| (!is_ending).then_some(status))
 }
 
+/// A run is reported after this time, and whenever its time has doubled.
+const SLOW: Duration = Duration::from_secs(30);
 const PAUSES: Backoff = Backoff::doubling(Duration::from_secs(1), Duration::from_secs(30));

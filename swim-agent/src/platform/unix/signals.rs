@@ -1,6 +1,7 @@
 //! The signals that an agent handles.
 
 use std::io;
+use std::process::Command;
 
 use tokio::signal::unix::{self, SignalKind, signal};
 
@@ -9,13 +10,22 @@ use crate::platform::Signal;
 pub(crate) struct Signals {
     interrupt: unix::Signal,
     terminate: unix::Signal,
-    hangup: unix::Signal,
+    hangup: Option<unix::Signal>,
 }
 
 impl Signals {
     /// Starts to watch for signals. From now on, the watched signals do not end the process, and [`next`](Self::next)
     /// returns them.
     pub(crate) fn new() -> io::Result<Self> {
+        Ok(Self { hangup: Some(signal(SignalKind::hangup())?), ..Self::without_hangup()? })
+    }
+
+    /// Like [`new`](Self::new), but an ignored SIGHUP stays ignored, for child processes too.
+    pub(crate) fn respecting_nohup() -> io::Result<Self> {
+        if is_hangup_ignored() { Self::without_hangup() } else { Self::new() }
+    }
+
+    fn without_hangup() -> io::Result<Self> {
         for ignored in IGNORED {
             // Install a handler that does nothing, instead of ignoring the signal with `SIG_IGN`: child processes would
             // inherit `SIG_IGN`, but they do not inherit handlers.
@@ -24,7 +34,7 @@ impl Signals {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
-            hangup: signal(SignalKind::hangup())?,
+            hangup: None,
         })
     }
 
@@ -32,16 +42,22 @@ impl Signals {
     #[cfg(test)]
     pub(crate) fn none() -> io::Result<Self> {
         let kind = SignalKind::window_change();
-        Ok(Self { interrupt: signal(kind)?, terminate: signal(kind)?, hangup: signal(kind)? })
+        Ok(Self { interrupt: signal(kind)?, terminate: signal(kind)?, hangup: None })
     }
 
     pub(crate) async fn next(&mut self) -> Signal {
         tokio::select! {
             _ = self.interrupt.recv() => Signal::Interrupt,
             _ = self.terminate.recv() => Signal::Terminate,
-            _ = self.hangup.recv() => Signal::Hangup,
+            Some(()) = async { self.hangup.as_mut()?.recv().await } => Signal::Hangup,
         }
     }
+}
+
+/// `sigaction` would need unsafe code. But a child inherits an ignored signal, and so survives it.
+fn is_hangup_ignored() -> bool {
+    let probe = Command::new("/bin/sh").args(["-c", "kill -HUP $$"]).output();
+    probe.is_ok_and(|ended| ended.status.success())
 }
 
 /// Watches for SIGUSR1, which requests a dump of the metrics. By default, this signal would end the process.

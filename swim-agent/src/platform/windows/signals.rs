@@ -23,6 +23,11 @@ impl Signals {
         Ok(Self { ctrl_c: ctrl_c()?, ctrl_break: ctrl_break()?, close: ctrl_close()?, shutdown: ctrl_shutdown()? })
     }
 
+    /// The same as [`new`](Self::new), because there is no SIGHUP.
+    pub(crate) fn respecting_nohup() -> io::Result<Self> {
+        Self::new()
+    }
+
     pub(crate) async fn next(&mut self) -> Signal {
         tokio::select! {
             _ = self.ctrl_c.recv() => Signal::Interrupt,
