@@ -8,6 +8,7 @@ use tracing::warn;
 
 use crate::agent::plan;
 use crate::agent::run::Running;
+use crate::config::table::SETTINGS;
 use crate::config::{Settings, tls};
 use crate::events::handlers::Handler;
 use crate::log::Level;
@@ -88,6 +89,9 @@ impl Running<'_> {
         if tls::fixed(&fresh) != tls::fixed(current) {
             console.say("Warning: changed tls_* settings apply only after a restart");
         }
+        for key in needing_restart(current, &mut fresh) {
+            console.say(&format!("Warning: the changed setting {key} applies only after a restart"));
+        }
         current.leave_on_terminate = fresh.leave_on_terminate;
         current.skip_leave_on_interrupt = fresh.skip_leave_on_interrupt;
         match retry_join {
@@ -125,3 +129,23 @@ impl Running<'_> {
         });
     }
 }
+
+/// The keys of the changed settings that a reload does not apply. Changes neither argument.
+fn needing_restart(current: &mut Settings, fresh: &mut Settings) -> Vec<&'static str> {
+    let fixed = SETTINGS.iter().filter(|setting| !RELOADED.contains(&setting.key));
+    fixed.filter(|setting| (setting.field)(current) != (setting.field)(fresh)).map(|setting| setting.key).collect()
+}
+
+const RELOADED: [&str; 11] = [
+    "event_handlers",
+    "leave_on_terminate",
+    "log_level",
+    "retry_interval",
+    "retry_join",
+    "retry_max_attempts",
+    "role",
+    "seeds_command",
+    "seeds_file",
+    "skip_leave_on_interrupt",
+    "tags",
+];

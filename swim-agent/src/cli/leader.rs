@@ -5,8 +5,9 @@ use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure};
+use crate::cli::{Command, Failure, complain, warn};
 use crate::config::flags::Parsed;
+use crate::platform::outputs_are_one;
 use crate::printable::shown;
 
 pub(crate) const COMMAND: Command = Command {
@@ -18,6 +19,7 @@ Tells who leads an election in which the agent takes part; see its flag
 -election. Exits with 0 and prints the fencing token if this agent leads, with
 2 and the name if another member does, with 3 and the reason if nobody does,
 and with 1 after an error. This is no lock: a failover can skip or repeat a run.
+The reason and the error also go to standard error, so that cron mails them.
 
 Example:  leader cron && ./job",
     flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),
@@ -26,6 +28,19 @@ Example:  leader cron && ./job",
 };
 
 fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
+    let result = ask(parsed);
+    // With JSON, errors go to standard error anyway.
+    if parsed.text("format") != Some("json") {
+        match &result {
+            Err(Failure::Message(text)) => repeat(text),
+            Err(Failure::Usage(text)) => repeat(text),
+            Ok(_) => {}
+        }
+    }
+    result
+}
+
+fn ask(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let [election] = parsed.rest.as_slice() else {
         return Err(Failure::Usage("Exactly one election must be specified."));
     };
@@ -45,9 +60,24 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         // As text, because many readers of JSON round large numbers.
         "token": lead.token.map(|token| token.to_string()),
         "reason": lead.reason,
+        "problem": lead.problem,
+        "voters": lead.voters,
     });
     report(json, &result, &text)?;
+    if lead.leader.is_none() {
+        repeat(&text);
+    }
+    if let Some(problem) = &lead.problem {
+        warn(&format!("in the election '{election}', {problem}."));
+    }
     Ok(ExitCode::from(code))
+}
+
+/// Says on standard error why the job does not run, because `token=$(swim leader cron)` swallows standard output.
+fn repeat(text: &str) {
+    if !outputs_are_one() {
+        complain(text);
+    }
 }
 
 /// A later answer may be from a lease that has ended since.

@@ -19,6 +19,7 @@ pub(crate) struct Setting {
 }
 
 /// A field of [`Settings`], by the kind that says how it is read and merged. Empty, zero and false mean "not set".
+#[derive(PartialEq, Eq)]
 pub(crate) enum Field<'a> {
     Text(&'a mut String),
     /// A text that no error shows.

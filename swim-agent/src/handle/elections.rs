@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use swim_tokio::swim_core::Codec;
+use swim_tokio::swim_core::node::standing::{Electorate, Voter};
+use swim_tokio::swim_core::{Codec, ElectionProblem};
 use swim_tokio::{Cluster, Leader};
 
 use crate::handle::Agent;
@@ -12,7 +13,17 @@ use crate::printable::printable;
 #[derive(Debug, Default)]
 pub(crate) struct Elections(BTreeMap<String, (usize, Leader)>);
 
-/// Who leads an election, as far as this agent knows.
+/// How an election stands, as far as this agent knows.
+#[derive(Debug)]
+pub(crate) struct Election {
+    pub(crate) lead: Lead,
+    /// What is wrong with its settings. It goes on all the same.
+    pub(crate) problem: Option<String>,
+    /// With this agent, in the order of their names.
+    pub(crate) voters: Vec<Voter>,
+}
+
+/// Who leads an election.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Lead {
     /// With its fencing token.
@@ -58,36 +69,65 @@ impl Elections {
 
 impl Agent {
     /// Fails if the agent does not take part in this election.
-    pub(crate) fn lead(&self, election: &str) -> Result<Lead, String> {
-        let Some((size, leader)) = self.elections.0.get(election) else {
-            return Err(format!("this agent takes no part in '{}'; start it with -election", printable(election)));
+    pub(crate) fn election(&self, name: &str) -> Result<Election, String> {
+        let Some((size, handle)) = self.elections.0.get(name) else {
+            return Err(format!("this agent takes no part in '{}'; start it with -election", printable(name)));
         };
-        if let Some(token) = leader.token() {
-            return Ok(Lead::Local(token));
-        }
-        if self.cluster.config().wire.codec == Codec::Serf {
-            return Ok(Lead::Nobody("Serf's wire format has no elections; see 'swim wire'".into()));
-        }
-        let (alive, majority) = (self.cluster.participants(election), size / 2 + 1);
-        if alive < majority {
-            return Ok(Lead::Nobody(format!(
-                "too few participants: {alive} of {size} are there, and it takes {majority}"
-            )));
-        }
-        let own = self.cluster.local().name;
-        Ok(match (leader.name(), leader.problem()) {
-            (Some(name), _) if name != own => Lead::Other(name.to_string()),
-            (_, Some(problem)) => Lead::Nobody(problem.to_string()),
-            (_, None) => Lead::Nobody("an election is under way".into()),
-        })
+        let Electorate { others: mut voters, majority, leader } = self.cluster.electorate(name).unwrap_or_default();
+        let other_leader = leader.filter(|leader| voters.iter().any(|voter| voter.name == *leader && voter.is_alive));
+        voters.push(Voter { name: self.cluster.local().name, is_alive: true, size: Some(*size) });
+        voters.sort_by(|a, b| a.name.cmp(&b.name));
+        let alive = voters.iter().filter(|voter| voter.is_alive).count();
+        // The core counts only those that it has just heard. Among many, that comes and goes, and would reset an alert.
+        let surplus = (alive > *size).then_some(ElectionProblem::TooMany { participants: alive, size: *size });
+        let problem = handle.problem().or(surplus);
+
+        let lead = if let Some(token) = handle.token() {
+            Lead::Local(token)
+        } else if self.cluster.config().wire.codec == Codec::Serf {
+            Lead::Nobody("Serf's wire format has no elections; see 'swim wire'".into())
+        } else if let Some(leader) = other_leader {
+            Lead::Other(leader.to_string())
+        } else if alive < majority {
+            Lead::Nobody(too_few(&voters, alive, *size, majority))
+        } else {
+            Lead::Nobody(problem.as_ref().map_or("an election is under way".into(), ToString::to_string))
+        };
+        let problem = problem.map(|problem| with_remedy(&problem, &voters));
+        Ok(Election { lead, problem, voters })
     }
 
-    /// Who leads each election.
-    pub(crate) fn leads(&self) -> impl Iterator<Item = (&str, Lead)> {
-        self.elections.0.keys().filter_map(|name| Some((name.as_str(), self.lead(name).ok()?)))
+    /// Each election of this agent, with its name.
+    pub(crate) fn all_elections(&self) -> impl Iterator<Item = (&str, Election)> {
+        self.elections.0.keys().filter_map(|name| Some((name.as_str(), self.election(name).ok()?)))
     }
 }
 
+fn too_few(voters: &[Voter], alive: usize, own_size: usize, majority: usize) -> String {
+    let size = voters.iter().filter_map(|voter| voter.size).fold(own_size, usize::max);
+    let text = format!("too few participants: {alive} of {size} are there, and it takes {majority}");
+    let obstacles = voters.iter().filter(|voter| !voter.is_alive && voter.size > Some(own_size));
+    let names = Vec::from_iter(obstacles.take(NAMED_MAX).map(|voter| voter.name.to_string()));
+    if names.is_empty() {
+        return text;
+    }
+    format!("{text}. Failed members still count with their larger size: {}. {FORCE_LEAVE}", names.join(", "))
+}
+
+fn with_remedy(problem: &ElectionProblem, voters: &[Voter]) -> String {
+    if let ElectionProblem::TooMany { .. } = problem {
+        format!("{problem}, so two may lead in a partition. Raise the size, or let fewer take part")
+    } else if let ElectionProblem::Disagreement { member, .. } = problem
+        && voters.iter().any(|voter| voter.name == *member && !voter.is_alive)
+    {
+        format!("{problem}. It has failed, but still counts. {FORCE_LEAVE}")
+    } else {
+        problem.to_string()
+    }
+}
+
+const FORCE_LEAVE: &str = "Run 'swim force-leave' for each member that is gone for good";
+const NAMED_MAX: usize = 20;
 const NAME_LEN_MAX: usize = 128;
 
 #[cfg(test)]

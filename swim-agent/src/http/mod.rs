@@ -55,8 +55,13 @@ pub(crate) async fn answer(agent: Arc<Agent>, request: Request) -> Response {
             "the pages are /, /members, /metrics, /ready, /targets and /leader/NAME",
         );
     };
-    if !matches!(request.method(), "GET" | "HEAD") {
-        return Response::not_allowed();
+    // HAProxy's `option httpchk` asks with OPTIONS, unless it is given a method.
+    let is_check = matches!(page, Page::Ready | Page::Leader(_));
+    match request.method() {
+        "GET" | "HEAD" => {}
+        "OPTIONS" if is_check => {}
+        _ if is_check => return Response::not_allowed_for_check(),
+        _ => return Response::not_allowed(),
     }
     let json = |list: Result<Vec<u8>, String>| match list {
         Ok(json) => Response::ok(JSON, Cow::Owned(json)),
@@ -69,11 +74,11 @@ pub(crate) async fn answer(agent: Arc<Agent>, request: Request) -> Response {
         Page::Script => fixed(JAVASCRIPT, include_str!("page/page.js")),
         Page::Members => json(members::list(&agent, &request).await),
         // Prometheus keeps its targets after an error, but drops those that a list lacks.
-        Page::Targets => match agent.joined().await {
+        Page::Targets => match targets::vouch(&agent, &request).await {
             Ok(()) => json(targets::list(&agent, &request).await),
             Err(reason) => Response::error("503 Service Unavailable", &reason),
         },
-        Page::Leader(election) => match agent.lead(election) {
+        Page::Leader(election) => match agent.election(election).map(|election| election.lead) {
             Ok(Lead::Local(token)) => Response::ok(TEXT, Cow::Owned(format!("{token}\n").into_bytes())),
             Ok(Lead::Other(name)) => Response::error("503 Service Unavailable", &format!("{name} leads")),
             Ok(Lead::Nobody(reason)) => Response::error("503 Service Unavailable", &reason),
@@ -87,10 +92,12 @@ pub(crate) async fn answer(agent: Arc<Agent>, request: Request) -> Response {
             Err(reason) => Response::error("400 Bad Request", &reason),
         },
         Page::Metrics => {
-            let leads = Vec::from_iter(agent.leads());
-            let without_leader = leads.iter().filter(|(_, lead)| matches!(lead, Lead::Nobody(_))).count();
-            let led = Vec::from_iter(leads.iter().map(|(election, lead)| (*election, matches!(lead, Lead::Local(_)))));
-            let text = agent.metrics.exposition(&agent.cluster) + &prometheus::leads(&led, without_leader);
+            let elections = Vec::from_iter(agent.all_elections());
+            let without_leader = elections.iter().filter(|(_, it)| matches!(it.lead, Lead::Nobody(_))).count();
+            let with_problem = elections.iter().filter(|(_, it)| it.problem.is_some()).count();
+            let led = Vec::from_iter(elections.iter().map(|(name, it)| (*name, matches!(it.lead, Lead::Local(_)))));
+            let text =
+                agent.metrics.exposition(&agent.cluster) + &prometheus::leads(&led, without_leader, with_problem);
             Response::ok(TEXT_FORMAT, Cow::Owned(text.into_bytes()))
         }
     }

@@ -142,6 +142,10 @@ impl Response {
         Self { headers, ..Self::error("405 Method Not Allowed", "") }
     }
 
+    pub(super) fn not_allowed_for_check() -> Self {
+        Self { headers: &[PLAIN_TEXT, NO_SNIFFING, "Allow: GET, HEAD, OPTIONS\r\n"], ..Self::not_allowed() }
+    }
+
     fn head(&self, now: Timestamp) -> String {
         let (status, headers, len) = (self.status, self.headers.concat(), self.body.len());
         // A server with a clock must send the date, in this form (RFC 9110, sections 6.6.1 and 5.6.7).

@@ -12,11 +12,23 @@ use crate::http::json::Array;
 use crate::http::members::{bad_filter, expressions};
 use crate::http::request::Request;
 
+/// Fails with the reason if the list may lack healthy members.
+pub(super) async fn vouch(agent: &Agent, request: &Request) -> Result<(), String> {
+    agent.joined().await?;
+    let wants_live = request.parameters(PARAMETERS).is_ok_and(|parameters| parameters.text("status").is_empty());
+    // In a pair, the loss of all others is an ordinary failure.
+    let standing = agent.cluster.standing();
+    if !wants_live || standing.others + standing.lost <= 1 {
+        return Ok(());
+    }
+    agent.doubt(false).await.map_or(Ok(()), Err)
+}
+
 /// Answers a request for the list of targets. Returns an error text if the parameters of the request are wrong.
 ///
 /// Only live members are listed, unless the request has a filter for the status.
 pub(super) async fn list(agent: &Agent, request: &Request) -> Result<Vec<u8>, String> {
-    let parameters = request.parameters(&["name", "port", "role", "status", "tag"])?;
+    let parameters = request.parameters(PARAMETERS)?;
     let wanted = expressions(&parameters, "alive")?;
     let port = match parameters.text("port") {
         "" => None,
@@ -78,6 +90,8 @@ fn labels(member: &MemberInfo) -> BTreeMap<String, String> {
 fn valid_in_label(key: &str) -> String {
     key.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect()
 }
+
+const PARAMETERS: &[&str] = &["name", "port", "role", "status", "tag"];
 
 #[cfg(test)]
 mod tests {

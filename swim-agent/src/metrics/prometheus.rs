@@ -42,10 +42,12 @@ pub(super) fn text(known: &Known, own: &Own) -> String {
     text.0
 }
 
-/// Formats the metrics of the agent's elections: whether it leads each, and how many have no leader.
-pub(crate) fn leads(elections: &[(&str, bool)], without_leader: usize) -> String {
+/// Formats the metrics of the agent's elections: whether it leads each, and how many have no leader or a problem.
+pub(crate) fn leads(elections: &[(&str, bool)], without_leader: usize, with_problem: usize) -> String {
     let mut text = Text::default();
-    let [(leader, leader_help), (vacant, vacant_help)] = ELECTIONS;
+    let [(leader, leader_help), (vacant, vacant_help), (faulty, faulty_help)] = ELECTIONS;
+    text.family(faulty, "gauge", faulty_help);
+    text.value(faulty, "", with_problem);
     text.family(vacant, "gauge", vacant_help);
     text.value(vacant, "", without_leader);
     if !elections.is_empty() {
@@ -79,9 +81,10 @@ fn quoted(value: &str) -> String {
     format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
 }
 
-pub(crate) const ELECTIONS: [(&str, &str); 2] = [
+pub(crate) const ELECTIONS: [(&str, &str); 3] = [
     ("swim_leader", "1 if this agent leads the election."),
     ("swim_elections_without_leader", "Elections of this agent in which it knows no leader."),
+    ("swim_elections_with_problem", "Elections of this agent with too many participants, or whose settings differ."),
 ];
 
 /// Names and descriptions of the metrics that come from the agent, and not from its cluster member.
@@ -136,8 +139,8 @@ mod tests {
     /// An alert must find its series on every agent.
     #[test]
     fn elections_without_a_leader_are_always_counted() {
-        assert!(leads(&[], 0).ends_with("\nswim_elections_without_leader 0\n"));
-        let text = leads(&[("a", false), ("b", true)], 1);
+        assert!(leads(&[], 0, 0).ends_with("\nswim_elections_without_leader 0\n"));
+        let text = leads(&[("a", false), ("b", true)], 1, 0);
         assert!(
             text.contains("\nswim_elections_without_leader 1\n") && text.contains("{election=\"b\"} 1\n"),
             "{text}"

@@ -2,6 +2,7 @@
 
 use core::fmt;
 use core::net::SocketAddr;
+use core::num::NonZeroU64;
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Read, Write};
@@ -236,11 +237,18 @@ impl<S: Read + Write> Client<S> {
 
     pub(crate) fn leader(&mut self, election: &str) -> Result<LeaderReply, ClientError> {
         self.request("leader", Some(Value::map([("Name", Value::text(election))])))?;
-        let mut reply = Fields::new(self.read()?, &["Leader", "Reason", "Token"])?;
+        let mut reply = Fields::new(self.read()?, &["Leader", "Problem", "Reason", "Token", "Voters"])?;
         let given = |text: String| (!text.is_empty()).then_some(text);
         let (leader, reason) = (given(reply.text("Leader")?), given(reply.text("Reason")?));
         let token = reply.value("Token");
-        Ok(LeaderReply { leader, reason, token: if token == Value::Nil { None } else { token.as_unsigned() } })
+        let token = if token == Value::Nil { None } else { token.as_unsigned() };
+        let decode = |entry| {
+            let mut fields = Fields::new(entry, &["Alive", "Name", "Size"])?;
+            let size = NonZeroU64::new(fields.unsigned("Size")?);
+            Ok(Voter { name: fields.text("Name")?, alive: fields.flag("Alive")?, size })
+        };
+        let voters = reply.list("Voters")?.into_iter().map(decode).collect::<Result<_, DecodeError>>()?;
+        Ok(LeaderReply { leader, token, reason, problem: given(reply.text("Problem")?), voters })
     }
 
     /// Waits until the live members may have changed, but not the first time.
@@ -469,6 +477,18 @@ pub(crate) struct LeaderReply {
     pub(crate) token: Option<u64>,
     /// Why nobody does.
     pub(crate) reason: Option<String>,
+    /// What is wrong with the election's settings.
+    pub(crate) problem: Option<String>,
+    /// Empty if the agent is of 0.1.5.
+    pub(crate) voters: Vec<Voter>,
+}
+
+/// A participant of an election. Scripts depend on the names of the fields.
+#[derive(Debug, serde::Serialize)]
+pub(crate) struct Voter {
+    name: String,
+    alive: bool,
+    size: Option<NonZeroU64>,
 }
 
 /// The members to watch.

@@ -3,7 +3,6 @@
 use core::time::Duration;
 use std::sync::{Arc, PoisonError};
 
-use swim_tokio::swim_core::Codec;
 use swim_tokio::swim_core::serf::coordinate::Coordinate;
 use swim_tokio::swim_core::serf::query::{Query, RespondError};
 use swim_tokio::{AnswerError, KeyReport, Keys, KeysError};
@@ -13,7 +12,7 @@ use zeroize::Zeroizing;
 
 use crate::config::key;
 use crate::events::filter::Filter as EventFilter;
-use crate::handle::elections::Lead;
+use crate::handle::elections::{Election, Lead};
 use crate::log::Level;
 use crate::rpc::journals::Collection;
 use crate::rpc::messages::{Fields, KeyReply, member_value};
@@ -378,23 +377,36 @@ impl Session {
             true => cluster.use_native_wire().await.err().map(|error| error.obstacles).unwrap_or_default(),
             false => cluster.wire_obstacles().await,
         };
-        let wire = Value::text(if cluster.config().wire.codec == Codec::Serf { "serf" } else { "native" });
+        let wire = Value::text(self.agent.wire_name());
         let obstacles = Value::map(obstacles.iter().map(|(member, text)| (member.as_bytes(), Value::text(text))));
         self.reply(seq, "", Some(Value::map([("Obstacles", obstacles), ("Wire", wire)]))).await
     }
 
     async fn leader(&mut self, seq: u64) -> Result<(), SessionError> {
         let name = self.fields(&["Name"]).await?.text("Name")?;
-        let (error, lead) = match self.agent.lead(&name) {
-            Ok(lead) => (String::new(), lead),
-            Err(error) => (error, Lead::Nobody(String::new())),
+        let (error, Election { lead, problem, voters }) = match self.agent.election(&name) {
+            Ok(election) => (String::new(), election),
+            Err(error) => (error, Election { lead: Lead::Nobody(String::new()), problem: None, voters: Vec::new() }),
         };
         let (leader, reason, token) = match lead {
             Lead::Local(token) => (self.agent.cluster.local().name.to_string(), String::new(), Value::Unsigned(token)),
             Lead::Other(name) => (name, String::new(), Value::Nil),
             Lead::Nobody(reason) => (String::new(), reason, Value::Nil),
         };
-        let body = [("Leader", Value::text(leader)), ("Reason", Value::text(reason)), ("Token", token)];
+        let voters = voters.iter().map(|voter| {
+            Value::map([
+                ("Alive", Value::Bool(voter.is_alive)),
+                ("Name", Value::text(voter.name.to_string())),
+                ("Size", Value::Unsigned(voter.size.unwrap_or(0) as u64)),
+            ])
+        });
+        let body = [
+            ("Leader", Value::text(leader)),
+            ("Problem", Value::text(problem.unwrap_or_default())),
+            ("Reason", Value::text(reason)),
+            ("Token", token),
+            ("Voters", Value::List(voters.collect())),
+        ];
         self.reply(seq, &error, Some(Value::map(body))).await
     }
 

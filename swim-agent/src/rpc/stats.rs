@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use crate::VERSION;
 use crate::config::tls;
 use crate::handle::Agent;
-use crate::handle::elections::Lead;
+use crate::handle::elections::{Election, Lead};
 use crate::rpc::msgpack::Value;
 
 /// The agent's settings and gauges, in named groups. Each group is a map from strings to strings. Must be called inside
@@ -34,7 +34,7 @@ pub(crate) fn stats(agent: &Agent) -> Value {
         ("serf", serf(agent)),
         ("tags", tags.iter().map(|(key, value)| (key, value.to_owned())).collect()),
     ]);
-    for (election, lead) in agent.leads() {
+    for (election, Election { lead, .. }) in agent.all_elections() {
         let leader = match lead {
             Lead::Local(_) => local.name.to_string(),
             Lead::Other(name) => name,

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Instant;
 
 use crate::metrics::ask;
-use crate::support::{Agent, PATIENCE};
+use crate::support::{Agent, Directory, PATIENCE, Running};
 
 const FLAGS: [&str; 2] = ["-election=cron:3", "-metrics-addr=127.0.0.1:0"];
 
@@ -54,4 +54,72 @@ fn serfs_wire_is_named_as_the_reason() {
     let said = Agent::start("a", &["-election=cron:1", "-wire=serf"]).swim("leader", &["-format=json", "cron"]);
     let document: serde_json::Value = serde_json::from_str(&said.stdout).unwrap();
     assert!(said.code == Some(3) && document["reason"].as_str().unwrap().contains("Serf's wire"), "{said:?}");
+}
+
+#[test]
+fn why_the_job_does_not_run_is_said_once_on_each_output() {
+    let a = Agent::start("a", &FLAGS);
+    for (election, code) in [("cron", 3), ("other", 1)] {
+        let said = a.swim("leader", &[election]);
+        assert!(said.code == Some(code) && said.stderr == said.stdout, "{said:?}");
+        assert_eq!(a.swim("leader", &["-format=json", election]).stderr, said.stdout);
+        let mut on_one_pipe = Running::start(&["leader", &format!("-rpc-addr={}", a.rpc), election]);
+        on_one_pipe.ended();
+        assert_eq!(on_one_pipe.output, said.stdout);
+    }
+}
+
+#[test]
+fn too_many_participants_are_reported_and_still_elect() {
+    let a = Agent::start("a", &["-election=cron:1", FLAGS[1]]);
+    assert_eq!(a.swim_until("leader", &["cron"], |said| said.code == Some(0)).stderr, "");
+    assert!(get(&a, "/metrics").contains("swim_elections_with_problem 0\n"));
+    let _b = Agent::start("b", &["-election=cron:1", &format!("-join={}", a.bind)]);
+    let problem = "2 members take part, but the size is 1";
+    a.swim_until("leader", &["cron"], |said| {
+        let is_served =
+            get(&a, "/metrics").contains("swim_elections_with_problem 1\n");
+        matches!(said.code, Some(0 | 2)) && said.stderr.contains(problem) && is_served
+    });
+}
+
+#[test]
+fn a_failed_member_with_a_larger_size_is_named_until_it_is_removed() {
+    let a = Agent::start("a", &FLAGS);
+    let join = format!("-join={}", a.bind);
+    let spare = Agent::start("spare", &["-election=cron:5", &join]);
+    let agents = [a, Agent::start("b", &[FLAGS[0], FLAGS[1], &join])];
+    for agent in &agents {
+        agent.swim_until("leader", &["cron"], |said| said.stderr.contains("spare has other settings"));
+    }
+    drop(spare);
+    for agent in &agents {
+        let said = agent.swim_until("leader", &["-format=json", "cron"], |said| said.stdout.contains("2 of 5"));
+        let document: serde_json::Value = serde_json::from_str(&said.stdout).unwrap();
+        assert!(document["reason"].as_str().unwrap().contains("spare. Run 'swim force-leave'"), "{said:?}");
+        assert_eq!(document["voters"][2], serde_json::json!({"name": "spare", "alive": false, "size": 5}));
+    }
+    agents[0].swim("force-leave", &["spare"]);
+    settled(&agents);
+}
+
+#[test]
+fn the_default_check_of_haproxy_is_answered() {
+    let a = Agent::start("a", &["-dev", "-election=own:1", FLAGS[0], FLAGS[1]]);
+    let check = |path: &str| ask(a.banner("Metrics"), &format!("OPTIONS {path} HTTP/1.0\r\n\r\n"));
+    assert!(check("/leader/cron").starts_with("HTTP/1.1 503"));
+    assert!(check("/ready").starts_with("HTTP/1.1 200"));
+    a.swim_until("leader", &["own"], |_| check("/leader/own").starts_with("HTTP/1.1 200"));
+}
+
+#[test]
+fn a_reload_names_what_needs_a_restart() {
+    let directory = Directory::new("reload");
+    let mut a = Agent::start("a", &["-config-file", &directory.write("a.json", r#"{"broadcast_timeout": "1ms"}"#)]);
+    let changed = r#"{"broadcast_timeout": "1ms", "elections": ["cron:3"], "rpc_auth": "secret", "tags": {"a": "b"}}"#;
+    directory.write("a.json", changed);
+    a.signal("HUP");
+    a.wait_for("setting elections applies only after a restart");
+    a.wait_for("setting rpc_auth applies only after a restart");
+    assert!(a.output.matches("after a restart").count() == 2 && !a.output.contains("secret"), "{}", a.output);
 }

@@ -373,7 +373,7 @@ impl Agent {
     }
 
     /// Runs a command against this agent again and again until `enough` accepts the result, and returns that result.
-    fn swim_until(&self, name: &str, arguments: &[&str], enough: impl Fn(&Finished) -> bool) -> Finished {
+    pub(crate) fn swim_until(&self, name: &str, arguments: &[&str], enough: impl Fn(&Finished) -> bool) -> Finished {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let finished = self.swim(name, arguments);

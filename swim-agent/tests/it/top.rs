@@ -105,3 +105,11 @@ fn silence_is_seen() {
     assert_eq!(agent.swim("event", &["awake"]).code, Some(0));
     top.wait_for("awake");
 }
+
+#[test]
+fn the_problem_of_an_election_is_seen() {
+    let a = Agent::start("a", &["-election=cron:1"]);
+    let _b = Agent::start("b", &["-election=cron:1", &format!("-join={}", a.bind)]);
+    a.swim_until("leader", &["cron"], |said| said.stderr.contains("two may lead in a partition"));
+    top(&a.rpc).wait_for("partition");
+}

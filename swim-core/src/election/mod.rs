@@ -64,6 +64,28 @@ impl Leadership {
     }
 }
 
+/// For the agent: who takes part in an election, as far as a node knows.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Electorate {
+    /// The other participants, in the order of their names.
+    pub others: Vec<Voter>,
+    /// The votes that a leader needs, with its own.
+    pub majority: usize,
+    /// The member that has this node's vote, if it has a majority.
+    pub leader: Option<Name>,
+}
+
+/// For the agent: a participant of an election.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Voter {
+    pub name: Name,
+    pub is_alive: bool,
+    /// The size that it was given, if it has told that.
+    pub size: Option<usize>,
+}
+
 /// The elections in which a node takes part.
 #[derive(Debug)]
 pub(crate) struct Elections {
@@ -185,9 +207,18 @@ impl Elections {
         self.by_name.get(name).map(|participation| &participation.leadership)
     }
 
-    /// The other members that have taken part in an election, alive or not.
-    pub(crate) fn participants(&self, name: &[u8]) -> impl Iterator<Item = &Name> {
-        self.by_name.get(name).into_iter().flat_map(|it| it.election.participants.known.keys())
+    pub(crate) fn electorate(&self, now: Instant, name: &[u8], is_alive: impl Fn(&Name) -> bool) -> Option<Electorate> {
+        let election = &self.by_name.get(name)?.election;
+        let others = election.participants.known.iter().map(|(name, participant)| Voter {
+            name: name.clone(),
+            is_alive: is_alive(name),
+            size: participant.terms.map(|terms| terms.size),
+        });
+        Some(Electorate {
+            others: others.collect(),
+            majority: election.participants.votes_needed(now) + 1,
+            leader: election.leader(now).cloned(),
+        })
     }
 
     /// Takes a new reading of the system's clock, which says that we may have `slept`.

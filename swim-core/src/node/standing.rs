@@ -1,12 +1,19 @@
 //! What the agent needs to know to tell whether its list of members can be trusted.
 
+use core::net::SocketAddr;
+
+pub use crate::election::{Electorate, Voter};
+use crate::ids::Name;
 use crate::node::Node;
+use crate::time::Instant;
 
 /// How a node stands with its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Standing {
     /// The number of other live members.
     pub others: usize,
+    /// The number of members that have failed, with those that are reaped but still looked for.
+    pub lost: usize,
     /// Whether nobody has answered for the stall tolerance.
     pub is_isolated: bool,
     /// Whether it knows of members that have failed, or that it has not met since it read its snapshot.
@@ -27,6 +34,7 @@ impl Node {
         let is_stranger = |address: &&_| core.swim.member_at(&core.roster, **address).is_none();
         Standing {
             others: core.swim.active(),
+            lost: core.serf.records().failed().len() + core.serf.healer.missing(),
             is_isolated: core.swim.is_isolated(),
             misses_members: is_rejoining || core.serf.healer.misses_any() || !core.serf.records().failed().is_empty(),
             is_rejoining,
@@ -35,11 +43,16 @@ impl Node {
         }
     }
 
-    /// How many live members are known to take part in an election, this one included.
+    /// `None` if this node takes no part in the election.
     #[doc(hidden)]
-    pub fn participants(&self, election: &str) -> usize {
+    pub fn electorate(&self, now: Instant, election: &str) -> Option<Electorate> {
         let core = &self.core;
-        let is_alive = |name: &[u8]| core.roster.find(name).is_some_and(|id| core.swim.is_active(id));
-        1 + core.elections.participants(election.as_bytes()).filter(|name| is_alive(name.as_bytes())).count()
+        let is_alive = |name: &Name| core.roster.find(name.as_bytes()).is_some_and(|id| core.swim.is_active(id));
+        core.elections.electorate(now, election.as_bytes(), is_alive)
+    }
+
+    #[doc(hidden)]
+    pub fn is_seed(&self, address: SocketAddr) -> bool {
+        self.core.serf.healer.seeds.contains(address)
     }
 }

@@ -103,10 +103,11 @@ impl<R: Runtime> Cluster<R> {
         self.shared().read(swim_core::Node::standing)
     }
 
-    /// For the agent: how many live members are known to take part in an election, this one included.
+    /// For the agent. `None` if this member takes no part in the election.
     #[doc(hidden)]
-    pub fn participants(&self, election: &str) -> usize {
-        self.shared().read(|node| node.participants(election))
+    pub fn electorate(&self, election: &str) -> Option<swim_core::node::standing::Electorate> {
+        let now = self.now();
+        self.shared().read(|node| node.electorate(now, election))
     }
 
     /// Whether all that this member has accepted is sent and acknowledged. After [`shutdown`](Self::shutdown), `false`

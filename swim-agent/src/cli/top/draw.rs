@@ -42,7 +42,7 @@ impl Areas {
         let header = match whole.height {
             0..4 => 0,
             4..12 => 1,
-            _ => 3,
+            _ => 3 + state.election_problems().take(PROBLEMS_MAX).count() as u16,
         };
         // The footer contains the filter. While the user types a filter, show the footer even in very small windows.
         let footer = u16::from(whole.height >= 8 || (state.is_editing() && whole.height > 1));
@@ -103,7 +103,11 @@ fn header<'a>(state: &State, area: Rect) -> Vec<Line<'a>> {
         ("queries", "query_queue"),
     ];
     let gauges = gauges.iter().filter_map(|(label, key)| Some(format!("{label} {}", stat("serf", key)?)));
-    vec![Line::from(first), Line::from(second), Line::from(gauges.collect::<Vec<_>>().join("  "))]
+    let mut lines = vec![Line::from(first), Line::from(second), Line::from(gauges.collect::<Vec<_>>().join("  "))];
+    for (election, problem) in state.election_problems() {
+        lines.push(Line::styled(printable(&format!("{election}: {problem}")), ALARM));
+    }
+    lines
 }
 
 /// The reason why the rest of the screen may be outdated, if there is one: the connection is lost, the agent does not
@@ -366,6 +370,8 @@ const EVENT_STYLES: &[(&str, Style)] = &[
     ("query", Style::new().fg(Color::Magenta)),
 ];
 
+/// Maximum number of lines for the problems of elections.
+const PROBLEMS_MAX: usize = 3;
 const EVENTS_HEIGHT_MAX: u16 = 15;
 /// Width of the column for round-trip times, enough for `12345.678 ms`.
 const RTT_WIDTH: usize = 12;

@@ -128,7 +128,8 @@ impl Session {
         loop {
             if self.stats_due <= Instant::now() {
                 self.stats_due = Instant::now() + STATS_EVERY;
-                let stats = allowed(self.client.stats())?.unwrap_or_else(Stats::new);
+                let mut stats = allowed(self.client.stats())?.unwrap_or_else(Stats::new);
+                add_election_problems(&mut self.client, &mut stats)?;
                 let name = stats.get("agent").and_then(|agent| agent.get("name"));
                 self.own_name = name.cloned().unwrap_or_default();
                 news.send(News::Stats(stats))?;
@@ -197,6 +198,18 @@ fn allowed<T>(answer: Result<T, ClientError>) -> Result<Option<T>, ClientError> 
         Err(ClientError::Refused(_)) => Ok(None),
         Err(error) => Err(error),
     }
+}
+
+/// The agent leaves these texts out of its `stats`, because scripts search `swim info` for words such as "members".
+fn add_election_problems(client: &mut Client<Box<dyn Stream>>, stats: &mut Stats) -> Result<(), ClientError> {
+    let mut problems = BTreeMap::new();
+    for election in stats.get("leaders").into_iter().flat_map(BTreeMap::keys) {
+        if let Some(problem) = client.leader(election)?.problem {
+            problems.insert(election.clone(), problem);
+        }
+    }
+    stats.insert("election_problems".to_owned(), problems);
+    Ok(())
 }
 
 const STATS_EVERY: Duration = Duration::from_secs(1);

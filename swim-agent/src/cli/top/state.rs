@@ -291,6 +291,11 @@ impl State {
         self.shown().stats.get("leaders").into_iter().flatten()
     }
 
+    /// The elections that are set up wrongly, each with its problem.
+    pub(super) fn election_problems(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.shown().stats.get("election_problems").into_iter().flatten()
+    }
+
     /// Whether the agent's `stats` list this member under `key`, for example under `degraded`.
     pub(super) fn is_listed(&self, key: &str, row: &Row) -> bool {
         self.stat("serf", key).is_some_and(|names| names.split(", ").any(|name| name == row.member.name))

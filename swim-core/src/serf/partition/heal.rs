@@ -293,6 +293,10 @@ impl Healer {
         !self.remembered.is_empty()
     }
 
+    pub(crate) fn missing(&self) -> usize {
+        self.remembered.len()
+    }
+
     pub(crate) fn forget_remembered(&mut self) {
         self.remembered.clear();
     }
