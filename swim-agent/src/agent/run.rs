@@ -36,8 +36,10 @@ use crate::events::values::Told;
 use crate::events::{AgentEvent, Events, Source, StreamItem};
 use crate::handle::elections::Elections;
 use crate::handle::files::write_keyring;
+use crate::handle::known_doubt::Unjoined;
 use crate::handle::ready::{Outcome, Readiness};
 use crate::handle::tags::TagsFile;
+use crate::handle::timeline::Timeline;
 use crate::handle::values::ValuesFile;
 use crate::handle::{Agent, Exit, failure};
 use crate::http::{self, server};
@@ -172,6 +174,8 @@ impl<'a> Running<'a> {
             readiness: Readiness::new(before_joining(launch, &settings)),
             tags_file: TagsFile::new(&settings.tags_file),
             values_file,
+            timeline: Timeline::default(),
+            unjoined: Unjoined::new(&before_joining(launch, &settings)),
             chooses_wire: settings.wire == "auto",
             exits,
         });
@@ -179,6 +183,8 @@ impl<'a> Running<'a> {
         let awaiting = Arc::clone(&agent);
         tokio::spawn(async move { awaiting.await_readiness().await });
         if let Some(listener) = metrics_listener {
+            agent.timeline.start(Instant::now().into_std(), agent.cluster.local().name);
+            tokio::spawn(Arc::clone(&agent).follow_join());
             let agent = Arc::clone(&agent);
             tokio::spawn(server::serve(listener, move |request| http::answer(Arc::clone(&agent), request)));
         }
@@ -448,6 +454,7 @@ async fn watch_events(mut events: Events<impl Source>, handlers: Handlers, agent
                     tell(&agent, &handlers, Arc::new(AgentEvent::Missed { count, origin: None }));
                     let members = agent.cluster.members();
                     handlers.catch_up(&members);
+                    agent.timeline.catch_up(Instant::now().into_std(), &members);
                     for owner in &members {
                         owner.values.iter().for_each(|(key, _)| told.note(&owner.name, key, true));
                     }
@@ -496,7 +503,10 @@ fn tell(agent: &Agent, handlers: &Handlers, event: Arc<AgentEvent>) {
     let Some(event) = handlers.take_repeats(event) else { return };
     let line = || format!("Received event: {}", event.describe());
     match &*event {
-        AgentEvent::Members { .. } | AgentEvent::Restart(_) => info!(target: "agent", "{}", line()),
+        AgentEvent::Members { .. } | AgentEvent::Restart(_) => {
+            info!(target: "agent", "{}", line());
+            agent.timeline.note(Instant::now().into_std(), &event);
+        }
         AgentEvent::User { name, .. } => {
             RECEIVED.say(line);
             agent.metrics.user_event(name);

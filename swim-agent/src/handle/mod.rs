@@ -2,13 +2,15 @@
 //! its metrics.
 //!
 //! `files`, `tags` and `values` store tags, values and keys, and `failure` formats errors as Serf does. `ready` tells
-//! whether the agent has joined, and `elections` who leads.
+//! whether the agent has joined, `elections` who leads, and `timeline` what has happened to the members.
 
 pub(crate) mod elections;
 pub(crate) mod failure;
 pub(crate) mod files;
+pub(crate) mod known_doubt;
 pub(crate) mod ready;
 pub(crate) mod tags;
+pub(crate) mod timeline;
 pub(crate) mod values;
 
 use core::time::Duration;
@@ -31,8 +33,10 @@ use crate::discovery::srv::{Expanded, Services};
 use crate::events::handlers::Handler;
 use crate::events::streams::Streams;
 use crate::handle::elections::Elections;
+use crate::handle::known_doubt::Unjoined;
 use crate::handle::ready::{Outcome, Readiness, Seed, is_first};
 use crate::handle::tags::TagsFile;
+use crate::handle::timeline::Timeline;
 use crate::handle::values::ValuesFile;
 use crate::log::history::History;
 use crate::metrics::Metrics;
@@ -54,6 +58,9 @@ pub(crate) struct Agent {
     pub(crate) seeds: Seeds,
     pub(crate) readiness: Readiness,
     pub(crate) elections: Elections,
+    /// Stays empty unless the agent serves its page.
+    pub(crate) timeline: Timeline,
+    pub(crate) unjoined: Unjoined,
     pub(crate) tags_file: TagsFile,
     pub(crate) values_file: ValuesFile,
     /// Whether the agent chooses the wire format itself, because the setting `wire` is `auto` (the default).
@@ -105,6 +112,8 @@ impl Agent {
             seeds: Seeds::default(),
             readiness: Readiness::new(Outcome::NoSeeds),
             elections: Elections::default(),
+            timeline: Timeline::default(),
+            unjoined: Unjoined::default(),
             tags_file: TagsFile::default(),
             values_file: ValuesFile::default(),
             chooses_wire,

@@ -2,12 +2,14 @@
 //! people.
 //!
 //! `server` speaks HTTP, and `request` parses the requests of its clients. `members` answers with a list for programs,
-//! and `targets` with one for Prometheus; `json` formats both lists. The folder `page` has the page for people.
+//! and `targets` with one for Prometheus; `json` formats both lists. The folder `page` has the page for people,
+//! and `status` what that shows besides the members.
 
 mod json;
 mod members;
 mod request;
 pub(crate) mod server;
+mod status;
 mod targets;
 
 use std::borrow::Cow;
@@ -21,10 +23,12 @@ use crate::handle::elections::Lead;
 use crate::metrics::prometheus;
 
 enum Page<'a> {
-    /// The page for people. Its script reads `/members` at intervals.
+    /// The page for people. Its script reads `/members` and `/status` at intervals.
     Home,
     Style,
-    Script,
+    /// With its text.
+    Script(&'static str),
+    Status,
     Members,
     Metrics,
     Ready,
@@ -38,7 +42,10 @@ impl<'a> Page<'a> {
         Some(match path {
             "/" => Self::Home,
             "/page.css" => Self::Style,
-            "/page.js" => Self::Script,
+            "/page.js" => Self::Script(include_str!("page/page.js")),
+            "/text.js" => Self::Script(include_str!("page/text.js")),
+            "/timeline.js" => Self::Script(include_str!("page/timeline.js")),
+            "/status" => Self::Status,
             "/members" => Self::Members,
             "/metrics" => Self::Metrics,
             "/ready" => Self::Ready,
@@ -71,7 +78,11 @@ pub(crate) async fn answer(agent: Arc<Agent>, request: Request) -> Response {
     match page {
         Page::Home => fixed(HTML, include_str!("page/index.html")),
         Page::Style => fixed(CSS, include_str!("page/page.css")),
-        Page::Script => fixed(JAVASCRIPT, include_str!("page/page.js")),
+        Page::Script(text) => fixed(JAVASCRIPT, text),
+        Page::Status => match status::document(&agent).await {
+            Some(document) => json(Ok(document)),
+            None => Response::error("503 Service Unavailable", "the agent ends"),
+        },
         Page::Members => json(members::list(&agent, &request).await),
         // Prometheus keeps its targets after an error, but drops those that a list lacks.
         Page::Targets => match targets::vouch(&agent, &request).await {
@@ -169,6 +180,9 @@ mod tests {
             ("GET /",                              "200 OK",                 "text/html; charset=utf-8"),
             ("GET /page.css",                      "200 OK",                 "text/css; charset=utf-8"),
             ("GET /page.js",                       "200 OK",                 "text/javascript; charset=utf-8"),
+            ("GET /text.js",                       "200 OK",                 "text/javascript; charset=utf-8"),
+            ("GET /timeline.js",                   "200 OK",                 "text/javascript; charset=utf-8"),
+            ("GET /status",                        "200 OK",                 "application/json"),
             ("GET /members",                       "200 OK",                 "application/json"),
             ("HEAD http://a.example:1/members",    "200 OK",                 "application/json"),
             ("GET /members?status=alive%7Cfailed", "200 OK",                 "application/json"),
@@ -302,15 +316,17 @@ mod tests {
     /// The page loads nothing from other servers, and contains nothing that its own security policy forbids.
     #[test]
     fn the_page_needs_nobody_else() {
-        let (html, css, script) =
-            (include_str!("page/index.html"), include_str!("page/page.css"), include_str!("page/page.js"));
+        let html = include_str!("page/index.html");
+        let css = include_str!("page/page.css");
+        let script =
+            concat!(include_str!("page/text.js"), include_str!("page/timeline.js"), include_str!("page/page.js"));
         for text in [html, css, script] {
             for foreign in ["https:", "src=\"/", "href=\"/", "url(", "@import", "import "] {
                 assert!(!text.contains(foreign), "{foreign}");
             }
         }
         assert!(!html.contains("<style") && !html.contains("style=") && !html.contains("onclick"));
-        assert_eq!(html.matches("<script").count(), html.matches("<script src=\"page.js\"").count());
+        assert_eq!(html.matches("<script").count(), html.matches("<script src=").count());
         for markup in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval(", "setAttribute"] {
             assert!(!script.contains(markup), "{markup}");
         }

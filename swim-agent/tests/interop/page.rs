@@ -13,9 +13,32 @@ fn members_are_shown_as_text() {
     let a = Agent::start(Kind::Swim, "a", &["-metrics-addr={ip}:9100", &format!("-tag=note={markup}")]);
     let b = Agent::start(Kind::Swim, markup, &["-tag=role=web"]);
     b.join(&a);
-    let profile = std::env::temp_dir().join(format!("swim-interop-browser-{}", std::process::id()));
-    let address = format!("http://{}:9100/", a.bind().ip());
-    wait_until("the page shows both members", secs(60), || {
+    let text = markup.replace('<', "&lt;").replace('>', "&gt;");
+    let name = format!("<td class=\"name\">{text}</td>");
+    wait_for_page(
+        &a,
+        &["<td class=\"name\">a</td>", &name, &format!("<span>note={text}</span>"), "<span>role=web</span>"],
+    );
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn a_failure_has_a_lane_and_a_quoted_command() {
+    let a = Agent::start(Kind::Swim, "a", &["-metrics-addr={ip}:9100", "-election=cron:3"]);
+    let mut b = Agent::start(Kind::Swim, "it's <img> $HOME", &[]);
+    b.join(&a);
+    wait_for_page(&a, &["2 alive", "Nobody leads", "not encrypted", "≥ "]);
+    b.kill();
+    let command = r"<code>swim why 'it'\''s &lt;img&gt; $HOME'</code></div>";
+    wait_for_page(&a, &["This agent doubts its list", "1 member has changed", "<i class=\"failed\" ", command]);
+}
+
+/// Waits until the agent's page has all these pieces of HTML.
+fn wait_for_page(agent: &Agent, pieces: &[&str]) {
+    let ip = agent.bind().ip();
+    let profile = std::env::temp_dir().join(format!("swim-interop-browser-{}-{ip}", std::process::id()));
+    let address = format!("http://{ip}:9100/");
+    wait_until("the page has all pieces", secs(60), || {
         let _ = fs::remove_dir_all(&profile);
         let printed = Command::new("chromium")
             .args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--no-sandbox"])
@@ -28,15 +51,8 @@ fn members_are_shown_as_text() {
             .output()
             .expect("chromium is in the PATH (Debian: apt-get install -y chromium)");
         let page = String::from_utf8_lossy(&printed.stdout).into_owned();
-        let text = markup.replace('<', "&lt;").replace('>', "&gt;");
-        let cells = [
-            "<td class=\"name\">a</td>".to_owned(),
-            format!("<td class=\"name\">{text}</td>"),
-            format!("<span>note={text}</span>"),
-            "<span>role=web</span>".to_owned(),
-        ];
         assert!(!page.contains("<img"), "{page}");
-        if cells.iter().all(|cell| page.contains(cell)) { Ok(()) } else { Err(page) }
+        if pieces.iter().all(|piece| page.contains(piece)) { Ok(()) } else { Err(page) }
     });
     let _ = fs::remove_dir_all(&profile);
 }

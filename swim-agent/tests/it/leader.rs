@@ -78,7 +78,7 @@ fn too_many_participants_are_reported_and_still_elect() {
     let problem = "2 members take part, but the size is 1";
     a.swim_until("leader", &["cron"], |said| {
         let is_served =
-            get(&a, "/metrics").contains("swim_elections_with_problem 1\n");
+            get(&a, "/metrics").contains("swim_elections_with_problem 1\n") && get(&a, "/status").contains(problem);
         matches!(said.code, Some(0 | 2)) && said.stderr.contains(problem) && is_served
     });
 }

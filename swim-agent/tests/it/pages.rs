@@ -139,3 +139,40 @@ fn there_are_no_targets_before_the_join() {
     assert_eq!(b.swim("ready", &["-timeout=1m"]).code, Some(0));
     assert_eq!(get(b.banner("Metrics"), "/targets?port=80").as_array().unwrap().len(), 2);
 }
+
+#[test]
+fn an_agent_that_may_be_cut_off_gives_no_targets_unless_it_was_one_of_a_pair() {
+    for (names, status) in [(&["b"][..], "HTTP/1.1 200"), (&["b", "c"], "HTTP/1.1 503")] {
+        let a = Agent::start("a", &["-metrics-addr=127.0.0.1:0"]);
+        let others = Vec::from_iter(names.iter().map(|name| Agent::start(name, &["-join", &a.bind.to_string()])));
+        a.members_until(|members| members.matches("alive").count() == names.len() + 1);
+        drop(others);
+        a.members_until(|members| members.matches("failed").count() == names.len());
+        let address = a.banner("Metrics");
+        let answer = ask(address, "GET /targets HTTP/1.0\r\n\r\n");
+        assert!(answer.starts_with(status), "{answer}");
+        assert_eq!(get(address, "/targets?status=failed").as_array().unwrap().len(), names.len());
+    }
+}
+
+#[test]
+fn the_status_has_the_doubt_and_the_changes_but_no_payloads() {
+    let seed = reserved();
+    let a = Agent::start("a", &["-metrics-addr=127.0.0.1:0", &format!("-retry-join={seed}"), "-retry-interval=1s"]);
+    let address = a.banner("Metrics");
+    get_until(address, "/status", |status| status["doubt"].to_string().contains("its last join has failed"));
+    let b = Agent::start("b", &[&format!("-bind={seed}"), "-zone=east"]);
+    get_until(address, "/status", |status| {
+        status["doubt"].is_null() && status["timeline"]["members"][1]["name"] == "b"
+    });
+    a.swim("set", &["key", "secret"]);
+    a.swim("event", &["-coalesce=false", "deploy", "secret"]);
+    drop(b);
+    let status = get_until(address, "/status", |status| {
+        status["timeline"]["members"][1]["status"] == "failed" && status["doubt"].to_string().contains("cut off")
+    });
+    let change = status["timeline"]["changes"].as_array().unwrap().last().unwrap();
+    assert_eq!(["name", "zone", "from", "to"].map(|key| &change[key]), ["b", "east", "alive", "failed"]);
+    assert_eq!([&status["wire"], &status["encryption"]], ["native", "none"]);
+    assert!(!status.to_string().contains("secret"), "{status}");
+}

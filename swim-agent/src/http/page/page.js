@@ -1,6 +1,4 @@
 // Shows the members of the cluster as the agent sees them, and asks for them again every two seconds.
-//
-// Names and tags come from the network. They are only ever set as text, never as markup.
 "use strict";
 
 /** Shortest pause between an answer and the next request, in milliseconds. */
@@ -13,8 +11,14 @@ const OLD_AFTER = 5000;
 const ROWS_MAX = 2000;
 /** Every status, in the order of "Problems first". */
 const STATUSES = ["failed", "silent", "degraded", "leaving", "alive", "left"];
+const WIRES = { native: "native wire", serf: "Serf's wire" };
+const ENCRYPTIONS = {
+  tls: "encrypted with TLS",
+  key: "encrypted with a key",
+  optional: "still accepts unencrypted traffic",
+  none: "not encrypted",
+};
 
-const find = (selector) => document.querySelector(selector);
 const [search, order, notice, table, rows] = ["#search", "#order", "#notice", "table", "tbody"].map(find);
 
 /** The last answer of the agent, and when it came. */
@@ -22,12 +26,6 @@ let list = null;
 let listed = 0;
 /** Why the last request failed. Empty if it did not. */
 let failure = "";
-
-/** Escapes characters that are invisible or change the direction of the text, as `swim members` does on a terminal. */
-function printable(text) {
-  const hidden = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\u115f\u1160\u3164]/gu;
-  return text.replace(hidden, (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
-}
 
 /** The status to show. As in `swim top`, what is wrong with a live member takes the place of "alive". */
 function statusOf(member) {
@@ -41,66 +39,100 @@ function roundTrip(member) {
   return `${member.rtt_ms.toFixed(member.rtt_ms < 10 ? 2 : 0)} ms`;
 }
 
-/** Changes a text only if it differs. Otherwise, each update would undo the reader's selection of the text. */
-function setText(element, text) {
-  if (element.textContent !== text) element.textContent = text;
+/** For how long a member has had its status. Empty for one that the timeline lacks, such as "silent". */
+function fillSince(cell, member) {
+  const spell = list.spells.get(member.name);
+  const isKnown = spell?.status === member.shown;
+  setText(cell, isKnown ? `${spell.exact ? "" : "≥ "}${duration(spell.age_ms)}` : "");
+  cell.title = isKnown ? `Since ${calendar.format(listed - spell.age_ms)}${spell.exact ? "" : " or earlier"}` : "";
 }
 
 function makeRow() {
-  const row = document.createElement("tr");
-  for (const column of ["name", "status", "rtt", "address", "tags"]) row.insertCell().className = column;
-  return row;
+  const columns = ["name", "status", "since", "rtt", "address", "zone"].map((column) => make("td", column));
+  return make("tr", "", ...columns, make("td", "tags", make("div"), make("code")));
 }
 
 function fillRow(row, member) {
-  const [name, status, rtt, address, tags] = row.cells;
+  const [name, status, since, rtt, address, zone, last] = row.cells;
+  const [tags, command] = last.children;
   row.dataset.status = member.shown;
   setText(name, printable(member.name));
   setText(status, member.shown);
+  fillSince(since, member);
   setText(rtt, roundTrip(member));
   setText(address, member.addr);
+  setText(zone, printable(member.zone ?? ""));
   const texts = Object.entries(member.tags).map(([key, value]) => printable(`${key}=${value}`));
-  while (tags.childElementCount > texts.length) tags.lastElementChild.remove();
-  while (tags.childElementCount < texts.length) tags.append(document.createElement("span"));
-  texts.forEach((text, index) => setText(tags.children[index], text));
+  setChildren(tags, texts, () => make("span"), setText);
+  setText(command, member.status === "failed" ? whyCommand(member.name) : "");
 }
 
-const names = new Intl.Collator("en", { numeric: true });
 const orders = {
   status: (a, b) => STATUSES.indexOf(a.shown) - STATUSES.indexOf(b.shown),
   name: () => 0,
   rtt: (a, b) => (b.rtt_ms ?? -1) - (a.rtt_ms ?? -1),
 };
 
-/** The members that contain every word of the search, in the chosen order. */
+/** Whether a member, or a change of one, contains every word of the search. */
+function isSought({ name, addr, shown, zone, tags = {} }) {
+  const text = [name, addr, shown, zone, ...Object.entries(tags).map((tag) => tag.join("="))].join("\n").toLowerCase();
+  const words = search.value.toLowerCase().split(/\s+/);
+  return words.every((word) => text.includes(word));
+}
+
+/** The members that the search finds, in the chosen order. */
 function selected() {
-  const words = search.value.toLowerCase().split(/\s+/).filter(Boolean);
-  const text = ({ name, addr, shown, tags }) =>
-    [name, addr, shown, ...Object.entries(tags).map((tag) => tag.join("="))].join("\n").toLowerCase();
-  const matches = (member) => words.length === 0 || words.every((word) => text(member).includes(word));
   const compare = orders[order.value];
-  return list.members.filter(matches).sort((a, b) => compare(a, b) || names.compare(a.name, b.name));
+  return list.members.filter(isSought).sort((a, b) => compare(a, b) || names.compare(a.name, b.name));
+}
+
+function fillCounts(element, members) {
+  const groups = groupBy(members, (member) => member.shown);
+  const present = STATUSES.filter((status) => groups.has(status));
+  const fill = (item, status) => {
+    item.dataset.status = status;
+    setText(item, `${groups.get(status).length} ${status}`);
+  };
+  setChildren(element, present, () => make("li"), fill);
 }
 
 function showCounts() {
-  const counts = STATUSES.map((status) => [status, list.members.filter((member) => member.shown === status).length]);
-  const texts = counts.filter(([, count]) => count > 0);
-  const items = texts.map(([status, count]) => {
-    const item = document.createElement("li");
-    item.dataset.status = status;
-    item.textContent = `${count} ${status}`;
-    return item;
-  });
-  find("#counts").replaceChildren(...items);
-  document.title = `${texts.map(([status, count]) => `${count} ${status}`).join(", ") || "No members"} · Members`;
+  fillCounts(find("#counts"), list.members);
+  const texts = [...find("#counts").children].map((item) => item.textContent);
+  document.title = `${texts.join(", ") || "No members"} · Members`;
+
+  const zones = [...groupBy(list.members, (member) => member.zone ?? "")].sort(([a], [b]) => names.compare(a, b));
+  const fill = (item, [zone, members]) => {
+    setText(item.firstChild, printable(zone) || "No zone");
+    fillCounts(item.lastChild, members);
+  };
+  setChildren(find("#zones"), zones, () => make("li", "", make("b"), make("ul")), fill);
+  document.body.classList.toggle("zoneless", !list.members.some((member) => member.zone));
 }
 
-/** The notice above the list, for example that the list may be out of date. Usually empty. */
-function remark(isOld, shown) {
-  if (list === null) return failure || "Loading…";
-  if (isOld) {
-    return `No answer since ${new Date(listed).toLocaleTimeString()}, so this list may be out of date. ${failure}`;
-  }
+function showElections() {
+  const fill = (item, { name, leader, reason, problem }) => {
+    const [title, lead, fault] = item.children;
+    setText(title, `Election ${name}`);
+    setText(lead, printable(leader === null ? `Nobody leads: ${reason}` : `${leader} leads`));
+    lead.className = leader === null ? "bad" : "";
+    setText(fault, printable(problem ?? ""));
+  };
+  const create = () => make("li", "", make("b"), make("p"), make("p", "bad"));
+  setChildren(find("#elections"), list.status.elections, create, fill);
+}
+
+/** Why the whole page may be wrong. Usually empty. */
+function warning(isOld) {
+  if (list === null) return failure;
+  if (isOld) return `No answer since ${clock.format(listed)}, so this list may be out of date. ${failure}`;
+  const { doubt } = list.status;
+  return doubt === null ? "" : `This agent doubts its list, because ${printable(doubt.replace(/\s+/g, " "))}.`;
+}
+
+/** The notice above the list. Usually empty. */
+function remark(shown) {
+  if (list === null) return failure ? "" : "Loading…";
   if (list.members.length === 0) return "No member matches this filter.";
   if (shown.length === 0) return "No member matches the search.";
   if (shown.length > ROWS_MAX) return `Only ${ROWS_MAX} of ${shown.length} members are shown. Search for the others.`;
@@ -111,15 +143,24 @@ function show() {
   const isOld = failure !== "" && Date.now() - listed > OLD_AFTER;
   const shown = list === null ? [] : selected();
   document.body.classList.toggle("old", isOld);
-  setText(notice, remark(isOld, shown));
+  setText(find("#banner"), warning(isOld));
+  setText(notice, remark(shown));
   if (list === null) return;
-  setText(find("#source"), `As seen by ${printable(list.agent)} at ${new Date(listed).toLocaleTimeString()}`);
+  const { version, wire, encryption, timeline } = list.status;
+  setText(find("#source"), `As seen by ${printable(list.agent)} at ${clock.format(listed)}`);
+  setText(find("#agent"), `swim ${version} · ${WIRES[wire]} · ${ENCRYPTIONS[encryption]}`);
   find("#tools").hidden = false;
   table.hidden = shown.length === 0;
-  const count = Math.min(shown.length, ROWS_MAX);
-  while (rows.rows.length > count) rows.lastElementChild.remove();
-  while (rows.rows.length < count) rows.append(makeRow());
-  [...rows.rows].forEach((row, index) => fillRow(row, shown[index]));
+  setChildren(rows, shown.slice(0, ROWS_MAX), makeRow, fillRow);
+  // A member that the agent has forgotten keeps its lane, but no filter can be applied to it.
+  const found = new Set(shown.map((member) => member.name));
+  showTimeline(timeline, listed, (change) => found.has(change.name) || (filters.length === 0 && isSought(change)));
+}
+
+async function get(path) {
+  const answer = await fetch(path, { signal: AbortSignal.timeout(PATIENCE) });
+  if (!answer.ok) throw new Error(`The agent says: ${(await answer.text()).trim()}`);
+  return answer.json();
 }
 
 async function read() {
@@ -130,12 +171,14 @@ async function read() {
   }, OLD_AFTER);
   try {
     // The parameters of this page are those of the list, so `/?tag=role=web` shows only web servers.
-    const answer = await fetch(`members${location.search}`, { signal: AbortSignal.timeout(PATIENCE) });
-    if (!answer.ok) throw new Error(`The agent says: ${(await answer.text()).trim()}`);
-    const { agent, members } = await answer.json();
+    const [{ agent, members }, status] = await Promise.all([get(`members${location.search}`), get("status")]);
     members.forEach((member) => (member.shown = statusOf(member)));
-    [list, listed, failure] = [{ agent, members }, Date.now(), ""];
+    const spells = new Map(status.timeline.members.map((spell) => [spell.name, spell]));
+    list = { agent, members, status, spells };
+    listed = Date.now();
+    failure = "";
     showCounts();
+    showElections();
   } catch (error) {
     failure = error.name === "Error" ? error.message : "The agent cannot be reached; trying again.";
   }
@@ -151,5 +194,6 @@ find("#filter").hidden = filters.length === 0;
 find("#filter span").textContent = filters.map(printable).join(", ");
 search.addEventListener("input", show);
 order.addEventListener("change", show);
+find("#period").addEventListener("change", show);
 show();
 read();

@@ -1,0 +1,84 @@
+#!/usr/bin/env python3
+"""Writes docs/page.png: the agent's page after a deploy, a flapping host and the loss of a zone.
+
+    docs/page.py SWIM
+
+Runs nine agents on loopback addresses for about two minutes. Needs Linux and chromium.
+"""
+
+import base64
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+ZONES = {"lb-1": "a", "web-1": "a", "web-2": "a", "web-3": "a", "web-4": "a", "cache-1": "b"}
+ZONES |= {"db-1": "c", "db-2": "c", "db-3": "c"}
+VOTERS = ["lb-1", "cache-1", "db-1"]
+SEED = "127.0.7.1"
+KEY = base64.b64encode(os.urandom(32)).decode()
+
+
+class Cluster:
+    def __init__(self, swim: str) -> None:
+        self.swim = swim
+        self.agents: dict[str, subprocess.Popen[bytes]] = {}
+
+    def start(self, name: str) -> None:
+        ip = f"127.0.7.{list(ZONES).index(name) + 1}"
+        line = [self.swim, "agent", f"-node={name}", f"-bind={ip}", f"-rpc-addr={ip}:7373", f"-metrics-addr={ip}:7980"]
+        line += [f"-retry-join={SEED}", f"-encrypt={KEY}", f"-zone=eu-west-1{ZONES[name]}", f"-tag=role={name[:-2]}"]
+        if name in VOTERS:
+            line.append("-election=cron:3")
+        self.agents[name] = subprocess.Popen(line, stdout=subprocess.DEVNULL)
+        ready = [self.swim, "ready", f"-rpc-addr={ip}:7373", "-timeout=1m"]
+        subprocess.run(ready, check=True, stdout=subprocess.DEVNULL)
+
+
+def play(cluster: Cluster) -> None:
+    for name in ZONES:
+        cluster.start(name)
+    time.sleep(10)
+    for name in "web-1", "web-2", "web-3", "web-4":
+        cluster.agents[name].send_signal(signal.SIGINT)
+        cluster.agents[name].wait()
+        time.sleep(6)
+        cluster.start(name)
+        time.sleep(1)
+    for _ in range(4):
+        cluster.agents["cache-1"].send_signal(signal.SIGSTOP)
+        time.sleep(8)
+        cluster.agents["cache-1"].send_signal(signal.SIGCONT)
+        time.sleep(3)
+    for name in "db-1", "db-2", "db-3":
+        cluster.agents[name].kill()
+    time.sleep(20)
+
+
+def photograph(path: Path) -> None:
+    line = ["chromium", "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--hide-scrollbars"]
+    line += ["--disable-background-networking", "--disable-component-update", "--disable-sync"]
+    line += ["--window-size=1200,1100", "--virtual-time-budget=1000", f"--screenshot={path}"]
+    if os.geteuid() == 0:
+        line.append("--no-sandbox")
+    with tempfile.TemporaryDirectory() as profile:
+        subprocess.run([*line, f"--user-data-dir={profile}", f"http://{SEED}:7980/"], check=True, timeout=120)
+
+
+def main(swim: str) -> None:
+    cluster = Cluster(swim)
+    try:
+        play(cluster)
+        photograph(Path(__file__).resolve().with_suffix(".png"))
+    finally:
+        for agent in cluster.agents.values():
+            agent.kill()
+            agent.wait()
+
+
+if len(sys.argv) != 2:
+    sys.exit(__doc__)
+main(sys.argv[1])

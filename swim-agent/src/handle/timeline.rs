@@ -1,0 +1,226 @@
+//! The changes of the members in the last hour, and since when each has its status, for the agent's page.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use swim_tokio::swim_core::ids::Name;
+use swim_tokio::swim_core::serf::event::MemberEvent;
+use swim_tokio::{Member, Status};
+
+use crate::events::AgentEvent;
+
+/// Records nothing before [`start`](Self::start).
+#[derive(Debug, Default)]
+pub(crate) struct Timeline(Mutex<Option<Past>>);
+
+#[derive(Clone, Debug)]
+pub(crate) struct Past {
+    /// No change since this moment is missing.
+    pub(crate) complete_since: Instant,
+    /// The oldest first.
+    pub(crate) changes: VecDeque<Change>,
+    /// An entry for each listed member.
+    pub(crate) members: BTreeMap<Name, Spell>,
+    /// When the agent first met another member.
+    met: Option<Instant>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Change {
+    pub(crate) at: Instant,
+    pub(crate) name: Name,
+    pub(crate) zone: Option<String>,
+    /// `None` for a new member, and the same as `to` for a restart.
+    pub(crate) from: Option<Status>,
+    pub(crate) to: Status,
+}
+
+/// The time for which a member has had its status.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Spell {
+    pub(crate) status: Status,
+    pub(crate) since: Instant,
+    /// False if the member had its status already when the agent joined.
+    pub(crate) is_exact: bool,
+}
+
+impl Timeline {
+    pub(crate) fn start(&self, now: Instant, own: Name) {
+        let members = BTreeMap::from([(own, Spell { status: Status::Alive, since: now, is_exact: true })]);
+        *self.lock() = Some(Past { complete_since: now, changes: VecDeque::new(), members, met: None });
+    }
+
+    pub(crate) fn note(&self, now: Instant, event: &AgentEvent) {
+        let Some(past) = &mut *self.lock() else { return };
+        match event {
+            AgentEvent::Members { kind, members } => {
+                for member in members {
+                    match kind {
+                        MemberEvent::Join | MemberEvent::Update => past.see(now, member, Status::Alive),
+                        MemberEvent::Leave => past.see(now, member, Status::Left),
+                        MemberEvent::Failed => past.see(now, member, Status::Failed),
+                        MemberEvent::Reap => past.forget(now, member),
+                    }
+                }
+            }
+            AgentEvent::Restart(member) => past.record(now, member, Status::Alive),
+            // The page has no password, so it gets no payloads and no values.
+            AgentEvent::User { .. }
+            | AgentEvent::Query { .. }
+            | AgentEvent::Value { .. }
+            | AgentEvent::Missed { .. } => {}
+        }
+    }
+
+    /// Makes up for events that were dropped. `members` is the whole list.
+    pub(crate) fn catch_up(&self, now: Instant, members: &[Member]) {
+        let Some(past) = &mut *self.lock() else { return };
+        let listed = BTreeSet::from_iter(members.iter().map(|member| &member.name));
+        past.members.retain(|name, _| listed.contains(name));
+        for member in members.iter().filter(|member| member.status != Status::Leaving) {
+            past.see(now, member, member.status);
+        }
+    }
+
+    pub(crate) fn past(&self, now: Instant) -> Option<Past> {
+        let mut guard = self.lock();
+        let past = guard.as_mut()?;
+        past.trim(now);
+        Some(past.clone())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Past>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Past {
+    fn see(&mut self, now: Instant, member: &Member, status: Status) {
+        if let Some(spell) = self.members.get(&member.name) {
+            if spell.status != status {
+                self.record(now, member, status);
+            }
+        } else if now - *self.met.get_or_insert(now) < MEETING {
+            self.members.insert(member.name.clone(), Spell { status, since: now, is_exact: false });
+        } else {
+            self.record(now, member, status);
+        }
+    }
+
+    fn forget(&mut self, now: Instant, member: &Member) {
+        // If a member is pruned, this may be the only event about its departure.
+        if self.members.get(&member.name).is_some_and(|spell| spell.status == Status::Alive) {
+            self.record(now, member, Status::Left);
+        }
+        self.members.remove(&member.name);
+    }
+
+    fn record(&mut self, now: Instant, member: &Member, to: Status) {
+        let earlier = self.members.insert(member.name.clone(), Spell { status: to, since: now, is_exact: true });
+        let from = earlier.map(|spell| spell.status);
+        let zone = member.zone().map(str::to_owned);
+        self.changes.push_back(Change { at: now, name: member.name.clone(), zone, from, to });
+        self.trim(now);
+    }
+
+    fn trim(&mut self, now: Instant) {
+        while let Some(oldest) = self.changes.front()
+            && (self.changes.len() > CHANGES_MAX || now - oldest.at > SPAN)
+        {
+            self.complete_since = oldest.at;
+            self.changes.pop_front();
+        }
+    }
+}
+
+pub(crate) const SPAN: Duration = Duration::from_secs(3600);
+/// Enough for two rolling restarts of a thousand members.
+const CHANGES_MAX: usize = 8192;
+/// The members that appear within this time of the first are the cluster that the agent has joined, and no change.
+const MEETING: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use swim_tokio::{Cluster, Options};
+
+    use super::*;
+
+    struct Scene {
+        timeline: Timeline,
+        now: Instant,
+        own: Member,
+    }
+
+    impl Scene {
+        /// The agent `a` has joined `b` a while ago.
+        async fn new() -> Self {
+            let own = Cluster::start(Options::local("a", ([127, 0, 0, 1], 0).into())).await.unwrap().local();
+            let mut scene = Self { timeline: Timeline::default(), now: Instant::now(), own };
+            scene.timeline.start(scene.now, "a".into());
+            scene.tell(MemberEvent::Join, "a");
+            scene.now += MEETING;
+            scene.tell(MemberEvent::Join, "b");
+            scene.now += MEETING;
+            scene
+        }
+
+        fn member(&self, name: &str) -> Member {
+            let mut member = self.own.clone();
+            member.name = name.into();
+            member
+        }
+
+        fn tell(&self, kind: MemberEvent, name: &str) {
+            self.timeline.note(self.now, &AgentEvent::Members { kind, members: vec![self.member(name)] });
+        }
+
+        fn past(&self) -> Past {
+            self.timeline.past(self.now).unwrap()
+        }
+
+        fn changes(&self) -> Vec<String> {
+            let text = |it: &Change| format!("{} {} {}", it.name, it.from.map_or("new", Status::as_str), it.to);
+            self.past().changes.iter().map(text).collect()
+        }
+    }
+
+    #[tokio::test]
+    async fn only_what_happens_after_the_join_is_a_change() {
+        let scene = Scene::new().await;
+        scene.tell(MemberEvent::Update, "b");
+        assert!(!scene.past().members[&Name::from("b")].is_exact);
+        scene.tell(MemberEvent::Join, "c");
+        scene.tell(MemberEvent::Failed, "b");
+        scene.timeline.note(scene.now, &AgentEvent::Restart(Box::new(scene.member("c"))));
+        scene.tell(MemberEvent::Reap, "b");
+        scene.tell(MemberEvent::Reap, "c");
+        assert_eq!(scene.changes(), ["c new alive", "b alive failed", "c alive alive", "c alive left"]);
+        assert_eq!(scene.past().members.len(), 1);
+    }
+
+    #[tokio::test]
+    async fn dropped_events_are_made_up_for() {
+        let scene = Scene::new().await;
+        scene.timeline.catch_up(scene.now, &[scene.member("a"), scene.member("c")]);
+        assert_eq!(scene.changes(), ["c new alive"]);
+        assert_eq!(scene.past().members.len(), 2);
+    }
+
+    #[tokio::test]
+    async fn changes_are_bounded_in_number_and_age() {
+        let mut scene = Scene::new().await;
+        for _ in 0..CHANGES_MAX / 2 {
+            scene.tell(MemberEvent::Failed, "b");
+            scene.tell(MemberEvent::Join, "b");
+        }
+        assert!(scene.past().complete_since < scene.now);
+        scene.tell(MemberEvent::Failed, "b");
+        assert_eq!(scene.past().complete_since, scene.now);
+        scene.now += SPAN;
+        assert_eq!(scene.changes().len(), CHANGES_MAX);
+        scene.now += Duration::from_secs(1);
+        assert_eq!(scene.changes().len(), 0);
+    }
+}

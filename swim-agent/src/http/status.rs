@@ -1,0 +1,123 @@
+//! `GET /status`: what the page shows besides the list of members. Times are ages in milliseconds, so that the clocks of
+//! the agent and the browser need not agree.
+
+use core::time::Duration;
+use std::borrow::Cow;
+use std::time::Instant;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+use swim_tokio::Status;
+use tokio::task::spawn_blocking;
+
+use crate::VERSION;
+use crate::config::tls;
+use crate::handle::Agent;
+use crate::handle::elections::{Election, Lead};
+use crate::handle::timeline::{Past, SPAN};
+
+/// `None` if the agent is ending.
+pub(super) async fn document(agent: &Agent) -> Option<Vec<u8>> {
+    let summary = Summary {
+        version: VERSION,
+        wire: agent.wire_name(),
+        encryption: encryption(agent),
+        doubt: agent.known_doubt().await,
+        elections: agent.all_elections().map(|(name, it)| election(agent, name, it)).collect(),
+    };
+    let now = Instant::now();
+    let past = agent.timeline.past(now);
+    // The document grows with the cluster, and this thread also answers probes.
+    let write =
+        move || serde_json::to_vec(&Document { summary, timeline: past.as_ref().map(|it| Timeline::new(it, now)) });
+    spawn_blocking(write).await.ok()?.ok()
+}
+
+fn encryption(agent: &Agent) -> &'static str {
+    let wire = agent.cluster.config().wire;
+    let tls = tls::mode(&agent.cluster);
+    let has_key = !wire.keyring.is_empty();
+    if tls == Some("only") {
+        "tls"
+    } else if has_key && wire.verify_incoming {
+        "key"
+    } else if has_key || tls.is_some() {
+        "optional"
+    } else {
+        "none"
+    }
+}
+
+fn election(agent: &Agent, name: &str, election: Election) -> Value {
+    let (leader, reason) = match election.lead {
+        Lead::Local(_) => (Some(agent.cluster.local().name.to_string()), None),
+        Lead::Other(name) => (Some(name), None),
+        Lead::Nobody(reason) => (None, Some(reason)),
+    };
+    json!({ "name": name, "leader": leader, "reason": reason, "problem": election.problem })
+}
+
+#[derive(Serialize)]
+struct Document<'a> {
+    #[serde(flatten)]
+    summary: Summary,
+    timeline: Option<Timeline<'a>>,
+}
+
+#[derive(Serialize)]
+struct Summary {
+    version: &'static str,
+    wire: &'static str,
+    encryption: &'static str,
+    doubt: Option<String>,
+    elections: Vec<Value>,
+}
+
+#[derive(Serialize)]
+struct Timeline<'a> {
+    /// How far back the changes are complete.
+    span_ms: u64,
+    changes: Vec<Change<'a>>,
+    members: Vec<Spell<'a>>,
+}
+
+#[derive(Serialize)]
+struct Change<'a> {
+    name: Cow<'a, str>,
+    zone: Option<&'a str>,
+    age_ms: u64,
+    from: Option<&'static str>,
+    to: &'static str,
+}
+
+#[derive(Serialize)]
+struct Spell<'a> {
+    name: Cow<'a, str>,
+    status: &'static str,
+    age_ms: u64,
+    exact: bool,
+}
+
+impl<'a> Timeline<'a> {
+    fn new(past: &'a Past, now: Instant) -> Self {
+        let millis = |time: Duration| time.as_millis() as u64;
+        let changes = past.changes.iter().map(|change| Change {
+            name: String::from_utf8_lossy(change.name.as_bytes()),
+            zone: change.zone.as_deref(),
+            age_ms: millis(now - change.at),
+            from: change.from.map(Status::as_str),
+            to: change.to.as_str(),
+        });
+        let members = past.members.iter().map(|(name, spell)| Spell {
+            name: String::from_utf8_lossy(name.as_bytes()),
+            status: spell.status.as_str(),
+            age_ms: millis(now - spell.since),
+            exact: spell.is_exact,
+        });
+        Self {
+            span_ms: millis(SPAN.min(now - past.complete_since)),
+            changes: changes.collect(),
+            members: members.collect(),
+        }
+    }
+}
