@@ -62,6 +62,7 @@ def lost_machine(scene: Scene) -> None:
     scene.agents[4].kill()
     time.sleep(8)
     assert "SwimMemberFailed" not in scene.fired(minutes=40, within=5), "the alert ends"
+    assert "SwimMemberFailed" not in scene.fired_after_gap(), "an old failure is no news"
 
 
 @raises("MemberFailed", "AgentsDown")
@@ -140,6 +141,16 @@ def too_many_members(scene: Scene) -> None:
     scene.start(3)
 
 
+@raises()
+def harmless_limits(scene: Scene) -> None:
+    """The growth is made up, because it takes more than a hundred failed agents."""
+    scene.cluster(1)
+    last = scene.scrapes[-1]
+    for what in "intents", "remembered", "snapshot_records":
+        (name,) = (name for name in last if f'what="{what}"' in name)
+        assert not scene.evaluate([last] * 24 + [last | {name: "12"}] * 24, within=5), what
+
+
 @raises("SocketOverflow")
 def full_socket(scene: Scene) -> None:
     scene.cluster(1)
@@ -157,12 +168,42 @@ def address_goes_to_another_cluster(scene: Scene) -> None:
     scene.start(4, seed=4)
     time.sleep(5)
     scene.start(3, "-node=other", seed=4)
+    scene.await_count("swim_foreign_clusters_total")
+    assert "SwimForeignCluster" not in scene.lasting(), "the alert ends"
+
+
+@raises("ForeignCluster")
+def seed_goes_to_another_cluster(scene: Scene) -> None:
+    scene.cluster(3, reconnect_interval="2s")
+    scene.agents[1].kill()
+    scene.start(4, seed=4)
+    time.sleep(5)
+    scene.start(1, "-node=other", seed=4)
+    scene.await_count("swim_foreign_clusters_at_seeds_total")
+    assert "SwimForeignCluster" in scene.lasting(), "the alert goes on"
+
+
+@raises("TlsRefused")
+def address_goes_to_another_authority(scene: Scene) -> None:
+    scene.command(1, "tls m")
+    scene.command(1, "tls -dir=other m")
+    other = [flag.replace("=tls/", "=other/") for flag in TLS]
+    scene.cluster(3, *TLS, reconnect_interval="2s")
+    scene.agents[3].kill()
+    scene.start(3, "-node=other", *other, seed=3)
+    scene.await_count("swim_tls_refusals_total")
+    assert "SwimTlsRefused" not in scene.lasting(), "the alert ends"
+    scene.start(4, *other, "-retry-interval=1s")
+    scene.await_count("swim_tls_refusals_at_seeds_total")
+    assert "SwimTlsRefused" in scene.lasting(), "it goes on for an agent that its seed refuses"
 
 
 @raises("EventsLost")
 def outage_beyond_the_retention(scene: Scene) -> None:
     scene.cluster(3, event_retention="1s", event_retention_bytes=1000)
-    drop("ip saddr 10.9.0.3", "ip daddr 10.9.0.3")
+    # A member also dials from the address that the system chooses. On one host, that is the address of its peer.
+    detours = [f"ip saddr 10.9.0.{number} ip daddr 10.9.0.{number}" for number in (1, 2)]
+    drop("ip saddr 10.9.0.3", "ip daddr 10.9.0.3", *detours)
     for _ in range(600):
         send_event(scene, 1)
     time.sleep(6)
@@ -172,9 +213,16 @@ def outage_beyond_the_retention(scene: Scene) -> None:
 @raises("EventsLost")
 def loss_before_the_first_scrape(scene: Scene) -> None:
     outage_beyond_the_retention(scene)
-    while not any('outcome="missed"' in name and value != "0" for name, value in scene.scrapes[-1].items()):
-        scene.await_scrape()
+    scene.await_count('outcome="missed"')
     del scene.scrapes[:-1]
+    assert "SwimEventsLost" not in scene.fired_after_gap(), "an old loss is no news"
+
+
+@raises("ElectionProblem")
+def too_many_participants(scene: Scene) -> None:
+    scene.cluster(4, "-election=cron:3")
+    scene.await_count("swim_elections_with_problem")
+    assert "SwimElectionProblem" not in scene.evaluate(scene.scrapes[-1:] * 10 * 12, within=10), "a surge is quiet"
 
 
 @raises("NoLeader")

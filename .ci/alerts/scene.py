@@ -81,13 +81,39 @@ class Scene:
 
     def missing_series(self) -> list[str]:
         served = set().union(*self.scrapes)
-        wanted = [f"{name}{{.*" + re.sub(r'=~?"(.*?)"', r'="(\1)"', labels.strip("{}")) for name, labels in SELECTORS]
+        wanted = [f"{name}{{.*" + re.sub(r'[=!]~?"(.*?)"', r'="(\1)"', it.strip("{}")) for name, it in SELECTORS]
         return [it for it in wanted if not any(re.match(it, series) for series in served)]
 
-    def fired(self, minutes: int = 12, within: int = 60) -> set[str]:
-        """The alerts `within` the last of so many more `minutes`, if all stays as it is. Scrapes count as 5 s apart."""
+    def await_count(self, part: str, count: int = 1) -> None:
+        """Waits until a series whose name has this part has reached the count."""
+        deadline = time.monotonic() + 120
         self.await_scrape()
-        scrapes = self.scrapes + self.scrapes[-1:] * minutes * 12
+        while not any(part in name and float(value) >= count for name, value in self.scrapes[-1].items()):
+            assert time.monotonic() < deadline, f"{part} does not reach {count}"
+            self.await_scrape()
+
+    def fired(self, minutes: int = 17, within: int = 60) -> set[str]:
+        """The alerts `within` the last of so many more `minutes`, if all stays as it is."""
+        self.await_scrape()
+        return self.evaluate(self.scrapes + self.scrapes[-1:] * minutes * 12, within)
+
+    def lasting(self) -> set[str]:
+        """The alerts after an hour, if each counter that grows in the next 20 s goes on growing."""
+        self.await_scrape()
+        before = self.scrapes[-1]
+        time.sleep(20)
+        last = self.scrapes[-1]
+        growing = [name for name in last if "_total" in name and last[name] != before.get(name, last[name])]
+        future = [last | {name: str(int(last[name]) + step) for name in growing} for step in range(60 * 12)]
+        return self.evaluate(self.scrapes + future, within=5)
+
+    def fired_after_gap(self) -> set[str]:
+        """The alerts that begin if all stays as it is for an hour, and then a minute of scrapes is missing."""
+        last = self.scrapes[-1:]
+        return self.evaluate(self.scrapes + last * 60 * 12 + [{}] * 12 + last * 15 * 12, within=15)
+
+    def evaluate(self, scrapes: list[Scrape], within: int) -> set[str]:
+        """The alerts in the last minutes of these scrapes, which count as 5 s apart."""
         series = [
             {"series": name, "values": " ".join(it.get(name, "stale") for it in scrapes)} for name in set().union(*scrapes)
         ]

@@ -3,9 +3,10 @@ groups:
   - name: swim
     rules:
       - alert: SwimMemberFailed
-        # A failed member is listed for a day. The alert ends after half an hour.
+        # A failed member is listed for a day. The alert ends after half an hour. A gap in the scrapes does not renew it.
         expr: max(swim_members{status="failed"})
-          > min_over_time((max(swim_members{status="failed"}) or vector(0))[30m:1m])
+          > min_over_time((max(swim_members{status="failed"})
+          or max(last_over_time(swim_members{status="failed"}[1h])) or vector(0))[30m:1m])
         for: 5m
         annotations:
           summary: A host or an agent is down. Run `swim why` on any agent.
@@ -53,7 +54,7 @@ groups:
           summary: Packets come with another key, label or wire format, or from outside.
           manual: docs/troubleshooting.md#packets-are-rejected
       - alert: SwimOverLimit
-        expr: increase(swim_over_limit_total[10m]) > 0
+        expr: increase(swim_over_limit_total{what!~"intents|remembered|snapshot_records"}[10m]) > 0
         annotations:
           summary: Messages or members are refused.
           manual: docs/troubleshooting.md#a-counter-of-limits-or-errors-grows
@@ -63,7 +64,10 @@ groups:
           summary: This member reads too slowly. Raise net.core.rmem_max to 2 MiB and restart it, or give it more CPU.
           manual: docs/troubleshooting.md#a-counter-of-limits-or-errors-grows
       - alert: SwimForeignCluster
-        expr: increase(swim_foreign_clusters_total[10m]) > 0
+        # A failed member's address is tried for a day, and may be reused. So only a seed keeps this up beyond half an hour.
+        expr: increase(swim_foreign_clusters_at_seeds_total[10m]) > 0
+          or on (job, instance) (increase(swim_foreign_clusters_total[10m]) > 0
+          unless on (job) increase(swim_foreign_clusters_total[20m] offset 30m) > 0)
         annotations:
           summary: Another cluster is at the address of a seed or of a former member.
           manual: docs/troubleshooting.md#warnings-about-seeds-and-other-clusters
@@ -72,7 +76,8 @@ groups:
         expr: >-
           increase(swim_user_event_repairs_total{outcome="missed"}[10m]) > 0
           or (swim_user_event_repairs_total{outcome="missed"} > 0
-          unless swim_user_event_repairs_total{outcome="missed"} offset 10m)
+          unless swim_user_event_repairs_total{outcome="missed"}
+          == last_over_time(swim_user_event_repairs_total{outcome="missed"}[1d] offset 10m))
         annotations:
           summary: This member has missed user events that nobody retains any more.
           manual: docs/troubleshooting.md#events-or-answers-are-missing
@@ -81,9 +86,19 @@ groups:
         for: 2m
         annotations:
           summary: This member knows no leader of an election. The command `swim leader` has the reason.
-          manual: docs/agent.md#elections
+          manual: docs/troubleshooting.md#nobody-leads-or-two-do
+      - alert: SwimElectionProblem
+        # During a deploy, more members may take part for a while.
+        expr: swim_elections_with_problem > 0
+        for: 15m
+        annotations:
+          summary: An election has more participants than its size, or their settings differ. Run `swim leader`.
+          manual: docs/troubleshooting.md#nobody-leads-or-two-do
       - alert: SwimTlsRefused
-        expr: increase(swim_tls_refusals_total[10m]) > 0
+        # As with SwimForeignCluster, only a seed keeps this up beyond half an hour.
+        expr: increase(swim_tls_refusals_at_seeds_total[10m]) > 0
+          or (increase(swim_tls_refusals_total[10m]) > 0
+          unless on (job) increase(swim_tls_refusals_total[20m] offset 30m) > 0)
         annotations:
           summary: Handshakes are refused. The log has the reason.
           manual: docs/troubleshooting.md#tls-refuses-a-connection

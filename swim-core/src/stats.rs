@@ -272,6 +272,8 @@ pub struct Stats {
     pub strays: u64,
     /// State exchanges that merged nothing, because the other node belongs to another cluster.
     pub foreign_clusters: u64,
+    /// Exchanges counted in `foreign_clusters` that we have begun with one of our seeds.
+    pub foreign_clusters_at_seeds: u64,
     /// User events reported for the first time, including our own.
     pub user_events: u64,
     /// User events too old to tell whether they were reported before.

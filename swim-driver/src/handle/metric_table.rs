@@ -272,6 +272,11 @@ pub const COUNTERS: &[Family] = &[
         counters: &[tls!(refusals)],
     },
     Family {
+        name: "swim_tls_refusals_at_seeds_total",
+        help: "Refused connections that this member has opened to its seeds.",
+        counters: &[tls!(refusals_at_seeds)],
+    },
+    Family {
         name: "swim_tls_plain_connections_total",
         help: "Connections without TLS, while a cluster moves to it.",
         counters: &[tls!(plain_connections)],
@@ -423,6 +428,11 @@ pub const COUNTERS: &[Family] = &[
         name: "swim_foreign_clusters_total",
         help: "State exchanges and datagrams that were ignored because they came from another cluster.",
         counters: &[stat!(foreign_clusters).label(r#"by="stream""#), stat!(strays).label(r#"by="datagram""#)],
+    },
+    Family {
+        name: "swim_foreign_clusters_at_seeds_total",
+        help: "State exchanges with seeds that belong to another cluster.",
+        counters: &[stat!(foreign_clusters_at_seeds)],
     },
     Family {
         name: "swim_direct_messages_total",

@@ -71,6 +71,7 @@ pub(crate) struct Refusals(Mutex<Recent>);
 #[derive(Debug, Default)]
 struct Recent {
     count: u64,
+    count_at_seeds: u64,
     /// The last refusal of each address that we have dialled.
     last: BTreeMap<SocketAddr, (Instant, Refusal)>,
     /// What was logged in the last minute. Strangers can fill only the list of accepted connections.
@@ -80,9 +81,9 @@ struct Recent {
 
 impl Refusals {
     /// Counts and logs `error`, if it is a refusal.
-    pub(crate) fn note(&self, now: Instant, peer: Peer, error: &io::Error) {
+    pub(crate) fn note(&self, now: Instant, peer: Peer, is_seed: bool, error: &io::Error) {
         let Some(refusal) = Refusal::within(error) else { return };
-        if lock(&self.0).is_news(now, peer, refusal) {
+        if lock(&self.0).is_news(now, peer, is_seed, refusal) {
             let (direction, peer) = match peer {
                 Peer::Dialled(peer) => ("to", peer),
                 Peer::Accepted(peer) => ("from", peer),
@@ -101,10 +102,15 @@ impl Refusals {
     pub(crate) fn count(&self) -> u64 {
         lock(&self.0).count
     }
+
+    #[cfg(feature = "tls-no-provider")]
+    pub(crate) fn count_at_seeds(&self) -> u64 {
+        lock(&self.0).count_at_seeds
+    }
 }
 
 impl Recent {
-    fn is_news(&mut self, now: Instant, peer: Peer, refusal: &Refusal) -> bool {
+    fn is_news(&mut self, now: Instant, peer: Peer, is_seed: bool, refusal: &Refusal) -> bool {
         let (logged, key, is_repeated) = match peer {
             Peer::Accepted(peer) => (&mut self.accepted, SocketAddr::new(peer.ip(), 0), false),
             Peer::Dialled(peer) => {
@@ -119,6 +125,7 @@ impl Recent {
             return false;
         }
         self.count += 1;
+        self.count_at_seeds += u64::from(is_seed);
         logged.retain(|(at, ..)| now - *at < QUIET);
         let is_news =
             logged.len() < LINES_MAX && !logged.iter().any(|(_, at, text)| (*at, text) == (key, &refusal.text));
@@ -146,11 +153,11 @@ mod tests {
     #[test]
     fn strangers_neither_flood_the_log_nor_hide_our_own_failures() {
         let (mut recent, now, refusal) = (Recent::default(), Instant::now(), Refusal::new("no"));
-        let lines = (0..5000).filter(|n| recent.is_news(now, Peer::Accepted(host(n / 2)), &refusal));
+        let lines = (0..5000).filter(|n| recent.is_news(now, Peer::Accepted(host(n / 2)), false, &refusal));
         assert_eq!(lines.collect::<Vec<_>>(), [0, 2, 4, 6, 8, 10, 12, 14, 16, 18]);
-        assert!(recent.is_news(now, Peer::Dialled(host(1)), &refusal));
-        assert!(recent.is_news(now + QUIET, Peer::Accepted(host(0)), &refusal));
-        (0..5000).for_each(|n| _ = recent.is_news(now + QUIET, Peer::Dialled(host(n)), &refusal));
+        assert!(recent.is_news(now, Peer::Dialled(host(1)), false, &refusal));
+        assert!(recent.is_news(now + QUIET, Peer::Accepted(host(0)), false, &refusal));
+        (0..5000).for_each(|n| _ = recent.is_news(now + QUIET, Peer::Dialled(host(n)), false, &refusal));
         assert_eq!((recent.count, recent.last.len() <= LAST_MAX), (10_002, true));
     }
 
@@ -158,7 +165,8 @@ mod tests {
     fn a_doubtful_refusal_has_to_repeat() {
         let (mut recent, now) = (Recent::default(), Instant::now());
         let refusal = Refusal { is_doubtful: true, ..Refusal::new("closed") };
-        let news = [now, now + QUIET, now + QUIET].map(|at| recent.is_news(at, Peer::Dialled(host(1)), &refusal));
+        let news =
+            [now, now + QUIET, now + QUIET].map(|at| recent.is_news(at, Peer::Dialled(host(1)), false, &refusal));
         assert_eq!((news, recent.count), ([false, false, true], 1));
     }
 }

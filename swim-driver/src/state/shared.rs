@@ -213,7 +213,7 @@ impl<R: Runtime> Shared<R> {
     pub(crate) fn tls_stats(&self) -> Option<TlsStats> {
         #[cfg(feature = "tls-no-provider")]
         if let Some(endpoint) = &self.tls {
-            return Some(endpoint.stats(self.refusals.count()));
+            return Some(endpoint.stats(&self.refusals));
         }
         None
     }

@@ -172,7 +172,8 @@ fn fail<R: Runtime>(shared: &Shared<R>, id: StreamId, peer: Peer, error: &io::Er
 
 /// Tells the log and the journal if a connection has failed because of TLS.
 pub(crate) fn note_refusal<R: Runtime>(shared: &Shared<R>, peer: Peer, error: &io::Error) {
-    shared.refusals.note(shared.runtime.now(), peer, error);
+    let is_seed = matches!(peer, Peer::Dialled(address) if shared.read(|node| node.is_seed(address)));
+    shared.refusals.note(shared.runtime.now(), peer, is_seed, error);
     if let Some(refusal) = Refusal::within(error).filter(|refusal| !refusal.is_doubtful) {
         let (Peer::Dialled(peer) | Peer::Accepted(peer)) = peer;
         shared.with(|node, now| node.note_tls_refusal(now, peer, &refusal.text));

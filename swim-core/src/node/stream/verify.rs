@@ -214,7 +214,10 @@ impl Core {
             (Place::Other, true) => {
                 log_some!(cx, WARN, "member_foreign", member = crate::log::Escaped(name), peer = peer.address)
             }
-            (Place::MetSeed | Place::UnmetSeed, _) => log_some!(cx, WARN, "seed_foreign", peer = peer.address),
+            (Place::MetSeed | Place::UnmetSeed, _) => {
+                cx.stats.foreign_clusters_at_seeds += 1;
+                log_some!(cx, WARN, "seed_foreign", peer = peer.address);
+            }
         }
         swim.on_foreign_node(&mut cx, peer.address, name, generation);
         serf.healer.on_foreign_node(&cx, peer.address);

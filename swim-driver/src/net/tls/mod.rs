@@ -94,14 +94,15 @@ impl Endpoint {
         })
     }
 
-    pub(crate) fn stats(&self, refusals: u64) -> TlsStats {
+    pub(crate) fn stats(&self, refusals: &crate::net::refusal::Refusals) -> TlsStats {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         TlsStats {
             mode: self.settings.mode,
             expires: self.credentials().expires(),
             handshakes: read(&self.handshakes),
             handshakes_dropped: read(&self.handshakes_dropped),
-            refusals,
+            refusals: refusals.count(),
+            refusals_at_seeds: refusals.count_at_seeds(),
             plain_connections: read(&self.plain_connections),
             reload_errors: read(&self.reload_errors),
         }
