@@ -20,6 +20,8 @@ case "$*" in
         if [ -s haproxy.pid ]; then kill -USR2 "$(cat haproxy.pid)"; sleep 0.2
         else haproxy -W -D -f "$ROOT/etc/haproxy/haproxy.cfg" -p "$ROOT/haproxy.pid"; fi ;;
     "restart app") echo "$SERF_SELF_NAME" >> ../restarted; if [ -e deadly ]; then kill -9 "$(cat agent.pid)"; fi ;;
+    "is-active --quiet app") test ! -e crashes ;;
+    "show -p InvocationID app") if [ -e loops ]; then date +InvocationID=%s; else echo InvocationID=1; fi ;;
     *) exit 1 ;;
 esac
 """
@@ -29,6 +31,7 @@ REPORT = '#!/bin/sh\necho "$1" >> "$ROOT/../reports"\n'
 class Machine:
     def __init__(self, number: int, swim: str, member: str, role: str, recipes: list[str]) -> None:
         self.name, self.address, self.member = f"m{number}", network.address(number), member
+        self.role = role
         self.root = Path(self.name).resolve()
         page.install(self.root)
         for folder in "etc/swim", "var/lib/swim", "var/cache/pages":
@@ -38,9 +41,9 @@ class Machine:
         for name, text in ("systemctl", SYSTEMCTL), ("report", REPORT):
             (programs / name).write_text(text)
             (programs / name).chmod(0o755)
-        (self.root / "etc/hosts").write_text("127.0.0.1 localhost\n")
+        (self.root / "etc/hosts").write_text("127.0.0.1 localhost")  # Some tools write no final line feed.
         packaged = (page.ROOT / "swim-agent/dist/swim.json").read_text().replace("/var/", f"{self.root}/var/")
-        seeds = [network.address(0), network.address(1)]
+        seeds = [network.address(0)]
         own = {"node_name": member, "retry_join": seeds, "encrypt_key": KEY, "allowed_networks": [network.SUBNET]}
         tags = {"tags": {"role": role}}
         (self.root / "etc/swim/swim.json").write_text(json.dumps(json.loads(packaged) | own | tags))
@@ -59,7 +62,8 @@ class Machine:
         return await (await self.spawn("sh", "-c", script)).wait()
 
     async def start(self) -> None:
-        if await (await self.spawn(*page.unit_command("swim.service.d/purge.conf", "ExecStartPre", self.root))).wait():
+        (purge,) = page.unit_command("swim.service.d/purge.conf", "ExecStartPre", self.root)
+        if await (await self.spawn(purge.removeprefix("-"))).wait():
             raise RuntimeError("ExecStartPre has failed")
         self.agent = await self.spawn("swim", "agent", f"-config-dir={self.root}/etc/swim")
         (self.root / "agent.pid").write_text(str(self.agent.pid))
