@@ -244,7 +244,7 @@ settings! {
     journal_size_limit: Number;
     /// Leave gracefully on SIGTERM.
     leave_on_terminate: Flag;
-    /// Maximum number of members, with those that failed or left.
+    /// Maximum number of members, with those that have failed or left and are still listed, by default for a day.
     members_max: Number;
     /// Maximum bytes of this member's answers, encoded.
     query_response_size_limit: Number;

@@ -156,3 +156,12 @@ fn names_can_be_demanded_to_be_plain() {
     assert!(!members.contains("bad_1"), "{members}");
     drop(good);
 }
+
+#[test]
+fn a_full_list_says_that_departed_members_count() {
+    let directory = Directory::new("full");
+    let mut a = Agent::start("a", &["-config-file", &directory.write("a.json", r#"{"members_max": 2}"#)]);
+    Agent::start("b", &[&format!("-join={}", a.bind)]).swim("leave", &[]);
+    let _c = Agent::start("c", &[&format!("-retry-join={}", a.bind)]);
+    a.wait_for("Those that have left or failed count too");
+}
