@@ -119,7 +119,7 @@
 //! | `queue_over_limit` | WARN | `queue`, `depth`, `limit` | a queue is full: the most often sent were dropped |
 //! | `user_event` | DEBUG | `event`, `time` | a user event arrived by gossip or as news, for the first time or again |
 //! | `user_event_old` | WARN | `event`, `time`, `current` | a user event is too old to tell whether it is new |
-//! | `clock_differs` | WARN | `seconds` | our time of day differs from that of the other members by more than a minute |
+//! | `clock_differs` | WARN | `member`, `seconds` | our time of day differs by more than a minute from that of this member, and of any others that we have heard |
 //! | `user_events_missed` | WARN | `member`, `count` | user events of this member are lost: no member could supply them |
 
 use alloc::boxed::Box;

@@ -151,7 +151,7 @@ const CORE_LINES: &[(&str, &str, &str)] = &[
     ("coordinate_rejected",  "serf",       "rejected coordinate from {member}: {error}"),
     ("user_event",           "serf",       "messageUserEventType: {event}"),
     ("user_event_old",       "serf",       "received old event {event} from time {time} (current: {current})"),
-    ("clock_differs",        "serf",       "The clock of this host differs by {seconds}s from those of the other members. Check its time service"),
+    ("clock_differs",        "serf",       "The clock of this host differs by {seconds}s from that of {member}. Check the time service of both"),
     ("user_events_missed",   "serf",       "missed {count} user events of {member}: no member could supply them"),
     ("query",                "serf",       "messageQueryType: {name}"),
     ("query_old",            "serf",       "received old query {name} from time {time} (current: {now})"),

@@ -120,7 +120,7 @@ pub(crate) struct UserEvents {
     coalescer: UserCoalescer,
     /// `None` unless the driver tells us the time of day.
     wall_clock: Option<Clock>,
-    /// Whether the last member with which we have compared logs tells no time, as before 0.1.5.
+    /// Whether the last member with which we have compared logs tells no cluster time, as before 0.1.6.
     is_told_no_time: bool,
     skew: Skew,
 }

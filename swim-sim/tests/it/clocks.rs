@@ -31,6 +31,9 @@ fn seeds_that_restart_together_repeat_no_events() {
             stop(members, &["a", "b"]).await;
             members.sim.partition(&[&["a", "b"]]);
             start(members, &["a", "b"], clocks, rng).await;
+            if rng.below(2) == 0 {
+                clocks.0.split_inclusive(|_| true).for_each(|name| members.sim.step_clock(name, -clocks.1));
+            }
             send(members, "c", "x");
             send(members, "a", "y");
             members.sim.heal();

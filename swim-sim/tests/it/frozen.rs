@@ -226,3 +226,25 @@ fn a_member_that_catches_up_merges_the_events_of_many_senders() {
         assert_eq!(["a", "c"].map(|name| heard_by(members, name)), ["xxxx"; 2]);
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn an_event_that_is_sent_right_after_a_pause_of_days_is_new() {
+    stories(1, async |members, rng| {
+        let (sim, pause) = (members.sim, secs(25 * 3600));
+        members.start(&["a", "c"], rng, |_| ()).await;
+        send(members, "c", "old");
+        sim.sleep(secs(5)).await;
+        sim.partition(&[&["c"]]);
+        sim.freeze("c", pause);
+        sim.sleep(pause - secs(600)).await;
+        members.start(&["b"], rng, |_| ()).await;
+        stop(members, &["a"]).await;
+        members.start(&["a"], rng, |_| ()).await;
+        sim.sleep(secs(600)).await;
+        send(members, "c", "x");
+        sim.heal();
+        sim.sleep(secs(200)).await;
+        assert_eq!(["a", "b"].map(|name| heard_by(members, name)), ["x"; 2]);
+    });
+}

@@ -25,7 +25,8 @@ pub(super) struct Clock {
     /// The time of day that is furthest ahead among those that we have heard of. A jump of ours beyond it may be a
     /// sleep, and counts here only once the cluster has had the time to say so.
     leading: Micros,
-    jumped: Micros,
+    /// The latest jumps ahead, oldest first: when, and how far.
+    jumps: Vec<(Micros, Micros)>,
     /// The one that we tell others comes first.
     epochs: Vec<Epoch>,
     /// How long we know our monotonic clock to have stood still since our join.
@@ -47,7 +48,7 @@ pub(super) struct Signs {
     pub(super) joined: Option<Micros>,
     /// Whether others have taken us for failed, and no reading has shown since how long we were away.
     pub(super) was_absent: bool,
-    /// Whether we have ever lost a member, or been lost. Otherwise, the members that we know have not been replaced.
+    /// Whether we have ever been cut off, or found a member restarted. Otherwise, our cluster has not been replaced.
     pub(super) has_lost_touch: bool,
 }
 
@@ -55,8 +56,8 @@ pub(super) struct Signs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Pause {
     pub(super) len: Micros,
-    /// When it was, if a jump of our time of day shows that.
-    pub(super) at: Option<Micros>,
+    /// Whether our time of day has jumped as far, so that [`Clock::sleeps`] knows when it was.
+    pub(super) is_sleep: bool,
 }
 
 /// What the reading of another member has shown.
@@ -82,14 +83,15 @@ impl Clock {
     pub(super) fn new(time: TimeOfDay) -> Self {
         let own = origin_of(time);
         let epoch = Epoch { began: own + micros(time.at), origin: own, lost: 0 };
-        Self { own, at_join: own, leading: own, jumped: micros(time.at), epochs: alloc::vec![epoch], lost: 0 }
+        Self { own, at_join: own, leading: own, jumps: Vec::new(), epochs: alloc::vec![epoch], lost: 0 }
     }
 
     /// Must be called when the time of day has jumped after our join.
     pub(super) fn set(&mut self, time: TimeOfDay) {
         let own = origin_of(time);
         if own > self.own + TOLERANCE {
-            self.jumped = micros(time.at);
+            self.jumps.drain(..self.jumps.len().saturating_sub(JUMPS_MAX - 1));
+            self.jumps.push((micros(time.at), own - self.own));
         }
         self.own = own;
         self.at_join = self.at_join.min(own);
@@ -99,7 +101,7 @@ impl Clock {
     pub(super) fn believe_jump(&mut self) -> Option<Pause> {
         let pause = self.note_lost(self.jump())?;
         self.leading = self.own;
-        Some(Pause { at: None, ..pause })
+        Some(Pause { is_sleep: false, ..pause })
     }
 
     /// Takes the reading of another member.
@@ -115,10 +117,10 @@ impl Clock {
                 }
                 finding
             }
-            None => self.compare_time_of_day(theirs, signs),
+            None => self.compare_time_of_day(now, theirs, signs),
         };
         self.leading = self.leading.max(theirs);
-        if micros(now) - self.jumped > CONFIRMED_WITHIN {
+        if self.jumps.last().is_none_or(|(at, _)| micros(now) - at > CONFIRMED_WITHIN) {
             self.leading = self.leading.max(self.own);
         }
         finding
@@ -148,6 +150,18 @@ impl Clock {
         }
     }
 
+    /// The latest jumps that add up to `len`, oldest first.
+    pub(super) fn sleeps(&self, mut len: Micros) -> Vec<(Micros, Micros)> {
+        let mut sleeps = Vec::new();
+        for &(at, jump) in self.jumps.iter().rev() {
+            if len > TOLERANCE {
+                sleeps.insert(0, (at, jump.min(len)));
+                len -= jump;
+            }
+        }
+        sleeps
+    }
+
     pub(super) const fn lost(&self) -> Micros {
         self.lost
     }
@@ -168,11 +182,12 @@ impl Clock {
     fn compare_epoch(&mut self, epoch: Epoch, time_of_day: Micros, signs: Signs) -> Finding {
         let Some(joined) = signs.joined else { return Finding { pause: None, may_have_lost_more: false } };
         let Some(&known) = self.epochs.iter().find(|it| it.began == epoch.began) else {
-            // One wrong clock is not enough: both that of this member and that of its first must be ahead.
+            // The clock of this member must be ahead, and so must that of the member that has begun its epoch.
             let lead = time_of_day.min(epoch.origin) - self.leading;
             // If this cluster has replaced ours, it has begun after our join.
-            let replaced = if signs.has_lost_touch { joined - (epoch.began - epoch.origin) } else { 0 };
-            return Finding { pause: self.note_lost(lead.min(replaced.max(self.jump()))), may_have_lost_more: false };
+            let replaced = joined - (epoch.began - epoch.origin);
+            let explained = if signs.has_lost_touch { replaced.max(self.jump()) } else { 0 };
+            return Finding { pause: self.note_lost(lead.min(explained)), may_have_lost_more: false };
         };
         let mut lost = known.lost + epoch.origin - known.origin;
         let is_behind = lost < self.lost - TOLERANCE;
@@ -184,10 +199,11 @@ impl Clock {
     }
 
     /// A member of 0.1.5 can confirm a sleep. Otherwise, its clock may be wrong, so Lamport times have to decide.
-    fn compare_time_of_day(&mut self, theirs: Micros, signs: Signs) -> Finding {
-        let lead = theirs - self.leading;
+    fn compare_time_of_day(&mut self, now: Instant, theirs: Micros, signs: Signs) -> Finding {
+        let lead = if signs.has_lost_touch { theirs - self.leading } else { 0 };
         let pause = self.note_lost(lead.min(self.jump()));
-        let is_suspected = signs.was_absent || signs.has_lost_touch && lead > TOLERANCE;
+        // A pause hides events only if it is longer than our time in the cluster before it.
+        let is_suspected = signs.was_absent || signs.joined.is_some_and(|at| lead > (micros(now) - at) / 2 + TOLERANCE);
         Finding { pause, may_have_lost_more: is_suspected && (theirs - self.at_join - self.lost).abs() > TOLERANCE }
     }
 
@@ -196,7 +212,7 @@ impl Clock {
             return None;
         }
         self.lost = (self.lost + len).min(TIME_MAX);
-        Some(Pause { len, at: (len <= self.jump() + TOLERANCE).then_some(self.jumped) })
+        Some(Pause { len, is_sleep: len <= self.jump() + TOLERANCE })
     }
 
     /// The later time wins, because the other may be that of a paused member. Among equal ones, the older epoch does.
@@ -249,6 +265,7 @@ const TIME_MAX: Micros = 1 << 60;
 const TOLERANCE: Micros = 1_000_000;
 /// A jump that a reading so much later does not confirm was no sleep.
 const CONFIRMED_WITHIN: Micros = 120_000_000;
+const JUMPS_MAX: usize = 256;
 const EPOCHS_MAX: usize = 8;
 
 #[cfg(test)]

@@ -158,7 +158,7 @@ impl UserEvents {
 
     /// Must be called with each change of the members.
     pub(in crate::serf) fn on_change(&mut self, now: Instant, change: &Change) {
-        if matches!(change, Change::Departed(..) | Change::Restarted(_) | Change::Accused) {
+        if matches!(change, Change::Isolated(_) | Change::Restarted(_) | Change::Accused) {
             self.cursor.note_lost_touch();
         }
         match (change, &mut self.logs) {

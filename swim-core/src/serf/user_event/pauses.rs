@@ -31,7 +31,7 @@ impl UserEvents {
         let (Some(clock), Some(reading)) = (&mut self.wall_clock, reading) else { return };
         let finding = clock.compare(cx.now, reading, self.cursor.signs());
         self.skew.note(cx, clock, member, origin_in(cx.now, reading));
-        self.is_told_no_time = false;
+        self.is_told_no_time = reading.cluster.is_none();
         self.cursor.set_absent(finding.may_have_lost_more);
         if let Some(pause) = finding.pause {
             self.on_pause(pause);
@@ -67,9 +67,14 @@ impl UserEvents {
         both.map_or(Staleness::Current, |(clock, reading)| clock.staleness(now, reading))
     }
 
-    fn on_pause(&mut self, Pause { len, at }: Pause) {
+    fn on_pause(&mut self, Pause { len, is_sleep }: Pause) {
         let len = len.min(SLEEP_MAX);
         self.cursor.on_pause(len);
-        self.logs.iter_mut().for_each(|logs| logs.on_pause(len, at));
+        let (Some(logs), Some(clock)) = (&mut self.logs, &self.wall_clock) else { return };
+        if is_sleep {
+            clock.sleeps(len).into_iter().for_each(|(at, len)| logs.on_sleep(at, len));
+        } else {
+            logs.on_pause(len);
+        }
     }
 }

@@ -24,13 +24,13 @@ impl Skew {
         self.peers.insert(0, (member, origin - clock.lost()));
         let skew = self.get(clock);
         if skew > WARNED_ABOVE && !self.has_warned {
-            log!(cx, WARN, "clock_differs", seconds = skew.as_secs());
+            log!(cx, WARN, "clock_differs", member = cx.roster.slot(member).name, seconds = skew.as_secs());
         }
         self.has_warned = skew > WARNED_ABOVE;
     }
 
     /// The distance to the nearest of the other clocks, so that one wrong host does not make all others complain. The
-    /// cluster time stands in for a second member.
+    /// cluster time stands in for a second member. It may come from the same host, so the warning names that.
     pub(super) fn get(&self, clock: &Clock) -> Duration {
         let second = (self.peers.len() == 1).then(|| clock.cluster_time());
         let others = self.peers.iter().map(|(_, origin)| origin + clock.lost()).chain(second);

@@ -7,6 +7,7 @@ const DAY: u64 = 86_400;
 const NOW: Instant = Instant::ZERO;
 const CALM: Signs = Signs { joined: Some(0), was_absent: false, has_lost_touch: false };
 const BEREFT: Signs = Signs { has_lost_touch: true, ..CALM };
+const SENIOR: Signs = Signs { joined: Some(-10_000_000), ..BEREFT };
 const ABSENT: Signs = Signs { was_absent: true, ..BEREFT };
 
 fn time(seconds: u64) -> TimeOfDay {
@@ -47,7 +48,8 @@ fn what_counts_as_a_pause() {
         ("all step ahead",                  1000, 9000, ABSENT, reading(9000, 500, 1000),  0,   false),
 
         ("paused, and all are new",         1000, 1000, BEREFT, reading(1400, 1010, 1400), 390, false),
-        ("suspended, and all are new",      1000, 1400, CALM,   reading(1400, 1390, 1400), 400, false),
+        ("suspended, and all are new",      1000, 1400, BEREFT, reading(1400, 1390, 1400), 400, false),
+        ("all were set before a merge",     1000, 9000, CALM,   reading(9000, 8000, 9000), 0,   false),
         ("set by NTP, and all are new",     7,    1000, ABSENT, reading(1000, 900, 1000),  0,   false),
         ("a merge with a fast cluster",     1000, 1000, CALM,   reading(9000, 8000, 9000), 0,   false),
         ("a merge through a fast host",     1000, 1000, ABSENT, reading(9000, 100, 1000),  0,   false),
@@ -56,6 +58,7 @@ fn what_counts_as_a_pause() {
 
         ("0.1.5 confirms a sleep",          1000, 1400, ABSENT, old(1400, 0),              400, false),
         ("0.1.5 is ahead after a deploy",   1000, 1000, BEREFT, old(1400, 0),              0,   true),
+        ("0.1.5 is only a little ahead",    1000, 1000, SENIOR, old(1003, 0),              0,   false),
         ("0.1.5 is behind",                 1000, 1000, ABSENT, old(7, 0),                 0,   true),
         ("0.1.5 is fast",                   1000, 1000, CALM,   old(9000, 0),              0,   false),
         ("0.1.5 has heard a fast host",     1000, 1000, ABSENT, old(1000, 8000),           0,   false),
@@ -76,6 +79,15 @@ fn a_merge_neither_erases_a_pause_nor_repeats_it() {
     let lens =
         [1400, 500, 600].map(|began| clock.compare(NOW, reading(1400, began, 1400), ABSENT).pause.map(|it| it.len));
     assert_eq!(lens, [None, Some(400 * SECOND as Micros), None]);
+}
+
+#[test]
+fn each_of_two_sleeps_ages_only_the_events_before_it() {
+    let mut clock = joined(1000);
+    for (at, shown) in [(1, 1051), (10, 1460), (20, 1475)] {
+        clock.set(TimeOfDay { at: NOW + Duration::from_secs(at), ..time(shown) });
+    }
+    assert_eq!(clock.sleeps(405_000_000), [(10_000_000, 400_000_000), (20_000_000, 5_000_000)]);
 }
 
 #[test]

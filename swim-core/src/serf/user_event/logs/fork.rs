@@ -19,6 +19,8 @@ pub(super) struct Forks {
     pub(super) others: BTreeMap<LogId, (Fork, Instant)>,
     /// Another member is known to have our events up to this number.
     confirmed: u64,
+    /// The last equal count, which does not wait for signs of a fork.
+    pub(super) agreed: u64,
     /// The next value of `confirmed`, and since when it waits: equal counts prove nothing if a sign of a fork follows.
     matched: Option<(u64, Instant)>,
     /// The log that we have given up last, and the numbers of its events that we have sent again.
@@ -99,12 +101,14 @@ impl Logs {
 
     /// Notes that another member has as many events as we have, up to this Lamport time.
     pub(crate) fn confirm_own(&mut self, now: Instant, cut: LamportTime) {
-        let Forks { confirmed, matched, .. } = &mut self.forks;
+        let Forks { confirmed, matched, agreed, .. } = &mut self.forks;
+        let count = self.logs.get(&self.own).map(|log| log.count_until(cut));
+        *agreed = count.unwrap_or(0);
         if let Some((number, _)) = matched.take_if(|(_, since)| now - *since >= SIGN_WITHIN) {
             *confirmed = number.max(*confirmed);
         }
         if matched.is_none() {
-            *matched = self.logs.get(&self.own).map(|log| (log.count_until(cut), now));
+            *matched = count.map(|count| (count, now));
         }
     }
 

@@ -19,12 +19,14 @@ use crate::wire::serf::event_log::{Header, LogId};
 pub(super) struct Doubt {
     slept: Micros,
     until: u64,
+    /// Up to this number, we treat them as older.
+    presumed_until: u64,
 }
 
 impl Log {
     /// The earliest time at which an event may have been sent.
     pub(super) const fn sent_min(&self, at: Position) -> Micros {
-        at.sent.saturating_sub(if at.number <= self.doubt.until { self.doubt.slept } else { 0 })
+        at.sent.saturating_sub(if at.number <= self.doubt.presumed_until { self.doubt.slept } else { 0 })
     }
 
     /// The age of an event, as we tell it to others.
@@ -39,7 +41,7 @@ impl Log {
     /// Settles the doubt if another member tells the age of our last event, or if a later one is clearly older than
     /// that seems. An event that `is_here` may have come along the tree, which tells no ages. Returns whether it did.
     pub(super) fn compare_age(&mut self, theirs: Position, is_here: bool) -> bool {
-        let (Doubt { slept, until }, older) = (self.doubt, self.done.sent.saturating_sub(theirs.sent));
+        let (Doubt { slept, until, .. }, older) = (self.doubt, self.done.sent.saturating_sub(theirs.sent));
         match theirs.number.cmp(&self.done.number) {
             _ if slept == 0 || self.done.number > until => return false,
             Ordering::Equal if !is_here => self.settle_doubt(older.clamp(0, slept)),
@@ -63,18 +65,25 @@ impl Log {
 }
 
 impl Logs {
-    /// Our clock has stood still for so long, `at` this time if we know it.
-    pub(in crate::serf) fn on_pause(&mut self, len: Micros, at: Option<Micros>) {
+    /// Our clock has stood still `at` this time, for so long.
+    pub(in crate::serf) fn on_sleep(&mut self, at: Micros, len: Micros) {
         for log in self.logs.values_mut() {
-            let last = log.held.keys().last().copied().unwrap_or(log.done.number);
-            match at {
-                Some(at) => {
-                    let before = log.before(log.retained.partition_point(|entry| entry.position.sent <= at));
-                    log.make_older(if before.sent <= at { before.number } else { 0 }, len);
-                }
-                None if log.doubt.until == last => log.doubt.slept = (log.doubt.slept + len).min(SLEEP_MAX),
-                None => log.doubt = Doubt { slept: len, until: last },
+            let before = log.before(log.retained.partition_point(|entry| entry.position.sent <= at));
+            if before.sent <= at {
+                log.make_older(before.number, len);
             }
+        }
+        self.known_sum = None;
+    }
+
+    /// Our clock has stood still for so long, and we do not know when.
+    pub(in crate::serf) fn on_pause(&mut self, len: Micros) {
+        for (id, log) in &mut self.logs {
+            let until = log.held.keys().last().copied().unwrap_or(log.done.number);
+            let earlier = if log.doubt.until == until { log.doubt.slept } else { 0 };
+            // We may have sent the rest since we woke, and they would be lost if they passed for old.
+            let presumed_until = if *id == self.own { self.forks.agreed.min(until) } else { until };
+            log.doubt = Doubt { slept: (earlier + len).min(SLEEP_MAX), until, presumed_until };
         }
         self.known_sum = None;
     }

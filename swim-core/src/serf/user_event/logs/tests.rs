@@ -203,7 +203,11 @@ fn a_pause_ages_the_events_that_are_known_to_be_from_before_it() {
     for (pause, has_jumped, age, expected) in table {
         let (mut logs, now) = (logs(&Config::default()), at(1000));
         arrive(&mut logs, at(0), &header(b"a", 1), 1);
-        logs.on_pause(pause as Micros * 1000, has_jumped.then_some(micros(now)));
+        if has_jumped {
+            logs.on_sleep(micros(now), pause as Micros * 1000);
+        } else {
+            logs.on_pause(pause as Micros * 1000);
+        }
         if let Some(age) = age {
             logs.hear_of(now, &mut cursor(), &Header { age: age * 1000, ..header(b"a", 1) }, None, false);
         }
@@ -433,7 +437,7 @@ fn an_event_waits_for_values_but_not_for_good() {
 fn an_event_that_was_sent_during_our_sleep_keeps_its_age() {
     let (mut logs, slept) = (logs(&Config::default()), 2 * COMPARED_FOR);
     arrive(&mut logs, at(0), &header(b"a", 1), 1);
-    logs.on_pause(slept, None);
+    logs.on_pause(slept);
     arrive(&mut logs, at(1000), &Header { age: slept as u64, ..header(b"a", 2) }, 1);
     assert_eq!((told(&mut logs).len(), logs.sum(at(1000), LamportTime(9))), (2, 0), "it is too old to be compared");
 }
