@@ -190,12 +190,17 @@ def address_goes_to_another_authority(scene: Scene) -> None:
     other = [flag.replace("=tls/", "=other/") for flag in TLS]
     scene.cluster(3, *TLS, reconnect_interval="2s")
     scene.agents[3].kill()
-    scene.start(3, "-node=other", *other, seed=3)
+    scene.start(3, "-node=other", *other, seed=9)
     scene.await_count("swim_tls_refusals_total")
     assert "SwimTlsRefused" not in scene.lasting(), "the alert ends"
+    steady, other_agent = [name for name in scene.scrapes[-1] if name.startswith("swim_tls_refusals_total")][:2]
+    incident = [{steady: str(step // 6), other_agent: str(max(step - 700, 0))} for step in range(760)]
+    assert "SwimTlsRefused" in scene.evaluate(incident, within=2), "it hides no new incident"
     scene.start(4, *other, "-retry-interval=1s")
     scene.await_count("swim_tls_refusals_at_seeds_total")
     assert "SwimTlsRefused" in scene.lasting(), "it goes on for an agent that its seed refuses"
+    counts = [value for name, value in scene.scrapes[-1].items() if "tls_refusals_at_seeds" in name and value != "0"]
+    assert len(counts) == 2, "the seed counts it too"
 
 
 @raises("EventsLost")

@@ -64,10 +64,12 @@ groups:
           summary: This member reads too slowly. Raise net.core.rmem_max to 2 MiB and restart it, or give it more CPU.
           manual: docs/troubleshooting.md#a-counter-of-limits-or-errors-grows
       - alert: SwimForeignCluster
-        # A failed member's address is tried for a day, and may be reused. So only a seed keeps this up beyond half an hour.
+        # A failed member's address is tried for a day, and may be reused. So a steady rate ends the alert after half an
+        # hour, unless it concerns a seed. A rate that doubles raises it again.
         expr: increase(swim_foreign_clusters_at_seeds_total[10m]) > 0
           or on (job, instance) (increase(swim_foreign_clusters_total[10m]) > 0
-          unless on (job) increase(swim_foreign_clusters_total[20m] offset 30m) > 0)
+          unless (increase(swim_foreign_clusters_total[10m]) < increase(swim_foreign_clusters_total[20m] offset 30m) + 5
+          and on (job) sum by (job) (increase(swim_foreign_clusters_total[20m] offset 30m)) > 3))
         annotations:
           summary: Another cluster is at the address of a seed or of a former member.
           manual: docs/troubleshooting.md#warnings-about-seeds-and-other-clusters
@@ -95,10 +97,11 @@ groups:
           summary: An election has more participants than its size, or their settings differ. Run `swim leader`.
           manual: docs/troubleshooting.md#nobody-leads-or-two-do
       - alert: SwimTlsRefused
-        # As with SwimForeignCluster, only a seed keeps this up beyond half an hour.
+        # As with SwimForeignCluster, a steady rate ends the alert after half an hour, unless it concerns a seed.
         expr: increase(swim_tls_refusals_at_seeds_total[10m]) > 0
           or (increase(swim_tls_refusals_total[10m]) > 0
-          unless on (job) increase(swim_tls_refusals_total[20m] offset 30m) > 0)
+          unless (increase(swim_tls_refusals_total[10m]) < increase(swim_tls_refusals_total[20m] offset 30m) + 5
+          and on (job) sum by (job) (increase(swim_tls_refusals_total[20m] offset 30m)) > 3))
         annotations:
           summary: Handshakes are refused. The log has the reason.
           manual: docs/troubleshooting.md#tls-refuses-a-connection

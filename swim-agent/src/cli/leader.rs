@@ -1,6 +1,7 @@
 //! The command `leader`.
 
 use core::time::Duration;
+use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
@@ -67,7 +68,11 @@ fn ask(parsed: &Parsed) -> Result<ExitCode, Failure> {
     if lead.leader.is_none() {
         repeat(&text);
     }
-    if let Some(problem) = &lead.problem {
+    // The warning must not get into `token=$(swim leader cron 2>&1)`.
+    let is_captured = code == 0 && outputs_are_one() && !io::stdout().is_terminal();
+    if let Some(problem) = &lead.problem
+        && !is_captured
+    {
         warn(&format!("in the election '{election}', {problem}."));
     }
     Ok(ExitCode::from(code))

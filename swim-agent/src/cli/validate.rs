@@ -1,12 +1,12 @@
 //! The command `validate`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use crate::agent::validate::validate;
 use crate::cli::agent::launch;
 use crate::cli::{Command, Failure, warn};
-use crate::config::flags::{Parsed, bool_value};
+use crate::config::flags::Parsed;
 use crate::config::table::FLAGS;
 
 pub(crate) const COMMAND: Command = Command {
@@ -28,8 +28,7 @@ Example:  validate -config-dir=/etc/swim",
 fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let mut launch = launch(parsed)?;
     // An agent starts with `-rejoin true -node=a`, although it ignores the last two words.
-    let is_path = |word: &&String| !word.is_empty() && !word.starts_with('-') && bool_value(word).is_none();
-    let paths = Vec::from_iter(parsed.rest.iter().take_while(is_path).map(PathBuf::from));
+    let paths = Vec::from_iter(parsed.rest.iter().take_while(|word| is_path(word)).map(PathBuf::from));
     if !paths.is_empty() {
         warn("the arguments are read as settings, but 'swim agent' ignores arguments. Give it -config-dir=PATH.");
     }
@@ -40,4 +39,10 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     }
     launch.sources.extend(paths);
     Ok(validate(&launch, warn))
+}
+
+/// Whether an argument is meant as a file or a directory, and is no stray word, as in `-tag a=b c=d`.
+fn is_path(word: &str) -> bool {
+    let looks_like_one = word.contains(std::path::is_separator) || word.ends_with(".json");
+    Path::new(word).exists() || looks_like_one && !word.contains('=')
 }

@@ -25,6 +25,8 @@ pub(crate) struct Past {
     pub(crate) members: BTreeMap<Name, Spell>,
     /// When the agent first met another member.
     met: Option<Instant>,
+    /// The most members that have been alive at once, less those that have left since.
+    size: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -49,7 +51,7 @@ pub(crate) struct Spell {
 impl Timeline {
     pub(crate) fn start(&self, now: Instant, own: Name) {
         let members = BTreeMap::from([(own, Spell { status: Status::Alive, since: now, is_exact: true })]);
-        *self.lock() = Some(Past { complete_since: now, changes: VecDeque::new(), members, met: None });
+        *self.lock() = Some(Past { complete_since: now, changes: VecDeque::new(), members, met: None, size: 1 });
     }
 
     pub(crate) fn note(&self, now: Instant, event: &AgentEvent) {
@@ -64,6 +66,7 @@ impl Timeline {
                         MemberEvent::Reap => past.forget(now, member),
                     }
                 }
+                past.note_size();
             }
             AgentEvent::Restart(member) => past.record(now, member, Status::Alive),
             // The page has no password, so it gets no payloads and no values.
@@ -82,6 +85,12 @@ impl Timeline {
         for member in members.iter().filter(|member| member.status != Status::Leaving) {
             past.see(now, member, member.status);
         }
+        past.note_size();
+    }
+
+    /// How many members the cluster is meant to have. A failed one does not count once another has taken its place.
+    pub(crate) fn size(&self) -> Option<usize> {
+        self.lock().as_ref().map(|past| past.size)
     }
 
     pub(crate) fn past(&self, now: Instant) -> Option<Past> {
@@ -97,6 +106,10 @@ impl Timeline {
 }
 
 impl Past {
+    fn note_size(&mut self) {
+        self.size = self.size.max(self.members.values().filter(|spell| spell.status == Status::Alive).count());
+    }
+
     fn see(&mut self, now: Instant, member: &Member, status: Status) {
         if let Some(spell) = self.members.get(&member.name) {
             if spell.status != status {
@@ -120,6 +133,9 @@ impl Past {
     fn record(&mut self, now: Instant, member: &Member, to: Status) {
         let earlier = self.members.insert(member.name.clone(), Spell { status: to, since: now, is_exact: true });
         let from = earlier.map(|spell| spell.status);
+        if (from, to) == (Some(Status::Alive), Status::Left) {
+            self.size = self.size.saturating_sub(1);
+        }
         let zone = member.zone().map(str::to_owned);
         self.changes.push_back(Change { at: now, name: member.name.clone(), zone, from, to });
         self.trim(now);
@@ -183,6 +199,17 @@ mod tests {
         fn changes(&self) -> Vec<String> {
             let text = |it: &Change| format!("{} {} {}", it.name, it.from.map_or("new", Status::as_str), it.to);
             self.past().changes.iter().map(text).collect()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_pair_stays_one_when_a_partner_is_replaced() {
+        use MemberEvent::{Failed, Join, Leave};
+        let scene = Scene::new().await;
+        for (kind, name, size) in [(Failed, "b", 2), (Join, "c", 2), (Join, "d", 3), (Failed, "d", 3), (Leave, "c", 2)]
+        {
+            scene.tell(kind, name);
+            assert_eq!(scene.timeline.size(), Some(size), "{kind:?} {name}");
         }
     }
 

@@ -18,7 +18,8 @@ pub(super) async fn vouch(agent: &Agent, request: &Request) -> Result<(), String
     let wants_live = request.parameters(PARAMETERS).is_ok_and(|parameters| parameters.text("status").is_empty());
     // In a pair, the loss of all others is an ordinary failure.
     let standing = agent.cluster.standing();
-    if !wants_live || standing.others + standing.lost <= 1 {
+    let is_pair = standing.others + standing.lost <= 1 || agent.timeline.size() == Some(2);
+    if !wants_live || is_pair {
         return Ok(());
     }
     agent.doubt(false).await.map_or(Ok(()), Err)

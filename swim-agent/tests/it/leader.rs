@@ -74,13 +74,18 @@ fn too_many_participants_are_reported_and_still_elect() {
     let a = Agent::start("a", &["-election=cron:1", FLAGS[1]]);
     assert_eq!(a.swim_until("leader", &["cron"], |said| said.code == Some(0)).stderr, "");
     assert!(get(&a, "/metrics").contains("swim_elections_with_problem 0\n"));
-    let _b = Agent::start("b", &["-election=cron:1", &format!("-join={}", a.bind)]);
+    let b = Agent::start("b", &["-election=cron:1", &format!("-join={}", a.bind)]);
     let problem = "2 members take part, but the size is 1";
     a.swim_until("leader", &["cron"], |said| {
         let is_served =
             get(&a, "/metrics").contains("swim_elections_with_problem 1\n") && get(&a, "/status").contains(problem);
         matches!(said.code, Some(0 | 2)) && said.stderr.contains(problem) && is_served
     });
+    for agent in [&a, &b] {
+        let mut on_one_pipe = Running::start(&["leader", &format!("-rpc-addr={}", agent.rpc), "cron"]);
+        let leads = on_one_pipe.ended() == Some(0);
+        assert_eq!(on_one_pipe.output.trim().parse::<u64>().is_ok(), leads, "{}", on_one_pipe.output);
+    }
 }
 
 #[test]

@@ -54,6 +54,9 @@ fn arguments_are_read_as_settings() {
     passes_with(&[&directory.write("good.json", "{}")], "'swim agent' ignores arguments");
     passes_with(&[path, "-node=a"], "'-node' and all that follows is ignored");
     passes_with(&["-replay", "true"], "'true' and all that follows is ignored");
+    passes_with(&["-tag", "a=b", "c=/d"], "'c' and all that follows is ignored");
+    passes_with(&["-retry-join", "127.0.0.1", "127.0.0.2"], "'127.0.0.2' and all that follows is ignored");
+    assert_eq!(swim(&["validate", &format!("{path}/typo")]).code, Some(1));
     directory.write("bad.json", "{");
     assert_eq!(swim(&["validate", path]).code, Some(1));
     Agent::start("a", &[path]);

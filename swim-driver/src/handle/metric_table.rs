@@ -273,7 +273,7 @@ pub const COUNTERS: &[Family] = &[
     },
     Family {
         name: "swim_tls_refusals_at_seeds_total",
-        help: "Refused connections that this member has opened to its seeds.",
+        help: "Refused connections to a seed, which may be this member.",
         counters: &[tls!(refusals_at_seeds)],
     },
     Family {

@@ -34,7 +34,7 @@ pub struct TlsStats {
     pub handshakes_dropped: u64,
     /// Connections that one side has refused or ended because of a certificate, or for lack of TLS.
     pub refusals: u64,
-    /// Connections counted in `refusals` that this member has opened to one of its seeds.
+    /// Connections counted in `refusals` that went to a seed: from this member, or to it if it is listed as one.
     pub refusals_at_seeds: u64,
     /// Connections without TLS, in both directions. Always 0 with [`TlsMode::Only`].
     pub plain_connections: u64,

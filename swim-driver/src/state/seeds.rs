@@ -104,6 +104,15 @@ impl Names {
         !state.given.is_empty() || state.sources.is_some()
     }
 
+    /// Whether a seed stands for just this host. The addresses behind a name for many pods change hands.
+    pub(crate) fn has_fixed_seed_at(&self, address: SocketAddr) -> bool {
+        let is_single =
+            |named: &Named| named.addresses.iter().filter(|it| it.is_ipv4() == address.is_ipv4()).count() == 1;
+        lock(&self.state)
+            .all()
+            .any(|named| named.addresses.contains(&address) && (named.is_literal() || is_single(named)))
+    }
+
     /// Replaces the sources. Those that stay keep their addresses. Returns whether these are the first.
     pub(crate) fn replace_sources(&self, sources: &[SeedSource]) -> bool {
         let mut state = lock(&self.state);
@@ -283,6 +292,13 @@ mod tests {
             assert_eq!(ports(names.review_hold(|address| members.contains(&address.port()))), warned);
             assert_eq!(ports(names.enter(Instant::ZERO, Vec::new())), seeds);
         }
+    }
+
+    #[test]
+    fn a_name_for_many_hosts_is_no_fixed_seed() {
+        let names = Names::new(vec!["one".into(), "pods".into(), format!("{},{}", at(4), at(5))], 7);
+        names.enter(Instant::ZERO, vec![("one".into(), vec![at(1)]), ("pods".into(), vec![at(2), at(3)])]);
+        assert_eq!([1, 2, 4, 6].map(|port| names.has_fixed_seed_at(at(port))), [true, false, true, false]);
     }
 
     #[test]

@@ -172,7 +172,11 @@ fn fail<R: Runtime>(shared: &Shared<R>, id: StreamId, peer: Peer, error: &io::Er
 
 /// Tells the log and the journal if a connection has failed because of TLS.
 pub(crate) fn note_refusal<R: Runtime>(shared: &Shared<R>, peer: Peer, error: &io::Error) {
-    let is_seed = matches!(peer, Peer::Dialled(address) if shared.read(|node| node.is_seed(address)));
+    let is_seed = match peer {
+        Peer::Dialled(address) => shared.read(|node| node.is_seed(address)),
+        // Nobody may be scraping the metrics of a host that is locked out.
+        Peer::Accepted(_) => shared.names.has_fixed_seed_at(shared.advertised()),
+    };
     shared.refusals.note(shared.runtime.now(), peer, is_seed, error);
     if let Some(refusal) = Refusal::within(error).filter(|refusal| !refusal.is_doubtful) {
         let (Peer::Dialled(peer) | Peer::Accepted(peer)) = peer;
