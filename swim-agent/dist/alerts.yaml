@@ -68,7 +68,7 @@ groups:
         # hour, unless it concerns a seed. A rate that doubles raises it again.
         expr: increase(swim_foreign_clusters_at_seeds_total[10m]) > 0
           or on (job, instance) (increase(swim_foreign_clusters_total[10m]) > 0
-          unless (increase(swim_foreign_clusters_total[10m]) < increase(swim_foreign_clusters_total[20m] offset 30m) + 5
+          unless (increase(swim_foreign_clusters_total[10m]) < increase(swim_foreign_clusters_total[20m] offset 30m) + 10
           and on (job) sum by (job) (increase(swim_foreign_clusters_total[20m] offset 30m)) > 3))
         annotations:
           summary: Another cluster is at the address of a seed or of a former member.
@@ -100,7 +100,7 @@ groups:
         # As with SwimForeignCluster, a steady rate ends the alert after half an hour, unless it concerns a seed.
         expr: increase(swim_tls_refusals_at_seeds_total[10m]) > 0
           or (increase(swim_tls_refusals_total[10m]) > 0
-          unless (increase(swim_tls_refusals_total[10m]) < increase(swim_tls_refusals_total[20m] offset 30m) + 5
+          unless (increase(swim_tls_refusals_total[10m]) < increase(swim_tls_refusals_total[20m] offset 30m) + 10
           and on (job) sum by (job) (increase(swim_tls_refusals_total[20m] offset 30m)) > 3))
         annotations:
           summary: Handshakes are refused. The log has the reason.

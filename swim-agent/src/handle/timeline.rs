@@ -25,8 +25,9 @@ pub(crate) struct Past {
     pub(crate) members: BTreeMap<Name, Spell>,
     /// When the agent first met another member.
     met: Option<Instant>,
-    /// The most members that have been alive at once, less those that have left since.
+    /// The most members that have been alive since the last series of failures began, less those that have left.
     size: usize,
+    last_failure: Option<Instant>,
 }
 
 #[derive(Clone, Debug)]
@@ -51,7 +52,14 @@ pub(crate) struct Spell {
 impl Timeline {
     pub(crate) fn start(&self, now: Instant, own: Name) {
         let members = BTreeMap::from([(own, Spell { status: Status::Alive, since: now, is_exact: true })]);
-        *self.lock() = Some(Past { complete_since: now, changes: VecDeque::new(), members, met: None, size: 1 });
+        *self.lock() = Some(Past {
+            complete_since: now,
+            changes: VecDeque::new(),
+            members,
+            met: None,
+            size: 1,
+            last_failure: None,
+        });
     }
 
     pub(crate) fn note(&self, now: Instant, event: &AgentEvent) {
@@ -88,7 +96,7 @@ impl Timeline {
         past.note_size();
     }
 
-    /// How many members the cluster is meant to have. A failed one does not count once another has taken its place.
+    /// How many members the cluster would have without its latest failures.
     pub(crate) fn size(&self) -> Option<usize> {
         self.lock().as_ref().map(|past| past.size)
     }
@@ -131,6 +139,10 @@ impl Past {
     }
 
     fn record(&mut self, now: Instant, member: &Member, to: Status) {
+        if to == Status::Failed && self.last_failure.replace(now).is_none_or(|last| now - last > SERIES_GAP) {
+            self.size = 0;
+            self.note_size();
+        }
         let earlier = self.members.insert(member.name.clone(), Spell { status: to, since: now, is_exact: true });
         let from = earlier.map(|spell| spell.status);
         if (from, to) == (Some(Status::Alive), Status::Left) {
@@ -152,6 +164,8 @@ impl Past {
 }
 
 pub(crate) const SPAN: Duration = Duration::from_secs(3600);
+/// An agent that is cut off loses one member after the other, with shorter pauses than this.
+const SERIES_GAP: Duration = Duration::from_secs(60);
 /// Enough for two rolling restarts of a thousand members.
 const CHANGES_MAX: usize = 8192;
 /// The members that appear within this time of the first are the cluster that the agent has joined, and no change.
@@ -205,12 +219,18 @@ mod tests {
     #[tokio::test]
     async fn a_pair_stays_one_when_a_partner_is_replaced() {
         use MemberEvent::{Failed, Join, Leave};
-        let scene = Scene::new().await;
+        let mut scene = Scene::new().await;
         for (kind, name, size) in [(Failed, "b", 2), (Join, "c", 2), (Join, "d", 3), (Failed, "d", 3), (Leave, "c", 2)]
         {
             scene.tell(kind, name);
             assert_eq!(scene.timeline.size(), Some(size), "{kind:?} {name}");
         }
+        // This time, the successor comes first.
+        ["e", "f"].iter().for_each(|name| scene.tell(Join, name));
+        scene.tell(Failed, "e");
+        scene.now += SERIES_GAP * 2;
+        scene.tell(Failed, "f");
+        assert_eq!(scene.timeline.size(), Some(2));
     }
 
     #[tokio::test]
