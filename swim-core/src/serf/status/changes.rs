@@ -51,6 +51,9 @@ impl Serf {
             Change::Departed(id, accuser) => {
                 self.on_departed(cx, swim, id, &accuser);
                 self.hurry_leave(cx, swim);
+                if self.records.failed().len() > swim.active() {
+                    self.user_events.note_mass_failure();
+                }
             }
             Change::Conflict(id, other) => {
                 let (name, existing) = (cx.roster.slot(id).name.clone(), cx.roster.address(id));

@@ -48,7 +48,8 @@ pub(super) struct Signs {
     pub(super) joined: Option<Micros>,
     /// Whether others have taken us for failed, and no reading has shown since how long we were away.
     pub(super) was_absent: bool,
-    /// Whether we have ever been cut off, or found a member restarted. Otherwise, our cluster has not been replaced.
+    /// Whether we have ever been cut off from most members, or found one restarted. Otherwise,
+    /// our cluster has not been replaced.
     pub(super) has_lost_touch: bool,
 }
 
@@ -119,7 +120,9 @@ impl Clock {
             }
             None => self.compare_time_of_day(now, theirs, signs),
         };
-        self.leading = self.leading.max(theirs);
+        // The member may have slept together with us, so its own jump does not count.
+        let before_jump = origin_in(now, Reading { lag: 0, ..reading });
+        self.leading = self.leading.max(before_jump).max(self.at_join + self.lost);
         if self.jumps.last().is_none_or(|(at, _)| micros(now) - at > CONFIRMED_WITHIN) {
             self.leading = self.leading.max(self.own);
         }

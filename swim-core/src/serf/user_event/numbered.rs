@@ -169,6 +169,11 @@ impl UserEvents {
         }
     }
 
+    /// Must be called when more members have failed than are left.
+    pub(in crate::serf) const fn note_mass_failure(&mut self) {
+        self.cursor.note_lost_touch();
+    }
+
     /// See [`Cursor::note_clusters`].
     pub(in crate::serf) const fn note_clusters(&mut self, count: usize) {
         self.cursor.note_clusters(count);

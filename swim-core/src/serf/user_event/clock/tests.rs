@@ -91,6 +91,15 @@ fn each_of_two_sleeps_ages_only_the_events_before_it() {
 }
 
 #[test]
+fn a_member_that_has_slept_with_us_does_not_hide_the_sleep() {
+    let mut clock = joined(1000);
+    clock.set(time(1400));
+    assert_eq!(clock.compare(NOW, clock.reading(NOW, true), CALM).pause, None);
+    let finding = clock.compare(NOW, reading(1400, 1390, 1400), BEREFT);
+    assert_eq!(finding.pause, Some(Pause { len: 400_000_000, is_sleep: true }));
+}
+
+#[test]
 fn the_later_time_wins_and_then_the_older_epoch() {
     for (began, time, is_shared, wins) in [
         (900, 1400, true, true),
