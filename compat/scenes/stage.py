@@ -89,7 +89,8 @@ class Stage:
         """Gives the members the time to find each other again. Whether they do is observed, and not expected."""
 
         async def has_no_failures() -> bool:
-            return not any([view.startswith("failed") for it in self.members for view in (await it.members()).values()])
+            lists = [await member.members() for member in self.members]
+            return not any(view.startswith("failed") for views in lists for view in views.values())
 
         await asyncio.sleep(10)
         with suppress(Stuck):
