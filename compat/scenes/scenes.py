@@ -128,6 +128,7 @@ async def kill(stage: Stage, member: Member) -> None:
 
 async def restart(stage: Stage, member: Member) -> None:
     await stage.stop(member, SIGINT)
+    await stage.until_listed(stage.members[:2], member, "left")
     await stage.members[0].send_event("meanwhile")
     await member.start()
     await stage.until_joined(stage.members)
@@ -347,6 +348,7 @@ async def recordings(stage: Stage) -> None:
     await stage.until_listed(others, last, "failed")
     for member in others:
         await stage.stop(member, SIGTERM)
+        await sleep(5)
 
 
 async def outputs(stage: Stage) -> None:

@@ -60,8 +60,11 @@ class Stage:
         await asyncio.sleep(4)
 
     async def until_listed(self, observers: list[Member], member: Member, status: str) -> None:
+        """Also waits for the handlers, because the agent merges changes that follow each other closely."""
+
         async def is_listed() -> bool:
-            return all([(await it.members()).get(member.name, "").startswith(status) for it in observers])
+            lists = [await it.members() for it in observers] + [it.members_by_handler() for it in observers]
+            return all(views.get(member.name, "").startswith(status) for views in lists)
 
         await until(f"{member.name} is {status}", is_listed)
 
