@@ -128,7 +128,8 @@ def main() -> None:
         assert all(f"label_mode = {mode}" in swim(member, "info") for member in MEMBERS), mode
     for member in MEMBERS:
         names = [name for kind, name, _ in handled(member) if kind == "user"]
-        assert len(names) == len(set(names)) and "native" in swim(member, "wire").splitlines()[0], member
+        assert len(names) == len(set(names)), f"m{member} has repeated {[it for it in names if names.count(it) > 1]}"
+        assert "native" in swim(member, "wire").splitlines()[0], member
         assert not any(kind == "query" for kind, *_ in handled(member)), member
     print(f"passed, with {len(sent)} events")
 
