@@ -69,6 +69,9 @@ fn reconnect(cx: &mut Cx<'_>, swim: &mut Swim, id: MemberId) {
         return;
     }
     let peer = cx.roster.address(id);
+    if swim.member_at(cx.roster, peer).is_some() {
+        return; // A successor has the address, and is in our cluster already.
+    }
     log!(cx, INFO, "reconnecting", member = cx.roster.slot(id).name, peer = peer);
     cx.stats.reconnects += 1;
     swim.exchange_as_joiner(peer);
@@ -142,6 +145,17 @@ mod tests {
         scene.settle();
         assert_eq!((scene.serf.records.failed().len(), scene.serf.records.left().len()), (1, 5));
         assert_eq!(tries(&mut scene, 100).len(), 100, "only we are there");
+    }
+
+    #[test]
+    fn an_address_is_not_tried_while_a_live_member_has_it() {
+        let mut scene = scene(0, 1);
+        scene.swim.handle_alive(&mut scene.parts.cx(), &alive("successor", 1, address(2), b""), heard());
+        scene.settle();
+        assert_eq!(tries(&mut scene, 20).len(), 0);
+        scene.swim.handle_dead(&mut scene.parts.cx(), &accusation("successor", 1, "x"));
+        scene.settle();
+        assert_eq!(tries(&mut scene, 20).len(), 20);
     }
 
     /// The node tries to reconnect only to failed members, and stops when it leaves. The state exchanges that it
