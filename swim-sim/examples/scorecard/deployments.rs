@@ -50,6 +50,9 @@ pub(crate) const DEPLOYMENTS: &[Deployment] = &[
     Deployment { name: "az-150-tcp",     members: 150,  topology: Zones, transport: Tcp, scenes: PODS, ..USUAL },
     Deployment { name: "gc-90",          members: 90,   topology: Zones, scenes: PAUSES, ..USUAL },
     Deployment { name: "gc-90-tcp",      members: 90,   topology: Zones, transport: Tcp, scenes: PAUSES, ..USUAL },
+    Deployment { name: "busy-30",        members: 30,   topology: Zones, scenes: BUSY, ..USUAL },
+    Deployment { name: "busy-30-flat",   members: 30,   topology: Zones, tells_zones: false, scenes: BUSY, ..USUAL },
+    Deployment { name: "busy-30-tcp",    members: 30,   topology: Zones, transport: Tcp, scenes: BUSY, ..USUAL },
     Deployment { name: "load-300",       members: 300,  values: 60, scenes: &[Calm, Pause], ..USUAL },
     Deployment { name: "load-1000",      members: 1000, values: 100, scenes: &[Calm], ..USUAL },
     Deployment { name: "cache-30",       members: 30,   topology: Zones, scenes: &[Burst, BurstPause], ..QUICK },
@@ -77,6 +80,7 @@ const QUICK: Deployment = Deployment { is_quick: true, ..USUAL };
 const SERVERS: &[Scene] = &[Calm, Kill, PowerOff, Restarts, Pause, PauseLeader, KillLeader];
 const PODS: &[Scene] = &[Calm, Kill, PowerOff, Deploy, Drain, Autoscale, KillLeader, ZoneBlip, ZoneCut, ZoneDown];
 const PAUSES: &[Scene] = &[Pause, PauseImporter, PauseLeader, Hiccups, HiccupsPowerOff];
+const BUSY: &[Scene] = &[Busy, BusyPowerOff];
 const REGIONS: &[Scene] = &[Calm, Kill, PowerOff, Deploy, ZoneBlip, ZoneCut];
 const LOSSY: &[Scene] = &[Calm, Hiccups, PowerOff, Burst];
 const DEVICES: &[Scene] = &[Calm, Roam, PowerOff, KillLeader];

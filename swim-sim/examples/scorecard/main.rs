@@ -159,7 +159,7 @@ impl Args {
             events: self.events.unwrap_or(deployment.events),
             values: self.values.unwrap_or(deployment.values),
             voters: self.voters.unwrap_or(deployment.voters).min(members),
-            tells_zones: !self.no_zones,
+            tells_zones: deployment.tells_zones && !self.no_zones,
             ..deployment
         }
     }

@@ -43,6 +43,10 @@ pub(crate) enum Scene {
     Hiccups,
     /// The same while a host falls silent
     HiccupsPowerOff,
+    /// All members stand still for a third of the time, for up to 150 ms at once, as on hosts that lack processors
+    Busy,
+    /// The same while three hosts in turn fall silent
+    BusyPowerOff,
     /// One member sends 10 000 events as fast as it may
     Burst,
     /// The same while another stands still for 2 s
@@ -116,6 +120,16 @@ impl Scene {
             Self::PauseLeader => stage.pause(stage.leader().unwrap_or(0), secs(2)),
             Self::Hiccups => or(sim.sleep(secs(30)), hiccups(stage)).await,
             Self::HiccupsPowerOff => or(power_off(stage), hiccups(stage)).await,
+            Self::Busy => or(sim.sleep(secs(20)), keep_busy(stage)).await,
+            Self::BusyPowerOff => {
+                let faults = async {
+                    for _ in 0..3 {
+                        sim.sleep(secs(10)).await;
+                        power_off(stage).await;
+                    }
+                };
+                or(faults, keep_busy(stage)).await;
+            }
             Self::Burst => stage.burst(stage.follower(), 10_000).await,
             Self::BurstPause => {
                 let sender = stage.follower();
@@ -146,5 +160,21 @@ async fn hiccups(stage: &Stage<'_>) {
             stage.pause(slot, time);
         }
         stage.sim.sleep(ms(stage.draw(60_000 / members) as u64)).await;
+    }
+}
+
+/// Never returns. These pauses are part of the measured delays, because hardly any delivery is without one.
+async fn keep_busy(stage: &Stage<'_>) {
+    let Stage { sim, deployment, .. } = stage;
+    let mut next_pauses = vec![sim.clock(); deployment.members];
+    loop {
+        for (slot, next) in next_pauses.iter_mut().enumerate() {
+            if *next <= sim.clock() && stage.running(slot).is_some() {
+                let time = ms(stage.draw(150) as u64);
+                sim.pause(&stage.name(slot), time);
+                *next = sim.clock() + time + ms(1 + stage.draw(300) as u64);
+            }
+        }
+        sim.sleep(ms(10)).await;
     }
 }
