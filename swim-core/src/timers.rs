@@ -39,6 +39,8 @@ pub(crate) enum Timer {
     Leave,
     /// Our new tags have not been broadcast in time, so the command to set them fails.
     Update,
+    /// Check whether the tree has spread our leave or our tags.
+    Spread,
     /// Forget a member whose removal was requested while it was leaving. It has now had time to finish its leave.
     Prune(MemberId),
     /// The Serf layer forgets old members and old intents (announcements that a member joins or leaves).
@@ -116,6 +118,7 @@ impl Timer {
             | Self::Pace
             | Self::Congestion
             | Self::Batch
+            | Self::Spread
             | Self::Paths => None,
             Self::ProbeDirect => Some(0),
             Self::ProbeEnd => Some(1),

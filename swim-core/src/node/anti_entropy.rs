@@ -270,8 +270,10 @@ impl Core {
         if !swim.reconciler.may_answer(&mut cx) {
             return;
         }
+        let before = swim.cluster_id.get();
         let is_behind = swim.cluster_id.note(cluster);
         serf.follow_cluster(&mut cx, swim);
+        self.spread_identity(now, before);
         if is_behind {
             // The other member does not know the identity of our cluster yet. Send our sums: this message contains the
             // identity, and starts the comparison anew.

@@ -21,6 +21,12 @@ pub(super) struct Drain {
     pub(super) last_event: Option<Instant>,
 }
 
+impl Drain {
+    pub(super) fn has_long_event(&self, now: Instant) -> bool {
+        now < self.long_event_until
+    }
+}
+
 impl Node {
     /// Prepares the node to stop. Go on driving it until [`is_drained`](Self::is_drained) returns true, or until a
     /// deadline of your own, and give it no further commands. This cannot be undone.
@@ -99,7 +105,7 @@ impl Node {
             || serf.has_unsent(now)
             || serf.has_unconfirmed_responses()
             || commands.has_updates()
-            || now < drain.long_event_until;
+            || drain.has_long_event(now);
         let is_waiting = has_stream || now < drain.tunnelled_until || has_broadcast && swim.active() > 0;
         outbox.is_empty() && tunnels.is_flushed() && !is_waiting
     }

@@ -12,8 +12,10 @@
 //! - `catch_up.rs` finds out when a node that has joined has all members and values.
 //! - `event_fetch.rs` fetches the user events that we lack.
 //! - `clock.rs` accounts for the time that a machine has slept.
+//! - `spread.rs` finds out when all members have our leave or our tags.
 //! - `drain.rs` sends what is left before the node stops.
 //! - `wire_change.rs` leaves Serf's wire format together with the cluster.
+//! - `identity.rs` spreads the identity of two clusters that have united.
 //! - `strays.rs` counts what comes from other clusters.
 //! - `trace.rs` records the inputs, and replays them.
 
@@ -25,9 +27,11 @@ pub mod config;
 mod datagram;
 mod drain;
 mod event_fetch;
+mod identity;
 pub mod input;
 mod outputs;
 mod paths;
+mod spread;
 #[doc(hidden)]
 pub mod standing;
 mod strays;
@@ -55,7 +59,9 @@ use crate::node::datagram::receive::Reading;
 use crate::node::datagram::report_limit::{self, Reported};
 use crate::node::drain::Drain;
 use crate::node::event_fetch::EventFetch;
+use crate::node::identity::Held;
 use crate::node::input::{CommandError, Input, StreamInput};
+use crate::node::spread::Spread;
 use crate::node::strays::Strays;
 use crate::node::stream::Streams;
 use crate::node::stream::dial::Dials;
@@ -150,6 +156,7 @@ struct Core {
     commands: Commands,
     catch_up: CatchUp,
     drain: Drain,
+    spread: Spread,
     /// Whether our wire format can still change. With `adopt_wire`, we take over the format of the first member that we
     /// meet.
     wire_choice: WireChoice,
@@ -159,6 +166,7 @@ struct Core {
     /// Whether every node that we can talk to has our label, and this is not empty.
     has_label: bool,
     strays: Strays,
+    held: Held,
     rejected: Reported,
     refused: Reported,
     timers: Timers,
@@ -175,6 +183,8 @@ struct Core {
     ack_payload: Vec<u8>,
     packet: Packet,
     tap: Tap,
+    /// The time of the last input, for views that are given no time.
+    last_input: Instant,
 }
 
 impl Node {
@@ -272,11 +282,14 @@ impl Node {
             commands: Commands::default(),
             catch_up: CatchUp::default(),
             drain: Drain::default(),
+            spread: Spread::Sent(now),
             wire_choice: if adopts_wire { WireChoice::Open } else { WireChoice::Settled },
             first_contact: None,
             reminders: RateLimit::default(),
             has_label: config.wire.label.header_len() > 0 && config.wire.second_label.is_none(),
             strays: Strays::default(),
+            held: Held::default(),
+            last_input: now,
             rejected: Reported::new(report_limit::REJECTED_MAX),
             refused: Reported::new(report_limit::REFUSED_MAX),
             timers,
@@ -440,6 +453,7 @@ impl Node {
                     Timer::Response(ltime, id, is_answer) => serf.on_response_due(cx, swim, (ltime, id, is_answer)),
                     Timer::Leave => core.continue_leave(now),
                     Timer::Update => core.commands.end_updates(Err(CommandError::TimedOut)),
+                    Timer::Spread => core.check_spread(now),
                     Timer::Prune(member) => serf.on_prune(cx, swim, member),
                     Timer::Reap => serf.on_reap(cx, swim),
                     Timer::Reconnect => serf.on_reconnect(cx, swim),
@@ -564,6 +578,7 @@ impl Node {
             record(&mut recorder, &given);
             self.recorder = Some(recorder);
         }
+        self.core.last_input = now;
         trace::journal::write::advance(&mut self.core, now);
         if self.core.swim.has_slept(now) {
             let (mut cx, swim, _) = self.core.parts(now);
@@ -629,7 +644,11 @@ impl Core {
             } else if let Some(notify) = swim.dissemination.queue.poll_finished().or_else(|| serf.poll_finished()) {
                 match notify {
                     Notify::Update(id) => self.commands.update_sent(id),
-                    Notify::Leave | Notify::LeaveIntent => serf.on_leave_broadcast(cx, swim, notify),
+                    Notify::Leave | Notify::LeaveIntent => {
+                        if serf.is_leave_waiting_for(notify) {
+                            self.continue_leave(now);
+                        }
+                    }
                 }
             } else if let Some(ping) = swim.pings.poll_outcome() {
                 self.commands.ping_over(ping);

@@ -10,6 +10,7 @@ use crate::serf::coordinate::{Coordinate, Coordinates};
 use crate::serf::member::Member;
 use crate::serf::tags::Tags;
 use crate::stats::Stats;
+use crate::swim::borders::State;
 use crate::swim::detector::witness::degraded::is_degraded;
 use crate::wire::keyring::Keyring;
 
@@ -53,6 +54,12 @@ pub struct Summary {
     pub tunnels: usize,
     /// How far the time of day of this node is from that of the members that it has last heard, in whole seconds.
     pub clock_skew: Duration,
+    /// Number of other zones on the way to which this node sees no queue.
+    pub borders_wide: usize,
+    /// Number of other zones to which this node holds back, because it sees a queue or has not measured the way yet.
+    pub borders_narrow: usize,
+    /// Number of other zones to which this node holds back more, after a long queue or an outage at a narrow border.
+    pub borders_strained: usize,
 }
 
 impl Node {
@@ -269,6 +276,7 @@ impl Node {
     pub fn summary(&self) -> Summary {
         let Core { swim, serf, .. } = &self.core;
         let (member_time, event_time, query_time) = serf.times();
+        let borders = |state| swim.dissemination.borders().count(self.core.last_input, state);
         Summary {
             members: serf.records().len(),
             failed: serf.records().failed().len(),
@@ -292,6 +300,9 @@ impl Node {
                 .max(self.core.paths.black_hole.is_found().into()),
             tunnels: self.core.tunnels.len(),
             clock_skew: serf.user_events.clock_skew(),
+            borders_wide: borders(State::Wide),
+            borders_narrow: borders(State::Narrow),
+            borders_strained: borders(State::Strained),
             sealed: self.envelope.is_sealing(),
         }
     }

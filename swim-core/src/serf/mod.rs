@@ -107,6 +107,8 @@ pub(crate) struct Serf {
     expiries: Expiries,
     /// Until when other members may request values that we have announced.
     announced_until: Instant,
+    /// The same for our own values that have not fitted into a packet.
+    long_values_until: Instant,
 }
 
 impl Serf {
@@ -142,6 +144,7 @@ impl Serf {
             healer: Healer::new(cx.now, &config, swim.local(), seed),
             expiries: Expiries::default(),
             announced_until: Instant::ZERO,
+            long_values_until: Instant::ZERO,
             config,
         };
         serf.arm_reaper(cx);
@@ -293,6 +296,11 @@ impl Serf {
     /// Whether a message or our leave still has to be gossiped, or values may still be requested.
     pub(crate) fn has_unsent(&self, now: Instant) -> bool {
         self.has_broadcasts() || self.leaving == Leaving::Announcement || now < self.announced_until
+    }
+
+    /// Whether we have just announced values that fit no packet, which their receivers request from us.
+    pub(crate) fn has_sent_long_values(&self, now: Instant) -> bool {
+        now < self.long_values_until
     }
 
     /// Sets the maximum length of a message that fits into a packet of its own.

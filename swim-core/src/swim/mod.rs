@@ -27,7 +27,7 @@ pub mod push_pull;
 mod tests;
 pub(crate) mod trust;
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -353,6 +353,15 @@ impl Swim {
         choose_one(&self.table, cx.targets, |id| {
             Some(id) != except && self.protocol.is_native_with(cx.roster.capabilities(id))
         })
+    }
+
+    /// Our successor and a few others. If each member passes news on to these, all soon have it.
+    pub(crate) fn choose_for_flood(&mut self, cx: &mut Cx<'_>) -> BTreeSet<MemberId> {
+        let mut chosen = BTreeSet::from_iter(self.dissemination.successor());
+        for turn in 1..=3 {
+            chosen.extend(self.dissemination.neighbour(cx, turn).or_else(|| self.choose_native(cx, None)));
+        }
+        chosen
     }
 
     /// Whether this is the address of an active member with which we run the native protocol.

@@ -564,6 +564,15 @@ pub const GAUGES: &[Gauge] = &[
         |summary| Some(u64::from(summary.health_score))
     ),
     gauge!(
+        borders_wide,
+        "swim_borders",
+        r#"state="wide""#,
+        "swim.borders.wide",
+        "Other zones by the state of the way there. This member holds back unless it is wide."
+    ),
+    gauge!(borders_narrow, "swim_borders", r#"state="narrow""#, "swim.borders.narrow", ""),
+    gauge!(borders_strained, "swim_borders", r#"state="strained""#, "swim.borders.strained", ""),
+    gauge!(
         clock_skew,
         "swim_clock_skew_seconds",
         "",

@@ -48,7 +48,7 @@ impl Operator<'_> {
                 self.wait(ms(2500)).await?;
                 self.bring_back(place, Back::Same).await;
                 self.reunite().await?;
-                self.within("quick-values", self.for_transport(ms(500)) + MARGIN / 2, || self.stale()).await
+                self.within("quick-values", self.for_transport(ms(500)) + MARGIN, || self.stale()).await
             }
             Routine::Leave(place) => {
                 let began = self.sim.clock();
@@ -89,7 +89,7 @@ impl Operator<'_> {
         for sender in (0..self.script.members).filter(|sender| *sender != place).take(TURNS as usize) {
             events.push(self.send_numbered(self.machine_in(sender)).await?);
         }
-        let bound = ms(if self.setting.transport == Transports::Udp { 50 } else { 400 });
+        let bound = ms(if self.setting.transport == Transports::Udp { 50 } else { 200 });
         let behind = |it: &Process| if it.name == name { None } else { lacks(it, &events) };
         self.within("quick-events", bound, || self.any(behind)).await?;
         self.wait(PAUSE).await
@@ -128,8 +128,8 @@ fn lacks(process: &Process, events: &[[u8; 8]]) -> Option<String> {
 const TURNS: u32 = 20;
 const PAUSE: Duration = secs(2);
 const LEAVE: Duration = secs(3);
-/// Repair begins with the ack to a probe, whose target may lack the same. So it can be later than in the scorecard by two
-/// probe intervals.
-const MARGIN: Duration = secs(2);
+/// Repair begins with the ack to a probe, whose target may lack the same. So it can be later than in the scorecard by a
+/// probe interval.
+const MARGIN: Duration = secs(1);
 /// After this time without a fault, the tree no longer avoids the members that it has hit.
 const CALM: Duration = secs(15);

@@ -160,6 +160,7 @@ impl Node {
                     core.commands.leaves.push_back(id);
                     let (mut cx, swim, serf) = core.parts(now);
                     serf.leave(&mut cx, swim);
+                    core.await_spread(now);
                 }
                 // The node is already leaving. This command completes together with the one that started the leave.
                 Life::Alive | Life::Leaving => core.commands.leaves.push_back(id),
@@ -239,6 +240,7 @@ impl Node {
             if serf.set_tags(&mut cx, swim, tags.clone(), id) {
                 cx.timers.arm(Timer::Update, now + timeout);
                 core.commands.updates.push_back(id);
+                core.await_spread(now);
             } else {
                 core.commands.done(id, Ok(()));
             }
@@ -527,6 +529,7 @@ impl Node {
 }
 
 impl Core {
+    #[inline(never)] // see `Core::settle`
     pub(super) fn continue_leave(&mut self, now: Instant) {
         let (mut cx, swim, serf) = self.parts(now);
         if serf.continue_leave(&mut cx, swim) {
@@ -537,5 +540,6 @@ impl Core {
                 self.commands.done(id, Ok(()));
             }
         }
+        self.await_spread(now);
     }
 }

@@ -176,13 +176,20 @@ impl Core {
     }
 
     /// Handles a packet of the tree broadcast: handles each message in it, and forwards the message.
-    fn handle_tree_packet(&mut self, codec: Codec, now: Instant, from: SocketAddr, body: &[u8]) -> Outcome {
+    pub(in crate::node) fn handle_tree_packet(
+        &mut self,
+        codec: Codec,
+        now: Instant,
+        from: SocketAddr,
+        body: &[u8],
+    ) -> Outcome {
         let Ok(packet) = TreePacket::read(body) else {
             self.stats.messages_malformed += 1;
             return Outcome::Malformed;
         };
         if self.swim.is_from_foreign_cluster(&self.roster, from, packet.cluster) {
             self.note_stray(now, from, Ignored::Datagram(packet.cluster));
+            self.held.push(now, from, packet.cluster, body);
             return Outcome::Foreign;
         }
         let (mut cx, swim, serf) = self.parts(now);

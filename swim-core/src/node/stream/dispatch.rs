@@ -252,9 +252,12 @@ impl Core {
                     self.swim.cluster_id = before;
                     let (cx, ..) = self.parts(now);
                     log_some!(cx, ERROR, "merge_refused", peer = peer, error = error);
-                } else if has_announced {
-                    let (mut cx, swim, _) = self.parts(now);
-                    swim.announce_again(&mut cx);
+                } else {
+                    self.spread_identity(now, before.get());
+                    if has_announced {
+                        let (mut cx, swim, _) = self.parts(now);
+                        swim.announce_again(&mut cx);
+                    }
                 }
             }
             StreamMessage::User(bytes) => {

@@ -61,8 +61,10 @@ impl Core {
                         self.dials.reached.insert(0, stream.peer);
                     }
                     let (mut cx, swim, serf) = self.parts(now);
+                    let before = swim.cluster_id.get();
                     swim.join_clusters(from);
                     serf.follow_cluster(&mut cx, swim);
+                    self.spread_identity(now, before);
                 }
                 merged.map_err(ExchangeError::Merge)
             }

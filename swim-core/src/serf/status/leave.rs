@@ -1,4 +1,4 @@
-//! How the local node leaves the cluster (docs/protocol/serf.md 7). The node first gossips Serf's leave intent, then
+//! How the local node leaves the cluster (docs/protocol/serf.md 7). The node first spreads Serf's leave intent, then
 //! SWIM's announcement of the leave. If one of these two steps takes longer than `broadcast_timeout`, or if no other
 //! member remains, the next step starts anyway. Finally, the node waits for `leave_propagate_delay`, so that others can
 //! pass the announcement on. A node that drains sends only the intent, until the application lets it leave.
@@ -24,9 +24,9 @@ pub(crate) enum Leaving {
     No,
     /// The others have been told of the leave, but the node goes on working.
     Draining,
-    /// Serf's leave intent is being gossiped.
+    /// Serf's leave intent is spreading.
     Intent,
-    /// SWIM's announcement of the leave is being gossiped.
+    /// SWIM's announcement of the leave is spreading.
     Announcement,
     /// Waiting for other members to pass the announcement on.
     Propagation,
@@ -92,22 +92,23 @@ impl Serf {
         false
     }
 
-    /// Called when a broadcast has been sent as often as necessary. If it belongs to the current step of the leave, the
-    /// next step starts.
-    #[inline(never)] // see `Core::settle`
-    pub(crate) fn on_leave_broadcast(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, notify: Notify) {
-        match (notify, self.leaving) {
-            (Notify::LeaveIntent, Leaving::Intent) | (Notify::Leave, Leaving::Announcement) => {
-                self.continue_leave(cx, swim);
-            }
-            (Notify::LeaveIntent | Notify::Leave | Notify::Update(_), _) => {}
-        }
+    /// Whether a broadcast that has been gossiped often enough belongs to the current step of the leave.
+    pub(crate) const fn is_leave_waiting_for(&self, notify: Notify) -> bool {
+        matches!(
+            (notify, self.leaving),
+            (Notify::LeaveIntent, Leaving::Intent) | (Notify::Leave, Leaving::Announcement)
+        )
+    }
+
+    /// Whether the leave waits for one of its two messages to spread.
+    pub(crate) const fn is_spreading_leave(&self) -> bool {
+        matches!(self.leaving, Leaving::Intent | Leaving::Announcement)
     }
 
     /// Must be called when a member has failed or left. If it was the last other member, our broadcast has no more
     /// receivers and would never finish, so the next step of the leave starts immediately.
     pub(crate) fn hurry_leave(&self, cx: &mut Cx<'_>, swim: &Swim) {
-        if matches!(self.leaving, Leaving::Intent | Leaving::Announcement) && swim.active() == 0 {
+        if self.is_spreading_leave() && swim.active() == 0 {
             cx.timers.arm(Timer::Leave, cx.now);
         }
     }

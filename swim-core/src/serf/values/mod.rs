@@ -239,8 +239,7 @@ impl Serf {
             }
             message
         });
-        self.note_announced(cx.now, &message);
-        broadcast(cx, swim, &message, Path::Local);
+        self.broadcast_values(cx, swim, &message);
         self.records.touch_keys(self.local, [key]);
         self.events.push(cx.stats, || Event::Values { member: owner, changed: [key.into()].into() });
     }
@@ -249,9 +248,16 @@ impl Serf {
     /// values that an earlier process with our name has published.
     pub(crate) fn publish_all(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) {
         if let Some(message) = self.records.values.encode(cx.roster, self.local, swim.dissemination.body_len_max()) {
-            self.note_announced(cx.now, &message);
-            broadcast(cx, swim, &message, Path::Local);
+            self.broadcast_values(cx, swim, &message);
         }
+    }
+
+    fn broadcast_values(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, message: &[u8]) {
+        if ValuesUpdate::read(&message[1..]).is_ok_and(|update| update.since == update.version) {
+            self.long_values_until = cx.now + REQUESTED_WITHIN;
+        }
+        self.note_announced(cx.now, message);
+        broadcast(cx, swim, message, Path::Local);
     }
 
     /// Must be called for a message that we send along the tree. If it only announces values, its receivers request

@@ -3,8 +3,9 @@
 //! From its first few answers on, a border is *wide* until it shows a queue (`queue.rs`), and a wide one is treated
 //! like the way to any member. All members of a zone share a *narrow* one, so each of them may take only its part of
 //! it. This file keeps what is known about each border. `restraint.rs` answers the questions of the detector, gossip,
-//! the tree and repair.
+//! the tree and repair. `hosts.rs` finds the delays for which no border is to blame.
 
+mod hosts;
 mod queue;
 mod restraint;
 #[cfg(test)]
@@ -13,6 +14,7 @@ mod tests;
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
+use self::hosts::HostDelays;
 use self::queue::QueueDetector;
 pub(crate) use self::restraint::ProbeRestraint;
 use crate::ids::MemberId;
@@ -30,6 +32,7 @@ pub(crate) struct Borders {
     pub(in crate::swim) others: usize,
     /// Our own zone, if we have one.
     home: Option<ZoneId>,
+    hosts: HostDelays,
     /// How long to wait for an ack while no round trip has been measured yet.
     rto_initial: Duration,
 }
@@ -94,7 +97,14 @@ impl Border {
 impl Borders {
     /// `rto_initial` is how long to wait for an ack while no round trip has been measured yet.
     pub(in crate::swim) const fn new(rto_initial: Duration) -> Self {
-        Self { typical: RttEstimator::new(), by_zone: BTreeMap::new(), others: usize::MAX, home: None, rto_initial }
+        Self {
+            typical: RttEstimator::new(),
+            by_zone: BTreeMap::new(),
+            others: usize::MAX,
+            home: None,
+            hosts: HostDelays::new(),
+            rto_initial,
+        }
     }
 
     /// For a node without a tree. All its borders are wide.
@@ -181,6 +191,12 @@ impl Borders {
         self.border(zone).map_or(State::Wide, |border| border.state(now))
     }
 
+    /// How many zones with live members are behind a border in this `state`.
+    pub(crate) fn count(&self, now: Instant, state: State) -> usize {
+        let borders = self.by_zone.iter().filter(|(zone, border)| self.is_foreign(**zone) && border.members > 0);
+        borders.filter(|(_, border)| border.state(now) == state).count()
+    }
+
     pub(crate) fn is_narrow(&self, zone: ZoneId) -> bool {
         self.border(zone).is_some_and(|border| border.queue.is_narrow())
     }
@@ -231,15 +247,19 @@ impl Borders {
 
     fn note_queueing(&mut self, now: Instant, zone: ZoneId, len: usize, rtt: Duration) {
         if !self.is_foreign(zone) {
+            if let Some(home) = self.by_zone.get(&zone) {
+                self.hosts.note(now, home.queueing(rtt));
+            }
             return;
         }
         let sharers = self.sharers();
         let jitter = self.home.and_then(|home| self.by_zone.get(&home)).map_or(Duration::ZERO, |it| it.rtt.jitter());
         let Some(border) = self.by_zone.get_mut(&zone) else { return };
-        let queueing = border.rtt.queueing(rtt);
+        let delay = border.rtt.queueing(rtt);
+        let queueing = if self.hosts.explain(delay) { Duration::ZERO } else { delay };
         border.queue.note(now, len, rtt, queueing, jitter);
-        border.was_last_answer_slow = queueing > QUEUEING_MAX;
-        if border.was_last_answer_slow {
+        border.was_last_answer_slow = delay > QUEUEING_MAX;
+        if queueing > QUEUEING_MAX {
             border.strain(now, sharers);
         } else if border.answers_owed > 0 {
             border.answers_owed -= 1;

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::{Borders, SMALL_ZONE, State};
+use super::{Borders, QUEUEING_MAX, SMALL_ZONE, State};
 use crate::rate::Backoff;
 use crate::rng::Rng;
 use crate::time::Instant;
@@ -84,6 +84,21 @@ impl Borders {
         is_one_in(self.restraint(zone).pow(2) as usize, rng)
     }
 
+    /// Whether a zone answers so quickly that no long queue can be on the way there.
+    pub(in crate::swim) fn is_quick(&self, zone: ZoneId) -> bool {
+        self.rto_to(zone) <= QUICK_RTO_MAX
+    }
+
+    /// The retransmission timeout at a wide border, for a receiver whose round trips suggest `measured`. Its whole zone
+    /// waits for it, so if hosts are busy, we soon try another one.
+    pub(in crate::swim) fn wide_rto(&self, zone: ZoneId, measured: Duration) -> Duration {
+        if measured > BUSY_RTO && self.is_foreign(zone) && self.hosts.explain(QUEUEING_MAX) {
+            measured.min(self.rto_to(zone).max(BUSY_RTO))
+        } else {
+            measured
+        }
+    }
+
     /// The shortest retransmission timeout after so many `timeouts`, at a narrow border. A single packet may take long
     /// to pass, and all members fill its queue, so each backs off as TCP does.
     pub(in crate::swim) fn narrow_rto(&self, zone: ZoneId, timeouts: u32, is_troubled: bool) -> Duration {
@@ -149,6 +164,8 @@ fn is_one_in(odds: usize, rng: &mut Rng) -> bool {
     odds <= 1 || rng.below(odds) == 0
 }
 
+const BUSY_RTO: Duration = Duration::from_millis(50);
+const QUICK_RTO_MAX: Duration = Duration::from_millis(20);
 const NARROW_RTO: Backoff = Backoff::doubling(Duration::from_millis(50), Duration::from_millis(400));
 /// About so many members of a zone compare events and values across a narrow border.
 const COMPARERS: usize = 3;

@@ -97,6 +97,26 @@ fn delays_that_also_occur_at_home_are_no_queue() {
 }
 
 #[test]
+fn busy_hosts_excuse_long_delays_but_a_pause_does_not() {
+    #[rustfmt::skip]
+    let table = [
+        // how far apart four late answers come at home, in ms; the round trip abroad; the state, and a timeout of 600 ms
+        (200, 220, State::Wide,     50),
+        (200, 720, State::Strained, 600),
+        (1,   220, State::Strained, 600),
+    ];
+    for row @ (apart, rtt, state, rto) in table {
+        let mut borders = zones(30);
+        (0..200).for_each(|_| borders.note_ack(at(0), FAR, 50, millis(20)));
+        borders.note_ack(at(0), HOME, 50, millis(1));
+        (0..4).for_each(|step| borders.note_ack(at(1000 + step * apart), HOME, 50, millis(140)));
+        (2..20).for_each(|second| borders.note_ack(at(second * 1000), FAR, 50, millis(rtt)));
+        assert_eq!(borders.count(at(20_000), state), 1, "{row:?}");
+        assert_eq!([FAR, HOME].map(|zone| borders.wide_rto(zone, millis(600))), [rto, 600].map(millis), "{row:?}");
+    }
+}
+
+#[test]
 fn prompt_answers_end_the_strain_and_then_make_a_border_wide() {
     // Members at home; the answers that end the strain; what 12 s of silence count.
     for (members, answers, silence) in [(8, 0, 12), (50, 3, 4)] {

@@ -46,6 +46,8 @@ pub(crate) struct Dissemination {
     tree: Option<Tree>,
     /// The retransmission timeout until a round-trip time has been measured.
     rto_initial: Duration,
+    /// When we have last sent something of the application to all members: an event, a query, values or tags.
+    last_own: Instant,
 }
 
 /// An update about a member, as far as it matters for how the update is sent.
@@ -151,6 +153,7 @@ impl Dissemination {
             gossip: Gossip::new(cx, config),
             tree: None,
             rto_initial: config.probe_timeout / 50,
+            last_own: Instant::ZERO,
         };
         this.restart(cx.roster, protocol, local, hash_seed);
         this
@@ -172,6 +175,9 @@ impl Dissemination {
         update: Update,
         encode: impl Fn(&Roster, &mut Vec<u8>),
     ) {
+        if let Update::OwnAlive(Some(_)) = update {
+            self.last_own = cx.now;
+        }
         let has_others = table.active() > 0;
         let (gossip, is_for_tree) = match update {
             Update::OwnAlive(notify) => (Some((table.local(), notify)), has_others),
@@ -209,6 +215,9 @@ impl Dissemination {
     ) -> Reach {
         if let Path::Tree | Path::Repair = path {
             return self.reach(table);
+        }
+        if path == Path::Local && urgency != Urgency::Immediate {
+            self.last_own = cx.now;
         }
         let Some(tree) = self.tree.as_mut().filter(|tree| body.len() < tree.message_len_max()) else {
             return Reach::Partial;
@@ -287,6 +296,13 @@ impl Dissemination {
     pub(super) fn note_rtt(&mut self, now: Instant, member: MemberId, rtt: Duration) {
         if let Some(tree) = &mut self.tree {
             tree.note_rtt(now, member, rtt);
+        }
+    }
+
+    /// Records how long a probe has taken until its answer, with all its pings.
+    pub(super) fn note_probe(&mut self, now: Instant, time: Duration) {
+        if let Some(tree) = &mut self.tree {
+            tree.reliable.slowest.note(now, time);
         }
     }
 
@@ -428,6 +444,18 @@ impl Dissemination {
     /// Whether a message of the tree waits to be sent or acknowledged.
     pub(crate) fn has_unacknowledged(&self) -> bool {
         self.tree.as_ref().is_some_and(|tree| !tree.reliable.is_empty() || tree.has_batch())
+    }
+
+    /// Whether our receivers have all that we have sent along the tree up to this `time`.
+    pub(crate) fn is_acknowledged_up_to(&self, time: Instant) -> bool {
+        self.tree.as_ref().is_some_and(|tree| tree.reliable.is_acknowledged_up_to(time))
+    }
+
+    /// Whether all members should have what our receivers have `acknowledged` at that time. We do not see the acks further
+    /// down the tree, so the application's last message gets the time for four of the worst delays that we have met.
+    pub(crate) fn has_settled(&self, now: Instant, acknowledged: Instant) -> bool {
+        let slowest = self.tree.as_ref().map_or(Duration::ZERO, |tree| tree.reliable.slowest.get());
+        now - acknowledged >= self.settling_time() && now - self.last_own >= slowest * 4
     }
 
     /// How long it may take until a new message has reached all members.

@@ -53,19 +53,26 @@ fn the_initial_values_of_a_restarted_member_spread_like_those_of_a_new_one() {
     });
 }
 
+/// Repair would have to wait for a probe.
 #[test]
-fn a_leave_is_as_quick_as_without_zones() {
-    with_both_transports(0..1, async |rig, rng| {
-        let names = rig.start(150, rng, |_| {}).await;
-        rig.sim.sleep(secs(20)).await;
-        for name in &names[1..6] {
-            let began = rig.sim.clock();
-            rig.at(name).leave().await.expect("it leaves");
-            rig.at(name).shutdown().await;
-            rig.sim.crash(name);
-            let took = rig.sim.clock() - began;
-            assert!(took < secs(3), "the leave of {name} took {took:?}");
+fn the_tree_delivers_what_a_brief_cut_has_held_up() {
+    with_both_transports(0..3, async |rig, rng| {
+        let names = rig.start(30, rng, |_| {}).await;
+        rig.sim.sleep(secs(30)).await;
+        let began = rig.sim.clock();
+        rig.sim.partition(&[&Vec::from_iter(names.iter().skip(1).step_by(3).map(String::as_str))]);
+        for sender in names.iter().cycle().take(40) {
+            rig.event(sender, "evict");
+            rig.event(&names[0], "evict");
+            rig.sim.sleep(ms(50)).await;
         }
+        rig.sim.heal();
+        let healed = rig.sim.clock();
+        rig.sim.sleep(secs(4)).await;
+        let took = rig.all_told(&names, began, 80, is_user_event) - healed;
+        // TCP has doubled its timeout meanwhile.
+        let bound = ms(if rig.transport == swim_core::Transport::Tcp { 2000 } else { 500 });
+        assert!(took < bound, "the last event came after {took:?}");
     });
 }
 
@@ -85,8 +92,36 @@ fn a_paused_member_does_not_stall_its_zone() {
             rig.sim.sleep(secs(12)).await;
             let took = rig.all_told(others, began, others.len(), is_user_event) - began;
             // Timeouts are longer in a tunnel.
-            let bound = ms(if rig.transport == swim_core::Transport::Tcp { 200 } else { 50 });
+            let bound = ms(if rig.transport == swim_core::Transport::Tcp { 80 } else { 50 });
             assert!(took < bound, "while {victim} was paused, the others had all events after {took:?}");
+        }
+    });
+}
+
+/// The late acks of the first pause look like a queue, for which the senders would then wait in the second.
+#[test]
+fn a_pause_does_not_make_the_next_one_last() {
+    with_both_transports(0..1, async |rig, rng| {
+        let names = rig.start(12, rng, |_| {}).await;
+        rig.sim.sleep(secs(30)).await;
+        let (victims, others) = names.split_at(6);
+        let mut send = || {
+            let payload = Vec::from_iter((0..14).flat_map(|_| rng.seed()));
+            for name in others.iter().flat_map(|name| [name; 3]) {
+                rig.at(name).user_event(b"evict", Some(&payload), false).expect("it is accepted");
+            }
+        };
+        for _ in 0..5 {
+            send();
+            rig.sim.sleep(secs(1)).await;
+        }
+        for victim in victims {
+            let began = rig.sim.clock();
+            rig.sim.pause(victim, secs(1));
+            send();
+            rig.sim.sleep(secs(2)).await;
+            let took = rig.all_told(others, began, others.len() * 3, is_user_event) - began;
+            assert!(took < ms(200), "while {victim} was paused, the others had all events after {took:?}");
         }
     });
 }

@@ -253,6 +253,7 @@ impl WitnessDetector {
             Via::Datagram | Via::OtherSource(_) => (&mut cx.stats.probes_acked_late, first),
         };
         *counter += 1;
+        env.dissemination.note_probe(cx.now, cx.now - sent);
         if let Some(borders) =
             env.dissemination.borders_mut().filter(|_| cx.packet.from == Some(cx.roster.address(member)))
         {

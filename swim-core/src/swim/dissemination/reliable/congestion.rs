@@ -39,7 +39,7 @@ impl Reliable {
     /// Whether packets to the members of a zone pass quickly and without loss. If not, it pays to keep sending to the
     /// same members, because timeouts and windows have adapted to them.
     pub(in crate::swim::dissemination) fn is_smooth(&self, zone: ZoneId) -> bool {
-        !self.pacer.is_on() && self.loss.share() <= LOSSY && self.borders.rto_to(zone) <= SMOOTH_RTO_MAX
+        !self.pacer.is_on() && self.loss.share() <= LOSSY && self.borders.is_quick(zone)
     }
 
     pub(in crate::swim::dissemination) fn has_congestion_to_report(&self) -> bool {
@@ -122,7 +122,6 @@ impl Reliable {
 /// because a full link with a short queue shows itself in no other way.
 const DELAY_MAX: Duration = Duration::from_millis(250);
 const QUEUE_REMEMBERED: Duration = Duration::from_secs(3);
-const SMOOTH_RTO_MAX: Duration = Duration::from_millis(20);
 /// Messages are a backlog after this time and two retransmission timeouts.
 const BACKLOG_AFTER: Duration = Duration::from_millis(50);
 /// Limits how far a notice travels, so that members which forward for each other do not keep it alive.

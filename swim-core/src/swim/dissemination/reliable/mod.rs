@@ -10,6 +10,7 @@ mod decision;
 pub(super) mod peer;
 mod recovery;
 mod review;
+mod slowest;
 #[cfg(test)]
 mod tests;
 mod unresponsive;
@@ -34,6 +35,7 @@ use crate::swim::borders::Borders;
 use crate::swim::dissemination::reliable::decision::{Census, Flow};
 use crate::swim::dissemination::reliable::peer::{Delivery, Peer, Undelivered};
 use crate::swim::dissemination::reliable::recovery::BUDGET_INITIAL;
+use crate::swim::dissemination::reliable::slowest::Slowest;
 use crate::swim::dissemination::reliable::unresponsive::{RETRY_PAUSE_MIN, Unresponsive};
 use crate::swim::dissemination::{RingPosition, Urgency};
 use crate::time::Instant;
@@ -69,6 +71,7 @@ pub(crate) struct Reliable {
     /// Whether all members can fetch events and values. If not, these do not expire.
     can_fetch: bool,
     pub(super) borders: Borders,
+    pub(super) slowest: Slowest,
     /// How the peers in each zone were doing at our last look.
     censuses: BTreeMap<ZoneId, Census>,
     /// How many more packets may be retransmitted as soon as they time out. Each ack increases this number. When it is
@@ -139,6 +142,7 @@ impl Reliable {
             queued_until: Instant::ZERO,
             censuses: BTreeMap::new(),
             borders: Borders::new(rto_initial),
+            slowest: Slowest::default(),
             retransmit_budget: BUDGET_INITIAL,
             shrunk: 0,
             loss: Ewma::default(),
@@ -447,6 +451,13 @@ impl Reliable {
         self.queued_bytes == 0
     }
 
+    /// The same for the messages that were queued up to this `time`.
+    pub(super) fn is_acknowledged_up_to(&self, time: Instant) -> bool {
+        let sent = self.sent.values().flat_map(|sent| &sent.deliveries);
+        let waiting = self.peers.iter().flat_map(|peer| &peer.waiting);
+        sent.chain(waiting).all(|delivery| delivery.since > time)
+    }
+
     pub(super) fn is_unresponsive(&self, address: SocketAddr) -> bool {
         self.unresponsive.any()
             && self.by_address.get(&address).is_some_and(|id| self.peers[*id as usize].is_unresponsive())
@@ -553,7 +564,7 @@ impl Reliable {
             let is_troubled = self.flow(peer.zone) != Flow::Open;
             return own.unwrap_or_default().max(self.borders.narrow_rto(peer.zone, peer.timeouts, is_troubled));
         }
-        own.unwrap_or_else(|| self.borders.rto_to(peer.zone)).max(RTO_MIN)
+        own.map_or_else(|| self.borders.rto_to(peer.zone), |own| self.borders.wide_rto(peer.zone, own)).max(RTO_MIN)
     }
 
     /// Returns the peer at an address, and adds it if it is new. If there are too many peers, the new one replaces an

@@ -221,11 +221,11 @@ impl Peer {
         self.waiting.push_back(delivery);
     }
 
-    /// Records a round trip. Behind a wide border, a very long one shows a pause or an outage. Only if it happens again
-    /// to a later packet has the path become slower.
-    pub(super) fn note_rtt(&mut self, now: Instant, rtt: Duration, zone_rto: Duration) {
+    /// Records a round trip. Behind a wide border or in a tunnel, a very long one shows a pause or an outage. Only if it
+    /// happens again to a later packet has the path become slower.
+    pub(super) fn note_rtt(&mut self, now: Instant, rtt: Duration, zone_rto: Duration, is_tunnelled: bool) {
         let usual = self.rtt.rto().unwrap_or(zone_rto).max(super::RTO_MIN) * 2;
-        if self.is_abroad && !self.is_narrow && rtt > usual {
+        if (self.is_abroad || is_tunnelled) && !self.is_narrow && rtt > usual {
             let follows_stall = (rtt..rtt + TRIED_FOR).contains(&(now - self.last_stall));
             if now - self.last_stall >= rtt {
                 self.last_stall = now;
@@ -307,7 +307,7 @@ impl Peer {
     }
 }
 
-/// For how long the tree tries to deliver an event or a value.
+/// For how long the tree tries to deliver an event or a value to a peer that lags, or across a narrow border.
 pub(super) const TRIED_FOR: Duration = Duration::from_secs(1);
 /// If a message fails with so many members of another zone, the fault is in the path, and a search has to find it.
 const MOVES_MAX: u8 = 3;

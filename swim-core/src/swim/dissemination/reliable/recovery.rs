@@ -51,6 +51,7 @@ impl Reliable {
         };
         cx.timers.disarm(Timer::Retransmit(packet_id.number));
         self.unresponsive.on_ack(cx.now);
+        self.slowest.note(cx.now, cx.now - sent.times[0]);
         let has_backlog = self.has_backlog(cx.now, &sent);
         // An ack that seems to come much later than its timer was due has waited while our process stood still.
         let rtt_max = (self.timeout_of(sent.to, sent.departure) * 4).max(LATE_MAX * sent.timeouts.min(1));
@@ -61,7 +62,7 @@ impl Reliable {
             let rtt = (cx.now - *at).min(rtt_max);
             self.borders.note_ack(cx.now, peer.zone, len, rtt);
             peer.is_narrow = self.borders.is_narrow(peer.zone);
-            peer.note_rtt(cx.now, rtt, self.borders.rto_to(peer.zone));
+            peer.note_rtt(cx.now, rtt, self.borders.rto_to(peer.zone), cx.paths.is_streams_only(peer.address));
         }
         let is_late = sent.timeouts > 0 && packet_id.copy == 1;
         if sent.timeouts == 0 {
@@ -107,12 +108,13 @@ impl Reliable {
             return self.schedule(cx, id);
         };
         let sent = peer.given_up[index].1;
+        self.slowest.note(cx.now, cx.now - sent);
         if packet_id.copy == 1
             && let (_, at) = peer.given_up.remove(index)
             && cx.now - at <= LATE_MAX
         {
             // If it took longer, the member was probably stalled.
-            peer.note_rtt(cx.now, cx.now - at, self.borders.rto_to(peer.zone));
+            peer.note_rtt(cx.now, cx.now - at, self.borders.rto_to(peer.zone), cx.paths.is_streams_only(peer.address));
             if peer.is_abroad {
                 self.borders.note_ack(cx.now, peer.zone, 0, cx.now - at);
                 peer.is_narrow = self.borders.is_narrow(peer.zone);
@@ -192,7 +194,9 @@ impl Reliable {
         let is_streams_only = cx.paths.is_streams_only(peer.address);
         let is_busy = self.has_queued_lately(cx.now) || peer.len > 0 || peer.in_flight > FEW_IN_FLIGHT;
         let longest = sent.times[0] + TRIED_FOR * (sent.timeouts + 1) / if is_busy { 1 } else { 2 };
-        let until = if peer.is_narrow || is_streams_only && self.has_queued_lately(cx.now) {
+        // The late ack of a member that has paused also looks like a queue.
+        let has_queue = self.has_queued_lately(cx.now) && !self.borders.is_quick(peer.zone);
+        let until = if peer.is_narrow || is_streams_only && has_queue {
             longest
         } else if is_streams_only && is_busy {
             // Each ack restarts the timer (RFC 6298, 5.3). So a peer that stands still is noticed soon.
@@ -351,4 +355,4 @@ const DOUBT_AFTER: Duration = Duration::from_millis(150);
 /// On a slow path, two losses are enough after this time.
 const DOUBT_SLOW: Duration = Duration::from_millis(400);
 /// A packet in a tunnel may have to wait until the connection is made.
-const TUNNEL_TIMEOUT_MIN: Duration = Duration::from_millis(50);
+const TUNNEL_TIMEOUT_MIN: Duration = Duration::from_millis(20);

@@ -128,6 +128,8 @@ impl Reliable {
         let mut undelivered = Undelivered::new(peer.position?);
         let is_left_to_repair = condition != Condition::Lagging && self.borders.leaves_to_repair(now, peer.zone);
         let members = self.borders.members(peer.zone);
+        // After a short outage, the tree is quicker than repair, which has to wait for a probe.
+        let tried_for = if peer.is_narrow || condition == Condition::Lagging { TRIED_FOR } else { OUTAGE_BRIDGED };
         let mut waiting = core::mem::take(&mut peer.waiting);
         let mut left = waiting.len();
         waiting.retain_mut(|delivery| {
@@ -136,7 +138,7 @@ impl Reliable {
             let is_bulk = delivery.urgency.is_bulk();
             // Behind a cut, there may be nobody else from whom to fetch it.
             let is_fetchable = self.can_fetch && (flow != Flow::Cut || delivery.since < self.confirmed);
-            let is_expired = is_bulk && age > TRIED_FOR && is_fetchable;
+            let is_expired = is_bulk && age > tried_for && is_fetchable;
             // If members retain less than a queue holds, this may be the last copy.
             let is_scarce = retention_bytes < WAITING_MAX && delivery.urgency == Urgency::Event && age < SCARCE_FOR;
             let message = Waiting {
@@ -169,6 +171,8 @@ pub(super) fn arm_review(cx: &mut Cx<'_>) {
 }
 
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
+/// For how long events and values wait for a silent peer, unless a narrow border is between us.
+const OUTAGE_BRIDGED: Duration = Duration::from_secs(3);
 /// For how long a peer that was silent or slow is not asked to forward messages.
 pub(super) const TROUBLE_LASTS: Duration = Duration::from_secs(10);
 /// If a message has waited for this long at a congested border, new events are refused.

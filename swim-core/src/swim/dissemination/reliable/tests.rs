@@ -369,14 +369,15 @@ fn a_busy_tunnel_times_out_soon_unless_it_answers() {
 }
 
 #[test]
-fn behind_a_wide_border_only_a_repeated_stall_lengthens_the_timeout() {
+fn behind_a_wide_border_or_in_a_tunnel_only_a_repeated_stall_lengthens_the_timeout() {
     let millis = Duration::from_millis;
-    let mut peer = Peer::new(address(2));
-    peer.is_abroad = true;
-    // When each ack comes, and its round trip; whether the timeout is long then.
-    for (at, rtt, is_long) in [(1, 1, false), (9000, 2000, false), (9001, 900, false), (9400, 300, true)] {
-        peer.note_rtt(Instant::ZERO + millis(at), millis(rtt), millis(3));
-        assert_eq!(peer.rtt.rto() > Some(millis(50)), is_long, "{at}");
+    for is_abroad in [true, false] {
+        let mut peer = Peer { is_abroad, ..Peer::new(address(2)) };
+        // When each ack comes, and its round trip; whether the timeout is long then.
+        for (at, rtt, is_long) in [(1, 1, false), (9000, 2000, false), (9001, 900, false), (9400, 300, true)] {
+            peer.note_rtt(Instant::ZERO + millis(at), millis(rtt), millis(3), !is_abroad);
+            assert_eq!(peer.rtt.rto() > Some(millis(50)), is_long, "{at}");
+        }
     }
 }
 

@@ -133,7 +133,7 @@ impl Unresponsive {
 
 /// Shortest pause between two attempts to reach an unresponsive peer.
 pub(super) const RETRY_PAUSE_MIN: Duration = Duration::from_millis(20);
-const RETRY_BACKOFF: Backoff = Backoff::doubling(RETRY_PAUSE_MIN, Duration::from_secs(1));
+const RETRY_BACKOFF: Backoff = Backoff::doubling(RETRY_PAUSE_MIN, Duration::from_millis(200));
 /// This is longer than it takes to declare a failed member dead. So a member that has been unresponsive for this long,
 /// and is still alive, answers the pings of some members but does not understand our packets. Our own pings do not show
 /// this, because in a large cluster we rarely ping it ourselves.
