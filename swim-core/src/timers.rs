@@ -39,7 +39,7 @@ pub(crate) enum Timer {
     Leave,
     /// Our new tags have not been broadcast in time, so the command to set them fails.
     Update,
-    /// Check whether the tree has spread our leave or our tags.
+    /// Check whether the tree has spread our leave.
     Spread,
     /// Forget a member whose removal was requested while it was leaving. It has now had time to finish its leave.
     Prune(MemberId),

@@ -12,7 +12,7 @@
 //! - `catch_up.rs` finds out when a node that has joined has all members and values.
 //! - `event_fetch.rs` fetches the user events that we lack.
 //! - `clock.rs` accounts for the time that a machine has slept.
-//! - `spread.rs` finds out when all members have our leave or our tags.
+//! - `spread.rs` finds out when all members have our leave.
 //! - `drain.rs` sends what is left before the node stops.
 //! - `wire_change.rs` leaves Serf's wire format together with the cluster.
 //! - `identity.rs` spreads the identity of two clusters that have united.

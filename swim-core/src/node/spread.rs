@@ -1,7 +1,7 @@
-//! Ends the wait of a leave, or of a change of tags, when the tree has spread its announcement
-//! (docs/protocol/broadcast.md).
+//! Ends a step of the leave when the tree has spread its message (docs/protocol/broadcast.md 6).
 //!
-//! Both also wait for gossip, which takes several ticks. Whichever is first ends the wait.
+//! The step also waits for gossip, which takes several ticks. Whichever is first ends it. A change of tags waits for
+//! gossip alone: its caller relies on the slowest member, of which the acks of our own receivers say nothing.
 
 use core::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::swim::dissemination::{Path, Reach};
 use crate::time::Instant;
 use crate::timers::Timer;
 
-/// How far the last announcement has come, with all that we have sent before it.
+/// How far the message has come, with all that we have sent before it.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Spread {
     Sent(Instant),
@@ -19,7 +19,7 @@ pub(super) enum Spread {
 }
 
 impl Core {
-    /// Must be called after an announcement for which a command waits.
+    /// Must be called when a step of the leave has begun.
     #[inline(never)] // see `Core::settle`
     pub(super) fn await_spread(&mut self, now: Instant) {
         self.spread = Spread::Sent(now);
@@ -36,11 +36,11 @@ impl Core {
         let dissemination = &self.swim.dissemination;
         match self.spread {
             Spread::Sent(at) if dissemination.is_acknowledged_up_to(at) => self.spread = Spread::Acknowledged(now),
-            Spread::Acknowledged(at) if dissemination.has_settled(now, at) => {
-                self.commands.end_updates(Ok(()));
-                if self.serf.is_spreading_leave() && !self.has_sent_beside_tree(now) {
-                    return self.continue_leave(now);
-                }
+            Spread::Acknowledged(at)
+                if dissemination.has_settled(now, at, self.paths.has_datagrams())
+                    && !self.has_sent_beside_tree(now) =>
+            {
+                return self.continue_leave(now);
             }
             Spread::Sent(_) | Spread::Acknowledged(_) => {}
         }
@@ -48,8 +48,7 @@ impl Core {
     }
 
     fn awaits_tree(&self) -> bool {
-        let is_waiting = self.commands.has_updates() || self.serf.is_spreading_leave();
-        is_waiting && self.swim.reach_of(Path::Tree) == Reach::All
+        self.serf.is_spreading_leave() && self.swim.reach_of(Path::Tree) == Reach::All
     }
 
     /// Whether an event or values of ours were too long for the tree, so that its acks say nothing about them.

@@ -108,6 +108,7 @@ impl Scene {
                 | Timer::Stream(_)
                 | Timer::Leave
                 | Timer::Update
+                | Timer::Spread
                 | Timer::Reap
                 | Timer::TreeFlush(_)
                 | Timer::Retransmit(_)

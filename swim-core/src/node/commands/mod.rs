@@ -240,7 +240,6 @@ impl Node {
             if serf.set_tags(&mut cx, swim, tags.clone(), id) {
                 cx.timers.arm(Timer::Update, now + timeout);
                 core.commands.updates.push_back(id);
-                core.await_spread(now);
             } else {
                 core.commands.done(id, Ok(()));
             }

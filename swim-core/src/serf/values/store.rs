@@ -1,7 +1,7 @@
 //! The values of all members: merges received changes, compares our values with those that another member knows, and
 //! requests those that we lack.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -43,6 +43,8 @@ pub(crate) struct Store {
     has_new_wants: bool,
     /// The version of our own values, if they have changed since our last user event.
     own_change: Option<u64>,
+    /// The last changes that have overtaken the first values of their owner, and so cannot be merged yet.
+    early: VecDeque<(MemberId, Vec<u8>)>,
 }
 
 /// Values that we have to request.
@@ -58,6 +60,22 @@ pub(crate) struct Want {
 }
 
 impl Store {
+    fn hold_if_early(&mut self, owner: MemberId, update: &ValuesUpdate<'_>, bytes: &[u8]) {
+        let is_change = (1..update.version).contains(&update.since) && bytes.len() <= EARLY_LEN_MAX;
+        if is_change && self.published.get(&owner).is_some_and(|known| known.generation < update.generation) {
+            if self.early.len() == EARLY_MAX {
+                self.early.pop_front();
+            }
+            self.early.push_back((owner, bytes.to_vec()));
+        }
+    }
+
+    fn take_early(&mut self, owner: MemberId) -> Vec<Vec<u8>> {
+        let (taken, others): (VecDeque<_>, _) = self.early.drain(..).partition(|(id, _)| *id == owner);
+        self.early = others;
+        taken.into_iter().map(|(_, bytes)| bytes).collect()
+    }
+
     /// Whether a member's key has this value already, and what its other values cost.
     pub(super) fn compare(&self, id: MemberId, key: &str, value: Option<&[u8]>) -> (bool, usize) {
         let Some(published) = self.published.get(&id) else { return (value.is_none(), 0) };
@@ -329,6 +347,12 @@ impl Serf {
             let member = cx.roster.slot(owner).name.clone();
             self.events.push(cx.stats, || Event::Values { member, changed: merged.changed });
         }
+        self.records.values.hold_if_early(owner, &update, bytes);
+        if update.since == 0 {
+            for change in self.records.values.take_early(owner) {
+                self.handle_values(cx, swim, &change);
+            }
+        }
         let version = self.records.version_of(cx.roster, owner);
         let (events, serf) = &mut self.lend();
         events.on_values(cx, serf, || LogId::of(update.owner, Generation(update.generation)), version);
@@ -453,6 +477,9 @@ impl Serf {
 const ANSWER_LEN_MAX: usize = 24 << 10;
 /// Maximum total size of the values of all members, in bytes. Changes that would exceed it are refused.
 const TOTAL_LEN_MAX: usize = 256 << 20;
+/// Limits of the number and the length of early changes. Others have to be requested.
+const EARLY_MAX: usize = 64;
+const EARLY_LEN_MAX: usize = 2048;
 const TRIES_MAX: u32 = 4;
 
 #[cfg(test)]

@@ -453,8 +453,8 @@ impl Dissemination {
 
     /// Whether all members should have what our receivers have `acknowledged` at that time. We do not see the acks further
     /// down the tree, so the application's last message gets the time for four of the worst delays that we have met.
-    pub(crate) fn has_settled(&self, now: Instant, acknowledged: Instant) -> bool {
-        let slowest = self.tree.as_ref().map_or(Duration::ZERO, |tree| tree.reliable.slowest.get());
+    pub(crate) fn has_settled(&self, now: Instant, acknowledged: Instant, has_datagrams: bool) -> bool {
+        let slowest = self.tree.as_ref().map_or(Duration::ZERO, |tree| tree.reliable.slowest.expected(has_datagrams));
         now - acknowledged >= self.settling_time() && now - self.last_own >= slowest * 4
     }
 

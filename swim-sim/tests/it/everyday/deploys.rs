@@ -1,8 +1,8 @@
-//! Members leave, change their tags and join.
+//! Members leave and join.
 
 use core::time::Duration;
 
-use swim_core::{MemberEvent, Tags};
+use swim_core::MemberEvent;
 use swim_driver::Event;
 use swim_sim::network::Latency;
 use swim_sim::{ms, secs};
@@ -13,12 +13,10 @@ fn is_leave(event: &Event) -> bool {
     matches!(event, Event::Member { kind: MemberEvent::Leave, .. })
 }
 
-/// Lets a member leave, and checks that the `others` get its last message first. Returns how long it took until all
-/// knew of the leave, and until the call returned.
-async fn leave(rig: &Rig<'_>, name: &str, others: &[String], is_last: fn(&Event) -> bool) -> (Duration, Duration) {
+/// Lets a member leave, and checks that the `others` get its last message first.
+async fn leave(rig: &Rig<'_>, name: &str, others: &[String], is_last: fn(&Event) -> bool) {
     let began = rig.sim.clock();
     rig.at(name).leave().await.expect("it leaves");
-    let call = rig.sim.clock() - began;
     rig.at(name).shutdown().await;
     rig.sim.crash(name);
     rig.sim.sleep(secs(2)).await;
@@ -26,29 +24,17 @@ async fn leave(rig: &Rig<'_>, name: &str, others: &[String], is_last: fn(&Event)
         let is_in_order = rig.told(other, began).iter().take_while(|it| !is_leave(it)).any(is_last);
         assert!(is_in_order, "at {other}, the leave of {name} has overtaken its last message");
     }
-    (rig.all_told(others, began, 1, is_leave) - began, call)
-}
-
-/// Changes the tags of a member, checks that the `others` have them, and returns how long the call took.
-async fn set_tags(rig: &Rig<'_>, name: &str, others: &[String]) -> Duration {
-    let (began, tags) = (rig.sim.clock(), Tags::from_iter([("state", "draining")]));
-    rig.at(name).set_tags(tags.clone()).await.expect("they are announced");
-    for other in others {
-        assert_eq!(rig.at(other).member(name.as_bytes()).expect("it is listed").tags(), tags, "of {name} at {other}");
-    }
-    rig.sim.clock() - began
 }
 
 #[test]
-fn tags_and_a_leave_do_not_wait_for_gossip() {
+fn a_leave_does_not_wait_for_gossip() {
     with_both_transports(0..1, async |rig, rng| {
-        let names = rig.start(60, rng, |_| {}).await;
+        let names = rig.start(150, rng, |_| {}).await;
         rig.sim.sleep(secs(20)).await;
         for name in &names[1..4] {
-            let took = set_tags(rig, name, &names[4..]).await;
-            assert!(took < ms(200), "the tags took {took:?}");
-            rig.event(name, "last");
-            let (known, call) = leave(rig, name, &names[4..], is_user_event).await;
+            let began = rig.sim.clock();
+            rig.at(name).leave().await.expect("it leaves");
+            let (known, call) = (rig.all_told(&names[4..], began, 1, is_leave) - began, rig.sim.clock() - began);
             assert!(
                 known < ms(200) && (secs(1)..ms(1300)).contains(&call),
                 "known after {known:?}, over after {call:?}"
@@ -57,30 +43,46 @@ fn tags_and_a_leave_do_not_wait_for_gossip() {
     });
 }
 
-/// TCP repeats a lost segment only after 200 ms, also further down the tree.
+/// The changes overtake the member's first value, and the event waits for all of them.
 #[test]
-#[ignore = "slow"]
-fn tags_and_a_leave_allow_for_lost_packets() {
-    with_both_transports(0..3, async |rig, rng| {
-        rig.sim.network().default_link_mut().loss = 0.02;
+fn a_leave_does_not_overtake_the_first_values() {
+    with_both_transports(0..1, async |rig, rng| {
         let names = rig.start(30, rng, |_| {}).await;
-        rig.sim.sleep(secs(60)).await;
+        rig.sim.sleep(secs(20)).await;
         for name in &names[1..5] {
-            set_tags(rig, name, &names[5..]).await;
-            rig.sim.sleep(secs(2)).await;
+            (0..20).for_each(|key| rig.at(name).set(&key.to_string(), rng.seed()).expect("it is accepted"));
             rig.event(name, "last");
             leave(rig, name, &names[5..], is_user_event).await;
         }
     });
 }
 
+/// TCP repeats a lost segment only after 200 ms, also further down the tree.
 #[test]
-fn tags_wait_for_a_receiver_that_stands_still() {
+#[ignore = "slow"]
+fn a_leave_allows_for_lost_packets() {
+    for (loss, age) in [(0.005, 20), (0.02, 150)] {
+        with_both_transports(0..4, async |rig, rng| {
+            rig.sim.network().default_link_mut().loss = loss;
+            let names = rig.start(30, rng, |_| {}).await;
+            rig.sim.sleep(secs(age)).await;
+            for name in &names[1..7] {
+                rig.event(name, "last");
+                leave(rig, name, &names[7..], is_user_event).await;
+            }
+        });
+    }
+}
+
+#[test]
+fn a_leave_waits_for_a_receiver_that_stands_still() {
     with_both_transports(0..1, async |rig, rng| {
         let names = rig.start(3, rng, |_| {}).await;
         rig.sim.sleep(secs(20)).await;
+        let began = rig.sim.clock();
         rig.sim.pause(&names[2], ms(150));
-        set_tags(rig, &names[0], &names).await;
+        rig.at(&names[0]).leave().await.expect("it leaves");
+        assert!(rig.sim.clock() - rig.all_told(&names[1..], began, 1, is_leave) >= secs(1), "it has stopped too soon");
     });
 }
 
