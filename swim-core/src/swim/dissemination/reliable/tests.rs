@@ -372,7 +372,8 @@ fn a_busy_tunnel_times_out_soon_unless_it_answers() {
 fn behind_a_wide_border_or_in_a_tunnel_only_a_repeated_stall_lengthens_the_timeout() {
     let millis = Duration::from_millis;
     for is_abroad in [true, false] {
-        let mut peer = Peer { is_abroad, ..Peer::new(address(2)) };
+        let mut peer = Peer::new(address(2));
+        peer.is_abroad = is_abroad;
         // When each ack comes, and its round trip; whether the timeout is long then.
         for (at, rtt, is_long) in [(1, 1, false), (9000, 2000, false), (9001, 900, false), (9400, 300, true)] {
             peer.note_rtt(Instant::ZERO + millis(at), millis(rtt), millis(3), !is_abroad);
