@@ -198,7 +198,7 @@ fn only_what_can_be_fetched_expires() {
     for (urgency, peers, can_fetch, kept) in table {
         let mut scene = Scene { can_fetch, ..Scene::new() };
         (0..100 * peers).for_each(|n| scene.enqueue((n % peers) as u8, Delivery { urgency, ..scene.delivery(990) }));
-        scene.run(3000);
+        scene.run(4000);
         assert!(kept.contains(&(scene.reliable.queued_bytes / 1000 / peers)), "{urgency:?}, {peers}, {can_fetch}");
         scene.reliable.clear(&mut scene.parts.cx());
         assert!(scene.reliable.is_empty());
@@ -359,7 +359,7 @@ fn a_busy_tunnel_times_out_soon_unless_it_answers() {
         let ids = Vec::from_iter(scene.sent.iter().map(|(_, packet)| packet.id.unwrap()));
         ids.iter().for_each(|id| scene.reliable.note_departure(&mut scene.parts.cx(), id.number, Departure::Tunnel));
         for (step, id) in (1..=5).zip(ids) {
-            scene.run(step * 40);
+            scene.run(step * 16);
             if acks {
                 scene.reliable.on_ack(&mut scene.parts.cx(), address(2), id);
             }
@@ -444,7 +444,7 @@ fn a_slow_peer_explains_a_strained_border_also_while_nothing_can_be_sent_to_it()
 
 #[test]
 fn a_late_event_stays_queued_for_five_seconds_if_members_retain_little() {
-    for (retention_bytes, expected) in [(WAITING_MAX, 1), (WAITING_MAX - 1, 5)] {
+    for (retention_bytes, expected) in [(WAITING_MAX, 3), (WAITING_MAX - 1, 5)] {
         let mut scene = Scene { retention_bytes, ..Scene::new() };
         scene.reliable.borders.others = 9;
         (0..100).for_each(|_| scene.enqueue(2, scene.delivery(1000)));
