@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use swim_core::Event;
 use swim_core::node::trace::ReplayError;
-use swim_core::node::trace::lists::Change;
+use swim_core::node::trace::lists::{Change, History, List};
 use swim_driver::{Events, Feed, Runtime as _, Watch};
 
 use crate::recording::Story;
@@ -62,8 +62,7 @@ impl Recording {
         let has_lists = !history.changes.is_empty();
         let follows_events = |time| !has_lists || time > history.end;
         let lacks_events = events.iter().any(|(time, it)| follows_events(*time) && matches!(it, Event::Missed { .. }));
-        // A journal forgets a member that has come and gone within a gap, even if the lists end in that gap with it.
-        let may_be_wrong = lacks_members || has_lists && has_gaps || last_missed.is_some_and(follows_events);
+        let may_be_wrong = lacks_members || last_missed.is_some_and(|time| has_gaps || follows_events(time));
         let lacks = [
             (!has_lists, NO_LISTS),
             (has_lists && end > history.end, ENDS_AS_JOURNAL),
@@ -72,7 +71,9 @@ impl Recording {
         ];
         let lacks = Vec::from_iter(lacks.into_iter().filter_map(|(applies, text)| applies.then_some(text)));
 
-        let mut items = Vec::from_iter(history.changes.into_iter().map(|(time, change)| (time, Item::Change(change))));
+        let forgotten = if may_be_wrong { Vec::new() } else { self.forgotten_departures(&history) };
+        let changes = history.changes.into_iter().chain(forgotten);
+        let mut items = Vec::from_iter(changes.map(|(time, change)| (time, Item::Change(change))));
         for (time, event) in events {
             if follows_events(time) {
                 items.extend(Change::of_event(&event).map(|change| (time, Item::Change(change))));
@@ -91,6 +92,15 @@ impl Recording {
         }
         runtime.spawn(feed_in_time(runtime.clone(), feed.clone(), items, end));
         Ok(Playback { feed, lacks })
+    }
+
+    /// A journal forgets a member that has come and gone within a gap, even if the lists end in that gap with it.
+    fn forgotten_departures(&self, history: &History) -> Vec<(Duration, Change)> {
+        let Some((time, remaining)) = self.members_after_gap(history.end) else { return Vec::new() };
+        let mut list = List::default();
+        history.changes.iter().for_each(|(_, change)| list.apply(change.clone()));
+        let departed = list.members().into_iter().filter(|member| !remaining.contains(&member.name));
+        departed.map(|member| (time, Change::Gone(member.name))).collect()
     }
 }
 

@@ -2,14 +2,15 @@
 
 use core::fmt;
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use swim_core::node::trace::journal::{self, Dropped, Entry};
-use swim_core::node::trace::lists::{self, History};
+use swim_core::node::trace::lists::{self, Change, History, List};
 use swim_core::node::trace::{Output, Replay, ReplayError, Step};
-use swim_core::{Admission, Event, Key, Keyring};
+use swim_core::{Admission, Event, Key, Keyring, Name};
 
 /// What a member has recorded (`swim agent -record=FILE`, `Options::trace`), for use in a test.
 ///
@@ -115,7 +116,11 @@ impl Recording {
     }
 
     pub(crate) fn story(&self) -> Result<Story, ReplayError> {
-        let mut events = if self.has_inputs() { self.events_of_inputs()? } else { Vec::new() };
+        Ok(self.story_after(if self.has_inputs() { self.events_of_inputs()? } else { Vec::new() }))
+    }
+
+    /// Continues the first `events` with those of the journal.
+    fn story_after(&self, mut events: Vec<(Duration, Event)>) -> Story {
         let mut last_missed = events.iter().rfind(|(_, it)| matches!(it, Event::Missed { .. })).map(|(time, _)| *time);
         let Dropped { events: carried, has_gaps, lacks_members } = Dropped::of(&self.journal);
         let mut carried = carried.into_iter().peekable();
@@ -140,11 +145,28 @@ impl Recording {
                 events.extend(found.map(|event| (time, event)));
             }
         }
-        Ok(Story { events, last_missed, has_gaps, lacks_members })
+        Story { events, last_missed, has_gaps, lacks_members }
     }
 
     pub(crate) fn history(&self) -> Result<History, ReplayError> {
         if self.has_inputs() { lists::history_of(&self.bytes) } else { Ok(History::default()) }
+    }
+
+    /// When the journal's first gap after `time` ends, and whom the journal alone lists then.
+    pub(crate) fn members_after_gap(&self, time: Duration) -> Option<(Duration, BTreeSet<Name>)> {
+        let mut next = 0;
+        let end = journal::segments(&self.journal).find_map(|segment| {
+            let head = segment.head;
+            let follows_gap = head.number > next;
+            next = next.max(head.number.saturating_add(1));
+            let start = Duration::from_micros(head.span.0.saturating_sub(head.born));
+            (follows_gap && start > time).then_some(start)
+        })?;
+        let mut list = List::default();
+        let events = self.story_after(Vec::new()).events;
+        let earlier = events.iter().take_while(|(time, _)| *time <= end);
+        earlier.filter_map(|(_, event)| Change::of_event(event)).for_each(|change| list.apply(change));
+        Some((end, list.members().into_iter().map(|member| member.name).collect()))
     }
 
     fn events_of_inputs(&self) -> Result<Vec<(Duration, Event)>, ReplayError> {

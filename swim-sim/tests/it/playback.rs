@@ -213,7 +213,7 @@ fn a_full_journal_plays_the_right_members_or_says_that_it_cannot() {
 
 /// The lists end with a member whose join and leave the journal has both dropped.
 #[test]
-fn a_full_recording_says_that_its_last_members_may_be_wrong() {
+fn a_full_recording_ends_without_a_member_that_its_journal_has_forgotten() {
     let directory = Directory::new("playback-full");
     let mut trace = TraceOptions::new(directory.0.join("trace"));
     trace.bytes_max = 1 << 20;
@@ -236,6 +236,11 @@ fn a_full_recording_says_that_its_last_members_may_be_wrong() {
         sim.sleep(secs(3000)).await;
         members.get("m0").shutdown().await;
     });
-    let lacks = block_on(1, async { Recording::open(&trace.path).unwrap().play().unwrap().lacks().join("\n") });
-    assert!(lacks.contains("ends as a journal") && lacks.contains("wrong members"), "{lacks}");
+    let (lacks, lists) = block_on(1, async {
+        let playback = Recording::open(&trace.path).unwrap().play().unwrap();
+        let lists = playback.watch().map(|list| Vec::from_iter(list.iter().map(|it| it.name.to_string())).join(" "));
+        (playback.lacks().join("\n"), lists.collect::<Vec<_>>().await)
+    });
+    assert_eq!(lists[lists.len() - 2..], ["m0 m1 m2", "m0 m1"]);
+    assert!(lacks.contains("ends as a journal") && !lacks.contains("wrong members"), "{lacks}");
 }
