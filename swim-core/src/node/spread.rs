@@ -36,6 +36,8 @@ impl Core {
         let dissemination = &self.swim.dissemination;
         match self.spread {
             Spread::Sent(at) if dissemination.is_acknowledged_up_to(at) => self.spread = Spread::Acknowledged(now),
+            // An asker stops waiting for a member that has left.
+            Spread::Acknowledged(_) if self.serf.owes_answer() => {}
             Spread::Acknowledged(at)
                 if dissemination.has_settled(now, at, self.paths.has_datagrams())
                     && !self.has_sent_beside_tree(now) =>

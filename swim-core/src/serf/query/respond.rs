@@ -70,6 +70,11 @@ impl Serf {
         again
     }
 
+    /// Whether the application can still answer a query, or an answer has not been confirmed yet.
+    pub(crate) fn owes_answer(&self) -> bool {
+        self.has_unconfirmed_responses() || self.queries.pending.values().any(|pending| !pending.answered)
+    }
+
     /// Whether all parts of a query can be decoded. If not, the query is neither handled nor passed on, because some
     /// malformed queries crash every agent of HashiCorp's Serf that receives them. These are queries with an empty
     /// filter, and queries that request a key change but have no payload.

@@ -2,8 +2,9 @@
 
 use core::time::Duration;
 
+use futures_lite::future::zip;
 use swim_core::MemberEvent;
-use swim_driver::Event;
+use swim_driver::{Event, Query, QueryAnswer};
 use swim_sim::network::Latency;
 use swim_sim::{ms, secs};
 
@@ -54,6 +55,26 @@ fn a_leave_does_not_overtake_the_first_values() {
             rig.event(name, "last");
             leave(rig, name, &names[5..], is_user_event).await;
         }
+    });
+}
+
+/// A query tells a member to restart, and its handler answers when the leave has begun.
+#[test]
+fn a_leave_does_not_overtake_a_prompt_answer() {
+    with_both_transports(0..1, async |rig, rng| {
+        let names = rig.start(12, rng, |_| {}).await;
+        rig.sim.sleep(secs(20)).await;
+        let (began, leaver) = (rig.sim.clock(), rig.at(&names[1]));
+        let query = Query { name: b"restart", filter_nodes: &[names[1].as_bytes()], ..Query::default() };
+        let mut answers = rig.at(&names[0]).query(query).expect("it is sent").until_all_answered();
+        rig.sim.sleep(ms(20)).await;
+        let [Event::Query { id, .. }] = rig.told(&names[1], began)[..] else { panic!("the query has not come") };
+        let answer = async {
+            rig.sim.sleep(ms(150)).await;
+            leaver.respond(id, b"ok")
+        };
+        assert!(matches!(zip(leaver.leave(), answer).await, (Ok(()), Ok(()))));
+        assert!(matches!(answers.next().await, Some(QueryAnswer::Response { .. })));
     });
 }
 
