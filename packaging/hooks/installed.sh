@@ -8,7 +8,9 @@ getent passwd swim >/dev/null ||
 
 # The agent merges all files in this folder, so even an added one could change existing settings.
 # The package does not own them, so no upgrade asks about them, and no removal renames or deletes them.
+had_settings=true
 if [ ! -e /etc/swim ]; then
+    had_settings=false
     install -d -m 750 -g swim /etc/swim
     install -m 640 -g swim /usr/share/swim/swim.json /etc/swim/swim.json
 fi
@@ -19,6 +21,11 @@ fi
 
 if [ -d /run/systemd/system ] && systemctl is-active --quiet swim.service; then
     echo 'The swim agent was not restarted. Run this on one member after the other: systemctl restart swim'
+elif $had_settings; then
+    cat <<'END'
+The swim agent was not started, and /etc/swim is unchanged. /usr/share/swim/swim.json has the recommended settings.
+If yours have the key of your cluster, or TLS, run `systemctl enable --now swim`.
+END
 else
     cat <<'END'
 The swim agent was not started. Without a key or TLS, anyone who reaches port 7946 can join it. To set it up:

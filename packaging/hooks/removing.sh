@@ -18,3 +18,6 @@ fi
 if ! has_own_unit && command -v systemctl >/dev/null; then
     systemctl --no-reload disable swim.service || true
 fi
+if has_own_unit && { [ ! -x /usr/local/bin/swim ] || [ "$(readlink -f /usr/local/bin/swim)" = /usr/bin/swim ]; }; then
+    echo 'Warning: /etc/systemd/system/swim.service remains. If it has no other program, run: systemctl disable swim' >&2
+fi
