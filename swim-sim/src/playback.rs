@@ -140,6 +140,7 @@ const NO_LISTS: &str = "is a journal, or from before 0.1.5. A watch changes only
 const ENDS_AS_JOURNAL: &str = "ends as a journal. From there on, a watch changes only with the events about members";
 const MISSED: &str = "lacks the events that `Event::Missed` counts";
 const MISSED_MEMBERS: &str = "lacks the events that `Event::Missed` counts, so a watch may list wrong members";
-const GAPS: &str = "has dropped old parts. Within each of them, a watch shows only the last change of each member";
+const GAPS: &str =
+    "has dropped old parts. Within each of them, a watch shows at most one change of a member, maybe late";
 const GAPS_WITHOUT_MEMBERS: &str = "has dropped old parts with their events about members: its journal is too small \
                                     for these, is incomplete, or is from before 0.1.6";
