@@ -74,6 +74,7 @@ forget() {
 on_a_fresh_host() { # deb or rpm
     echo "=== $1: on a fresh host"
     add "$1" first
+    grep -q 'swim keygen' said
     grep -q 'systemctl enable --now swim' said
     fails grep -q Warning said
     prints inactive systemctl is-active swim
@@ -106,6 +107,7 @@ upgrade_and_remove() { # deb or rpm
     prints not-found property LoadState
     prints "$before" settings
     add "$1" first
+    fails grep -q keygen said
     prints disabled systemctl is-enabled swim
     prints "$before" settings
 
