@@ -4,12 +4,14 @@ use core::fmt;
 use core::pin::Pin;
 use core::task::{Context, Poll, ready};
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use event_listener::listener;
 use futures_core::Stream;
 use futures_lite::future::or;
+use swim_core::Name;
 use swim_core::serf::member::{Member, MemberInfo, Status};
 
 use crate::handle::change::{self, Change, MemberValue, is_same};
@@ -98,8 +100,10 @@ pub struct Watch<R: Runtime> {
     filters: Vec<Filter>,
     with_leaving: bool,
     members: Vec<MemberInfo>,
-    /// The version of the member list that `members` was taken from; `None` before the first call to `changed`.
-    seen: Option<u64>,
+    /// The versions of the list and of its health that `members` was taken from; `None` before the first list.
+    seen: Option<(u64, u64)>,
+    /// The members that were silent then, whether the filters wanted them or not.
+    silent: BTreeSet<Name>,
     /// The list is not copied again before this time.
     next: Instant,
     /// What the stream waits for. The mutex only makes it `Sync`.
@@ -167,6 +171,7 @@ impl<R: Runtime> Watch<R> {
             with_leaving: true,
             members: Vec::new(),
             seen: None,
+            silent: BTreeSet::new(),
             next,
             waiting: Mutex::new(None),
         }
@@ -184,8 +189,8 @@ impl<R: Runtime> Watch<R> {
     /// apply together. A later call replaces them, from the next change on.
     ///
     /// The filters run again at each change, when a member becomes [degraded](MemberInfo::is_degraded) or recovers, and
-    /// when it ceases to be [silent](MemberInfo::is_silent). The beginning of a silence wakes nothing, and neither does
-    /// a change of `state`, of `incarnation`, or of your own data that a filter reads.
+    /// when it ceases to be [silent](MemberInfo::is_silent). They see a new silence only with the next change of the
+    /// list. A change of `state`, of `incarnation`, or of your own data that a filter reads wakes nothing either.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};
@@ -305,7 +310,7 @@ impl<R: Runtime> Watch<R> {
     /// because copying blocks the node, and in a large cluster, something changes all the time.
     pub(crate) fn refresh(&mut self) -> Refreshed {
         let Signals { runtime, changes, stopping, .. } = self.source.signals();
-        let version = if self.filters.is_empty() { changes.version() } else { changes.version_with_health() };
+        let version = (changes.version(), if self.filters.is_empty() { 0 } else { changes.health_version() });
         if self.seen == Some(version) {
             return Refreshed::Same;
         }
@@ -314,6 +319,11 @@ impl<R: Runtime> Watch<R> {
             return Refreshed::NotBefore(self.next);
         }
         let mut members = self.source.members(self.with_leaving);
+        if self.seen.is_some_and(|(list, _)| list == version.0) {
+            // After an outage of our own, the first silence that ends would reveal all others, just before they end too.
+            members.iter_mut().for_each(|member| member.is_silent &= self.silent.contains(&member.name));
+        }
+        self.silent = members.iter().filter(|member| member.is_silent).map(|member| member.name.clone()).collect();
         members.retain(|member| self.filters.iter().all(|is_wanted| is_wanted(member)));
         let is_first = self.seen.replace(version).is_none();
         let is_new = is_first

@@ -22,9 +22,8 @@ impl Changes {
         self.version.load(Ordering::Acquire)
     }
 
-    /// Like [`version`](Self::version), but also rises with [`note_health`](Self::note_health).
-    pub(crate) fn version_with_health(&self) -> u64 {
-        self.version() + self.health_version.load(Ordering::Acquire)
+    pub(crate) fn health_version(&self) -> u64 {
+        self.health_version.load(Ordering::Acquire)
     }
 
     /// Counts a change of health if there was an [`Event::Condition`], or if a silence has ended since the last call.

@@ -42,6 +42,25 @@ fn a_member_is_listed_again_when_its_silence_ends() {
 }
 
 #[test]
+fn the_end_of_a_short_outage_removes_nobody() {
+    run(1, async |sim| {
+        let (members, sizes) = watched(sim, 6, |member| !member.is_silent).await;
+        let set_loss = |loss| {
+            for n in 1..6 {
+                let (from, to) = (sim.address(&format!("m{n}")), sim.address("m0"));
+                sim.network().link_mut(from, to).loss = loss;
+            }
+        };
+        set_loss(1.0);
+        sim.sleep(ms(2900)).await;
+        assert!(members.get("m0").unhealthy_members().len() > 1);
+        set_loss(0.0);
+        sim.sleep(secs(10)).await;
+        assert_eq!(Vec::from_iter(sizes.try_iter()), [6]);
+    });
+}
+
+#[test]
 fn a_member_is_left_out_while_it_is_degraded_also_in_a_playback() {
     let is_well = |member: &Member| !member.is_degraded;
     let journal = run(1, async |sim| {
