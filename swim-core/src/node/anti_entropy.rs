@@ -34,6 +34,21 @@ use crate::wire::message::{State, kind};
 use crate::wire::serf::event_log::Reading;
 
 impl Core {
+    /// Must be called after we have heard another member's identity, with the one that we had `before`.
+    pub(super) fn spread_identity(&mut self, now: Instant, before: u64) {
+        if before == 0 || before == self.swim.cluster_id.get() {
+            return;
+        }
+        let (mut cx, swim, _) = self.parts(now);
+        for member in swim.choose_for_flood(&mut cx) {
+            // Each step of a comparison names the identity. This one asks for nothing.
+            self.send_step(member, Set::Members, |out| anti_entropy::wanted(&[], out));
+        }
+        for (from, body) in self.held.take(now, self.swim.cluster_id.hash()) {
+            self.handle_tree_packet(Codec::Native, now, from, &body);
+        }
+    }
+
     /// The digest at the end of our acks. It consists of our incarnation, our Lamport clocks, and checksums of the
     /// members, user events and values that we know. `None` if this node does not take part in comparisons, as with
     /// Serf's wire format.

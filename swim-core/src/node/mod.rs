@@ -15,7 +15,7 @@
 //! - `spread.rs` finds out when all members have our leave.
 //! - `drain.rs` sends what is left before the node stops.
 //! - `wire_change.rs` leaves Serf's wire format together with the cluster.
-//! - `identity.rs` spreads the identity of two clusters that have united.
+//! - `identity.rs` holds packets while the identity of two united clusters spreads.
 //! - `strays.rs` counts what comes from other clusters.
 //! - `trace.rs` records the inputs, and replays them.
 

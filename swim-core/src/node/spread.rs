@@ -5,10 +5,12 @@
 
 use core::time::Duration;
 
-use crate::node::Core;
+use crate::node::drain::Drain;
+use crate::path::Paths;
+use crate::serf::Serf;
+use crate::swim::Swim;
 use crate::swim::dissemination::{Path, Reach};
 use crate::time::Instant;
-use crate::timers::Timer;
 
 /// How far the message has come, with all that we have sent before it.
 #[derive(Clone, Copy, Debug)]
@@ -18,45 +20,34 @@ pub(super) enum Spread {
     Acknowledged(Instant),
 }
 
-impl Core {
-    /// Must be called when a step of the leave has begun.
-    #[inline(never)] // see `Core::settle`
-    pub(super) fn await_spread(&mut self, now: Instant) {
-        self.spread = Spread::Sent(now);
-        if self.awaits_tree() {
-            self.timers.arm(Timer::Spread, now + CHECK_INTERVAL);
-        }
+impl Spread {
+    /// Whether the tree can end the current step of a leave.
+    pub(super) fn is_awaited(swim: &Swim, serf: &Serf) -> bool {
+        serf.is_spreading_leave() && swim.reach_of(Path::Tree) == Reach::All
     }
 
-    /// Handles [`Timer::Spread`].
-    pub(super) fn check_spread(&mut self, now: Instant) {
-        if !self.awaits_tree() {
-            return;
-        }
-        let dissemination = &self.swim.dissemination;
-        match self.spread {
-            Spread::Sent(at) if dissemination.is_acknowledged_up_to(at) => self.spread = Spread::Acknowledged(now),
-            // An asker stops waiting for a member that has left.
-            Spread::Acknowledged(_) if self.serf.owes_answer() => {}
-            Spread::Acknowledged(at)
-                if dissemination.has_settled(now, at, self.paths.has_datagrams())
-                    && !self.has_sent_beside_tree(now) =>
-            {
-                return self.continue_leave(now);
+    /// Returns whether the step can end.
+    pub(super) fn advance(&mut self, now: Instant, swim: &Swim, serf: &Serf, drain: &Drain, paths: &Paths) -> bool {
+        match *self {
+            Self::Sent(at) => {
+                if swim.dissemination.is_acknowledged_up_to(at) {
+                    *self = Self::Acknowledged(now);
+                }
+                false
             }
-            Spread::Sent(_) | Spread::Acknowledged(_) => {}
+            // An asker stops waiting for a member that has left.
+            Self::Acknowledged(_) if serf.owes_answer() => false,
+            Self::Acknowledged(at) => {
+                swim.dissemination.has_settled(now, at, paths.has_datagrams())
+                    && !has_sent_beside_tree(now, serf, drain)
+            }
         }
-        self.timers.arm(Timer::Spread, now + CHECK_INTERVAL);
-    }
-
-    fn awaits_tree(&self) -> bool {
-        self.serf.is_spreading_leave() && self.swim.reach_of(Path::Tree) == Reach::All
-    }
-
-    /// Whether an event or values of ours were too long for the tree, so that its acks say nothing about them.
-    fn has_sent_beside_tree(&self, now: Instant) -> bool {
-        self.serf.event_queue_len() > 0 || self.serf.has_sent_long_values(now) || self.drain.has_long_event(now)
     }
 }
 
-const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// Whether an event or values of ours were too long for the tree, so that its acks say nothing about them.
+fn has_sent_beside_tree(now: Instant, serf: &Serf, drain: &Drain) -> bool {
+    serf.event_queue_len() > 0 || serf.has_sent_long_values(now) || drain.has_long_event(now)
+}
+
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(10);

@@ -14,6 +14,7 @@ use crate::ids::{CommandId, LamportTime, QueryId};
 use crate::node::commands::join::Join;
 use crate::node::config::{ConfigError, check_advertise};
 use crate::node::input::{CommandError, Input, Reply};
+use crate::node::spread::{self, Spread};
 use crate::node::trace::recorder::Recorder;
 use crate::node::{Core, Node};
 use crate::serf::config::Life;
@@ -540,5 +541,25 @@ impl Core {
             }
         }
         self.await_spread(now);
+    }
+
+    /// Must be called when a step of the leave has begun.
+    fn await_spread(&mut self, now: Instant) {
+        self.spread = Spread::Sent(now);
+        if Spread::is_awaited(&self.swim, &self.serf) {
+            self.timers.arm(Timer::Spread, now + spread::CHECK_INTERVAL);
+        }
+    }
+
+    /// Handles [`Timer::Spread`].
+    pub(super) fn check_spread(&mut self, now: Instant) {
+        if !Spread::is_awaited(&self.swim, &self.serf) {
+            return;
+        }
+        if self.spread.advance(now, &self.swim, &self.serf, &self.drain, &self.paths) {
+            self.continue_leave(now);
+        } else {
+            self.timers.arm(Timer::Spread, now + spread::CHECK_INTERVAL);
+        }
     }
 }
