@@ -24,7 +24,7 @@ if [ -d /run/systemd/system ] && systemctl is-active --quiet swim.service; then
 elif $had_settings; then
     cat <<'END'
 The swim agent was not started, and /etc/swim is unchanged. /usr/share/swim/swim.json has the recommended settings.
-If yours have the key of your cluster, or TLS, run `systemctl enable --now swim`.
+Without a key or TLS, anyone who reaches port 7946 can join it. If you have set one, run `systemctl enable --now swim`.
 END
 else
     cat <<'END'
