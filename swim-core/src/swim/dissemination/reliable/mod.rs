@@ -428,7 +428,7 @@ impl Reliable {
     pub(super) fn retry_unresponsive(&mut self, cx: &mut Cx<'_>) {
         if let Some(id) = self.unresponsive.next_to_retry(&self.peers) {
             self.flush(cx, id as PeerId);
-            self.unresponsive.back_off(cx, &self.peers[id]);
+            self.unresponsive.back_off(cx);
         }
     }
 

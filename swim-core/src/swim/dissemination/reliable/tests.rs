@@ -455,13 +455,3 @@ fn a_late_event_stays_queued_for_five_seconds_if_members_retain_little() {
         assert_eq!(dropped, Some(expected));
     }
 }
-
-#[test]
-fn a_peer_behind_a_narrow_border_is_retried_less_often() {
-    for (is_narrow, pause) in [(false, 200), (true, 1000)] {
-        let (mut parts, mut unresponsive, mut peer) = (Parts::new(), Unresponsive::new(), Peer::new(address(2)));
-        peer.is_narrow = is_narrow;
-        (0..10).for_each(|_| unresponsive.back_off(&mut parts.cx(), &peer));
-        assert_eq!(parts.timers.deadline(Timer::RetryPeer), Some(parts.now + Duration::from_millis(pause)));
-    }
-}

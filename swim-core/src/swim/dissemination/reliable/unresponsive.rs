@@ -97,21 +97,16 @@ impl Unresponsive {
     }
 
     /// Arms the timer after a peer has been tried, and doubles the next pause.
-    pub(super) fn back_off(&mut self, cx: &mut Cx<'_>, tried: &Peer) {
-        cx.timers.arm(Timer::RetryPeer, cx.now + self.pause(tried));
+    pub(super) fn back_off(&mut self, cx: &mut Cx<'_>) {
+        cx.timers.arm(Timer::RetryPeer, cx.now + RETRY_BACKOFF.pause(self.retries));
         self.retries = self.retries.saturating_add(1);
     }
 
     /// Makes sure that the timer runs if `peer` waits to be tried.
     pub(super) fn arm(&self, cx: &mut Cx<'_>, peer: &Peer) {
         if peer.wants_retry() && cx.timers.deadline(Timer::RetryPeer).is_none() {
-            cx.timers.arm(Timer::RetryPeer, cx.now + self.pause(peer));
+            cx.timers.arm(Timer::RetryPeer, cx.now + RETRY_BACKOFF.pause(self.retries));
         }
-    }
-
-    fn pause(&self, peer: &Peer) -> Duration {
-        let backoff = if peer.is_narrow { NARROW_RETRY_BACKOFF } else { RETRY_BACKOFF };
-        backoff.pause(self.retries)
     }
 
     pub(super) const fn any(&self) -> bool {
@@ -139,8 +134,6 @@ impl Unresponsive {
 /// Shortest pause between two attempts to reach an unresponsive peer.
 pub(super) const RETRY_PAUSE_MIN: Duration = Duration::from_millis(20);
 const RETRY_BACKOFF: Backoff = Backoff::doubling(RETRY_PAUSE_MIN, Duration::from_millis(200));
-/// Over TCP, all attempts during an outage cross the border together after it.
-const NARROW_RETRY_BACKOFF: Backoff = Backoff::doubling(RETRY_PAUSE_MIN, Duration::from_secs(1));
 /// This is longer than it takes to declare a failed member dead. So a member that has been unresponsive for this long,
 /// and is still alive, answers the pings of some members but does not understand our packets. Our own pings do not show
 /// this, because in a large cluster we rarely ping it ourselves.
