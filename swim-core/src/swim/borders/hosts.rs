@@ -35,9 +35,16 @@ impl HostDelays {
 
     /// Whether the hosts alone may have caused a `delay` that is too long for jitter.
     pub(super) fn explain(&self, delay: Duration) -> bool {
+        if !(LATE_MAX..=EXCUSED_MAX).contains(&delay) {
+            return false;
+        }
+        let are_busy = self.delays().any(|at_home| at_home > LATE_MAX);
         // Both the sender and the receiver may stand still, and we have few samples.
-        let is_comparable = |millis: &&u16| Duration::from_millis(u64::from(**millis) * 4) >= delay;
-        (LATE_MAX..=EXCUSED_MAX).contains(&delay) && self.millis.iter().filter(is_comparable).count() >= COMPARABLE_MIN
+        are_busy && self.delays().filter(|at_home| *at_home * 4 >= delay).count() >= COMPARABLE_MIN
+    }
+
+    fn delays(&self) -> impl Iterator<Item = Duration> {
+        self.millis.iter().map(|millis| Duration::from_millis(u64::from(*millis)))
     }
 }
 

@@ -92,8 +92,7 @@ fn delays_that_also_occur_at_home_are_no_queue() {
     }
     (21..=30).for_each(|step| borders.note_ack(at(step * 100), FAR, 50, millis(32)));
     assert!(!borders.is_narrow(FAR) && !borders.is_narrow(HOME));
-    // More than four times as late as at home.
-    (31..=33).for_each(|step| borders.note_ack(at(step * 100), FAR, 50, millis(80)));
+    (31..=33).for_each(|step| borders.note_ack(at(step * 100), FAR, 50, millis(60)));
     assert!(borders.is_narrow(FAR));
 }
 
