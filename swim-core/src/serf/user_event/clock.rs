@@ -31,6 +31,9 @@ pub(super) struct Clock {
     epochs: Vec<Epoch>,
     /// How long we know our monotonic clock to have stood still since our join.
     lost: Micros,
+    /// Whether we have heard a member of 0.1.5. Each member that joins through one begins an epoch, so the age of an
+    /// epoch then sets no limit to our pause.
+    is_mixed: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -84,7 +87,8 @@ impl Clock {
     pub(super) fn new(time: TimeOfDay) -> Self {
         let own = origin_of(time);
         let epoch = Epoch { began: own + micros(time.at), origin: own, lost: 0 };
-        Self { own, at_join: own, leading: own, jumps: Vec::new(), epochs: alloc::vec![epoch], lost: 0 }
+        let epochs = alloc::vec![epoch];
+        Self { own, at_join: own, leading: own, jumps: Vec::new(), epochs, lost: 0, is_mixed: false }
     }
 
     /// Must be called when the time of day has jumped after our join.
@@ -108,7 +112,8 @@ impl Clock {
     /// Takes the reading of another member.
     pub(super) fn compare(&mut self, now: Instant, reading: Reading, signs: Signs) -> Finding {
         let theirs = origin_in(now, reading);
-        let finding = match reading.cluster.and_then(|time| Epoch::of(now, time)) {
+        let lead = if signs.has_lost_touch { theirs - self.leading } else { 0 };
+        let mut finding = match reading.cluster.and_then(|time| Epoch::of(now, time)) {
             Some(epoch) => {
                 let finding = self.compare_epoch(epoch, theirs, signs);
                 if signs.joined.is_none() {
@@ -118,8 +123,13 @@ impl Clock {
                 }
                 finding
             }
-            None => self.compare_time_of_day(now, theirs, signs),
+            None => {
+                self.is_mixed = true;
+                // A member of 0.1.5 can confirm only a sleep, because its clock may be wrong.
+                Finding { pause: self.note_lost(lead.min(self.jump())), may_have_lost_more: false }
+            }
         };
+        finding.may_have_lost_more |= self.is_mixed && self.suspects_pause(now, theirs, lead, signs);
         // The member may have slept together with us, so its own jump does not count.
         let before_jump = origin_in(now, Reading { lag: 0, ..reading });
         self.leading = self.leading.max(before_jump).max(self.at_join + self.lost);
@@ -201,13 +211,12 @@ impl Clock {
         Finding { pause: self.note_lost(lost - self.lost), may_have_lost_more: signs.was_absent && is_behind }
     }
 
-    /// A member of 0.1.5 can confirm a sleep. Otherwise, its clock may be wrong, so Lamport times have to decide.
-    fn compare_time_of_day(&mut self, now: Instant, theirs: Micros, signs: Signs) -> Finding {
-        let lead = if signs.has_lost_touch { theirs - self.leading } else { 0 };
-        let pause = self.note_lost(lead.min(self.jump()));
+    /// Whether another member's time of day, which has this `lead` over all others, may show a pause that we have not
+    /// counted. Then Lamport times have to decide.
+    fn suspects_pause(&self, now: Instant, theirs: Micros, lead: Micros, signs: Signs) -> bool {
         // A pause hides events only if it is longer than our time in the cluster before it.
         let is_suspected = signs.was_absent || signs.joined.is_some_and(|at| lead > (micros(now) - at) / 2 + TOLERANCE);
-        Finding { pause, may_have_lost_more: is_suspected && (theirs - self.at_join - self.lost).abs() > TOLERANCE }
+        is_suspected && (theirs - self.at_join - self.lost).abs() > TOLERANCE
     }
 
     fn note_lost(&mut self, len: Micros) -> Option<Pause> {

@@ -157,3 +157,14 @@ fn extreme_times_do_not_overflow() {
         assert!((0..=TIME_MAX).contains(&clock.lost()) && clock.reading(now, true).since_epoch < 1 << 62);
     }
 }
+
+#[test]
+fn an_upgrade_during_a_pause_does_not_hide_its_beginning() {
+    let mut clock = Clock::new(time(1000));
+    clock.compare(NOW, old(1000, 0), Signs::default());
+    let upgraded = reading(1400, 1300, 1400);
+    for reading in [upgraded, upgraded, old(1400, 0)] {
+        assert!(clock.compare(NOW, reading, ABSENT).may_have_lost_more, "{reading:?}");
+    }
+    assert!(!clock.compare(NOW, reading(1400, 1000, 1400), ABSENT).may_have_lost_more, "our own epoch shows it all");
+}
