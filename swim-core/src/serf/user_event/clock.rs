@@ -31,9 +31,9 @@ pub(super) struct Clock {
     epochs: Vec<Epoch>,
     /// How long we know our monotonic clock to have stood still since our join.
     lost: Micros,
-    /// Whether we have heard a member of 0.1.5. Each member that joins through one begins an epoch, so the age of an
-    /// epoch then sets no limit to our pause.
-    is_mixed: bool,
+    /// Whether our cluster may have members of 0.1.5. Each member that joins through one begins an epoch, so the age of
+    /// an epoch then sets no limit to our pause.
+    may_be_mixed: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -88,7 +88,7 @@ impl Clock {
         let own = origin_of(time);
         let epoch = Epoch { began: own + micros(time.at), origin: own, lost: 0 };
         let epochs = alloc::vec![epoch];
-        Self { own, at_join: own, leading: own, jumps: Vec::new(), epochs, lost: 0, is_mixed: false }
+        Self { own, at_join: own, leading: own, jumps: Vec::new(), epochs, lost: 0, may_be_mixed: false }
     }
 
     /// Must be called when the time of day has jumped after our join.
@@ -124,12 +124,12 @@ impl Clock {
                 finding
             }
             None => {
-                self.is_mixed = true;
+                self.may_be_mixed = true;
                 // A member of 0.1.5 can confirm only a sleep, because its clock may be wrong.
                 Finding { pause: self.note_lost(lead.min(self.jump())), may_have_lost_more: false }
             }
         };
-        finding.may_have_lost_more |= self.is_mixed && self.suspects_pause(now, theirs, lead, signs);
+        finding.may_have_lost_more |= self.may_be_mixed && self.suspects_pause(now, theirs, lead, signs);
         // The member may have slept together with us, so its own jump does not count.
         let before_jump = origin_in(now, Reading { lag: 0, ..reading });
         self.leading = self.leading.max(before_jump).max(self.at_join + self.lost);
@@ -200,6 +200,7 @@ impl Clock {
             // If this cluster has replaced ours, it has begun after our join.
             let replaced = joined - (epoch.began - epoch.origin);
             let explained = if signs.has_lost_touch { replaced.max(self.jump()) } else { 0 };
+            self.may_be_mixed |= signs.was_absent && lead > explained + TOLERANCE;
             return Finding { pause: self.note_lost(lead.min(explained)), may_have_lost_more: false };
         };
         let mut lost = known.lost + epoch.origin - known.origin;

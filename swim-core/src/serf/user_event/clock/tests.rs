@@ -48,6 +48,7 @@ fn what_counts_as_a_pause() {
         ("all step ahead",                  1000, 9000, ABSENT, reading(9000, 500, 1000),  0,   false),
 
         ("paused, and all are new",         1000, 1000, BEREFT, reading(1400, 1010, 1400), 390, false),
+        ("paused, and others are upgraded", 1000, 1000, ABSENT, reading(1400, 1300, 1400), 100, true),
         ("suspended, and all are new",      1000, 1400, BEREFT, reading(1400, 1390, 1400), 400, false),
         ("all were set before a merge",     1000, 9000, CALM,   reading(9000, 8000, 9000), 0,   false),
         ("set by NTP, and all are new",     7,    1000, ABSENT, reading(1000, 900, 1000),  0,   false),
@@ -163,7 +164,8 @@ fn an_upgrade_during_a_pause_does_not_hide_its_beginning() {
     let mut clock = Clock::new(time(1000));
     clock.compare(NOW, old(1000, 0), Signs::default());
     let upgraded = reading(1400, 1300, 1400);
-    for reading in [upgraded, upgraded, old(1400, 0)] {
+    assert!(clock.compare(NOW, upgraded, BEREFT).may_have_lost_more);
+    for reading in [upgraded, old(1400, 0)] {
         assert!(clock.compare(NOW, reading, ABSENT).may_have_lost_more, "{reading:?}");
     }
     assert!(!clock.compare(NOW, reading(1400, 1000, 1400), ABSENT).may_have_lost_more, "our own epoch shows it all");
