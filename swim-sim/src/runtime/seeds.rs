@@ -17,6 +17,11 @@ use std::env;
 ///
 /// If the test panics, or if `SWIM_SEED` is not a number.
 pub fn for_seeds(seeds: Range<u64>, test: impl Fn(u64) + Sync) {
+    run_seeds(seeds, &test);
+}
+
+/// This is not generic, so that the code for threads is not compiled again for each test.
+fn run_seeds(seeds: Range<u64>, test: &(dyn Fn(u64) + Sync)) {
     if let Ok(seed) = env::var(VARIABLE) {
         return test(seed.parse().unwrap_or_else(|_| panic!("{VARIABLE}={seed} is not a number")));
     }

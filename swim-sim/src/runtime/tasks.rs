@@ -39,6 +39,7 @@ struct Tasks {
     nodes: BTreeMap<String, Node>,
     /// The running processes. In [`World`], each of them is a host.
     processes: BTreeMap<Process, Running>,
+    pauses: BTreeMap<Process, Pause>,
     tasks: BTreeMap<usize, Task>,
     started: usize,
     /// The number of addresses that machines have given up.
@@ -55,7 +56,10 @@ struct Running {
     host: HostId,
     /// The task that runs the program. When it ends, so does the process.
     main: usize,
-    paused_until: Option<Instant>,
+}
+
+struct Pause {
+    until: Instant,
     /// Tasks that have been woken while the process is paused.
     woken: Vec<usize>,
 }
@@ -102,7 +106,7 @@ pub fn run<T>(seed: u64, test: impl AsyncFnOnce(&Simulation) -> T) -> T {
 /// Like [`run`], but does not print the seed.
 pub(crate) fn run_silently<T>(seed: u64, test: impl AsyncFnOnce(&Simulation) -> T) -> T {
     let simulation = Simulation::new(seed);
-    simulation.run(pin!(test(&simulation)), |poll| poll())
+    simulation.run(pin!(test(&simulation)), &|poll| poll())
 }
 
 /// Runs `program` on a simulated machine until it ends. This is enough to test several members in one process; see
@@ -133,7 +137,7 @@ pub fn block_on<T>(seed: u64, program: impl Future<Output = T>) -> T {
     simulation.add("localhost", Rc::new(|_| Box::pin(core::future::pending())));
     let process = simulation.process("localhost").expect("it has just been started");
     let machine = Simulated { kernel: simulation.kernel.clone(), process };
-    simulation.run(pin!(program), |poll| machine.enter(poll))
+    simulation.run(pin!(program), &|poll| machine.enter(poll))
 }
 
 struct ReportSeed(u64);
@@ -163,7 +167,7 @@ impl Simulation {
 
     /// Runs all tasks until `test` completes. To poll `test`, calls `enter` with a function that polls it once. `enter`
     /// must call this function, and may do so as a task of a machine.
-    fn run<F: Future>(&self, mut test: Pin<&mut F>, enter: impl Fn(&mut dyn FnMut())) -> F::Output {
+    fn run<T>(&self, mut test: Pin<&mut dyn Future<Output = T>>, enter: &dyn Fn(&mut dyn FnMut())) -> T {
         let waker = Arc::new(TaskWaker { kernel: self.kernel.clone(), task: TEST, is_ready: AtomicBool::new(false) });
         waker.wake_by_ref();
         let mut polls = 0_u32;
@@ -247,7 +251,7 @@ impl Simulation {
             // to arrive.
             *self.world().network_mut().link_mut(address, address) = Link::new(Latency::Constant(LOOPBACK));
             self.kernel.lock().machines.insert(process, Machine::new(node.ip));
-            processes.insert(process, Running { host, main: 0, paused_until: None, woken: Vec::new() });
+            processes.insert(process, Running { host, main: 0 });
             node.program.clone()
         };
         let work = runtime.enter(|| program(runtime.clone()));
@@ -279,12 +283,10 @@ impl Simulation {
         // Take the task out of the map, so that `tasks` is not borrowed while the task runs.
         let mut task = {
             let mut tasks = self.tasks.borrow_mut();
-            let Tasks { processes, tasks, .. } = &mut *tasks;
+            let Tasks { pauses, tasks, .. } = &mut *tasks;
             let Some(task) = tasks.get(&id) else { return };
-            if let Some(running) = processes.get_mut(&task.runtime.process)
-                && running.paused_until.is_some()
-            {
-                running.woken.push(id);
+            if let Some(pause) = pauses.get_mut(&task.runtime.process) {
+                pause.woken.push(id);
                 return;
             }
             tasks.remove(&id).expect("it was just found")
@@ -337,7 +339,7 @@ impl Simulation {
 
     /// Moves the clock to the next instant at which something happens.
     fn advance(&self) {
-        let resumes = self.tasks.borrow().processes.values().filter_map(|running| running.paused_until).min();
+        let resumes = self.tasks.borrow().pauses.values().map(|pause| pause.until).min();
         let (timer, local) = {
             let state = self.kernel.lock();
             let first = (state.timers.first_key_value(), state.local.first_key_value());
@@ -363,18 +365,21 @@ impl Simulation {
             drop(state);
             waker.wake();
         }
-        for running in self.tasks.borrow_mut().processes.values_mut() {
-            if running.paused_until.is_some_and(|until| until <= next) {
-                running.paused_until = None;
-                running.woken.drain(..).for_each(|task| self.kernel.make_ready(task));
+        self.tasks.borrow_mut().pauses.retain(|_, pause| {
+            let is_over = pause.until <= next;
+            if is_over {
+                pause.woken.drain(..).for_each(|task| self.kernel.make_ready(task));
             }
-        }
+            !is_over
+        });
     }
 
     pub(super) fn pause_process(&self, process: Process, time: Duration) {
         let until = self.kernel.now() + time;
-        if let Some(running) = self.tasks.borrow_mut().processes.get_mut(&process) {
-            running.paused_until = running.paused_until.max(Some(until));
+        let mut tasks = self.tasks.borrow_mut();
+        if tasks.processes.contains_key(&process) {
+            let pause = tasks.pauses.entry(process).or_insert(Pause { until, woken: Vec::new() });
+            pause.until = pause.until.max(until);
         }
     }
 
@@ -408,6 +413,7 @@ impl Simulation {
         let running = {
             let mut tasks = self.tasks.borrow_mut();
             tasks.nodes.values_mut().filter(|node| node.process == Some(process)).for_each(|node| node.process = None);
+            tasks.pauses.remove(&process);
             tasks.processes.remove(&process)
         };
         let left = self.kernel.lock().end(process);

@@ -47,6 +47,11 @@ impl Members<'_> {
         let mut options = Options::lan(name, ([0, 0, 0, 0], 7946).into());
         options.seeds = vec!["a".to_owned(), "b".to_owned()];
         change(&mut options);
+        self.launch_with(name, options);
+    }
+
+    /// This is not generic, so that it is compiled only once.
+    fn launch_with(&self, name: &str, options: Options) {
         if self.options.borrow_mut().insert(name.to_owned(), options).is_some() {
             return self.sim.restart(name);
         }
