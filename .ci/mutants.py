@@ -236,7 +236,6 @@ def cargo(files: dict[str, str], *arguments: str) -> list[dict]:
     settings = {
         "CARGO_TARGET_DIR": str(WORK / "target"),
         "CARGO_INCREMENTAL": "1",
-        "CARGO_PROFILE_TEST_CODEGEN_UNITS": "256",
         "CARGO_PROFILE_DEV_DEBUG": "none",
         # A mutant often leaves a variable unused, or divides by zero.
         "RUSTFLAGS": "--cap-lints=allow",

@@ -75,8 +75,7 @@ rm -rf "$scratch/tree"
 mkdir "$scratch/tree"
 tar -C "$root" --exclude=./.git --exclude=target -cf - . | tar -C "$scratch/tree" -xf -
 # Each build differs from the last one by a few lines.
-export CARGO_INCREMENTAL=1 CARGO_PROFILE_TEST_CODEGEN_UNITS=256
-export CARGO_TARGET_DIR=$scratch/target GIT_CEILING_DIRECTORIES=$scratch
+export CARGO_TARGET_DIR=$scratch/target CARGO_INCREMENTAL=1 GIT_CEILING_DIRECTORIES=$scratch
 cd "$scratch/tree"
 
 # Whether the swarm passes. If not, `found` says which seed breaks which rule.
