@@ -68,7 +68,7 @@ pub(crate) fn outputs_are_one() -> bool {
 }
 
 /// Only checks that the file or directory exists. Access control lists are not read.
-pub(crate) fn check_writable(path: &std::path::Path) -> std::io::Result<()> {
+pub(crate) fn check_writable(path: &std::path::Path) -> io::Result<()> {
     path.metadata().map(drop)
 }
 
