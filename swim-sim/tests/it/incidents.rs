@@ -136,7 +136,7 @@ fn no_cause_is_wrong() {
 #[ignore = "slow"]
 fn thin_evidence_names_no_wrong_cause() {
     explain([208_150_291, 208_150_389, 208_150_652, 208_150_713, 208_152_379].into_iter(), 2);
-    ask([208_160_383, 208_161_739].into_iter(), 20);
+    ask([208_160_383, 208_161_739, 208_200_691, 208_201_207].into_iter(), 20);
 }
 
 /// On Serf's wire, only a member that has probed it sees the closed port.

@@ -280,7 +280,8 @@ fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
     };
     // Without the accuser's recording, a partition can look the same.
     let is_loss_shown = evidence.has_accuser && incoming.arrived + outgoing.arrived < incoming.all + outgoing.all;
-    let cause = if cause == Cause::Loss && !is_loss_shown { Cause::Unknown } else { cause };
+    let is_doubtful = cause == Cause::Loss && !is_loss_shown || cause == Cause::CutOff && evidence.has_kept_contact();
+    let cause = if is_doubtful { Cause::Unknown } else { cause };
     if cause == Cause::Partition && is_pair {
         text += "; without a third member, the fault may be at either end";
     } else if cause == Cause::Partition {

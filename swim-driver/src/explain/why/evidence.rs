@@ -111,6 +111,23 @@ impl<'a> Evidence<'a> {
         self.last_heard().is_some_and(|heard| heard.time > self.since.midpoint(self.until))
     }
 
+    /// Whether a packet has passed between it and a member that did not judge it, when its answers were already missed.
+    pub(super) fn has_kept_contact(&self) -> bool {
+        let missed_from = match (self.silence, self.has_accuser) {
+            // The reported silence may have begun before the fault.
+            (Some(_), _) => return false,
+            (None, true) => self.since + DELAY_MAX,
+            // The accuser has waited for a while, even if the recorded members had no doubt yet.
+            (None, false) => (self.since + DELAY_MAX).min(self.until - SECOND),
+        };
+        let judges = self.judges();
+        let later = self.before.iter().filter(|entry| entry.time > missed_from);
+        let received = later.filter(|entry| entry.packet().is_some_and(|packet| !packet.is_sent));
+        received
+            .filter_map(Entry::ends)
+            .any(|(from, to)| [from, to].contains(&self.member) && !judges.contains(from) && !judges.contains(to))
+    }
+
     /// Whether it has gone on pinging those who judged it, but has answered nobody.
     pub(super) fn is_heard_but_deaf(&self) -> bool {
         let (judges, middle) = (self.judges(), self.since.midpoint(self.until));
@@ -235,3 +252,6 @@ impl<'a> Evidence<'a> {
         text
     }
 }
+
+/// How long a packet may have been on its way if its sender's journal does not say.
+pub(super) const DELAY_MAX: Time = 150_000;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use swim_core::node::trace::journal::SAMPLE_INTERVAL;
 
 use super::cause::{Cause, is_timely};
-use super::evidence::Evidence;
+use super::evidence::{DELAY_MAX, Evidence};
 use crate::explain::clock::Time;
 use crate::explain::entry::{Entry, Fate};
 
@@ -76,7 +76,5 @@ impl<'a> Direction<'a> {
     }
 }
 
-/// How long a packet may have been on its way if its sender's journal does not say.
-const DELAY_MAX: Time = 150_000;
 /// An unused connection stays open for longer than this.
 const OPEN_FOR: Time = 45_000_000;
