@@ -113,19 +113,27 @@ impl Session {
         };
         let result = match header {
             Ok(header) => self.handle(&header).await,
-            Err(SessionError::Io(error)) => {
-                debug!(target: "agent.ipc", "Client {} is gone: {error}", self.from);
-                return After::Close;
-            }
+            Err(SessionError::Io(error)) => return self.gone(&error),
             Err(error) => {
                 error!(target: "agent.ipc", "failed to decode request header: {error}");
                 return After::Close;
             }
         };
-        result.unwrap_or_else(|error| {
-            error!(target: "agent.ipc", "Failed to evaluate request: {error}");
-            After::Close
-        })
+        match result {
+            Ok(after) => after,
+            // After a timeout, it is the agent that ends the connection, so the log must say why.
+            Err(SessionError::Io(error)) if error.kind() != io::ErrorKind::TimedOut => self.gone(&error),
+            Err(error) => {
+                error!(target: "agent.ipc", "Failed to evaluate request: {error}");
+                After::Close
+            }
+        }
+    }
+
+    /// A client may disconnect at any time, as a health check does at its timeout. That is no error of the agent.
+    fn gone(&self, error: &io::Error) -> After {
+        debug!(target: "agent.ipc", "Client {} is gone: {error}", self.from);
+        After::Close
     }
 
     async fn handle(&mut self, header: &RequestHeader) -> Result<After, SessionError> {

@@ -436,3 +436,13 @@ fn leaving_needs_no_client() {
     assert_eq!(agent.ended(), Some(0), "{}", agent.output);
     other.members_until(|members| members.contains("  left"));
 }
+
+#[test]
+fn a_client_that_disconnects_during_a_request_is_no_error() {
+    let mut agent = Agent::start("a", &["-log-level=debug"]);
+    let mut client = Raw::shaken(&agent);
+    client.send(&request("event", 1));
+    drop(client);
+    agent.wait_until(|log| log.contains(" is gone: ") || log.contains("[ERR]"));
+    assert!(!agent.output.contains("[ERR]"), "{}", agent.output);
+}
