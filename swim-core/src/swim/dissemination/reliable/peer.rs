@@ -222,11 +222,13 @@ impl Peer {
     }
 
     /// Records a round trip. Behind a wide border or in a tunnel, a very long one shows a pause or an outage. Only if it
-    /// happens again to a later packet has the path become slower.
+    /// happens again has the path become slower.
     pub(super) fn note_rtt(&mut self, now: Instant, rtt: Duration, zone_rto: Duration, is_tunnelled: bool) {
         let usual = self.rtt.rto().unwrap_or(zone_rto).max(super::RTO_MIN) * 2;
         if (self.is_abroad || is_tunnelled) && !self.is_narrow && rtt > usual {
-            let follows_stall = (rtt..rtt + TRIED_FOR).contains(&(now - self.last_stall));
+            // After a pause, all acks come at once. Acks that trickle show a queue, which abroad is the border's concern.
+            let gap_min = if self.is_abroad { rtt } else { usual };
+            let follows_stall = (gap_min..rtt + TRIED_FOR).contains(&(now - self.last_stall));
             if now - self.last_stall >= rtt {
                 self.last_stall = now;
             }

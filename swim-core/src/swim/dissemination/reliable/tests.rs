@@ -383,6 +383,17 @@ fn behind_a_wide_border_or_in_a_tunnel_only_a_repeated_stall_lengthens_the_timeo
 }
 
 #[test]
+fn acks_that_trickle_out_of_a_tunnel_lengthen_the_timeout() {
+    let millis = Duration::from_millis;
+    let mut peer = Peer::new(address(2));
+    // The last packet was sent before the first late ack came.
+    for (at, rtt, is_long) in [(1, 1, false), (9000, 300, false), (9200, 400, true)] {
+        peer.note_rtt(Instant::ZERO + millis(at), millis(rtt), millis(3), true);
+        assert_eq!(peer.rtt.rto() > Some(millis(50)), is_long, "{at}");
+    }
+}
+
+#[test]
 fn only_the_last_event_for_each_peer_is_stranded() {
     let mut scene = Scene::new();
     scene.reliable.borders.note_ack(scene.start, ZoneId::NONE, 50, Duration::from_secs(1));
