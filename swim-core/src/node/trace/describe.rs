@@ -41,7 +41,7 @@ pub const KINDS: &[&str] = &[
     "greeting", "error", "join_intent", "leave_intent", "user_event", "query", "query_ack", "query_answer",
     "query_confirmation", "relay", "direct", "direct_answer", "values", "values_wanted", "values_found",
     "events_wanted", "events_found", "connection_closed", "connection_failed", "unreadable", "vote_request", "vote",
-    "vote_refusal", "vote_release", "participant_query", "participant",
+    "vote_refusal", "vote_release", "participant_query", "participant", "journal_wanted", "journal_found",
 ];
 
 /// Opens the packets of one node.
@@ -370,3 +370,16 @@ impl List {
 
 /// Of a payload that has this many bytes or more, only so many are shown.
 const PAYLOAD_SHOWN_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_first_byte_of_a_serf_message_gives_a_listed_kind() {
+        let described = listed(Codec::Native, |list| (0..=u8::MAX).for_each(|kind| _ = list.serf_message(&[kind])));
+        let kinds = Vec::from_iter(described.iter().map(|description| description.kind));
+        assert!(kinds.iter().all(|kind| KINDS.contains(kind)), "{kinds:?}");
+        assert!(kinds.contains(&"journal_wanted") && kinds.contains(&"journal_found"), "{kinds:?}");
+    }
+}
