@@ -109,4 +109,18 @@ mod tests {
             assert_eq!((hole.cleared, hole.long_ping(now + PAUSE)), expected);
         }
     }
+
+    #[test]
+    fn a_black_hole_is_tried_again_with_the_length_that_has_found_it() {
+        let (cleared, peer) = (Instant::ZERO + PAUSE, crate::testing::address(2));
+        for (seconds, length) in [(58, 9000), (75, 1500)] {
+            let mut hole = BlackHole { cleared, ..BlackHole::default() };
+            let now = cleared + Duration::from_secs(seconds);
+            hole.on_stall(peer);
+            assert_eq!(hole.long_ping(now), length);
+            (0..TRIALS).for_each(|_| _ = hole.on_trial(now, true));
+            assert!(hole.is_found());
+            assert_eq!(hole.long_ping(now + RETRIAL_PAUSE_MAX), length);
+        }
+    }
 }
