@@ -573,6 +573,21 @@ fn news_at_once_seed_208164045() {
     plan.run().unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+/// In a join, each of two members knew only a departed process with the other's name, at another address. Both took a
+/// higher generation, but neither told the other.
+#[test]
+fn nobody_stays_dead_seed_208208616() {
+    let plan: Plan = r#"{ "seed": 208208616, "nodes": 3, "steps": [
+        {"at":0,"what":{"Leave":{"node":3}}},
+        {"at":1921,"what":{"Restart":{"node":3,"memory":"Snapshot","moved":true}}},
+        {"at":1921,"what":{"Impostor":{"node":1}}},
+        {"at":60113,"what":{"Crash":{"node":2}}}
+    ] }"#
+        .parse()
+        .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 /// A small version of `swim-sim swarm`, with small clusters and random faults. Each plan runs twice, and both runs must
 /// give the same result.
 #[test]

@@ -49,13 +49,15 @@ impl Swim {
             return self.weigh_dead(cx, accusation, grounds, path);
         }
         self.note_accusation(cx.roster, grounds.generation);
-        if !self.succeed(cx, grounds.generation, accusation.incarnation) {
+        let has_new_generation = self.succeed(cx, grounds.generation, accusation.incarnation);
+        if !has_new_generation {
             self.handle_dead(cx, accusation);
         }
-        // Our broadcast does not reach the accuser if we consider it dead in turn, as after a partition.
-        let accuser =
-            cx.find(accusation.from).filter(|id| !self.table.is_active(*id) && cx.roster.address(*id) == from);
-        if accuser.is_some() && !core::mem::replace(&mut cx.packet.requested, true) {
+        // Our broadcast does not reach the accuser if we consider it dead in turn, as after a partition. If it
+        // knows only our predecessor, we may also know only its predecessor, at another address.
+        let accuser = cx.find(accusation.from).filter(|id| !self.table.is_active(*id));
+        let is_answered = accuser.is_some_and(|id| has_new_generation || cx.roster.address(id) == from);
+        if is_answered && !core::mem::replace(&mut cx.packet.requested, true) {
             cx.outbox.push_answer(Outgoing::Notice { member: self.local, to: from });
         }
         Outcome::Known
