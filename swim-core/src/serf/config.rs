@@ -52,7 +52,8 @@ pub struct Config {
     pub reconnect_interval: Duration,
     /// Initial interval between attempts to reunite a split cluster. An attempt contacts a seed that is not a member,
     /// or a former member that had failed and was then forgotten. Until an attempt finds a member, the interval doubles
-    /// each time. If `heal_interval` is zero, no attempts are made, and seeds are not used at all.
+    /// each time, except while a seed is listed as left and no other seed is a member. If `heal_interval` is zero, no
+    /// attempts are made, and seeds are not used at all.
     pub heal_interval: Duration,
     /// Maximum interval between attempts to reunite a split cluster. The interval starts at `heal_interval` and doubles
     /// until it reaches this value, which must be at least `heal_interval`.

@@ -55,6 +55,15 @@ fn a_paused_member_does_not_bring_back_one_that_has_left() {
 }
 
 #[test]
+fn seeds_that_have_all_left_for_ten_minutes_are_found_again_soon() {
+    for seeds in [1, 2] {
+        holds(2, &Script { seeds, ..five(&[Step::Restart(0..seeds, Stop::Leave, secs(600), Back::Same)]) });
+    }
+    let outage = Step::Outage(3, Fault::Halves, secs(600), Some((0, Stop::Leave)));
+    holds(2, &Script { seeds: 1, ..five(&[outage]) });
+}
+
+#[test]
 fn a_member_that_has_missed_a_leave_learns_of_it() {
     holds(8, &five(&[Step::Outage(4, Fault::Cut, secs(6), Some((3, Stop::Leave)))]));
 }

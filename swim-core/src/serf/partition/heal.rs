@@ -20,6 +20,8 @@
 //! candidates / n. So in each interval, the whole cluster makes about as many attempts as there are candidates, as in
 //! `reconnect.rs`. A node without other members contacts several candidates at each tick.
 //!
+//! The interval does not grow while a seed is listed as left and no other seed is a member.
+//!
 //! A node that is still looking for its cluster begins with a few *quick ticks*, after one, two, four seconds and so
 //! on.
 //!
@@ -235,7 +237,11 @@ impl Healer {
             (self.quick_ticks, self.extra) = (self.quick_ticks + 1, true);
             cx.timers.arm(Timer::Heal, cx.now + self.jittered(pause));
         } else {
-            self.ticks = self.ticks.saturating_add(u32::from(!is_extra));
+            if self.awaits_left_seed(cx.roster, records) {
+                self.ticks = 0;
+            } else if !is_extra {
+                self.ticks = self.ticks.saturating_add(1);
+            }
             self.arm(cx);
         }
         self.warn_of_seeds(cx, records, alone);
@@ -454,6 +460,13 @@ impl Healer {
 
     fn heals(&self) -> bool {
         !self.interval.is_zero()
+    }
+
+    /// Whether a seed is listed as left, and no other one is a member. If it comes back without a snapshot, it has
+    /// nobody to join, and `reconnect.rs` looks only for members that have failed.
+    fn awaits_left_seed(&self, roster: &Roster, records: &Records) -> bool {
+        let statuses = || self.seeds.list.iter().filter_map(|seed| seed.status(roster, records));
+        statuses().any(|status| status == Status::Left) && !statuses().any(Status::is_there)
     }
 
     /// The pause until the next tick, if that is to be a quick one.

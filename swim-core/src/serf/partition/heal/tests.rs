@@ -176,6 +176,30 @@ fn waits_double_until_there_is_something_new() {
     waits(&mut scene, &[30, 60]);
 }
 
+#[test]
+fn waits_stay_short_from_when_the_last_seed_has_left_until_it_is_forgotten() {
+    let mut scene = scene(Config::default());
+    let wait_settles_at = |scene: &mut Scene, expected: Duration| {
+        for _ in 0..6 {
+            scene.in_vain();
+        }
+        assert!(is_about(scene.wait(), expected), "{:?}, not {expected:?}", scene.wait());
+    };
+    let longest = Config::default().heal_interval_max;
+    scene.there(2, 1);
+    scene.there(3, 1);
+    scene.seeds(&[address(2), address(3)]);
+    for (seed, expected) in [(2, longest), (3, INTERVAL)] {
+        scene.gone(seed, 1);
+        scene.force_leave(seed, false);
+        wait_settles_at(&mut scene, expected);
+    }
+    scene.serf.config.tombstone_timeout = Duration::ZERO;
+    scene.serf.on_reap(&mut scene.parts.cx(), &scene.swim);
+    assert!(scene.is_forgotten(b"n2") && scene.is_forgotten(b"n3"));
+    wait_settles_at(&mut scene, longest);
+}
+
 /// If there is a new address to try, the next tick of the healing timer comes earlier. If the tick was due within the
 /// shortest interval anyway, its time does not change.
 #[test]
