@@ -209,6 +209,27 @@ fn nobody_moves_out_of_the_allowed_networks() {
     }
 }
 
+#[test]
+fn a_departed_accuser_at_another_allowed_address_hears_only_of_a_new_generation() {
+    let config = Config { allowed_networks: Some(alloc::vec!["127.0.0.0/24".parse().unwrap()]), ..Config::lan() };
+    let outside = SocketAddr::from(([10, 0, 0, 1], 7946));
+    let (own, predecessor) = (Generation::new(1, 7), Generation::new(1, 8));
+    for (from, accused, is_answered) in [
+        (address(2), own, true),
+        (address(9), own, false),
+        (address(9), predecessor, true),
+        (outside, predecessor, false),
+    ] {
+        let mut parts = Parts::new();
+        let (mut swim, _) = knowing_b(&mut parts, config.clone(), L);
+        let mut about = Vec::new();
+        members::silences::write_about(accused, &mut about);
+        swim.handle_dead_from(&mut parts.cx(), from, &accusation("me", 1, "b"), &about, Path::Gossip);
+        let mut sent = core::iter::from_fn(|| parts.outbox.pop());
+        assert_eq!(sent.any(|it| matches!(it, Outgoing::Notice { to, .. } if to == from)), is_answered, "{from}");
+    }
+}
+
 /// If the member table is full, a new member is refused and counted.
 #[test]
 fn the_table_is_bounded() {

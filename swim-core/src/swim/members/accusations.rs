@@ -56,7 +56,8 @@ impl Swim {
         // Our broadcast does not reach the accuser if we consider it dead in turn, as after a partition. If it
         // knows only our predecessor, we may also know only its predecessor, at another address.
         let accuser = cx.find(accusation.from).filter(|id| !self.table.is_active(*id));
-        let is_answered = accuser.is_some_and(|id| has_new_generation || cx.roster.address(id) == from);
+        let may_have_moved = has_new_generation && self.config.allows(from.ip());
+        let is_answered = accuser.is_some_and(|id| may_have_moved || cx.roster.address(id) == from);
         if is_answered && !core::mem::replace(&mut cx.packet.requested, true) {
             cx.outbox.push_answer(Outgoing::Notice { member: self.local, to: from });
         }
