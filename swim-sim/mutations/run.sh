@@ -106,12 +106,17 @@ swarm() { # name
     esac
 }
 
+# The time limit is for tests that hang, so the build does not count.
+build_and_test() { # arguments of cargo test
+    cargo test --no-run "$@" && timeout "$test_seconds" cargo test "$@"
+}
+
 # Whether the tests pass. If not, `found` names the first one that fails.
 tests() { # name
     local log=$scratch/logs/$1.tests code=0
     {
-        timeout "$test_seconds" cargo test -p swim-core --lib &&
-            timeout "$test_seconds" cargo test -p swim-sim --lib --tests &&
+        build_and_test -p swim-core --lib &&
+            build_and_test -p swim-sim --lib --tests &&
             timeout "$test_seconds" .ci/slow-tests -p swim-sim
     } >"$log" 2>&1 || code=$?
     if [[ $code -eq 0 ]]; then
