@@ -73,7 +73,8 @@ mkdir -p "$scratch/tree" "$scratch/logs"
 scratch=$(cd "$scratch" && pwd)
 rm -rf "$scratch/tree"
 mkdir "$scratch/tree"
-tar -C "$root" --exclude=./.git --exclude=target -cf - . | tar -C "$scratch/tree" -xf -
+# With -m, the files get the current time. Otherwise cargo would keep the build of an earlier run's last mutation.
+tar -C "$root" --exclude=./.git --exclude=target -cf - . | tar -C "$scratch/tree" -xmf -
 # Each build differs from the last one by a few lines.
 export CARGO_TARGET_DIR=$scratch/target CARGO_INCREMENTAL=1 GIT_CEILING_DIRECTORIES=$scratch
 cd "$scratch/tree"
