@@ -242,6 +242,11 @@ impl Network {
         self.directions.entry((from, to)).or_default().queue(now, len, bandwidth, patient)
     }
 
+    /// When the links will have sent what waits in their queues. That keeps its time even if a link is fast again.
+    pub(crate) fn busy_until(&self) -> Instant {
+        self.directions.values().map(|direction| direction.free_at).max().unwrap_or_default()
+    }
+
     fn link(&self, from: SocketAddr, to: SocketAddr) -> &Link {
         if self.exceptions.is_empty() {
             return &self.default;

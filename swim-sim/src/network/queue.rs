@@ -35,7 +35,7 @@ pub(super) struct Direction {
     bad: bool,
     looked: Instant,
     /// When the last waiting byte will have been sent.
-    free_at: Instant,
+    pub(super) free_at: Instant,
 }
 
 impl Direction {

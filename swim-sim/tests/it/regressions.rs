@@ -588,6 +588,23 @@ fn nobody_stays_dead_seed_208208616() {
     plan.run().unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+/// The check began while a narrow link still had seconds of data in its queue.
+#[test]
+fn news_at_once_seed_208209120() {
+    let plan: Plan = r#"{ "seed": 208209120, "nodes": 3, "setting": {"seeds":true,"mixed":true}, "steps": [
+        {"at":13216,"lasts":90520,"what":{"Bandwidth":{"rate":500,"queue":16000}}},
+        {"at":35623,"lasts":1900,"what":{"Freeze":{"node":3,"first":"Arrivals"}}},
+        {"at":56707,"lasts":21943,"what":{"Deaf":{"node":1}}},
+        {"at":65896,"what":{"Crash":{"node":2}}},
+        {"at":75547,"lasts":2608,"what":{"Tenant":{"node":2}}},
+        {"at":87996,"what":{"Restart":{"node":2,"memory":"Snapshot","moved":true}}},
+        {"at":90752,"what":{"Jump":{"node":2,"by":51200}}}
+    ] }"#
+        .parse()
+        .expect("a plan");
+    plan.run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 /// A small version of `swim-sim swarm`, with small clusters and random faults. Each plan runs twice, and both runs must
 /// give the same result.
 #[test]

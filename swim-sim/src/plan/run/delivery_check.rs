@@ -15,8 +15,10 @@ impl Stage<'_> {
     /// Makes some nodes send user events, and with the native wire format also queries and new tags. Checks that every
     /// node receives them in time.
     pub(super) fn tell_all(&mut self) -> Result<(), Violation> {
-        let busy = self.hosts().into_iter().map(|host| self.world.busy_until(host)).max();
-        self.run_to(busy.unwrap_or(self.world.now()))?;
+        // The fault of a slow link or host is over only when its queue is empty.
+        let links = self.world.network_mut().busy_until();
+        let drained = self.hosts().into_iter().map(|host| self.world.busy_until(host)).fold(links, Ord::max);
+        self.run_to(drained)?;
         // An event may wait for an earlier one of its sender, and fetching that takes several timeouts.
         let at_once = if self.plan.setting.latency.is_some() { AT_ONCE * 2 } else { AT_ONCE };
         let limit = if self.until_unpaced()? { DELIVERY_MAX } else { at_once };
