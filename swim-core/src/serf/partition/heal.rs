@@ -479,13 +479,15 @@ impl Healer {
     /// Warns if we have seeds, but none of them answers. A member of a cluster does so once, and a lone node again and
     /// again.
     fn warn_of_seeds(&mut self, cx: &mut Cx<'_>, records: &Records, alone: bool) {
-        let Self { seeds, .. } = self;
+        let seeds = &self.seeds;
         if seeds.list.iter().any(|seed| seed.has_answered || seed.is_member(cx.roster, records)) {
             self.warned = None;
             return;
         }
+        // Warnings get rarer as the ticks back off, which they do not for a seed that has left.
+        let pause = if self.awaits_left_seed(cx.roster, records) { self.interval_max } else { self.interval / 2 };
         let is_due = match self.warned {
-            Some(last) => alone && cx.now - last >= self.interval / 2,
+            Some(last) => alone && cx.now - last >= pause,
             None => cx.now - seeds.started >= WARN_AFTER,
         };
         if !is_due {

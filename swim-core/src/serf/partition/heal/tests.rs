@@ -200,6 +200,24 @@ fn waits_stay_short_from_when_the_last_seed_has_left_until_it_is_forgotten() {
     wait_settles_at(&mut scene, longest);
 }
 
+#[test]
+fn a_lone_node_tries_a_left_seed_often_but_warns_of_it_seldom() {
+    let mut scene = scene(Config::default());
+    scene.there(2, 1);
+    scene.seeds(&[address(2)]);
+    scene.gone(2, 1);
+    scene.force_leave(2, false);
+    let mut warnings = Vec::new();
+    // About twenty minutes.
+    for _ in 0..40 {
+        assert_eq!(scene.in_vain(), [address(2)]);
+        scene.serf.healer.on_seed_tried(address(2), Err(ExchangeError::TimedOut));
+        warnings.extend(scene.serf.healer.warned);
+    }
+    warnings.dedup();
+    assert_eq!(warnings.len(), 3);
+}
+
 /// If there is a new address to try, the next tick of the healing timer comes earlier. If the tick was due within the
 /// shortest interval anyway, its time does not change.
 #[test]
