@@ -76,7 +76,8 @@ pub struct Options {
     /// tried after about a second and then less and less often, down to once per `config.serf.heal_interval_max`. So
     /// there is no need to call `join`, a seed may start later than this member, and the cluster recovers from
     /// partitions and outages of any length. User events from before the join are not reported, unless another member
-    /// contacts this one before it has reached a seed.
+    /// contacts this one before it has reached a seed. The attempts do not slow down while a seed is listed as left and
+    /// no other seed is a member.
     ///
     /// The first attempt follows at once when the program waits in [`synced`](crate::Cluster::synced), on a
     /// [`Watch`](crate::Watch) or on [`Events`](crate::Events). To see every join, subscribe before that.
