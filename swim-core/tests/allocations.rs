@@ -7,7 +7,7 @@ mod scene;
 
 use allocation_counter::measure;
 use swim_core::ids::LamportTime;
-use swim_core::node::trace::Traced;
+use swim_core::node::trace::{Replay, ReplayError, Traced};
 use swim_core::wire::codec::Codec;
 use swim_core::wire::message::Bytes;
 use swim_core::wire::serf::UserEvent;
@@ -89,4 +89,21 @@ fn recording_a_value_does_not_copy_the_others() {
     };
     let (few, many) = (allocations(2), allocations(400));
     assert!(many < few + 100, "{few} allocations with 2 values, and {many} with 400");
+}
+
+/// The header of a recording in format 2 begins with a text, for which the decoder reserves the announced length.
+#[test]
+fn a_record_cannot_claim_more_memory_than_its_limit() {
+    const MIB: u32 = 1 << 20;
+    let reserved = |announced: u32, record_len: usize| {
+        let mut header = [&b"\x02\xfc"[..], &announced.to_le_bytes()].concat();
+        header.resize(record_len, 0);
+        let trace = [&b"swimtrc1"[..], &(record_len as u32).to_le_bytes(), &header].concat();
+        measure(|| assert_eq!(Replay::key_ids(&trace), Err(ReplayError::NoTrace))).bytes_max
+    };
+    let (short, long) = (64 << 10, (64 << 10) + 1);
+    assert!(reserved(MIB - 100, short) > 1_000_000);
+    assert!(reserved(MIB, short) < 1000);
+    assert!(reserved(MIB, long) > 1_000_000);
+    assert!(reserved(1024 * MIB, long) < 1000);
 }
