@@ -500,10 +500,15 @@ fn failed_joins() {
         let agent = Agent::start(driven, "alone", &["-profile=local"]);
         let nobody = format!("{}:1", agent.bind.ip());
         let output = agent.ask(driven.other(), "join", &[&nobody]);
+        let mut text = output.stdout;
+        if !driven.is_ours() {
+            // Serf 0.10 names the port here too. Our agent keeps the text of 0.9.
+            text = text.replace(&format!("join {nobody}:"), &format!("join {}:", agent.bind.ip()));
+        }
         let expected = format!(
             "Error joining the cluster: 1 error occurred:\n\t* Failed to join {}: dial tcp {nobody}: connect: connection refused\n\n\n",
             agent.bind.ip()
         );
-        assert_eq!((output.success, output.stdout), (false, expected));
+        assert_eq!((output.success, text), (false, expected));
     });
 }

@@ -94,7 +94,7 @@ try() {
     COMP_WORDS=($line); [[ $1 == *' ' || $1 == *= ]] && COMP_WORDS+=('')
     COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
     _swim
-    printf '%s\\n' \"${COMPREPLY[@]}\" | sort | paste -sd '|'
+    printf '%s\\n' \"${COMPREPLY[@]}\" | sort | paste -sd '|' -
 }
 "
     .to_owned();
@@ -153,11 +153,20 @@ try() {
 #[test]
 fn fish_completes() {
     let Some(shell) = Shell::new("fish") else { return };
-    let mut script = "source ./script
+    // fish 4 also offers flags that match only loosely, such as `-rpc-addr` for `-pr`. So of the flags, keep those that
+    // begin with the typed word.
+    let mut script = r#"source ./script
 function try
-    echo (complete -C $argv[1] | string replace -r '\\t.*' '' | string replace -r '^-[a-z-]+=(.)' '$1' | sort | string join '|')
+    set typed (string split ' ' -- $argv[1])[-1]
+    set offers
+    for offer in (complete -C $argv[1] | string replace -r '\t.*' '')
+        if string match -q -- "$typed*" $offer; or not string match -q -- '-*' $offer
+            set -a offers (string replace -r -- '^-[a-z-]+=(.)' '$1' $offer)
+        end
+    end
+    echo (printf '%s\n' $offers | sort | string join '|')
 end
-"
+"#
     .to_owned();
     for (line, _) in ROWS {
         script += &format!("try '{line}'\n");

@@ -11,7 +11,7 @@ use std::time::Instant;
 use serde_json::json;
 
 use crate::client::Client;
-use crate::support::{Agent, Directory, PATIENCE, UNHURRIED, at_once, on_localhost, vectors};
+use crate::support::{Agent, Directory, PATIENCE, UNHURRIED, at_once, kill, on_localhost, vectors};
 
 /// Reads a file repeatedly until `enough` accepts its text, and returns the text.
 pub(crate) fn file_until(path: &Path, enough: impl Fn(&str) -> bool) -> String {
@@ -335,7 +335,7 @@ fn children_in_the_background_hold_nothing_up() {
     assert_eq!(answers(&scene.agent, "q"), ["Response from 'a': answer"]);
     for child in scene.log_until(|log| log.lines().count() == 2).lines() {
         // The background process is still running.
-        assert!(std::process::Command::new("kill").arg(child).status().unwrap().success());
+        kill("TERM", child.parse().unwrap());
     }
 }
 

@@ -253,8 +253,7 @@ impl Running {
     }
 
     pub(crate) fn signal(&self, signal: &str) {
-        let status = Command::new("kill").args([&format!("-{signal}"), &self.child.id().to_string()]).status();
-        assert!(status.unwrap().success());
+        kill(signal, self.child.id());
     }
 
     /// The CPU time that the process has used so far, in seconds.
@@ -280,6 +279,12 @@ impl Drop for Running {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// Sends a signal with the shell's `kill`, because a minimal system has no program of that name.
+pub(crate) fn kill(signal: &str, pid: u32) {
+    let status = Command::new("/bin/sh").args(["-c", &format!("kill -s {signal} {pid}")]).status();
+    assert!(status.unwrap().success());
 }
 
 /// The argument `how` for [`Agent::start_with`] that makes the new process run the shell commands `what` before it

@@ -125,7 +125,9 @@ fn the_unit_is_valid() {
     let directory = Directory::new("unit");
     let unit = std::fs::read_to_string(dist("swim.service")).unwrap();
     assert!(unit.contains("ExecStart=swim agent "), "{unit}");
-    let unit = unit.replace("ExecStart=swim", concat!("ExecStart=", env!("CARGO_BIN_EXE_swim")));
+    // systemd looks for the programs, and this host may have neither.
+    let program = concat!("=", env!("CARGO_BIN_EXE_swim"), " ");
+    let unit = unit.replace("=swim agent ", &format!("{program}agent ")).replace("=/bin/kill ", program);
     let path = directory.write("swim.service", &unit);
     if Command::new("systemd-analyze").arg("--version").output().is_err() {
         eprintln!("not checked: there is no systemd-analyze");
@@ -133,6 +135,15 @@ fn the_unit_is_valid() {
     }
     let mut command = Command::new("systemd-analyze");
     command.args(["verify", &path]);
+    // systemd would also warn of the host's own units. So it gets only the targets on which every service depends.
+    for target in ["sysinit.target", "basic.target"] {
+        directory.write(target, "[Unit]\nDefaultDependencies=no\n");
+    }
+    command.env("SYSTEMD_UNIT_PATH", directory.path());
+    // The system's manager needs this folder, which only root can create. A user's manager reads units in the same way.
+    if !Path::new("/run/systemd").exists() {
+        command.arg("--user").env("XDG_RUNTIME_DIR", directory.path());
+    }
     let verified = run(command);
     assert_eq!((verified.code, &*verified.stderr), (Some(0), ""), "{verified:?}");
 }

@@ -85,7 +85,7 @@ impl OnTerminal {
 
     #[allow(dead_code, reason = "not every test needs signals")]
     pub(crate) fn signal(&self, signal: &str) {
-        let status = Command::new("kill").args([&format!("-{signal}"), &self.child.id().to_string()]).status();
+        let status = Command::new("/bin/sh").args(["-c", &format!("kill -s {signal} {}", self.child.id())]).status();
         assert!(status.unwrap().success());
     }
 
