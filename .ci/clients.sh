@@ -101,12 +101,12 @@ serfclient() { # program
 
 if [[ $# -eq 0 ]]; then
     cd "$here/.."
-    cargo build --quiet --locked --profile test --workspace --bins --examples
+    cargo build --quiet --locked --profile optimised --workspace --bins --examples
     target=$(cargo metadata --format-version 1 --no-deps --locked | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p')
     if command -v serf >/dev/null; then
         set -- "$(command -v serf)"
     fi
-    set -- "$@" "$target/debug/swim"
+    set -- "$@" "$target/optimised/swim"
 fi
 
 install

@@ -86,7 +86,7 @@ install() { # Debian packages
 
 # These programs run only briefly, so build them quickly, and apart from the usual ones.
 build_quickly() {
-    export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=none CARGO_PROFILE_TEST_OPT_LEVEL=0
+    export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=none
     CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")/cross
     export CARGO_TARGET_DIR
 }
@@ -212,6 +212,7 @@ wine_tests() { # arguments of the test programs
     # Some tests start the examples.
     cargo build "${what[@]}" --examples
     cargo test "${what[@]}" --tests --no-fail-fast -- --test-threads=4 "$@"
+    [[ $# -gt 0 ]] || .ci/ignored-tests heavy "${what[@]}" --tests
 }
 
 command=${1-}

@@ -14,4 +14,5 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$copy/target}
 cargo update --quiet -Z direct-minimal-versions
 unset RUSTC_BOOTSTRAP
 cargo check --workspace --all-targets --all-features --locked
-cargo test --locked --package swim-core --quiet
+cargo test --locked --profile optimised --package swim-core --quiet
+.ci/ignored-tests heavy --locked --profile optimised --package swim-core --tests

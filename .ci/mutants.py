@@ -79,7 +79,7 @@ class Test:
             started = time.monotonic()
             settings = {"MUTANT": str(mutant), "REACHED": log.name, "PROPTEST_DISABLE_FAILURE_PERSISTENCE": "1"}
             code = subprocess.call(
-                [*command, self.program, "--exact", self.name],
+                [*command, self.program, "--include-ignored", "--exact", self.name],
                 cwd=self.directory,
                 env=os.environ | settings,
                 stdout=subprocess.DEVNULL,
@@ -219,14 +219,15 @@ def check(files: dict[str, str]) -> list[str]:
 
 def build(files: dict[str, str]) -> list[Test]:
     # Many rules of the core are tested only in the simulator.
-    lines = cargo(files, "test", "--no-run", "--tests", "--package=swim-sim")
+    lines = cargo(files, "test", "--profile=optimised", "--no-run", "--tests", "--package=swim-sim")
     if not lines[-1]["success"]:
         sys.exit("".join(line["message"]["rendered"] for line in lines if line["reason"] == "compiler-message"))
     return [
         Test(line["executable"], Path(line["manifest_path"]).parent, name)
         for line in lines
         if line.get("executable") and line["profile"]["test"]
-        for name in re.findall(r"^(.*): test$", output(line["executable"], "--list"), re.M)
+        # With --bench, all tests are listed as ignored, and those that really are have a reason.
+        for name in re.findall(r"^test (\S+) .* ignored(?:, heavy)?$", output(line["executable"], "--bench"), re.M)
     ]
 
 

@@ -125,8 +125,8 @@ def prepare(today, tree):
     root = (today / "Cargo.toml").read_text()
     members = f'members = [\n    "{tree.name}/{HOME}",\n    "{tree.name}/swim-driver",'
     # These packages mostly wait, so build them quickly, without optimisation.
-    profile = "[profile.test.package]\nreleased = { opt-level = 0 }\nreleased-driver = { opt-level = 0 }"
-    root = root.replace("members = [", members, 1).replace("[profile.test.package]", profile, 1)
+    profile = "[profile.optimised.package]\nreleased = { opt-level = 0 }\nreleased-driver = { opt-level = 0 }"
+    root = root.replace("members = [", members, 1).replace("[profile.optimised.package]", profile, 1)
     (workspace / "Cargo.toml").write_text(root)
     (workspace / "Cargo.lock").write_text((today / "Cargo.lock").read_text())
     for crate in CRATES:

@@ -36,12 +36,17 @@ jobs:
       - if: runner.os == 'Linux'
         run: sudo apt-get update && sudo apt-get install -y fish groff zsh
       - if: runner.os != 'macOS'
-        run: cargo test --workspace
+        shell: bash
+        run: |
+          cargo test --workspace
+          .ci/heavy-tests
       # docs/testing.md explains what the tests need on macOS.
       - if: runner.os == 'macOS'
         run: |
           brew install bash fish
-          TMPDIR=/private/tmp cargo test --workspace
+          export TMPDIR=/private/tmp
+          cargo test --workspace
+          .ci/heavy-tests
 
   full:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'

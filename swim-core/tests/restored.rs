@@ -41,6 +41,7 @@ fn snapshot() -> (Instant, Node, Node) {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn each_life_gets_its_events_across_once() {
     // How long a life lasts, how long the machine is then off, and how long its network takes to come up.
     for times @ (lasts, off, unplugged) in [(20, 0, 0), (200, 0, 0), (20, 30, 0), (20, 0, 1), (20, 0, 30)] {

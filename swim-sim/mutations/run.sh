@@ -82,11 +82,11 @@ cd "$scratch/tree"
 # Whether the swarm passes. If not, `found` says which seed breaks which rule.
 swarm() { # name
     local log=$scratch/logs/$1.swarm code=0
-    cargo build --profile test --quiet -p swim-sim 2>"$scratch/logs/$1.build" || {
+    cargo build --profile optimised --quiet -p swim-sim 2>"$scratch/logs/$1.build" || {
         cat "$scratch/logs/$1.build" >&2
         refuse "$1 does not build"
     }
-    timeout "$swarm_seconds" "$CARGO_TARGET_DIR/debug/swim-sim" swarm --seeds "$seeds" --jobs 2 --shrink 0 \
+    timeout "$swarm_seconds" "$CARGO_TARGET_DIR/optimised/swim-sim" swarm --seeds "$seeds" --jobs 2 --shrink 0 \
         >"$log" 2>&1 || code=$?
     case $code in
     0) return 0 ;;
@@ -109,7 +109,10 @@ swarm() { # name
 
 # The time limit is for tests that hang, so the build does not count.
 build_and_test() { # arguments of cargo test
-    cargo test --no-run "$@" && timeout "$test_seconds" cargo test "$@"
+    set -- --profile optimised "$@"
+    cargo test --no-run "$@" &&
+        timeout "$test_seconds" cargo test "$@" &&
+        timeout "$test_seconds" .ci/ignored-tests heavy "$@"
 }
 
 # Whether the tests pass. If not, `found` names the first one that fails.
@@ -118,7 +121,7 @@ tests() { # name
     {
         build_and_test -p swim-core --lib &&
             build_and_test -p swim-sim --lib --tests &&
-            timeout "$test_seconds" .ci/slow-tests -p swim-sim
+            timeout "$test_seconds" .ci/ignored-tests slow --profile optimised -p swim-sim --test it
     } >"$log" 2>&1 || code=$?
     if [[ $code -eq 0 ]]; then
         return 0

@@ -33,6 +33,7 @@ fn codec(net: &TestNet, name: &str) -> Codec {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_joining_node_takes_over_the_format_of_the_seed() {
     for sealed in [false, true] {
         for (seed, expected) in [("s1", Codec::Serf), ("m1", Codec::Native), ("c", Codec::Native)] {
@@ -126,6 +127,7 @@ fn a_node_that_knows_a_member_keeps_its_format() {
 /// `s1` and `s2` look for the failed `s3` at its old address, and find the new node `a` there. This does not make `a`
 /// adopt their wire format.
 #[test]
+#[ignore = "heavy"]
 fn a_search_for_lost_members_decides_nothing() {
     let mut net = net(false);
     for name in ["s1", "s2", "s3"] {

@@ -39,6 +39,7 @@ fn overdue(net: &TestNet) -> (u64, u64) {
 /// Every ack and every answer of a large cluster arrives: through a small socket buffer, through loss, and through a
 /// slow link.
 #[test]
+#[ignore = "heavy"]
 fn all_of_many_answers_arrive() {
     const N: usize = 200;
     let mut net = TestNet::tuned(N, SEED, |config| config.swim.probe_interval = secs(0)).acquainted();

@@ -29,6 +29,7 @@ fn gossipers_of_departure(net: &mut TestNet, status: Status) -> usize {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_departure_that_the_tree_takes_to_all_is_gossiped_by_few() {
     for_seeds(0..3, |seed| {
         for status in [Status::Failed, Status::Left] {
@@ -39,6 +40,7 @@ fn a_departure_that_the_tree_takes_to_all_is_gossiped_by_few() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn one_member_outside_the_tree_makes_all_gossip_a_departure() {
     for status in [Status::Failed, Status::Left] {
         let net = TestNet::tuned(30, 1, |config| config.swim.baseline.gossip_only = config.name.as_bytes() == b"n20");
@@ -48,6 +50,7 @@ fn one_member_outside_the_tree_makes_all_gossip_a_departure() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_death_reaches_all_although_a_third_of_the_packets_are_lost() {
     for_seeds(0..3, |seed| {
         let mut net = TestNet::lan(40, seed).converged();
@@ -59,6 +62,7 @@ fn a_death_reaches_all_although_a_third_of_the_packets_are_lost() {
 
 /// The notice of its death waits in its socket, so it need not find out by a reconciliation.
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_was_declared_dead_in_a_pause_refutes_as_it_wakes() {
     for_seeds(0..3, |seed| {
         let mut net = TestNet::lan(60, seed).converged();
@@ -78,6 +82,7 @@ fn join(net: &mut TestNet, name: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_join_after_much_churn_is_at_most_twice_as_long_as_without() {
     let mut net = TestNet::lan(30, 1).converged();
     let before = join(&mut net, "first");

@@ -22,6 +22,7 @@ async fn start(members: &Members<'_>, names: &[&str], (wrong, error): (&str, i64
 }
 
 #[test]
+#[ignore = "heavy"]
 fn seeds_that_restart_together_repeat_no_events() {
     for clocks in ["a", "ab", "c", "cd"].into_iter().flat_map(|wrong| ERRORS.map(|error| (wrong, error))) {
         stories(4, async |members, rng| {
@@ -44,6 +45,7 @@ fn seeds_that_restart_together_repeat_no_events() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn an_event_of_an_offline_device_arrives() {
     let deploys: [&[&[&str]]; 3] = [&[], &[&["a"], &["b"]], &[&["a", "b"]]];
     for (error, step) in ERRORS.into_iter().flat_map(|error| [(error, 0), (error, -error)]).chain([(0, 3 * DAY)]) {
@@ -70,7 +72,7 @@ fn an_event_of_an_offline_device_arrives() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "heavy"]
 fn newcomers_run_no_deploy_of_yesterday() {
     stories(1, async |members, rng| {
         let sim = members.sim;

@@ -89,6 +89,7 @@ fn a_reused_address_does_not_unite_clusters() {
 /// A host moves to another cluster and keeps its name and address. This must not unite its old cluster with the new
 /// one.
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_moved_to_another_cluster_does_not_unite_the_two() {
     let mut net = net(4, false).converged();
     vacate(&mut net, End::Fails);
@@ -150,6 +151,7 @@ fn a_join_unites_clusters() {
 /// The network splits while two clusters unite, so some members may not learn the identity of the united cluster. When
 /// the network is whole again, they are still recognised as members of the same cluster.
 #[test]
+#[ignore = "heavy"]
 fn a_part_with_a_former_identity_is_found() {
     for cut in [0, 1, 2, 5, 10, 50, 200, 1000] {
         let mut net = net(6, false);
@@ -182,6 +184,7 @@ fn nodes_that_first_meet_in_pairs_become_one_cluster() {
 
 /// While nodes start together, members look like strangers for a moment. None of them is counted as one.
 #[test]
+#[ignore = "heavy"]
 fn a_cluster_that_forms_counts_no_foreign_clusters() {
     for seed in 0..10 {
         let mut net = TestNet::lan(8, seed);

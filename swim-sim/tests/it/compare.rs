@@ -33,6 +33,7 @@ fn with_deaf(members: usize, seed: u64, deaf: &str) -> TestNet {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn events_that_news_did_not_deliver_arrive_once() {
     for seed in SEED..SEED + 3 {
         let mut net = with_deaf(20, seed, "n7");
@@ -79,6 +80,7 @@ fn events_from_before_a_join_are_no_difference() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn members_and_tags_that_news_did_not_deliver_arrive() {
     for seed in SEED..SEED + 3 {
         let mut net = with_deaf(20, seed, "n7");

@@ -13,6 +13,7 @@ fn noise(rng: &mut Rng, len: usize) -> String {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn batches_are_divided_for_a_narrow_path() {
     let (mut net, mut rng) = (TestNet::lan(6, 1).converged(), Rng::new(1));
     net.impose(Route::all(), Fault::TcpBlocked);
@@ -30,6 +31,7 @@ fn batches_are_divided_for_a_narrow_path() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn many_changes_share_packets_and_a_lone_one_leaves_at_once() {
     let mut net = TestNet::lan(100, 2).converged();
     let names = net.names();
@@ -58,6 +60,7 @@ fn many_changes_share_packets_and_a_lone_one_leaves_at_once() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn no_change_is_lost_with_its_collector() {
     for zones in [1, 2] {
         let zone = move |name: &[u8]| format!("z{}", name[name.len() - 1] % zones);

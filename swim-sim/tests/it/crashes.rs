@@ -33,6 +33,7 @@ fn crashes_detected(net: &TestNet) -> u64 {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_killed_process_is_known_at_once() {
     for transport in [Transport::Udp, Transport::Tcp] {
         for members in [2, 3, 4, 30] {
@@ -47,6 +48,7 @@ fn a_killed_process_is_known_at_once() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_killed_process_is_known_within_a_second_despite_loss() {
     let time = |seed| {
         let mut net = watched(30, seed, |_| {});
@@ -186,6 +188,7 @@ fn nobody_fails(seeds: Range<u64>) {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn firewalls_proxies_and_pauses_kill_nobody() {
     nobody_fails(0..120);
 }
@@ -197,6 +200,7 @@ fn firewalls_proxies_and_pauses_kill_nobody_in_5000_seeds() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn neighbours_that_lose_power_together_are_found_together() {
     let mut net = watched(120, SEED, |_| {});
     let gone: Vec<_> = net.names().into_iter().skip(60).collect();
@@ -207,6 +211,7 @@ fn neighbours_that_lose_power_together_are_found_together() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_hardly_hears_is_degraded() {
     let conditions = |net: &TestNet| -> Vec<(String, bool)> {
         let of = |event: &Event| {

@@ -28,6 +28,7 @@ fn resume(net: &mut TestNet, name: &str, snapshot: &[Record<'_>]) {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_join_does_not_override_the_snapshot() {
     for_seeds(0..4, |seed| {
         let mut net = five(seed, |_| ());
@@ -58,6 +59,7 @@ fn own_events_hide_no_earlier_one_of_another_sender() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn events_that_have_expired_during_a_restart_are_reported() {
     let mut net = five(2, |config| config.serf.event_retention = secs(5));
     send(&mut net, "n1", 0..10, ms(100));
@@ -158,6 +160,7 @@ fn a_quiet_rollback_leaves_the_snapshot_valid() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_restarts_often_forgets_old_senders() {
     let mut net = TestNet::tuned(2, 9, |config| {
         (config.serf.snapshot, config.swim.probe_interval) = (true, secs(30));
@@ -180,6 +183,7 @@ fn a_member_that_restarts_often_forgets_old_senders() {
 
 /// Such a snapshot has only a Lamport time, and the later ones of this member keep that as their floor.
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_began_with_a_snapshot_of_serf_is_told_of_expired_events() {
     let mut net = five(2, |config| config.serf.event_retention = secs(5));
     send(&mut net, "n2", 0..3, ms(100));

@@ -74,6 +74,7 @@ fn a_member_that_was_cut_off_gets_all_events_in_order() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn events_are_fetched_if_only_one_transport_works() {
     for fault in [Fault::TcpBlocked, Fault::UdpBlocked, Fault::Mtu(576)] {
         let mut net = five(2, |_| ());
@@ -89,6 +90,7 @@ fn events_are_fetched_if_only_one_transport_works() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn events_come_in_order_under_loss() {
     for_seeds(0..4, |seed| {
         let mut net = five(seed, |_| ());
@@ -117,6 +119,7 @@ fn a_sender_that_has_stood_still_repeats_a_lost_packet_quickly() {
 
 /// A member without the native protocol passes events on as earlier versions do, in full states without numbers.
 #[test]
+#[ignore = "heavy"]
 fn with_older_members_each_event_comes_once() {
     for_seeds(0..6, |seed| {
         let mut net =
@@ -139,6 +142,7 @@ fn with_older_members_each_event_comes_once() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn an_event_that_is_still_gossiped_does_not_come_again_after_a_restart() {
     for_seeds(0..20, |seed| {
         let mut net =
@@ -156,6 +160,7 @@ fn an_event_that_is_still_gossiped_does_not_come_again_after_a_restart() {
 
 /// The bursts are longer than the queues of the tree, so the rest has to be fetched.
 #[test]
+#[ignore = "heavy"]
 fn a_flood_from_all_members_loses_nothing() {
     let mut net = TestNet::tuned(3, 14, |config| config.serf.event_queue_max = 1 << 16).converged();
     let (names, each) = (net.names(), 6000);
@@ -193,6 +198,7 @@ fn beyond_the_retention_the_count_is_exact() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn the_events_of_a_sender_that_came_and_went_are_counted() {
     let mut net = five(4, |config| config.serf.event_retention = secs(60));
     net.partition(&[&["n4"]]);
@@ -211,6 +217,7 @@ fn the_events_of_a_sender_that_came_and_went_are_counted() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn both_sides_of_a_long_partition_get_the_events_of_the_other() {
     let mut net = five(5, |_| ());
     net.partition(&[&["n3", "n4"]]);
@@ -243,6 +250,7 @@ fn a_gap_that_nobody_can_fill_holds_later_events_for_30_seconds() {
 
 /// A member shows the events that it holds back only when it has given up the gap before them.
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_learns_of_a_gap_from_those_that_gave_it_up_does_not_wait_again() {
     for_seeds(0..10, |seed| {
         let mut net = five(seed, |config| config.serf.user_event_size_limit = 9216);
@@ -280,6 +288,7 @@ fn joining_again_skips_nothing() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_restart_with_a_snapshot_brings_only_the_events_since_the_crash() {
     for codec in [Codec::Native, Codec::Serf] {
         let mut net = five(8, move |config| config.wire.codec = codec);
@@ -314,6 +323,7 @@ fn a_member_that_is_found_after_a_restart_gets_no_old_events() {
 
 /// A seed sends its full state, with the recent events, to only eight joining members a second.
 #[test]
+#[ignore = "heavy"]
 fn a_replay_brings_the_recent_events_also_through_a_busy_seed() {
     let mut net = five(10, |_| ());
     send(&mut net, "n5", 0..1000, ms(10));
@@ -328,6 +338,7 @@ fn a_replay_brings_the_recent_events_also_through_a_busy_seed() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_sender_that_was_silent_for_days_is_heard_without_a_false_report() {
     let mut net = TestNet::tuned(2, 11, |config| config.swim.probe_interval = secs(10)).converged();
     send(&mut net, "n2", 0..5, secs(1));
@@ -351,6 +362,7 @@ fn an_event_that_is_too_long_for_a_packet_keeps_its_place() {
 /// In the first, a restarted seed alone has its earliest events, and a member learns late that the seed is back. In the
 /// second, events come while a request for earlier ones is overdue.
 #[test]
+#[ignore = "heavy"]
 fn what_the_swarm_has_found() {
     assert_eq!(Script::generate(3529).run(), Ok(()));
     NetworkPlan::generate(1019).run().unwrap_or_else(|failure| panic!("{failure}"));

@@ -50,6 +50,7 @@ fn the_handover_after_a_leave_takes_under_a_second_despite_loss() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn the_losers_vote_for_the_leader() {
     stories(30, async |all, rng| {
         all.start(&NAMES, rng, |_| {}).await;
@@ -68,6 +69,7 @@ fn the_losers_vote_for_the_leader() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_leader_with_a_longer_stall_tolerance_is_gone_before_the_next_leads() {
     stories(20, async |all, rng| {
         all.start(&["a"], rng, |options| options.config.swim.stall_tolerance = Some(secs(10))).await;
@@ -109,6 +111,7 @@ fn members_with_different_sizes_go_by_the_larger() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_size_that_is_too_small_is_reported() {
     stories(10, async |all, rng| {
         all.start(&NAMES, rng, |_| {}).await;
@@ -129,6 +132,7 @@ fn a_size_that_is_too_small_is_reported() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_replacement_is_not_reported() {
     stories(10, async |all, rng| {
         all.start(&NAMES[..4], rng, |_| {}).await;
@@ -145,6 +149,7 @@ fn a_replacement_is_not_reported() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn the_token_grows_even_if_all_members_restart() {
     stories(10, async |all, rng| {
         let names = &NAMES[..3];
@@ -177,6 +182,7 @@ fn a_second_call_changes_the_size() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn the_size_of_a_reaped_member_counts_until_it_is_forced_to_leave() {
     stories(3, async |all, rng| {
         all.start(&NAMES, rng, |options| options.config.serf.reconnect_timeout = secs(30)).await;
@@ -215,6 +221,7 @@ fn a_handover_costs_packets_in_proportion_to_the_participants() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn unequal_settings_cost_packets_in_proportion_to_the_participants() {
     stories(1, async |all, rng| {
         let names = crate::verdicts::names(40);
@@ -229,6 +236,7 @@ fn unequal_settings_cost_packets_in_proportion_to_the_participants() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn members_that_cannot_hear_the_leader_cause_no_storm() {
     stories(2, async |all, rng| {
         let mut names = crate::verdicts::names(40);
@@ -249,6 +257,7 @@ fn members_that_cannot_hear_the_leader_cause_no_storm() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn many_voters_cost_little_and_find_a_leader_after_a_partition() {
     stories(1, async |all, rng| {
         let names = crate::verdicts::names(50);
@@ -278,6 +287,7 @@ fn a_vote_changes_only_its_own_election() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn idle_members_keep_their_connections_with_rare_probes_and_a_missing_participant() {
     stories(1, async |all, rng| {
         let names = crate::verdicts::names(60);

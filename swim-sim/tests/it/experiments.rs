@@ -37,6 +37,7 @@ fn names_are_unique_and_found() {
 
 /// The result depends on the seed, and not on the number of threads.
 #[test]
+#[ignore = "heavy"]
 fn results_do_not_depend_on_the_number_of_threads() {
     let scene = dissemination::Scene {
         nodes: 20,
@@ -56,6 +57,7 @@ fn results_do_not_depend_on_the_number_of_threads() {
 /// According to `dissemination::MONTE_CARLO`, an update in a cluster of 30 reaches half of the members after 242 ms on
 /// average, and all of them after 496 ms. The means of 200 simulated updates are within a few percent of that.
 #[test]
+#[ignore = "heavy"]
 fn gossip_is_as_fast_as_theory_says() {
     let (interval, delay) = (ms(200), ms(1));
     let scene =
@@ -72,6 +74,7 @@ fn gossip_is_as_fast_as_theory_says() {
 /// member probes it, one more until the probe fails, and then 5 · log10(16) = 6 s, the shortest time that a suspicion
 /// lasts.
 #[test]
+#[ignore = "heavy"]
 fn who_is_blocked_is_found_out() {
     let outcome = lifeguard(Mode::Swim, 2, secs(30), None);
     assert_eq!(outcome, lifeguard(Mode::Swim, 2, secs(30), None));
@@ -87,6 +90,7 @@ fn who_is_blocked_is_found_out() {
 /// members failed. With Lifeguard, this happens less often, thanks to the health score, and because suspicions that
 /// nobody confirms last longer.
 #[test]
+#[ignore = "heavy"]
 fn lifeguard_guards() {
     let count = |mode| lifeguard(mode, 6, ms(2048), Some(ms(1))).false_positives;
     let (swim, lifeguard, ours) = (count(Mode::Swim), count(Mode::Lifeguard), count(Mode::Ours));
@@ -157,6 +161,7 @@ fn many_changes_reach_all_members() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn events_are_measured_at_each_rate_and_loss() {
     let run = |jobs| events::run(&Options { jobs, ..options() });
     let results = run(1);
@@ -175,6 +180,7 @@ fn a_cold_start_is_seen_to_its_end() {
 /// Runs an experiment with `run --json`, and then `report` on the resulting file. The report must show the same figures
 /// as the printed tables.
 #[test]
+#[ignore = "heavy"]
 fn the_program_keeps_what_it_found() {
     let folder = std::env::temp_dir().join(format!("swim-sim-{}", std::process::id()));
     fs::create_dir_all(&folder).expect("a folder");
@@ -226,6 +232,7 @@ fn the_program_keeps_what_it_found() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_closed_output_is_no_failure() {
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);

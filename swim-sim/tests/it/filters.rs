@@ -61,6 +61,7 @@ fn the_end_of_a_short_outage_removes_nobody() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_member_is_left_out_while_it_is_degraded_also_in_a_playback() {
     let is_well = |member: &Member| !member.is_degraded;
     let journal = run(1, async |sim| {

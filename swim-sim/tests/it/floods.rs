@@ -146,6 +146,7 @@ fn a_flood_of_user_events_fills_what_there_is_and_no_more() {
 /// When a node receives far too many join and leave intents, it stays within its limits: it remembers only so many
 /// intents about unknown members, and queues only so many about known members for gossip.
 #[test]
+#[ignore = "heavy"]
 fn a_flood_of_intents_fills_what_there_is_and_no_more() {
     let (mut net, [y, w]) = flooded(|y, index| match index % 2 {
         0 => y.leave_intent(&format!("stranger {index}"), 2 + index),

@@ -62,6 +62,7 @@ async fn pause(members: &Members<'_>, frozen: &[&str], deploy: &[&[&str]], rng: 
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_deploy_during_the_pause_hides_no_event() {
     let deploys: [(&[&[&str]], &str); 3] =
         [(&[&["a"], &["b"]], "xyz"), (&[&["a", "b"]], "xyz"), (&[&["a"], &["b"], &["d"]], "?yz")];
@@ -75,6 +76,7 @@ fn a_deploy_during_the_pause_hides_no_event() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_is_never_accused_gets_the_events_of_its_pause() {
     // Unless it `is_cut` off, the last event comes by itself, and shows the gap. Its first requests are lost.
     for is_cut in [true, false] {
@@ -101,6 +103,7 @@ fn a_member_that_is_never_accused_gets_the_events_of_its_pause() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn the_lamport_clocks_may_begin_anew_during_the_pause() {
     stories(SEEDS, async |members, rng| {
         members.start(&["a", "b", "d"], rng, |_| ()).await;
@@ -114,6 +117,7 @@ fn the_lamport_clocks_may_begin_anew_during_the_pause() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn machines_that_were_paused_together_do_not_mislead_each_other() {
     stories(SEEDS, async |members, rng| {
         let frozen = ["c", "e", "f", "g"];
@@ -124,6 +128,7 @@ fn machines_that_were_paused_together_do_not_mislead_each_other() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_member_whose_clock_is_ahead_learns_of_its_pause_from_its_accusers() {
     stories(SEEDS, async |members, rng| {
         members.start(&["a", "b", "d"], rng, |_| ()).await;
@@ -136,6 +141,7 @@ fn a_member_whose_clock_is_ahead_learns_of_its_pause_from_its_accusers() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn seeds_that_begin_anew_get_no_old_events_although_they_are_taken_for_failed() {
     stories(SEEDS, async |members, rng| {
         let sim = members.sim;
@@ -163,6 +169,7 @@ fn seeds_that_begin_anew_get_no_old_events_although_they_are_taken_for_failed() 
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_was_paused_for_days_brings_no_old_events() {
     stories(2, async |members, rng| {
         let (sim, pause) = (members.sim, secs(25 * 3600));
@@ -185,6 +192,7 @@ fn a_member_that_was_paused_for_days_brings_no_old_events() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_newcomer_whose_seed_has_just_woken_gets_no_events_of_that_pause() {
     stories(SEEDS, async |members, rng| {
         let sim = members.sim;
@@ -204,6 +212,7 @@ fn a_newcomer_whose_seed_has_just_woken_gets_no_events_of_that_pause() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_catches_up_merges_the_events_of_many_senders() {
     stories(3, async |members, rng| {
         let sim = members.sim;
@@ -250,6 +259,7 @@ fn an_event_that_is_sent_right_after_a_pause_of_days_is_new() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn members_that_were_paused_together_get_the_events_of_members_with_new_names() {
     for paused in [&["c", "d"][..], &["c", "d", "e", "f"]] {
         stories(4, async |members, rng| {

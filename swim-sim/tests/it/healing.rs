@@ -64,6 +64,7 @@ fn total(net: &TestNet, of: fn(&Stats) -> u64) -> u64 {
 
 /// A partition of ten minutes heals because members try to reconnect to failed ones, as in HashiCorp's Serf.
 #[test]
+#[ignore = "heavy"]
 fn a_partition_of_minutes_heals() {
     for (left, right) in [(2, 2), (5, 3), (20, 20)] {
         let mut net = TestNet::lan(left + right, SEED).converged();
@@ -139,6 +140,7 @@ fn a_partition_of_more_than_a_day_heals() {
 
 /// All members crash and restart, and know only two seeds, which start last. The cluster forms again.
 #[test]
+#[ignore = "heavy"]
 fn an_outage_of_everybody_ends() {
     for seed in SEED..SEED + 5 {
         let mut net = TestNet::lan(8, seed);
@@ -186,6 +188,7 @@ fn a_snapshot_is_enough_after_an_outage() {
 /// With healing switched off, two halves of a cluster that have forgotten each other stay apart, as with HashiCorp's
 /// Serf.
 #[test]
+#[ignore = "heavy"]
 fn switched_off_nothing_is_tried() {
     let tune = |config: &mut Config| {
         forgetful(config);
@@ -209,6 +212,7 @@ fn switched_off_nothing_is_tried() {
 /// Members do not try to reach a failed member that was forced to leave. `n4` is only forced to leave, `n5` is also
 /// pruned, and `n6` is forced to leave when all others have already forgotten it.
 #[test]
+#[ignore = "heavy"]
 fn whoever_was_made_to_leave_is_not_tried() {
     let mut net = TestNet::tuned(6, SEED, forgetful).converged();
     let dead = ["n4", "n5", "n6"].map(|name| net.address(name));
@@ -236,6 +240,7 @@ fn whoever_was_made_to_leave_is_not_tried() {
 
 /// If a seed is never reachable, fifty members together try it about as often as a single member would.
 #[test]
+#[ignore = "heavy"]
 fn a_seed_that_is_never_there_costs_little() {
     const MEMBERS: u64 = 50;
     let mut net = TestNet::tuned(MEMBERS as usize, SEED, idle).converged();
@@ -292,6 +297,7 @@ fn the_traffic_of_a_long_partition_is_bounded() {
 /// Nodes resolve the names of their seeds repeatedly. They try a new address as soon as they know it, in addition to
 /// the regular attempts.
 #[test]
+#[ignore = "heavy"]
 fn names_that_change_are_followed() {
     let mut net = TestNet::lan(1, SEED);
     let old = net.fresh_address();

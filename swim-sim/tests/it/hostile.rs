@@ -73,6 +73,7 @@ fn made_up(index: usize) -> (String, SocketAddr) {
 /// forgotten it, it returns with its own incarnation in the next full state exchange. After all other claims, `n2`
 /// stays alive.
 #[test]
+#[ignore = "heavy"]
 fn a_member_claimed_at_the_last_incarnation_comes_back() {
     const CLAIMS: [&str; 4] = ["alive", "suspect", "dead", "left"];
     for (number, by_stream, claim) in [u32::MAX - 1, u32::MAX]
@@ -406,6 +407,7 @@ fn a_member_claimed_to_be_everything_stays_one() {
 /// a run without these messages, the health score gets no higher, and a crash is detected at most a second later. Live
 /// members stay alive.
 #[test]
+#[ignore = "heavy"]
 fn a_storm_of_acks_changes_nothing() {
     const TICKS: u64 = 20 * 100;
     let found = [false, true].map(|storm| {
@@ -703,6 +705,7 @@ fn reflections(stranger: &Puppet, victim: &Puppet) -> Vec<Reflection> {
 /// restricts these addresses to networks where members may be. Only acks go to any address, because pings may come from
 /// anywhere.
 #[test]
+#[ignore = "heavy"]
 fn strangers_get_little_written_to_others() {
     type Tune = fn(&mut Config);
     let seal: Tune = |config| config.wire.keyring.add(Key::new(&[1; 32]).expect("32 bytes")).expect("there is room");

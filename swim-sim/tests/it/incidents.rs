@@ -141,6 +141,7 @@ fn thin_evidence_names_no_wrong_cause() {
 
 /// On Serf's wire, only a member that has probed it sees the closed port.
 #[test]
+#[ignore = "heavy"]
 fn a_crash_is_not_blamed_on_the_host_if_nobody_recorded_has_dialled() {
     for seed in 0..3 {
         let directory = Directory::new(&format!("undialled-{seed}"));
@@ -197,6 +198,7 @@ fn no_cause_is_wrong_in_any_view_of_a_partition() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_flood_displaces_nothing_and_leaves_no_payload() {
     let directory = Directory::new("ring");
     run(1, async |sim| {
@@ -229,6 +231,7 @@ fn a_flood_displaces_nothing_and_leaves_no_payload() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_reboot_is_named_from_two_saves_of_each_journal() {
     for (is_reboot, cause) in [(true, "rebooted"), (false, "unknown")] {
         let directory = Directory::new(&format!("reboot-{cause}"));
@@ -285,6 +288,7 @@ fn a_failure_on_the_thirtieth_day_is_explained() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_crash_loop_keeps_its_first_crash() {
     let directory = Directory::new("loop");
     run(3, async |sim| {
@@ -306,6 +310,7 @@ fn a_crash_loop_keeps_its_first_crash() {
 
 /// With another seed in its header, a recording diverges as it would with another version.
 #[test]
+#[ignore = "heavy"]
 fn another_version_reads_the_same() {
     let directory = Directory::new("upgraded");
     incident(4, &directory, "native", "not_receiving");

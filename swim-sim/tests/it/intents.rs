@@ -190,6 +190,7 @@ fn a_false_leave_is_called_off_everywhere() {
 /// 7, 8). The events about the member are not checked: sometimes the intent arrives after SWIM's dead message (6.2,
 /// quirk).
 #[test]
+#[ignore = "heavy"]
 fn who_comes_back_can_leave_again() {
     for codec in CODECS {
         let mut net = TestNet::tuned(8, SEED, move |config| {

@@ -92,6 +92,7 @@ fn a_clock_that_jumps_is_survived() {
 /// After the machine wakes up, the two accuse no member, and return as soon as they learn that they were declared
 /// failed.
 #[test]
+#[ignore = "heavy"]
 fn a_machine_that_sleeps_comes_back() {
     for slept in [secs(10), secs(600), secs(7 * 3600)] {
         let mut net = TestNet::lan(6, SEED).converged();

@@ -13,6 +13,7 @@ const SEED: u64 = 1;
 /// After a crash, a container often restarts at another address. With the defaults, all members know the new address
 /// within ten seconds, whether or not they have noticed the crash.
 #[test]
+#[ignore = "heavy"]
 fn a_member_is_back_at_another_address_within_ten_seconds() {
     for nodes in [2, 3, 5, 30] {
         for pause in [0, 500, 2_900, 3_100, 5_000, 20_000, 60_000] {

@@ -44,6 +44,7 @@ fn as_strs(names: &[String]) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn members_that_start_together_know_each_other_at_once() {
     for (members, bound) in [(30, ms(50)), (100, ms(50))] {
         for seed in SEED..SEED + 3 {
@@ -60,6 +61,7 @@ fn members_that_start_together_know_each_other_at_once() {
 /// A member restarts after the others have forgotten it. It announces itself with the same bytes as before its crash.
 /// The others do not mistake this for a repetition, and all learn of it immediately.
 #[test]
+#[ignore = "heavy"]
 fn who_comes_back_is_known_at_once() {
     let mut net = cluster(100, SEED);
     for run in 0..3 {
@@ -74,6 +76,7 @@ fn who_comes_back_is_known_at_once() {
 
 /// An event reaches all members within milliseconds, and costs each member about one packet and one ack.
 #[test]
+#[ignore = "heavy"]
 fn events_are_everywhere_in_milliseconds_and_cost_little() {
     let mut net = cluster(100, SEED);
     let names = net.names();
@@ -134,6 +137,7 @@ fn on_serfs_wire_most_members_know_events_at_once() {
 /// The timeouts for acks follow the measured round trips, even if these suddenly become much longer. So the same
 /// settings suit a loopback interface and links between continents.
 #[test]
+#[ignore = "heavy"]
 fn far_members_get_events_as_fast_as_the_network_allows() {
     for one_way in [ms(1), ms(40), ms(150)] {
         let mut net = cluster(50, SEED);
@@ -159,6 +163,7 @@ fn far_members_get_events_as_fast_as_the_network_allows() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn loss_costs_milliseconds() {
     for loss in [0.1, 0.3] {
         let mut net = cluster(50, SEED);
@@ -194,6 +199,7 @@ fn crashes_lose_nothing() {
 
 /// A frozen member gets all events when it resumes, however many there are.
 #[test]
+#[ignore = "heavy"]
 fn news_waits_for_a_member_that_stands_still() {
     let mut net = cluster(40, SEED);
     net.pause("n7", secs(2));
@@ -204,6 +210,7 @@ fn news_waits_for_a_member_that_stands_still() {
 
 /// While members send events, all packets are lost for a second. Afterwards, all members get all events.
 #[test]
+#[ignore = "heavy"]
 fn an_outage_loses_nothing() {
     let mut net = cluster(40, SEED);
     let names = net.names();
@@ -282,6 +289,7 @@ fn a_member_may_be_rolled_back() {
 /// A member announces that it supports the messages that pass events on immediately (`docs/protocol/broadcast.md`), but
 /// neither sends nor acknowledges any. So it gets user events by gossip.
 #[test]
+#[ignore = "heavy"]
 fn who_never_acknowledges_news_is_told_by_gossip() {
     let mut net = TestNet::tuned(10, SEED, |config| config.wire.compression = false).converged();
     let acks = net.stats("n3").news_acks;
@@ -303,6 +311,7 @@ fn who_never_acknowledges_news_is_told_by_gossip() {
 /// If an application sends events too fast, its node reports that it is congested. The events that were sent until then
 /// still arrive.
 #[test]
+#[ignore = "heavy"]
 fn who_is_too_fast_is_told() {
     let mut net = cluster(40, SEED);
     let mut sent = 0;

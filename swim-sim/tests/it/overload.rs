@@ -53,6 +53,7 @@ fn a_slow_member_holds_nobody_up_and_catches_up_later() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_slow_sender_is_refused_and_learns_what_its_shutdown_has_left() {
     for transport in TRANSPORTS {
         stories(2, async |members, rng| {
@@ -69,6 +70,7 @@ fn a_slow_sender_is_refused_and_learns_what_its_shutdown_has_left() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_distant_sender_sends_all_that_it_has_accepted() {
     for (transport, delay) in TRANSPORTS.into_iter().flat_map(|it| [(it, ms(40)), (it, ms(120))]) {
         stories(1, async |members, rng| {
@@ -88,6 +90,7 @@ fn a_distant_sender_sends_all_that_it_has_accepted() {
 
 /// A member's first value takes another route than its events, and a long one has to be fetched.
 #[test]
+#[ignore = "heavy"]
 fn an_event_does_not_overtake_a_value_of_its_sender() {
     stories(1, async |members, rng| {
         let names = Vec::from_iter((0..50).map(|place| format!("m{place}")));
@@ -111,6 +114,7 @@ fn an_event_does_not_overtake_a_value_of_its_sender() {
 
 /// The tree leaves it gaps, and it cannot ask for them.
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_is_not_heard_gives_nothing_up() {
     stories(2, async |members, rng| {
         members.start(&NAMES, rng, |_| {}).await;
@@ -129,6 +133,7 @@ fn a_member_that_is_not_heard_gives_nothing_up() {
 
 /// The outage is shorter than the stall tolerance, but longer than the retention.
 #[test]
+#[ignore = "heavy"]
 fn a_short_retention_loses_nothing_in_a_short_outage() {
     for transport in TRANSPORTS {
         stories(2, async |members, rng| {

@@ -23,11 +23,13 @@ fn keeps_its_bounds_with(prefix: &str, seed: u64) {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn without_udp() {
     keeps_its_bounds("udp-blocked");
 }
 
 #[test]
+#[ignore = "heavy"]
 fn with_a_small_mtu() {
     keeps_its_bounds("mtu");
 }
@@ -39,6 +41,7 @@ fn with_rate_limits() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn with_narrow_borders() {
     keeps_its_bounds("regions");
 }
@@ -51,6 +54,7 @@ fn with_narrow_borders_in_many_runs() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn with_other_faults() {
     ["two-addresses", "advertise", "tcp-blocked", "cut-pair", "loss-30"].into_iter().for_each(keeps_its_bounds);
 }
@@ -86,6 +90,7 @@ fn all_have(net: &TestNet, event: &str) -> bool {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn each_fault_gives_one_warning_and_ends_with_its_cause() {
     let table = [
         (&[Fault::UdpBlocked][..], [1, 0, 0, 0, 0]),
@@ -121,6 +126,7 @@ fn a_member_learns_that_its_advertised_address_is_unreachable() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn loss_pauses_and_crashes_give_no_warning() {
     let mut net = TestNet::lan(10, SEED).converged();
     net.set_loss(0.3);
@@ -140,6 +146,7 @@ fn loss_pauses_and_crashes_give_no_warning() {
 
 /// On a busy machine, members stall for moments. With random loss, that must not look like congestion.
 #[test]
+#[ignore = "heavy"]
 fn loss_and_short_stalls_are_no_congestion() {
     let mut net = TestNet::lan(20, SEED).converged();
     let names = net.names();
@@ -283,6 +290,7 @@ fn a_check_knows_a_member_that_has_chosen_tcp() {
 
 /// The warning about the advertised address ends as soon as a probe shows that the address can be reached again.
 #[test]
+#[ignore = "heavy"]
 fn networks_seed_3753() {
     let plan = r#"{ "plan": { "seed": 3753, "nodes": 6, "setting": {"preset":"Local","seeds":true}, "steps": [
         {"at":0,"what":{"Query":{"node":1}}}
@@ -294,6 +302,7 @@ fn networks_seed_3753() {
 
 /// Comparisons end although more events differ than one list holds.
 #[test]
+#[ignore = "heavy"]
 fn networks_seed_821() {
     let plan = r#"{ "plan": { "seed": 821, "nodes": 5, "steps": [
         {"at":110763,"lasts":11812,"what":{"Partition":{"group":[2,3,4]}}}
@@ -334,6 +343,7 @@ fn earlier_versions_without_udp() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn the_transport_tcp() {
     works_with(40, |config| config.transport = Transport::Tcp);
 }
@@ -369,6 +379,7 @@ fn the_transport_tcp_with_a_thousand_members() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn over_tcp_the_round_trip_to_every_member_is_estimated() {
     let mut net = TestNet::tuned(40, 1, |config| config.transport = Transport::Tcp).converged();
     net.set_latency(swim_sim::Latency::Constant(ms(10)));
@@ -399,6 +410,7 @@ fn without_datagrams_a_member_is_told_that_nobody_can_dial_it() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_single_join_gets_through_a_black_hole() {
     let mut net = TestNet::tuned(60, SEED, |config| config.wire.compression = false).converged();
     net.start("new");

@@ -177,6 +177,7 @@ fn the_lists_in_a_recording_of_0_1_5_keep_opening() {
 
 /// A deploy replaces a member with two new ones. When the journal has dropped that, one of them crashes.
 #[test]
+#[ignore = "heavy"]
 fn a_full_journal_plays_the_right_members_or_says_that_it_cannot() {
     let journal = run(1, async |sim| {
         let members = Members::default();
@@ -213,6 +214,7 @@ fn a_full_journal_plays_the_right_members_or_says_that_it_cannot() {
 
 /// The lists end with a member whose join and leave the journal has both dropped.
 #[test]
+#[ignore = "heavy"]
 fn a_full_recording_ends_without_a_member_that_its_journal_has_forgotten() {
     let directory = Directory::new("playback-full");
     let mut trace = TraceOptions::new(directory.0.join("trace"));

@@ -145,6 +145,7 @@ fn without_a_planted_bug_the_service_passes() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn invariants_are_checked_during_faults_and_before_restarts() {
     let isolations = ALL[..3].iter().flat_map(|name| [Step::Partition(vec![name]), Step::Wait(secs(13))]);
     for (bug, steps) in [
@@ -162,6 +163,7 @@ fn invariants_are_checked_during_faults_and_before_restarts() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_run_with_tokio_repeats_exactly() {
     let (schedule, seed) =
         (schedules(9).find(|it| (10..20).contains(&it.steps.len())).unwrap(), Rng::new(1).next_u64());

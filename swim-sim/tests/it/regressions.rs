@@ -131,6 +131,7 @@ fn nobody_stays_dead_seed_19014_with_one_impostor_at_a_time() {
 /// Other members did not learn the new address of a restarted member, because the digests that members compare did not
 /// cover addresses.
 #[test]
+#[ignore = "heavy"]
 fn agreement_seed_93() {
     let plan: Plan = r#"{ "seed": 93, "nodes": 6, "setting": {"latency":{"Constant":{"secs":0,"nanos":1000000}},"sealed":true}, "steps": [
         {"at":120893,"lasts":145,"what":{"Partition":{"group":[1,5]}}},
@@ -145,6 +146,7 @@ fn agreement_seed_93() {
 /// The digests that members compare did not cover leaving members. So if some members wrongly believed that a restarted
 /// member was leaving, no comparison corrected them.
 #[test]
+#[ignore = "heavy"]
 fn agreement_seed_497() {
     let plan: Plan = r#"{ "seed": 497, "nodes": 8, "setting": {"latency":{"LogNormal":{"median":{"secs":0,"nanos":5000000},"sigma":0.8}},"seeds":true}, "steps": [
         {"at":20416,"lasts":22760,"what":{"Deaf":{"node":8}}},
@@ -162,6 +164,7 @@ fn agreement_seed_497() {
 /// (`docs/protocol/broadcast.md`). It wrongly concluded that all other members run an earlier version, which supports
 /// only gossip.
 #[test]
+#[ignore = "heavy"]
 fn news_at_once_seed_639() {
     let plan: Plan = r#"{ "seed": 639, "nodes": 6, "setting": {"seeds":true}, "steps": [
         {"at":84634,"lasts":88776,"what":{"Deaf":{"node":3}}},
@@ -221,6 +224,7 @@ fn clusters_stay_apart_seed_251() {
 /// A node took the name of a member that was cut off. As nobody answered at the address of that member, the node
 /// concluded that the name was free. It did not check again once the member could be reached.
 #[test]
+#[ignore = "heavy"]
 fn one_name_one_node_seed_484() {
     let plan: Plan = r#"{ "seed": 484, "nodes": 6, "steps": [
         {"at":116516,"lasts":11988,"what":{"BlockSending":{"node":6}}},
@@ -253,6 +257,7 @@ fn one_name_one_node_seed_419() {
 /// tell that node that the member stays, and in a cluster of 64, it may take half an hour until the two exchange their
 /// states.
 #[test]
+#[ignore = "heavy"]
 fn agreement_seed_15516() {
     let plan: Plan = r#"{ "seed": 15516, "nodes": 64, "setting": {"preset":"Local","serf_wire":true,"sealed":true,"seeds":true}, "seconds": 300, "steps": [
         {"at":2314,"what":{"Crash":{"node":27}}},
@@ -269,6 +274,7 @@ fn agreement_seed_15516() {
 /// the seed's address, and rightly joined that cluster. To prevent this, the simulator gives an address to another
 /// cluster only when each running process knows another member.
 #[test]
+#[ignore = "heavy"]
 fn clusters_stay_apart_seed_6454() {
     let plan: Plan = r#"{ "seed": 6454, "nodes": 7, "setting": {"seeds":true}, "seconds": 300, "steps": [
         {"at":163,"lasts":84959,"what":{"Partition":{"group":[1,2,3,7]}}},
@@ -317,6 +323,7 @@ fn clusters_stay_apart_seed_8626() {
 /// A NAT dropped the connections of a member. It opened a new tunnel to a peer, but the peer sent all answers into its
 /// own, dead one. So the member reported that TCP does not pass, for as long as the peer's kernel kept that connection.
 #[test]
+#[ignore = "heavy"]
 fn paths_recover_seed_99() {
     let plan: NetworkPlan = r#"{ "plan": { "seed": 99, "nodes": 5, "setting": {"latency":{"Constant":{"secs":0,"nanos":1000000}},"seeds":true}, "steps": [
         {"at":2276,"lasts":4712,"what":{"Deaf":{"node":3}}},
@@ -334,6 +341,7 @@ fn paths_recover_seed_99() {
 
 /// The loss of all long packets looked like congestion. The pacer turned on, and slowed the searches that find the MTU.
 #[test]
+#[ignore = "heavy"]
 fn news_despite_fault_seed_20259() {
     let plan: NetworkPlan = r#"{ "plan": { "seed": 20259, "nodes": 16, "setting": {"latency":{"LogNormal":{"median":{"secs":0,"nanos":5000000},"sigma":0.8}}}, "steps": [] }, "network": [
         {"at":103997,"lasts":68608,"what":{"Mtu":{"on":"All","bytes":576}}}
@@ -346,6 +354,7 @@ fn news_despite_fault_seed_20259() {
 /// Long packets were lost on all paths at once, which used up the budget for retransmissions. The searches found the MTU
 /// within a second, but the packets waited for their timeouts, which had doubled to more than 5 s.
 #[test]
+#[ignore = "heavy"]
 fn news_despite_fault_seed_501() {
     let plan: NetworkPlan = r#"{ "plan": { "seed": 501, "nodes": 50, "setting": {"latency":{"LogNormal":{"median":{"secs":0,"nanos":5000000},"sigma":0.8}}}, "steps": [] }, "network": [
         {"at":3000,"lasts":40000,"what":{"Mtu":{"on":"All","bytes":576}}},
@@ -359,6 +368,7 @@ fn news_despite_fault_seed_501() {
 /// A path that had been in a tunnel was cut. When it was whole again, events went only into the dead tunnel until the
 /// next round of the search, up to 8 s later.
 #[test]
+#[ignore = "heavy"]
 fn news_at_once_seed_208134915() {
     let plan: Plan = r#"{ "seed": 208134915, "nodes": 6, "setting": {"seeds":true}, "steps": [
         {"at":16232,"lasts":94461,"what":{"Loss":{"rate":0.34}}},
@@ -376,6 +386,7 @@ fn news_at_once_seed_208134915() {
 /// Delays and a blocked socket had made the timeouts grow to most of a minute. Long after them, a lost packet still held
 /// up all others for its receiver.
 #[test]
+#[ignore = "heavy"]
 fn news_at_once_seed_208141066() {
     let plan: NetworkPlan = r#"{ "plan": { "seed": 208141066, "nodes": 7, "steps": [
         {"at":3368,"what":{"SetValue":{"node":2,"key":0,"bytes":135}}},
@@ -396,6 +407,7 @@ fn news_at_once_seed_208141066() {
 /// Loss and delays had stalled a tunnel. The packet in it filled the congestion window long after datagrams passed
 /// again, and the query behind it was too late.
 #[test]
+#[ignore = "heavy"]
 fn news_at_once_seed_208149341() {
     let plan: Plan = r#"{ "seed": 208149341, "nodes": 6, "setting": {"latency":{"Constant":{"secs":0,"nanos":1000000}},"seeds":true}, "steps": [
         {"at":34101,"lasts":4787,"what":{"Deaf":{"node":3}}},
@@ -510,6 +522,7 @@ fn no_death_without_cause_without_tunnels() {
 
 /// The plan gave an address to another cluster while a call of `join` was still dialling it.
 #[test]
+#[ignore = "heavy"]
 fn clusters_stay_apart_during_a_join() {
     let plan: Plan = r#"{ "seed": 208150619, "nodes": 8, "steps": [
         {"at":127546,"what":{"Crash":{"node":8}}},
@@ -543,6 +556,7 @@ fn return_is_newer_in_a_pair() {
 
 /// A NAT had dropped the watch connection. Its unanswered keepalive began a search for a black hole.
 #[test]
+#[ignore = "heavy"]
 fn budget_with_a_dead_tunnel() {
     let plan: NetworkPlan = r#"{ "plan": { "seed": 49206, "nodes": 3, "setting": {"latency":{"Uniform":[{"secs":0,"nanos":10000000},{"secs":0,"nanos":60000000}]},"sealed":true,"seeds":true}, "steps": [
         {"at":500,"what":{"Crash":{"node":1}}}
@@ -558,6 +572,7 @@ fn budget_with_a_dead_tunnel() {
 
 /// A member behind NAT had taken some peers off its ring. It was the only one that gossiped, and missed one of them.
 #[test]
+#[ignore = "heavy"]
 fn news_at_once_seed_208164045() {
     let plan: NetworkPlan =
         r#"{ "plan": { "seed": 208164045, "nodes": 6, "setting": {"preset":"Local","seeds":true}, "steps": [

@@ -22,6 +22,7 @@ fn holds(count: u64, script: &Script) {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn seeds_that_restart_empty_are_in_the_cluster_again() {
     for stop in [Stop::Crash, Stop::Leave] {
         holds(4, &five(&[Step::Restart(0..2, stop, secs(10), Back::Empty)]));
@@ -29,32 +30,38 @@ fn seeds_that_restart_empty_are_in_the_cluster_again() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn the_only_seed_restarts_at_once_and_a_newcomer_joins_it() {
     holds(4, &Script { seeds: 1, ..five(&[Step::RestartWithNewcomer(0..1, Stop::Crash, ms(0), Back::Empty, ms(0))]) });
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_restarts_does_not_join_the_stranger_at_a_seeds_address() {
     holds(4, &Script { snapshots: true, ..five(&[Step::Stranger(4, Back::Same)]) });
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_quick_restart_is_seen_but_is_no_failure() {
     holds(4, &five(&[Step::Restart(4..5, Stop::Crash, secs(1), Back::Empty)]));
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_newcomer_never_reads_the_value_from_before_a_restart_after_the_new_one() {
     let restart = Step::RestartWithNewcomer(3..4, Stop::Crash, secs(10), Back::Empty, secs(3));
     holds(20, &Script { members: 4, ..five(&[restart]) });
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_paused_member_does_not_bring_back_one_that_has_left() {
     holds(4, &five(&[Step::Outage(4, Fault::Pause, secs(45), Some((3, Stop::Leave)))]));
 }
 
 #[test]
+#[ignore = "heavy"]
 fn seeds_that_have_all_left_for_ten_minutes_are_found_again_soon() {
     for seeds in [1, 2] {
         holds(2, &Script { seeds, ..five(&[Step::Restart(0..seeds, Stop::Leave, secs(600), Back::Same)]) });
@@ -64,16 +71,19 @@ fn seeds_that_have_all_left_for_ten_minutes_are_found_again_soon() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_has_missed_a_leave_learns_of_it() {
     holds(8, &five(&[Step::Outage(4, Fault::Cut, secs(6), Some((3, Stop::Leave)))]));
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_member_knows_that_it_is_isolated_before_it_is_reported_as_failed() {
     holds(20, &five(&[Step::Outage(4, Fault::Cut, secs(20), None)]));
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_was_cut_off_is_back_at_once_and_nobody_else_refutes() {
     for time in [17, 30, 60, 600] {
         holds(2, &five(&[Step::Outage(4, Fault::Cut, secs(time), None)]));
@@ -81,11 +91,13 @@ fn a_member_that_was_cut_off_is_back_at_once_and_nobody_else_refutes() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_restarts_again_and_again_is_found_as_soon_each_time() {
     holds(2, &five(&vec![Step::Restart(4..5, Stop::PowerOff, secs(10), Back::Same); 4]));
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_moves_is_alive_only_in_its_new_cluster() {
     for (stop, down) in [(Stop::Crash, 0), (Stop::Crash, 10), (Stop::Leave, 0)] {
         holds(2, &five(&[Step::Move(4, stop, secs(down))]));
@@ -93,6 +105,7 @@ fn a_member_that_moves_is_alive_only_in_its_new_cluster() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn the_first_scripts_of_the_swarm_keep_all_rules() {
     for_seeds(0..10, |seed| assert_eq!(Script::generate(seed).run(), Ok(())));
 }

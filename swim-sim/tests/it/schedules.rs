@@ -233,6 +233,7 @@ fn only_the_report_and_other_threads_reach_the_panic_hook() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn proptest_finds_the_bug_of_the_example() {
     invoices::HAS_BUG.set(true);
     let found = runner(200).run(&invoices::faults().strategy(), |schedule| {
@@ -245,6 +246,7 @@ fn proptest_finds_the_bug_of_the_example() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn the_example_is_correct_without_its_bug() {
     invoices::HAS_BUG.set(false);
     let found = runner(20).run(&invoices::faults().strategy(), |schedule| {

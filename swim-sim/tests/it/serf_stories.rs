@@ -61,6 +61,7 @@ fn an_impostor_does_not_get_the_name() {
 /// A failed member is forced to leave. With `prune`, it is also forgotten. All members accept this, and none of them
 /// tries to reach the failed member any more (docs/protocol/serf.md 6.2, 6.4, 7).
 #[test]
+#[ignore = "heavy"]
 fn the_failed_are_made_to_leave() {
     use MemberEvent::{Failed, Join, Leave, Reap};
     for codec in CODECS {
@@ -148,6 +149,7 @@ fn the_living_can_be_forgotten() {
 /// each other without a join, because members try to reach a failed member every half minute (docs/protocol/serf.md
 /// 6.4).
 #[test]
+#[ignore = "heavy"]
 fn a_long_partition_heals_by_itself() {
     for seed in SEED..SEED + 3 {
         for codec in CODECS {
@@ -170,6 +172,7 @@ fn a_long_partition_heals_by_itself() {
 /// Each member forgets failed and left members after the configured time, and only once: full state exchanges with
 /// members that still remember them do not bring them back (docs/protocol/serf.md 6.3, 8).
 #[test]
+#[ignore = "heavy"]
 fn the_forgotten_stay_forgotten() {
     use MemberEvent::{Failed, Join, Leave, Reap};
     for codec in CODECS {
@@ -228,6 +231,7 @@ fn a_quick_return_is_a_flap_for_everybody() {
 /// All members change their tags repeatedly while a fifth of all packets is lost. In the end, all members know the
 /// latest tags of all others. No member ever gets older tags after newer ones (docs/protocol/serf.md 4).
 #[test]
+#[ignore = "heavy"]
 fn tags_get_through_loss() {
     for codec in CODECS {
         let mut net = cluster(24, SEED, codec, |_| {});

@@ -51,6 +51,7 @@ async fn sleep(cluster: &Cluster<Simulated>, time: Duration) {
 /// The values do not fit into a packet, so they come a round trip or more after their member. A restarted member has
 /// the same values again, which causes no event.
 #[test]
+#[ignore = "heavy"]
 fn a_member_is_never_watched_without_its_initial_values() {
     for_seeds(0..6, |seed| {
         run(seed, async |sim| {
@@ -142,6 +143,7 @@ fn synced_members_have_all_values() {
 
 /// A member that is listed as leaving for a minute would count as alive again, unless it repeats its intent.
 #[test]
+#[ignore = "heavy"]
 fn a_long_drain_stays_a_drain() {
     for codec in [Codec::Native, Codec::Serf] {
         run(1, async |sim| {

@@ -59,6 +59,7 @@ fn events_arrive() {
 
 /// TCP repeats a lost SYN after a second, when the sender has stopped.
 #[test]
+#[ignore = "heavy"]
 fn an_event_arrives_if_the_tunnels_to_its_zone_stall() {
     stories(10, async |all, rng| {
         all.start(&NAMES, rng, |options| {
@@ -77,6 +78,7 @@ fn an_event_arrives_if_the_tunnels_to_its_zone_stall() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn an_event_that_fits_no_packet_arrives() {
     for setup in [native, serf, tcp] {
         stories(5, async |all, rng| {
@@ -94,6 +96,7 @@ fn an_event_that_fits_no_packet_arrives() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn values_arrive() {
     for (setup, len) in [(native as fn(&mut Options), 10), (native, 4000), (tcp, 10), (tcp, 4000)] {
         stories(5, async |all, rng| {
@@ -113,6 +116,7 @@ fn values_arrive() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn tags_and_a_leave_that_has_begun_arrive() {
     for setup in [native, serf, tcp] {
         stories(10, async |all, rng| {
@@ -131,6 +135,7 @@ fn tags_and_a_leave_that_has_begun_arrive() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn events_before_and_after_a_leave_arrive() {
     for setup in [native, serf, tcp] {
         stories(5, async |all, rng| {
@@ -146,6 +151,7 @@ fn events_before_and_after_a_leave_arrive() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn messages_arrive() {
     for setup in [native, tcp] {
         for by in [Delivery::Datagram, Delivery::Stream] {
@@ -161,6 +167,7 @@ fn messages_arrive() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn answers_arrive() {
     for setup in [native, serf, tcp] {
         stories(5, async |all, rng| {
@@ -230,6 +237,7 @@ fn it_refuses_new_events_and_goes_on_without_its_future_and_handle() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn an_event_that_nobody_can_have_got_is_not_drained() {
     for setup in [native, serf] {
         stories(2, async |all, rng| {

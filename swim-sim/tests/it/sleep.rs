@@ -8,6 +8,7 @@ use crate::members::stories;
 use crate::readers::take;
 
 #[test]
+#[ignore = "heavy"]
 fn a_suspended_member_gets_the_events_of_its_sleep() {
     stories(3, async |members, rng| {
         members.start(&["a", "b", "c"], rng, |_| ()).await;
@@ -26,6 +27,7 @@ fn a_suspended_member_gets_the_events_of_its_sleep() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_member_whose_clocks_all_stood_still_gets_the_events_of_its_pause() {
     // `a` has sent an event before, `b` has not, and `d` is new.
     stories(3, async |members, rng| {
@@ -47,6 +49,7 @@ fn a_member_whose_clocks_all_stood_still_gets_the_events_of_its_pause() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_newcomer_that_was_away_gets_no_events_from_before_its_join() {
     stories(3, async |members, rng| {
         members.start(&["a", "b"], rng, |_| ()).await;

@@ -26,6 +26,7 @@ fn isolated(net: &TestNet, name: &str) -> Option<swim_core::Instant> {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn verdicts_from_the_other_side_of_a_cut_fail_no_neighbour() {
     for_seeds(0..2, |seed| {
         let mut net = calm(24, seed);
@@ -39,6 +40,7 @@ fn verdicts_from_the_other_side_of_a_cut_fail_no_neighbour() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_bridge_carries_no_false_verdict() {
     for_seeds(0..2, |seed| {
         let mut net = calm(21, seed);
@@ -55,6 +57,7 @@ fn a_bridge_carries_no_false_verdict() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_deploy_isolates_nobody() {
     for_seeds(0..4, |seed| {
         let mut net = calm(20, seed);
@@ -66,6 +69,7 @@ fn a_deploy_isolates_nobody() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn with_rare_probes_isolation_still_comes_first() {
     for_seeds(0..10, |seed| {
         let mut net = TestNet::wan(5, seed).converged();
@@ -169,6 +173,7 @@ fn a_jump_of_the_time_of_day_counts_as_sleep() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_copied_snapshot_follows_its_seeds() {
     let lists = [&["prod1", "prod2"][..], &["prod1"], &["n1"], &[]];
     for (seeds, delay) in lists.into_iter().flat_map(|seeds| [(seeds, ms(1)), (seeds, secs(2))]) {
@@ -189,6 +194,7 @@ fn a_copied_snapshot_follows_its_seeds() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn later_members_do_not_delay_the_catching_up() {
     let mut net = calm(8, 0);
     net.set_latency(Latency::Uniform(ms(38), ms(42)));
@@ -207,6 +213,7 @@ fn later_members_do_not_delay_the_catching_up() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn values_that_change_during_a_comparison_do_not_delay_the_catching_up() {
     for_seeds(0..6, |seed| {
         let mut net = TestNet::tuned(12, seed, |_| {}).converged();
@@ -228,6 +235,7 @@ fn values_that_change_during_a_comparison_do_not_delay_the_catching_up() {
 
 /// The address of `pod` passes from one cluster to another. The first one's source is quick, slow, or broken.
 #[test]
+#[ignore = "heavy"]
 fn an_outdated_list_unites_no_clusters() {
     for (delay, is_broken) in [(Duration::ZERO, false), (secs(5), false), (Duration::ZERO, true)] {
         swim_sim::run(1, async |sim| {

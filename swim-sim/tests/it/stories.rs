@@ -16,6 +16,7 @@ const SEED: u64 = 1;
 /// If a member is frozen for no longer than the stall tolerance (how long a member may be silent), no member accuses
 /// it, and it accuses no other member when it resumes (docs/protocol/failures.md).
 #[test]
+#[ignore = "heavy"]
 fn short_stalls_kill_nobody_whatever_the_seed() {
     for seed in 0..40 {
         let mut net = TestNet::lan(4 + seed as usize % 13, seed).converged();
@@ -57,6 +58,7 @@ fn a_long_sleeper_comes_back_and_accuses_nobody() {
 /// The time until all members know of a power failure is at most the stall tolerance (how long a member may be silent),
 /// plus the time until the next ping, plus the time that other members take to confirm the failure.
 #[test]
+#[ignore = "heavy"]
 fn a_silent_member_is_known_dead_by_all_within_the_bound() {
     for seed in SEED..SEED + 10 {
         const N: usize = 16;
@@ -88,6 +90,7 @@ fn several_crashes_at_once_are_found_out() {
 /// A partition of two seconds causes no deaths, because it is shorter than the stall tolerance of three seconds, which
 /// is how long a member may be silent (docs/protocol/failures.md).
 #[test]
+#[ignore = "heavy"]
 fn a_short_partition_kills_nobody() {
     for seed in SEED..SEED + 10 {
         let mut net = TestNet::lan(10, seed).converged();
@@ -136,6 +139,7 @@ fn relays_go_around_a_broken_link() {
 /// Two hundred nodes join through the same member within two seconds. Soon after, all of them agree on the members, and
 /// no live member was declared failed.
 #[test]
+#[ignore = "heavy"]
 fn a_join_storm_ends_in_agreement() {
     const N: usize = 200;
     let mut net = TestNet::lan(N, SEED);
@@ -157,6 +161,7 @@ fn a_join_storm_ends_in_agreement() {
 
 /// With a tenth of all packets lost, no member is declared dead in five minutes.
 #[test]
+#[ignore = "heavy"]
 fn loss_kills_nobody() {
     for seed in SEED..SEED + 3 {
         let mut net = TestNet::lan(32, seed).converged();
@@ -173,6 +178,7 @@ fn loss_kills_nobody() {
 /// ten false deaths in five runs of five minutes. At most three members may consider the same member dead, and all must
 /// agree again soon after the loss ends.
 #[test]
+#[ignore = "heavy"]
 fn heavy_loss_kills_hardly_anybody() {
     let mut deaths = 0;
     for seed in SEED..SEED + 5 {
@@ -216,6 +222,7 @@ fn a_restarted_node_is_accepted_again() {
 /// some have forgotten it, those that still remember its death do not make the others declare it failed again
 /// (docs/protocol/failures.md 4).
 #[test]
+#[ignore = "heavy"]
 fn who_is_back_while_others_forget_it_does_not_fail_again() {
     for step in 0..80 {
         let mut net = TestNet::lan(8, SEED + step).converged();
@@ -236,6 +243,7 @@ fn who_is_back_while_others_forget_it_does_not_fail_again() {
 /// In a small group that is cut off, each member decides for itself which of the others are dead, and they decide at
 /// different times. None of them learns from another that a dead member is alive (docs/protocol/failures.md 3).
 #[test]
+#[ignore = "heavy"]
 fn the_dead_do_not_come_back_in_a_small_group() {
     let mut net = TestNet::lan(33, SEED).converged();
     let names = net.names();

@@ -95,6 +95,7 @@ fn a_second_fall_of_the_mtu_is_found() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn members_without_datagrams_do_not_take_them_from_others() {
     let mut net = TestNet::tuned(6, 1, |config| config.transport = BOTH[usize::from(config.name.as_bytes()[1] > b'4')])
         .converged();
@@ -105,6 +106,7 @@ fn members_without_datagrams_do_not_take_them_from_others() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn connections_last_while_all_members_send() {
     let mut net = TestNet::tuned(64, 1, |config| config.transport = Transport::Tcp).converged();
     net.run_for(secs(120));

@@ -137,6 +137,7 @@ fn each_fault_has_its_explanation() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn an_explanation_says_what_its_recordings_show() {
     let directory = Directory::new("partial");
     incident(3, &directory, |_| {}, "not_receiving");
@@ -173,6 +174,7 @@ fn an_explanation_says_what_its_recordings_show() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn the_healthy_are_not_blamed() {
     let cause = |directory: &Directory, files: &[&str], why| objects(directory, files, &[why])[0]["cause"].clone();
     let directory = Directory::new("accuser");
@@ -197,6 +199,7 @@ fn the_healthy_are_not_blamed() {
 
 /// TCP delivers all packets when the cut ends.
 #[test]
+#[ignore = "heavy"]
 fn packets_that_come_after_the_verdict_do_not_count() {
     let directory = Directory::new("late");
     run(4, async |sim| {
@@ -211,6 +214,7 @@ fn packets_that_come_after_the_verdict_do_not_count() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn recordings_that_do_not_belong_together() {
     let (one, other) = (Directory::new("one"), Directory::new("other"));
     incident(1, &one, |_| {}, "stopped");
@@ -246,6 +250,7 @@ fn a_restarted_member_has_two_recordings() {
 
 /// The lost packets are those on the cut route, whether or not the clocks agree.
 #[test]
+#[ignore = "heavy"]
 fn lost_packets_are_found() {
     let directory = Directory::new("lost");
     run(5, async |sim| {
@@ -298,6 +303,7 @@ fn recordings_without_the_time_of_day_are_aligned_by_their_packets() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn messages_are_decoded_but_keys_and_markup_stay_harmless() {
     let [first, second] = [*b"first key, of thirty-two bytes..", *b"second key, of thirty-two bytes."];
     let keyring = r#"["Zmlyc3Qga2V5LCBvZiB0aGlydHktdHdvIGJ5dGVzLi4=", "c2Vjb25kIGtleSwgb2YgdGhpcnR5LXR3byBieXRlcy4="]"#;
@@ -354,6 +360,7 @@ fn messages_are_decoded_but_keys_and_markup_stay_harmless() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_recording_is_written_every_five_seconds_and_at_each_failure() {
     let directory = Directory::new("flushed");
     run(4, async |sim| {
@@ -378,6 +385,7 @@ fn a_recording_is_written_every_five_seconds_and_at_each_failure() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn the_end_of_a_recording_is_counted() {
     let directory = Directory::new("full");
     run(4, async |sim| {

@@ -44,6 +44,7 @@ async fn no_step_begins_after_a_stop(sim: &Simulation, schedule: &Schedule) {
 
 /// `.ci/full manual` runs it with the flag.
 #[test]
+#[ignore = "heavy"]
 fn a_race_in_select_is_found_and_repeats_if_tokio_is_seeded() {
     let (faults, mut rng) = (Faults::new(&["a"]).with_stops(), swim_sim::rng::Rng::new(1));
     let schedules = core::iter::repeat_with(|| faults.schedule(&rng.seed())).take(1000);
@@ -107,6 +108,7 @@ fn blocking_work_without_an_end_does_not_hang_a_test() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_task_that_spins_fails_with_its_schedule() {
     async fn spin() {
         let (_, mut jobs) = mpsc::channel::<()>(1);

@@ -70,6 +70,7 @@ fn two_hundred_are_told_once_whatever_the_network_does() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn forty_on_serfs_wire_are_told_once_whatever_the_network_does() {
     everybody_is_told_once(40, Codec::Serf, 3);
 }
@@ -77,6 +78,7 @@ fn forty_on_serfs_wire_are_told_once_whatever_the_network_does() {
 /// If no packets are lost, gossip alone brings an event to two hundred members within a second or two, because it needs
 /// only a few rounds (docs/protocol/serf.md 5; docs/protocol/swim.md 9).
 #[test]
+#[ignore = "heavy"]
 fn gossip_alone_is_fast() {
     let mut net = TestNet::tuned(200, SEED, |config| {
         config.swim.baseline.gossip_only = true;

@@ -36,6 +36,7 @@ fn all_know(net: &TestNet, names: &[String], member: &str, key: &str, expected: 
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_change_is_at_all_in_milliseconds() {
     let mut net = cluster(100);
     let names = net.names();
@@ -130,6 +131,7 @@ fn a_restart_replaces_the_values_and_a_failed_member_keeps_them() {
 /// If the owner of long values dies before anybody has them, the others do not request them from each other forever.
 /// When the owner comes back, they get its new values.
 #[test]
+#[ignore = "heavy"]
 fn announced_values_may_never_come() {
     for seed in 0..6 {
         let mut net = TestNet::tuned(40, SEED + seed, |config| config.serf.value_size_limit = 64 << 10).converged();
@@ -234,6 +236,7 @@ fn values_with_a_gap_are_not_passed_on() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_synced_member_has_all_values_despite_loss() {
     for_seeds(0..8, |seed| catch_up_under_loss(seed, [1, 2, 4].map(|bit| seed & bit != 0)));
 }

@@ -25,6 +25,7 @@ fn alive(members: &Members<'_>, name: &str) -> usize {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_shorter_tolerance_of_the_accuser_is_not_taken_for_a_crash() {
     stories(3, async |members, rng| {
         let all = names(30);
@@ -39,6 +40,7 @@ fn a_shorter_tolerance_of_the_accuser_is_not_taken_for_a_crash() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn what_a_member_saw_before_its_pause_confirms_no_verdict() {
     stories(4, async |members, rng| {
         let all = names(12);
@@ -52,6 +54,7 @@ fn what_a_member_saw_before_its_pause_confirms_no_verdict() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_has_left_and_returned_during_a_pause_is_soon_alive() {
     stories(6, async |members, rng| {
         members.start(&names(8), rng, |_| {}).await;
@@ -91,6 +94,7 @@ fn a_small_group_learns_that_it_is_cut_off_and_returns() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn an_outage_gives_no_warning_about_a_path() {
     stories(8, async |members, rng| {
         members.start(&NAMES, rng, |options| options.config.swim.stall_tolerance = Some(secs(5))).await;
@@ -119,6 +123,7 @@ fn a_member_that_is_killed_with_unread_data_is_known_at_once() {
 
 /// Each member gets the news of its own death in tunnels, which TCP tries again only after seconds.
 #[test]
+#[ignore = "heavy"]
 fn over_tcp_a_member_is_back_soon_after_a_short_isolation() {
     stories(8, async |members, rng| {
         members.start(&NAMES, rng, |options| options.config.transport = Transport::Tcp).await;

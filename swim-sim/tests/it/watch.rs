@@ -240,6 +240,7 @@ fn a_suspicion_alone_kills_nobody() {
 /// If 80 % of what a member sends is lost, all members report it as degraded, not as failed, until the loss ends. No
 /// member is reported as degraded if 40 % of all packets in the network are lost (docs/protocol/failures.md 6).
 #[test]
+#[ignore = "heavy"]
 fn a_member_that_is_hardly_heard_is_degraded() {
     let conditions = |net: &TestNet, name: &str| -> Vec<(String, bool)> {
         let events = net.events(name).iter();
@@ -275,6 +276,7 @@ fn a_member_that_is_hardly_heard_is_degraded() {
 
 /// The loss drives paths into tunnels, where no ping has to be repeated.
 #[test]
+#[ignore = "heavy"]
 fn tunnels_do_not_make_a_degraded_member_look_well() {
     for seed in [35, 46, 51, 52, 53, 57] {
         let mut net = TestNet::lan(10, seed).converged();
@@ -307,6 +309,7 @@ fn a_failure_tells_how_long_the_member_was_silent() {
 /// forgotten it: this takes `gossip_to_the_dead_time` (30 s), however large the cluster is. They accept the member at
 /// its new address within a second, and would also do so if they still remembered it.
 #[test]
+#[ignore = "heavy"]
 fn a_member_of_a_large_cluster_returns_with_a_new_address() {
     let mut net = TestNet::lan(150, SEED).converged();
     net.power_off("n4");
@@ -322,6 +325,7 @@ fn a_member_of_a_large_cluster_returns_with_a_new_address() {
 /// crashes are still detected within seconds, and no member is declared dead because of a short stall
 /// (docs/protocol/failures.md 5).
 #[test]
+#[ignore = "heavy"]
 fn old_and_new_members_detect_failures_together() {
     let is_old = |name: &str| name.ends_with(['1', '3', '5', '7', '9']);
     for seed in SEED..SEED + 5 {

@@ -157,11 +157,13 @@ fn changes(seeds: Range<u64>, size_max: u64) {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn nobody_notices_the_change() {
     stories(3, async |all, rng| change(all, rng, 8, 0).await);
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_change_ends_in_one_cluster() {
     changes(0..24, 12);
 }
@@ -203,6 +205,7 @@ fn each_obstacle_is_named_and_nothing_changes() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_forgotten_seed_does_not_pull_the_cluster_back() {
     stories(6, async |all, rng| {
         let (rest, guess) = (&NAMES[1..], if rng.chance(0.5) { Codec::Serf } else { Codec::Native });
@@ -227,6 +230,7 @@ fn a_forgotten_seed_does_not_pull_the_cluster_back() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_label_comes_in_by_rounds() {
     for codec in [Codec::Native, Codec::Serf] {
         stories(1, async |all, rng| {
@@ -254,6 +258,7 @@ fn a_label_comes_in_by_rounds() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn no_member_is_rejected_during_the_change() {
     stories(10, async |all, rng| {
         all.start(&NAMES, rng, on_serfs_wire).await;
@@ -264,6 +269,7 @@ fn no_member_is_rejected_during_the_change() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn the_only_seed_follows_its_cluster_although_it_guesses_the_native_wire() {
     let with_one_seed = |options: &mut Options| {
         on_serfs_wire(options);
@@ -282,6 +288,7 @@ fn the_only_seed_follows_its_cluster_although_it_guesses_the_native_wire() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_restarted_member_learns_from_others_who_has_failed() {
     stories(3, async |all, rng| {
         all.start(&NAMES, rng, on_serfs_wire).await;

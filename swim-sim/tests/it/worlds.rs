@@ -50,6 +50,7 @@ fn the_last_event_is_in_time_behind_a_backlog() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn two_thousand_worlds_cover_every_pair_of_values() {
     assert_eq!(World::coverage(0..2000).into_iter().find(|(_, is_covered)| !is_covered), None);
     assert!(World::coverage(0..1).values().any(|is_covered| !is_covered));

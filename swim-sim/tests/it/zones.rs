@@ -67,6 +67,7 @@ fn time_to(net: &mut TestNet, origin: &str, members: &[String]) -> Duration {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn event_enters_each_zone_once() {
     let mut net = regions(120, SEED, |_| {});
     let (names, crossings) = (net.names(), count_crossings(&mut net));
@@ -89,6 +90,7 @@ fn event_enters_each_zone_once() {
 
 /// The retransmission timeout within a zone does not depend on the round trips to the others.
 #[test]
+#[ignore = "heavy"]
 fn loss_within_a_zone_is_repaired_at_its_speed() {
     let mut net = regions(60, SEED, |_| {});
     let mut count = 0;
@@ -107,6 +109,7 @@ fn loss_within_a_zone_is_repaired_at_its_speed() {
 
 /// Some members have no zone, and some behave like those of 0.1.0. All join through one of these.
 #[test]
+#[ignore = "heavy"]
 fn members_with_and_without_zones_form_one_cluster() {
     for has_old_members in [false, true] {
         let mut net = regions(45, SEED, move |config| {
@@ -182,6 +185,7 @@ fn changing_zones_under_traffic_loses_nothing() {
 
 /// The members that would receive a message for their zone are dead, but nobody knows it yet.
 #[test]
+#[ignore = "heavy"]
 fn zone_is_reached_although_half_of_it_has_crashed() {
     let mut net = regions(90, SEED, |_| {});
     let crashed: Vec<_> = names_in(&net, |region| region == 1).into_iter().step_by(2).collect();
@@ -194,6 +198,7 @@ fn zone_is_reached_although_half_of_it_has_crashed() {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn broken_border_is_bypassed_through_a_third_zone() {
     let mut net = regions(45, SEED, |_| {});
     let [near, far] = [0, 1].map(|wanted| names_in(&net, |region| region == wanted));

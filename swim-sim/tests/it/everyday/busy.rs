@@ -18,6 +18,7 @@ async fn keep_busy(rig: &Rig<'_>, names: &[String], mut rng: Rng) {
 }
 
 #[test]
+#[ignore = "heavy"]
 fn busy_hosts_do_not_make_events_wait_for_a_dead_member() {
     with_both_transports(0..2, async |rig, rng| {
         let names = rig.start(12, rng, |_| {}).await;

@@ -28,6 +28,7 @@ async fn leave(rig: &Rig<'_>, name: &str, others: &[String], is_last: fn(&Event)
 }
 
 #[test]
+#[ignore = "heavy"]
 fn a_leave_does_not_wait_for_gossip() {
     with_both_transports(0..1, async |rig, rng| {
         let names = rig.start(150, rng, |_| {}).await;
@@ -46,6 +47,7 @@ fn a_leave_does_not_wait_for_gossip() {
 
 /// The changes overtake the member's first value, and the event waits for all of them.
 #[test]
+#[ignore = "heavy"]
 fn a_leave_does_not_overtake_the_first_values() {
     with_both_transports(0..1, async |rig, rng| {
         let names = rig.start(30, rng, |_| {}).await;

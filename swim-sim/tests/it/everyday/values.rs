@@ -12,6 +12,7 @@ fn with_load(options: &mut Options) {
 
 /// The others pass 40 events a second. No other value is there to share a packet with.
 #[test]
+#[ignore = "heavy"]
 fn events_do_not_delay_a_lone_value() {
     with_both_transports(0..1, async |rig, rng| {
         let names = rig.start(150, rng, with_load).await;
@@ -37,6 +38,7 @@ fn events_do_not_delay_a_lone_value() {
 
 /// The others change 100 values a second, so that changes wait for each other.
 #[test]
+#[ignore = "heavy"]
 fn other_values_do_not_delay_an_event_that_follows_a_value() {
     with_both_transports(0..1, async |rig, rng| {
         let names = rig.start(150, rng, with_load).await;
@@ -90,6 +92,7 @@ fn no_member_sends_much_more_for_values_than_the_others() {
 
 /// The cluster grows by half. Each newcomer dials at once.
 #[test]
+#[ignore = "heavy"]
 fn newcomers_are_listed_with_their_values_quickly() {
     with_both_transports(0..1, async |rig, rng| {
         let mut names = rig.start(90, rng, with_load).await;

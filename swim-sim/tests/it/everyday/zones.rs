@@ -9,6 +9,7 @@ use super::rig::{is_user_event, is_value, with_both_transports};
 
 /// The cut is too short for any failure. Meanwhile, 20 members each set a value and send an event.
 #[test]
+#[ignore = "heavy"]
 fn all_is_current_soon_after_a_zone_was_cut_off_briefly() {
     with_both_transports(0..2, async |rig, rng| {
         let names = rig.start(90, rng, |options| _ = options.config.values.insert("state".into(), b"up".into())).await;
@@ -31,6 +32,7 @@ fn all_is_current_soon_after_a_zone_was_cut_off_briefly() {
 
 /// Each process publishes another port. The others find the new process before it dials its seed.
 #[test]
+#[ignore = "heavy"]
 fn the_initial_values_of_a_restarted_member_spread_like_those_of_a_new_one() {
     with_both_transports(0..2, async |rig, rng| {
         let port = Rc::new(Cell::new(0_u16));
@@ -55,6 +57,7 @@ fn the_initial_values_of_a_restarted_member_spread_like_those_of_a_new_one() {
 
 /// Repair would have to wait for a probe.
 #[test]
+#[ignore = "heavy"]
 fn the_tree_delivers_what_a_brief_cut_has_held_up() {
     with_both_transports(0..3, async |rig, rng| {
         let names = rig.start(30, rng, |_| {}).await;
@@ -78,6 +81,7 @@ fn the_tree_delivers_what_a_brief_cut_has_held_up() {
 
 /// Six times, one member stands still for 2 s, as for a garbage collection, while 24 others send an event.
 #[test]
+#[ignore = "heavy"]
 fn a_paused_member_does_not_stall_its_zone() {
     with_both_transports(0..3, async |rig, rng| {
         let names = rig.start(30, rng, |_| {}).await;
@@ -100,6 +104,7 @@ fn a_paused_member_does_not_stall_its_zone() {
 
 /// The late acks of the first pause look like a queue, for which the senders would then wait in the second.
 #[test]
+#[ignore = "heavy"]
 fn a_pause_does_not_make_the_next_one_last() {
     with_both_transports(0..1, async |rig, rng| {
         let names = rig.start(12, rng, |_| {}).await;
