@@ -1,4 +1,4 @@
-"""Keeps and opens the formats that came with release 0.1.4: the backlog in a snapshot, and saved worlds."""
+"""Keeps and opens the formats that came after release 0.1.3: backlogs in snapshots, saved worlds and full journals."""
 
 import json
 import re
@@ -146,3 +146,40 @@ def contains(read: Any, saved: Any) -> bool:
     if isinstance(read, list) and isinstance(saved, list):
         return len(read) == len(saved) and all(map(contains, read, saved))
     return bool(read == saved)
+
+
+def keep_full_journal(program: Path, kept: Path) -> None:
+    """Keeps a journal that has dropped the joins of `a` and `b`, which are alive at its end.
+
+    A journal keeps its start until later incidents need the room, so a third member crashes again and again.
+    swim-sim/tests/it/playback.rs opens the result.
+    """
+    with tempfile.TemporaryDirectory() as scratch:
+        a = Agent(Path(scratch, "a"), "a", address(12, 1), ["-config-file=settings.json"])
+        b = Agent(Path(scratch, "b"), "b", address(12, 2), [f"-join={a.ip}"])
+        c = Agent(Path(scratch, "c"), "c", address(12, 3), [f"-join={a.ip}", f"-tag=fill={'x' * 400}"])
+        (a.directory / "settings.json").write_text(json.dumps({"journal_size_limit": 128 << 10}))
+
+        def last_event() -> str:
+            return "".join(re.findall(r"Received event: (\S+)", a.log.read_text())[-1:])
+
+        def crash(*settings: str) -> bytes:
+            c.start(program, *settings)
+            until(f"{a} does not report the join of c", lambda: last_event() == "member-join")
+            until(f"{a} does not list c", lambda: "c" in a.members())
+            c.end()
+            until(f"{a} does not report the crash of c", lambda: last_event() == "member-failed")
+            kept.unlink(missing_ok=True)
+            a.must("record", str(kept))
+            return kept.read_bytes()
+
+        try:
+            a.start(program)
+            b.start(program)
+            until(f"{a} does not report its members", lambda: last_event() == "member-join")
+            crash("-tag=crash=the-first")
+            until(f"the journal of {a} lacks the first crash", lambda: b"the-first" in crash())
+            until(f"the journal of {a} does not fill up", lambda: b"the-first" not in crash(), patience=600)
+        finally:
+            for agent in a, b, c:
+                agent.end()

@@ -175,6 +175,19 @@ fn the_lists_in_a_recording_of_0_1_5_keep_opening() {
     assert_eq!(last, [("a".to_owned(), Some(&b"1-9"[..])), ("b".to_owned(), None)]);
 }
 
+/// The journal has dropped the part in which `a` and `b` joined. In the rest, `c` crashes again and again.
+#[test]
+fn the_members_in_a_full_journal_of_0_1_6_keep_opening() {
+    let recording = Recording::open("../compat/files/e8ea7fb6/full-journal").unwrap();
+    let (lacks, lists) = block_on(1, async {
+        let playback = recording.play().unwrap();
+        let lists = playback.watch().map(|list| Vec::from_iter(list.iter().map(|it| it.name.to_string())).join(" "));
+        (playback.lacks().join("\n"), lists.collect::<Vec<_>>().await)
+    });
+    assert!(lacks.contains("dropped old parts") && !lacks.contains("wrong members"), "{lacks}");
+    assert_eq!(lists.last().unwrap(), "a b");
+}
+
 /// A deploy replaces a member with two new ones. When the journal has dropped that, one of them crashes.
 #[test]
 #[ignore = "heavy"]
