@@ -73,6 +73,7 @@ def testing(crate: Path) -> None:
     shutil.copy(ROOT / "swim-sim/tests/it/tokio_code.rs", crate / "tests")
     write(crate / "tests/seeded.rs", '#[cfg(not(tokio_unstable))]\ncompile_error!("the set-up lacks the flag");\n')
     cargo(crate, "test")
+    cargo(crate, "test", "--test=tokio_code", "--", "--ignored")
     cargo(crate / "fuzz", "check")
 
 
