@@ -15,6 +15,16 @@ mod bind {
         Ok(listener)
     }
 }
+mod cancel {
+    /// The output of `work`, or `None` if `end` completes first.
+    pub(crate) async fn unless<W: Future>(end: impl Future<Output = ()>, work: W) -> Option<W::Output> {
+        let ended = async {
+            end.await;
+            None
+        };
+        futures_lite::future::or(ended, async { Some(work.await) }).await
+    }
+}
 mod change {
     pub(crate) use ::driver::{Change, MemberValue};
 }
@@ -38,7 +48,7 @@ mod state {
     pub(crate) use crate::events;
 }
 mod sync {
-    pub(crate) use crate::{latch, lock};
+    pub(crate) use crate::{cancel, latch, lock};
 }
 mod tasks {
     pub(crate) use crate::join;
