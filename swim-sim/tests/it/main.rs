@@ -3,6 +3,7 @@
 
 mod adopting;
 mod answers;
+mod balanced;
 mod borders;
 mod choice;
 mod churn;
