@@ -111,3 +111,21 @@ fn only_the_member_with_the_wrong_clock_shows_a_skew_until_it_is_set() {
         });
     }
 }
+
+/// The cluster time follows the fastest host, so the others count its gain as time that they have lost.
+#[test]
+fn a_clock_that_runs_fast_makes_no_other_show_a_skew() {
+    stories(2, async |members, rng| {
+        let names = ["a", "b", "c", "d"];
+        start(members, &names, ("", 0), rng).await;
+        for _ in 0..16 {
+            ["a", "b", "c"].iter().for_each(|name| members.sim.freeze(name, secs(5)));
+            members.sim.sleep(secs(7)).await;
+            for name in names {
+                members.at(name).join(&names).await.expect("the others answer");
+            }
+        }
+        let skews = names.map(|name| members.at(name).summary().clock_skew.as_secs());
+        assert!(skews[..3].iter().all(|skew| *skew < 10) && skews[3] > 60, "{skews:?}");
+    });
+}

@@ -448,6 +448,33 @@ fn events_that_have_waited_at_their_sender_are_merged_only_if_they_were_sent_tog
     }
 }
 
+/// `n1` and `n2` each send an event, 1.5 s apart, during a blip of `n4`. Returns what `n4` gets.
+fn after_a_blip(seed: u64, its_quiescence: Duration) -> Vec<String> {
+    let mut net = five(seed, move |config| {
+        config.serf.user_coalesce_period = secs(10);
+        config.serf.user_quiescent_period = if config.name.as_bytes() == b"n4" { its_quiescence } else { secs(1) };
+    });
+    net.partition(&[&["n4"]]);
+    for (sender, pause) in [("n1", 1500), ("n2", 700)] {
+        let event = UserEvent { name: b"purge", payload: Some(sender.as_bytes()), coalesce: true };
+        net.on(sender, |node, now| node.user_event(now, event)).expect("the event is short");
+        net.run_for(ms(pause));
+    }
+    net.heal();
+    net.run_for(secs(15));
+    net.user_events("n4").into_iter().map(|told| told.payload).collect()
+}
+
+#[test]
+fn a_blip_does_not_merge_the_events_of_two_senders() {
+    for_seeds(0..8, |seed| assert_eq!(after_a_blip(seed, secs(1)), ["n1", "n2"]));
+}
+
+#[test]
+fn a_receiver_merges_by_its_own_quiescence_if_that_is_longer_than_the_senders() {
+    for_seeds(0..2, |seed| assert_eq!(after_a_blip(seed, secs(5)), ["n2"]));
+}
+
 #[test]
 fn a_report_of_missed_events_does_not_overtake_a_coalesced_one() {
     let mut net = five(1, |config| {
