@@ -64,6 +64,30 @@ fn a_full_disk() {
     }
 }
 
+/// The next regular attempt to repair the snapshot would come too late.
+#[test]
+fn a_snapshot_that_the_disk_has_refused_is_repaired_at_the_stop() {
+    let directory = Directory::new("was-full");
+    let path = directory.path().join("snapshot");
+    let snapshot = format!("-snapshot={}", path.display());
+    let mut agent = Agent::start_with(after("trap '' XFSZ"), "127.0.0.1", "a", &[&snapshot]);
+    let process = Pid::from_raw(agent.pid().try_into().unwrap());
+    let limit_files = |bytes| prlimit(process, Resource::Fsize, Rlimit { current: bytes, maximum: None }).unwrap();
+    limit_files(Some(0));
+    let rpc = format!("-rpc-addr={}", agent.rpc);
+    agent.wait_for_asking("compacting the snapshot to recover", || {
+        crate::support::swim(&["event", &rpc, "-coalesce=false", "deploy"]);
+    });
+    let _b = Agent::start("b", &["-join", &agent.bind.to_string()]);
+    wait_for(&agent, "b", "alive");
+
+    limit_files(None);
+    agent.signal("TERM");
+    agent.ended();
+    let lines = std::fs::read_to_string(&path).unwrap();
+    assert!(lines.contains("alive: a ") && lines.contains("event-clock: "), "{lines}");
+}
+
 /// Datagrams that find no room in the socket of a stopped agent are reported when it runs again.
 #[test]
 fn a_full_socket() {
