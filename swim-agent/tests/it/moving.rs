@@ -167,6 +167,46 @@ if grep -q 172.17 m2.log; then exit 1; fi"#,
 
 #[test]
 #[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+fn a_host_whose_members_still_answer_does_not_wait_for_its_old_address() {
+    on_two_hosts(
+        r#"
+ip -n h2 address add 10.0.1.9/32 dev overlay
+for n in 1 2; do agent $n -retry-join=10.0.1.1 -stall-tolerance=20s; done
+until_listed 1 10.0.1.2
+sleep 4
+ip -n h2 address del 10.0.1.2/24 dev overlay
+ip -n h2 route add 10.0.1.0/24 dev overlay
+ip -n h1 route add 172.18.0.2 dev overlay
+until_said m2 'no longer uses 10.0.1.2'
+if grep -q EventMemberFailed m1.log; then exit 1; fi"#,
+    );
+}
+
+#[test]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+fn a_member_outside_the_vpn_makes_no_host_go_public_while_that_restarts() {
+    on_two_hosts(
+        r#"
+ip link add public netns h1 type veth peer name public netns h2
+for n in 1 2; do
+    ip -n h$n address flush dev eth0
+    ip -n h$n address add 203.0.113.$n/24 dev public
+    ip -n h$n link set public up
+    ip -n h$n route add default via 203.0.113.254
+    agent $n -retry-join=10.0.1.1
+done
+nsenter --net=/run/netns/h1 "$swim" agent -node=outside -bind=203.0.113.1:8000 -rpc-addr="unix:$PWD/outside" \
+    -retry-join=10.0.1.1:7946 >outside.log 2>&1 &
+until_counted m2 alive 3
+sleep 4
+ip -n h2 address flush dev overlay
+sleep 8
+if grep 'no longer uses' m2.log; then exit 1; fi"#,
+    );
+}
+
+#[test]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
 fn hosts_find_the_overlay_by_trial_and_remember_it() {
     for transport in ["udp", "tcp"] {
         on_two_hosts(&format!(

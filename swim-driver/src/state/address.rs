@@ -9,7 +9,7 @@ use event_listener::Event as Signal;
 use swim_core::{Codec, Instant, Node, Status};
 use tracing::{info, warn};
 
-use crate::net::address::{Choice, Facts, Problem, Reason, Trial, is_reachable};
+use crate::net::address::{Choice, Facts, Problem, Reason, Trial, is_private, is_reachable};
 use crate::runtime::dial::Source;
 use crate::runtime::sockets::{bridges_and_down, default_route, route_source};
 use crate::sync::lock::lock;
@@ -195,6 +195,7 @@ impl State {
         Facts {
             now,
             has_new_acks: self.acks > earlier_acks,
+            has_mixed_members: self.choice.is_pending(now) && has_mixed_members(node),
             misses_members: node.standing().misses_members,
             has_seeds_elsewhere: self.seeds.iter().any(|seed| !facts.host.contains(seed)),
             has_fallen_back: self.has_fallen_back,
@@ -206,6 +207,13 @@ impl State {
             ..facts
         }
     }
+}
+
+/// Failed members count, because those behind a VPN that is down soon seem to have failed.
+fn has_mixed_members(node: &Node) -> bool {
+    let others =
+        node.members().filter(|member| member.status() != Status::Left && member.name() != node.local().name());
+    BTreeSet::from_iter(others.map(|member| is_private(member.address().ip()))).len() > 1
 }
 
 fn warn_of(problem: Problem, address: SocketAddr) {

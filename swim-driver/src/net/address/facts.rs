@@ -30,6 +30,8 @@ pub(crate) struct Facts {
     pub(crate) was_reached: bool,
     /// Whether a member has answered a probe since the last check.
     pub(crate) has_new_acks: bool,
+    /// Whether some other members have private addresses, and some public ones. Known only just after a loss.
+    pub(crate) has_mixed_members: bool,
     pub(crate) is_alone: bool,
     /// Whether we know of members that have failed.
     pub(crate) misses_members: bool,
