@@ -225,6 +225,35 @@ fn a_full_journal_plays_the_right_members_or_says_that_it_cannot() {
     assert!(lacks.contains("wrong members") && lacks.contains("before 0.1.6"), "{lacks}");
 }
 
+/// Two deploys replace both servers, and each new one starts before an old one leaves. The journal forgets those in
+/// between, so its events, one by one, would leave no server.
+#[test]
+#[ignore = "heavy"]
+fn a_full_journal_plays_no_outage_that_never_was() {
+    let journal = run(1, async |sim| {
+        let members = Members::default();
+        let start = |name: &str| {
+            members.start(sim, name, |options| options.journal_bytes_max = 128 << 10, async |_| {});
+        };
+        ["m0", "v0-a", "v0-b"].into_iter().for_each(start);
+        for version in 1..=2 {
+            sim.sleep(secs(300)).await;
+            for server in ["a", "b"] {
+                start(&format!("v{version}-{server}"));
+                sim.sleep(secs(5)).await;
+                members.get(&format!("v{}-{server}", version - 1)).leave().await.unwrap();
+            }
+        }
+        sim.sleep(secs(1800)).await;
+        members.get("m0").journal().unwrap()
+    });
+    let servers = block_on(1, async {
+        Recording::from(journal).play().unwrap().watch().map(|list| list.len() - 1).collect::<Vec<_>>().await
+    });
+    assert!(servers.iter().skip_while(|count| **count < 2).all(|count| *count >= 2), "{servers:?}");
+    assert_eq!(servers.last(), Some(&2));
+}
+
 /// The lists end with a member whose join and leave the journal has both dropped.
 #[test]
 #[ignore = "heavy"]

@@ -92,6 +92,23 @@ fn a_dump_warns_unless_a_checkpoint_vouches_for_it() {
 }
 
 #[test]
+fn the_events_of_a_rerun_that_diverges_come_with_a_warning() {
+    let (directory, whole) = (Directory::new("rerun"), recorded(&[]));
+    let warns = |bytes: &[u8]| text(&replay(&directory.write("a", bytes), &[]).stderr).contains("of a rerun");
+    let mut diverging = whole.clone();
+    *diverging.last_mut().unwrap() ^= 1;
+    assert!(warns(&diverging) && !warns(&whole) && !warns(&whole[..whole.len() - 36]));
+
+    // This build differs from 0.1.5, and stops before the checkpoint that shows it.
+    let (old, keys) = ("../compat/files/40f5d258/recording", "--keyring=../compat/files/40f5d258/keyring");
+    let stopped = replay(old.as_ref(), &[keys, "--until=1"]);
+    assert!(stopped.status.success() && text(&stopped.stderr).contains("acted differently"), "{stopped:?}");
+    let old = fs::read(old).unwrap();
+    let killed = replay(&directory.write("a", &old[..old.len() - 36]), &[keys]);
+    assert!(text(&killed.stderr).contains("no checkpoint follows"), "{killed:?}");
+}
+
+#[test]
 fn the_lock_of_a_killed_member_is_skipped() {
     let directory = Directory::new("lock");
     let lock = directory.write("a.swim-lock", b"");

@@ -95,9 +95,7 @@ impl Check {
                 }
                 Err(error) => {
                     self.end(&replay, checkpoints, out)?;
-                    if self.dump {
-                        eprintln!("{UNCHECKED}");
-                    }
+                    self.warn(if diverged.is_some() { Verdict::Diverged } else { Verdict::Unchecked }, &replay);
                     return Ok(vec![damage_text(&replay, &error)]);
                 }
             }
@@ -111,10 +109,29 @@ impl Check {
         }
         let missing = self.until_event.as_ref().filter(|_| !found).map(|text| format!("no event contains {text:?}"));
         let cut_off = cut_off_text(&replay).filter(|_| !is_stopped);
-        if self.dump && (diverged.is_some() || !is_checked && !passes_next_checkpoint(&mut replay)) {
+        let verdict = match (&diverged, is_checked) {
+            (Some(_), _) => Verdict::Diverged,
+            (None, true) => Verdict::Same,
+            (None, false) => next_checkpoint(&mut replay),
+        };
+        out.flush()?;
+        self.warn(verdict, &replay);
+        Ok(cut_off.or(diverged).into_iter().chain(missing).collect())
+    }
+
+    /// Says so if what we have printed may not be what the member had.
+    fn warn(&self, verdict: Verdict, replay: &Replay<'_>) {
+        let is_other_build = (replay.build(), replay.commit()) != (VERSION, COMMIT);
+        match verdict {
+            Verdict::Diverged => eprintln!("warning: this build has acted differently from the member. {RERUN}"),
+            Verdict::Unchecked if is_other_build => {
+                eprintln!("warning: another build has recorded this, and no checkpoint follows. {RERUN}");
+            }
+            Verdict::Unchecked | Verdict::Same => {}
+        }
+        if self.dump && verdict != Verdict::Same {
             eprintln!("{UNCHECKED}");
         }
-        Ok(cut_off.or(diverged).into_iter().chain(missing).collect())
     }
 
     fn end(&self, replay: &Replay<'_>, checkpoints: u64, out: &mut impl Write) -> io::Result<()> {
@@ -125,11 +142,27 @@ impl Check {
     }
 }
 
-fn passes_next_checkpoint(replay: &mut Replay<'_>) -> bool {
-    core::iter::repeat_with(|| replay.step(|_| ())).find(|step| !matches!(step, Ok(Step::Input(_))))
-        == Some(Ok(Step::Checkpoint))
+/// What the recording's checkpoints say about a replay, as far as it was printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Same,
+    Diverged,
+    Unchecked,
 }
 
+fn next_checkpoint(replay: &mut Replay<'_>) -> Verdict {
+    loop {
+        match replay.step(|_| ()) {
+            Ok(Step::Input(_)) => {}
+            Ok(Step::Checkpoint) => return Verdict::Same,
+            Err(ReplayError::Diverged { .. }) => return Verdict::Diverged,
+            Ok(Step::End) | Err(_) => return Verdict::Unchecked,
+        }
+    }
+}
+
+const RERUN: &str = "These events are those of a rerun, and the member may have had others; --kind event shows \
+                     those in its journal";
 const UNCHECKED: &str = "warning: no checkpoint vouches for this state, so the member may have had another";
 
 pub(super) fn damage_text(replay: &Replay<'_>, error: &ReplayError) -> Failure {
