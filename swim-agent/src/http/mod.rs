@@ -42,7 +42,8 @@ impl<'a> Page<'a> {
         Some(match path {
             "/" => Self::Home,
             "/page.css" => Self::Style,
-            "/page.js" => Self::Script(include_str!("page/page.js")),
+            "/page.js" => Self::Script(SCRIPT),
+            // The page of 0.1.6 loaded these two on their own.
             "/text.js" => Self::Script(include_str!("page/text.js")),
             "/timeline.js" => Self::Script(include_str!("page/timeline.js")),
             "/status" => Self::Status,
@@ -120,6 +121,10 @@ fn members_wanted(request: &Request) -> Result<u64, String> {
         text => text.parse().map_err(|_| format!("{text:?} is not a number of members")),
     }
 }
+
+/// The page's scripts come as one, because a proxy may pass only the paths that 0.1.5 had.
+const SCRIPT: &str =
+    concat!(include_str!("page/text.js"), include_str!("page/timeline.js"), include_str!("page/page.js"));
 
 /// The security policy lets the page load scripts, styles and data only from the agent, images only from `data:` URLs,
 /// and nothing else, such as fonts. It also forbids scripts and styles that are written into the page itself, because a
@@ -318,9 +323,7 @@ mod tests {
     fn the_page_needs_nobody_else() {
         let html = include_str!("page/index.html");
         let css = include_str!("page/page.css");
-        let script =
-            concat!(include_str!("page/text.js"), include_str!("page/timeline.js"), include_str!("page/page.js"));
-        for text in [html, css, script] {
+        for text in [html, css, SCRIPT] {
             for foreign in ["https:", "src=\"/", "href=\"/", "url(", "@import", "import "] {
                 assert!(!text.contains(foreign), "{foreign}");
             }
@@ -328,7 +331,7 @@ mod tests {
         assert!(!html.contains("<style") && !html.contains("style=") && !html.contains("onclick"));
         assert_eq!(html.matches("<script").count(), html.matches("<script src=").count());
         for markup in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval(", "setAttribute"] {
-            assert!(!script.contains(markup), "{markup}");
+            assert!(!SCRIPT.contains(markup), "{markup}");
         }
     }
 }

@@ -1,7 +1,10 @@
 //! Opens the agent's web page, which lists the members, in Chromium.
 
-use std::fs;
+use core::net::SocketAddr;
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
+use std::{fs, thread};
 
 use crate::harness::{Agent, Kind, Peer as _, secs, wait_until};
 
@@ -33,11 +36,40 @@ fn a_failure_has_a_lane_and_a_quoted_command() {
     wait_for_page(&a, &["This agent doubts its list", "1 member has changed", "<i class=\"failed\" ", command]);
 }
 
-/// Waits until the agent's page has all these pieces of HTML.
+#[test]
+#[ignore = "needs chromium"]
+fn members_are_listed_behind_a_proxy_that_passes_only_the_paths_of_0_1_5() {
+    let a = Agent::start(Kind::Swim, "a", &["-metrics-addr={ip}:9100"]);
+    let (agent, proxy) = (SocketAddr::new(a.bind().ip(), 9100), TcpListener::bind((a.bind().ip(), 0)).unwrap());
+    let address = proxy.local_addr().unwrap();
+    thread::spawn(move || {
+        for client in proxy.incoming().take(1000).flatten() {
+            thread::spawn(move || pass_on(&client, agent, &["/", "/page.css", "/page.js", "/members"]));
+        }
+    });
+    wait_for_page_at(address, &["<td class=\"name\">a</td>", "1 alive", "/status does not answer"]);
+}
+
+/// Passes one request on to the agent if it is for one of these `paths`.
+fn pass_on(mut client: &TcpStream, agent: SocketAddr, paths: &[&str]) -> io::Result<()> {
+    let head = Vec::from_iter(BufReader::new(client).lines().map_while(Result::ok).take_while(|line| !line.is_empty()));
+    let Some(path) = head.first().and_then(|line| line.split(' ').nth(1)).filter(|path| paths.contains(path)) else {
+        return client.write_all(b"HTTP/1.0 403 Forbidden\r\n\r\n");
+    };
+    let mut agent = TcpStream::connect(agent)?;
+    write!(agent, "GET {path} HTTP/1.0\r\n\r\n")?;
+    io::copy(&mut agent, &mut client).map(drop)
+}
+
 fn wait_for_page(agent: &Agent, pieces: &[&str]) {
-    let ip = agent.bind().ip();
+    wait_for_page_at(SocketAddr::new(agent.bind().ip(), 9100), pieces);
+}
+
+/// Waits until the page has all these pieces of HTML.
+fn wait_for_page_at(address: SocketAddr, pieces: &[&str]) {
+    let ip = address.ip();
     let profile = std::env::temp_dir().join(format!("swim-interop-browser-{}-{ip}", std::process::id()));
-    let address = format!("http://{ip}:9100/");
+    let address = format!("http://{address}/");
     wait_until("the page has all pieces", secs(60), || {
         let _ = fs::remove_dir_all(&profile);
         let printed = Command::new("chromium")

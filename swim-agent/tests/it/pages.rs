@@ -116,6 +116,7 @@ fn the_page_is_there() {
     let page = ask(address, "GET / HTTP/1.1\r\nHost: a\r\n\r\n");
     let (head, html) = page.split_once("\r\n\r\n").unwrap();
     assert!(head.contains("\r\nContent-Security-Policy: default-src 'none'; "), "{head}");
+    assert_eq!(html.matches("<script").count(), 1, "a proxy may pass only the paths of 0.1.5");
     for link in ["page.js", "page.css"] {
         assert!(html.contains(&format!("=\"{link}\"")), "{html}");
         assert!(
@@ -153,6 +154,21 @@ fn an_agent_that_may_be_cut_off_gives_no_targets_unless_it_was_one_of_a_pair() {
         assert!(answer.starts_with(status), "{answer}");
         assert_eq!(get(address, "/targets?status=failed").as_array().unwrap().len(), names.len());
     }
+}
+
+#[test]
+fn an_agent_that_has_heard_its_last_partner_leave_is_not_cut_off() {
+    let a = Agent::start("a", &["-metrics-addr=127.0.0.1:0"]);
+    let [b, c, last] = ["b", "c", "d"].map(|name| Agent::start(name, &["-join", &a.bind.to_string()]));
+    a.members_until(|members| members.matches("alive").count() == 4);
+    drop((b, c));
+    get_until(a.banner("Metrics"), "/status", |status| {
+        status["timeline"]["members"].to_string().matches("failed").count() == 2
+    });
+    last.swim("leave", &[]);
+    a.members_until(|members| members.contains("left"));
+    get_until(a.banner("Metrics"), "/status", |status| status["doubt"].is_null());
+    assert_eq!(get(a.banner("Metrics"), "/targets").as_array().unwrap().len(), 1);
 }
 
 #[test]

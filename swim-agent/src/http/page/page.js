@@ -21,7 +21,7 @@ const ENCRYPTIONS = {
 
 const [search, order, notice, table, rows] = ["#search", "#order", "#notice", "table", "tbody"].map(find);
 
-/** The last answer of the agent, and when it came. */
+/** The last answer of the agent, and when it came. Its `status` is null if only the members have arrived. */
 let list = null;
 let listed = 0;
 /** Why the last request failed. Empty if it did not. */
@@ -119,13 +119,14 @@ function showElections() {
     setText(fault, printable(problem ?? ""));
   };
   const create = () => make("li", "", make("b"), make("p"), make("p", "bad"));
-  setChildren(find("#elections"), list.status.elections, create, fill);
+  setChildren(find("#elections"), list.status?.elections ?? [], create, fill);
 }
 
 /** Why the whole page may be wrong. Usually empty. */
 function warning(isOld) {
   if (list === null) return failure;
   if (isOld) return `No answer since ${clock.format(listed)}, so this list may be out of date. ${failure}`;
+  if (list.status === null) return "/status does not answer, so the page shows only the list. A proxy may block it.";
   const { doubt } = list.status;
   return doubt === null ? "" : `This agent doubts its list, because ${printable(doubt.replace(/\s+/g, " "))}.`;
 }
@@ -146,12 +147,14 @@ function show() {
   setText(find("#banner"), warning(isOld));
   setText(notice, remark(shown));
   if (list === null) return;
-  const { version, wire, encryption, timeline } = list.status;
   setText(find("#source"), `As seen by ${printable(list.agent)} at ${clock.format(listed)}`);
-  setText(find("#agent"), `swim ${version} · ${WIRES[wire]} · ${ENCRYPTIONS[encryption]}`);
   find("#tools").hidden = false;
   table.hidden = shown.length === 0;
   setChildren(rows, shown.slice(0, ROWS_MAX), makeRow, fillRow);
+  find("#timeline").hidden = list.status === null;
+  if (list.status === null) return;
+  const { version, wire, encryption, timeline } = list.status;
+  setText(find("#agent"), `swim ${version} · ${WIRES[wire]} · ${ENCRYPTIONS[encryption]}`);
   // A member that the agent has forgotten keeps its lane, but no filter can be applied to it.
   const found = new Set(shown.map((member) => member.name));
   showTimeline(timeline, listed, (change) => found.has(change.name) || (filters.length === 0 && isSought(change)));
@@ -171,9 +174,12 @@ async function read() {
   }, OLD_AFTER);
   try {
     // The parameters of this page are those of the list, so `/?tag=role=web` shows only web servers.
-    const [{ agent, members }, status] = await Promise.all([get(`members${location.search}`), get("status")]);
+    const [{ agent, members }, status] = await Promise.all([
+      get(`members${location.search}`),
+      get("status").catch(() => null),
+    ]);
     members.forEach((member) => (member.shown = statusOf(member)));
-    const spells = new Map(status.timeline.members.map((spell) => [spell.name, spell]));
+    const spells = new Map(status?.timeline.members.map((spell) => [spell.name, spell]));
     list = { agent, members, status, spells };
     listed = Date.now();
     failure = "";

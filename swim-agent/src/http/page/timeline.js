@@ -75,7 +75,6 @@ function showTimeline(timeline, now, isWanted) {
   if (isThin) sentences.push("Point at a lane, or search, to see names.");
   setText(find("#changed"), sentences.join(" "));
 
-  find("#timeline").hidden = false;
   const chart = find("#chart");
   chart.hidden = lanes.length === 0;
   chart.classList.toggle("thin", isThin);
