@@ -68,8 +68,8 @@ fn ask(parsed: &Parsed) -> Result<ExitCode, Failure> {
     if lead.leader.is_none() {
         repeat(&text);
     }
-    // The warning must not get into `token=$(swim leader cron 2>&1)`.
-    let is_captured = code == 0 && outputs_are_one() && !io::stdout().is_terminal();
+    // The warning must not get into `token=$(swim leader cron 2>&1)`, nor into the document, which has it too.
+    let is_captured = (code == 0 || json) && outputs_are_one() && !io::stdout().is_terminal();
     if let Some(problem) = &lead.problem
         && !is_captured
     {

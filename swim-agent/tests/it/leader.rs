@@ -85,6 +85,10 @@ fn too_many_participants_are_reported_and_still_elect() {
         let mut on_one_pipe = Running::start(&["leader", &format!("-rpc-addr={}", agent.rpc), "cron"]);
         let leads = on_one_pipe.ended() == Some(0);
         assert_eq!(on_one_pipe.output.trim().parse::<u64>().is_ok(), leads, "{}", on_one_pipe.output);
+
+        let mut as_json = Running::start(&["leader", &format!("-rpc-addr={}", agent.rpc), "-format=json", "cron"]);
+        as_json.ended();
+        assert!(serde_json::from_str::<serde_json::Value>(&as_json.output).is_ok(), "{}", as_json.output);
     }
 }
 
