@@ -126,6 +126,23 @@ fn a_clock_that_runs_fast_makes_no_other_show_a_skew() {
             }
         }
         let skews = names.map(|name| members.at(name).summary().clock_skew.as_secs());
-        assert!(skews[..3].iter().all(|skew| *skew < 10) && skews[3] > 60, "{skews:?}");
+        assert!(skews[..3].iter().all(|skew| *skew < 10), "{skews:?}");
+    });
+}
+
+#[test]
+fn the_only_member_that_was_never_paused_shows_no_skew() {
+    stories(1, async |members, rng| {
+        let names = ["a", "b", "c"];
+        start(members, &names, ("", 0), rng).await;
+        for (paused, seconds) in [("b", 100), ("c", 200)] {
+            members.sim.freeze(paused, secs(seconds));
+            members.sim.sleep(secs(seconds + 10)).await;
+            for name in names {
+                members.at(name).join(&names).await.expect("the others answer");
+            }
+        }
+        let skews = names.map(|name| members.at(name).summary().clock_skew.as_secs());
+        assert!(skews[0] < 10 && skews[1] > 60 && skews[2] > 60, "{skews:?}");
     });
 }

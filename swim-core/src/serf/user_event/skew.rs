@@ -12,16 +12,16 @@ use crate::log::log;
 #[derive(Debug, Default)]
 pub(super) struct Skew {
     /// The clocks of the members that we have heard last, as they would be if we had lost no time.
-    peers: Vec<(MemberId, Micros)>,
+    peers: Vec<(MemberId, [Micros; 2])>,
     has_warned: bool,
 }
 
 impl Skew {
-    /// Notes the `origin` of a member's time of day, and warns if ours has become wrong.
-    pub(super) fn note(&mut self, cx: &mut Cx<'_>, clock: &Clock, member: MemberId, origin: Micros) {
+    /// Notes the possible `origins` of a member's time of day, and warns if ours has become wrong.
+    pub(super) fn note(&mut self, cx: &mut Cx<'_>, clock: &Clock, member: MemberId, origins: [Micros; 2]) {
         self.peers.retain(|(peer, _)| *peer != member);
         self.peers.truncate(PEERS_MAX - 1);
-        self.peers.insert(0, (member, origin - clock.lost()));
+        self.peers.insert(0, (member, origins.map(|origin| origin - clock.lost())));
         let skew = self.get(clock);
         if skew > WARNED_ABOVE && !self.has_warned {
             log!(cx, WARN, "clock_differs", member = cx.roster.slot(member).name, seconds = skew.as_secs());
@@ -33,7 +33,8 @@ impl Skew {
     /// cluster time stands in for a second member. It may come from the same host, so the warning names that.
     pub(super) fn get(&self, clock: &Clock) -> Duration {
         let second = (self.peers.len() == 1).then(|| clock.cluster_time());
-        let others = self.peers.iter().map(|(_, origin)| origin + clock.lost()).chain(second);
+        let others =
+            self.peers.iter().flat_map(|(_, origins)| origins).map(|origin| origin + clock.lost()).chain(second);
         let micros = others.map(|other| other.abs_diff(clock.time_of_day())).min().unwrap_or(0);
         Duration::from_secs(micros / 1_000_000)
     }
