@@ -157,6 +157,7 @@ impl Plan {
     /// separate from `new` because Serf reports errors in these settings only after it has announced that it starts.
     pub(crate) fn complete(&mut self) -> Result<(), String> {
         let Self { options, settings, .. } = self;
+        warn_of_oddities(settings);
         read_files(options, settings).map_err(|error| format!("Failed to setup the Serf agent: {error}"))?;
         let failed = |error: &str| format!("Failed to start the Serf agent: Error creating Serf: {error}");
         if settings.validate_node_names
@@ -170,6 +171,12 @@ impl Plan {
                 .map_err(|_| failed("Failed to create memberlist: key size must be 16, 24 or 32 bytes"))?;
             options.config.wire.keyring.add(key).map_err(|error| failed(&error.to_string()))?;
         }
+        if !settings.encrypt_file.is_empty() {
+            if !settings.encrypt_key.is_empty() || !settings.keyring_file.is_empty() {
+                return Err("-encrypt-file excludes -encrypt and -keyring-file: give the key in one way".to_owned());
+            }
+            options.config.wire.keyring.add(key::read(&settings.encrypt_file)?).map_err(|e| failed(&e.to_string()))?;
+        }
         if tls::is_on(settings) && wire_format::has_short_key(&options.config) {
             return Err(SHORT_KEY_WITHOUT_UDP.replace("-transport=tcp", "TLS"));
         }
@@ -182,6 +189,10 @@ impl Plan {
         }
         Ok(())
     }
+}
+
+pub(super) fn warn_of_oddities(settings: &Settings) {
+    settings.warnings().for_each(|warning| warn!(target: "agent", "{warning}"));
 }
 
 /// Tries to write a file beside the keyring.
@@ -532,7 +543,7 @@ mod tests {
     fn limits_of_the_network() {
         let configured = |file: &str| {
             let (mut options, mut settings) = (Options::lan("a", "127.0.0.1:0".parse().unwrap()), Settings::defaults());
-            settings.merge(config::file::decode(file.as_bytes()).unwrap());
+            settings.merge(config::file::decode(file.as_bytes(), "a.json".as_ref()).unwrap());
             configure(&mut options, &settings)?;
             let config = options.config;
             Ok::<_, String>((config.wire.datagram_len_max, config.swim.members_max, config.swim.allowed_networks))

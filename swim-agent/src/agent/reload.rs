@@ -81,6 +81,7 @@ impl Running<'_> {
             }
         };
         plan::correct(&mut fresh, |warning| console.say(warning));
+        plan::warn_of_oddities(&fresh);
         handlers.replace(list, agent.cluster.members());
         match Level::from_name(&fresh.log_level) {
             Ok(level) => log.set_level(level),

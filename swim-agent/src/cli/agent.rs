@@ -7,6 +7,7 @@ use crate::agent::run;
 use crate::cli::{Command, Failure};
 use crate::config::duration::parse_duration;
 use crate::config::flags::Parsed;
+use crate::config::oddity::Oddity;
 use crate::config::table::{FLAGS, Field, SETTINGS};
 use crate::config::{Settings, parse_tag};
 
@@ -22,7 +23,11 @@ Runs an agent, one member of a cluster, until it is stopped.",
 };
 
 fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
-    Ok(run::run(&launch(parsed)?))
+    let mut launch = launch(parsed)?;
+    if !parsed.rest.is_empty() {
+        launch.flags.oddities.push(Oddity::Arguments);
+    }
+    Ok(run::run(&launch))
 }
 
 pub(super) fn launch(parsed: &Parsed) -> Result<Launch, Failure> {
@@ -35,9 +40,12 @@ pub(super) fn launch(parsed: &Parsed) -> Result<Launch, Failure> {
 
 fn settings(parsed: &Parsed) -> Result<Settings, String> {
     let mut settings = Settings::default();
-    for (flag, field) in SETTINGS.iter().filter_map(|setting| Some((setting.flag?, setting.field))) {
+    for (flag, setting) in SETTINGS.iter().filter_map(|setting| Some((setting.flag?, setting))) {
         let Some(text) = parsed.text(flag) else { continue };
-        match field(&mut settings) {
+        if text.is_empty() && setting.turns_on_encryption() {
+            settings.oddities.push(Oddity::Unsecured(format!("-{flag}")));
+        }
+        match (setting.field)(&mut settings) {
             Field::Text(field) | Field::Secret(field) => text.clone_into(field),
             Field::Flag(field) | Field::Not(field) => *field = parsed.is_on(flag),
             Field::OnFlag(field) => *field = parsed.choice(flag),

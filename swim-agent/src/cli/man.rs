@@ -1,10 +1,13 @@
 //! The command `man`, which prints the manual page. The page is generated from the same tables as the help texts.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use crate::VERSION;
 use crate::cli::{COMMANDS, Command, say};
+use crate::config::Settings;
 use crate::config::flags::Flag;
+use crate::config::table::{Field, SETTINGS, Setting};
 use crate::program;
 
 pub(crate) const COMMAND: Command = Command {
@@ -45,6 +48,11 @@ fn page(program: &str) -> String {
         for flag in command.flags.unwrap_or_default() {
             page.flag(flag);
         }
+    }
+    page.request(".SH CONFIGURATION");
+    page.paragraphs(CONFIGURATION);
+    for setting in BTreeMap::from_iter(SETTINGS.iter().map(|setting| (setting.key, setting))).into_values() {
+        page.setting(setting);
     }
     for (heading, entries) in LISTS {
         page.request(&format!(".SH {heading}"));
@@ -100,6 +108,23 @@ impl Page {
         self.0 += &format!("\\fB\\-{}\\fR{}\n", escaped(flag.name), escaped(flag.hint));
         self.text(flag.help);
     }
+
+    fn setting(&mut self, setting: &Setting) {
+        let kind = match (setting.field)(&mut Settings::default()) {
+            Field::Text(_) | Field::Secret(_) => "string",
+            Field::Flag(_) | Field::Not(_) | Field::OnFlag(_) => "true or false",
+            Field::Number(_) => "number",
+            Field::Duration(_) | Field::Interval(_) => "duration",
+            Field::Texts(_) => "list of strings",
+            Field::Tags(_) => "object",
+        };
+        self.request(".TP");
+        self.0 += &format!("\\fB{}\\fR ({kind})\n", escaped(setting.key));
+        if let Some(flag) = setting.flag {
+            self.text(&format!("See the flag -{flag}."));
+        }
+        self.text(setting.doc.replace('`', "").trim());
+    }
 }
 
 /// Escapes backslashes and hyphens. troff would print an unescaped hyphen as a character that shells do not accept.
@@ -113,6 +138,13 @@ passes on events and queries. The command agent runs an agent; the other command
 
 Flags come between the command and its arguments. They can be written with one dash or two, and the value can follow an
 equals sign or a space. Boolean flags take a value only after an equals sign.";
+
+const CONFIGURATION: &str = "\
+The agent reads JSON objects from the files of -config-file, and from all files called *.json in -config-dir, which is
+/etc/swim for the service. Flags override files, and later files earlier ones; lists are joined. A duration is a string
+such as \"30s\". A key with a dot stands in an object, as in {\"mdns\": {\"interface\": \"eth0\"}}.
+
+Example:  {\"retry_join\": [\"10.0.0.8\"], \"keyring_file\": \"/var/lib/swim/keyring\"}";
 
 /// The last sections of the manual page, with their entries.
 const LISTS: [(&str, &[(&str, &str)]); 3] = [
@@ -165,6 +197,14 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn has_every_key_with_its_type() {
+        let page = page("swim");
+        assert!(SETTINGS.iter().all(|setting| page.contains(&format!("\n\\fB{}\\fR (", setting.key))));
+        assert!(page.contains("\\fBretry_join\\fR (list of strings)\nSee the flag \\-retry\\-join.\n"));
+        assert!(page.contains("\\fBleave_on_terminate\\fR (true or false)\nLeave gracefully on SIGTERM.\n"));
     }
 
     #[test]

@@ -19,7 +19,7 @@ certificates as a start would. Each path is read like -config-dir. It warns of
 paths, addresses and seeds that would not work on this host. It opens no port,
 takes no lock and writes no file, so it can run beside the agent.
 
-Example:  validate -config-dir=/etc/swim",
+Example:  validate /etc/swim",
     flags: Some(FLAGS),
     prefix: "==> ",
     run,
@@ -29,9 +29,6 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let mut launch = launch(parsed)?;
     // An agent starts with `-rejoin true -node=a`, although it ignores the last two words.
     let paths = Vec::from_iter(parsed.rest.iter().take_while(|word| is_path(word)).map(PathBuf::from));
-    if !paths.is_empty() {
-        warn("the arguments are read as settings, but 'swim agent' ignores arguments. Give it -config-dir=PATH.");
-    }
     if let Some(word) = parsed.rest.get(paths.len()) {
         // The value may be a key.
         let name = word.split('=').next().unwrap_or_default();

@@ -1,5 +1,6 @@
 //! Configuration files, which are JSON objects. Their keys are case-insensitive.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize as _;
@@ -7,6 +8,7 @@ use serde_json::Value;
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::config::duration::parse_duration;
+use crate::config::oddity::{Oddity, RepeatedKeys};
 use crate::config::table::{Field, SETTINGS};
 use crate::config::{Settings, json};
 use crate::io_text::io_text;
@@ -20,7 +22,7 @@ pub(crate) fn read(path: &Path) -> Result<Settings, String> {
         let shown = path.display();
         // Wipe the contents from memory after use, because they may include encryption keys.
         let bytes = whole_file::read_or_pipe(&path).map(Zeroizing::new).map_err(|error| unreadable(&path, &error))?;
-        settings.merge(decode(&bytes).map_err(|error| format!("Error decoding '{shown}': {error}"))?);
+        settings.merge(decode(&bytes, &path).map_err(|error| format!("Error decoding '{shown}': {error}"))?);
     }
     Ok(settings)
 }
@@ -59,7 +61,8 @@ fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
 /// Maximum number of configuration files in one directory.
 const FILES_MAX: usize = 4096;
 
-pub(crate) fn decode(bytes: &[u8]) -> Result<Settings, String> {
+/// Decodes the contents of the file at `path`.
+pub(crate) fn decode(bytes: &[u8], path: &Path) -> Result<Settings, String> {
     let text = json::decode(bytes)?;
     // As in Serf, whatever follows the first JSON value in the file is ignored.
     let value = Value::deserialize(&mut serde_json::Deserializer::from_str(&text)).map_err(|error| {
@@ -76,7 +79,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Settings, String> {
         return Ok(Settings::default());
     }
     let Value::Object(mut entries) = value else { return Err(format!("expected an object, got {}", go_type(&value))) };
-    let mut settings = Settings::default();
+    let mut settings = Settings { oddities: oddities(&text, &entries, path), ..Settings::default() };
     let mut faults = Vec::new();
     let applied = apply_all("", &entries, &mut settings, &mut faults);
     for (name, value) in &mut entries {
@@ -93,6 +96,28 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Settings, String> {
     faults.sort();
     let list: Vec<_> = faults.iter().map(|fault| format!("* {fault}")).collect();
     Err(format!("{} error(s) decoding:\n\n{}", faults.len(), list.join("\n")))
+}
+
+/// Finds likely mistakes in the `text` of a file, whose first value is the object with these `entries`.
+fn oddities(text: &str, entries: &serde_json::Map<String, Value>, path: &Path) -> Vec<Oddity> {
+    let mut found = Vec::new();
+    let mut deserializer = serde_json::Deserializer::from_str(text);
+    let RepeatedKeys(mut repeated) = RepeatedKeys::deserialize(&mut deserializer).unwrap_or_default();
+    if deserializer.end().is_err() {
+        found.push(Oddity::Trailing(path.to_owned()));
+    }
+
+    let mut seen = BTreeSet::new();
+    for (name, value) in entries {
+        let key = name.to_lowercase();
+        let turns_on_encryption = SETTINGS.iter().any(|setting| setting.key == key && setting.turns_on_encryption());
+        if turns_on_encryption && text_or_null(value) == Some("") {
+            found.push(Oddity::Unsecured(key.clone()));
+        }
+        repeated.extend(seen.replace(key));
+    }
+    found.extend(repeated.into_iter().map(|key| Oddity::Repeated(key, path.to_owned())));
+    found
 }
 
 /// Stores the values of a JSON object, `entries`, in `settings`. `group` is the key whose value is this object,
@@ -234,11 +259,15 @@ mod tests {
 
     use super::*;
 
+    fn decode(bytes: &[u8]) -> Result<Settings, String> {
+        super::decode(bytes, "a.json".as_ref())
+    }
+
     #[test]
     fn every_key() {
         let text = br#"{
             "NODE_NAME": "n", "role": "r", "tags": {"a": "1"}, "bind": "b", "interface": "lo", "advertise": "c",
-            "encrypt_key": "k", "encrypt_verify_incoming": false, "encrypt_verify_outgoing": true,
+            "encrypt_key": "k", "encrypt_file": "kf", "encrypt_verify_incoming": false, "encrypt_verify_outgoing": true,
             "start_join": ["x", "y"], "replay_on_join": true, "retry_join": ["z"],
             "retry_interval": "1m", "retry_max_attempts": 3, "log_level": "debug", "profile": "wan", "wire": "serf",
             "protocol": 4, "rpc_addr": "d", "rpc_auth": "e", "enable_compression": false, "broadcast_timeout": "2s",
@@ -271,6 +300,8 @@ mod tests {
             interface: "lo".into(),
             advertise: "c".into(),
             encrypt_key: "k".to_owned().into(),
+            encrypt_file: "kf".into(),
+            oddities: Vec::new(),
             encrypt_verify_incoming: Some(false),
             encrypt_verify_outgoing: Some(true),
             start_join: vec!["x".into(), "y".into()],
@@ -405,7 +436,8 @@ mod tests {
             ("{\"MsgpackUseNewTimeFormat\": true}",       Settings { new_time_format: true, ..Settings::default() }),
         ];
         for (text, expected) in table {
-            assert_eq!(decode(text.as_bytes()), Ok(expected), "{text}");
+            let settings = decode(text.as_bytes()).map(|settings| Settings { oddities: Vec::new(), ..settings });
+            assert_eq!(settings, Ok(expected), "{text}");
         }
     }
 
@@ -413,8 +445,8 @@ mod tests {
     #[test]
     fn the_deployments_have_every_key() {
         let deployments = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/deployment");
-        let mut found = std::collections::BTreeSet::new();
-        for directory in ["serf", "swim", "kept", "tls"] {
+        let mut found = BTreeSet::new();
+        for directory in ["serf", "swim", "kept", "secret", "tls"] {
             for path in list(&deployments.join(directory)).unwrap() {
                 let file: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
                 found.extend(file.as_object().unwrap().keys().map(|key| key.to_lowercase()));

@@ -1,10 +1,17 @@
 //! Encryption keys as text, encoded in base64.
 
+use std::path::Path;
+
 use base64::DecodeError;
 use base64::Engine;
 use base64::alphabet;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, STANDARD};
+use swim_tokio::swim_core::wire::keyring::Key;
 use zeroize::Zeroizing;
+
+use crate::config::json;
+use crate::io_text::io_text;
+use crate::whole_file;
 
 /// A new random key of 32 bytes, in base64.
 pub(crate) fn generate() -> Result<String, getrandom::Error> {
@@ -34,6 +41,32 @@ pub(crate) fn decode(text: &str) -> Result<Zeroizing<Vec<u8>>, String> {
     })
 }
 
+/// Reads a file that has nothing but a key. The error text is ready to print, and shows nothing of the content.
+pub(crate) fn read(path: &str) -> Result<Key, String> {
+    let bytes = whole_file::read_or_pipe(Path::new(path)).map(Zeroizing::new).map_err(|error| {
+        // A path such as /run/secrets/gossipclusterkeys01 is valid base64 too, but has no padding.
+        if path.ends_with('=') && parse(path.as_bytes()).is_ok() {
+            "-encrypt-file takes the path of a file, and not the key".to_owned()
+        } else {
+            format!("Error reading the key from {path}: {}", io_text(&error))
+        }
+    })?;
+    parse(&bytes).map_err(|fault| format!("Invalid encryption key in {path}: {fault}"))
+}
+
+fn parse(bytes: &[u8]) -> Result<Key, &'static str> {
+    let mut text = json::decode(bytes).map_err(|_| "the file is no text; it needs the output of 'swim keygen'")?;
+    text.retain(|c| !c.is_whitespace());
+    if text.is_empty() {
+        return Err("the file is empty");
+    }
+    if text.starts_with('[') {
+        return Err("the file begins like a keyring; give that to -keyring-file");
+    }
+    let key = decode(&text).map_err(|_| "the file must have one key in base64, without quotes or comments")?;
+    Key::new(&key).map_err(|_| "key size must be 16, 24 or 32 bytes")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -54,6 +87,32 @@ mod tests {
         assert_eq!(decode(padded), Ok(key.clone()));
         assert_eq!(decode("AAAAAAAAAAA\r\nAAAAAAAAAAA==\n"), Ok(key.clone()));
         assert_eq!(decode(" \tAAAAAAAAAAAAAAAAAAAAAA==\u{a0}"), Ok(key));
+    }
+
+    #[test]
+    fn a_file_may_have_white_space_and_a_byte_order_mark() {
+        let expected = Key::new(&[0; 16]).unwrap();
+        let utf16 = Vec::from_iter("\u{feff}AAAAAAAAAAAAAAAAAAAAAA==\r\n".encode_utf16().flat_map(u16::to_le_bytes));
+        for bytes in ["\u{feff} AAAAAAAAAAA \r\n\tAAAAAAAAAAA==\n\n".as_bytes(), &utf16] {
+            assert_eq!(parse(bytes), Ok(expected.clone()));
+        }
+    }
+
+    #[test]
+    fn any_other_file_is_refused() {
+        #[rustfmt::skip]
+        let table: [(&[u8], &str); 7] = [
+            (b"",                                                   "empty"),
+            (b"\xef\xbb\xbf \n",                                    "empty"),
+            (&[0x99; 32],                                           "no text"),
+            (b"[\"AAAAAAAAAAAAAAAAAAAAAA==\"]",                     "-keyring-file"),
+            (b"\"AAAAAAAAAAAAAAAAAAAAAA==\"",                       "without quotes"),
+            (b"AAAAAAAAAAAAAAAAAAAAAA==\nAAAAAAAAAAAAAAAAAAAAAA==", "one key"),
+            (b"AAAA",                                               "key size"),
+        ];
+        for (bytes, expected) in table {
+            assert!(parse(bytes).is_err_and(|fault| fault.contains(expected)), "{bytes:?}");
+        }
     }
 
     #[test]

@@ -1,18 +1,18 @@
 //! Every setting of the agent, once. Its field, default, key in files, flag, help and completion, and the check that
-//! files differ, all follow from its row. So does its line in `docs/reference/settings.md`, to which a doc comment
-//! adds.
+//! files differ, all follow from its row. So do its lines in the manual page and in `docs/reference/settings.md`, to
+//! which a doc comment adds.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
 
 use crate::config::flags::{Flag, Kind};
+use crate::config::oddity::Oddity;
 use crate::config::secret::Secret;
 
 pub(crate) struct Setting {
     /// In lower case. A key inside an object is written `object.key`.
     pub(crate) key: &'static str,
     pub(crate) flag: Option<&'static str>,
-    #[cfg(test)]
     pub(crate) doc: &'static str,
     pub(crate) meaning: Option<Meaning>,
     pub(crate) field: fn(&mut Settings) -> Field<'_>,
@@ -71,6 +71,8 @@ macro_rules! settings {
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
         pub(crate) struct Settings {
             $(pub(crate) $field: settings!(@type $kind),)*
+            /// What was found in the sources besides the settings.
+            pub(crate) oddities: Vec<Oddity>,
         }
 
         impl Settings {
@@ -82,7 +84,6 @@ macro_rules! settings {
         pub(crate) const SETTINGS: &[Setting] = &[$(Setting {
             key: settings!(@first $($key,)? stringify!($field)),
             flag: settings!(@first $(Some($flag),)? None),
-            #[cfg(test)]
             doc: concat!($($doc),*),
             meaning: settings!(@first $(Some({ use Meaning::*; $meaning }),)? None),
             field: |settings| Field::$kind(&mut settings.$field),
@@ -118,6 +119,8 @@ settings! {
     elections: Texts, flag "election" "=name:size"
         "Take part in this election, among so many members. May be given several\ntimes.";
     encrypt_key: Secret, flag "encrypt" "=key" "Key that encrypts the cluster's traffic; see keygen.";
+    /// White space is ignored. The file is never written, so it does not follow a rotation. Excludes `-encrypt`.
+    encrypt_file: Text, is Read, flag "encrypt-file" "=path" "File with nothing but the key, in place of -encrypt.";
     encrypt_verify_incoming: OnFlag, flag "encrypt-verify-incoming" ""
         "With =false, also accept unencrypted packets. Set this while a running\ncluster gets its key.";
     /// `-encrypt-verify-incoming` must then be false, too.

@@ -9,8 +9,7 @@ use swim_tokio::swim_core::{Instant, Network, Node};
 
 use crate::agent::plan::{configure, correct};
 use crate::config::duration::parse_duration;
-use crate::config::file::decode;
-use crate::config::{Settings, key, parse_tag};
+use crate::config::{Settings, file, key, parse_tag};
 use crate::events::filter::Filter;
 use crate::events::handlers::Handler;
 use crate::log::{Format, Level};
@@ -48,6 +47,13 @@ pub fn config(bytes: &[u8]) {
     }
     correct(&mut once, |_| ());
     start(&once);
+}
+
+/// Leaves out the oddities, which depend on how the settings are written.
+fn decode(bytes: &[u8]) -> Result<Settings, String> {
+    let settings = file::decode(bytes, "fuzzed.json".as_ref())?;
+    assert!(settings.warnings().all(|warning| !warning.contains(char::is_control)), "warnings are plain text");
+    Ok(Settings { oddities: Vec::new(), ..settings })
 }
 
 /// Checks that a node accepts the settings if they pass the agent's checks.

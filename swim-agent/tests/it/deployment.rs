@@ -63,6 +63,13 @@ fn a_directory_of_ours() {
     assert_eq!(agent.swim("members", &["-rpc-auth=sekret"]).code, Some(0));
 }
 
+#[test]
+fn a_directory_with_the_key_in_a_file_of_its_own() {
+    let directory = copy("secret");
+    let agent = Agent::start_in(directory.path(), &["-config-dir=."]);
+    assert!(agent.swim("info", &[]).stdout.contains("encrypted = true"));
+}
+
 /// The agent starts with a configuration directory that has the keys `tags_file` and `encrypt_key`. They cannot be
 /// combined with `tags` and `keyring_file`, which the other directories have.
 #[test]

@@ -34,6 +34,8 @@ mod joining;
 #[cfg(unix)]
 mod json;
 #[cfg(unix)]
+#[cfg(unix)]
+mod key_file;
 mod leader;
 mod life;
 #[cfg(target_os = "linux")]

@@ -51,7 +51,7 @@ fn arguments_are_read_as_settings() {
         assert!(said.code == Some(0) && said.stderr.contains(warning), "{said:?}");
     };
     passes_with(&[path], "no file called *.json");
-    passes_with(&[&directory.write("good.json", "{}")], "'swim agent' ignores arguments");
+    assert_eq!(swim(&["validate", "-bind=127.0.0.1", &directory.write("good.json", "{}")]).stderr, "");
     passes_with(&[path, "-node=a"], "'-node' and all that follows is ignored");
     passes_with(&["-replay", "true"], "'true' and all that follows is ignored");
     passes_with(&["-tag", "a=b", "c=/d"], "'c' and all that follows is ignored");
@@ -59,7 +59,7 @@ fn arguments_are_read_as_settings() {
     assert_eq!(swim(&["validate", &format!("{path}/typo")]).code, Some(1));
     directory.write("bad.json", "{");
     assert_eq!(swim(&["validate", path]).code, Some(1));
-    Agent::start("a", &[path]);
+    Agent::start("a", &[path]).wait_for("The first word that is no flag");
 }
 
 #[cfg(unix)]
