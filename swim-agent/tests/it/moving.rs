@@ -207,6 +207,65 @@ if grep 'no longer uses' m2.log; then exit 1; fi"#,
 
 #[test]
 #[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+fn agents_on_ipv4_whose_seeds_are_on_ipv6_name_the_setting() {
+    on_two_hosts(
+        r"
+for n in 1 2; do
+    ip -n h$n address add fd00::$n/64 dev overlay nodad
+    agent $n -retry-join=[fd00::1]:7946
+done
+until_said m2 'only IPv6 addresses.*-advertise'",
+    );
+}
+
+/// Each host runs two agents, which reach each other in the host's own network.
+#[test]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+fn two_sites_that_share_only_the_overlay_name_the_setting() {
+    on_two_hosts(
+        r#"
+for n in 1 2; do
+    ip -n h$n address flush dev eth0
+    ip -n h$n address add 192.168.$n.1/24 dev eth0
+    ip -n h$n route add default via 192.168.$n.254
+    nsenter --net=/run/netns/h$n "$swim" agent -node=n$n -bind=0.0.0.0:8000 -advertise=192.168.$n.1:8000 \
+        -rpc-addr="unix:$PWD/n$n" >n$n.log 2>&1 &
+    until [ -S n$n ]; do sleep 0.1; done
+    agent $n -retry-join=10.0.1.1
+    "$swim" join -rpc-addr="unix:$PWD/n$n" 192.168.$n.1:7946
+done
+for n in 1 2; do until_said m$n "without ever answering.*192.168.$n.1.*-advertise"; done"#,
+    );
+}
+
+#[test]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+fn crashes_in_a_cluster_on_two_networks_raise_no_doubt_of_the_address() {
+    on_two_hosts(
+        r#"
+ip link add lan netns h1 type veth peer name lan netns h2
+for n in 1 2; do
+    ip -n h$n address add 10.0.0.$n/24 dev lan
+    ip -n h$n link set lan up
+    ip -n h$n route replace default via 10.0.0.254
+done
+agent 1 -retry-join=10.0.1.1
+nsenter --net=/run/netns/h2 "$swim" agent -node=n2 -bind=0.0.0.0:8000 -rpc-addr="unix:$PWD/n2" \
+    -retry-join=10.0.1.1:7946 >n2.log 2>&1 &
+first=$!
+agent 2 -retry-join=10.0.1.1
+for name in m2 n2; do
+    until "$swim" rtt -rpc-addr="unix:$PWD/m1" $name >/dev/null; do sleep 0.1; done
+done
+kill -9 $first $!
+until_counted m1 failed 2
+sleep 5
+if grep -e -advertise m1.log; then exit 1; fi"#,
+    );
+}
+
+#[test]
+#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
 fn hosts_find_the_overlay_by_trial_and_remember_it() {
     for transport in ["udp", "tcp"] {
         on_two_hosts(&format!(

@@ -9,7 +9,7 @@ use event_listener::Event as Signal;
 use swim_core::{Codec, Instant, Node, Status};
 use tracing::{info, warn};
 
-use crate::net::address::{Choice, Facts, Problem, Reason, Trial, is_private, is_reachable};
+use crate::net::address::{Census, Choice, Facts, Problem, Reason, Split, Trial, Wanted, is_private, is_reachable};
 use crate::runtime::dial::Source;
 use crate::runtime::sockets::{bridges_and_down, default_route, route_source};
 use crate::sync::lock::lock;
@@ -42,6 +42,10 @@ struct State {
     acks: u64,
     /// See [`Facts::is_masqueraded`].
     masqueraded: Option<IpAddr>,
+    split: Split,
+    /// Each of these warnings is given once.
+    has_warned_of_ipv6: bool,
+    has_warned_of_network: bool,
 }
 
 /// The facts of a `host` that wants to reach these `peers`, and whose member advertises `present`.
@@ -79,6 +83,9 @@ impl Address {
             has_fallen_back: false,
             acks: 0,
             masqueraded: None,
+            split: Split::default(),
+            has_warned_of_ipv6: false,
+            has_warned_of_network: false,
         };
         Self { state: Mutex::new(state), questioned: Signal::new() }
     }
@@ -124,7 +131,10 @@ impl Address {
             if !state.contacts.contains(&(peer, local)) {
                 state.contacts.truncate(PEERS_MAX - 1);
                 state.contacts.push_front((peer, local));
-                is_news |= local != state.choice.address.ip();
+                if local != state.choice.address.ip() {
+                    is_news = true;
+                    state.split.note_new_peer(local);
+                }
             }
         }
         drop(state);
@@ -165,14 +175,48 @@ impl Address {
         }
         state.problem = problem;
         state.is_open = choice.is_free() && has_several(&facts.host);
+        if problem.is_none() {
+            state.warn_of_ipv6_seeds(&facts);
+            state.warn_of_other_network(node, &facts);
+        }
         if facts.is_late {
             state.former.clear();
         }
-        (!is_same(choice.address, node.local().address())).then_some(choice.address)
+        (!is_same(state.choice.address, node.local().address())).then_some(state.choice.address)
     }
 }
 
 impl State {
+    /// Seeds that have our settings do not listen at their addresses either. But they may just be down, so this is no
+    /// [`Problem`].
+    fn warn_of_ipv6_seeds(&mut self, facts: &Facts) {
+        let are_ipv6 = !self.seeds.is_empty() && self.seeds.iter().all(IpAddr::is_ipv6);
+        if are_ipv6 && self.choice.bound.is_ipv4() && facts.is_late && facts.is_alone && !self.has_warned_of_ipv6 {
+            self.has_warned_of_ipv6 = true;
+            warn!(
+                target: "swim_driver::address", address = %self.choice.address, setting = %"`advertise`",
+                "the seeds have only IPv6 addresses, but this member listens only on IPv4; if the members should use \
+                 IPv6, let all advertise that network"
+            );
+        }
+    }
+
+    /// A member keeps its first address if any other reaches it there, so two sites can each keep their own network.
+    fn warn_of_other_network(&mut self, node: &Node, facts: &Facts) {
+        if self.has_warned_of_network || self.choice.wanted != Wanted::Any {
+            return;
+        }
+        let Some(source) = self.split.look(facts.now, || census(node)) else { return };
+        if source != self.choice.address.ip() && !facts.bridges.contains(&source) {
+            self.has_warned_of_network = true;
+            warn!(
+                target: "swim_driver::address", address = %self.choice.address, %source, setting = %"`advertise`",
+                "several members have failed without ever answering, and seeds or joiners are reached from another \
+                 address; if the members share only the network of that source, let all advertise it"
+            );
+        }
+    }
+
     /// Adds the facts about the member to those about its host.
     fn complete(&mut self, node: &Node, now: Instant, facts: Facts) -> Facts {
         let is_alone = node.members().filter(|member| member.status() == Status::Alive).nth(1).is_none();
@@ -206,6 +250,17 @@ impl State {
             is_on_serfs_wire,
             ..facts
         }
+    }
+}
+
+fn census(node: &Node) -> Census {
+    let summary = node.summary();
+    let failed = node.members().filter(|member| member.status() == Status::Failed);
+    Census {
+        others: summary.members.saturating_sub(summary.left + 1),
+        // An answer would have brought a coordinate.
+        unreached: failed.filter(|member| node.coordinate(member.name().as_bytes()).is_none()).count(),
+        stall_tolerance: node.config().swim.stall_tolerance.unwrap_or_default(),
     }
 }
 
@@ -276,7 +331,6 @@ const TRIAL_PROBES: u32 = 2;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::address::Wanted;
 
     #[test]
     fn an_address_fails_its_trial_only_if_there_are_probes() {

@@ -1,0 +1,84 @@
+//! Notices when the members that a join has brought cannot be reached at their addresses. They all fail within seconds,
+//! and none has ever answered us. A crash concerns one member, or members that have answered before.
+
+use core::net::IpAddr;
+use core::time::Duration;
+
+use swim_core::Instant;
+
+#[derive(Debug, Default)]
+pub(crate) struct Split {
+    /// Our end of the latest connection with a new peer, if that is not our advertised address. Taken by a trial.
+    source: Option<IpAddr>,
+    trial: Option<Trial>,
+}
+
+/// The time after a join in which its members fail if we cannot reach them.
+#[derive(Clone, Copy, Debug)]
+struct Trial {
+    source: IpAddr,
+    began: Instant,
+    unreached: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Census {
+    /// The other members that are alive or have failed.
+    pub(crate) others: usize,
+    /// Those that have failed, and have never answered a probe of ours.
+    pub(crate) unreached: usize,
+    pub(crate) stall_tolerance: Duration,
+}
+
+impl Split {
+    pub(crate) const fn note_new_peer(&mut self, source: IpAddr) {
+        self.source = Some(source);
+    }
+
+    /// Returns our end of the join whose members have failed. The `census` is taken only during a trial.
+    pub(crate) fn look(&mut self, now: Instant, census: impl FnOnce() -> Census) -> Option<IpAddr> {
+        if self.trial.is_none() && self.source.is_none() {
+            return None;
+        }
+        let Census { others, unreached, stall_tolerance } = census();
+        self.trial.take_if(|trial| now - trial.began > stall_tolerance.saturating_add(TRIAL));
+        if self.trial.is_none() {
+            self.trial = self.source.take().map(|source| Trial { source, began: now, unreached });
+        }
+
+        let trial = self.trial?;
+        let failed = unreached.saturating_sub(trial.unreached);
+        // A site has at least two members: one that nobody reaches moves to another address. And in a large cluster,
+        // most members have not been probed by us yet when they crash.
+        (failed >= 2 && failed * 4 >= others).then_some(trial.source)
+    }
+}
+
+const TRIAL: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_many_members_that_fail_right_after_a_join_show_a_split() {
+        #[rustfmt::skip]
+        let table = [
+            // other members, the unreached ones at the join, the time of the next look, the unreached ones then
+            ("two sites",                    3,  0, 6,  2, true),
+            ("a crash",                      3,  0, 6,  1, false),
+            ("failures before the join",     3,  2, 6,  2, false),
+            ("failures long after it",       3,  0, 60, 2, false),
+            ("crashes in a large cluster",   50, 0, 6,  3, false),
+        ];
+        let (source, at) = (IpAddr::from([10, 8, 0, 1]), |seconds| Instant::after_origin(Duration::from_secs(seconds)));
+        for (story, others, before, seconds, after, expected) in table {
+            let census = |unreached| move || Census { others, unreached, stall_tolerance: Duration::ZERO };
+            let mut split = Split::default();
+            split.note_new_peer(source);
+            assert_eq!(split.look(at(0), census(before)), None, "{story}");
+            assert_eq!(split.look(at(seconds), census(after)), expected.then_some(source), "{story}");
+        }
+        assert_eq!(Split::default().look(at(0), || unreachable!("no join has used another address")), None);
+    }
+}
