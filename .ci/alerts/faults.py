@@ -2,6 +2,7 @@
 
 import base64
 import os
+import resource
 import signal
 import socket
 import time
@@ -230,6 +231,18 @@ def too_many_participants(scene: Scene) -> None:
     assert "SwimElectionProblem" not in scene.evaluate(scene.scrapes[-1:] * 10 * 12, within=10), "a surge is quiet"
 
 
+@raises("SnapshotFailing")
+def full_disk(scene: Scene) -> None:
+    # A limit on the size of files stands in for it, so the agent has to ignore the signal of that limit.
+    wrapper = Path("ignoring")
+    wrapper.write_text(f"#!/bin/sh\ntrap '' XFSZ\nexec '{scene.swim}' \"$@\"\n")
+    wrapper.chmod(0o755)
+    scene.swim = str(wrapper.resolve())
+    scene.cluster(1, "-snapshot=snapshot")
+    resource.prlimit(scene.agents[1].pid, resource.RLIMIT_FSIZE, (0, 0))
+    send_event(scene, 1)
+
+
 @raises("NoLeader")
 def too_few_participants(scene: Scene) -> None:
     scene.cluster(2, "-election=cron:5")
@@ -242,5 +255,5 @@ def bad_certificates(scene: Scene) -> None:
     scene.cluster(2, *TLS)
     scene.start(3, *(flag.replace("=tls/", "=other/") for flag in TLS))
     Path("tls/m.pem").write_text("damaged")
-    # Some series exist only with datagrams.
-    scene.start(4, seed=4)
+    # Some series exist only with datagrams, or with a snapshot.
+    scene.start(4, "-snapshot=snapshot", seed=4)

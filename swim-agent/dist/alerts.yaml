@@ -1,4 +1,4 @@
-# Alerting rules for Prometheus. See docs/operating.md.
+# Alerting rules for Prometheus. They need a scrape_interval of 15s or less. See docs/operating.md.
 groups:
   - name: swim
     rules:
@@ -85,6 +85,12 @@ groups:
         annotations:
           summary: This member has missed user events that nobody retains any more.
           manual: docs/troubleshooting.md#events-or-answers-are-missing
+      - alert: SwimSnapshotFailing
+        expr: swim_snapshot_failing == 1
+        for: 2m
+        annotations:
+          summary: This member cannot write its snapshot, so a restart may repeat events. Its log has the reason.
+          manual: docs/troubleshooting.md#the-snapshot-cannot-be-written
       - alert: SwimNoLeader
         expr: swim_elections_without_leader > 0
         for: 2m

@@ -70,7 +70,11 @@ fn a_snapshot_that_the_disk_has_refused_is_repaired_at_the_stop() {
     let directory = Directory::new("was-full");
     let path = directory.path().join("snapshot");
     let snapshot = format!("-snapshot={}", path.display());
-    let mut agent = Agent::start_with(after("trap '' XFSZ"), "127.0.0.1", "a", &[&snapshot]);
+    let mut agent =
+        Agent::start_with(after("trap '' XFSZ"), "127.0.0.1", "a", &[&snapshot, "-metrics-addr=127.0.0.1:0"]);
+    let metrics = agent.banner("Metrics");
+    let shows = |line: &str| crate::metrics::ask(metrics, "GET /metrics HTTP/1.0\r\n\r\n").contains(line);
+    assert!(shows("swim_snapshot_failing 0\n"));
     let process = Pid::from_raw(agent.pid().try_into().unwrap());
     let limit_files = |bytes| prlimit(process, Resource::Fsize, Rlimit { current: bytes, maximum: None }).unwrap();
     limit_files(Some(0));
@@ -80,6 +84,7 @@ fn a_snapshot_that_the_disk_has_refused_is_repaired_at_the_stop() {
     });
     let _b = Agent::start("b", &["-join", &agent.bind.to_string()]);
     wait_for(&agent, "b", "alive");
+    assert!(shows("swim_snapshot_failing 1\n"));
 
     limit_files(None);
     agent.signal("TERM");

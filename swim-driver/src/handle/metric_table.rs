@@ -9,6 +9,7 @@ use std::time::SystemTime;
 use swim_core::node::Summary;
 use swim_core::stats::Stats;
 
+use crate::state::shared::Shared;
 use crate::{Cluster, IoStats, Runtime, TlsMode, TlsStats};
 
 /// The values of the cluster member's counters and gauges at one moment.
@@ -18,11 +19,19 @@ pub struct Known {
     pub io: IoStats,
     pub summary: Summary,
     pub tls: Option<TlsStats>,
+    /// `None` without a snapshot.
+    pub is_snapshot_failing: Option<bool>,
 }
 
 impl Known {
     pub fn of<R: Runtime>(cluster: &Cluster<R>) -> Self {
-        Self { stats: cluster.stats(), io: cluster.io_stats(), summary: cluster.summary(), tls: cluster.tls_stats() }
+        Self::of_shared(cluster.shared())
+    }
+
+    pub(crate) fn of_shared<R: Runtime>(shared: &Shared<R>) -> Self {
+        let (stats, summary) = shared.read(|node| (node.stats().clone(), node.summary()));
+        let is_snapshot_failing = shared.snapshot.as_ref().map(|snapshot| snapshot.is_failing());
+        Self { stats, io: shared.io_stats(), summary, tls: shared.tls_stats(), is_snapshot_failing }
     }
 }
 
@@ -622,6 +631,14 @@ pub const GAUGES: &[Gauge] = &[
         read: |known| Some(u64::from(known.summary.sealed || known.tls.is_some_and(|tls| tls.mode == TlsMode::Only))),
     },
     Gauge {
+        field: "snapshot_failing",
+        name: "swim_snapshot_failing",
+        label: "",
+        help: "1 from a failed write of the snapshot until it has been written anew.",
+        key: "swim.snapshot.failing",
+        read: |known| known.is_snapshot_failing.map(u64::from),
+    },
+    Gauge {
         field: "tls_expires",
         name: "swim_tls_certificate_expiry_seconds",
         label: "",
@@ -662,7 +679,10 @@ mod tests {
         assert_eq!(listed, counted);
         assert_eq!(counters().count(), counted.len(), "a counter is listed twice");
         let listed = GAUGES.iter().map(|gauge| gauge.field.to_owned()).collect::<BTreeSet<_>>();
-        assert_eq!(listed, &fields(&known.summary) | &BTreeSet::from(["tls_expires".to_owned()]));
+        assert_eq!(
+            listed,
+            &fields(&known.summary) | &BTreeSet::from(["snapshot_failing", "tls_expires"].map(String::from))
+        );
     }
 
     #[test]

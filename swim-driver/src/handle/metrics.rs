@@ -22,9 +22,8 @@ pub(crate) async fn publish_until_stopped<R: Runtime>(shared: Arc<Shared<R>>) {
 /// Publishes each metric under its name in Prometheus, and under the name of its field. `before` is the result of the
 /// previous call.
 fn publish<R: Runtime>(shared: &Shared<R>, before: &Known) -> Known {
-    let (name, stats, summary) =
-        shared.read(|node| (node.local().name().to_string(), node.stats().clone(), node.summary()));
-    let known = Known { stats, io: shared.io_stats(), summary, tls: shared.tls_stats() };
+    let name = shared.read(|node| node.local().name().to_string());
+    let known = Known::of_shared(shared);
     record(&name, &known, before);
     known
 }

@@ -431,11 +431,12 @@ fn a_failed_write_wants_a_compaction() {
     assert_eq!(directory.text(), b"clock: 1\n");
     let now = Instant::now();
     assert!(running.0.wants_compaction_at(now, 1), "immediately");
+    assert!(running.0.is_failing());
     running.0.compact_at(now, b"clock: 2\n".to_vec());
     running.0.append(b"clock: 3\n");
     running.sync();
     assert_eq!(directory.text(), b"clock: 2\nclock: 3\n");
-    assert!(!running.0.wants_compaction_at(now, 1));
+    assert!(!running.0.wants_compaction_at(now, 1) && !running.0.is_failing());
 }
 
 /// Checks that a compaction is wanted after the system has accepted lines but failed to write them to the disk, and
