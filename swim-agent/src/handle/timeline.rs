@@ -17,6 +17,7 @@ pub(crate) struct Timeline(Mutex<Option<Past>>);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Past {
+    pub(crate) started: Instant,
     /// No change since this moment is missing.
     pub(crate) complete_since: Instant,
     /// The oldest first.
@@ -35,9 +36,28 @@ pub(crate) struct Change {
     pub(crate) at: Instant,
     pub(crate) name: Name,
     pub(crate) zone: Option<String>,
-    /// `None` for a new member, and the same as `to` for a restart.
-    pub(crate) from: Option<Status>,
-    pub(crate) to: Status,
+    /// `None` for a new member.
+    pub(crate) from: Option<State>,
+    pub(crate) to: State,
+    /// Whether the member is another process than before.
+    pub(crate) is_restart: bool,
+}
+
+/// What a lane shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    Listed(Status),
+    /// Only for the agent itself: no other member answers it.
+    CutOff,
+}
+
+impl State {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Listed(status) => status.as_str(),
+            Self::CutOff => "cut-off",
+        }
+    }
 }
 
 /// The time for which a member has had its status.
@@ -53,6 +73,7 @@ impl Timeline {
     pub(crate) fn start(&self, now: Instant, own: Name) {
         let members = BTreeMap::from([(own, Spell { status: Status::Alive, since: now, is_exact: true })]);
         *self.lock() = Some(Past {
+            started: now,
             complete_since: now,
             changes: VecDeque::new(),
             members,
@@ -76,13 +97,26 @@ impl Timeline {
                 }
                 past.note_size();
             }
-            AgentEvent::Restart(member) => past.record(now, member, Status::Alive),
+            AgentEvent::Restart(member) => {
+                past.record(now, member, Status::Alive);
+                if let Some(change) = past.changes.back_mut() {
+                    change.is_restart = true;
+                }
+            }
             // The page has no password, so it gets no payloads and no values.
             AgentEvent::User { .. }
             | AgentEvent::Query { .. }
             | AgentEvent::Value { .. }
             | AgentEvent::Missed { .. } => {}
         }
+    }
+
+    /// Notes in the agent's `own` lane that its isolation begins or ends. Its status stays, and so does the size.
+    pub(crate) fn note_isolation(&self, now: Instant, own: &Member, is_isolated: bool) {
+        let Some(past) = &mut *self.lock() else { return };
+        let alive = State::Listed(Status::Alive);
+        let (from, to) = if is_isolated { (alive, State::CutOff) } else { (State::CutOff, alive) };
+        past.push(now, own, Some(from), to);
     }
 
     /// Makes up for events that were dropped. `members` is the whole list.
@@ -148,8 +182,12 @@ impl Past {
         if (from, to) == (Some(Status::Alive), Status::Left) {
             self.size = self.size.saturating_sub(1);
         }
+        self.push(now, member, from.map(State::Listed), State::Listed(to));
+    }
+
+    fn push(&mut self, now: Instant, member: &Member, from: Option<State>, to: State) {
         let zone = member.zone().map(str::to_owned);
-        self.changes.push_back(Change { at: now, name: member.name.clone(), zone, from, to });
+        self.changes.push_back(Change { at: now, name: member.name.clone(), zone, from, to, is_restart: false });
         self.trim(now);
     }
 
@@ -211,7 +249,7 @@ mod tests {
         }
 
         fn changes(&self) -> Vec<String> {
-            let text = |it: &Change| format!("{} {} {}", it.name, it.from.map_or("new", Status::as_str), it.to);
+            let text = |it: &Change| format!("{} {} {}", it.name, it.from.map_or("new", State::as_str), it.to.as_str());
             self.past().changes.iter().map(text).collect()
         }
     }
@@ -245,6 +283,29 @@ mod tests {
         scene.tell(MemberEvent::Reap, "c");
         assert_eq!(scene.changes(), ["c new alive", "b alive failed", "c alive alive", "c alive left"]);
         assert_eq!(scene.past().members.len(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_return_is_a_restart_only_if_the_process_is_another() {
+        let scene = Scene::new().await;
+        scene.tell(MemberEvent::Leave, "b");
+        scene.timeline.note(scene.now, &AgentEvent::Restart(Box::new(scene.member("b"))));
+        for kind in [MemberEvent::Join, MemberEvent::Failed, MemberEvent::Join] {
+            scene.tell(kind, "b");
+        }
+        assert_eq!(scene.changes(), ["b alive left", "b left alive", "b alive failed", "b failed alive"]);
+        assert!(scene.past().changes.iter().map(|change| change.is_restart).eq([false, true, false, false]));
+    }
+
+    #[tokio::test]
+    async fn an_isolation_shows_in_the_own_lane_and_leaves_the_size() {
+        let scene = Scene::new().await;
+        scene.tell(MemberEvent::Join, "c");
+        scene.timeline.note_isolation(scene.now, &scene.own, true);
+        scene.tell(MemberEvent::Failed, "b");
+        assert_eq!(scene.timeline.size(), Some(3));
+        scene.timeline.note_isolation(scene.now, &scene.own, false);
+        assert_eq!(scene.changes()[1..], ["a alive cut-off", "b alive failed", "a cut-off alive"]);
     }
 
     #[tokio::test]

@@ -7,14 +7,13 @@ use std::time::Instant;
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use swim_tokio::Status;
 use tokio::task::spawn_blocking;
 
 use crate::VERSION;
 use crate::config::tls;
 use crate::handle::Agent;
 use crate::handle::elections::{Election, Lead};
-use crate::handle::timeline::{Past, SPAN};
+use crate::handle::timeline::{Past, SPAN, State};
 
 /// `None` if the agent is ending.
 pub(super) async fn document(agent: &Agent) -> Option<Vec<u8>> {
@@ -75,6 +74,7 @@ struct Summary {
 
 #[derive(Serialize)]
 struct Timeline<'a> {
+    uptime_ms: u64,
     /// How far back the changes are complete.
     span_ms: u64,
     changes: Vec<Change<'a>>,
@@ -88,6 +88,7 @@ struct Change<'a> {
     age_ms: u64,
     from: Option<&'static str>,
     to: &'static str,
+    restart: bool,
 }
 
 #[derive(Serialize)]
@@ -105,8 +106,9 @@ impl<'a> Timeline<'a> {
             name: String::from_utf8_lossy(change.name.as_bytes()),
             zone: change.zone.as_deref(),
             age_ms: millis(now - change.at),
-            from: change.from.map(Status::as_str),
+            from: change.from.map(State::as_str),
             to: change.to.as_str(),
+            restart: change.is_restart,
         });
         let members = past.members.iter().map(|(name, spell)| Spell {
             name: String::from_utf8_lossy(name.as_bytes()),
@@ -115,6 +117,7 @@ impl<'a> Timeline<'a> {
             exact: spell.is_exact,
         });
         Self {
+            uptime_ms: millis(now - past.started),
             span_ms: millis(SPAN.min(now - past.complete_since)),
             changes: changes.collect(),
             members: members.collect(),

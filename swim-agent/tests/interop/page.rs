@@ -33,7 +33,22 @@ fn a_failure_has_a_lane_and_a_quoted_command() {
     wait_for_page(&a, &["2 alive", "Nobody leads", "not encrypted", "≥ "]);
     b.kill();
     let command = r"<code>swim why 'it'\''s &lt;img&gt; $HOME'</code></div>";
-    wait_for_page(&a, &["This agent doubts its list", "1 member has changed", "<i class=\"failed\" ", command]);
+    wait_for_page(&a, &["This agent doubts its list", "changed in the last", "<i class=\"failed\" ", command]);
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn a_restart_and_the_agents_own_outage_have_bars() {
+    let a = Agent::start(Kind::Swim, "a", &["-metrics-addr={ip}:9100"]);
+    let mut others = ["b", "c"].map(|name| Agent::start(Kind::Swim, name, &[]));
+    others.iter().for_each(|other| other.join(&a));
+    wait_for_page(&a, &["3 alive", "earlier failures are not listed"]);
+    others[0].kill();
+    others[0] = Agent::start(Kind::Swim, "b", &[]);
+    others[0].join(&a);
+    wait_for_page(&a, &["<i class=\"restarted\" "]);
+    others.iter().for_each(|other| other.signal("STOP"));
+    wait_for_page(&a, &["<i class=\"cut-off\" ", "may have been healthy"]);
 }
 
 #[test]

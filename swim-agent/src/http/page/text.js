@@ -5,8 +5,10 @@
 
 const find = (selector) => document.querySelector(selector);
 const names = new Intl.Collator("en", { numeric: true });
-const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "medium" });
-const calendar = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium" });
+// The agent's log may be in another time zone than the browser, so times name theirs.
+const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "long" });
+const calendar = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "long" });
+const clockWithoutZone = new Intl.DateTimeFormat(undefined, { timeStyle: "medium" });
 
 /** Escapes characters that are invisible or change the direction of the text, as `swim members` does on a terminal. */
 function printable(text) {

@@ -8,6 +8,8 @@ const PERIODS = [1, 2, 8, 20, 40, 60].map((minutes) => minutes * 60000);
 const NAMED_MAX = 40;
 /** Thin lanes share this height, in pixels. */
 const THIN_HEIGHT = 500;
+/** For so long, other agents still list a member that has failed before this one started. */
+const DAY = 86400000;
 
 function groupBy(items, keyOf) {
   const groups = new Map();
@@ -24,7 +26,7 @@ function barsOf(changes, known) {
   const bars = first.from ? [{ kind: first.from, begin: known, end: first.age_ms, isOpen: true }] : [];
   changes.forEach((change, index) => {
     bars.push({ kind: change.to, begin: change.age_ms, end: changes[index + 1]?.age_ms ?? 0 });
-    if (change.from === change.to) bars.push({ kind: "restarted", begin: change.age_ms, end: change.age_ms });
+    if (change.restart) bars.push({ kind: "restarted", begin: change.age_ms, end: change.age_ms });
   });
   return bars;
 }
@@ -38,14 +40,14 @@ function describeBar({ kind, begin, end, isOpen }, now) {
 function makeLane() {
   const track = make("div", "track");
   track.role = "img";
-  return make("div", "lane", make("span", "name"), track, make("code"));
+  return make("div", "lane", make("span", "name", make("bdi")), track, make("code"));
 }
 
 function fillLane(lane, changes, { period, known, now }) {
   const [label, track, command] = lane.children;
   const { name } = changes[0];
   const bars = barsOf(changes, known);
-  setText(label, printable(name));
+  setText(label.firstChild, printable(name));
   label.title = printable(name);
   setText(command, bars.some((bar) => bar.kind === "failed") ? whyCommand(name) : "");
   track.ariaLabel = describeBar(bars.at(-1), now);
@@ -72,6 +74,12 @@ function showTimeline(timeline, now, isWanted) {
   const who = ["No member has", "1 member has"][lanes.length] ?? `${lanes.length} members have`;
   const sentences = [`${who} changed in the last ${duration(scale.known)}.`];
   if (scale.known < period) sentences.push("This agent's record goes back no further.");
+  if (timeline.uptime_ms < DAY) {
+    sentences.push(`The agent started ${duration(timeline.uptime_ms)} ago, and earlier failures are not listed.`);
+  }
+  if (changes.some((change) => change.from === "cut-off" || change.to === "cut-off")) {
+    sentences.push("While this agent was cut off, members that it shows as failed may have been healthy.");
+  }
   if (isThin) sentences.push("Point at a lane, or search, to see names.");
   setText(find("#changed"), sentences.join(" "));
 
@@ -79,7 +87,8 @@ function showTimeline(timeline, now, isWanted) {
   chart.hidden = lanes.length === 0;
   chart.classList.toggle("thin", isThin);
   chart.style.setProperty("--thin", `${Math.min(8, THIN_HEIGHT / lanes.length)}px`);
-  const ticks = [1, 0.75, 0.5, 0.25, 0].map((part) => clock.format(now - part * period));
+  const ticks = [1, 0.75, 0.5, 0.25].map((part) => clockWithoutZone.format(now - part * period));
+  ticks.push(clock.format(now));
   setChildren(find("#axis"), ticks, () => make("span"), setText);
   const fillZone = (element, [zone, itsLanes]) => {
     const [heading, body] = element.children;
