@@ -10,6 +10,8 @@ RUN cargo build --locked --release -p swim-agent && python3 packaging/licences.p
 FROM docker.io/library/debian:bookworm-slim
 COPY --from=build /src/target/release/swim /usr/local/bin/swim
 COPY --from=build /licences /usr/share/swim/licences
+# A new volume takes the owner of the folder at which it is mounted.
+RUN install -d -o 65534 -g 65534 /var/lib/swim
 USER 65534:65534
 EXPOSE 7946/tcp 7946/udp
 # On SIGINT the agent leaves gracefully, so that the others report no failure.

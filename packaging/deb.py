@@ -9,6 +9,7 @@ import contents
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 # Each maintainer script, the action for which it runs our hook, and that hook (deb-postinst(5) and its siblings).
 SCRIPTS = [("postinst", "configure", "installed"), ("prerm", "remove", "removing"), ("postrm", "remove", "removed")]
+NEEDRESTART = "etc/needrestart/conf.d/swim-agent.conf"
 COPYRIGHT = """\
 swim is licensed under MIT or Apache-2.0, at your choice. /usr/share/swim/licences has both texts, and the licences
 of the libraries that the program contains.
@@ -21,6 +22,7 @@ def build(folder: Path, processor: str, revision: int, root: Path, out: Path) ->
     documents = root / "usr/share/doc" / contents.NAME
     documents.mkdir(parents=True)
     (documents / "copyright").write_text(COPYRIGHT + (folder / "licences/LICENSE-MIT").read_text())
+    contents.copy(contents.ROOT / "packaging/needrestart.conf", root / NEEDRESTART)
     files = sorted(it for it in root.rglob("*") if it.is_file())
     fields = {
         "Package": contents.NAME,
@@ -37,6 +39,7 @@ def build(folder: Path, processor: str, revision: int, root: Path, out: Path) ->
     control = root / "DEBIAN"
     control.mkdir()
     (control / "control").write_text("".join(f"{name}: {value}\n" for name, value in fields.items()))
+    (control / "conffiles").write_text(f"/{NEEDRESTART}\n")
     sums = [f"{hashlib.md5(it.read_bytes()).hexdigest()}  {it.relative_to(root)}\n" for it in files]
     (control / "md5sums").write_text("".join(sums))
     for script, action, hook in SCRIPTS:

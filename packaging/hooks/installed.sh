@@ -15,6 +15,11 @@ if [ ! -e /etc/swim ]; then
     install -m 640 -g swim /usr/share/swim/swim.json /etc/swim/swim.json
 fi
 
+# systemd would create it only at the first start, but the keyring has to be there before.
+if [ ! -e /var/lib/swim ] && [ ! -L /var/lib/swim ]; then
+    install -d -m 700 -o swim -g swim /var/lib/swim
+fi
+
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload || true
 fi
@@ -29,9 +34,13 @@ END
 else
     cat <<'END'
 The swim agent was not started. Without a key or TLS, anyone who reaches port 7946 can join it. To set it up:
-  1. Run `swim keygen`, once for the whole cluster.
-  2. In /etc/swim/swim.json, set "encrypt_key" to that key, and list some members in "retry_join".
-  3. Run `systemctl enable --now swim`.
+  1. Make a keyring, once for the whole cluster, and copy it to each host:
+       (umask 077 && echo "[\"$(swim keygen)\"]" > keyring)
+  2. On each host, give it to the agent:
+       install -m 600 -o swim -g swim keyring /var/lib/swim/keyring
+  3. In /etc/swim/swim.json, add "keyring_file": "/var/lib/swim/keyring", and list some members in "retry_join".
+  4. Run `systemctl enable --now swim`.
+Any local user can read the key with `swim keys -list`, unless you set "rpc_auth"; see `man swim`.
 END
 fi
 
