@@ -6,6 +6,8 @@ grep -q systemd.unit=check.service /proc/cmdline
 source ./expect.sh
 # shellcheck source=.ci/packages/recipes.sh
 source ./recipes.sh
+# shellcheck source=.ci/packages/securing.sh
+source ./securing.sh
 export DEBIAN_FRONTEND=noninteractive SYSTEMD_PAGER='' SYSTEMD_COLORS=0
 # The program moves, so the shell must not remember where it was.
 set +h
@@ -82,6 +84,7 @@ on_a_fresh_host() { # deb or rpm
     systemctl preset swim
     prints disabled systemctl is-enabled swim
     prints $'750 root:swim\n640 root:swim' stat -c '%a %U:%G' /etc/swim /etc/swim/swim.json
+    prints '700 swim:swim' stat -c '%a %U:%G' /var/lib/swim
     verify "$1"
     man --where swim
     ls /usr/share/{bash-completion/completions/swim,zsh/*/_swim,fish/*/swim.fish,swim/alerts.yaml}
@@ -162,7 +165,11 @@ for host in 1 2 3; do
     ip address add "10.9.0.$host/24" dev eth0
 done
 
+secure_a_fresh_host
 on_a_fresh_host deb
+# This is how needrestart reads its settings.
+perl -e 'do $_ for </etc/needrestart/conf.d/*.conf>; %rules = %{$nrconf{override_rc}};
+    exit !grep { "swim.service" =~ $_ && !$rules{$_} } keys %rules'
 # The unit reloads with /bin/kill, which a minimal Debian lacks.
 dpkg-deb --field first/*.deb Depends | grep -w procps
 play_recipes today "$key"
