@@ -1,13 +1,25 @@
 """Tests the scripts of a release with stand-ins. Nothing is built or uploaded, and no time is waited."""
 
+import contextlib
+import io
+import json
+import os
+import runpy
+import shutil
+import subprocess
+import sys
+import tempfile
 import tomllib
 import unittest
 from pathlib import Path
+from unittest import mock
 
 ROOT = Path(__file__).resolve().parents[1]
 WORKSPACE = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]
 VERSION = WORKSPACE["package"]["version"]
 FOLDERS = ["swim-core", "swim-driver", "swim-tokio", "swim-smol", "swim-sim", "swim-asyncstd", "swim-agent"]
+CRATES = ["swim-gossip-core", *FOLDERS[1:]]
+START = 1_800_000_000
 
 
 class Manifests(unittest.TestCase):
@@ -17,6 +29,119 @@ class Manifests(unittest.TestCase):
                 if name in FOLDERS:
                     self.assertTrue(dependency["workspace"])
                     self.assertEqual(WORKSPACE["dependencies"][name]["version"], f"={VERSION}")
+
+
+class Release(unittest.TestCase):
+    """Runs .ci/release in a repository with today's manifests and pages, and with cargo_stand_in.py as cargo."""
+
+    def setUp(self):
+        self.place = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.repository = self.place / "repository"
+        patterns = ".ci/release", "Cargo.toml", "docs/Cargo.toml", "swim-*/Cargo.toml", "swim-*/*.md"
+        for path in (path for pattern in patterns for path in ROOT.glob(pattern)):
+            copy = self.repository / path.relative_to(ROOT)
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            lines = path.read_text().splitlines(keepends=True)
+            copy.write_text("".join(it for it in lines if not it.startswith(("repository =", "repository.work"))))
+        cargo = self.place / "cargo"
+        cargo.write_text(f"#!{sys.executable} -S\n" + (ROOT / ".ci/cargo_stand_in.py").read_text())
+        cargo.chmod(0o755)
+        # Without cargo's folder in the path, and without the user's settings of git.
+        (self.place / "git").symlink_to(shutil.which("git"))
+        self.enterContext(mock.patch.dict(os.environ, {"PATH": str(self.place)}, clear=True))
+        self.registry = {"now": START, "refilled": START, "tokens": 5, "uploaded": [], "calls": 0, "order": CRATES}
+        self.git("init")
+        self.edit("Cargo.toml", "[workspace.package]\n", '[workspace.package]\nrepository = "https://example.org/a"\n')
+        for folder in FOLDERS:
+            self.edit(f"{folder}/Cargo.toml", "[package]\n", "[package]\nrepository.workspace = true\n")
+        self.commit()
+
+    def git(self, *arguments):
+        identity = "-c", "user.name=a", "-c", "user.email=a@example.org"
+        subprocess.run(["git", *identity, *arguments], cwd=self.repository, check=True, capture_output=True)
+
+    def commit(self):
+        self.git("add", ".")
+        self.git("commit", "--message=a")
+
+    def edit(self, name, old, new):
+        path = self.repository / name
+        self.assertIn(old, path.read_text())
+        path.write_text(path.read_text().replace(old, new))
+
+    def release(self, *arguments, clock_ahead=0):
+        """Returns the exit code or the message of the script."""
+        state = self.place / "registry.json"
+        state.write_text(json.dumps(self.registry))
+
+        def sleep(seconds):
+            registry = json.loads(state.read_text())
+            self.assertGreaterEqual(seconds, 0)
+            self.assertLess(registry["calls"], 20)
+            state.write_text(json.dumps(registry | {"now": registry["now"] + seconds}))
+
+        with (
+            mock.patch("time.time", lambda: json.loads(state.read_text())["now"] + clock_ahead),
+            # The module subprocess sleeps only if it has a timeout.
+            mock.patch("time.sleep", sleep),
+            mock.patch("sys.argv", ["release", *arguments]),
+            contextlib.redirect_stderr(io.StringIO()) as log,
+            self.assertRaises(SystemExit) as ended,
+        ):
+            runpy.run_path(str(self.repository / ".ci/release"))
+        self.registry, self.log = json.loads(state.read_text()), log.getvalue()
+        self.waited = self.registry["now"] - START
+        return ended.exception.code
+
+    def test_the_first_release_waits_for_the_rate_limit(self):
+        self.assertEqual(self.release("publish"), 0)
+        self.assertEqual(self.registry["uploaded"], CRATES)
+        self.assertTrue(1200 <= self.waited <= 1260, self.waited)
+        self.assertEqual(self.registry["calls"], 3)
+
+    def test_a_second_attempt_uploads_the_rest(self):
+        self.registry["uploaded"] = CRATES[:3]
+        self.assertEqual(self.release("publish"), 0)
+        self.assertEqual((self.registry["uploaded"], self.waited), (CRATES, 0))
+
+    def test_nothing_is_left_to_upload(self):
+        self.registry["uploaded"] = CRATES
+        self.assertEqual(self.release("publish"), 0)
+        self.assertEqual(self.registry["uploaded"], CRATES)
+
+    def test_a_clock_that_is_ahead_only_costs_attempts(self):
+        self.assertEqual(self.release("publish", clock_ahead=100), 0)
+        self.assertEqual(self.registry["uploaded"], CRATES)
+
+    def test_a_limit_that_never_ends_is_a_failure(self):
+        self.registry["tokens"] = -100
+        self.assertIn("still refuses", self.release("publish"))
+
+    def test_other_refusals_are_not_retried(self):
+        refusal = "You have published too many versions of this crate in the last 24 hours"
+        self.registry["refusals"] = {"swim-tokio": refusal}
+        self.assertEqual(self.release("publish"), 101)
+        self.assertEqual((self.registry["calls"], self.waited), (1, 0))
+        self.assertIn("last 24 hours", self.log)
+
+    def test_a_crate_without_repository_stops_all(self):
+        self.assertEqual(self.release("ready"), 0)
+        self.edit("swim-agent/Cargo.toml", "repository.workspace = true\n", "")
+        self.commit()
+        for command in "ready", "publish":
+            self.assertRegex(self.release(command), "`repository` is missing in: swim-agent[.]")
+        self.assertEqual(self.registry["calls"], 0)
+        self.assertEqual(self.release("pack"), 0)
+
+    def test_the_workspace_must_have_the_repository_that_crates_inherit(self):
+        self.edit("Cargo.toml", 'repository = "https://example.org/a"\n', "")
+        self.commit()
+        self.assertIn("`repository` is missing", self.release("ready"))
+
+    def test_uncommitted_changes_stop_all(self):
+        (self.repository / "new").touch()
+        self.assertIn("commit your changes", self.release("publish"))
+        self.assertEqual(self.registry["calls"], 0)
 
 
 if __name__ == "__main__":

@@ -21,7 +21,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - if: github.event_name == 'push'
-        run: .ci/publish check
+        run: .ci/publish check && .ci/release ready
       - run: rustup toolchain install 1.95.0 --profile minimal --no-self-update && rustup default 1.95.0
       - run: .ci/release check
 
@@ -85,7 +85,8 @@ jobs:
   crates:
     needs: release
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    # The first release waits twenty minutes for the rate limit.
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
       - run: rustup toolchain install 1.95.0 --profile minimal --no-self-update && rustup default 1.95.0
