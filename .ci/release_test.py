@@ -143,6 +143,25 @@ class Release(unittest.TestCase):
         self.assertIn("commit your changes", self.release("publish"))
         self.assertEqual(self.registry["calls"], 0)
 
+    def test_the_packed_pages_install_from_the_registry(self):
+        self.assertEqual(self.release("pack"), 0)
+        pages = self.registry["pages"]
+        for folder, crate in zip(FOLDERS, CRATES):
+            command = "install --locked" if crate == "swim-agent" else "add"
+            self.assertRegex(pages[f"{folder}/README.md"], rf"(?s)^# {crate}\n.*\ncargo {command} {crate}\s")
+        self.assertIn("\ncargo install --locked swim-sim", pages["swim-sim/README.md"])
+        self.assertIn("\ncargo add swim-tokio", pages["swim-driver/GUIDE.md"])
+        self.assertIn(f'\nswim-tokio = "{VERSION}"\n', pages["swim-driver/GUIDE.md"])
+        for name, text in pages.items():
+            self.assertIn("`swim-gossip-core`", text, name)
+            self.assertNotRegex(text, r"--path|path = \"\.\./|\[swim-core\]|\| `swim-core`", name)
+            self.assertEqual(text.count("unrelated"), 1, name)
+
+    def test_a_page_that_no_longer_fits_is_not_packed(self):
+        self.edit("swim-agent/README.md", "--path swim-agent", "--path ./swim-agent")
+        self.commit()
+        self.assertIn("README.md must contain", self.release("pack"))
+
 
 if __name__ == "__main__":
     unittest.main()
