@@ -4,6 +4,7 @@ import contextlib
 import io
 import json
 import os
+import re
 import runpy
 import shutil
 import subprocess
@@ -161,6 +162,79 @@ class Release(unittest.TestCase):
         self.edit("swim-agent/README.md", "--path swim-agent", "--path ./swim-agent")
         self.commit()
         self.assertIn("README.md must contain", self.release("pack"))
+
+
+class StartArchive(unittest.TestCase):
+    """`.ci/full archives` runs .ci/start-archive with the real agent. Here a script plays it."""
+
+    AGENT = """#!/bin/sh
+        cd "${0%/*}"
+        case $1 in
+            agent)
+                [ "$FAULT" != start ] || exit 1
+                name=${2#-node=}
+                mkfifo "$name"
+                printf "Bind addr: '%s'\\nRPC addr: '%s'\\n" "$name" "$name"
+                read -r _ <"$name"
+                [ "$FAULT" != end ] ;;
+            leave) echo >"${2#-rpc-addr=}" ;;
+            ready) [ "$FAULT" != join ] ;;
+        esac
+    """
+
+    def start(self, targets, system="Linux", machine="x86_64", fault=""):
+        with tempfile.TemporaryDirectory() as folder:
+            program = Path(folder, "inside", "swim.exe" if system == "Windows" else "swim")
+            program.parent.mkdir()
+            program.write_text(self.AGENT)
+            program.chmod(0o755)
+            for target in targets:
+                shutil.make_archive(f"{folder}/swim-agent-{VERSION}-{target}", "gztar", folder, "inside")
+            with (
+                mock.patch.dict(os.environ, FAULT=fault),
+                mock.patch("platform.system", lambda: system),
+                mock.patch("platform.machine", lambda: machine),
+                mock.patch("sys.argv", ["start-archive", folder]),
+                contextlib.redirect_stdout(io.StringIO()) as output,
+            ):
+                runpy.run_path(str(ROOT / ".ci/start-archive"), run_name="__main__")
+            return output.getvalue()
+
+    def test_each_runner_starts_its_own_archive(self):
+        hosts = {
+            "x86_64-unknown-linux-gnu": ("Linux", "x86_64"),
+            "aarch64-unknown-linux-gnu": ("Linux", "aarch64"),
+            "x86_64-apple-darwin": ("Darwin", "x86_64"),
+            "aarch64-apple-darwin": ("Darwin", "arm64"),
+            "x86_64-pc-windows-msvc": ("Windows", "AMD64"),
+        }
+        for target, host in hosts.items():
+            self.assertIn(f"{target}.tar.gz works", self.start(hosts, *host))
+
+    def test_a_missing_archive_is_a_failure(self):
+        with self.assertRaisesRegex(SystemExit, "must have one archive"):
+            self.start(["aarch64-unknown-linux-gnu"])
+
+    def test_a_faulty_agent_is_a_failure(self):
+        for fault, message in ("start", "has not started"), ("join", "'ready'"), ("end", "has ended with 1"):
+            with self.subTest(fault), self.assertRaisesRegex((SystemExit, subprocess.CalledProcessError), message):
+                self.start(["x86_64-unknown-linux-gnu"], fault=fault)
+
+
+class Workflow(unittest.TestCase):
+    def test_nothing_is_published_before_the_checks(self):
+        text = (ROOT / ".github/workflows/release.yml").read_text().partition("\njobs:\n")[2]
+        jobs = dict(re.findall(r"^  (\w+):\n((?:    .*\n)+)", text, re.MULTILINE))
+
+        def before(job):
+            needs = re.findall(r"\w+", "".join(re.findall(r"needs: (.*)", jobs[job])))
+            return "".join(jobs[it] + before(it) for it in needs)
+
+        publishing = [name for name, job in jobs.items() if "_TOKEN" in job]
+        self.assertTrue(publishing)
+        for job in publishing:
+            for check in ".ci/release ready", ".ci/run\n", ".ci/start-archive":
+                self.assertIn(check, before(job), job)
 
 
 if __name__ == "__main__":

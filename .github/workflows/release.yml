@@ -4,7 +4,7 @@ name: Release
 on:
   push:
     tags: ["v[0-9]*"]
-  # A run by hand only builds the files.
+  # A run by hand only tests, and builds the files.
   workflow_dispatch:
 
 permissions:
@@ -24,6 +24,17 @@ jobs:
         run: .ci/publish check && .ci/release ready
       - run: rustup toolchain install 1.95.0 --profile minimal --no-self-update && rustup default 1.95.0
       - run: .ci/release check
+
+  gate:
+    needs: check
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+      - run: rustup toolchain install 1.95.0 --profile default --no-self-update && rustup default 1.95.0
+      # Ubuntu 24.04 forbids the user namespaces that some tests need.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - run: .ci/run
 
   build:
     needs: check
@@ -48,9 +59,29 @@ jobs:
           path: target/packages
           if-no-files-found: error
 
+  # Each archive has a runner with its system and processor.
+  start:
+    needs: build
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [ubuntu-24.04, ubuntu-24.04-arm, macos-latest, macos-15-intel, windows-latest]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - uses: actions/download-artifact@v8
+        with:
+          name: ${{ runner.os == 'Linux' && 'ubuntu-24.04' || matrix.os }}
+          path: target/packages
+      - run: python .ci/start-archive target/packages
+
   image:
     if: github.event_name == 'push'
-    needs: build
+    needs: [gate, start]
     strategy:
       matrix:
         os: [ubuntu-24.04, ubuntu-24.04-arm]
