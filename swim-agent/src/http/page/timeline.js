@@ -73,9 +73,10 @@ function showTimeline(timeline, now, isWanted) {
 
   const who = ["No member has", "1 member has"][lanes.length] ?? `${lanes.length} members have`;
   const sentences = [`${who} changed in the last ${duration(scale.known)}.`];
-  if (scale.known < period) sentences.push("This agent's record goes back no further.");
+  const hasDropped = timeline.span_ms < Math.min(period, timeline.uptime_ms);
+  if (hasDropped) sentences.push("This agent's record goes back no further.");
   if (timeline.uptime_ms < DAY) {
-    sentences.push(`The agent started ${duration(timeline.uptime_ms)} ago, and earlier failures are not listed.`);
+    sentences.push(`This agent started ${duration(timeline.uptime_ms)} ago, and earlier failures are not listed.`);
   }
   if (changes.some((change) => change.from === "cut-off" || change.to === "cut-off")) {
     sentences.push("While this agent was cut off, members that it shows as failed may have been healthy.");
