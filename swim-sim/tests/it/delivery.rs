@@ -475,6 +475,28 @@ fn a_receiver_merges_by_its_own_quiescence_if_that_is_longer_than_the_senders() 
     for_seeds(0..2, |seed| assert_eq!(after_a_blip(seed, secs(5)), ["n2"]));
 }
 
+/// A full state does not say whether an event may be coalesced, so that of the join is delivered at once.
+#[test]
+fn an_event_from_a_full_state_does_not_overtake_a_coalesced_one() {
+    let mut net = five(1, |config| {
+        config.serf.user_coalesce_period = secs(60);
+        config.serf.user_quiescent_period = secs(50);
+    });
+    for name in ["build", "deploy"] {
+        let event = UserEvent { name: name.as_bytes(), payload: None, coalesce: true };
+        net.on("n1", |node, now| node.user_event(now, event)).expect("the event is short");
+        net.run_for(secs(1));
+        net.partition(&[&["n4"]]);
+    }
+    net.run_for(secs(20));
+    net.heal();
+    let seed = net.on("n2", |node, _| node.node().local().address());
+    net.on("n4", |node, now| node.join(now, &[seed], true));
+    net.run_for(secs(90));
+    let names = Vec::from_iter(net.user_events("n4").into_iter().map(|told| told.name));
+    assert_eq!(names, ["build", "deploy"]);
+}
+
 #[test]
 fn a_report_of_missed_events_does_not_overtake_a_coalesced_one() {
     let mut net = five(1, |config| {
