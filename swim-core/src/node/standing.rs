@@ -43,6 +43,12 @@ impl Node {
         }
     }
 
+    /// The last members with which this node has exchanged states through another address than they advertise.
+    #[doc(hidden)]
+    pub fn detoured(&self) -> &[Name] {
+        &self.core.dials.detoured
+    }
+
     /// `None` if this node takes no part in the election.
     #[doc(hidden)]
     pub fn electorate(&self, now: Instant, election: &str) -> Option<Electorate> {

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Mutex;
 
 use event_listener::Event as Signal;
-use swim_core::{Codec, Instant, Node, Status};
+use swim_core::{Codec, Instant, Member, Node, Status};
 use tracing::{info, warn};
 
 use crate::net::address::{Census, Choice, Facts, Problem, Reason, Split, Trial, Wanted, is_private, is_reachable};
@@ -203,11 +203,12 @@ impl State {
 
     /// A member keeps its first address if any other reaches it there, so two sites can each keep their own network.
     fn warn_of_other_network(&mut self, node: &Node, facts: &Facts) {
-        if self.has_warned_of_network || self.choice.wanted != Wanted::Any {
+        if self.has_warned_of_network || self.choice.wanted != Wanted::Any || !node.config().serf.coordinates {
             return;
         }
         let Some(source) = self.split.look(facts.now, || census(node)) else { return };
-        if source != self.choice.address.ip() && !facts.bridges.contains(&source) {
+        // A member that reaches nobody may be cut off. If its address is the cause, it moves by itself.
+        if !facts.is_alone && source != self.choice.address.ip() && !facts.bridges.contains(&source) {
             self.has_warned_of_network = true;
             warn!(
                 target: "swim_driver::address", address = %self.choice.address, %source, setting = %"`advertise`",
@@ -255,11 +256,13 @@ impl State {
 
 fn census(node: &Node) -> Census {
     let summary = node.summary();
-    let failed = node.members().filter(|member| member.status() == Status::Failed);
+    // An answer would have brought a coordinate.
+    let is_unreached =
+        |member: &Member<'_>| member.status() == Status::Failed && node.coordinate(member.name().as_bytes()).is_none();
     Census {
         others: summary.members.saturating_sub(summary.left + 1),
-        // An answer would have brought a coordinate.
-        unreached: failed.filter(|member| node.coordinate(member.name().as_bytes()).is_none()).count(),
+        unreached: node.members().filter(is_unreached).count(),
+        has_partner: node.detoured().iter().filter_map(|name| node.member(name.as_bytes())).any(|it| is_unreached(&it)),
         stall_tolerance: node.config().swim.stall_tolerance.unwrap_or_default(),
     }
 }

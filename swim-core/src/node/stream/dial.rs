@@ -38,6 +38,8 @@ pub(crate) struct Dials {
     has_healed: bool,
     /// The addresses at which other nodes have last given us their states. They need not be the advertised ones.
     pub(crate) reached: Vec<SocketAddr>,
+    /// The last members whose states have come from another IP address than they advertise. Only for diagnosis.
+    pub(crate) detoured: Vec<Name>,
     /// The seeds and former members that have answered our last dial, but could not read it.
     pub(crate) unreadable: Vec<SocketAddr>,
 }

@@ -253,6 +253,7 @@ impl Core {
                     let (cx, ..) = self.parts(now);
                     log_some!(cx, ERROR, "merge_refused", peer = peer, error = error);
                 } else {
+                    self.note_detour(peer, &state);
                     self.spread_identity(now, before.get());
                     if has_announced {
                         let (mut cx, swim, _) = self.parts(now);

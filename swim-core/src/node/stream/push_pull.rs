@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use crate::ids::{Incarnation, StreamId};
+use crate::ids::{Incarnation, NAME_LEN_MAX, StreamId};
 use crate::node::Core;
 use crate::node::input::ExchangeError;
 use crate::node::stream::Stream;
@@ -53,6 +53,9 @@ impl Core {
             }
             StreamMessage::PushPull(state) if options.newcomer && self.postpone(now, id, &state) => return,
             StreamMessage::PushPull(state) => {
+                if let Some(stream) = self.streams.open.get(&id) {
+                    self.note_detour(stream.peer, &state);
+                }
                 let merged = self.merge(now, &state, from, options);
                 if merged.is_ok() && !self.is_own_state(&state) {
                     if let Some(stream) = self.streams.open.get(&id).filter(|it| !self.dials.reached.contains(&it.peer))
@@ -78,6 +81,17 @@ impl Core {
                 }
             }
             Err(error) => self.abort(now, id, error),
+        }
+    }
+
+    /// Remembers the sender of a state if it advertises another IP address than that of the `peer`.
+    pub(super) fn note_detour(&mut self, peer: SocketAddr, state: &PushPull<'_>) {
+        let Some(sender) = state.entries.first() else { return };
+        let is_detour = sender.address().is_some_and(|it| it.ip().to_canonical() != peer.ip().to_canonical());
+        if is_detour && sender.name.len() <= NAME_LEN_MAX {
+            self.dials.detoured.retain(|name| name.as_bytes() != sender.name);
+            self.dials.detoured.truncate(REACHED_MAX - 1);
+            self.dials.detoured.insert(0, sender.name.into());
         }
     }
 

@@ -1,5 +1,5 @@
-//! Notices when the members that a join has brought cannot be reached at their addresses. They all fail within seconds,
-//! and none has ever answered us. A crash concerns one member, or members that have answered before.
+//! Notices when the members that a join has brought cannot be reached at their addresses. They fail within seconds, and
+//! none has ever answered a probe, not even the other party of the join, which has just shown that it runs.
 
 use core::net::IpAddr;
 use core::time::Duration;
@@ -27,6 +27,8 @@ pub(crate) struct Census {
     pub(crate) others: usize,
     /// Those that have failed, and have never answered a probe of ours.
     pub(crate) unreached: usize,
+    /// Whether one of those has exchanged states with us through another address than it advertises.
+    pub(crate) has_partner: bool,
     pub(crate) stall_tolerance: Duration,
 }
 
@@ -40,7 +42,7 @@ impl Split {
         if self.trial.is_none() && self.source.is_none() {
             return None;
         }
-        let Census { others, unreached, stall_tolerance } = census();
+        let Census { others, unreached, has_partner, stall_tolerance } = census();
         self.trial.take_if(|trial| now - trial.began > stall_tolerance.saturating_add(TRIAL));
         if self.trial.is_none() {
             self.trial = self.source.take().map(|source| Trial { source, began: now, unreached });
@@ -50,7 +52,7 @@ impl Split {
         let failed = unreached.saturating_sub(trial.unreached);
         // A site has at least two members: one that nobody reaches moves to another address. And in a large cluster,
         // most members have not been probed by us yet when they crash.
-        (failed >= 2 && failed * 4 >= others).then_some(trial.source)
+        (has_partner && failed >= 2 && failed * 4 >= others).then_some(trial.source)
     }
 }
 
@@ -64,16 +66,18 @@ mod tests {
     fn only_many_members_that_fail_right_after_a_join_show_a_split() {
         #[rustfmt::skip]
         let table = [
-            // other members, the unreached ones at the join, the time of the next look, the unreached ones then
-            ("two sites",                    3,  0, 6,  2, true),
-            ("a crash",                      3,  0, 6,  1, false),
-            ("failures before the join",     3,  2, 6,  2, false),
-            ("failures long after it",       3,  0, 60, 2, false),
-            ("crashes in a large cluster",   50, 0, 6,  3, false),
+            // other members, the unreached ones at the join, the time of the next look, the unreached ones then, and
+            // whether the other party of the join is among them
+            ("two sites",                  3,  0, 6,  2, true,  true),
+            ("the seed crashes",           3,  0, 6,  1, true,  false),
+            ("two others had crashed",     3,  0, 6,  2, false, false),
+            ("failures before the join",   3,  2, 6,  2, true,  false),
+            ("failures long after it",     3,  0, 60, 2, true,  false),
+            ("crashes in a large cluster", 50, 0, 6,  3, true,  false),
         ];
         let (source, at) = (IpAddr::from([10, 8, 0, 1]), |seconds| Instant::after_origin(Duration::from_secs(seconds)));
-        for (story, others, before, seconds, after, expected) in table {
-            let census = |unreached| move || Census { others, unreached, stall_tolerance: Duration::ZERO };
+        for (story, others, before, seconds, after, has_partner, expected) in table {
+            let census = |unreached| move || Census { others, unreached, has_partner, stall_tolerance: Duration::ZERO };
             let mut split = Split::default();
             split.note_new_peer(source);
             assert_eq!(split.look(at(0), census(before)), None, "{story}");
