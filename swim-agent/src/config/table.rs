@@ -119,7 +119,8 @@ settings! {
     elections: Texts, flag "election" "=name:size"
         "Take part in this election, among so many members. May be given several\ntimes.";
     encrypt_key: Secret, flag "encrypt" "=key" "Key that encrypts the cluster's traffic; see keygen.";
-    /// White space is ignored. The file is never written, so it does not follow a rotation. Excludes `-encrypt`.
+    /// White space is ignored. The file is never written, so it does not follow a rotation. Excludes `-encrypt`
+    /// and `-keyring-file`.
     encrypt_file: Text, is Read, flag "encrypt-file" "=path" "File with nothing but the key, in place of -encrypt.";
     encrypt_verify_incoming: OnFlag, flag "encrypt-verify-incoming" ""
         "With =false, also accept unencrypted packets. Set this while a running\ncluster gets its key.";
