@@ -259,7 +259,7 @@ for name in m2 n2; do
 done
 kill -9 $first $!
 until_counted m1 failed 2
-sleep 3
+sleep 5
 if grep -e -advertise m1.log; then exit 1; fi"#,
     );
 }
