@@ -11,7 +11,7 @@ both_are_alive() {
     swim ready -members=2 -timeout=2m
 }
 
-secure_a_fresh_host() {
+secure_a_fresh_host() { # the key in the manual's rotation
     echo '=== the manual: a keyring'
     local first
     ip link add name eth1 up type dummy
@@ -32,7 +32,7 @@ secure_a_fresh_host() {
 
     echo '=== the manual: a rotation'
     first=$(jq -r '.[0]' keyring)
-    sed -n "s/^\\$ //; T; s|$key|$first|; p" rotate | sh -e
+    sed -n "s/^\\$ //; T; s|$1|$first|; p" rotate | sh -e
     fails grep -qF "$first" /var/lib/swim/keyring
     systemctl restart swim
     both_are_alive
