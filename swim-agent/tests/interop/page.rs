@@ -39,12 +39,12 @@ fn a_failure_has_a_lane_and_a_quoted_command() {
 #[test]
 #[ignore = "needs chromium"]
 fn a_restart_and_the_agents_own_outage_have_bars() {
-    let a = Agent::start(Kind::Swim, "a", &["-metrics-addr={ip}:9100"]);
-    let mut others = ["b", "c"].map(|name| Agent::start(Kind::Swim, name, &[]));
+    let a = Agent::start(Kind::Swim, "a", &["-wire=native", "-metrics-addr={ip}:9100"]);
+    let mut others = ["b", "c"].map(|name| Agent::start(Kind::Swim, name, &["-wire=native"]));
     others.iter().for_each(|other| other.join(&a));
     wait_for_page(&a, &["3 alive", "earlier failures are not listed"]);
     others[0].kill();
-    others[0] = Agent::start(Kind::Swim, "b", &[]);
+    others[0] = Agent::start(Kind::Swim, "b", &["-wire=native"]);
     others[0].join(&a);
     wait_for_page(&a, &["<i class=\"restarted\" "]);
     others.iter().for_each(|other| other.signal("STOP"));
