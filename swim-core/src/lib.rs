@@ -28,6 +28,9 @@ extern crate std;
 
 mod cx;
 mod election;
+#[cfg(swim_fingerprint)]
+#[path = "../../compat/fingerprint.rs"]
+mod fingerprint;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 pub mod ids;

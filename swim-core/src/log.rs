@@ -139,6 +139,8 @@ pub fn meaning(name: &str) -> Option<&'static str> {
 /// Passes an event to `tracing`. Without that feature, this compiles to nothing, and its arguments are not evaluated.
 macro_rules! emit {
     ($level:ident, $name:tt $(, $field:ident = $value:expr)+ $(,)?) => {{
+        #[cfg(swim_fingerprint)]
+        $crate::fingerprint::add_log!($level, $name $(, $field = $value)+);
         #[cfg(feature = "tracing")]
         tracing::event!(
             name: $name,
@@ -169,6 +171,8 @@ pub(crate) use log;
 macro_rules! log_some {
     // DEBUG events can occur once per message, so they must cost nothing without a subscriber.
     ($cx:expr, DEBUG, $name:tt $(, $field:ident = $value:expr)+ $(,)?) => {{
+        #[cfg(swim_fingerprint)]
+        $crate::fingerprint::add_log!(DEBUG, $name $(, $field = $value)+);
         #[cfg(feature = "tracing")]
         if tracing::enabled!(target: "swim", tracing::Level::DEBUG)
             && $cx.lines.may_say($cx.now, $name, $crate::log::Severity::DEBUG)

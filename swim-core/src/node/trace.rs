@@ -142,6 +142,8 @@ pub struct Traced<S> {
     sink: S,
     /// Tells which trace and which journal belong together.
     run: u64,
+    #[cfg(swim_fingerprint)]
+    fingerprint: crate::fingerprint::Fingerprint,
 }
 
 impl<S: Sink> Traced<S> {
@@ -154,7 +156,13 @@ impl<S: Sink> Traced<S> {
         let run = Rng::new(seed, Stream::Identity).next_u64();
         let recorder = sink.is_enabled().then(|| Box::new(Recorder::new(&config, seed, run, now)));
         let node = Node { recorder, ..Node::new(config, seed, now)? };
-        let mut traced = Self { node, sink, run };
+        let mut traced = Self {
+            #[cfg(swim_fingerprint)]
+            fingerprint: crate::fingerprint::Fingerprint::new(&node, now),
+            node,
+            sink,
+            run,
+        };
         traced.flush();
         Ok(traced)
     }
@@ -215,7 +223,8 @@ impl Traced<Option<Vec<u8>>> {
 
     /// Goes on from the state of a replay, like a machine that is restored from a snapshot of its memory.
     pub(crate) fn resume(&mut self, replay: Replay<'_>) {
-        (self.node, self.sink) = (replay.node, None);
+        self.node = replay.node;
+        self.sink = None;
     }
 }
 
@@ -237,7 +246,10 @@ macro_rules! forward {
                 #[doc = concat!("See [`Node::", stringify!($name), "`].")]
                 #[allow(clippy::missing_errors_doc, reason = "as the method that it names")]
                 pub fn $name(&mut self, $($argument: $type),*) $(-> $result)? {
-                    Flushed(self).0.node.$name($($argument),*)
+                    let result = Flushed(self).0.node.$name($($argument),*);
+                    #[cfg(swim_fingerprint)]
+                    crate::fingerprint::add_call!(self.$name($($argument),*) -> result);
+                    result
                 }
             )*
         }
