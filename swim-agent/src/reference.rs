@@ -145,7 +145,8 @@ fn values(of: &dyn Debug) -> BTreeMap<String, String> {
 fn fields(file: &str, name: &str) -> Vec<(String, String)> {
     let source = read(file);
     let (_, body) = source.split_once(&format!("pub struct {name} {{")).unwrap();
-    let (mut found, mut doc) = (Vec::new(), String::new());
+    let mut found = Vec::new();
+    let mut doc = String::new();
     for line in body.lines().take_while(|line| *line != "}").map(str::trim) {
         doc.extend(line.strip_prefix("///"));
         if let Some((field, _)) = line.strip_prefix("pub ").and_then(|line| line.split_once(':')) {

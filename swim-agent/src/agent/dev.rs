@@ -60,18 +60,22 @@ pub(crate) fn print_next_steps(console: &Console, cluster: &Cluster, rpc: &Endpo
             Endpoint::Unix(path.into())
         }
     };
+
     let mut rpc_flag = String::new();
     if rpc.to_string() != Settings::defaults().rpc_addr {
         rpc_flag = format!(" -rpc-addr={}", quoted(&rpc.to_string()));
     }
+
     let wire = match cluster.config().wire.codec {
         swim_tokio::swim_core::wire::codec::Codec::Serf => " -wire=serf",
         swim_tokio::swim_core::wire::codec::Codec::Native => "",
     };
+
     let label = match cluster.config().wire.label.as_bytes() {
         [] => String::new(),
         label => format!(" -label={}", quoted(&String::from_utf8_lossy(label))),
     };
+
     // The second member needs the key as well. Print a placeholder for it, because other people may see the terminal,
     // or a recording of it.
     let key = if cluster.config().wire.keyring.is_empty() { "" } else { " -encrypt=KEY" };

@@ -11,7 +11,8 @@ use crate::rpc::listener::unix_path;
 /// The error text is ready to print.
 pub(super) fn check(launch: &Launch, settings: &Settings) -> Result<(), String> {
     // Each flag with its file and, if the agent writes that, the endings of the files that it creates beside it.
-    let (mut named, mut settings) = (Vec::new(), settings.clone());
+    let mut named = Vec::new();
+    let mut settings = settings.clone();
     for setting in SETTINGS {
         let (Some(flag), Field::Text(text)) = (setting.flag, (setting.field)(&mut settings)) else { continue };
         let (path, endings) = match setting.meaning {
@@ -20,8 +21,11 @@ pub(super) fn check(launch: &Launch, settings: &Settings) -> Result<(), String> 
             Some(Meaning::Socket) => (unix_path(text).unwrap_or_default(), Some(&[][..])),
             Some(Meaning::OneOf(_)) | None => continue,
         };
-        named.extend((!path.is_empty()).then(|| (format!("-{flag}"), followed(path.as_ref()), endings)));
+        if !path.is_empty() {
+            named.push((format!("-{flag}"), followed(path.as_ref()), endings));
+        }
     }
+
     for source in &launch.sources {
         named.extend(file::files(source)?.iter().map(|path| ("the configuration".to_owned(), followed(path), None)));
     }

@@ -16,7 +16,8 @@ use crate::log::lines::log_event;
 /// Logs `rejected`, the event about the peer at `from`, if no member appears there within [`JOIN_TIME`].
 pub(super) fn warn_later(cluster: &Cluster, from: SocketAddr, rejected: Event) {
     let Ok(place) = WAITING.try_acquire() else { return log_event(&rejected) };
-    let (cluster, before) = (cluster.clone(), others_at(cluster, from.ip()));
+    let before = others_at(cluster, from.ip());
+    let cluster = cluster.clone();
     tokio::spawn(async move {
         tokio::time::sleep(JOIN_TIME).await;
         // The port of an incoming connection is not that of the member. Where members share our host, only a new one
@@ -40,7 +41,8 @@ fn others_at(cluster: &Cluster, ip: IpAddr) -> Vec<SocketAddr> {
 }
 
 fn is_same_host(a: IpAddr, b: IpAddr) -> bool {
-    let (a, b) = (a.to_canonical(), b.to_canonical());
+    let a = a.to_canonical();
+    let b = b.to_canonical();
     a == b || a.is_loopback() && b.is_loopback()
 }
 

@@ -49,6 +49,7 @@ fn of_paths(plan: &Plan) -> Vec<String> {
     if let Endpoint::Unix(path) = &plan.rpc {
         checks.push(("-rpc-addr=unix:", path, check_socket_path(path).and_then(|()| check_creatable(path))));
     }
+
     let mut found = Vec::new();
     for (flag, path, result) in checks {
         if let Err(fault) = result {

@@ -82,7 +82,9 @@ impl Plan {
         if !settings.interface.is_empty() {
             let (chosen, notice) = address::on_interface(&settings.interface, bind)?;
             bind = chosen;
-            notice.iter().for_each(|notice| console.say(notice));
+            if let Some(notice) = &notice {
+                console.say(notice);
+            }
         }
         let is_network = settings.advertise.contains('/');
         let advertise = if is_network {
@@ -120,7 +122,8 @@ impl Plan {
         };
         options.advertise = advertise;
         options.advertise_host = match advertise {
-            Some(resolved) => address::name_to_follow(&settings.advertise, resolved, bind).filter(|_| !launch.dev),
+            Some(_) if launch.dev => None,
+            Some(resolved) => address::name_to_follow(&settings.advertise, resolved, bind),
             None => is_network.then(|| settings.advertise.clone()),
         };
         if !settings.replay_on_join {
@@ -274,8 +277,10 @@ pub(crate) fn configure(options: &mut Options, settings: &Settings) -> Result<()
     }
     // The times for coalescing events cannot be configured. They are the same as in Serf's agent, except that
     // `Plan::complete` shortens one of them for the native wire format.
-    (config.serf.coalesce_period, config.serf.quiescent_period) = (COALESCE_PERIOD, QUIESCENT_PERIOD);
-    (config.serf.user_coalesce_period, config.serf.user_quiescent_period) = (COALESCE_PERIOD, QUIESCENT_PERIOD);
+    config.serf.coalesce_period = COALESCE_PERIOD;
+    config.serf.quiescent_period = QUIESCENT_PERIOD;
+    config.serf.user_coalesce_period = COALESCE_PERIOD;
+    config.serf.user_quiescent_period = QUIESCENT_PERIOD;
     config.swim.stall_tolerance = settings.stall_tolerance;
     config.swim.crash_detection = !settings.disable_crash_detection;
     if let Some(time) = settings.dead_node_reclaim_time {

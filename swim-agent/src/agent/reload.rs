@@ -32,6 +32,7 @@ impl Running<'_> {
         if self.reload.again {
             return;
         }
+
         // Do not report a reload before the agent has joined: `Supervisor::ready` must follow each such report, but the
         // agent is not ready yet.
         if self.is_ready {
@@ -40,13 +41,15 @@ impl Running<'_> {
         self.console.say("Reloading configuration...");
         #[cfg(feature = "tls")]
         {
-            let (agent, console) = (Arc::clone(&self.agent), self.console.clone());
+            let agent = Arc::clone(&self.agent);
+            let console = self.console.clone();
             tokio::spawn(async move {
                 if let Err(error) = agent.cluster.reload_tls().await {
                     console.fail(&format!("Failed to reload TLS, its earlier content stays in use: {error}"));
                 }
             });
         }
+
         let launch = self.launch.clone();
         // Read the files in another thread, because a slow disk must not delay probes.
         self.reload.reading.spawn_blocking(move || {
@@ -90,6 +93,7 @@ impl Running<'_> {
         if tls::fixed(&fresh) != tls::fixed(current) {
             console.say("Warning: changed tls_* settings apply only after a restart");
         }
+
         for key in needing_restart(current, &mut fresh) {
             console.say(&format!("Warning: the changed setting {key} applies only after a restart"));
         }
@@ -106,6 +110,7 @@ impl Running<'_> {
                 current.retry_max_attempts = fresh.retry_max_attempts;
             }
         }
+
         // With a tags file, a reload does not change the tags. If the setting `tags_file` was removed since the start,
         // the file stays in use until the next start. If `tags_file` was added, the new configuration has no tags,
         // because both together are an error. So applying it would only delete the current tags.
@@ -117,9 +122,12 @@ impl Running<'_> {
             }
             return;
         }
+
         // As in Serf, this replaces all tags, including those set over RPC. `set_tags` waits until the change has
         // spread, so call it in a task: the agent must handle further signals meanwhile.
-        let (agent, console, tags) = (Arc::clone(agent), console.clone(), fresh.tags);
+        let agent = Arc::clone(agent);
+        let console = console.clone();
+        let tags = fresh.tags;
         tokio::spawn(async move {
             if let Err(error) = agent.set_tags(tags.into_iter().collect()).await {
                 // Report the error twice: the console shows it at every log level, and the log also reaches syslog and

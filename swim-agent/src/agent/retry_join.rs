@@ -25,7 +25,7 @@ struct Plan {
 
 impl Plan {
     fn new(settings: &Settings, with_start_join: bool) -> Self {
-        let start_join = settings.start_join.iter().filter(|_| with_start_join);
+        let start_join = if with_start_join { settings.start_join.iter() } else { [].iter() };
         // With a limit on the attempts, shorter pauses would make the agent give up sooner.
         let default =
             Backoff::doubling(if settings.retry_max_attempts == 0 { FIRST_PAUSE } else { INTERVAL }, INTERVAL);
@@ -87,7 +87,8 @@ fn is_alone(agent: &Agent) -> bool {
 
 async fn join(agent: Arc<Agent>, mut changes: watch::Receiver<Plan>) {
     // `attempts` counts only the failures that may make the agent exit.
-    let (mut attempts, mut pauses) = (0_u64, 0_u32);
+    let mut attempts = 0_u64;
+    let mut pauses = 0_u32;
     let mut was_first = false;
     loop {
         let Plan { seeds, lists, replay, backoff, retries_max } = changes.borrow_and_update().clone();
@@ -109,7 +110,8 @@ async fn join(agent: Arc<Agent>, mut changes: watch::Receiver<Plan>) {
             Err(error) => error,
         };
         if changes.has_changed().unwrap_or(false) {
-            (attempts, pauses) = (0, 0);
+            attempts = 0;
+            pauses = 0;
             continue;
         }
         // If the list of members to join contains this agent itself, the agent may be the first member of its cluster.
@@ -139,8 +141,11 @@ async fn join(agent: Arc<Agent>, mut changes: watch::Receiver<Plan>) {
 
 /// Formats a duration of at least one second as Go does.
 fn go_duration(duration: Duration) -> String {
-    let (secs, nanos) = (duration.as_secs(), duration.subsec_nanos());
-    let (hours, minutes, secs) = (secs / 3600, secs / 60 % 60, secs % 60);
+    let secs = duration.as_secs();
+    let nanos = duration.subsec_nanos();
+    let hours = secs / 3600;
+    let minutes = secs / 60 % 60;
+    let secs = secs % 60;
     let fraction = format!("{nanos:09}");
     let fraction = fraction.trim_end_matches('0');
     let secs = if fraction.is_empty() { format!("{secs}s") } else { format!("{secs}.{fraction}s") };

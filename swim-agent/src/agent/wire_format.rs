@@ -31,7 +31,8 @@ pub(super) fn settle(config: &mut Config, snapshot: Option<&Path>) {
         return;
     };
     info!(target: "agent", "Wire format: {}, because {reason}", name(codec));
-    (config.wire.codec, config.adopt_wire) = (codec, is_guess);
+    config.wire.codec = codec;
+    config.adopt_wire = is_guess;
 }
 
 /// Whether there is a key that only Serf's format accepts.
@@ -45,7 +46,8 @@ fn remembered(path: &Path) -> Option<Codec> {
     // Anything but a regular file is refused later. The format is named near the start of a snapshot.
     let file = path.is_file().then(|| File::open(path))?.ok()?;
     let mut file = BufReader::new(file.take(whole_file::LEN_MAX as u64));
-    let (mut line, mut found) = (Vec::new(), None);
+    let mut line = Vec::new();
+    let mut found = None;
     while file.read_until(b'\n', &mut line).is_ok_and(|len| len > 0) {
         if let Ok(Some(Record::Wire(codec))) = Record::parse_line(line.trim_ascii_end()) {
             found = Some(codec);

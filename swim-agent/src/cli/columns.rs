@@ -14,6 +14,7 @@ pub(crate) fn columns(rows: &[String]) -> String {
             }
         }
     }
+
     let lines = rows.iter().map(|row| {
         let mut line = String::new();
         for (index, (cell, &width)) in row.iter().zip(&widths).enumerate() {

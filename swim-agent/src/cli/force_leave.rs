@@ -36,7 +36,8 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let [name] = parsed.rest.as_slice() else {
         return Err(Failure::Usage("A node name must be specified to force leave."));
     };
-    let (json, prune) = (wants_json(parsed)?, parsed.is_on("prune"));
+    let json = wants_json(parsed)?;
+    let prune = parsed.is_on("prune");
     let mut client = connect(parsed)?;
     let failed = |error| Failure::Message(format!("Error force leaving: {error}"));
     // Get the list of members before the change, to see whether `name` is in it: afterwards, a pruned member is no
@@ -48,6 +49,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         // that is no longer listed.
         complain(&format!("Node '{name}' not found in cluster"));
     }
+
     // As in Serf, the command prints nothing on success, except with `-format=json`.
     if json {
         let result = serde_json::json!({ "name": name, "prune": prune });

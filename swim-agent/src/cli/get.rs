@@ -53,10 +53,13 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         [key] => Some(key),
         _ => return Err(Failure::Usage("Only one key can be specified.")),
     };
-    let (json, raw) = (wants_json(parsed)?, parsed.is_on("raw"));
+
+    let json = wants_json(parsed)?;
+    let raw = parsed.is_on("raw");
     if raw && (json || key.is_none()) {
         return Err(Failure::Usage("With -raw, a key must be specified, and the format cannot be json."));
     }
+
     let member = parsed.text("member").unwrap_or_default();
     let values = connect(parsed)?.values(member);
     let values = values.map_err(|error| Failure::Message(format!("Error getting values: {error}")))?;
@@ -69,6 +72,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         report(true, &wanted, "")?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let Some(value) = value else {
         for (key, value) in &values {
             say(&format!("{}  {}", shown(key), value.len()));
@@ -79,6 +83,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         say(&shown_lines(&String::from_utf8_lossy(value.strip_suffix(b"\n").unwrap_or(value))));
         return Ok(ExitCode::SUCCESS);
     }
+
     match write(value, raw, &mut stdout().lock()) {
         // It is not a failure if the reader, such as `head`, has closed the pipe.
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {

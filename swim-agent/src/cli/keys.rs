@@ -127,6 +127,7 @@ fn list(parsed: &Parsed) -> Result<ExitCode, Failure> {
     if !json {
         say("==> Asking all members for installed keys...");
     }
+
     let failed = |reply: &KeyReply, error: &str| Err(failure(reply, "Failed to gather member keys", error));
     let reply = match client.keys("list-keys", None) {
         Ok((reply, error)) if error.is_empty() => reply,
@@ -136,6 +137,7 @@ fn list(parsed: &Parsed) -> Result<ExitCode, Failure> {
     if !json {
         say("==> Keys gathered, listing cluster keys...\n");
     }
+
     let result = serde_json::json!({
         "keys": reply.keys.clone().unwrap_or_default(),
         "messages": reply.messages,
@@ -150,7 +152,7 @@ fn list(parsed: &Parsed) -> Result<ExitCode, Failure> {
 /// encrypt with the key, if the agent reports this. Serf's command does not print the second number.
 fn table(reply: &KeyReply, primary: bool) -> String {
     let rows = reply.keys.iter().flatten().map(|(key, count)| {
-        let users = reply.primary_keys.get(key).filter(|_| primary);
+        let users = if primary { reply.primary_keys.get(key) } else { None };
         let users = users.map(|count| format!("|primary on [{count}/{}]", reply.nodes)).unwrap_or_default();
         format!("{}|[{count}/{}]{users}", shown(key), reply.nodes)
     });

@@ -54,6 +54,7 @@ fn ask(parsed: &Parsed) -> Result<ExitCode, Failure> {
         (None, Some(name)) => (2, shown(name).to_string()),
         (None, None) => (3, format!("Nobody leads: {}", shown(lead.reason.as_deref().unwrap_or_default()))),
     };
+
     let result = serde_json::json!({
         "election": election,
         "leads": code == 0,
@@ -68,6 +69,7 @@ fn ask(parsed: &Parsed) -> Result<ExitCode, Failure> {
     if lead.leader.is_none() {
         repeat(&text);
     }
+
     // The warning must not get into `token=$(swim leader cron 2>&1)`, nor into the document, which has it too.
     let is_captured = (code == 0 || json) && outputs_are_one() && !io::stdout().is_terminal();
     if let Some(problem) = &lead.problem

@@ -54,6 +54,7 @@ fn page(program: &str) -> String {
     for setting in BTreeMap::from_iter(SETTINGS.iter().map(|setting| (setting.key, setting))).into_values() {
         page.setting(setting);
     }
+
     for (heading, entries) in LISTS {
         page.request(&format!(".SH {heading}"));
         for (term, text) in entries {

@@ -203,6 +203,7 @@ impl<'a> Call<'a> {
         if !is_watch && arguments.iter().any(|argument| argument == "-v" || argument == "--version") {
             return Self::Version;
         }
+
         let is_flag = |argument: &String| argument.starts_with('-');
         let before_dashes = arguments.iter().take_while(|argument| *argument != "--");
         let help = before_dashes.clone().any(|argument| matches!(argument.as_str(), "-h" | "-help" | "--help"));
@@ -219,6 +220,7 @@ impl<'a> Call<'a> {
                 },
             };
         }
+
         match (at, command) {
             (None, _) if help => Self::Help { command: None },
             (None, _) if arguments.iter().any(|argument| argument == "-version") => Self::Version,

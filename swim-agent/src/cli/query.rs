@@ -196,6 +196,7 @@ fn find_audience(client: &mut Client<Box<dyn Stream>>, question: &Question<'_>) 
     if tags.is_empty() && !question.until_answered {
         return Ok(Audience::default());
     }
+
     let members = client.members_filtered(&BTreeMap::new(), "alive", "");
     let mut members = members.map_err(|error| Failure::Message(format!("Error sending query: {error}")))?;
     members.retain(|member| question.nodes.is_empty() || question.nodes.contains(&member.name));
@@ -205,12 +206,14 @@ fn find_audience(client: &mut Client<Box<dyn Stream>>, question: &Question<'_>) 
     let (Ok(anywhere), Ok(whole)) = (Filter::whole(anywhere, "", ""), Filter::whole(tags.clone(), "", "")) else {
         return Ok(Audience { asked: BTreeSet::new(), excused: names(&members) });
     };
+
     let matches =
         |filter: &Filter, member: &Member| filter.matches(b"", "", |key| member.tags.get(key).map(Into::into));
     let (asked, excused): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| matches(&anywhere, member));
     if asked.is_empty() && !tags.is_empty() {
         warn("no live member matches the filters.");
     }
+
     let has_anchors = tags.values().all(|text| text.starts_with('^') || text.ends_with('$'));
     let partly =
         Vec::from_iter(asked.iter().filter(|member| !matches(&whole, member)).map(|member| member.name.clone()));

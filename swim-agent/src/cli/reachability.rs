@@ -58,7 +58,8 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let start = Instant::now();
     client.query(&Question { name: "_serf_ping", request_ack: true, ..Question::default() }).map_err(failed)?;
     tell("Starting reachability test...");
-    let (mut heard, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
+    let mut heard = BTreeSet::new();
+    let mut duplicates = BTreeSet::new();
     let mut last = start;
     while let Some(answer) = client.answer().map_err(failed)? {
         if answer.payload.is_some() {
@@ -76,7 +77,8 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
             duplicates.insert(answer.from);
         }
     }
-    let (whole, answers) = (start.elapsed().as_secs_f64(), (last - start).as_secs_f64());
+    let whole = start.elapsed().as_secs_f64();
+    let answers = (last - start).as_secs_f64();
     // Agents without this command would log an error and close the connection, so do not ask those that surely lack it.
     let may_check = members.iter().any(|member| member.has_generation);
     let mut paths = match may_check.then(|| client.check_paths(alive.difference(&heard))) {

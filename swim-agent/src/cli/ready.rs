@@ -51,7 +51,10 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     if !parsed.rest.is_empty() {
         return Err(Failure::Usage("This command takes no arguments."));
     }
-    let (address, token, (sender, answers)) = (address(parsed), token(parsed), mpsc::channel());
+
+    let address = address(parsed);
+    let token = token(parsed);
+    let (sender, answers) = mpsc::channel();
     // In a thread, so that the time limit also holds if the agent hangs. The agent may not be listening yet.
     thread::spawn(move || {
         let ask = || -> Result<(), ClientError> {
@@ -69,7 +72,9 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
             thread::sleep(PAUSE);
         }
     });
-    let (began, timeout) = (Instant::now(), parsed.duration("timeout").unwrap_or(TIMEOUT));
+
+    let began = Instant::now();
+    let timeout = parsed.duration("timeout").unwrap_or(TIMEOUT);
     let first = answers.recv_timeout(if timeout.is_zero() { TIMEOUT } else { timeout });
     let mut reason = first.unwrap_or_else(|_| Some("the agent does not answer".into()));
     while reason.is_some()
@@ -77,6 +82,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     {
         reason = answer;
     }
+
     let text = reason.as_ref().map_or_else(|| "Ready".into(), |reason| format!("Not ready: {}", shown_lines(reason)));
     report(json, &serde_json::json!({ "ready": reason.is_none(), "reason": reason }), &text)?;
     Ok(if reason.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE })

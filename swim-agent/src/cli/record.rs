@@ -44,6 +44,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
             result => result.map(|()| ExitCode::SUCCESS),
         };
     }
+
     let journal = fetch()?;
     // An existing file may be the only evidence of an earlier incident.
     create_private(Path::new(file))

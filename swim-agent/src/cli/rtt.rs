@@ -36,15 +36,18 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         [first, second] => (first.clone(), second.clone()),
         _ => return Err(Failure::Usage("One or two node names must be specified")),
     };
+
     let mut coordinate = |node: &str| {
         let found = client.coordinate(node);
         let found = found.map_err(|error| Failure::Message(format!("Error getting coordinates: {error}")))?;
         found.ok_or_else(|| Failure::Message(format!("Could not find a coordinate for node {node:?}")))
     };
+
     let rtt = coordinate(&first)?.distance_to(&coordinate(&second)?);
     let millis = rtt.as_secs_f64() * 1000.0;
     let result = serde_json::json!({ "nodes": [first, second], "rtt_ms": millis });
-    let (first, second) = (shown(&first), shown(&second));
+    let first = shown(&first);
+    let second = shown(&second);
     report(json, &result, &format!("Estimated {first} <-> {second} rtt: {millis:.3} ms"))?;
     Ok(ExitCode::SUCCESS)
 }

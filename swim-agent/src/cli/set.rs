@@ -52,6 +52,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
             "Error setting value: it has {len} bytes, at most {VALUE_LEN_MAX} are allowed"
         )));
     }
+
     let lifetime = parsed.text("for").map(lifetime_of).transpose()?;
     let json = wants_json(parsed)?;
     let set = connect(parsed)?.set_value(key, value.as_deref(), lifetime);

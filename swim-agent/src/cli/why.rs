@@ -109,14 +109,16 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         Some(failure) => failure.json(clock),
         None => return Err(Failure::Message(lines.join("\n"))),
     };
-    (result["asked"], result["unasked"]) = (sources.iter().map(Source::name).collect(), json!(unasked));
+    result["asked"] = sources.iter().map(Source::name).collect();
+    result["unasked"] = json!(unasked);
     report(json, &result, &lines.join("\n"))?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// The failures of these members, the latest last.
 fn explain(sources: &[Fetched], members: Vec<String>) -> Result<(Vec<Explanation>, Clock), String> {
-    let (survey, members) = (Survey::of(sources)?, Vec::from_iter(members.into_iter().map(printable)));
+    let survey = Survey::of(sources)?;
+    let members = Vec::from_iter(members.into_iter().map(printable));
     let mut inquiries = Vec::from_iter(members.iter().map(|member| Inquiry::new(member, &survey)));
     for entry in Merged::new(sources, &survey, Time::MIN)? {
         inquiries.iter_mut().for_each(|inquiry| inquiry.observe(&entry));

@@ -44,7 +44,8 @@ fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
     let mut paths = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(|error| unreadable(directory, &error))? {
         let entry = entry.map_err(|error| unreadable(directory, &error))?;
-        let (name, path) = (entry.file_name(), entry.path());
+        let name = entry.file_name();
+        let path = entry.path();
         let name = name.as_encoded_bytes();
         let companion = name.starts_with(b".#") || name.starts_with(b"._");
         if name.ends_with(b".json") && !companion && !path.is_dir() {
@@ -78,6 +79,7 @@ pub(crate) fn decode(bytes: &[u8], path: &Path) -> Result<Settings, String> {
     if value.is_null() {
         return Ok(Settings::default());
     }
+
     let Value::Object(mut entries) = value else { return Err(format!("expected an object, got {}", go_type(&value))) };
     let mut settings = Settings { oddities: oddities(&text, &entries, path), ..Settings::default() };
     let mut faults = Vec::new();
@@ -153,6 +155,7 @@ fn apply(name: &str, value: &Value, settings: &mut Settings, faults: &mut Vec<St
         }
         return Ok(());
     };
+
     match ((setting.field)(settings), value) {
         (Field::Text(field) | Field::Secret(field), Value::String(text)) => field.clone_from(text),
         (Field::Flag(field), Value::Bool(value)) => *field = *value,

@@ -53,7 +53,10 @@ pub(crate) fn mistake(text: &str, error: &serde_json::Error) -> Option<String> {
     }
     let lines = text.split_inclusive('\n').take(error.line().saturating_sub(1));
     let at = lines.map(str::len).sum::<usize>() + error.column().saturating_sub(1);
-    let (before, rest) = text.split_at_checked(at).filter(|_| error.is_syntax())?;
+    if !error.is_syntax() {
+        return None;
+    }
+    let (before, rest) = text.split_at_checked(at)?;
     let mistake = match rest.chars().next()? {
         '/' | '#' => "JSON has no comments",
         '}' | ']' if before.trim_end().ends_with(',') => "there is a comma after the last item",

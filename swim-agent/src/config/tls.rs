@@ -41,6 +41,7 @@ pub(crate) fn configure(options: &mut Options, settings: &Settings) -> Result<()
             "TLS needs -tls-ca, -tls-cert and -tls-key, but -tls-{flag} is missing. See 'swim tls -h'"
         ));
     }
+
     let Some(&(_, mode)) = MODES.iter().find(|(name, _)| *name == mode || mode.is_empty()) else {
         return Err(format!("Unknown TLS mode: {mode}. There are: accept, dial, only"));
     };
@@ -50,6 +51,7 @@ pub(crate) fn configure(options: &mut Options, settings: &Settings) -> Result<()
     if mode == TlsMode::Only && !settings.discover.is_empty() {
         return Err("TLS cannot be used with -discover: mDNS is not encrypted. Use -retry-join".to_owned());
     }
+
     let tls = Tls::new(ca, cert, key).mode(mode);
     let tls = if crl.is_empty() { tls } else { tls.crl(crl) };
     options.tls = Some(if name.is_empty() { tls } else { tls.name(name) });

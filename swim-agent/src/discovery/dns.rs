@@ -89,6 +89,7 @@ impl Nameservers {
                 break;
             }
         }
+
         // No nameserver has sent a complete reply with the records. If one has sent a truncated reply over UDP, use the
         // records in it. This helps if a firewall blocks TCP.
         judge(&truncated, read).map_err(|_| failure)
@@ -143,6 +144,7 @@ pub(crate) fn judge<T>(reply: &[u8], read: fn(Records) -> Vec<T>) -> Result<Vec<
     if code != RCODE::NoError {
         return Err(Fault::Code(code));
     }
+
     let records = reply.records();
     let is_complete = records.is_complete && !reply.is_truncated();
     let found = read(records);

@@ -25,7 +25,8 @@ pub(crate) enum List {
 impl List {
     pub(crate) fn all(settings: &Settings) -> Vec<Self> {
         let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-        let (file, command) = (given(&settings.seeds_file), given(&settings.seeds_command));
+        let file = given(&settings.seeds_file);
+        let command = given(&settings.seeds_command);
         file.map(Self::File).into_iter().chain(command.map(Self::Command)).collect()
     }
 
@@ -60,7 +61,8 @@ impl fmt::Display for List {
 /// binary data is no list, but perhaps a key, whose words must not be looked up.
 pub(crate) fn parse(text: &[u8]) -> Result<(String, Option<String>), String> {
     let text = String::from_utf8_lossy(text);
-    let (mut addresses, mut odd) = (Vec::new(), None);
+    let mut addresses = Vec::new();
+    let mut odd = None;
     for (n, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
         let line = line.split('#').next().unwrap_or_default();
         for word in line.split(|c: char| c.is_whitespace() || c == ',').filter(|word| !word.is_empty()) {
@@ -87,7 +89,9 @@ async fn output(script: &str, limit: Duration) -> io::Result<Vec<u8>> {
     let (process, Pipes { stdin, stdout, stderr, .. }) = Shell::new(script, Vec::new(), true).start().await?;
     drop(stdin);
     let mut running = Running(Some(process));
-    let (mut listed, mut said, mut fault) = (Vec::new(), Vec::new(), None);
+    let mut listed = Vec::new();
+    let mut said = Vec::new();
+    let mut fault = None;
     let list = async {
         beginning(stdout, whole_file::LEN_MAX + 1, &mut listed).await?;
         match listed.len() > whole_file::LEN_MAX {
@@ -95,12 +99,14 @@ async fn output(script: &str, limit: Duration) -> io::Result<Vec<u8>> {
             false => Ok(()),
         }
     };
+
     let say = async {
         if let Some(mut rest) = beginning(stderr, SAID_MAX, &mut said).await? {
             copy(&mut rest, &mut sink()).await?;
         }
         Ok(())
     };
+
     let work = async {
         let mut read = pin!(async { tokio::try_join!(list, say) });
         tokio::select! {

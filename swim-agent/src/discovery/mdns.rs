@@ -96,6 +96,7 @@ impl Announcement {
         if query.has_flags(PacketFlag::RESPONSE) || query.opcode() != OPCODE::StandardQuery {
             return None;
         }
+
         // Do not answer if the query says that its sender already knows this member (known-answer suppression, RFC 6762
         // §7.1).
         let knows =
@@ -103,6 +104,7 @@ impl Announcement {
         if query.answers.iter().any(knows) {
             return None;
         }
+
         let (question, records) =
             query.questions.iter().find_map(|question| Some((question, self.records(question, one_shot)?)))?;
         let mut reply = Packet::new_reply(if one_shot { query.id() } else { 0 });
@@ -122,17 +124,20 @@ impl Announcement {
         let asks = |kinds: &[TYPE]| {
             question.qtype == QTYPE::ANY || kinds.iter().any(|kind| question.qtype == QTYPE::TYPE(*kind))
         };
+
         let pointer = |from: &Name<'static>, to: &Name<'static>| record(from, RData::PTR(PTR(to.clone())));
         let kinds_of_service = Name::new_unchecked("_services._dns-sd._udp.local").into_owned();
         if question.qname == kinds_of_service && asks(&[TYPE::PTR]) {
             return Some(vec![pointer(&kinds_of_service, &self.service.name)]);
         }
+
         let mut records = Vec::new();
         if question.qname == self.service.name && asks(&[TYPE::PTR]) {
             records.push(pointer(&self.service.name, &self.instance));
         } else if question.qname != self.instance || !asks(&[TYPE::SRV, TYPE::TXT, TYPE::A, TYPE::AAAA]) {
             return None;
         }
+
         // Send all records of this member, even if the question asks for one type only, because Serf ignores members
         // without a TXT record.
         let srv = SRV { priority: 10, weight: 1, port: self.address.port(), target: self.instance.clone() };
@@ -144,6 +149,7 @@ impl Announcement {
                 IpAddr::V6(ip) => RData::AAAA(AAAA::from(ip)),
             },
         ));
+
         // This always succeeds: a DNS character-string may have up to 255 bytes, and names of clusters are much
         // shorter.
         if let Ok(text) = CharacterString::new(self.text.as_bytes()) {

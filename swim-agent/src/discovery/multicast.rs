@@ -57,7 +57,8 @@ impl Plan {
             return Err("Invalid mDNS configuration: both IPv4 and IPv6 are disabled".to_owned());
         }
         let service = Service::new(cluster).map_err(|error| format!("Invalid mDNS configuration: {error}"))?;
-        let (mut v4, mut v6) = (Some(Ipv4Addr::UNSPECIFIED), Some(0));
+        let mut v4 = Some(Ipv4Addr::UNSPECIFIED);
+        let mut v6 = Some(0);
         if !interface.is_empty() || bind.is_loopback() {
             // A member on loopback must not announce itself to other hosts, or join members on other hosts. So find its
             // interface even if none is configured.
@@ -76,10 +77,20 @@ impl Plan {
         if bind.is_loopback() && interface.is_empty() {
             // A member on loopback can only join members of its own address family, so do not send queries over the
             // other address family.
-            v4 = v4.filter(|_| bind.is_ipv4());
-            v6 = v6.filter(|_| bind.is_ipv6());
+            if bind.is_ipv4() {
+                v6 = None;
+            } else {
+                v4 = None;
+            }
         }
-        let plan = Self { service, replay, v4: v4.filter(|_| !disable_v4), v6: v6.filter(|_| !disable_v6) };
+        if disable_v4 {
+            v4 = None;
+        }
+        if disable_v6 {
+            v6 = None;
+        }
+
+        let plan = Self { service, replay, v4, v6 };
         if plan.v4.is_none() && plan.v6.is_none() {
             return Err("Invalid mDNS configuration: the interface has no address of an enabled family".to_owned());
         }
@@ -89,7 +100,8 @@ impl Plan {
     /// Opens the sockets. Succeeds if either IPv4 or IPv6 works. The error text is ready to print.
     pub(crate) fn open(self) -> Result<Multicast, String> {
         let opened = [self.v4.map(Link::v4), self.v6.map(Link::v6)];
-        let (mut links, mut failure) = (Vec::new(), None);
+        let mut links = Vec::new();
+        let mut failure = None;
         for link in opened.into_iter().flatten() {
             match link {
                 Ok(link) => links.push(link),
@@ -121,7 +133,8 @@ impl Multicast {
         F: Future<Output = Result<Joined, String>> + Send + 'static,
     {
         let Self { plan: Plan { service, replay, .. }, links } = self;
-        let (own, name) = (cluster.advertised_address(), &cluster.config().name);
+        let own = cluster.advertised_address();
+        let name = &cluster.config().name;
         let announcement = Announcement::new(service.clone(), name.as_bytes(), own);
         let (tell, told) = mpsc::channel(FOUND_MAX);
         for Link { group, interface, listener, asker } in links {
@@ -290,7 +303,8 @@ async fn answer(
     cluster: Cluster,
 ) {
     let mut message = vec![0; MESSAGE_LEN_MAX];
-    let (mut patience, mut neighbourhood) = (Patience::new(), Neighbourhood::default());
+    let mut patience = Patience::new();
+    let mut neighbourhood = Neighbourhood::default();
     loop {
         let (len, from) = match patience.hear(&listener, &mut message).await {
             Ok(received) => received,
@@ -327,7 +341,8 @@ async fn answer(
 async fn ask(asker: UdpSocket, group: SocketAddr, service: Service, tell: mpsc::Sender<SocketAddr>) {
     let Some(question) = service.question() else { return };
     let mut message = vec![0; MESSAGE_LEN_MAX];
-    let (mut patience, mut neighbourhood) = (Patience::new(), Neighbourhood::default());
+    let mut patience = Patience::new();
+    let mut neighbourhood = Neighbourhood::default();
     let mut polls = interval(POLL_INTERVAL);
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut failed = false;

@@ -27,7 +27,8 @@ pub(crate) struct Nameservers {
 
 impl Default for Nameservers {
     fn default() -> Self {
-        let (servers, search) = (Vec::new(), Vec::new());
+        let servers = Vec::new();
+        let search = Vec::new();
         Self { servers, search, dots: 1, only_tcp: false, patience: PATIENCE, attempts: ATTEMPTS }
     }
 }

@@ -80,7 +80,8 @@ impl<'a> Reply<'a> {
     pub(crate) fn question(&self) -> Option<(Name, u16)> {
         let mut rest = Cursor { bytes: self.bytes, at: HEADER_LEN };
         let name = rest.name()?;
-        let (kind, class) = (rest.word()?, rest.word()?);
+        let kind = rest.word()?;
+        let class = rest.word()?;
         (self.counts[0] == 1 && class == INTERNET).then_some((name, kind))
     }
 
@@ -101,6 +102,7 @@ impl Records {
             rest.name()?;
             rest.skip(4)?;
         }
+
         for _ in 0..answers {
             let (owner, data) = rest.record()?;
             match data {
@@ -112,6 +114,7 @@ impl Records {
                 Data::Other => {}
             }
         }
+
         // The other sections only save further queries, so it does not matter if they are incomplete.
         for _ in 0..u32::from(authorities) + u32::from(additional) {
             let Some((owner, data)) = rest.record() else { break };
@@ -203,7 +206,8 @@ impl<'a> Cursor<'a> {
     /// Reads a name, which may continue elsewhere in the message (RFC 1035 §4.1.4).
     fn name(&mut self) -> Option<Name> {
         let mut name = Vec::new();
-        let (mut at, mut after) = (self.at, None);
+        let mut at = self.at;
+        let mut after = None;
         // Each step reads a label or follows a pointer. The limit stops the search if pointers form a loop.
         for _ in 0..NAME_STEPS_MAX {
             let len = *self.bytes.get(at)?;
@@ -234,7 +238,8 @@ impl<'a> Cursor<'a> {
 
     fn record(&mut self) -> Option<(Name, Data)> {
         let owner = self.name()?;
-        let (kind, class) = (self.word()?, self.word()?);
+        let kind = self.word()?;
+        let class = self.word()?;
         self.skip(4)?; // The time to live is not needed, because the records are used immediately.
         let len = usize::from(self.word()?);
         let start = self.at;
@@ -252,7 +257,9 @@ impl<'a> Cursor<'a> {
     }
 
     fn service(mut self) -> Option<Srv> {
-        let (priority, weight, port) = (self.word()?, self.word()?, self.word()?);
+        let priority = self.word()?;
+        let weight = self.word()?;
+        let port = self.word()?;
         Some(Srv { priority, weight, port, target: self.name()? })
     }
 }

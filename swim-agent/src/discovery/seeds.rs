@@ -31,7 +31,8 @@ impl Seeds {
 
     /// Takes over a configuration. Sources that stay keep their addresses.
     pub(crate) fn replace(&self, settings: &Settings, services: &Services, cluster: &Cluster) {
-        let (mut seeds, (names, origins)) = (self.lock(), split(settings));
+        let mut seeds = self.lock();
+        let (names, origins) = split(settings);
         let with_source = |origin: Origin| {
             let known = seeds.1.iter().find(|(known, _)| *known == origin).cloned();
             known.unwrap_or_else(|| (origin.clone(), source(origin, services.clone(), cluster)))
@@ -65,9 +66,12 @@ fn split(settings: &Settings) -> (Vec<String>, Vec<Origin>) {
 }
 
 fn source(origin: Origin, services: Services, cluster: &Cluster) -> SeedSource {
-    let (bound, logged) = (cluster.bound_address().ip(), Arc::new(Mutex::new(None)));
+    let bound = cluster.bound_address().ip();
+    let logged = Arc::new(Mutex::new(None));
     SeedSource::new(move || {
-        let (origin, services, logged) = (origin.clone(), services.clone(), Arc::clone(&logged));
+        let origin = origin.clone();
+        let services = services.clone();
+        let logged = Arc::clone(&logged);
         async move {
             let (found, warning) = match origin {
                 Origin::Service(name) => {

@@ -54,13 +54,16 @@ impl Services {
     ) -> Expanded {
         let mut lookups = JoinSet::new();
         for (index, seed) in seeds.iter().enumerate().filter(|(_, seed)| is_service(seed)).take(NAMES_MAX) {
-            let (this, seed) = (self.clone(), seed.clone());
+            let this = self.clone();
+            let seed = seed.clone();
             lookups.spawn(async move { (index, this.targets(&seed, bound).await) });
         }
+
         let mut found = Vec::new();
         while let Some(Ok(one)) = lookups.join_next().await {
             found.push(one);
         }
+
         let mut expanded = Expanded::default();
         for (index, seed) in seeds.iter().enumerate() {
             if !is_service(seed) {
@@ -109,12 +112,15 @@ impl Services {
         // Look up the targets concurrently. Leave out those whose lookup takes too long.
         let look_up = Arc::new(Targets { nameservers, are_given: !self.nameservers.is_empty(), bound });
         let mut addresses: Vec<Vec<IpAddr>> = vec![Vec::new(); services.len()];
-        let (mut waiting, mut lookups, mut failure) = (services.iter().enumerate(), JoinSet::new(), None);
+        let mut waiting = services.iter().enumerate();
+        let mut lookups = JoinSet::new();
+        let mut failure = None;
         loop {
             while lookups.len() < LOOKUPS_MAX
                 && let Some((index, service)) = waiting.next()
             {
-                let (look_up, service) = (Arc::clone(&look_up), service.clone());
+                let look_up = Arc::clone(&look_up);
+                let service = service.clone();
                 lookups.spawn(async move { (index, look_up.addresses(&service).await) });
             }
             match timeout_at(deadline, lookups.join_next()).await {
@@ -167,7 +173,8 @@ impl Targets {
 
     /// Whether `addresses` has an address of every family that this member can use.
     fn is_enough(&self, addresses: &[IpAddr]) -> bool {
-        let (v4, v6) = (addresses.iter().any(IpAddr::is_ipv4), addresses.iter().any(IpAddr::is_ipv6));
+        let v4 = addresses.iter().any(IpAddr::is_ipv4);
+        let v6 = addresses.iter().any(IpAddr::is_ipv6);
         match self.bound {
             IpAddr::V4(_) => v4,
             IpAddr::V6(ip) => v6 && (v4 || !ip.is_unspecified()),

@@ -90,7 +90,8 @@ impl Handlers {
             let mut runs = JoinSet::new();
             loop {
                 while let Some((handler, event)) = next() {
-                    let (cluster, metrics) = (cluster.clone(), metrics.clone());
+                    let cluster = cluster.clone();
+                    let metrics = metrics.clone();
                     runs.spawn(async move {
                         run(&cluster, &metrics, &handler, &event, policy.limit).await;
                         handler
@@ -113,7 +114,8 @@ impl Handlers {
 
     /// Takes over what the earlier process has left, and reports the events that cannot come again.
     pub(crate) fn resume(&self, mut backlog: Backlog, streams: &Streams) {
-        let (mut lost, missed) = (backlog.take_lost(), |count| Arc::new(AgentEvent::Missed { count, origin: None }));
+        let mut lost = backlog.take_lost();
+        let missed = |count| Arc::new(AgentEvent::Missed { count, origin: None });
         if let Some(count @ 1..) = lost.remove(&STREAMS) {
             streams.send(missed(count));
         }
@@ -130,7 +132,8 @@ impl Handlers {
         let shares = event.user_events().and_then(|(count, origin)| backlog.as_mut()?.share(origin?, count));
         let Some(mut shares) = shares else { return Some(event) };
         shares.sort_by_key(|(_, origin, _)| origin.number);
-        let (is_here, mut reported) = (matches!(*event, AgentEvent::User { .. }), 0);
+        let is_here = matches!(*event, AgentEvent::User { .. });
+        let mut reported = 0;
         self.wake();
         for (consumer, mut origin, count) in shares {
             let Some(consumer) = consumer else {
@@ -253,6 +256,7 @@ async fn run(cluster: &Cluster, metrics: &Metrics, handler: &Handler, event: &Ag
         | AgentEvent::User { .. }
         | AgentEvent::Query { .. } => event,
     };
+
     let answer = script::run(&handler.script, event, &cluster.local(), limit).await;
     metrics.invoked(&handler.filter.to_string(), &handler.script, started.elapsed());
     if let (Some(answer), AgentEvent::Query { id, name, .. }) = (answer, event)

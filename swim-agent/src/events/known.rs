@@ -89,9 +89,11 @@ impl Known {
     fn missed(&self, members: &[MemberInfo]) -> Vec<(MemberEvent, Vec<MemberInfo>)> {
         let mut missed: Vec<(MemberEvent, Vec<MemberInfo>)> = KINDS.map(|kind| (kind, Vec::new())).into();
         let mut add = |kind, member: &MemberInfo| {
-            let list = missed.iter_mut().find(|(other, _)| *other == kind);
-            list.into_iter().for_each(|(_, members)| members.push(member.clone()));
+            if let Some((_, members)) = missed.iter_mut().find(|(other, _)| *other == kind) {
+                members.push(member.clone());
+            }
         };
+
         for member in members {
             match (self.members.get(&member.name), standing(member.status)) {
                 (Some((Standing::There, known)), now) if known.address != member.address => {
@@ -110,6 +112,7 @@ impl Known {
                 (_, Standing::Failed) => add(MemberEvent::Failed, member),
             }
         }
+
         let listed: BTreeMap<_, _> = members.iter().map(|member| (&member.name, ())).collect();
         for (standing, member) in self.members.values().filter(|(_, member)| !listed.contains_key(&member.name)) {
             if *standing == Standing::There {

@@ -184,7 +184,9 @@ impl<S: Source> Events<S> {
             let earlier = self.ready.len();
             self.take_waiting().await;
             let has_lost = self.ready.range(earlier..).any(|item| matches!(item, (Event::Missed { .. }, None)));
-            self.overflowed = self.overflowed.filter(|_| earlier > 0);
+            if earlier == 0 {
+                self.overflowed = None;
+            }
             let holds_up_change = self.changes > 0 && self.ready.len() > earlier + TURN;
             let is_flood = (has_lost || holds_up_change || self.ready.len() >= READY_MAX)
                 && self.overflowed.get_or_insert_with(Instant::now).elapsed() >= BURST_MAX;

@@ -178,6 +178,7 @@ impl Queue {
             self.turn += 1;
             self.open = Some(kind);
         }
+
         for member in members {
             let is_unannounced =
                 |lines: &[Line]| lines.iter().any(|line| line.turn_of(MemberEvent::Join, &member.name).is_some());
@@ -270,7 +271,8 @@ impl Queue {
         self.finish_moves();
         let free = self.lines.iter_mut().filter(|line| !is_among(&self.running, &line.handler));
         let (turn, line) = free.filter_map(|line| Some((line.first()?, line))).min_by_key(|(turn, _)| *turn)?;
-        let (handler, event) = (Arc::clone(&line.handler), line.take(turn)?);
+        let handler = Arc::clone(&line.handler);
+        let event = line.take(turn)?;
         if turn == self.turn {
             // This handler now handles the latest turn, so later changes must go into a new turn. If they were added to
             // the same turn, this handler could run for them before the other handlers have run for the earlier ones.
@@ -305,6 +307,7 @@ impl Queue {
                 }
             });
         }
+
         // First look for a new handler with the same filter as the removed one. It probably replaces the removed one,
         // so it gets exactly the events that the removed one has not handled.
         old.retain_mut(|gone| {
@@ -316,6 +319,7 @@ impl Queue {
             }
             heir.is_none()
         });
+
         for Line { handler, events, changes, .. } in old {
             for (turn, event) in events {
                 let wanted = new.iter().filter(|index| self.lines[**index].handler.filter.matches(&event));
@@ -386,7 +390,8 @@ impl Line {
             }
             return Some(event);
         };
-        let (kind, members) = (changes.kind, changes.members.values().take(MEMBERS_MAX).cloned().collect::<Vec<_>>());
+        let kind = changes.kind;
+        let members = changes.members.values().take(MEMBERS_MAX).cloned().collect::<Vec<_>>();
         members.iter().for_each(|member| self.drop_changes(&member.name, |turn, _| turn == first));
         self.last_members = members.iter().map(|member| member.name.clone()).collect();
         Some(Arc::new(AgentEvent::Members { kind, members }))

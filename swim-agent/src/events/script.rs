@@ -94,7 +94,8 @@ async fn execute(
             None => pending().await,
         }
     };
-    let (mut late, mut slow) = (pin!(late), pin!(sleep(SLOW)));
+    let mut late = pin!(late);
+    let mut slow = pin!(sleep(SLOW));
     let mut is_slow = false;
     let status = loop {
         tokio::select! {
@@ -201,6 +202,7 @@ fn environment(event: &AgentEvent, local: &MemberInfo) -> Vec<(String, OsString)
             }
         }
     }
+
     // These have another prefix, so that the events of Serf have exactly its `SERF_` variables.
     if let AgentEvent::User { origin: Some(origin), .. } | AgentEvent::Missed { origin: Some(origin), .. } = event {
         variables.push(("SWIM_USER_MEMBER".to_owned(), os(origin.member.as_bytes())));

@@ -29,10 +29,12 @@ pub fn config(bytes: &[u8]) {
         Ok(settings) => settings,
         Err(error) => return assert!(!error.is_empty(), "the error has a text"),
     };
+
     let mut once = Settings::defaults();
     once.merge(settings.clone());
     let mut twice = once.clone();
     twice.merge(settings.clone());
+
     // Merging appends lists, so merging the same settings twice doubles them. Exclude the lists from the comparison.
     for merged in [&mut once, &mut twice] {
         merged.event_handlers.clear();

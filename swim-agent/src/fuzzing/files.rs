@@ -51,7 +51,9 @@ fn keyring(text: &[u8]) {
 }
 
 fn seeds(text: &[u8]) {
-    str::from_utf8(text).into_iter().for_each(driver::seed);
+    if let Ok(text) = str::from_utf8(text) {
+        driver::seed(text);
+    }
     let Ok((seeds, _)) = list::parse(text) else { return };
     assert!(seeds.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/'), "{seeds:?}");
     seeds.split(',').for_each(driver::seed);

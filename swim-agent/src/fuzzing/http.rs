@@ -53,7 +53,8 @@ async fn ask(agent: &Arc<Agent>, bytes: &[u8]) -> Vec<u8> {
 
 fn check(answer: &[u8], has_no_body: bool) {
     let end = answer.windows(4).position(|window| window == b"\r\n\r\n").expect("the headers end");
-    let (head, body) = (from_utf8(&answer[..end]).expect("headers are text"), &answer[end + 4..]);
+    let head = from_utf8(&answer[..end]).expect("headers are text");
+    let body = &answer[end + 4..];
     let (status, headers) = head.split_once("\r\n").expect("there are headers");
     assert!(STATUSES.iter().any(|known| status.strip_prefix("HTTP/1.1 ") == Some(known)), "{status}");
     let mut length = None;

@@ -94,6 +94,7 @@ fn look(value: Value) {
         value.encode(&mut out);
         out
     };
+
     let said = encode(&value);
     // Compare the encoded bytes, because a decoded NaN is not equal to itself.
     let heard = Value::decode(&said).map(|value| encode(&value));

@@ -48,7 +48,8 @@ pub fn rpc(bytes: &[u8]) {
 fn names(bytes: &[u8], command: &[u8]) -> bool {
     let len = command.len() as u8;
     bytes.windows(command.len() + 1).any(|window| {
-        let (before, text) = (window[0], &window[1..]);
+        let before = window[0];
+        let text = &window[1..];
         text == command && (before == len || before == 0xa0 | len)
     })
 }
@@ -100,6 +101,7 @@ impl Stage {
         if setting.tells_secret() {
             request("auth", 2, ("AuthKey", Value::text(SECRET)), &mut before);
         }
+
         let agent = Arc::clone(&self.agents[usize::from(setting.has_secret())]);
         self.runtime.block_on(async move {
             let (near, far) = duplex(BUFFER);
@@ -136,6 +138,7 @@ fn check(setting: Setting, mut heard: &[u8]) {
         values.push(Value::decode(&heard[..len]).expect("what the agent says is msgpack"));
         heard = &heard[len..];
     }
+
     let is_header = |value: &Value| matches!(value, Value::Map(entries) if entries.len() == 2 && entries[0].0 == Value::text("Error"));
     assert!(values.first().is_none_or(is_header), "a body without a header: {values:?}");
     let mut errors = values

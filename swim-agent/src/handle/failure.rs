@@ -14,8 +14,11 @@ use crate::setting_names::translated;
 /// The error text for a cluster member that could not be started.
 pub(crate) fn start_text(error: &StartError) -> String {
     let cause = if let StartError::Bind { transport, address, source } = error {
-        let (ip, port, source) = (address.ip(), address.port(), io_text(source));
-        let (upper, lower) = (transport.to_uppercase(), transport.to_lowercase());
+        let ip = address.ip();
+        let port = address.port();
+        let source = io_text(source);
+        let upper = transport.to_uppercase();
+        let lower = transport.to_lowercase();
         format!(
             "Failed to create memberlist: Could not set up network transport: failed to obtain an address: \
              Failed to start {upper} listener on \"{ip}\" port {port}: listen {lower} {address}: bind: {source}"
@@ -62,6 +65,7 @@ fn seed_text(seed: &str, address: Option<SocketAddr>, error: &SeedError) -> Stri
         (error, Some(address)) => return format!("Failed to join {}: {error}", address.ip()),
         (error, None) => return format!("Failed to join {seed}: {error}"),
     };
+
     let cause = if let ExchangeError::Stream(StreamFailure::TimedOut) = exchange {
         format!("dial tcp {address}: i/o timeout")
     } else if let ExchangeError::Stream(StreamFailure::Unreachable) = exchange {

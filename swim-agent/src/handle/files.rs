@@ -82,7 +82,8 @@ pub(crate) fn parse_keyring(path: &Path, bytes: &[u8]) -> Result<Keyring, String
 
 /// Replaces a keyring file, and logs how the result differs from the `earlier` failure.
 pub(crate) fn write_keyring(path: &Path, ring: &Keyring, earlier: Option<&str>) -> Result<(), String> {
-    let (written, path) = (replace(path, keyring::text(ring).as_bytes()), path.display());
+    let written = replace(path, keyring::text(ring).as_bytes());
+    let path = path.display();
     let written = written.map_err(|error| format!("Failed to write keyring file {path}: {}", io_text(&error)));
     match &written {
         Ok(()) if earlier.is_some() => {

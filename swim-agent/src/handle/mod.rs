@@ -133,9 +133,12 @@ impl Agent {
         lists: &[List],
         replay: bool,
     ) -> Result<Joined, NotJoined> {
-        let (mut seeds, mut failed, mut listed) = (seeds.to_vec(), Vec::new(), Vec::new());
+        let mut seeds = seeds.to_vec();
+        let mut failed = Vec::new();
+        let mut listed = Vec::new();
         for list in lists {
-            let (found, warning) = self.patiently(list.read(), Some(&listed[..]).filter(|_| !replay)).await;
+            let so_far = if replay { None } else { Some(&listed[..]) };
+            let (found, warning) = self.patiently(list.read(), so_far).await;
             listed.extend(found.clone().map(|found| (Origin::List(list.clone()), found)));
             match found {
                 Some(found) if found.is_empty() => failed.push(format!("No address in {list}")),
@@ -177,7 +180,7 @@ impl Agent {
     ) -> Result<Joined, NotJoined> {
         info!(target: "agent", "joining: [{}] replay: {replay}", printable(&seeds.join(" ")));
         let Expanded { seeds, mut failed, mut met_itself, sharing_our_name, targets } =
-            self.patiently(self.expand(seeds), listed.as_deref().filter(|_| !replay)).await;
+            self.patiently(self.expand(seeds), if replay { None } else { listed.as_deref() }).await;
         let mut met = Vec::from_iter(failed.iter().map(|line| Seed::of_lookup(line)));
         met.extend(unlisted.iter().map(|_| Seed::MayRun));
         failed.extend(unlisted);
@@ -186,10 +189,12 @@ impl Agent {
             found.extend(targets.into_iter().map(|(name, targets)| (Origin::Service(name), targets)));
             self.seeds.publish(&self.cluster, &found, |_| true);
         }
+
         // Log failed lookups even if the join succeeds, because they explain why some members are missing.
         for line in failed.iter().filter(|line| !are_configured || Seed::of_lookup(line) != Seed::Itself) {
             warn!(target: "agent", "{line}");
         }
+
         let mut met_foreign = false;
         let text = if seeds.is_empty() && !failed.is_empty() {
             failure::lines_text(&failed)

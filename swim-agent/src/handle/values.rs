@@ -69,7 +69,8 @@ impl ValuesFile {
         let Some((path, Ok(stored))) = self.0.as_ref().map(|(path, stored)| (path.display(), stored.try_lock())) else {
             return;
         };
-        let (now, mut count) = (Timestamp::now(), 0);
+        let now = Timestamp::now();
+        let mut count = 0;
         for (key, value) in stored.kept.iter().filter(|(_, value)| value.lives_at(now)) {
             let lifetime = value.expires.map(|expires| now.duration_until(expires).unsigned_abs());
             match publish(cluster, key, Some(&value.bytes), lifetime) {
@@ -110,11 +111,13 @@ impl Agent {
             return publish(&self.cluster, &key, bytes.as_deref(), lifetime).map_err(|error| error.to_string());
         };
         let mut stored = Arc::clone(stored).lock_owned().await;
-        let (path, cluster) = (path.clone(), self.cluster.clone());
+        let path = path.clone();
+        let cluster = self.cluster.clone();
         // Use another thread, because a slow disk must not delay probes. It goes on if this future is dropped.
         let changed = spawn_blocking(move || {
             let kept = &mut stored.kept;
-            let (now, mut changed) = (Timestamp::now(), kept.clone());
+            let now = Timestamp::now();
+            let mut changed = kept.clone();
             changed.retain(|other, value| *other != key && value.lives_at(now));
             if let Some(bytes) = bytes.clone() {
                 let expires = lifetime.and_then(|lifetime| now.checked_add(lifetime).ok());

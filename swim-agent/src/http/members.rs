@@ -85,7 +85,8 @@ struct Protocol {
 
 impl<'a> Row<'a> {
     fn new(member: &'a MemberInfo, rtt_ms: Option<f64>) -> Self {
-        let (address, versions) = (member.address, member.versions.application);
+        let address = member.address;
+        let versions = member.versions.application;
         Self {
             name: String::from_utf8_lossy(member.name.as_bytes()),
             addr: SocketAddr::new(address.ip().to_canonical(), address.port()).to_string(),

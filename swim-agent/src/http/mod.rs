@@ -63,6 +63,7 @@ pub(crate) async fn answer(agent: Arc<Agent>, request: Request) -> Response {
             "the pages are /, /members, /metrics, /ready, /targets and /leader/NAME",
         );
     };
+
     // HAProxy's `option httpchk` asks with OPTIONS, unless it is given a method.
     let is_check = matches!(page, Page::Ready | Page::Leader(_));
     match request.method() {
@@ -71,10 +72,12 @@ pub(crate) async fn answer(agent: Arc<Agent>, request: Request) -> Response {
         _ if is_check => return Response::not_allowed_for_check(),
         _ => return Response::not_allowed(),
     }
+
     let json = |list: Result<Vec<u8>, String>| match list {
         Ok(json) => Response::ok(JSON, Cow::Owned(json)),
         Err(reason) => Response::error("400 Bad Request", &reason),
     };
+
     let fixed = |headers, text: &'static str| Response::ok(headers, Cow::Borrowed(text.as_bytes()));
     match page {
         Page::Home => fixed(HTML, include_str!("page/index.html")),

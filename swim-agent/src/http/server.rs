@@ -35,7 +35,8 @@ where
                 continue;
             }
         };
-        let (answer, turns) = (answer.clone(), Arc::clone(&turns));
+        let answer = answer.clone();
+        let turns = Arc::clone(&turns);
         tokio::spawn(async move {
             // Ignore errors, because the client repeats a request that has failed.
             let _ = exchange(stream, &turns, answer).await;
@@ -68,12 +69,14 @@ pub(crate) async fn exchange<F: Future<Output = Response>>(
         Ok(Err(error)) => return Err(error),
     };
     write_all(&mut stream, response.head(Timestamp::now()).as_bytes(), WRITE_TIMEOUT).await?;
+
     // Responses to HEAD have no body, not even errors (RFC 9110, section 9.3.2).
     if !head.starts_with(b"HEAD ") {
         write_all(&mut stream, &response.body, WRITE_TIMEOUT).await?;
     }
     drop((response, turn));
     timeout(WRITE_TIMEOUT, stream.shutdown()).await??;
+
     // Read the rest of what the client sends. Closing a connection with unread data resets the connection, and the
     // client may then lose the answer.
     let mut rest = [0; 1024];
@@ -90,7 +93,8 @@ pub(crate) async fn exchange<F: Future<Output = Response>>(
 
 /// Reads a request up to the empty line that ends its headers. Returns false if the headers are too long.
 async fn read_head(stream: &mut (impl AsyncRead + Unpin), head: &mut Vec<u8>) -> io::Result<bool> {
-    let (mut start, mut looked_at) = (0, 0_usize);
+    let mut start = 0;
+    let mut looked_at = 0_usize;
     // The end of the headers may be split between two reads, so also check the last three bytes of the previous read.
     while !ends(&head[looked_at.saturating_sub(3).max(start)..]) {
         looked_at = head.len();
@@ -147,7 +151,9 @@ impl Response {
     }
 
     fn head(&self, now: Timestamp) -> String {
-        let (status, headers, len) = (self.status, self.headers.concat(), self.body.len());
+        let status = self.status;
+        let headers = self.headers.concat();
+        let len = self.body.len();
         // A server with a clock must send the date, in this form (RFC 9110, sections 6.6.1 and 5.6.7).
         let date = now.strftime("%a, %d %b %Y %H:%M:%S GMT");
         format!("HTTP/1.1 {status}\r\n{headers}Date: {date}\r\nContent-Length: {len}\r\nConnection: close\r\n\r\n")

@@ -110,6 +110,7 @@ impl<'a> Timeline<'a> {
             to: change.to.as_str(),
             restart: change.is_restart,
         });
+
         let members = past.members.iter().map(|(name, spell)| Spell {
             name: String::from_utf8_lossy(name.as_bytes()),
             status: spell.status.as_str(),

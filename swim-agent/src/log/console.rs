@@ -125,7 +125,8 @@ impl Console {
 
     /// Has all lines written before the message of a panic.
     pub(crate) fn flush_on_panic(&self) {
-        let (flush, report) = (self.flusher(), std::panic::take_hook());
+        let flush = self.flusher();
+        let report = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             flush();
             report(panic);

@@ -127,7 +127,8 @@ impl Log {
     /// Lines are sent to syslog immediately, but the console holds them back until [`Console::release`] is called.
     pub(crate) fn new(console: Console, level: Level, format: Format, syslog: Option<Syslog>) -> Self {
         let level = Arc::new(AtomicU8::new(level as u8));
-        let (syslog, latest) = (syslog.map(Arc::new), Arc::default());
+        let syslog = syslog.map(Arc::new);
+        let latest = Arc::default();
         Self { console, history: History::default(), level, format, syslog, latest }
     }
 
@@ -180,6 +181,7 @@ impl Subscriber for Log {
                 fields.record_debug(field, value);
             }
         });
+
         // Without a name, `tracing` calls an event "event FILE:LINE". The message of a named one includes its fields.
         let event = Some(metadata.name()).filter(|name| !name.contains(' '));
         let text = if metadata.target() != CORE {
@@ -190,8 +192,10 @@ impl Subscriber for Log {
         } else {
             return;
         };
+
         let level = (*metadata.level()).into();
-        let (time, sequel) = (jiff::Timestamp::now(), event.and_then(|name| lines::sequel(name, |it| fields.get(it))));
+        let time = jiff::Timestamp::now();
+        let sequel = event.and_then(|name| lines::sequel(name, |it| fields.get(it)));
         self.write(Line { time, level, event, fields, text });
         if let Some((component, text)) = sequel {
             self.write(Line {
@@ -211,7 +215,8 @@ impl Subscriber for Log {
 
 impl Log {
     fn write(&self, line: Line) {
-        let (level, line) = (line.level, Arc::new(line));
+        let level = line.level;
+        let line = Arc::new(line);
         self.latest.note(&line);
         self.history.add(level, line.clone());
         if self.is_logged(level) {
@@ -259,7 +264,8 @@ impl Line {
     fn like_serfs(&self) -> String {
         /// The second of the latest line, and its local time, which costs more to format than all the rest.
         static SECOND: Mutex<(Option<i64>, String)> = Mutex::new((None, String::new()));
-        let ((component, text), now) = (self.text(), self.time.as_second());
+        let (component, text) = self.text();
+        let now = self.time.as_second();
         let (second, time) = &mut *SECOND.lock().unwrap_or_else(PoisonError::into_inner);
         if second.replace(now) != Some(now) {
             *time = self.time.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y/%m/%d %H:%M:%S").to_string();
@@ -268,7 +274,8 @@ impl Line {
     }
 
     fn with_entry<T>(&self, read: impl FnOnce(&Entry<'_>) -> T) -> T {
-        let (time, (component, text)) = (self.time.to_zoned(jiff::tz::TimeZone::system()), self.text());
+        let time = self.time.to_zoned(jiff::tz::TimeZone::system());
+        let (component, text) = self.text();
         read(&Entry {
             time: &time,
             level: self.level,

@@ -61,7 +61,8 @@ impl Quota {
     fn count(&self, now: Instant, text: impl FnOnce() -> String) -> Verdict {
         let mut said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
         if said.since.is_none_or(|since| now.saturating_duration_since(since) >= QUIET) {
-            (said.since, said.times) = (Some(now), 0);
+            said.since = Some(now);
+            said.times = 0;
         }
         said.times = said.times.saturating_add(1);
         if said.times <= self.times_max {

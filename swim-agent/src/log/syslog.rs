@@ -237,7 +237,8 @@ mod tests {
         let _ = std::fs::remove_file(&path);
         let daemon = UnixDatagram::bind(&path).unwrap();
         let syslog = Syslog::connect(&path, 1).unwrap();
-        let (time, text) = (now(), "ä".repeat(TEXT_MAX));
+        let time = now();
+        let text = "ä".repeat(TEXT_MAX);
         for _ in 0..1000 {
             syslog.send(&entry(&time, &text)); // A blocking socket would hang here.
         }
@@ -278,7 +279,8 @@ mod tests {
         let place = Place::new("stream");
         let listener = UnixListener::bind(&place.0).unwrap();
         let syslog = Syslog::connect(&place.0, 16).unwrap();
-        let (time, pid) = (now(), std::process::id());
+        let time = now();
+        let pid = std::process::id();
         syslog.send(&entry(&time, "text\n"));
         syslog.send(&entry(&time, "two\n<0>lines\0<0>three\n"));
         let line = |reader: &mut BufReader<_>| {
@@ -327,7 +329,9 @@ mod tests {
             syslog.send(&entry(&time, &text)); // A blocking socket would hang here.
         }
         let expected = syslog.line(&entry(&time, &text), std::process::id());
-        let (mut reader, mut line, mut lines) = (BufReader::new(stream), Vec::new(), 0);
+        let mut reader = BufReader::new(stream);
+        let mut line = Vec::new();
+        let mut lines = 0;
         while lines < 50 {
             match reader.read_until(b'\n', &mut line) {
                 Ok(_) => {
@@ -351,7 +355,8 @@ mod tests {
         let daemon = UnixDatagram::bind(&place.0).unwrap();
         let syslog = Syslog::connect(&place.0, 16).unwrap();
         syslog.connection.lock().unwrap().as_ref().unwrap().socket.set_send_buffer_size(1).unwrap();
-        let (time, text) = (now(), "ä".repeat(TEXT_MAX / 2));
+        let time = now();
+        let text = "ä".repeat(TEXT_MAX / 2);
         syslog.send(&entry(&time, &text));
         let mut datagram = vec![0; TEXT_MAX];
         let len = daemon.recv(&mut datagram).unwrap();

@@ -87,7 +87,8 @@ impl Memory {
 
 impl Aggregate {
     fn enter(all: &mut BTreeMap<String, Self>, now: Timestamp, name: &str, value: f64, times: u64) {
-        let (sum, sum_of_squares) = (value * times as f64, value * value * times as f64);
+        let sum = value * times as f64;
+        let sum_of_squares = value * value * times as f64;
         let Some(old) = all.get_mut(name) else {
             return insert(all, name, Self { count: times, sum, sum_of_squares, min: value, max: value, updated: now });
         };

@@ -184,7 +184,7 @@ impl Metrics {
     }
 
     fn record(&self, kind: Kind, key: &str, value: f64, times: u64) {
-        let host = self.0.host.as_deref().filter(|_| kind == Kind::Gauge);
+        let host = if kind == Kind::Gauge { self.0.host.as_deref() } else { None };
         let name = full_name(host, key);
         self.with(|measured| measured.memory.add(Timestamp::now(), kind, &name, value, times));
         for sink in &self.0.sinks {

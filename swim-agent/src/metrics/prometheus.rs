@@ -22,12 +22,14 @@ pub(super) fn text(known: &Known, own: &Own) -> String {
             text.value(gauge.name, gauge.label, value);
         }
     }
+
     for family in COUNTERS.iter().filter(|family| family.counters.iter().any(|counter| (counter.exists)(known))) {
         text.family(family.name, "counter", family.help);
         for counter in family.counters.iter().filter(|counter| (counter.exists)(known)) {
             text.value(family.name, counter.label, (counter.read)(known));
         }
     }
+
     let [counters @ .., (handlers, help)] = OWN;
     for ((name, help), value) in counters.into_iter().zip([own.clients, own.commands, own.lines_dropped]) {
         text.family(name, "counter", help);

@@ -67,6 +67,7 @@ async fn run(mut lines: Receiver<String>, transport: Transport, address: String,
         Transport::Statsd => DATAGRAM_MAX,
         Transport::Statsite => WRITE_MAX,
     };
+
     let mut connection = None;
     let mut failing = false;
     let mut next = None;

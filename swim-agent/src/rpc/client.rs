@@ -239,7 +239,8 @@ impl<S: Read + Write> Client<S> {
         self.request("leader", Some(Value::map([("Name", Value::text(election))])))?;
         let mut reply = Fields::new(self.read()?, &["Leader", "Problem", "Reason", "Token", "Voters"])?;
         let given = |text: String| (!text.is_empty()).then_some(text);
-        let (leader, reason) = (given(reply.text("Leader")?), given(reply.text("Reason")?));
+        let leader = given(reply.text("Leader")?);
+        let reason = given(reply.text("Reason")?);
         let token = reply.value("Token");
         let token = if token == Value::Nil { None } else { token.as_unsigned() };
         let decode = |entry| {
@@ -343,7 +344,8 @@ impl<S: Read + Write> Client<S> {
         loop {
             let (_, body) = self.record()?;
             let mut fields = Fields::new(body, &["Type", "From", "Payload"])?;
-            let (kind, from) = (fields.text("Type")?, fields.text("From")?);
+            let kind = fields.text("Type")?;
+            let from = fields.text("From")?;
             let payload = match kind.as_str() {
                 "ack" => None,
                 "response" => Some(fields.bytes("Payload")?),
@@ -461,7 +463,9 @@ fn coordinate(value: Value) -> Result<Coordinate, ClientError> {
     let mut fields = Fields::new(value, &["Adjustment", "Error", "Height", "Vec"])?;
     let vec = fields.list("Vec")?.iter().map(|value| number(value, "Vec")).collect::<Result<Vec<_>, _>>()?;
     let mut part = |name| number(&fields.value(name), name);
-    let (adjustment, error, height) = (part("Adjustment")?, part("Error")?, part("Height")?);
+    let adjustment = part("Adjustment")?;
+    let error = part("Error")?;
+    let height = part("Height")?;
     Ok(Coordinate::from_parts(&vec, error, adjustment, height).map_err(|_| DecodeError::Field("Coord"))?)
 }
 
@@ -560,6 +564,7 @@ fn dial(address: &str) -> Result<TcpStream, ClientError> {
         let fault = if number { format!("{port}: invalid port") } else { format!("tcp/{port}: unknown port") };
         return Err(dial(format!("dial tcp: address {fault}")));
     }
+
     // As in Go, an empty host means the local machine.
     let full = if host.is_empty() { format!("localhost:{port}") } else { address.to_owned() };
     let resolved: Vec<SocketAddr> = full.to_socket_addrs().map_or_else(|_| Vec::new(), Iterator::collect);

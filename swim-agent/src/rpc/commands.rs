@@ -169,21 +169,25 @@ impl Session {
 
     async fn event(&mut self, seq: u64) -> Result<(), SessionError> {
         let mut body = self.fields(&["Name", "Payload", "Coalesce"]).await?;
-        let (name, payload, coalesce) = (body.bytes("Name")?, body.optional_bytes("Payload")?, body.flag("Coalesce")?);
+        let name = body.bytes("Name")?;
+        let payload = body.optional_bytes("Payload")?;
+        let coalesce = body.flag("Coalesce")?;
         let sent = self.agent.user_event(&name, payload.as_deref(), coalesce).await;
         self.reply(seq, &text_of(sent), None).await
     }
 
     async fn force_leave(&mut self, seq: u64) -> Result<(), SessionError> {
         let mut body = self.fields(&["Node", "Prune"]).await?;
-        let (name, prune) = (body.bytes("Node")?, body.flag("Prune")?);
+        let name = body.bytes("Node")?;
+        let prune = body.flag("Prune")?;
         let done = self.agent.force_leave(&name, prune).await;
         self.reply(seq, &text_of(done), None).await
     }
 
     async fn join(&mut self, seq: u64) -> Result<(), SessionError> {
         let mut body = self.fields(&["Existing", "Replay"]).await?;
-        let (existing, replay) = (body.texts("Existing")?, body.flag("Replay")?);
+        let existing = body.texts("Existing")?;
+        let replay = body.flag("Replay")?;
         let (error, reached) = match self.agent.join(&existing, replay).await {
             Ok(joined) => (String::new(), joined.reached),
             Err(error) => (error.text, 0),
@@ -207,7 +211,8 @@ impl Session {
 
     async fn tags(&mut self, seq: u64) -> Result<(), SessionError> {
         let mut body = self.fields(&["Tags", "DeleteTags"]).await?;
-        let (set, delete) = (body.text_map("Tags")?, body.texts("DeleteTags")?);
+        let set = body.text_map("Tags")?;
+        let delete = body.texts("DeleteTags")?;
         let done = self.agent.change_tags(set, delete).await;
         self.reply(seq, &text_of(done), None).await
     }
@@ -215,13 +220,15 @@ impl Session {
     async fn stream(&mut self, seq: u64) -> Result<(), SessionError> {
         let mut body = self.fields(&["Type", "Origins", "FromNow"]).await?;
         let is_from_now = body.flag("FromNow")?;
-        let (list, with_origins) = (body.text("Type")?, body.flag("Origins")?);
+        let list = body.text("Type")?;
+        let with_origins = body.flag("Origins")?;
         let filters = match EventFilter::parse_list(&list) {
             Ok(_) if self.streams.contains_key(&seq) => return self.reply(seq, STREAM_EXISTS, None).await,
             Ok(_) if self.is_full() => return self.reply(seq, TOO_MANY, None).await,
             Ok(filters) if filters.len() <= STREAM_FILTERS_MAX => filters,
             Ok(_) | Err(_) => return self.reply(seq, "Invalid event filter", None).await,
         };
+
         // Subscribe to events before replying, because the client expects every event that happens after the reply.
         let events = match is_from_now {
             true => self.agent.events.subscribe(),
@@ -287,6 +294,7 @@ impl Session {
         if query.name.starts_with(INTERNAL) && !query.is_ping() {
             return self.reply(seq, "Queries cannot contain the '_serf_' prefix", None).await;
         }
+
         match self.agent.query(&query.borrow(&query.node_slices(), &query.tag_slices())) {
             Ok(answers) => {
                 let answers = if query.until_answered { answers.until_all_answered() } else { answers };
@@ -304,7 +312,8 @@ impl Session {
 
     async fn respond(&mut self, seq: u64) -> Result<(), SessionError> {
         let mut body = self.fields(&["ID", "Payload"]).await?;
-        let (number, payload) = (body.unsigned("ID")?, body.bytes("Payload")?);
+        let number = body.unsigned("ID")?;
+        let payload = body.bytes("Payload")?;
         let query = self.queries.lock().unwrap_or_else(PoisonError::into_inner).get(number);
         let error = match query.map(|id| self.agent.cluster.respond(id, &payload)) {
             None | Some(Err(AnswerError::Respond(RespondError::PastDeadline))) => NO_QUERY.to_owned(),
@@ -346,7 +355,9 @@ impl Session {
 
     async fn set_value(&mut self, seq: u64) -> Result<(), SessionError> {
         let mut body = self.fields(&["Key", "Value", "Lifetime"]).await?;
-        let (key, value, lifetime) = (body.text("Key")?, body.optional_bytes("Value")?, body.unsigned("Lifetime")?);
+        let key = body.text("Key")?;
+        let value = body.optional_bytes("Value")?;
+        let lifetime = body.unsigned("Lifetime")?;
         let set = self.agent.set_value(key, value, (lifetime > 0).then(|| Duration::from_nanos(lifetime))).await;
         self.reply(seq, &text_of(set), None).await
     }
@@ -388,11 +399,13 @@ impl Session {
             Ok(election) => (String::new(), election),
             Err(error) => (error, Election { lead: Lead::Nobody(String::new()), problem: None, voters: Vec::new() }),
         };
+
         let (leader, reason, token) = match lead {
             Lead::Local(token) => (self.agent.cluster.local().name.to_string(), String::new(), Value::Unsigned(token)),
             Lead::Other(name) => (name, String::new(), Value::Nil),
             Lead::Nobody(reason) => (String::new(), reason, Value::Nil),
         };
+
         let voters = voters.iter().map(|voter| {
             Value::map([
                 ("Alive", Value::Bool(voter.is_alive)),
@@ -400,6 +413,7 @@ impl Session {
                 ("Size", Value::Unsigned(voter.size.unwrap_or(0) as u64)),
             ])
         });
+
         let body = [
             ("Leader", Value::text(leader)),
             ("Problem", Value::text(problem.unwrap_or_default())),

@@ -39,6 +39,7 @@ impl Filter {
         if len > LEN_MAX {
             return Err(FilterError::TooLong);
         }
+
         let given = |expression: &str| !expression.is_empty();
         let size_max = SIZE_MAX / (tags.len() + usize::from(given(status)) + usize::from(given(name))).max(1);
         let mut foldings = 0;
@@ -52,6 +53,7 @@ impl Filter {
             let builder = &mut RegexBuilder::new(expression.as_str());
             builder.size_limit(size_max).dfa_size_limit(size_max).build().map_err(|_| FilterError::TooLarge)
         };
+
         let mut optional = |expression: &str| given(expression).then(|| compile(expression)).transpose();
         Ok(Self {
             name: optional(name)?,

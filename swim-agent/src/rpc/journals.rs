@@ -40,7 +40,9 @@ struct Report {
 impl Collection {
     /// Covers the latest failure of the member with this name or, if that is empty, the latest few of all.
     pub(super) async fn gather(cluster: &Cluster, name: &[u8]) -> Self {
-        let (own, about, began) = (cluster.local().name, Name::from(name).to_string(), Instant::now());
+        let own = cluster.local().name;
+        let about = Name::from(name).to_string();
+        let began = Instant::now();
         let mut members = cluster.members();
         members.sort_by_cached_key(|it| (it.name != own, it.name.as_bytes() != name, getrandom::u32().ok()));
         let alive = members.iter().filter(|it| it.name == own || it.status == Status::Alive);
@@ -78,7 +80,10 @@ impl Collection {
     /// Asks the members at the same time, and replaces the journals.
     async fn fetch(&mut self, cluster: &Cluster, members: &[Name], about: &str, ages: &[u64]) {
         let tasks = Vec::from_iter(members.iter().map(|member| {
-            let (cluster, member, about, ages) = (cluster.clone(), member.clone(), about.to_owned(), ages.to_vec());
+            let cluster = cluster.clone();
+            let member = member.clone();
+            let about = about.to_owned();
+            let ages = ages.to_vec();
             tokio::spawn(async move { cluster.fetch_journal(member.as_bytes(), about.as_bytes(), &ages).await })
         }));
         self.journals.clear();
@@ -102,13 +107,16 @@ impl Collection {
             all.retain(|it| !it.is_unconfirmed);
         }
         all.sort_by_key(|report| report.age);
-        let (mut failures, max) = (Vec::<(String, u64)>::new(), if about.is_empty() { LISTED_MAX } else { 1 });
+        let mut failures = Vec::<(String, u64)>::new();
+        let max = if about.is_empty() { LISTED_MAX } else { 1 };
         all.retain(|it| {
             let is_known = failures
                 .iter()
                 .any(|(member, age)| *member == it.member && Duration::from_micros(it.age - age) < SPREAD);
             let is_new = !is_known && failures.len() < max;
-            failures.extend(is_new.then(|| (it.member.clone(), it.age)));
+            if is_new {
+                failures.push((it.member.clone(), it.age));
+            }
             is_known || is_new
         });
         all
@@ -153,7 +161,8 @@ fn is_of(member: &str, journal: &[u8]) -> bool {
 fn reports(journal: &[u8]) -> Vec<Report> {
     let time_of_day = |head: &Head, time: u64| time.saturating_add_signed(head.origin.unwrap_or(0));
     let now = segments(journal).last().map_or(0, |last| time_of_day(&last.head, last.head.span.1));
-    let (mut reports, mut unconfirmed) = (Vec::new(), None);
+    let mut reports = Vec::new();
+    let mut unconfirmed = None;
     for segment in segments(journal) {
         for (time, entry) in segment.entries() {
             let Entry::Log(_, name, fields) = entry else { continue };
@@ -161,8 +170,8 @@ fn reports(journal: &[u8]) -> Vec<Report> {
             if name == "silence_unconfirmed" {
                 unconfirmed = Some(time);
             } else if name == "member_failed" {
-                let (age, is_unconfirmed) =
-                    (now.saturating_sub(time_of_day(&segment.head, time)), unconfirmed == Some(time));
+                let age = now.saturating_sub(time_of_day(&segment.head, time));
+                let is_unconfirmed = unconfirmed == Some(time);
                 reports.push(Report { age, member: field("member"), accuser: field("accuser"), is_unconfirmed });
             }
         }

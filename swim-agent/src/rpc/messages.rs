@@ -178,8 +178,10 @@ pub(crate) fn member_value(member: &MemberInfo) -> Value {
         IpAddr::V4(ip) => ip.octets().to_vec(),
         IpAddr::V6(ip) => ip.octets().to_vec(),
     };
+
     let number = |version: u8| Value::Unsigned(version.into());
-    let (protocol, application) = (member.versions.protocol, member.versions.application);
+    let protocol = member.versions.protocol;
+    let application = member.versions.application;
     let mut fields = vec![
         ("Addr", Value::Bytes(octets)),
         ("DelegateCur", number(application.current)),
@@ -193,6 +195,7 @@ pub(crate) fn member_value(member: &MemberInfo) -> Value {
         ("Status", Value::text(member.status.as_str())),
         ("Tags", Value::map(tags.iter().map(|(key, value)| (key, Value::text(value))))),
     ];
+
     // Serf has no such field, and its clients ignore it. Like all fields, it stands in alphabetical order.
     if let Some(generation) = member.generation {
         fields.insert(4, ("Generation", generation.0.into()));
@@ -359,7 +362,9 @@ impl KeyReply {
                 .map(|(key, value)| Ok((text(key, name)?, count(value)?)))
                 .collect::<Result<BTreeMap<_, _>, DecodeError>>()
         };
-        let (keys, primary_keys) = (counts("Keys")?, counts("PrimaryKeys")?);
+
+        let keys = counts("Keys")?;
+        let primary_keys = counts("PrimaryKeys")?;
         Ok(Self {
             messages: fields.text_map("Messages")?,
             keys: (!keys.is_empty()).then_some(keys),

@@ -255,6 +255,7 @@ impl Framer {
         if buffer.len() < self.position {
             return Ok(None);
         }
+
         let len = self.position;
         *self = Self::new(self.len_max);
         Ok(Some(len))

@@ -46,14 +46,16 @@ pub(crate) const WITHOUT_STREAMS: &str = "without_streams";
 impl Paths {
     /// Checks the paths to the live members. In a large cluster, checks those that are `wanted`, and a random sample.
     pub(super) async fn check(cluster: &Cluster, wanted: &BTreeSet<String>) -> Self {
-        let (config, local) = (cluster.config(), cluster.local().name);
+        let config = cluster.config();
+        let local = cluster.local().name;
         let full = if config.transport == Transport::Tcp { 0 } else { config.wire.datagram_len_max };
         let mut others = cluster.members();
         others.retain(|member| member.status == Status::Alive && member.name != local);
         let advertise = cluster.advertised_address().to_string();
         let mut paths = Self { others: others.len() as u64, advertise, ..Self::default() };
         if cluster.address_report().1 {
-            let (name, address) = (name_of(&cluster.local()), paths.advertise.clone());
+            let name = name_of(&cluster.local());
+            let address = paths.advertise.clone();
             paths.findings.push(Finding { name, address, fault: ADDRESS_UNUSABLE.to_owned(), datagram_len: 0 });
         }
 

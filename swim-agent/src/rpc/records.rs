@@ -100,7 +100,7 @@ fn record(event: &AgentEvent, queries: &Mutex<Queries>, with_origins: bool) -> V
                 ("Name", Value::text(name)),
                 ("Payload", optional_bytes(payload.as_deref())),
             ];
-            with_origin(fields, origin.as_ref().filter(|_| with_origins))
+            with_origin(fields, if with_origins { origin.as_ref() } else { None })
         }
         AgentEvent::Missed { count, origin } => {
             with_origin(vec![("Count", (*count).into()), ("Event", kind)], origin.as_ref())

@@ -111,6 +111,7 @@ impl Session {
             Ok(Some(value)) => RequestHeader::decode(value).map_err(SessionError::Decode),
             Err(error) => Err(error),
         };
+
         let result = match header {
             Ok(header) => self.handle(&header).await,
             Err(SessionError::Io(error)) => return self.gone(&error),
@@ -119,6 +120,7 @@ impl Session {
                 return After::Close;
             }
         };
+
         match result {
             Ok(after) => after,
             // After a timeout, it is the agent that ends the connection, so the log must say why.
@@ -154,11 +156,13 @@ impl Session {
             self.reply(seq, AUTHENTICATION_REQUIRED, None).await?;
             return Ok(After::Continue);
         }
+
         let Some(command) = command else {
             // We do not know whether this command has a body, so we cannot decode anything that follows.
             self.reply(seq, UNSUPPORTED_COMMAND, None).await?;
             return Ok(After::Close);
         };
+
         // Remove finished tasks. Those in `asked` would otherwise count towards the limit for streams and queries.
         for tasks in [&mut self.tasks, &mut self.asked] {
             while tasks.try_join_next().is_some() {}

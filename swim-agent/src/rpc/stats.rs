@@ -27,6 +27,7 @@ pub(crate) fn stats(agent: &Agent) -> Value {
     if let (Some(reason), _) = cluster.address_report() {
         own.extend([("advertise", cluster.advertised_address().to_string()), ("advertise_reason", reason.to_owned())]);
     }
+
     let mut groups: BTreeMap<&str, BTreeMap<&str, String>> = BTreeMap::from([
         ("agent", own),
         ("event_handlers", handlers.iter().map(|(filter, script)| (filter.as_str(), script.clone())).collect()),
@@ -51,7 +52,8 @@ pub(crate) fn stats(agent: &Agent) -> Value {
 
 fn serf(agent: &Agent) -> BTreeMap<&'static str, String> {
     let cluster = &agent.cluster;
-    let (summary, tls) = (cluster.summary(), tls::mode(cluster));
+    let summary = cluster.summary();
+    let tls = tls::mode(cluster);
     let mut serf = BTreeMap::from([
         ("encrypted", (!cluster.config().wire.keyring.is_empty() || tls == Some("only")).to_string()),
         ("event_queue", summary.event_queue.to_string()),
@@ -65,6 +67,7 @@ fn serf(agent: &Agent) -> BTreeMap<&'static str, String> {
         ("query_queue", summary.query_queue.to_string()),
         ("query_time", summary.query_time.to_string()),
     ]);
+
     // The values `degraded` and `silent` do not exist in Serf, so leave them out if no member is listed in them.
     let members = cluster.unhealthy_members();
     let names = |of: fn(&MemberInfo) -> bool| {
@@ -73,11 +76,16 @@ fn serf(agent: &Agent) -> BTreeMap<&'static str, String> {
     };
     serf.extend(names(|member| member.is_degraded).map(|names| ("degraded", names)));
     serf.extend(names(|member| member.is_silent).map(|names| ("silent", names)));
+
     // The value `wire` does not exist in Serf either. It is shown only if the agent itself has chosen Serf's wire
     // format, because in this case the configuration does not say which format is used.
     let has_chosen_serfs = agent.chooses_wire && cluster.config().wire.codec == Codec::Serf;
-    serf.extend(has_chosen_serfs.then(|| ("wire", "serf".to_owned())));
-    serf.extend((cluster.config().transport == Transport::Tcp).then(|| ("transport", "tcp".to_owned())));
+    if has_chosen_serfs {
+        serf.insert("wire", "serf".to_owned());
+    }
+    if cluster.config().transport == Transport::Tcp {
+        serf.insert("transport", "tcp".to_owned());
+    }
     serf.extend(label(&cluster.config().wire).into_iter().flatten());
     serf.extend(tls.map(|mode| ("tls", mode.to_owned())));
     serf.extend(cluster.config().zone.map(|zone| ("zone", zone)));

@@ -13,6 +13,7 @@ pub(super) fn script(program: &str) -> String {
             quoted(command.synopsis)
         );
     }
+
     for command in COMMANDS {
         let start = format!("complete -c {program} -n 'contains -- {} (__{function}_command)'", command.name);
         for flag in flags(command) {

@@ -7,7 +7,8 @@ use crate::config::flags::Flag;
 
 pub(super) fn script(program: &str) -> String {
     let function = function_name(program);
-    let (mut names, mut cases) = (String::new(), String::new());
+    let mut names = String::new();
+    let mut cases = String::new();
     for command in COMMANDS {
         names +=
             &format!("        {}\n", quoted(&format!("{}:{}", command.name, command.synopsis.replace(':', r"\:"))));

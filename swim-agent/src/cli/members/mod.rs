@@ -78,10 +78,13 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         }
         tags.insert("role".into(), role.to_owned());
     }
-    let (status, name) = (parsed.text("status").unwrap_or_default(), parsed.text("name").unwrap_or_default());
+
+    let status = parsed.text("status").unwrap_or_default();
+    let name = parsed.text("name").unwrap_or_default();
     if parsed.is_on("watch") {
         return watch::watch(parsed, |client| client.members_filtered(&tags, status, name));
     }
+
     let members = connect(parsed)?.members_filtered(&tags, status, name);
     let members = members.map_err(|error| Failure::Message(format!("Error retrieving members: {error}")))?;
     let as_text = || match stdout().is_terminal() {

@@ -36,6 +36,7 @@ pub(super) fn watch(
         false if stdout().is_terminal() && enable_escapes() => Style::Screen,
         false => Style::Appended,
     };
+
     let mut client = connect(parsed)?;
     exit_on_interrupt(0, None);
     let failed = |what: &'static str| move |error| Failure::Message(format!("Error {what}: {error}"));

@@ -81,7 +81,8 @@ impl Authority {
         let path = self.directory.join(INDEX);
         let index = Index::parse(&read(&path)?).map_err(|line| about(&path, format!("line {line} is damaged")))?;
         self.cluster = cluster.map_or(index.cluster, String::from);
-        (self.issued, self.revoked) = (index.issued, index.revoked);
+        self.issued = index.issued;
+        self.revoked = index.revoked;
         Ok(())
     }
 
@@ -97,6 +98,7 @@ impl Authority {
                 _ => {}
             }
         }
+
         let ca = parameters_of_ca(&self.key)?;
         for member in members.iter().collect::<BTreeSet<_>>() {
             let (mut parameters, serial) = parameters(member, days)?;
@@ -203,9 +205,11 @@ fn new_key() -> Result<KeyPair, String> {
 
 /// Reads the key of a CA that this command has made.
 fn read_key(directory: &Path) -> Result<KeyPair, String> {
-    let (ca, key) = (read(&directory.join(CA))?, read(&directory.join(CA_KEY))?);
+    let ca = read(&directory.join(CA))?;
+    let key = read(&directory.join(CA_KEY))?;
     let is_ours = |key: &KeyPair| {
-        let (name, mut certificates) = (name_of_ca(key), CertificateDer::pem_slice_iter(ca.as_bytes()).flatten());
+        let name = name_of_ca(key);
+        let mut certificates = CertificateDer::pem_slice_iter(ca.as_bytes()).flatten();
         certificates.any(|der| der.windows(name.len()).any(|window| window == name.as_bytes()))
     };
     let foreign =
@@ -238,7 +242,8 @@ fn parameters(name: &str, days: u64) -> Result<(CertificateParams, u128), String
     parameters.distinguished_name = DistinguishedName::new();
     parameters.distinguished_name.push(DnType::CommonName, name);
     let now = date_time_ymd(1970, 1, 1) + now();
-    (parameters.not_before, parameters.not_after) = (now - CLOCK_SKEW, now + Duration::from_secs(days * DAY.as_secs()));
+    parameters.not_before = now - CLOCK_SKEW;
+    parameters.not_after = now + Duration::from_secs(days * DAY.as_secs());
     Ok((parameters, serial))
 }
 

@@ -48,7 +48,9 @@ Examples:  tls web-1 web-2
 
 fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let json = wants_json(parsed)?;
-    let (members, renew, revoke) = (&parsed.rest, parsed.is_on("renew"), parsed.is_on("revoke"));
+    let members = &parsed.rest;
+    let renew = parsed.is_on("renew");
+    let revoke = parsed.is_on("revoke");
     if members.is_empty() {
         return Err(Failure::Usage("At least one member must be specified."));
     }
@@ -81,8 +83,10 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         text += &format!("\nCopy {} to all members, over the file of their -tls-crl.", file("crl.pem"));
     } else {
         let name = if cluster == authority::CLUSTER { String::new() } else { format!(" -tls-name={cluster}") };
-        let (cert, key) = (file(&format!("{}.pem", members[0])), file(&format!("{}-key.pem", members[0])));
-        let (ca, crl) = (file("ca.pem"), file("crl.pem"));
+        let cert = file(&format!("{}.pem", members[0]));
+        let key = file(&format!("{}-key.pem", members[0]));
+        let ca = file("ca.pem");
+        let crl = file("crl.pem");
         text += &format!("\nThe flags of {}:\n", members[0]);
         text += &format!("    -tls-ca={ca} -tls-cert={cert} -tls-key={key} -tls-crl={crl}{name}");
     }

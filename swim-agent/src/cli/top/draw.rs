@@ -88,12 +88,14 @@ fn header<'a>(state: &State, area: Rect) -> Vec<Line<'a>> {
         let style = if health == "0" { Style::new() } else { WARNING };
         second.push(Span::styled(format!("   health score {health}"), style));
     }
+
     for (election, leader) in state.leaders() {
         second.push(match leader.as_str() {
             "" => Span::styled(format!("   {}: no leader", printable(election)), WARNING),
             leader => Span::raw(format!("   {}: {} leads", printable(election), printable(leader))),
         });
     }
+
     let gauges = [
         ("member time", "member_time"),
         ("event time", "event_time"),
@@ -134,6 +136,7 @@ fn members(frame: &mut Frame<'_>, state: &State, area: Rect) {
         let text = if sorted { format!("{head}{direction}") } else { head.to_owned() };
         column.cell(text, usize::from(area.width))
     });
+
     let style = if state.pane == Pane::Members { HEAD_ACTIVE } else { HEAD };
     let table = Table::new(
         visible.iter().map(|row| {
@@ -215,7 +218,8 @@ fn help(frame: &mut Frame<'_>) {
     let lines = HELP.lines().count();
     let width = HELP.lines().map(str::len).max().unwrap_or(0);
     let with_border = |len: usize, max: u16| u16::try_from(len + 2).unwrap_or(max).min(max);
-    let (width, height) = (with_border(width, whole.width), with_border(lines, whole.height));
+    let width = with_border(width, whole.width);
+    let height = with_border(lines, whole.height);
     let area = Rect { x: whole.x + (whole.width - width) / 2, y: whole.y + (whole.height - height) / 2, width, height };
     frame.render_widget(Clear, area);
     frame.render_widget(Paragraph::new(HELP).block(Block::bordered().title(" keys ")), area);
@@ -291,6 +295,7 @@ fn columns(width: u16, rows: &[&Row], state: &State) -> Vec<(Column, u16)> {
         let texts = rows.iter().take(WIDTHS_MAX).map(|row| Span::raw(column.text(row, state)).width());
         texts.max().unwrap_or(0).clamp(least, most)
     };
+
     let mut left = usize::from(width);
     let mut taken = Vec::new();
     // Limit the width of the names, so that there is always room for the status.

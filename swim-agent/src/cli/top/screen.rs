@@ -58,6 +58,7 @@ pub(super) fn watch(inputs: &SyncSender<Input>) {
             }
         }
     });
+
     let signals = inputs.clone();
     thread::spawn(move || {
         let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_io().build() else { return };

@@ -172,6 +172,7 @@ impl Session {
                 self.round = self.alive.iter().filter(|name| **name != self.own_name).cloned().collect();
             }
         }
+
         for _ in 0..COORDINATES_AT_ONCE.min(self.round.len()) {
             let Some(name) = self.round.pop_front() else { break };
             let there = allowed(self.client.coordinate(&name))?.flatten();

@@ -189,6 +189,7 @@ impl State {
             // Keys without Ctrl only close the help, even `q` and Esc, which otherwise quit the program.
             return Flow::Continue;
         }
+
         match key.code {
             KeyCode::Char('q') | KeyCode::Esc => return Flow::Quit,
             KeyCode::Char('/') => self.filter_before = Some(self.filter.clone()),

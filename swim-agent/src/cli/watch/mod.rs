@@ -64,6 +64,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         (true, false) => Format::Json,
         (true, true) => Format::JsonLine,
     };
+
     let mut tags = parsed.all("tag").map(parse_tag).collect::<Result<BTreeMap<_, _>, _>>().map_err(Failure::Message)?;
     tags.extend(parsed.text("role").filter(|role| !role.is_empty()).map(|role| ("role".to_owned(), role.to_owned())));
     let text = |flag| parsed.text(flag).unwrap_or_default().to_owned();
@@ -71,6 +72,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     if value.is_some() && format == Format::Lines {
         return Err(Failure::Usage("-value needs -format=json."));
     }
+
     let wanted =
         Wanted { tags, status: text("status"), name: text("name"), value, trusts_alone: parsed.is_on("alone") };
     let failed = |error| Failure::Message(format!("Error watching members: {}", io_text(&error)));
@@ -94,7 +96,9 @@ async fn print(mut news: watch::Receiver<News>, signals: &mut Signals) -> Result
             _ = signals.next() => return Ok(ExitCode::SUCCESS),
         }
         let list = news.borrow_and_update().list()?;
-        if let Some(text) = list.as_deref().filter(|_| list != last) {
+        if list != last
+            && let Some(text) = list.as_deref()
+        {
             let escaped = text.split('\t').map(printable_lines).collect::<Vec<_>>().join("\t");
             if !say(if stdout().is_terminal() { &escaped } else { text }) {
                 return Ok(ExitCode::FAILURE);

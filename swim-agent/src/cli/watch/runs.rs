@@ -61,7 +61,8 @@ pub(super) async fn repeat(
 /// Returns `None` if a signal has come. The command gets each signal, and is waited for.
 async fn run(program: &str, arguments: &[String], list: &str, signals: &mut Signals) -> io::Result<Option<ExitStatus>> {
     let mut child = Command::new(program).args(arguments).stdin(Stdio::piped()).spawn()?;
-    let (stdin, input) = (child.stdin.take(), list.to_owned());
+    let stdin = child.stdin.take();
+    let input = list.to_owned();
     // A command need not read its input.
     let feeding = tokio::spawn(async move { stdin?.write_all(input.as_bytes()).await.ok() });
     let mut is_ending = false;

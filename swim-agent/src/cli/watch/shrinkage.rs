@@ -40,6 +40,7 @@ impl Shrinkage {
             Phase::Small(since) if now - since < PATIENCE => Phase::Small(since),
             Phase::Small(_) => Phase::Following,
         };
+
         match self.phase {
             Phase::Following => {
                 self.trusted = after;

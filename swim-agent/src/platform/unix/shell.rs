@@ -31,6 +31,7 @@ impl Shell {
         };
         NOT_INHERITED.iter().for_each(|name| _ = command.env_remove(name));
         command.envs(variables);
+
         // The script must not be killed when the agent exits, because the script may be what restarts the agent. The
         // standard library's `Command` never kills the processes that it has started.
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());

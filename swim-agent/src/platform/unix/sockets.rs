@@ -80,6 +80,7 @@ async fn remove_stale(path: &Path) -> Result<(), String> {
             "something that is no socket is there, and is left alone (remove it, or choose another path)".into()
         );
     }
+
     let why = match UnixStream::connect(path).await {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
             // If two agents start at the same time, this could remove the socket that the other agent has just created.
