@@ -263,7 +263,8 @@ impl Lines {
         });
         let said = &mut self.said[index];
         if now - said.since >= QUIET {
-            (said.since, said.times) = (now, 0);
+            said.since = now;
+            said.times = 0;
         }
         said.times = said.times.saturating_add(1);
         said
@@ -281,7 +282,8 @@ impl Lines {
                 self.any_held = true;
                 continue;
             }
-            let (event, count) = (said.name, core::mem::take(&mut said.held));
+            let event = said.name;
+            let count = core::mem::take(&mut said.held);
             match said.severity {
                 Severity::Debug => emit!(DEBUG, "lines_held_back", event = event, count = count),
                 Severity::Info => emit!(INFO, "lines_held_back", event = event, count = count),

@@ -85,7 +85,8 @@ impl Ring {
     /// [`owner`](Self::owner), and if its whole zone fails, the first member of another zone in this list becomes the
     /// owner. If only the owner fails, the new owner may be a member of its zone that is not in this list.
     pub fn owners_across_zones(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&MemberInfo> {
-        let (mut counts, mut owners) = (BTreeMap::new(), Vec::new());
+        let mut counts = BTreeMap::new();
+        let mut owners = Vec::new();
         for member in self.owners(key, usize::MAX) {
             let rank_in_zone: &mut usize = counts.entry(member.zone()).or_default();
             *rank_in_zone += 1;
@@ -102,7 +103,8 @@ impl Ring {
         keys: impl IntoIterator<Item = K, IntoIter: 'a>,
     ) -> impl Iterator<Item = (K, Option<&'a MemberInfo>, Option<&'a MemberInfo>)> {
         let owners = keys.into_iter().map(|key| {
-            let (old, new) = (self.owner(&key), next.owner(&key));
+            let old = self.owner(&key);
+            let new = next.owner(&key);
             (key, old, new)
         });
         owners.filter(|(_, old, new)| old.map(|member| &member.name) != new.map(|member| &member.name))

@@ -122,6 +122,7 @@ impl Roster {
                 id
             }
         };
+
         let Self { slots, by_name, hasher, .. } = self;
         let hash = hasher.hash_one(name);
         by_name.insert_unique(hash, id, |id| hasher.hash_one(slots[id.index()].name.as_bytes()));

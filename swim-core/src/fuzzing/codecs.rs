@@ -26,12 +26,14 @@ pub fn run(bytes: &[u8]) {
     let index = usize::from(first & 0x7f) % (Form::ALL.len() + native::FORMS.len());
     let Some(&form) = Form::ALL.get(index) else {
         let (form, restate) = native::FORMS[index - Form::ALL.len()];
-        let (mut said, mut again) = (Vec::new(), Vec::new());
+        let mut said = Vec::new();
+        let mut again = Vec::new();
         if restate(input.0, &mut said).is_some() {
             assert!(restate(&said, &mut again).is_some() && again == said, "{form}, said twice: {:02x?}", input.0);
         }
         return;
     };
+
     let (here, there) = if first & 0x80 == 0 { (Codec::Native, Codec::Serf) } else { (Codec::Serf, Codec::Native) };
     let heard = input.0;
     let Some(said) = form.restate(here, here, heard) else { return };
@@ -39,12 +41,14 @@ pub fn run(bytes: &[u8]) {
         assert!(here == Codec::Native && form == Form::Serf, "{form:?} of {here:?} alone: {heard:02x?}");
         return; // Only the native format has direct messages.
     };
+
     let back = form.restate(there, here, &abroad);
     // Only messages in Serf's format must come back unchanged. Native messages may lose data in Serf's format, which
     // has no feature flags and encodes every unknown member state as 255.
     if here == Codec::Serf {
         assert_eq!(back.as_ref(), Some(&said), "{form:?}, by way of {abroad:02x?}");
     }
+
     let abroad_again = back.as_deref().and_then(|back| form.restate(here, there, back));
     assert_eq!(abroad_again.as_ref(), Some(&abroad), "{form:?} of {here:?}, there again: {heard:02x?}");
     assert_eq!(form.restate(here, here, &said), Some(said), "{form:?} of {here:?}, said twice: {heard:02x?}");

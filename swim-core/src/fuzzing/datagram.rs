@@ -61,6 +61,7 @@ impl Datagrams {
         if self.envelopes.is_empty() {
             self.envelopes.resize_with(Wrapping::COUNT, || None);
         }
+
         let Self { envelopes, buf, parts } = self;
         let envelope = envelopes[usize::from(wrapping.0)]
             .get_or_insert_with(|| Envelope::new(wrapping.config()).expect("every wrapping is a valid configuration"));
@@ -82,6 +83,7 @@ impl Datagrams {
             buf.clear();
             buf.extend_from_slice(content);
         }
+
         let len = buf.len();
         parts.open(envelope, buf).unwrap_or_else(|error| {
             assert!(parts.ends.is_empty(), "{error} was said of a datagram of which parts had been handed out");
@@ -90,6 +92,7 @@ impl Datagrams {
         if comes_back {
             assert_eq!((&parts.bytes[..], &parts.ends[..]), (content, &[(content.len(), true)][..]));
         }
+
         let most = DATAGRAM_PLAIN_MAX + len;
         assert!(parts.bytes.len() <= most, "{} bytes came out of {len}", parts.bytes.len());
         parts.iter().inspect(|part| look(wrapping.codec(), part)).count()

@@ -20,7 +20,8 @@ use crate::wire::compress::{Compressor, DecompressError, unpack_message};
 pub fn run(bytes: &[u8]) {
     let mut input = Bytes(bytes);
     let how = input.u8() % 3;
-    let (ceiling, packed) = (usize::from(input.u16()), input.0);
+    let ceiling = usize::from(input.u16());
+    let packed = input.0;
     let mut coder = Compressor::default();
     let mut decompress = |len_max: usize| {
         let mut out = KEPT.to_vec();
@@ -36,6 +37,7 @@ pub fn run(bytes: &[u8]) {
         assert!(out.capacity() <= most, "{} bytes of memory for at most {len_max}", out.capacity());
         result.map(|()| out.split_off(KEPT.len()))
     };
+
     let plain = match decompress(ceiling) {
         Ok(plain) => plain,
         Err(DecompressError::TooLarge) => {
@@ -48,7 +50,8 @@ pub fn run(bytes: &[u8]) {
     assert_eq!(decompress(plain.len()).as_ref(), Ok(&plain), "the ceiling is exactly its length");
     assert_eq!(decompress(plain.len() - 1), Err(DecompressError::TooLarge), "one byte less");
     assert_eq!(decompress(ceiling + 1).as_ref(), Ok(&plain), "one byte more");
-    let (mut lzw, mut lz4) = (Vec::new(), Vec::new());
+    let mut lzw = Vec::new();
+    let mut lz4 = Vec::new();
     assert!(coder.compress_lzw(&plain, &mut lzw, usize::MAX) && coder.compress_lz4(&plain, &mut lz4, usize::MAX));
     let mut out = Vec::new();
     assert_eq!(coder.decompress_lzw(&lzw, &mut out, plain.len()), Ok(()));

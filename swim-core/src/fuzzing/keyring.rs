@@ -82,11 +82,13 @@ fn seal(envelope: &mut Envelope, base: &Config, other: Key, model: &[Key]) {
         let opened = receiver.open(&mut buf.clone(), &mut |part| heard = part == Ok((MESSAGE[0], &MESSAGE[1..])));
         opened.is_ok() && heard
     };
+
     let mut config = base.clone();
     let shares = model.first() == Some(&other);
     if config.keyring.add(other).is_err() {
         return; // This build has no ciphers.
     }
+
     // The native wire format accepts no keys shorter than 32 bytes, not even for decryption. With such a key, there is
     // nothing to check.
     if let Ok(receiver) = Envelope::new(config) {

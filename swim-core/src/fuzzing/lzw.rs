@@ -66,8 +66,10 @@ fn library(packed: &[u8]) -> Option<Vec<u8>> {
 /// Whether our decompression gives up on this data, because it would take more than `steps_max` steps. A step ends
 /// after 4096 bytes of output, or when the data clears the code table.
 fn is_given_up(packed: &[u8]) -> bool {
-    let (mut decoder, mut input) = (Decoder::new(BitOrder::Lsb, 8), packed);
-    let (mut steps, mut written) = (0, 0);
+    let mut decoder = Decoder::new(BitOrder::Lsb, 8);
+    let mut input = packed;
+    let mut steps = 0;
+    let mut written = 0;
     loop {
         steps += 1;
         if steps > steps_max(packed.len(), written) {
@@ -85,8 +87,10 @@ fn is_given_up(packed: &[u8]) -> bool {
 /// Decodes LZW as in GIF, lowest bits first: code 256 clears the table, 257 ends the data, and codes grow from 9 to 12
 /// bits. `None` if no encoder would write this data.
 fn textbook(packed: &[u8]) -> Option<Vec<u8>> {
-    let (mut out, mut table) = (Vec::new(), Vec::<(usize, usize)>::new());
-    let (mut at, mut width) = (0, 9);
+    let mut out = Vec::new();
+    let mut table = Vec::<(usize, usize)>::new();
+    let mut at = 0;
+    let mut width = 9;
     // The start and the end of the previous code's bytes in `out`.
     let mut last: Option<(usize, usize)> = None;
     loop {
@@ -101,7 +105,8 @@ fn textbook(packed: &[u8]) -> Option<Vec<u8>> {
             0..=255 => out.push(code as u8),
             CLEAR => {
                 table.clear();
-                (width, last) = (9, None);
+                width = 9;
+                last = None;
                 continue;
             }
             END => return Some(out),

@@ -189,7 +189,8 @@ impl Run {
     fn step(&mut self, what: u8, which: u8, input: &mut Bytes<'_>) {
         self.has_forged |= matches!((what, which), (0..=4 | 10, _) | (6, 6..));
         let network = &mut self.network;
-        let (now, is_sealed) = (network.now, network.setting.is_sealed());
+        let now = network.now;
+        let is_sealed = network.setting.is_sealed();
         match what {
             0..=4 => {
                 let bytes = input.long();
@@ -238,7 +239,11 @@ impl Run {
             1 => faults.losses = input.u8() % 32,
             2 => faults.sides = input.u8(),
             3 => faults.refuses_streams = input.flag(),
-            4 => self.other(input.u8()).into_iter().for_each(|index| self.network.stop(index)),
+            4 => {
+                if let Some(index) = self.other(input.u8()) {
+                    self.network.stop(index);
+                }
+            }
             5 => {
                 if let (Some(index), address) = (self.other(input.u8()), peer(input.u8())) {
                     self.network.start(index, address);
@@ -247,7 +252,9 @@ impl Run {
             6 => faults.damages.add(input),
             7 => self.write(input.u8(), input.long(), true),
             _ => {
-                let (stream, bytes, mut data) = (input.u8(), input.long(), Vec::new());
+                let stream = input.u8();
+                let bytes = input.long();
+                let mut data = Vec::new();
                 let Ok(Some((record, _))) = Record::read(&mut &mut [which - 8, 0, 0][..]) else { return };
                 let is_packet = matches!(record, Record::Packet | Record::PacketBlocked | Record::PacketByChoice);
                 record.write(&if is_packet { self.network.wrap(bytes) } else { bytes.to_vec() }, &mut data);
@@ -264,7 +271,10 @@ impl Run {
 
     fn check(&mut self) {
         self.network.check();
-        for stats in self.network.hosts.iter().map(|host| host.node.node().stats()).filter(|_| !self.has_forged) {
+        if self.has_forged {
+            return;
+        }
+        for stats in self.network.hosts.iter().map(|host| host.node.node().stats()) {
             let malformed = (stats.datagrams_malformed, stats.datagrams_bad_checksum, stats.messages_malformed);
             assert_eq!(malformed, (0, 0, 0), "one node cannot read what another has sent");
         }

@@ -34,7 +34,8 @@ pub fn run(bytes: &[u8]) {
 
 /// Like [`run`]. Returns the kinds of the native messages, so that a test can tell whether one is missing.
 pub(super) fn kinds(bytes: &[u8]) -> Vec<Kind> {
-    let (mut input, mut kinds) = (Bytes(bytes), Vec::new());
+    let mut input = Bytes(bytes);
+    let mut kinds = Vec::new();
     for _ in 0..MESSAGES_MAX {
         let Some(which) = input.byte() else { break };
         message(which, Codec::Serf, &mut { input });
@@ -56,9 +57,13 @@ fn message(which: u8, codec: Codec, input: &mut Bytes<'_>) -> Kind {
     match which % 41 {
         0 => datagram(codec, &Message::Ping(ping(input))),
         1 => {
-            let (seq, target, port) = (SequenceNumber(input.u32()), input.ip(), input.u16());
+            let seq = SequenceNumber(input.u32());
+            let target = input.ip();
+            let port = input.u16();
             let target = target.unwrap_or([127, 0, 0, 1].into());
-            let (node, nack, source) = (input.short(), input.flag(), source(input));
+            let node = input.short();
+            let nack = input.flag();
+            let source = source(input);
             datagram(codec, &Message::IndirectPing(IndirectPing { seq, target, port, node, nack, source }))
         }
         2 => datagram(codec, &Message::Ack(ack(input))),
@@ -66,8 +71,12 @@ fn message(which: u8, codec: Codec, input: &mut Bytes<'_>) -> Kind {
         4 => datagram(codec, &Message::Suspect(accusation(input))),
         5 => datagram(codec, &Message::Dead(accusation(input))),
         6 => {
-            let (incarnation, node, ip, port) = (Incarnation(input.u32()), input.short(), input.ip(), input.u16());
-            let (meta, versions) = (payload(input), versions(codec, input));
+            let incarnation = Incarnation(input.u32());
+            let node = input.short();
+            let ip = input.ip();
+            let port = input.u16();
+            let meta = payload(input);
+            let versions = versions(codec, input);
             datagram(codec, &Message::Alive(Alive { incarnation, node, ip, port, meta, versions }))
         }
         7 => datagram(codec, &Message::User(input.short())),
@@ -105,7 +114,8 @@ fn message(which: u8, codec: Codec, input: &mut Bytes<'_>) -> Kind {
             )
         }
         15 => {
-            let (ltime, name) = (LamportTime(input.u64()), input.short());
+            let ltime = LamportTime(input.u64());
+            let name = input.short();
             let event = UserEvent { ltime, name, payload: payload(input), coalesce: input.flag() };
             serf(
                 codec,
@@ -115,7 +125,9 @@ fn message(which: u8, codec: Codec, input: &mut Bytes<'_>) -> Kind {
         }
         16 => query(codec, input),
         17 => {
-            let (ltime, id, from) = (LamportTime(input.u64()), input.u32(), input.short());
+            let ltime = LamportTime(input.u64());
+            let id = input.u32();
+            let from = input.short();
             let response = QueryResponse { ltime, id, from, flags: input.u32(), payload: payload(input) };
             serf(
                 codec,
@@ -166,7 +178,8 @@ fn message(which: u8, codec: Codec, input: &mut Bytes<'_>) -> Kind {
             Kind::None
         }
         23 => {
-            let (wanted_tag, wanted_expr) = (input.short(), input.short());
+            let wanted_tag = input.short();
+            let wanted_expr = input.short();
             let mut out = Vec::new();
             codec.encode_tag_filter(wanted_tag, wanted_expr, &mut out);
             let Ok(Filter::Tag { tag, expr }) = codec.decode_filter(&out) else { panic!("{codec:?} {out:02x?}") };
@@ -177,7 +190,8 @@ fn message(which: u8, codec: Codec, input: &mut Bytes<'_>) -> Kind {
         25 => conflict(codec, input),
         26 => coordinate(codec, input),
         27 => {
-            let (key, mut out) = (input.short(), Vec::new());
+            let key = input.short();
+            let mut out = Vec::new();
             codec.encode_key_request(key, &mut out);
             assert!(codec.decode_key_request(&out).is_ok_and(|request| *request.key == *key), "{codec:?}");
             Kind::Serf(out[0])
@@ -211,7 +225,8 @@ fn versions(codec: Codec, input: &mut Bytes<'_>) -> Option<Versions> {
     let some = input.flag();
     some.then(|| {
         let mut range = || VersionRange { min: input.u8(), max: input.u8(), current: input.u8() };
-        let (protocol, application) = (range(), range());
+        let protocol = range();
+        let application = range();
         let features = input.u32();
         // Serf's wire format does not transmit the feature bits.
         Versions { protocol, application, features: if codec == Codec::Native { features } else { 0 } }
@@ -260,7 +275,8 @@ fn stream(codec: Codec, message: &StreamMessage<'_>, encode: impl FnOnce(&mut Ve
 }
 
 fn push_pull(codec: Codec, input: &mut Bytes<'_>) -> Kind {
-    let (join, len) = (input.flag(), input.u8() % 6);
+    let join = input.flag();
+    let len = input.u8() % 6;
     let entries: Vec<_> = (0..len).map(|_| entry(codec, input)).collect();
     let user_state = input.short();
     let header = PushPullHeader { join, entries: len.into(), user_state_len: user_state.len() as u32 };
@@ -284,11 +300,17 @@ fn serf(codec: Codec, encode: impl FnOnce(&mut Vec<u8>), is_same: impl FnOnce(&S
 }
 
 fn query(codec: Codec, input: &mut Bytes<'_>) -> Kind {
-    let (ltime, id, ip, port) = (LamportTime(input.u64()), input.u32(), input.ip(), input.u16());
+    let ltime = LamportTime(input.u64());
+    let id = input.u32();
+    let ip = input.ip();
+    let port = input.u16();
     let source_node = input.short();
     let filters: Vec<_> = (0..input.u8() % 8).map(|_| input.short()).collect();
-    let (flags, relay_factor, timeout) = (input.u32(), input.u8(), input.u64().cast_signed());
-    let (name, payload) = (input.short(), payload(input));
+    let flags = input.u32();
+    let relay_factor = input.u8();
+    let timeout = input.u64().cast_signed();
+    let name = input.short();
+    let payload = payload(input);
     let query = Query { ltime, id, ip, port, source_node, filters, flags, relay_factor, timeout, name, payload };
     let encode = |out: &mut _| codec.encode_serf_query(&query, out);
     serf(codec, encode, |back| {
@@ -326,6 +348,7 @@ fn state(codec: Codec, input: &mut Bytes<'_>) -> Kind {
             Some((*ltime, events.iter().copied()))
         })
     };
+
     let encode = |out: &mut _| {
         codec.encode_serf_push_pull(&clocks, statuses.iter().copied(), left.iter().copied(), events(), out);
     };
@@ -348,7 +371,8 @@ fn state(codec: Codec, input: &mut Bytes<'_>) -> Kind {
 
 fn key_response(codec: Codec, input: &mut Bytes<'_>) -> Kind {
     let mut out = Vec::new();
-    let (result, message) = (input.flag(), input.short());
+    let result = input.flag();
+    let message = input.short();
     let keys: Vec<_> = (0..input.u8() % 8).map(|_| input.short()).collect();
     let response = KeyResponse { result, message, keys, primary: input.short() };
     codec.encode_key_response(&response, &mut out);
@@ -373,6 +397,7 @@ fn conflict(codec: Codec, input: &mut Bytes<'_>) -> Kind {
         status: input.u8(),
         versions: versions(codec, input).unwrap_or_default(),
     });
+
     let mut out = Vec::new();
     codec.encode_conflict_response(member.as_ref(), &mut out);
     let back = codec.decode_conflict_response(&out).map(|member| {
@@ -382,7 +407,8 @@ fn conflict(codec: Codec, input: &mut Bytes<'_>) -> Kind {
         })
     });
     assert_eq!(back, Ok(member), "{codec:?} {out:02x?}");
-    let (tags, mut meta) = (input.list(|input| (input.short(), input.short())), Vec::new());
+    let tags = input.list(|input| (input.short(), input.short()));
+    let mut meta = Vec::new();
     encode_tags(tags.iter().copied(), &mut meta);
     let name = Some(input.text()).filter(|name| zone::is_valid(name.as_bytes()));
     zone::write(name, &mut meta);

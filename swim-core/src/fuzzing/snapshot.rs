@@ -25,6 +25,7 @@ pub fn run(file: &[u8]) {
             }
         }
     }
+
     let mut written = Vec::new();
     for record in &records {
         let start = written.len();
@@ -32,6 +33,7 @@ pub fn run(file: &[u8]) {
         let line = written[start..].strip_suffix(b"\n").expect("a line was read, so a line is written");
         assert_eq!(Record::parse_line(line), Ok(Some(record.clone())), "{}", line.escape_ascii());
     }
+
     for rejoin_after_leave in [false, true] {
         let restored = restored(records.iter(), rejoin_after_leave);
         let again: Vec<_> =

@@ -95,7 +95,9 @@ fn read(codec: Codec, envelope: &Envelope, side: Side, stream: &[u8], cut: u8) -
 
 fn in_pieces(envelope: &Envelope, side: Side, stream: &[u8], cut: u8) -> Outcome {
     let mut reader = FrameReader::new(side);
-    let (mut rest, mut arrived, mut turn) = (stream, 0, u32::from(cut));
+    let mut rest = stream;
+    let mut arrived = 0;
+    let mut turn = u32::from(cut);
     while !rest.is_empty() {
         let len = if cut == 0 { 1 } else { 1 + turn as usize % 37 };
         turn = turn.wrapping_mul(0x0019_660d).wrapping_add(0x3c6e_f35f) >> 3;

@@ -60,7 +60,8 @@ impl Nonce<'_> {
         match self {
             Self::Fixed(nonce) => *nonce,
             Self::Synthetic(random) => {
-                let (mut nonce, mac) = (*random, cipher.mac([random, &(aad.len() as u16).to_le_bytes(), aad, plain]));
+                let mut nonce = *random;
+                let mac = cipher.mac([random, &(aad.len() as u16).to_le_bytes(), aad, plain]);
                 nonce.iter_mut().zip(mac).for_each(|(to, from)| *to = from);
                 nonce
             }
@@ -247,7 +248,8 @@ mod prepared {
         }
 
         pub(super) fn seal_aes(&self, nonce: &[u8; SERF_NONCE], aad: &[u8], plain: &mut [u8]) -> Option<[u8; TAG]> {
-            let (nonce, plain) = (nonce.into(), plain.into());
+            let nonce = nonce.into();
+            let plain = plain.into();
             let tag = match &self.aes {
                 Aes::K128(aes) => aes.encrypt_inout_detached(nonce, aad, plain),
                 Aes::K192(aes) => aes.encrypt_inout_detached(nonce, aad, plain),
@@ -258,7 +260,9 @@ mod prepared {
 
         /// Decrypts `text` in place if the tag matches; otherwise returns false and leaves `text` unchanged.
         pub(super) fn open_aes(&self, nonce: &[u8; SERF_NONCE], aad: &[u8], text: &mut [u8], tag: &[u8; TAG]) -> bool {
-            let (nonce, text, tag) = (nonce.into(), text.into(), tag.into());
+            let nonce = nonce.into();
+            let text = text.into();
+            let tag = tag.into();
             match &self.aes {
                 Aes::K128(aes) => aes.decrypt_inout_detached(nonce, aad, text, tag),
                 Aes::K192(aes) => aes.decrypt_inout_detached(nonce, aad, text, tag),

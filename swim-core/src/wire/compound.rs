@@ -129,7 +129,8 @@ pub fn finish(out: &mut Vec<u8>, start: usize, lengths: &[u16]) {
         return;
     }
     let count = u8::try_from(lengths.len()).expect("a compound has at most 255 parts");
-    let (end, header_len) = (out.len(), header_len(lengths.len()));
+    let end = out.len();
+    let header_len = header_len(lengths.len());
     out.resize(end.saturating_add(header_len), 0);
     out.copy_within(start..end, start.saturating_add(header_len));
     let header = [kind::COMPOUND, count].into_iter().chain(lengths.iter().flat_map(|len| len.to_be_bytes()));

@@ -56,7 +56,8 @@ impl Compressor {
         encoder.reset();
         encoder.finish();
         let start = out.len();
-        let (mut input, mut written) = (plain, start);
+        let mut input = plain;
+        let mut written = start;
         loop {
             let room = CHUNK.min(len_max.saturating_sub(written.saturating_sub(start)));
             out.resize(written.saturating_add(room), 0);
@@ -91,7 +92,8 @@ impl Compressor {
         let decoder = self.decoder.get_or_insert_with(|| Decoder::new(BitOrder::Lsb, 8));
         decoder.reset();
         let start = out.len();
-        let (mut input, mut written) = (packed, start);
+        let mut input = packed;
+        let mut written = start;
         let mut steps = 0_usize;
         loop {
             steps = steps.saturating_add(1);
@@ -351,7 +353,9 @@ mod tests {
         /// Packs LZW codes into bytes, lowest bits first. Each code has the width that a decoder expects at its
         /// position.
         fn codes(codes: &[u32]) -> Vec<u8> {
-            let (mut bits, mut width, mut table) = (Vec::new(), 9, None);
+            let mut bits = Vec::new();
+            let mut width = 9;
+            let mut table = None;
             for &code in codes {
                 bits.extend((0..width).map(|bit| code >> bit & 1 == 1));
                 // The first code after a clear code adds nothing to the table.
@@ -407,7 +411,9 @@ mod tests {
                     (x >> 56) as u8
                 })
                 .collect();
-            let (mut coder, mut packed, mut out) = (Compressor::default(), Vec::new(), Vec::new());
+            let mut coder = Compressor::default();
+            let mut packed = Vec::new();
+            let mut out = Vec::new();
             assert!(coder.compress_lzw(&noise, &mut packed, usize::MAX));
             assert_eq!(coder.decompress_lzw(&packed, &mut out, noise.len()), Ok(()));
             assert!(out == noise);

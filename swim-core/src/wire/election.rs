@@ -95,9 +95,11 @@ pub(crate) fn decode(payload: &[u8]) -> Option<(&[u8], Message<'_>)> {
         5 => return Some((election, Message::Here(decode_terms(rest)))),
         _ => {}
     }
+
     let (run, rest) = rest.split_first_chunk()?;
     let (number, rest) = rest.split_first_chunk()?;
-    let (run, number) = (u64::from_be_bytes(*run), u64::from_be_bytes(*number));
+    let run = u64::from_be_bytes(*run);
+    let number = u64::from_be_bytes(*number);
     let terms = if rest.is_empty() { None } else { Some(decode_terms(rest)?) };
     let message = match kind {
         0 => Message::Ask { run, number, terms },

@@ -417,7 +417,9 @@ mod tests {
     fn order_and_refusals() {
         let mut ring = Keyring::new();
         assert!(ring.is_empty() && ring.primary().is_none());
-        let (a, b, c) = (key(1, 16), key(2, 24), key(3, 32));
+        let a = key(1, 16);
+        let b = key(2, 24);
+        let c = key(3, 32);
         for key in [&a, &b, &c, &b] {
             ring.add(key.clone()).unwrap();
         }

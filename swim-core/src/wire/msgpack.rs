@@ -266,6 +266,7 @@ fn read_value<'a>(kind: Kind, reader: &mut Reader<'a>) -> Result<Value<'a>, Mess
     if marker == Marker::Null {
         return Ok(Value::Nil);
     }
+
     match kind {
         Kind::Unsigned => match read_integer(marker, reader)? {
             number @ Value::Unsigned(_) => Ok(number),

@@ -61,7 +61,8 @@ impl Greeting {
         let [kind::TUNNEL, body @ ..] = message else { return None };
         let reader = &mut Reader::new(body);
         let mut address = || Some(SocketAddr::new(native::ip(reader)?.to_canonical(), native::varint_u16(reader)?));
-        let (from, to) = (address()?, address()?);
+        let from = address()?;
+        let to = address()?;
         let challenge = u64::from_le_bytes(reader.array().ok()?);
         Some(Self { from, to, challenge, generation: generation::read(reader) })
     }

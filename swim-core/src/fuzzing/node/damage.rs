@@ -50,7 +50,8 @@ impl Damages {
             return;
         }
         let mut reader = FrameReader::new(side);
-        let (mut out, mut records) = (Vec::new(), &mut data[..]);
+        let mut out = Vec::new();
+        let mut records = &mut data[..];
         if let Ok(Some(mut message)) = reader.push(envelope, records) {
             self.message(&mut message);
             out = frame_with_nonce(envelope, side, message, &NONCE);
@@ -68,7 +69,8 @@ impl Damages {
 
     /// Returns whether the message has changed.
     fn message(&mut self, message: &mut Vec<u8>) -> bool {
-        let (kind, waiting) = (message.first().copied(), self.0.len());
+        let kind = message.first().copied();
+        let waiting = self.0.len();
         self.0.retain_mut(|damage| {
             if Some(damage.kind) != kind {
                 return true;

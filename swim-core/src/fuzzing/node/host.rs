@@ -75,7 +75,9 @@ impl Host {
             14 if which == 15 => self.node.resign(now, input.text()),
             14 if which == 12 => self.node.leave_serfs_wire(now),
             14 if which == 13 => {
-                let (to, about, ages) = (input.short(), input.short(), input.short());
+                let to = input.short();
+                let about = input.short();
+                let ages = input.short();
                 let ages = Vec::from_iter(ages.iter().map(|age| u64::MAX >> (age % 64)));
                 let _ = self.node.fetch_journal(now, to, about, &ages);
             }
@@ -103,14 +105,16 @@ impl Host {
         }
         node.check();
         let summary = node.summary();
-        let (members, updates) = (node.members().count(), summary.update_queue);
+        let members = node.members().count();
+        let updates = summary.update_queue;
         assert!(members <= MEMBERS_MAX, "{members} members, {MEMBERS_MAX} are allowed");
         assert!(
             updates <= 2 * MEMBERS_MAX + FALLBACKS_MAX,
             "{updates} updates wait, {MEMBERS_MAX} members are allowed"
         );
         let times = [summary.member_time.0, summary.event_time.0, summary.query_time.0];
-        let (incarnation, before) = (node.local().incarnation().0, self.before);
+        let incarnation = node.local().incarnation().0;
+        let before = self.before;
         assert!(incarnation >= before.0, "the incarnation was {}, and is {incarnation}", before.0);
         for (before, time) in before.1.iter().zip(times) {
             assert!(time >= *before, "a clock showed {before}, and shows {time}");
@@ -132,7 +136,8 @@ impl Host {
         let mut replay = Replay::new(trace, keyring, None).expect("it was recorded here").with_keys(keys());
         replay.run().expect("what was recorded can be replayed");
         self.node.resume(replay);
-        (self.is_running, self.before) = (true, Default::default());
+        self.is_running = true;
+        self.before = Default::default();
     }
 
     /// Other members decide what these calls meet.
@@ -153,7 +158,8 @@ impl Host {
             3 => self.node.track_answers(now, self.last_query),
             4 => self.node.hold_handed_off(now, which < 8),
             5 => {
-                let (key, len) = (input.text(), input.u8());
+                let key = input.text();
+                let len = input.u8();
                 let _ = self.node.set_value(now, key, &alloc::vec![len; 32 * usize::from(len)], None);
             }
             6 => {
@@ -174,12 +180,15 @@ impl Host {
     fn say(&mut self, now: Instant, which: u8, input: &mut Bytes<'_>) {
         match which {
             0 => {
-                let (name, payload) = (input.short(), input.short());
+                let name = input.short();
+                let payload = input.short();
                 let coalesce = name.len() % 2 == 1;
                 let _ = self.node.user_event(now, UserEvent { name, payload: Some(payload), coalesce });
             }
             1 => {
-                let (name, payload, how) = (input.short(), input.short(), input.u8());
+                let name = input.short();
+                let payload = input.short();
+                let how = input.u8();
                 let only = if how & 8 == 0 { None } else { Some(input.short()) };
                 let tag = (how & 16 != 0).then(|| ("tag", input.text()));
                 let query = Query {
@@ -218,7 +227,8 @@ impl Host {
                 }
             }
             12 => {
-                let (change, why) = (KeyringChange(input.u8().into()), input.short());
+                let change = KeyringChange(input.u8().into());
+                let why = input.short();
                 let why = core::str::from_utf8(why).unwrap_or("?");
                 self.node.keyring_stored(now, change, if why.is_empty() { Ok(()) } else { Err(why) });
             }

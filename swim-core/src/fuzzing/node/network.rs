@@ -70,7 +70,8 @@ pub(super) struct Stream {
 
 impl Network {
     pub(super) fn new(setting: Setting) -> Self {
-        let (now, config) = (Instant::after_origin(Duration::from_secs(1)), setting.config(0, peer(1)));
+        let now = Instant::after_origin(Duration::from_secs(1));
+        let config = setting.config(0, peer(1));
         let peers = Envelope::new(config.wire.clone()).expect("every setting is valid");
         let hosts = alloc::vec![Host::new(config, SEED, now, setting.is_recorded())];
         let (faults, streams) = Default::default();
@@ -105,15 +106,19 @@ impl Network {
         let old = &self.hosts[index];
         let mut config = self.setting.config(index, old.address());
         if how & 2 != 0 {
-            let (serf, periods) = (&mut config.serf, (Duration::from_secs(3), Duration::from_secs(1)));
+            let serf = &mut config.serf;
+            let periods = (Duration::from_secs(3), Duration::from_secs(1));
             (serf.coalesce_period, serf.quiescent_period) = periods;
             (serf.user_coalesce_period, serf.user_quiescent_period) = periods;
         }
+
         let mut host = Host::new(config, SEED.wrapping_add(self.starts), self.now, self.setting.is_recorded());
         if how & 1 != 0 {
             host.node.restore(self.now, &Vec::from_iter(old.node.node().records()));
         }
-        if let Some(first) = old.first_event.as_ref().filter(|_| how & 4 != 0) {
+        if how & 4 != 0
+            && let Some(first) = &old.first_event
+        {
             host.node.rewind_events(self.now, first.member.as_bytes(), first.generation.0, first.number);
         }
         self.hosts[index] = host;
@@ -165,7 +170,8 @@ impl Network {
             let deadlines =
                 self.hosts.iter().filter(|host| host.is_running).filter_map(|host| host.node.poll_timeout());
             let Some(deadline) = deadlines.min().filter(|deadline| *deadline <= end) else { break };
-            (self.now, self.wakes_left) = (self.now.max(deadline), self.wakes_left - 1);
+            self.now = self.now.max(deadline);
+            self.wakes_left = self.wakes_left - 1;
             self.wake();
             self.drain(answering);
         }
@@ -217,7 +223,9 @@ impl Network {
     /// Delivers the datagrams of a host, and returns their number.
     fn transmit(&mut self, index: usize, answering: u8) -> usize {
         self.follow_keys_and_wire();
-        let (from, mut datagram, mut count) = (self.hosts[index].address(), Vec::new(), 0);
+        let from = self.hosts[index].address();
+        let mut datagram = Vec::new();
+        let mut count = 0;
         while let Some(transmit) = self.hosts[index].node.poll_transmit(self.now, &mut datagram) {
             assert!((1..=DATAGRAM_MAX).contains(&datagram.len()), "a datagram of {} bytes", datagram.len());
             count += 1;
@@ -245,7 +253,8 @@ impl Network {
 
     /// Does what a host wants done with streams, and returns the number of actions. Every write is over at once.
     fn act(&mut self, index: usize) -> usize {
-        let (mut writing, mut count) = (Vec::new(), 0);
+        let mut writing = Vec::new();
+        let mut count = 0;
         self.hosts[index].node.share_journal(self.now, true);
         while let Some(action) = self.hosts[index].node.poll_stream() {
             count += 1;
@@ -266,7 +275,8 @@ impl Network {
 
     /// Takes the outputs that are for the application, and returns their number.
     fn take_the_rest(&mut self, index: usize) -> usize {
-        let (host, mut count) = (&mut self.hosts[index], 0);
+        let host = &mut self.hosts[index];
+        let mut count = 0;
         let is_slow = index == 0 && self.setting.is_slow();
         while host.node.poll_reply().is_some() || host.node.poll_record().is_some() || !is_slow && host.take_event() {
             count += 1;
@@ -349,7 +359,8 @@ impl Network {
     }
 
     fn follow_keys_and_wire(&mut self) {
-        let (node, ours) = (self.hosts[0].node.node(), self.peers.config());
+        let node = self.hosts[0].node.node();
+        let ours = self.peers.config();
         if node.config().wire.codec != ours.codec || !node.keyring().keys().eq(ours.keyring.keys()) {
             let config = wire::Config { keyring: node.keyring().clone(), ..node.config().wire.clone() };
             self.peers = Envelope::new(config).expect("the node has the same");

@@ -77,6 +77,7 @@ impl Setting {
             config.serf.event_buffer = 8;
         }
         config.serf.value_size_limit = 8 << 10;
+
         // These limits are low, so that short inputs reach them.
         config.swim.members_max = MEMBERS_MAX;
         config.streams_max = STREAMS_MAX;

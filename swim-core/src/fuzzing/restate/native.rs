@@ -67,7 +67,8 @@ fn push_pull(bytes: &[u8], out: &mut Vec<u8>) -> Option<()> {
     let StreamMessage::PushPull(state) = codec.decode_stream(bytes).ok()? else { return None };
     let generations = codec.push_pull_generations(bytes);
     assert_eq!(generations.len(), state.entries.len(), "one generation for each entry of {bytes:02x?}");
-    let (entries, user_state_len) = (state.entries.len() as u32, state.user_state.len() as u32);
+    let entries = state.entries.len() as u32;
+    let user_state_len = state.user_state.len() as u32;
     codec.begin_push_pull_from(&PushPullHeader { join: state.join, entries, user_state_len }, &from, out);
     state.entries.iter().zip(generations).for_each(|(entry, of)| codec.push_pull_entry_of(entry, of, out));
     out.extend_from_slice(state.user_state);

@@ -21,7 +21,8 @@ pub(super) fn open(
     tag: &[u8; TAG],
 ) -> Option<bool> {
     let mut copy = [0; COPY_LEN];
-    let (copy, (key, nonce)) = (copy.get_mut(..text.len())?, derive(key, nonce)?);
+    let copy = copy.get_mut(..text.len())?;
+    let (key, nonce) = derive(key, nonce)?;
     copy.copy_from_slice(text);
     let is_authentic = key.open_in_place_separate_tag(nonce, Aad::from(aad), (*tag).into(), text, 0..).is_ok();
     if !is_authentic {

@@ -106,6 +106,7 @@ impl Envelope {
         if datagram.is_empty() {
             return Err(DatagramError::Empty);
         }
+
         let start = config
             .with_labels(|label| label.strip(datagram, config.skip_inbound_label_check))?
             .ok_or(DatagramError::LabelMalformed)?;

@@ -22,6 +22,7 @@ pub(super) fn open<'a>(config: &Config, inner: &'a mut [u8]) -> Result<Opened<'a
     if first == native::MARK {
         return Err(DatagramError::ForeignWire);
     }
+
     let (content, sealed) = if config.keyring.is_empty() {
         (0..inner.len(), false)
     } else {
@@ -36,6 +37,7 @@ pub(super) fn open<'a>(config: &Config, inner: &'a mut [u8]) -> Result<Opened<'a
             Err(error @ (OpenError::NoKey | OpenError::Padding)) => return Err(error.into()),
         }
     };
+
     let content = inner.get(content).unwrap_or_default();
     let content = match content.split_first_chunk::<CHECKSUM_HEADER>() {
         Some((&[kind::CHECKSUM, ref crc @ ..], rest)) => {
@@ -46,6 +48,7 @@ pub(super) fn open<'a>(config: &Config, inner: &'a mut [u8]) -> Result<Opened<'a
         }
         Some(_) | None => content,
     };
+
     match content.first() {
         None => Err(DatagramError::Empty),
         Some(&kind) if kind > KIND_MAX => Err(DatagramError::Garbage),
@@ -70,7 +73,8 @@ pub(super) fn begin(buf: &mut Vec<u8>, sealing: bool, checksum: bool) -> usize {
 /// Leaves the content unchanged if the result would not be shorter, or if receivers would refuse to decompress it.
 pub(super) fn compress(compressor: &mut Compressor, packed: &mut Vec<u8>, buf: &mut Vec<u8>, content_at: usize) {
     let content = buf.get(content_at..).unwrap_or_default();
-    let (len, len_max) = (content.len(), content.len().saturating_sub(1));
+    let len = content.len();
+    let len_max = content.len().saturating_sub(1);
     packed.clear();
     let is_shorter = len <= DATAGRAM_PLAIN_MAX
         && compressor.compress_lzw(content, packed, len_max.saturating_sub(compress::message_overhead(0)))

@@ -27,7 +27,7 @@ impl FrameReader {
         let Some(head) = received.first_chunk::<HEAD_LEN>().copied() else { return Ok(None) };
         let Some(len) = announced_len(&head, HEAD_LEN, received)? else { return Ok(None) };
         let mut body = self.take(start.saturating_add(HEAD_LEN), len)?;
-        let tag = tag_of(&body).filter(|_| flags & FLAG_SEALED != 0);
+        let tag = if flags & FLAG_SEALED != 0 { tag_of(&body) } else { None };
         let content = open_body(config, flags, &head, &tail(self.side), &mut body)?;
         body.truncate(content.end);
         body.drain(..content.start);
@@ -48,6 +48,7 @@ pub(super) fn frame(config: &Config, side: Side, message: Vec<u8>, nonce: Nonce<
     if is_packed {
         content = packed;
     }
+
     let cipher = config.sealing_cipher();
     let flags = flags(cipher.is_some(), is_packed);
     let overhead = if cipher.is_some() { cipher::NATIVE_OVERHEAD } else { checksum::LEN };
@@ -62,6 +63,7 @@ pub(super) fn frame(config: &Config, side: Side, message: Vec<u8>, nonce: Nonce<
         out.extend_from_slice(&content);
         return out;
     };
+
     let mut aad = aad(&config.label);
     aad.push(&head);
     aad.push(&tail(side));

@@ -78,14 +78,17 @@ pub(super) fn frame(config: &Config, side: Side, message: Vec<u8>, nonce: Nonce<
     if cipher.is_none() && label.is_none() {
         return message;
     }
+
     let mut out = Vec::with_capacity(message.len().saturating_add(config.label.header_len()).saturating_add(64));
     if let Some(label) = label {
         label.write_header(&mut out);
     }
+
     let Some(cipher) = cipher else {
         out.extend_from_slice(&message);
         return out;
     };
+
     let payload_len = cipher::serf_payload_len(config.seal_version, message.len());
     let [a, b, c, d] = u32::try_from(payload_len).unwrap_or(u32::MAX).to_be_bytes();
     let head = [kind::ENCRYPT, a, b, c, d];

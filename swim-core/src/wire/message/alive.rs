@@ -79,7 +79,8 @@ impl<'a> Alive<'a> {
     }
 
     fn write_msgpack(&self, out: &mut Vec<u8>) {
-        let (ip, versions) = (Octets::new(self.ip), self.versions.map(msgpack::version_bytes));
+        let ip = Octets::new(self.ip);
+        let versions = self.versions.map(msgpack::version_bytes);
         let values = [
             ip.value(),
             Value::from(self.incarnation.0),

@@ -167,7 +167,8 @@ impl<'a> Compare<'a> {
         let set = match reader.u8()? {
             MEMBERS => Set::Members,
             EVENTS => {
-                let (from, to) = (u64::from_le_bytes(reader.array()?), u64::from_le_bytes(reader.array()?));
+                let from = u64::from_le_bytes(reader.array()?);
+                let to = u64::from_le_bytes(reader.array()?);
                 Set::Events(Span { from: LamportTime(from), to: LamportTime(to) })
             }
             VALUES => Set::Values,
@@ -175,10 +176,12 @@ impl<'a> Compare<'a> {
             LOGS => Set::Logs(native::read(reader)?),
             _ => return Err(MessageError::Malformed),
         };
+
         let step = match reader.u8()? {
             SUMS => Step::Sums(Fingerprints(reader.rest())),
             LIST => {
-                let (ranges, present) = (reader.u8()?, u16::from_le_bytes(reader.array()?));
+                let ranges = reader.u8()?;
+                let present = u16::from_le_bytes(reader.array()?);
                 let ranges = reader.take(ranges.into())?;
                 let present = Fingerprints(reader.take(usize::from(present) * FINGERPRINT_LEN)?);
                 Step::List(List { ranges, present, gone: Fingerprints(reader.rest()) })

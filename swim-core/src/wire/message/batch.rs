@@ -15,7 +15,9 @@ pub(crate) const OVERHEAD: usize = 3;
 
 /// Appends one of Serf's messages, which must fit into a packet. Begins the batch if it is empty.
 pub(crate) fn push(batch: &mut Vec<u8>, body: &[u8]) {
-    batch.extend(batch.is_empty().then_some(kind::BATCH));
+    if batch.is_empty() {
+        batch.push(kind::BATCH);
+    }
     let [low, high] = (body.len().saturating_add(1) as u16).to_le_bytes();
     batch.extend_from_slice(&[low, high, kind::USER]);
     batch.extend_from_slice(body);

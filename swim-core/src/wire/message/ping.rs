@@ -134,13 +134,15 @@ impl<'a> ProbeDigest<'a> {
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.generations.to_le_bytes());
         let names = self.failed.iter().flatten();
-        let (count, parts) =
-            (names.clone().count(), self.values.map_or(0, |_| HAS_VALUES) | self.fork.map_or(0, |_| HAS_FORK));
+        let count = names.clone().count();
+        let parts = self.values.map_or(0, |_| HAS_VALUES) | self.fork.map_or(0, |_| HAS_FORK);
         if count > 0 || parts != 0 {
             out.push(count as u8);
             names.for_each(|name| native::write(&Bytes::from(*name), out));
         }
-        out.extend((parts != 0).then_some(parts));
+        if parts != 0 {
+            out.push(parts);
+        }
         if let Some((version, content)) = self.values {
             out.extend_from_slice([version, content].map(u32::to_le_bytes).as_flattened());
         }
@@ -279,7 +281,8 @@ impl<'a> IndirectPing<'a> {
     }
 
     fn write_msgpack(&self, out: &mut Vec<u8>) {
-        let (source_ip, target) = (Octets::new(self.source.ip), Octets::new(Some(self.target)));
+        let source_ip = Octets::new(self.source.ip);
+        let target = Octets::new(Some(self.target));
         let values = [
             Value::Bool(self.nack),
             Value::Raw(self.node),

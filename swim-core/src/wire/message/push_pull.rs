@@ -63,7 +63,8 @@ impl FromCluster {
         let read = |reader: &mut Reader<'_>| {
             let body = &mut native::read_prefixed(reader).ok()?;
             let _: PushPullHeader = native::read(body).ok()?;
-            let (automatic, count) = (body.u8().ok()? != 0, body.u8().ok()?);
+            let automatic = body.u8().ok()? != 0;
+            let count = body.u8().ok()?;
             let ids = body.take(usize::from(count).saturating_mul(size_of::<u64>())).ok()?;
             let ids = ids.as_chunks().0.iter().map(|id| u64::from_le_bytes(*id)).collect();
             Some(Self {
@@ -341,7 +342,8 @@ impl<'a> Entry<'a> {
     }
 
     fn write_msgpack(&self, out: &mut Vec<u8>) {
-        let (ip, versions) = (Octets::new(self.ip), self.versions.map(msgpack::version_bytes));
+        let ip = Octets::new(self.ip);
+        let versions = self.versions.map(msgpack::version_bytes);
         let values = [
             ip.value(),
             Value::from(self.incarnation.0),

@@ -138,7 +138,8 @@ impl<'a> TreePacket<'a> {
     /// Decodes a message of kind [`NEWS`](kind::NEWS), given the bytes after its kind byte.
     pub(crate) fn read(body: &'a [u8]) -> Result<Self, MessageError> {
         let mut reader = Reader::new(body);
-        let (number, copy) = (reader.u32_le()?, reader.u8()?);
+        let number = reader.u32_le()?;
+        let copy = reader.u8()?;
         let cluster = reader.u32_le()?;
         let acks = reader.u8()?;
         let acks = reader.take(usize::from(acks) * PACKET_ID_LEN)?;
@@ -147,7 +148,8 @@ impl<'a> TreePacket<'a> {
         let items = reader;
         let is_whole = (0..count).all(|_| Item::read(&mut reader).is_ok());
         let limits = reader.u8().and_then(|limits| reader.take(usize::from(limits) * LIMIT_LEN));
-        Ok(Self { id, cluster, acks, items, count, limits: limits.ok().filter(|_| is_whole).unwrap_or_default() })
+        let limits = if is_whole { limits.unwrap_or_default() } else { &[] };
+        Ok(Self { id, cluster, acks, items, count, limits })
     }
 
     pub(crate) fn acks(&self) -> impl Iterator<Item = PacketId> + use<'a> {
@@ -161,7 +163,8 @@ impl<'a> TreePacket<'a> {
     /// its place and then ends.
     pub(crate) fn items(&self) -> impl Iterator<Item = Result<Item<'a>, MessageError>> + use<'a> {
         let mut reader = self.items;
-        let (mut indices, mut limits) = (0..self.count, self.limits);
+        let mut indices = 0..self.count;
+        let mut limits = self.limits;
         core::iter::from_fn(move || {
             let index = indices.next()?;
             let mut item = Item::read(&mut reader);
@@ -169,7 +172,8 @@ impl<'a> TreePacket<'a> {
                 (Err(_), _) => indices = 0..0,
                 (Ok(item), Some((&[of, a, b, c, d, e, f, g, h], rest))) if of == index => {
                     let [first, last] = [[a, b, c, d], [e, f, g, h]].map(|id| ZoneId(u32::from_le_bytes(id)));
-                    (item.range.zones, limits) = (ZoneRange { first, last }, rest);
+                    item.range.zones = ZoneRange { first, last };
+                    limits = rest;
                 }
                 (Ok(_), _) => {}
             }
@@ -209,9 +213,13 @@ pub(crate) fn write<'i>(
         out.extend_from_slice(&(message.len() as u16).to_le_bytes());
         out.extend_from_slice(message);
     }
+
     let limited = items.enumerate().filter(|(_, item)| item.range.is_limited());
     let count = limited.clone().count();
-    out.extend((count > 0).then_some(count as u8));
+    if count > 0 {
+        out.push(count as u8);
+    }
+
     for (index, Item { range, .. }) in limited {
         out.push(index as u8);
         out.extend_from_slice(&range.zones.first.0.to_le_bytes());

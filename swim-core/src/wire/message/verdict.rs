@@ -29,7 +29,8 @@ impl Grounds {
         let reader = &mut Reader::new(more);
         let silence = reader.u32_le().ok().map(|millis| Duration::from_millis(millis.into()));
         let generation = if silence.is_some() { generation::read(reader) } else { Generation::NONE };
-        let cause = match reader.u8().ok().filter(|_| generation != Generation::NONE) {
+        let cause_byte = if generation == Generation::NONE { None } else { reader.u8().ok() };
+        let cause = match cause_byte {
             Some(1) => Cause::Ended,
             None if silence.is_some_and(|silence| silence < CRASH_KNOWN_WITHIN) => Cause::Ended,
             Some(_) | None => Cause::Silent,
@@ -41,7 +42,9 @@ impl Grounds {
         let Some(silence) = self.silence else { return };
         out.extend_from_slice(&u32::try_from(silence.as_millis()).unwrap_or(u32::MAX).to_le_bytes());
         generation::write(self.generation, out);
-        out.extend((self.generation != Generation::NONE).then_some(self.cause as u8));
+        if self.generation != Generation::NONE {
+            out.push(self.cause as u8);
+        }
     }
 }
 

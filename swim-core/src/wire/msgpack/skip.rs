@@ -93,6 +93,7 @@ fn skip_one(reader: &mut Reader<'_>) -> Result<u64, MessageError> {
     if let Some(len) = array_len(marker, reader)? {
         return Ok(len.into());
     }
+
     // The number of bytes that are still to be skipped. For msgpack's extension types, these include one byte for the
     // number of the type.
     let len = match marker {

@@ -189,6 +189,7 @@ where
             msgpack::write_raw(key, &mut tags);
             msgpack::write_raw(value, &mut tags);
         }
+
         let number = |number: u8| Value::from(u32::from(number));
         let values = [
             ip.value(),

@@ -108,7 +108,9 @@ impl Codec {
             }
             Self::Serf => {
                 let [adjustment, error, height, vec] = msgpack::read(&COORDINATE, reader)?;
-                let (error, adjustment, height) = (float(&error)?, float(&adjustment)?, float(&height)?);
+                let error = float(&error)?;
+                let adjustment = float(&adjustment)?;
+                let height = float(&height)?;
                 Ok(WireCoordinate { vec: dimensions(List::of_array(&vec)?)?, error, adjustment, height })
             }
         }
@@ -163,8 +165,12 @@ impl<'a> RelayedCoordinate<'a> {
         let mut reader = Reader::new(payload);
         let is_rounded = reader.u8() == Ok(ROUNDED) && WireCoordinate::read_rounded(&mut reader).is_ok();
         core::iter::from_fn(move || {
-            let len = reader.u8().ok().filter(|_| is_rounded)?;
-            let (name, age) = (reader.take(len.into()).ok()?, u16::from_le_bytes(reader.array().ok()?));
+            if !is_rounded {
+                return None;
+            }
+            let len = reader.u8().ok()?;
+            let name = reader.take(len.into()).ok()?;
+            let age = u16::from_le_bytes(reader.array().ok()?);
             Some(Self { name, age, coordinate: WireCoordinate::read_rounded(&mut reader).ok()? })
         })
     }

@@ -18,7 +18,10 @@ pub(super) fn ip(value: Value<'_>) -> Option<IpAddr> {
 /// Combines an IP address and a port into an address to which messages can be sent. Returns `None` if one of them is
 /// missing. An IPv4-mapped IPv6 address becomes an IPv4 address.
 pub(super) fn address(ip: Option<IpAddr>, port: u16) -> Option<SocketAddr> {
-    ip.filter(|_| port != 0).map(|ip| SocketAddr::new(ip.to_canonical(), port))
+    if port == 0 {
+        return None;
+    }
+    ip.map(|ip| SocketAddr::new(ip.to_canonical(), port))
 }
 
 /// The value of a [`Kind::Signed`](crate::wire::msgpack::Kind::Signed) field; 0 if the field is missing.

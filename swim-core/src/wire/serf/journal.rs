@@ -27,7 +27,10 @@ impl<'a> Request<'a> {
     }
 
     pub(crate) fn read(body: &'a [u8]) -> Option<Self> {
-        native::read(&mut Reader::new(body)).ok().filter(|_| body.len() <= LEN_MAX)
+        if body.len() > LEN_MAX {
+            return None;
+        }
+        native::read(&mut Reader::new(body)).ok()
     }
 
     pub(crate) fn ages(&self) -> Vec<u64> {
