@@ -9,7 +9,7 @@ use crate::wire::message::State;
 /// A claim that the member is alive wins only if its incarnation is higher than the one in the record. With equal
 /// incarnations, suspect beats alive, and dead or left beats both. Members that are dead or have left can neither be
 /// suspected nor declared dead again. Whether a claim about a suspect confirms the suspicion is decided in
-/// `suspicion.rs`. Whether the claim has the same address as the record is checked in `updates.rs`.
+/// `suspicion.rs`. Whether the claim has the same address as the record is checked in `alive.rs`.
 pub(crate) fn supersede(have: (State, Incarnation), told: (State, Incarnation)) -> Option<(State, Incarnation)> {
     use State::{Alive, Dead, Left, Suspect};
     let wins = match (have.0, told.0) {

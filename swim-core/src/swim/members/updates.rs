@@ -1,12 +1,11 @@
 //! Handles full states, and the claims that a member is alive (SWIM §4.2; docs/protocol/swim.md 3). `accusations.rs`
 //! has the other claims.
 //!
-//! `precedence.rs` decides which of two claims wins, and `local.rs` answers those about the local member. This file
-//! does the rest: addresses, timers, broadcasts and events. Each claim that changes something is passed on with its
-//! fields as received.
+//! `alive.rs` decides what to do with a claim about a known member, and `local.rs` answers those about the local one.
+//! This file refuses invalid claims, gathers the facts for `alive.rs`, and acts: on the table, timers, broadcasts and
+//! events. Each claim that changes something is passed on with its fields as received.
 
 use core::net::{IpAddr, SocketAddr};
-use core::time::Duration;
 
 use crate::cx::Cx;
 use crate::ids::{Generation, Incarnation, MemberId, NAME_LEN_MAX};
@@ -17,8 +16,11 @@ use crate::swim::admission::Candidate;
 use crate::swim::anti_entropy::push_pull::{MergeError, check_admission, check_versions};
 use crate::swim::detector::witness::degraded;
 use crate::swim::dissemination::{Outcome, Path, Update};
+use crate::swim::members::alive::{
+    AddressAction, AddressFacts, AliveAction, AliveClaim, AliveFacts, ClaimedAddress, KnownMember, Reporter,
+    address_claim, completes_generation, is_informed, judge_alive,
+};
 use crate::swim::members::generation::{Succession, is_plausible};
-use crate::swim::members::precedence::supersede;
 use crate::swim::protocol::{Capabilities, STREAMS_ONLY};
 use crate::swim::trust::Trust;
 use crate::swim::{Change, Swim};
@@ -40,6 +42,19 @@ pub(crate) enum Origin {
     Informed,
     /// In a full state exchange, from the member itself.
     Sender,
+}
+
+impl Origin {
+    /// On whose word a claim rests that has come this way, and that names the `claimed` address.
+    fn reporter(self, claimed: SocketAddr) -> Reporter {
+        match self {
+            Self::Datagram(from) | Self::Repair(from) if from == claimed => Reporter::OwnPacket,
+            Self::Datagram(_) => Reporter::Gossip,
+            Self::Repair(_) | Self::Exchange => Reporter::Table,
+            Self::Informed => Reporter::InformedTable,
+            Self::Sender => Reporter::OwnState,
+        }
+    }
 }
 
 /// An `alive` message, and the generation that follows it.
@@ -65,38 +80,51 @@ impl Swim {
         generations: &[Generation],
     ) -> Result<(), MergeError> {
         check_versions(cx.roster.versions(self.local), &state.entries)?;
-        if let Some(admission) = self.admission.filter(|_| state.join) {
+        if state.join
+            && let Some(admission) = self.admission
+        {
             check_admission(admission, &state.entries)?;
         }
+
+        // A state without entries only asks which cluster we are in. Anybody may send it, even this node, so it does
+        // not count as an answer that ends an isolation.
         let local = cx.roster.slot(self.local).name.clone();
-        // A look has no entries, and may come from anybody, even from ourselves.
         if state.entries.first().is_some_and(|sender| sender.name != local.as_bytes()) {
             self.on_answer(cx);
         }
-        let own = state.entries.iter().position(|entry| entry.name == local.as_bytes());
-        // A node that has not noticed our absence was absent itself, so it can vouch only for its own entry, the first.
-        let has_missed_nothing = own
-            .map(|index| &state.entries[index])
-            .is_none_or(|entry| entry.state != Some(State::Alive) || entry.incarnation >= self.incarnation(self.local));
-        let (was_searching, active) = (self.observer.isolation.is_searching(cx.now, true), self.table.active());
-        if was_searching && has_missed_nothing && active * 2 > state.entries.len() {
+
+        let own_index = state.entries.iter().position(|entry| entry.name == local.as_bytes());
+        let own_entry = own_index.map(|index| &state.entries[index]);
+        let listed = own_entry.and_then(|entry| Some((entry.state?, entry.incarnation)));
+        let is_sender_informed = is_informed(listed, self.incarnation(self.local));
+
+        // After we were cut off, we search for the members that we presume dead. The state of an informed sender brings
+        // them back without a refutation.
+        let was_searching = self.observer.isolation.is_searching(cx.now, true);
+        let active_before = self.table.active();
+        let are_most_back = active_before * 2 > state.entries.len();
+        if was_searching && is_sender_informed && are_most_back {
             // Most members are back without this state, so many were cut off, and its sender may know no more than we
-            // do. The rest must speak for themselves, like all that have failed.
+            // do. So the deaths of the others count as firm from now on, and each of them has to refute its own.
             for id in state.entries.iter().skip(1).filter_map(|entry| cx.roster.find(entry.name)) {
                 self.table.settle(id, Trust::Presumed);
             }
         }
+
         // Take our own entry last. What we announce in answer to it then goes to the new members as well.
-        for index in (0..state.entries.len()).filter(|index| Some(*index) != own).chain(own) {
+        let others = (0..state.entries.len()).filter(|index| Some(*index) != own_index);
+        for index in others.chain(own_index) {
             let origin = match index {
                 0 => Origin::Sender,
-                _ if has_missed_nothing => Origin::Informed,
+                _ if is_sender_informed => Origin::Informed,
                 _ => Origin::Exchange,
             };
             let generation = generations.get(index).copied().unwrap_or(Generation::NONE);
             self.merge_entry(cx, &state.entries[index], generation, local.as_bytes(), origin);
         }
-        if was_searching && self.table.active() > active {
+
+        // If members have come back, prolong the search for the rest.
+        if was_searching && self.table.active() > active_before {
             self.observer.isolation.set_searching(cx.now, true);
             self.announce_again(cx);
         }
@@ -207,89 +235,152 @@ impl Swim {
         };
         if id == self.local {
             self.handle_own_alive(cx, ip, announcement);
-            Outcome::Known
-        } else if let Some(outcome) = self.refuse_stale(cx, id, have, ip, announcement, origin) {
-            outcome
-        } else if self.table.state(id).is_some() {
-            self.handle_known_alive(cx, id, have.0, ip, announcement)
-        } else {
-            self.handle_new_alive(cx, slot, ip, announcement)
+            return Outcome::Known;
         }
+
+        // By far the most frequent case: a live member has the address and the generation that we know. Then only the
+        // incarnation matters, and `judge_alive` would say the same.
+        let (state, incarnation) = have;
+        let is_same_address = cx.roster.is_at(id, ip, alive.port);
+        if state == State::Alive && is_same_address && generation == cx.roster.generation(id) {
+            if alive.incarnation <= incarnation {
+                return Outcome::Known;
+            }
+            return self.accept_alive(cx, id, ip, announcement, None);
+        }
+        self.handle_known_alive(cx, id, have, ip, announcement, origin)
     }
 
-    /// Handles an announcement that is no later than what we `have` about the member. Returns `None` if it is later, or
-    /// if it has another address and may come from another node.
-    #[inline]
-    fn refuse_stale(
+    /// Handles a valid claim about another member. `have` is the state and incarnation in its record or tombstone.
+    fn handle_known_alive(
         &mut self,
         cx: &mut Cx<'_>,
         id: MemberId,
         have: (State, Incarnation),
         ip: IpAddr,
-        Announcement { alive, generation }: Announcement<'_>,
+        announcement: Announcement<'_>,
         origin: Origin,
-    ) -> Option<Outcome> {
-        let (known, is_there) = (cx.roster.generation(id), cx.roster.is_at(id, ip, alive.port));
-        if have.0 == State::Alive && is_there && generation == known {
-            return (alive.incarnation <= have.1).then_some(Outcome::Known); // By far the most frequent case.
+    ) -> Outcome {
+        let facts = self.alive_facts(cx, id, have, ip, announcement, origin);
+        if completes_generation(&facts) {
+            self.fingerprints.set_generation(cx.roster, id, announcement.generation);
         }
-        let (succession, is_active) = (Succession::of(known, generation), self.table.is_active(id));
-        let claimed = SocketAddr::new(ip.to_canonical(), alive.port);
-        let is_from_itself = matches!(origin, Origin::Datagram(from) | Origin::Repair(from) if from == claimed);
-        match succession {
-            Succession::Later => {
-                // A process that we have just met may not have heard of its predecessor, whose count is then higher.
-                // Another member's table may still list that one, so ask the process itself.
-                let is_unordered = known.count() == 1 && cx.now - self.table.record(id).since < UNORDERED_MAX;
-                let is_hearsay = !is_from_itself && !matches!(origin, Origin::Datagram(_) | Origin::Sender);
-                if !(is_active && is_there && is_unordered && is_hearsay) {
-                    return None;
+
+        let claimed = SocketAddr::new(ip.to_canonical(), announcement.alive.port);
+        let is_forgotten = self.table.state(id).is_none();
+        match judge_alive(&facts) {
+            AliveAction::Accept if is_forgotten => self.handle_new_alive(cx, Some(id), ip, announcement),
+            AliveAction::Accept if facts.claim.address == ClaimedAddress::Same => {
+                self.accept_alive(cx, id, ip, announcement, None)
+            }
+            AliveAction::Accept => self.handle_other_address(cx, id, &facts.known, ip, announcement),
+            AliveAction::Ignore => Outcome::Known,
+            AliveAction::Probe => {
+                self.probe_out_of_turn(cx, id);
+                Outcome::Known
+            }
+            AliveAction::Notify => {
+                cx.outbox.push_answer(Outgoing::Notice { member: id, to: claimed });
+                Outcome::Known
+            }
+            AliveAction::Outdated { notify } => {
+                if notify {
+                    cx.outbox.push_answer(Outgoing::Notice { member: id, to: claimed });
                 }
-                self.detect(|detector, env| detector.witness().map(|witness| witness.probe_now(cx, env, id)));
-                return Some(Outcome::Known);
+                Outcome::Outdated(id)
             }
-            Succession::Unknown
-                if !is_there && is_active && self.address_changes.is_before_move(id, claimed, alive.incarnation) =>
-            {
-                return Some(Outcome::Known);
+            AliveAction::Reaccuse => {
+                self.accuse_again(cx, id, have);
+                Outcome::Known
             }
-            Succession::NotLater | Succession::Unknown if !is_there && is_active => return None,
-            Succession::NotLater => {
-                // If this is a new process, it takes a higher generation as soon as it hears of the known one.
-                cx.outbox.push_answer(Outgoing::Notice { member: id, to: claimed });
-                return Some(if is_active { Outcome::Outdated(id) } else { Outcome::Known });
-            }
-            Succession::Unknown if !is_there => return None,
-            Succession::Same | Succession::Unknown => {}
         }
-        if supersede(have, (State::Alive, alive.incarnation)).is_some() {
-            return None;
-        }
-        if generation > known && alive.incarnation == have.1 && cx.roster.capabilities(id).generations {
-            // We have heard of the member through a node of an earlier version, which does not pass generations on.
-            self.fingerprints.set_generation(cx.roster, id, generation);
-        }
-        if have.0 == State::Alive {
-            return Some(Outcome::Known);
-        }
-        if self.table.record(id).trust == Trust::Presumed {
-            return (!matches!(origin, Origin::Informed | Origin::Sender) || alive.incarnation < have.1)
-                .then_some(Outcome::Known);
-        }
-        if self.protocol.is_native() && !is_active {
-            // Gossip is often a little behind. But if another member's table still lists the member as alive, that may
-            // be true, as after a partition. Only the member itself can tell, by a refutation.
-            if (is_from_itself || !matches!(origin, Origin::Datagram(_))) && !self.config.baseline.ignore_stale {
-                cx.outbox.push_answer(Outgoing::Notice { member: id, to: claimed });
-            }
-            return Some(Outcome::Outdated(id));
-        }
-        if is_from_itself {
-            self.accuse_again(cx, id, have);
-        }
-        Some(Outcome::Known)
     }
 
+    fn alive_facts(
+        &self,
+        cx: &Cx<'_>,
+        id: MemberId,
+        (state, incarnation): (State, Incarnation),
+        ip: IpAddr,
+        Announcement { alive, generation }: Announcement<'_>,
+        origin: Origin,
+    ) -> AliveFacts {
+        let record = self.table.record(id);
+        let known = KnownMember {
+            state,
+            incarnation,
+            generation: cx.roster.generation(id),
+            trust: record.trust,
+            time_in_state: cx.now - record.since,
+            has_generations: cx.roster.capabilities(id).generations,
+        };
+
+        let claimed = SocketAddr::new(ip.to_canonical(), alive.port);
+        let address = if cx.roster.is_at(id, ip, alive.port) {
+            ClaimedAddress::Same
+        } else if self.address_changes.is_before_move(id, claimed, alive.incarnation) {
+            ClaimedAddress::BeforeMove
+        } else {
+            ClaimedAddress::Other
+        };
+        let reporter = origin.reporter(claimed);
+        let claim = AliveClaim { incarnation: alive.incarnation, generation, address, reporter };
+
+        let is_native = self.protocol.is_native();
+        AliveFacts { known, claim, is_native, ignores_stale: self.config.baseline.ignore_stale }
+    }
+
+    /// Handles a claim that [`judge_alive`] has accepted, and that gives a member in the table another address.
+    fn handle_other_address(
+        &mut self,
+        cx: &mut Cx<'_>,
+        id: MemberId,
+        known: &KnownMember,
+        ip: IpAddr,
+        announcement: Announcement<'_>,
+    ) -> Outcome {
+        if !self.config.allows(ip) {
+            cx.stats.refused_addresses += 1;
+            return Outcome::Known;
+        }
+
+        let Announcement { alive, generation } = announcement;
+        let facts = AddressFacts {
+            state: known.state,
+            time_in_state: known.time_in_state,
+            is_same_process: Succession::of(cx.roster.generation(id), generation) == Succession::Same,
+            is_native: self.protocol.is_native(),
+            reclaim_time: self.config.dead_node_reclaim_time,
+        };
+        match address_claim(facts) {
+            AddressAction::Move => {
+                let former = cx.roster.address(id);
+                self.accept_alive(cx, id, ip, announcement, Some(former))
+            }
+            AddressAction::TakeOver => self.accept_alive(cx, id, ip, announcement, None),
+            AddressAction::Hold => {
+                self.address_changes.hold(cx.now, id, ip, alive, generation);
+                self.probe_out_of_turn(cx, id);
+                Outcome::Known
+            }
+            AddressAction::Conflict => {
+                self.report_conflict(cx, id, SocketAddr::new(ip.to_canonical(), alive.port));
+                Outcome::Known
+            }
+        }
+    }
+
+    /// Probes a member at its known address. Only the detector of the native protocol can do that out of turn.
+    fn probe_out_of_turn(&mut self, cx: &mut Cx<'_>, id: MemberId) {
+        self.detect(|detector, env| {
+            if let Some(witness) = detector.witness() {
+                witness.probe_now(cx, env, id);
+            }
+        });
+    }
+
+    /// Adds a member that is not in the table, if it is valid and admitted. It has a `slot` if the Serf layer still
+    /// remembers it.
     fn handle_new_alive(
         &mut self,
         cx: &mut Cx<'_>,
@@ -359,79 +450,73 @@ impl Swim {
         Outcome::New
     }
 
-    /// Handles an announcement that is not stale. The member is in the table, with the state `before`.
-    fn handle_known_alive(
+    /// Makes a member in the table alive as announced, unless its versions are incompatible. `moved_from` is its former
+    /// address if the same process has moved.
+    fn accept_alive(
         &mut self,
         cx: &mut Cx<'_>,
         id: MemberId,
-        before: State,
         ip: IpAddr,
         announcement: Announcement<'_>,
+        moved_from: Option<SocketAddr>,
     ) -> Outcome {
-        let (alive, record) = (announcement.alive, *self.table.record(id));
-        let mut moved_from = None;
-        if !cx.roster.is_at(id, ip, alive.port) {
-            if !self.config.allows(ip) {
-                cx.stats.refused_addresses += 1;
-                return Outcome::Known;
-            }
-            let is_same_process = Succession::of(cx.roster.generation(id), announcement.generation) == Succession::Same;
-            moved_from = is_same_process.then(|| cx.roster.address(id));
-            let reclaim = self.config.dead_node_reclaim_time;
-            let free = match before {
-                State::Alive | State::Suspect => is_same_process,
-                State::Dead => self.protocol.is_native() || !reclaim.is_zero() && cx.now - record.since > reclaim,
-                State::Left => true,
-            };
-            if !free {
-                if self.protocol.is_native() {
-                    self.address_changes.hold(cx.now, id, ip, alive, announcement.generation);
-                    self.detect(|detector, env| detector.witness().map(|witness| witness.probe_now(cx, env, id)));
-                } else {
-                    self.report_conflict(cx, id, SocketAddr::new(ip.to_canonical(), alive.port));
-                }
-                return Outcome::Known;
-            }
-        }
+        let alive = announcement.alive;
         if !self.understands(cx, alive) {
             cx.stats.refused_versions += 1;
             return Outcome::Known;
         }
+
+        // Copy the record first, because ending a check resets its trust.
+        let before = *self.table.record(id);
+        let was_dead = before.state == Some(State::Dead);
+        let was_departed = was_dead || before.state == Some(State::Left);
+
         self.end_suspicion(cx, id);
         self.end_probe(cx, id);
         let is_restart = self.is_restart(cx.roster, id, announcement);
-        if !is_restart && (before == State::Dead || record.trust == Trust::Doubted) {
+
+        // A verdict has proved false if the same process is alive after all. After a restart, the verdict was right.
+        if !is_restart && (was_dead || before.trust == Trust::Doubted) {
             self.become_unsure(cx.now);
         }
-        if before == State::Dead {
+        if was_dead {
             self.silences.forget(id);
             self.drop_stalled_tunnels(cx.roster, id);
-            // After a restart, the verdict was right, and the next one must not take longer.
-            if let Some(witness) = self.detector.witness().filter(|_| record.trust != Trust::Presumed && !is_restart) {
+            // A flap makes the next verdict about this member take longer.
+            let is_flap = !is_restart && before.trust != Trust::Presumed;
+            if is_flap && let Some(witness) = self.detector.witness() {
                 witness.flaps.record_flap(cx.now, id);
             }
         }
-        let updated = *cx.roster.slot(id).meta != *alive.meta.as_deref().unwrap_or_default();
-        let features = cx.roster.versions(id).features;
+
+        let has_new_meta = *cx.roster.slot(id).meta != *alive.meta.as_deref().unwrap_or_default();
+        let features_before = cx.roster.versions(id).features;
         self.table.set(id, State::Alive, alive.incarnation, cx.now, cx.targets);
         self.store_alive(cx, id, ip, announcement);
+
         if let Some(former) = moved_from {
             self.address_changes.on_move(id, former, alive.incarnation);
             self.dissemination.on_member_move(cx, former);
         }
-        if matches!(before, State::Dead | State::Left) || updated || cx.roster.versions(id).features != features {
+        if was_departed || has_new_meta || cx.roster.versions(id).features != features_before {
             self.dissemination.on_member_change(cx, &self.table, id);
-            self.report_degraded(cx.roster, id, features);
+            self.report_degraded(cx.roster, id, features_before);
         }
         self.broadcast_alive(cx, id, announcement);
-        cx.stats.suspicions_refuted += u64::from(before == State::Suspect);
-        match before {
-            State::Dead | State::Left => self.changes.push_back(Change::Joined(id)),
-            State::Alive | State::Suspect if moved_from.is_some() => self.changes.push_back(Change::Moved(id)),
-            State::Alive | State::Suspect if updated => self.changes.push_back(Change::Updated(id)),
-            State::Alive | State::Suspect => {}
+
+        if before.state == Some(State::Suspect) {
+            cx.stats.suspicions_refuted += 1;
         }
-        self.changes.extend(is_restart.then_some(Change::Restarted(id)));
+        if was_departed {
+            self.changes.push_back(Change::Joined(id));
+        } else if moved_from.is_some() {
+            self.changes.push_back(Change::Moved(id));
+        } else if has_new_meta {
+            self.changes.push_back(Change::Updated(id));
+        }
+        if is_restart {
+            self.changes.push_back(Change::Restarted(id));
+        }
         Outcome::New
     }
 
@@ -527,8 +612,6 @@ pub(crate) const fn name_len_max(codec: Codec) -> usize {
     }
 }
 
-/// How long after we have met a process it may still be unaware of an earlier one with its name.
-const UNORDERED_MAX: Duration = Duration::from_secs(60);
 /// Maximum length of a host name, in bytes (RFC 1035, 2.3.4).
 const HOST_NAME_LEN_MAX: usize = 255;
 /// Maximum length of a member's name and metadata together, in bytes. Members with at most 512 bytes of metadata, as
