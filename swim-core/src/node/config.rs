@@ -157,6 +157,7 @@ impl Config {
             Some(_) | None => {}
         }
         self.tags.check_with(self.serf.protocol, self.zone.as_deref()).map_err(ConfigError::Tags)?;
+
         self.wire.validate().map_err(ConfigError::Wire)?;
         if self.transport == Transport::Tcp && !Protocol::of(self.wire.codec, &self.swim).is_native() {
             return Err(ConfigError::Transport);
@@ -165,6 +166,7 @@ impl Config {
         if !(low..=high).contains(&self.serf.protocol) {
             return Err(ConfigError::Protocol(self.serf.protocol));
         }
+
         if self.serf.user_event_size_limit > USER_EVENT_LEN_MAX {
             return Err(ConfigError::UserEventSizeLimit(self.serf.user_event_size_limit));
         }
@@ -178,15 +180,19 @@ impl Config {
         if let Some((field, limit)) = limits.into_iter().find(|(_, limit)| *limit > VALUES_LEN_MAX) {
             return Err(ConfigError::ValueSizeLimit { field, limit });
         }
+
         let is_native = Protocol::of(self.wire.codec, &self.swim).is_native();
         self.values.iter().try_fold(0, |others, (key, value)| {
             let total = if is_native { check_value(&self.serf, key, value, others) } else { Err(ValueError::SerfWire) };
             total.map_err(|error| ConfigError::Value { key: key.clone(), error })
         })?;
-        let (interval, max) = (self.serf.heal_interval, self.serf.heal_interval_max);
+
+        let interval = self.serf.heal_interval;
+        let max = self.serf.heal_interval_max;
         if !interval.is_zero() && max < interval {
             return Err(ConfigError::HealIntervals { interval, max });
         }
+
         let at_least_one = [
             ("swim.suspicion_mult", self.swim.suspicion_mult as usize),
             ("swim.suspicion_max_timeout_mult", self.swim.suspicion_max_timeout_mult as usize),
@@ -208,6 +214,7 @@ impl Config {
                 reason: "with zero, every join times out",
             });
         }
+
         if self.serf.event_retention > serf::config::EVENT_RETENTION_MAX {
             return Err(ConfigError::EventRetention(self.serf.event_retention));
         }

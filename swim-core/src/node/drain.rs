@@ -61,7 +61,9 @@ impl Node {
             core.elections.stop();
             let (mut cx, _, tunnels) = core.tunnel_parts(now);
             tunnels.say_farewell(&mut cx);
-            let has_long_event = now < core::mem::take(&mut core.drain.long_event_until);
+
+            let has_long_event = core.drain.has_long_event(now);
+            core.drain.long_event_until = Instant::ZERO;
             core.drain.is_exchanging |= has_long_event;
             let (mut cx, swim, serf) = core.parts(now);
             let (events, parts) = &mut serf.lend();
@@ -106,7 +108,7 @@ impl Node {
             || serf.has_unconfirmed_responses()
             || commands.has_updates()
             || drain.has_long_event(now);
-        let is_waiting = has_stream || now < drain.tunnelled_until || has_broadcast && swim.active() > 0;
+        let is_waiting = has_stream || now < drain.tunnelled_until || (has_broadcast && swim.active() > 0);
         outbox.is_empty() && tunnels.is_flushed() && !is_waiting
     }
 

@@ -224,16 +224,18 @@ impl Node {
                 outgoing = if verify_outgoing { "sealed" } else { "plain" },
             );
         }
+
         let mut hashing = Rng::new(seed, Stream::Hashing);
-        let (mut timers, mut outbox, mut stats) =
-            (Timers::new(hashing.next_u64()), Outbox::default(), Stats::default());
-        let (mut roster, mut lines) = (Roster::new(hashing.next_u64()), Lines::default());
-        let (mut targets, mut jitter) = (Rng::new(seed, Stream::Targets), Rng::new(seed, Stream::Jitter));
-        let (mut packet, mut paths) = (
-            Packet::default(),
-            Paths::new(config.transport, config.wire.datagram_len_max, !config.swim.probe_interval.is_zero()),
-        );
-        let adopts_wire = config.adopt_wire && config.transport == Transport::Udp;
+        let mut timers = Timers::new(hashing.next_u64());
+        let mut outbox = Outbox::default();
+        let mut stats = Stats::default();
+        let mut roster = Roster::new(hashing.next_u64());
+        let mut lines = Lines::default();
+        let mut targets = Rng::new(seed, Stream::Targets);
+        let mut jitter = Rng::new(seed, Stream::Jitter);
+        let mut packet = Packet::default();
+        let has_probes = !config.swim.probe_interval.is_zero();
+        let mut paths = Paths::new(config.transport, config.wire.datagram_len_max, has_probes);
         let mut cx = Cx {
             now,
             targets: &mut targets,
@@ -246,6 +248,8 @@ impl Node {
             lines: &mut lines,
             packet: &mut packet,
         };
+
+        let adopts_wire = config.adopt_wire && config.transport == Transport::Udp;
         let (low, high) = config::SERF_PROTOCOLS;
         let mut identity = Rng::new(seed, Stream::Identity);
         let cluster_id = identity.next_u64();
@@ -270,6 +274,7 @@ impl Node {
         let mut serf = Serf::new(&mut cx, config.serf.clone(), codec, config.tags.clone(), &swim, seed);
         serf.start_with_values(cx.roster, &config.values);
         fit(&mut envelope, &mut swim, &mut serf);
+
         let mut core = Core {
             swim,
             serf,
@@ -354,7 +359,8 @@ impl Node {
             node.core.stats.datagrams_received += 1;
             node.core.stats.bytes_received += datagram.len() as u64;
             let sender = node.core.paths.on_datagram(now, from);
-            node.receive(now, sender, if sender == from { Via::Datagram } else { Via::OtherSource(from) }, datagram)
+            let via = if sender == from { Via::Datagram } else { Via::OtherSource(from) };
+            node.receive(now, sender, via, datagram)
         })
     }
 
@@ -368,12 +374,16 @@ impl Node {
             Via::Datagram | Via::OtherSource(_) => Content::Datagram(packet.to_vec()),
             Via::Tunnel { .. } => Content::Tunnelled(packet.to_vec()),
         });
+
         let refused = core.stats.refusals();
         let arrival = core.lines.journal.as_ref().map(|journal| journal.arrival(packet));
         let opened = envelope.open_for(packet, &mut Reading::new(core, codec, now, from));
-        if let Some((journal, arrival)) = core.lines.journal.as_mut().zip(arrival) {
+        if let Some(journal) = &mut core.lines.journal
+            && let Some(arrival) = arrival
+        {
             journal.received(codec, (from, matches!(via, Via::Tunnel { .. })), arrival, opened.err());
         }
+
         core.stats.datagrams_unsealed = envelope.unsealed();
         core.take_in_handed_off(codec, now);
         if let Err(error) = opened {
@@ -580,10 +590,12 @@ impl Node {
         }
         self.core.last_input = now;
         trace::journal::write::advance(&mut self.core, now);
+
         if self.core.swim.has_slept(now) {
             let (mut cx, swim, _) = self.core.parts(now);
             swim.wake_up(&mut cx, now);
         }
+
         let result = act(self, given);
         self.settle(now);
         result
@@ -596,6 +608,7 @@ impl Node {
             self.change_wire(now, identity, wire_change::NOTICES);
         }
         self.core.settle(now);
+
         while self.core.serf.has_key_tasks() {
             let Self { envelope, core, .. } = self;
             let (mut cx, swim, serf) = core.parts(now);

@@ -167,7 +167,8 @@ impl Node {
     /// The member called `name`, in any status; `None` if no such member is remembered.
     pub fn member(&self, name: &[u8]) -> Option<Member<'_>> {
         let id = self.core.roster.find(name)?;
-        self.core.serf.records().get(id).status.map(|_| self.view(id))
+        let is_remembered = self.core.serf.records().get(id).status.is_some();
+        is_remembered.then(|| self.view(id))
     }
 
     /// All remembered members in any status, including the local member. As long as two members are remembered, they
@@ -277,6 +278,8 @@ impl Node {
         let Core { swim, serf, .. } = &self.core;
         let (member_time, event_time, query_time) = serf.times();
         let borders = |state| swim.dissemination.borders().count(self.core.last_input, state);
+        let degraded_paths = self.core.paths.iter().filter(|path| path.is_degraded()).count();
+        let has_black_hole = self.core.paths.black_hole.is_found();
         Summary {
             members: serf.records().len(),
             failed: serf.records().failed().len(),
@@ -291,13 +294,7 @@ impl Node {
             event_queue: serf.event_queue_len(),
             query_queue: serf.query_queue_len(),
             coordinate_resets: serf.coordinates().map(Coordinates::resets),
-            paths_degraded: self
-                .core
-                .paths
-                .iter()
-                .filter(|search| search.is_degraded())
-                .count()
-                .max(self.core.paths.black_hole.is_found().into()),
+            paths_degraded: degraded_paths.max(has_black_hole.into()),
             tunnels: self.core.tunnels.len(),
             clock_skew: serf.user_events.clock_skew(),
             borders_wide: borders(State::Wide),

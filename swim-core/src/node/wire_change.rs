@@ -25,40 +25,47 @@ impl Node {
             |node, ()| {
                 // If two members begin at once, they should choose the same identity.
                 let Core { swim, roster, .. } = &node.core;
-                let first =
-                    swim.others().chain([swim.local()]).map(|id| (&roster.slot(id).name, roster.address(id))).min();
-                node.change_wire(
-                    now,
-                    of_changed_wire(fingerprint(&[alloc::format!("{first:?}").as_bytes()])),
-                    usize::MAX,
-                );
+                let members = swim.others().chain([swim.local()]);
+                let first = members.map(|id| (&roster.slot(id).name, roster.address(id))).min();
+                let identity = of_changed_wire(fingerprint(&[alloc::format!("{first:?}").as_bytes()]));
+                node.change_wire(now, identity, usize::MAX);
             },
         );
     }
 
     /// Must be called at the start, and when the keys have changed.
     pub(super) fn review_consent(&mut self) {
-        self.core.serf.wire_change.consent = match self.config.adopt_wire || self.config.allow_wire_change {
-            true if self.config.swim.baseline.gossip_only => Consent::FixedWire,
-            true if self.envelope_in(Codec::Native).is_err() => Consent::ShortKey,
-            true => Consent::Given,
-            false => Consent::FixedWire,
+        let may_change = self.config.adopt_wire || self.config.allow_wire_change;
+        self.core.serf.wire_change.consent = if !may_change || self.config.swim.baseline.gossip_only {
+            Consent::FixedWire
+        } else if self.envelope_in(Codec::Native).is_err() {
+            Consent::ShortKey
+        } else {
+            Consent::Given
         };
     }
 
     /// Changes to the native format if we may, and sends a notice to so many members.
     #[cold]
     pub(super) fn change_wire(&mut self, now: Instant, identity: u64, notices: usize) {
-        let Some(envelope) = self.envelope_in(Codec::Native).ok().filter(|_| self.core.may_leave_serfs_wire()) else {
+        let Ok(envelope) = self.envelope_in(Codec::Native) else { return };
+        if !self.core.may_leave_serfs_wire() {
             return;
-        };
+        }
+
         self.core.settle(now);
         log!(self.core, INFO, "wire_changed", members = self.core.swim.active() + 1);
-        (self.envelope, self.config.wire.codec, self.core.wire_choice) = (envelope, Codec::Native, WireChoice::Settled);
+        self.envelope = envelope;
+        self.config.wire.codec = Codec::Native;
+        self.core.wire_choice = WireChoice::Settled;
+
         let (mut cx, swim, serf) = self.core.parts(now);
         let told =
             if notices < swim.active() { swim.choose(cx.targets, notices, |_| true) } else { swim.others().collect() };
-        told.into_iter().for_each(|member| cx.outbox.push(Outgoing::WireNotice { member }));
+        for member in told {
+            cx.outbox.push(Outgoing::WireNotice { member });
+        }
+
         swim.leave_serfs_wire(&mut cx, identity, serf.records().iter().map(|(id, _)| id));
         fit(&mut self.envelope, swim, serf);
         swim.announce_generation(&mut cx);

@@ -175,16 +175,24 @@ impl Swim {
         slot.ip = Some(introduction.advertise.ip().to_canonical());
         slot.port = introduction.advertise.port();
         slot.meta = introduction.meta.into();
+
         let protocol = Protocol::of(codec, &config);
-        let features = protocol.features()
-            | if introduction.adopts_wire && protocol.is_native() { ADOPTS_WIRE } else { 0 }
-            | if cx.paths.has_datagrams() { 0 } else { STREAMS_ONLY }
-            | if introduction.has_values { STARTS_WITH_VALUES } else { 0 };
+        let mut features = protocol.features();
+        if introduction.adopts_wire && protocol.is_native() {
+            features |= ADOPTS_WIRE;
+        }
+        if !cx.paths.has_datagrams() {
+            features |= STREAMS_ONLY;
+        }
+        if introduction.has_values {
+            features |= STARTS_WITH_VALUES;
+        }
         let versions = Versions { protocol: config.protocol, application: introduction.application, features };
         cx.roster.set_versions(local, versions);
         if protocol.is_native() {
             cx.roster.set_generation(local, Generation::new(1, introduction.process));
         }
+
         let mut swim = Self {
             dissemination: Dissemination::new(cx, &config, protocol, local, hash_seed),
             codec,
@@ -213,6 +221,7 @@ impl Swim {
             exchanges: VecDeque::new(),
             config,
         };
+
         swim.announce(cx, Incarnation::FIRST, None);
         swim.changes.push_back(Change::Joined(local));
         swim.start_timers(cx);
@@ -274,7 +283,10 @@ impl Swim {
         self.protocol = Protocol::of(codec, &self.config);
         self.detector = Detector::new(self.protocol);
         cx.timers.disarm(Timer::ProbeRetry);
-        self.table.iter().collect::<Vec<_>>().into_iter().for_each(|id| _ = self.end_check(cx, id));
+        for id in self.table.iter().collect::<Vec<_>>() {
+            self.end_check(cx, id);
+        }
+
         for id in self.table.iter().chain(self.table.iter_departed()) {
             let features = if id == self.local { self.protocol.features() } else { 0 };
             cx.roster.set_versions(id, Versions { features, ..cx.roster.versions(id) });
@@ -284,6 +296,7 @@ impl Swim {
         self.cluster_id.restore(0);
         self.dissemination.restart(cx.roster, self.protocol, self.local, cx.jitter.next_u64());
         self.fingerprints = MemberFingerprints::default();
+
         if self.protocol.is_native() {
             cx.roster.set_generation(self.local, Generation::new(1, cx.jitter.next_u64() as u32));
         }
@@ -298,6 +311,7 @@ impl Swim {
         cx.roster.slot_mut(self.local).ip = Some(self.advertise.ip().to_canonical());
         self.switch_wire(cx, Codec::Native);
         self.cluster_id.restore(identity);
+
         for id in members.filter(|id| *id != self.local).collect::<Vec<_>>() {
             cx.roster.set_versions(id, Versions { features: self.protocol.features(), ..cx.roster.versions(id) });
             if self.table.is_active(id) {
@@ -359,7 +373,9 @@ impl Swim {
     pub(crate) fn choose_for_flood(&mut self, cx: &mut Cx<'_>) -> BTreeSet<MemberId> {
         let mut chosen = BTreeSet::from_iter(self.dissemination.successor());
         for turn in 1..=3 {
-            chosen.extend(self.dissemination.neighbour(cx, turn).or_else(|| self.choose_native(cx, None)));
+            if let Some(member) = self.dissemination.neighbour(cx, turn).or_else(|| self.choose_native(cx, None)) {
+                chosen.insert(member);
+            }
         }
         chosen
     }
@@ -515,9 +531,13 @@ impl Swim {
 
     /// Prepares this node to stop, and requests full state exchanges with so many random members.
     pub(crate) fn drain(&mut self, cx: &mut Cx<'_>, exchanges: usize) {
-        self.dissemination.reliable().into_iter().for_each(|reliable| reliable.drain(cx));
+        if let Some(reliable) = self.dissemination.reliable() {
+            reliable.drain(cx);
+        }
         self.dissemination.gossip.drain(cx, &self.table, &self.config);
-        let (table, mut chosen) = (&self.table, Vec::new());
+
+        let table = &self.table;
+        let mut chosen = Vec::new();
         choose(table, cx.targets, exchanges, false, &mut chosen, |id| table.state(id) == Some(State::Alive));
         self.exchanges.extend(chosen.iter().map(|id| Exchange::PushPull { peer: cx.roster.address(*id), join: false }));
     }

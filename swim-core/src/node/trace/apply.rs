@@ -107,7 +107,8 @@ impl Node {
             }
             Input::Query { name, payload, filter_nodes, filter_tags, request_ack, relay_factor, timeout } => {
                 let filter_nodes: Vec<&[u8]> = filter_nodes.iter().map(|name| &***name).collect();
-                let (payload, filter_tags) = (payload.map(|payload| &**payload), &filter_tags[..]);
+                let payload = payload.map(|payload| &**payload);
+                let filter_tags = &filter_tags[..];
                 let filter_nodes = &filter_nodes[..];
                 let query = Query { name, payload, filter_nodes, filter_tags, request_ack, relay_factor, timeout };
                 let _not_asked = self.query(now, query);

@@ -62,8 +62,9 @@ impl Describer {
 
     /// Whether the node still has the same keys and wire format.
     pub fn is_current(&self, node: &Node) -> bool {
-        let (ours, now) = (self.incoming.config(), node.envelope.config());
-        ours.codec == now.codec && ours.keyring.keys().eq(now.keyring.keys())
+        let ours = self.incoming.config();
+        let current = node.envelope.config();
+        ours.codec == current.codec && ours.keyring.keys().eq(current.keyring.keys())
     }
 
     /// The messages in `traffic`, in their order. Those inside another message follow it.
@@ -72,8 +73,8 @@ impl Describer {
         let result = match &traffic.content {
             Content::Datagram(packet) | Content::Tunnelled(packet) => {
                 // A proxy that removes labels leaves those in a tunnel.
-                let has_label = traffic.is_sent
-                    || matches!(traffic.content, Content::Tunnelled(_)) && packet.first() == Some(&kind::LABEL);
+                let is_tunnelled = matches!(traffic.content, Content::Tunnelled(_));
+                let has_label = traffic.is_sent || (is_tunnelled && packet.first() == Some(&kind::LABEL));
                 let envelope = if has_label { &mut self.outgoing } else { &mut self.incoming };
                 let opened = envelope.open(&mut packet.clone(), &mut |part| match part {
                     Ok((kind, body)) => list.add_part(kind, body, false),
@@ -88,7 +89,9 @@ impl Describer {
             Content::Closed => return end(None),
             Content::Failed(failure) => return end(Some(*failure)),
         };
-        result.unwrap_or_else(|error| list.add_unreadable(error));
+        if let Err(error) = result {
+            list.add_unreadable(error);
+        }
         list.found
     }
 }
@@ -129,17 +132,24 @@ pub(super) fn named(codec: Codec, kind: u8, body: &[u8], sent_to: Option<SocketA
 
 impl Description {
     fn number(&mut self, name: &'static str, number: impl TryInto<u64>) -> &mut Self {
-        self.fields.extend(number.try_into().ok().map(|number| (name, number.into())));
+        if let Ok(number) = number.try_into() {
+            self.fields.push((name, number.into()));
+        }
         self
     }
 
     fn flag(&mut self, name: &'static str, is_set: bool) -> &mut Self {
-        self.fields.extend(is_set.then(|| (name, true.into())));
+        if is_set {
+            self.fields.push((name, true.into()));
+        }
         self
     }
 
     fn shown(&mut self, name: &'static str, value: impl Display) -> &mut Self {
-        self.fields.extend(Some(value.to_string()).filter(|text| !text.is_empty()).map(|text| (name, text.into())));
+        let text = value.to_string();
+        if !text.is_empty() {
+            self.fields.push((name, text.into()));
+        }
         self
     }
 
@@ -191,7 +201,9 @@ impl List {
             (kind::COMPARE, Codec::Native) if !is_nested => self.compare(body),
             _ => self.message(kind, body),
         };
-        result.unwrap_or_else(|error| self.add_unreadable(error));
+        if let Err(error) = result {
+            self.add_unreadable(error);
+        }
     }
 
     fn add_nested(&mut self, message: &[u8]) {
@@ -211,9 +223,13 @@ impl List {
             }
             news.shown("acks", acks.join(","));
         }
-        packet
-            .items()
-            .try_for_each(|item| item.map(|item| batch::unpack(item.message).for_each(|it| self.add_nested(it))))
+
+        for item in packet.items() {
+            for message in batch::unpack(item?.message) {
+                self.add_nested(message);
+            }
+        }
+        Ok(())
     }
 
     fn compare(&mut self, body: &[u8]) -> Result<(), MessageError> {
@@ -234,15 +250,17 @@ impl List {
         };
         self.add("compare").shown("set", set).shown("step", name);
         if let Step::Items(items) = step {
-            items.for_each(|message| self.add_nested(message));
+            for message in items {
+                self.add_nested(message);
+            }
         }
         Ok(())
     }
 
     fn message(&mut self, kind: u8, body: &[u8]) -> Result<(), MessageError> {
         let reader = &mut Reader::new(body);
-        let (message, is_native) = (self.codec.decode_from(kind, reader)?, self.codec == Codec::Native);
-        let more = if is_native { reader.rest() } else { &[] };
+        let message = self.codec.decode_from(kind, reader)?;
+        let more = if self.codec == Codec::Native { reader.rest() } else { &[] };
         match message {
             Message::Ping(ping) => self.ping(&ping),
             Message::IndirectPing(request) => {
@@ -286,7 +304,9 @@ impl List {
     }
 
     fn stream_message(&mut self, message: &[u8]) -> Result<(), MessageError> {
-        if let Some(Greeting { from, .. }) = Greeting::read(message).filter(|_| self.codec == Codec::Native) {
+        if self.codec == Codec::Native
+            && let Some(Greeting { from, .. }) = Greeting::read(message)
+        {
             self.add("greeting").shown("address", from);
             return Ok(());
         }

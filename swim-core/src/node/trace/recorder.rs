@@ -40,8 +40,14 @@ impl Recorder {
         };
         let mut written = Vec::new();
         write_header(&header, &mut written);
-        let (outputs, list, changes) = Default::default();
-        Self { last: now, outputs, since_checkpoint: 0, list, changes, written }
+        Self {
+            last: now,
+            outputs: Outputs::default(),
+            since_checkpoint: 0,
+            list: Recorded::default(),
+            changes: Vec::new(),
+            written,
+        }
     }
 
     /// Must be called before each input.

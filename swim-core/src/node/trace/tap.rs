@@ -55,8 +55,9 @@ impl Core {
             StreamInput::Failed(failure) => Some(failure),
             StreamInput::Opened | StreamInput::Data(_) | StreamInput::Sent => return,
         };
-        let stream = failure.and(self.streams.open.get(&id)).map(|stream| stream.peer);
-        let Some(peer) = self.tunnels.peer(id).or(stream) else { return };
+        let failed_stream = if failure.is_some() { self.streams.open.get(&id) } else { None };
+        let Some(peer) = self.tunnels.peer(id).or(failed_stream.map(|stream| stream.peer)) else { return };
+
         self.tap(false, peer, || failure.map_or(Content::Closed, Content::Failed));
         if let Some(journal) = &mut self.lines.journal {
             journal.connection_ended(peer, failure);

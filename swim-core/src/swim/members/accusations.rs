@@ -48,17 +48,20 @@ impl Swim {
         if !self.protocol.is_native() || self.left || !cx.roster.is_called(self.local, accusation.node) {
             return self.weigh_dead(cx, accusation, grounds, path);
         }
+
         self.note_accusation(cx.roster, grounds.generation);
         let has_new_generation = self.succeed(cx, grounds.generation, accusation.incarnation);
         if !has_new_generation {
             self.handle_dead(cx, accusation);
         }
+
         // Our broadcast does not reach the accuser if we consider it dead in turn, as after a partition. If it
         // knows only our predecessor, we may also know only its predecessor, at another address.
         let accuser = cx.find(accusation.from).filter(|id| !self.table.is_active(*id));
         let may_have_moved = has_new_generation && self.config.allows(from.ip());
         let is_answered = accuser.is_some_and(|id| may_have_moved || cx.roster.address(id) == from);
-        if is_answered && !core::mem::replace(&mut cx.packet.requested, true) {
+        if is_answered && !cx.packet.requested {
+            cx.packet.requested = true;
             cx.outbox.push_answer(Outgoing::Notice { member: self.local, to: from });
         }
         Outcome::Known
@@ -118,10 +121,14 @@ impl Swim {
     }
 
     pub(in crate::swim) fn believe(&mut self, cx: &mut Cx<'_>, id: MemberId, hearsay: &Hearsay) -> Outcome {
-        let (node, from) = (cx.roster.slot(id).name.clone(), hearsay.accuser.as_bytes());
-        let outcome =
-            self.handle_dead(cx, &Accusation { incarnation: hearsay.incarnation, node: node.as_bytes(), from });
-        if let Some(silence) = hearsay.grounds.silence.filter(|_| self.table.state(id) == Some(State::Dead)) {
+        let node = cx.roster.slot(id).name.clone();
+        let from = hearsay.accuser.as_bytes();
+        let accusation = Accusation { incarnation: hearsay.incarnation, node: node.as_bytes(), from };
+        let outcome = self.handle_dead(cx, &accusation);
+
+        if let Some(silence) = hearsay.grounds.silence
+            && self.table.state(id) == Some(State::Dead)
+        {
             self.silences.insert_reported(id, silence);
         }
         if outcome == Outcome::New && hearsay.is_on_tree && id != self.local {
@@ -137,6 +144,7 @@ impl Swim {
             return;
         }
         self.dissemination.queue.forget(id);
+
         // Gossip also goes to the dead, so that they can refute, but the tree does not.
         let restraint = self.dissemination.borders().restraint_under_strain(cx.now, ZoneId::of(cx.roster.zone(id)));
         let odds = self.table.active() * restraint as usize;
@@ -158,14 +166,12 @@ impl Swim {
                 // independent confirmation.
                 let Some(from) = self.suspicions.accuser(id).cloned() else { return };
                 let node = cx.roster.slot(id).name.clone();
-                self.broadcast_suspicion(
-                    cx,
-                    id,
-                    &Accusation { incarnation, node: node.as_bytes(), from: from.as_bytes() },
-                );
+                let accusation = Accusation { incarnation, node: node.as_bytes(), from: from.as_bytes() };
+                self.broadcast_suspicion(cx, id, &accusation);
             }
             State::Dead => {
-                let (codec, local) = (self.codec, self.local);
+                let codec = self.codec;
+                let local = self.local;
                 self.broadcast_update(cx, Update::Accusation(id), |roster, out| {
                     codec.encode_dead(&accusation_by(roster, local, id, incarnation), out);
                 });
@@ -181,6 +187,7 @@ impl Swim {
             cx.stats.refused_incarnations += 1;
             return;
         }
+
         if self.suspicions.is_running(id) {
             if let Some(deadline) = self.suspicions.confirm(id, accusation.from) {
                 cx.stats.suspicions_confirmed += 1;
@@ -189,6 +196,7 @@ impl Swim {
             }
             return;
         }
+
         let record = self.table.record(id);
         let Some(state) = record.state else { return };
         if supersede((state, record.incarnation), (State::Suspect, accusation.incarnation)).is_none() {
@@ -198,10 +206,12 @@ impl Swim {
             self.refute(cx, "suspect", accusation.from, accusation.incarnation);
             return;
         }
+
         self.table.set(id, State::Suspect, accusation.incarnation, cx.now, cx.targets);
         let members = self.table.len();
         let deadline = self.suspicions.start(cx.now, id, accusation.from, &self.config, members);
         cx.stats.suspicions += 1;
+
         // Anti-entropy reports a failed member as suspected, and only to this node.
         let is_ours_alone = path == Path::Repair || accusation.from == cx.roster.slot(self.local).name.as_bytes();
         self.detect(|detector, env| detector.on_suspicion(cx, env, id, deadline, is_ours_alone));
@@ -239,6 +249,7 @@ impl Swim {
         if !self.suspicions.end(id) || self.table.state(id) != Some(State::Suspect) {
             return;
         }
+
         cx.stats.deaths_declared += 1;
         log!(cx, INFO, "suspicion_over", member = cx.roster.slot(id).name, confirmations = confirmations);
         self.depart(cx, id, State::Dead, self.incarnation(id), None);
@@ -262,9 +273,12 @@ impl Swim {
             // What a large zone has put into its tunnels would fill the border when that is back.
             self.exchanges.push_back(Exchange::GiveUp { peer: cx.roster.address(id), after: Duration::ZERO });
         }
+
         self.table.set(id, state, incarnation, cx.now, cx.targets);
         self.note_fingerprint(cx.roster, id);
-        let (codec, local) = (self.codec, self.local);
+
+        let codec = self.codec;
+        let local = self.local;
         let update = if id == local { Update::OwnLeave } else { Update::Accusation(id) };
         self.broadcast_update(cx, update, |roster, out| {
             codec.encode_dead(told.unwrap_or(&accusation_by(roster, local, id, incarnation)), out);
@@ -272,6 +286,7 @@ impl Swim {
                 silences::write_about(roster.generation(id), out);
             }
         });
+
         let accuser = told.map_or_else(|| cx.roster.slot(local).name.clone(), |told| told.from.into());
         self.changes.push_back(Change::Departed(id, accuser));
         // If we leave, we stay on our own hash ring, because the others keep us on theirs until they get the message.
@@ -318,7 +333,7 @@ impl Swim {
 
     /// How long a dead member had been silent when it was declared dead, if this is known.
     pub(crate) fn silence(&self, id: MemberId) -> Option<Duration> {
-        self.silences.get(id).filter(|_| self.table.state(id) == Some(State::Dead))
+        if self.table.state(id) == Some(State::Dead) { self.silences.get(id) } else { None }
     }
 
     /// Asserts that the timers and the suspicions match the member table. Called after each step of a test.
@@ -329,6 +344,7 @@ impl Swim {
             self.fingerprints.check(roster, &self.table);
         }
         self.detector.check(&self.table, timers);
+
         let mut suspects = 0;
         for id in self.table.iter() {
             if self.table.state(id) == Some(State::Suspect) {

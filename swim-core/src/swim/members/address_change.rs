@@ -129,8 +129,8 @@ impl AddressChanges {
         // Ignore an answer that comes soon after the announcement. It may have been on its way when the member stopped,
         // so it does not prove that the member is still at its old address.
         let is_refuted = |pending: &PendingAddress| pending.member == member && now - pending.since > settling_time();
-        let PendingAddress { ip, port, generation, .. } =
-            self.pending.swap_remove(self.pending.iter().position(is_refuted)?);
+        let index = self.pending.iter().position(is_refuted)?;
+        let PendingAddress { ip, port, generation, .. } = self.pending.swap_remove(index);
         Some((SocketAddr::new(ip.to_canonical(), port), generation))
     }
 
@@ -164,7 +164,7 @@ impl AddressChanges {
     ) -> bool {
         self.moves
             .iter()
-            .any(|moved| (moved.member, moved.from) == (member, address) && incarnation < moved.incarnation)
+            .any(|moved| moved.member == member && moved.from == address && incarnation < moved.incarnation)
     }
 
     /// Starts to search for a node with our name at this address, for the stall tolerance at most. Later,
@@ -182,7 +182,9 @@ impl AddressChanges {
             }
             return; // Only one search at a time. Other members will repeat their claims.
         }
-        let (seq, until) = (search.sequence.next(), cx.now + search.tolerance);
+
+        let seq = search.sequence.next();
+        let until = cx.now + search.tolerance;
         let holder = NameHolder { address, incarnation, seq, until, is_dialled: false };
         self.name_holder = Some(holder);
         holder.ping(cx, search);
@@ -204,7 +206,11 @@ impl AddressChanges {
     /// Once in each search, returns the address to ping over a stream, in case datagrams do not pass.
     pub(in crate::swim) fn take_dial(&mut self) -> Option<SocketAddr> {
         let holder = self.name_holder.as_mut()?;
-        (!core::mem::replace(&mut holder.is_dialled, true)).then_some(holder.address)
+        if holder.is_dialled {
+            return None;
+        }
+        holder.is_dialled = true;
+        Some(holder.address)
     }
 
     /// Called when the name holder has `answered`, and when the pause after a ping to it is over. If the address turns
@@ -220,6 +226,7 @@ impl AddressChanges {
             holder.ping(cx, search);
             return None;
         }
+
         search.pings.end(holder.seq);
         self.name_holder = None;
         self.found = Some(Found { address: holder.address, lives: answered });

@@ -45,7 +45,10 @@ impl ClusterId {
     /// Whether a node belongs to another cluster. `theirs` contains the current and the former identities of that
     /// node's cluster. `None` if either side has no identity yet.
     pub(crate) fn is_foreign(&self, theirs: &[u64]) -> Option<bool> {
-        (!self.ids.is_empty() && !theirs.is_empty()).then(|| !theirs.iter().any(|id| self.ids.contains(id)))
+        if self.ids.is_empty() || theirs.is_empty() {
+            return None;
+        }
+        Some(!theirs.iter().any(|id| self.ids.contains(id)))
     }
 
     /// Whether a datagram that contains this `hash` of a cluster identity comes from another cluster. False for
@@ -104,7 +107,8 @@ impl ClusterId {
             return; // 0 means that there is no identity.
         }
         let is_smaller = self.current().is_none_or(|current| id < current);
-        self.ids.insert(usize::from(!is_smaller), id);
+        let index = if is_smaller { 0 } else { 1 };
+        self.ids.insert(index, id);
         self.ids.truncate(IDS_MAX);
     }
 }

@@ -16,15 +16,19 @@ use crate::wire::codec::Codec;
 impl Swim {
     /// Announces that we have another address from now on (docs/protocol/failures.md 8). Does nothing after our leave.
     pub(crate) fn move_to(&mut self, cx: &mut Cx<'_>, address: SocketAddr) {
-        let (former, incarnation) = (self.advertise_canonical(), self.incarnation(self.local).next());
+        let former = self.advertise_canonical();
+        let incarnation = self.incarnation(self.local).next();
         if self.left || former == SocketAddr::new(address.ip().to_canonical(), address.port()) {
             return;
         }
+
         log!(cx, INFO, "address_changed", former = former, address = address);
         self.address_changes.on_move(self.local, former, incarnation);
         self.advertise = address;
         let slot = cx.roster.slot_mut(self.local);
-        (slot.ip, slot.port) = (Some(address.ip().to_canonical()), address.port());
+        slot.ip = Some(address.ip().to_canonical());
+        slot.port = address.port();
+
         self.announce(cx, incarnation, None);
         self.changes.push_back(Change::Moved(self.local));
     }
@@ -42,34 +46,30 @@ impl Swim {
         if self.left {
             return;
         }
+
         let claimed = SocketAddr::new(ip.to_canonical(), alive.port);
         if claimed != self.advertise_canonical() {
-            if self.is_former_address(cx.now, claimed)
-                || self.address_changes.is_before_move(self.local, claimed, alive.incarnation)
-            {
-                if !self.succeed(cx, generation, alive.incarnation) {
-                    self.refute_address(cx, alive.incarnation);
-                }
-            } else {
+            let was_ours = self.is_former_address(cx.now, claimed)
+                || self.address_changes.is_before_move(self.local, claimed, alive.incarnation);
+            if !was_ours {
                 self.seek_name_holder(cx, claimed, alive.incarnation);
+            } else if !self.succeed(cx, generation, alive.incarnation) {
+                self.refute_address(cx, alive.incarnation);
             }
             return;
         }
         if self.succeed(cx, generation, alive.incarnation) {
             return;
         }
+
         let own = self.incarnation(self.local);
         let is_new_form = self.match_ip_encoding(cx, ip);
-        let slot = cx.roster.slot(self.local);
-        let same = !is_new_form
-            && *slot.meta == *alive.meta.as_deref().unwrap_or_default()
-            && alive.versions.is_some_and(|versions| {
-                let own = cx.roster.versions(self.local);
-                // This also compares the feature bits. Members of older versions pass on unknown bits unchanged. So if
-                // our own `alive` message comes back to us, it still equals our current state.
-                versions == own
-            });
-        if alive.incarnation > own || (alive.incarnation == own && !same) {
+        let has_same_meta = *cx.roster.slot(self.local).meta == *alive.meta.as_deref().unwrap_or_default();
+        // This also compares the feature bits. Members of older versions pass on unknown bits unchanged. So if our own
+        // `alive` message comes back to us, it still equals our current state.
+        let has_same_versions = alive.versions == Some(cx.roster.versions(self.local));
+        let is_what_we_announce = !is_new_form && has_same_meta && has_same_versions;
+        if alive.incarnation > own || (alive.incarnation == own && !is_what_we_announce) {
             self.refute(cx, "alive", alive.node, alive.incarnation);
         }
     }
@@ -79,7 +79,10 @@ impl Swim {
     /// claim is right about our predecessor.
     pub(super) fn succeed(&mut self, cx: &mut Cx<'_>, generation: Generation, incarnation: Incarnation) -> bool {
         let own = cx.roster.generation(self.local);
-        own != generation && generation.count() >= own.count() && self.raise_generation(cx, generation, incarnation)
+        if generation == own || generation.count() < own.count() {
+            return false;
+        }
+        self.raise_generation(cx, generation, incarnation)
     }
 
     /// Announces a generation above `other`, and an incarnation above `known`. Returns false if that is impossible.
@@ -100,10 +103,12 @@ impl Swim {
         if own == Generation::NONE || raised.count() == own.count() || self.left || !is_plausible(own, other) {
             return false;
         }
+
         self.fingerprints.set_generation(cx.roster, self.local, raised);
         log_some!(cx, INFO, "generation_raised", generation = raised, earlier = other);
+
         // A later generation wins with any incarnation, so a forged one need not use up ours.
-        let known = Some(known).filter(|known| *known != Incarnation::MAX).unwrap_or_default();
+        let known = if known == Incarnation::MAX { Incarnation::NONE } else { known };
         self.announce(cx, self.incarnation(self.local).max(known).next(), None);
         self.changes.push_back(Change::GenerationRaised);
         true

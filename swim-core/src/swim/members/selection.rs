@@ -33,6 +33,7 @@ pub(crate) fn choose(
         chosen.truncate(k);
         return;
     }
+
     for _ in 0..k.saturating_mul(DRAWS_MULT) {
         if chosen.len() >= k {
             return;
@@ -60,6 +61,7 @@ pub(crate) fn choose_across_zones(
     if chosen.iter().chain([&table.local()]).all(|id| roster.zone(*id).is_none()) {
         return;
     }
+
     let is_among = |id, others: &[MemberId]| others.iter().any(|other| roster.zone(*other) == roster.zone(id));
     for index in 1..chosen.len() {
         if is_among(chosen[index], &chosen[..index]) {

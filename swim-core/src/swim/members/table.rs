@@ -55,8 +55,8 @@ impl Record {
 
 impl Table {
     pub(crate) fn new(local: MemberId) -> Self {
-        let (records, places, order, departed) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        let mut table = Self { records, places, order, next: 0, departed, local };
+        let mut table =
+            Self { records: Vec::new(), places: Vec::new(), order: Vec::new(), next: 0, departed: Vec::new(), local };
         table.grow(local);
         table.records[local.index()] = Record { state: Some(State::Alive), ..UNKNOWN };
         table
@@ -79,11 +79,13 @@ impl Table {
         if before == Some(state) {
             return;
         }
+
         record.state = Some(state);
         record.since = now;
         if record.trust == Trust::Presumed {
             record.trust = Trust::Firm;
         }
+
         if id == self.local {
             return;
         }
@@ -207,7 +209,8 @@ impl Table {
     /// Drops what only the native protocol keeps.
     pub(crate) fn forget_tombstones(&mut self) {
         for record in &mut self.records {
-            (record.buried, record.trust) = (None, Trust::Firm);
+            record.buried = None;
+            record.trust = Trust::Firm;
         }
     }
 

@@ -139,8 +139,12 @@ impl Swim {
         state: &PushPull<'_>,
         generations: &[Generation],
     ) -> bool {
-        let (local, before) = (cx.roster.slot(self.local).name.clone(), self.incarnation(self.local));
-        let mut entries = state.entries.iter().zip(generations).filter(|_| self.protocol.is_native());
+        if !self.protocol.is_native() {
+            return false;
+        }
+        let local = cx.roster.slot(self.local).name.clone();
+        let before = self.incarnation(self.local);
+        let mut entries = state.entries.iter().zip(generations);
         if let Some((entry, generation)) = entries.find(|(entry, _)| entry.name == local.as_bytes()) {
             self.merge_entry(cx, entry, *generation, local.as_bytes(), Origin::Exchange);
         }
@@ -161,6 +165,7 @@ impl Swim {
             self.handle_alive(cx, Announcement { alive: &alive, generation }, origin);
             return;
         }
+
         if node == local {
             if let Some(ip) = ip {
                 self.match_ip_encoding(cx, ip); // So that our refutation has our address in the same form as the entry.
@@ -175,6 +180,7 @@ impl Swim {
         {
             return; // The entry is about another process.
         }
+
         match state {
             Some(State::Left) => {
                 let grounds = Grounds { silence: None, generation, cause: Cause::Ended };
@@ -204,6 +210,7 @@ impl Swim {
         } else {
             alive
         };
+
         let Some(ip) = alive.ip else {
             cx.stats.refused_addresses += 1;
             return Outcome::Known;
@@ -225,11 +232,14 @@ impl Swim {
             cx.stats.refused_addresses += 1;
             return Outcome::Known;
         }
-        let (announcement, slot) = (Announcement { alive, generation }, cx.find(alive.node));
+
+        let announcement = Announcement { alive, generation };
+        let slot = cx.find(alive.node);
         if !is_plausible(slot.map_or(Generation::NONE, |id| cx.roster.generation(id)), generation) {
             cx.stats.refused_incarnations += 1;
             return Outcome::Known;
         }
+
         let Some((id, have)) = slot.and_then(|id| Some((id, self.table.record(id).last_known()?))) else {
             return self.handle_new_alive(cx, slot, ip, announcement);
         };
@@ -408,6 +418,7 @@ impl Swim {
             cx.stats.refused_versions += 1;
             return Outcome::Known;
         }
+
         // The roster also contains members that SWIM has forgotten but the Serf layer remembers for a day. These
         // members count towards the limit as well.
         if slot.is_none() && cx.roster.len() >= self.config.members_max {
@@ -430,6 +441,7 @@ impl Swim {
                 return Outcome::Known;
             }
         }
+
         // The Serf layer may still remember a member with this name. If so, it is the same member, and keeps its slot.
         let id = match slot {
             Some(id) => {
@@ -442,10 +454,13 @@ impl Swim {
         let is_restart = slot.is_some() && self.is_restart(cx.roster, id, announcement);
         self.table.insert(id, alive.incarnation, cx.now, cx.targets);
         self.store_alive(cx, id, ip, announcement);
+
         self.dissemination.on_member_change(cx, &self.table, id);
         self.broadcast_alive(cx, id, announcement);
         self.changes.push_back(Change::Joined(id));
-        self.changes.extend(is_restart.then_some(Change::Restarted(id)));
+        if is_restart {
+            self.changes.push_back(Change::Restarted(id));
+        }
         self.report_degraded(cx.roster, id, 0);
         Outcome::New
     }
@@ -548,16 +563,19 @@ impl Swim {
             cx.roster.set_versions(id, versions);
             cx.paths.note_choice(SocketAddr::new(ip.to_canonical(), alive.port), versions.features & STREAMS_ONLY != 0);
         }
+
         // The announcement lacks the generation if it has passed a member of an earlier version.
         let has_one = cx.roster.capabilities(id).generations;
         let generation = if has_one { generation.max(cx.roster.generation(id)) } else { Generation::NONE };
         self.fingerprints.set_generation(cx.roster, id, generation);
+
         let slot = cx.roster.slot_mut(id);
         let meta = alive.meta.as_deref().unwrap_or_default();
-        let is_changed = *slot.meta != *meta || (slot.ip, slot.port) != (Some(ip), alive.port);
+        let is_changed = *slot.meta != *meta || slot.ip != Some(ip) || slot.port != alive.port;
         if is_changed {
             slot.meta = meta.into();
-            (slot.ip, slot.port) = (Some(ip), alive.port);
+            slot.ip = Some(ip);
+            slot.port = alive.port;
         }
         if is_changed || !self.fingerprints.has(id) {
             self.note_fingerprint(cx.roster, id);
@@ -582,7 +600,8 @@ impl Swim {
     /// Reports that a node at the `other` address has the name of a member.
     pub(crate) fn report_conflict(&mut self, cx: &mut Cx<'_>, member: MemberId, other: SocketAddr) {
         cx.stats.conflicts += 1;
-        let (name, existing) = (&cx.roster.slot(member).name, cx.roster.address(member));
+        let name = &cx.roster.slot(member).name;
+        let existing = cx.roster.address(member);
         log_some!(cx, ERROR, "conflict", member = name, existing = existing, other = other);
         self.changes.push_back(Change::Conflict(member, other));
     }

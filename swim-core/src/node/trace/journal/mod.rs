@@ -82,7 +82,8 @@ impl<'a> Entry<'a> {
             kind::LOG => {
                 let is_word = |text: &&str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
                 let mut parts = core::str::from_utf8(body).ok()?.split('\0');
-                let (level, name) = (parts.next().filter(is_word)?, parts.next().filter(is_word)?);
+                let level = parts.next().filter(is_word)?;
+                let name = parts.next().filter(is_word)?;
                 let fields = core::iter::from_fn(|| parts.next().filter(is_word).zip(parts.next()));
                 Some(Self::Log(level, name, fields.collect()))
             }
@@ -107,17 +108,23 @@ impl Packet {
         let has = |flag| flags & flag != 0;
         let ip: IpAddr =
             if has(flag::IPV6) { reader.array::<16>().ok()?.into() } else { reader.array::<4>().ok()?.into() };
-        let (peer, fingerprint) = (SocketAddr::new(ip, u16::from_le_bytes(port)), reader.array().ok()?);
-        let (is_sent, is_tunnelled) = (has(flag::SENT), has(flag::TUNNELLED));
+        let peer = SocketAddr::new(ip, u16::from_le_bytes(port));
+        let fingerprint = reader.array().ok()?;
+        let is_sent = has(flag::SENT);
+        let is_tunnelled = has(flag::TUNNELLED);
         let mut packet = Self { is_sent, is_tunnelled, peer, fingerprint, messages: Vec::new(), names: Vec::new() };
-        let (mut rest, codec) = (reader.rest(), if has(flag::SERF) { Codec::Serf } else { Codec::Native });
+
+        let mut rest = reader.rest();
+        let codec = if has(flag::SERF) { Codec::Serf } else { Codec::Native };
         if has(flag::REFUSED) {
             packet.messages = describe::refusal(decode::<Refusal>(rest)?.0);
             return Some(packet);
         }
         while let Some(([kind, body @ ..], after)) = split_short(rest) {
             packet.messages.extend(describe::message(codec, *kind, body));
-            packet.names.extend(describe::named(codec, *kind, body, is_sent.then_some(peer)));
+            if let Some(named) = describe::named(codec, *kind, body, is_sent.then_some(peer)) {
+                packet.names.push(named);
+            }
             rest = after;
         }
         Some(packet)
@@ -134,8 +141,9 @@ pub fn fingerprint(packet: &[u8]) -> [u8; 6] {
     let last = packet.last_chunk().map(|last| u64::from_le_bytes(*last));
     let last = last.unwrap_or_else(|| packet.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)));
     let words = packet.as_chunks().0.iter().take(8).map(|word| u64::from_le_bytes(*word));
-    let ([low, high], [.., a, b, c, d]) =
-        ((packet.len() as u16).to_le_bytes(), mix(words.fold(1, mix), last).to_le_bytes());
+
+    let [low, high] = (packet.len() as u16).to_le_bytes();
+    let [.., a, b, c, d] = mix(words.fold(1, mix), last).to_le_bytes();
     [low, high, a, b, c, d]
 }
 

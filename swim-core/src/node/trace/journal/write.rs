@@ -32,7 +32,8 @@ use crate::wire::serf::journal::{AGES_MAX, EXCERPT_LEN_MAX};
 impl<S: Sink> Traced<S> {
     /// Keeps a journal of about `len_max` bytes. Must be the first call.
     pub fn keep_journal(&mut self, now: Instant, len_max: usize) {
-        let (config, born) = (&self.node.config, micros(now));
+        let config = &self.node.config;
+        let born = micros(now);
         let head = Head {
             run: self.run,
             number: 0,
@@ -46,10 +47,11 @@ impl<S: Sink> Traced<S> {
             has_stopped: false,
             events: 0,
         };
+
         // This covers a suspicion on Serf's wire, and the silence before a verdict on the native one.
-        let prelude = (config.swim.probe_interval.max(Duration::from_secs(1)).saturating_mul(40))
-            .max(self.node.core.swim.stall_tolerance().saturating_mul(3));
-        let prelude = micros(Instant::after_origin(prelude));
+        let suspicion = config.swim.probe_interval.max(Duration::from_secs(1)).saturating_mul(40);
+        let silence = self.node.core.swim.stall_tolerance().saturating_mul(3);
+        let prelude = micros(Instant::after_origin(suspicion.max(silence)));
         self.node.core.lines.journal = Some(Box::new(Journal::new(head, len_max, prelude, read_effect)));
     }
 
@@ -127,8 +129,11 @@ impl Journal {
     }
 
     fn keep(&mut self, codec: Codec, kind: u8, body: &[u8]) {
-        let (start, out, reader) = (self.messages.len(), &mut self.messages, &mut Reader::new(body));
+        let reader = &mut Reader::new(body);
         let Ok(message) = codec.decode_from(kind, reader) else { return };
+
+        let start = self.messages.len();
+        let out = &mut self.messages;
         out.extend_from_slice(&[0; 2]);
         if let Message::Ack(Ack { seq, .. }) = message {
             codec.encode_ack(&Ack { seq, payload: None }, out);
@@ -136,12 +141,16 @@ impl Journal {
             codec.encode(&Message::Alive(Alive { meta: None, versions: None, ..alive }), out);
         } else {
             out.push(kind);
-            out.extend_from_slice(&body[..body.len() - if kind == kind::PING { reader.remaining() } else { 0 }]);
+            let left_out = if kind == kind::PING { reader.remaining() } else { 0 };
+            out.extend_from_slice(&body[..body.len() - left_out]);
         }
-        match out.len() {
-            end @ ..=MESSAGES_LEN_MAX => out[start..][..2].copy_from_slice(&((end - start - 2) as u16).to_le_bytes()),
-            _ => out.truncate(start),
+
+        if out.len() > MESSAGES_LEN_MAX {
+            out.truncate(start);
+            return;
         }
+        let len = (out.len() - start - 2) as u16;
+        out[start..][..2].copy_from_slice(&len.to_le_bytes());
     }
 
     /// Adds a packet that leaves, if any of its messages was [chosen](Self::choose).
@@ -170,7 +179,7 @@ impl Journal {
             self.messages = encoded(&Refusal(error));
         }
         // If one direction fails, TCP stalls in both. Only the first packets show which, whatever they carry.
-        if !self.messages.is_empty() || is_tunnelled && self.is_sampled(from) {
+        if !self.messages.is_empty() || (is_tunnelled && self.is_sampled(from)) {
             let flags = flags(codec, is_tunnelled) | refusal.map_or(0, |_| flag::REFUSED);
             let start = self.packet(flags, from, arrival.fingerprint);
             self.move_back(start, arrival.position);
@@ -181,7 +190,8 @@ impl Journal {
     fn packet(&mut self, flags: u8, peer: SocketAddr, fingerprint: [u8; 6]) -> usize {
         let messages = core::mem::take(&mut self.messages);
         let start = self.add(entry::PACKET, |out| {
-            let (flags, [low, high]) = (flags | if peer.is_ipv6() { flag::IPV6 } else { 0 }, peer.port().to_le_bytes());
+            let flags = if peer.is_ipv6() { flags | flag::IPV6 } else { flags };
+            let [low, high] = peer.port().to_le_bytes();
             out.extend_from_slice(&[flags, low, high]);
             match peer.ip() {
                 IpAddr::V4(ip) => out.extend_from_slice(&ip.octets()),
@@ -202,7 +212,8 @@ impl Journal {
     #[inline]
     pub(in crate::node) fn event(&mut self, event: &Event) {
         if !matches!(event, Event::User { .. } | Event::Query { .. } | Event::Message { .. } | Event::Values { .. }) {
-            let (number, mut event) = (self.head.events, event.clone());
+            let number = self.head.events;
+            let mut event = event.clone();
             if let Event::Member { member, .. } | Event::Restarted { member } = &mut event {
                 member.values = Values::default();
             }
@@ -213,7 +224,9 @@ impl Journal {
 }
 
 fn flags(codec: Codec, is_tunnelled: bool) -> u8 {
-    (u8::from(codec == Codec::Serf) * flag::SERF) | (u8::from(is_tunnelled) * flag::TUNNELLED)
+    let serf = if codec == Codec::Serf { flag::SERF } else { 0 };
+    let tunnelled = if is_tunnelled { flag::TUNNELLED } else { 0 };
+    serf | tunnelled
 }
 
 fn encoded(value: &impl Serialize) -> Vec<u8> {
