@@ -8,7 +8,7 @@ use crate::node::{Core, Node};
 use crate::outbox::Outgoing;
 use crate::time::Instant;
 
-/// What is on its way without an ack that the node could wait for.
+/// Keeps track of what the node has sent, but will get no ack for.
 #[derive(Debug, Default)]
 pub(super) struct Drain {
     /// Until when a packet may still be in a tunnel.
@@ -112,8 +112,8 @@ impl Node {
         outbox.is_empty() && tunnels.is_flushed() && !is_waiting
     }
 
-    /// For the driver: whether we have accepted a user event while our cluster was out of reach, and it still is. To
-    /// wait would not help then, so [`is_drained`](Self::is_drained) is true all the same.
+    /// For the driver: whether we have accepted a user event while our cluster was out of reach, and the cluster is
+    /// still out of reach. Waiting would not help then, so [`is_drained`](Self::is_drained) is true all the same.
     #[doc(hidden)]
     pub fn has_stranded_event(&self) -> bool {
         let Core { swim, serf, drain, .. } = &self.core;
@@ -140,5 +140,5 @@ impl Core {
 
 /// How many members get a user event that fits no packet directly. The others get it from these.
 const EXCHANGES: usize = 8;
-/// After this time, the periodic full state exchanges have passed such an event on.
+/// After this time, we assume that the periodic full state exchanges have passed such an event on.
 const LONG_EVENT_SPREADS: Duration = Duration::from_secs(300);

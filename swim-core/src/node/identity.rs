@@ -1,7 +1,7 @@
-//! Holds packets while two clusters unite, until the identity that wins has spread (docs/protocol/membership.md 2).
+//! Holds packets while two clusters merge, until the identity that wins has spread (docs/protocol/membership.md 2).
 //!
-//! That also happens in a deploy, if a restarted seed meets a newcomer before its cluster. Until a member has the new
-//! identity, it takes all newcomers for strangers.
+//! Clusters also merge in a deploy, if a restarted seed meets a newcomer before its cluster. Until a member has the new
+//! identity, the packets of all newcomers seem foreign to it.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -12,7 +12,7 @@ use crate::time::Instant;
 
 /// The last packets of the tree that had another identity. They may have overtaken the news that it is ours now.
 #[derive(Debug, Default)]
-pub(super) struct Held(VecDeque<Packet>);
+pub(super) struct HeldPackets(VecDeque<Packet>);
 
 #[derive(Debug)]
 struct Packet {
@@ -22,7 +22,7 @@ struct Packet {
     body: Vec<u8>,
 }
 
-impl Held {
+impl HeldPackets {
     pub(super) fn push(&mut self, now: Instant, from: SocketAddr, cluster: u32, body: &[u8]) {
         if self.0.len() == HELD_MAX {
             self.0.pop_front();
@@ -37,6 +37,7 @@ impl Held {
     }
 }
 
+/// Maximum number of packets that are held. A further one replaces the oldest.
 const HELD_MAX: usize = 8;
-/// By then, the sender has repeated a packet.
+/// How long a held packet is of use. After this time, its sender has repeated it.
 const HELD_FOR: Duration = Duration::from_secs(1);

@@ -241,6 +241,7 @@ pub enum Input<'a> {
         generation: u64,
         first: u64,
     },
+    /// A request for a part of another member's journal.
     #[doc(hidden)]
     FetchJournal {
         #[serde(borrow, with = "serde_bytes")]
@@ -249,6 +250,7 @@ pub enum Input<'a> {
         about: &'a [u8],
         ages: Vec<u64>,
     },
+    /// Our answer to another member's request for a part of our journal.
     #[doc(hidden)]
     AnswerJournal {
         id: StreamId,

@@ -15,8 +15,8 @@
 //! - `spread.rs` finds out when all members have our leave.
 //! - `drain.rs` sends what is left before the node stops.
 //! - `wire_change.rs` leaves Serf's wire format together with the cluster.
-//! - `identity.rs` holds packets while the identity of two united clusters spreads.
-//! - `strays.rs` counts what comes from other clusters.
+//! - `identity.rs` holds packets while the identity of two merged clusters spreads.
+//! - `strays.rs` counts foreign packets, which come from other clusters.
 //! - `trace.rs` records the inputs, and replays them.
 
 mod anti_entropy;
@@ -59,7 +59,7 @@ use crate::node::datagram::receive::Reading;
 use crate::node::datagram::report_limit::{self, Reported};
 use crate::node::drain::Drain;
 use crate::node::event_fetch::EventFetch;
-use crate::node::identity::Held;
+use crate::node::identity::HeldPackets;
 use crate::node::input::{CommandError, Input, StreamInput};
 use crate::node::spread::Spread;
 use crate::node::strays::Strays;
@@ -91,7 +91,7 @@ use crate::wire::envelope::{DatagramError, Envelope};
 ///
 /// # What a driver has to do
 ///
-/// - **Time.** Pass the time of a clock that never goes back. If it can stand still, as in a suspend, also call
+/// - **Time.** Pass the time of a clock that never goes back. If it can pause, as in a suspend, also call
 ///   [`note_time_of_day`](Self::note_time_of_day) whenever you wake up.
 /// - **Outputs.** After any call, take all that [`poll_transmit`](Self::poll_transmit),
 ///   [`poll_stream`](Self::poll_stream), [`poll_reply`](Self::poll_reply), [`poll_event`](Self::poll_event) and
@@ -163,10 +163,10 @@ struct Core {
     first_contact: Option<FirstContact>,
     /// Limits the answers to datagrams in the wire format that the cluster has left.
     reminders: RateLimit<64>,
-    /// Whether every node that we can talk to has our label, and this is not empty.
+    /// Whether we have a label that is not empty, and can talk only to nodes that have the same.
     has_label: bool,
     strays: Strays,
-    held: Held,
+    held: HeldPackets,
     rejected: Reported,
     refused: Reported,
     timers: Timers,
@@ -293,7 +293,7 @@ impl Node {
             reminders: RateLimit::default(),
             has_label: config.wire.label.header_len() > 0 && config.wire.second_label.is_none(),
             strays: Strays::default(),
-            held: Held::default(),
+            held: HeldPackets::default(),
             last_input: now,
             rejected: Reported::new(report_limit::REJECTED_MAX),
             refused: Reported::new(report_limit::REFUSED_MAX),
@@ -647,7 +647,17 @@ impl Core {
 
     /// Passes changes, requests and results between the layers until none are left.
     ///
-    /// This follows every input. If rare work is inlined, every call pays for setting up its operands.
+    /// The order of the branches is their priority. Each turn does one piece of work from the first branch that has
+    /// any, and then starts again at the top, because that work can cause more. So:
+    ///
+    /// - The Serf layer has handled all membership changes before any other branch runs. Replies, exchanges and
+    ///   elections therefore see the same members in both layers.
+    /// - The block at the end runs once, when nothing else is left. It records the final clocks for the snapshot, and
+    ///   sends what the turns have queued for the tree, so that the messages for one peer share packets.
+    /// - Another order would change the order of outputs and of random draws, and recorded traces could diverge.
+    ///
+    /// This runs after every input. Keep rare work in functions that are `#[inline(never)]` or `#[cold]`: if the
+    /// compiler inlines it, every call pays for setting up its operands.
     fn settle(&mut self, now: Instant) {
         loop {
             let (mut cx, swim, serf) = self.parts(now);

@@ -54,11 +54,13 @@ pub struct Summary {
     pub tunnels: usize,
     /// How far the time of day of this node is from that of the members that it has last heard, in whole seconds.
     pub clock_skew: Duration,
-    /// Number of other zones on the way to which this node sees no queue.
+    /// Number of other zones whose link is unconstrained: this node sees no queue on it.
     pub borders_wide: usize,
-    /// Number of other zones to which this node holds back, because it sees a queue or has not measured the way yet.
+    /// Number of other zones whose link counts as a bottleneck. This node throttles what it sends there, because it
+    /// sees a queue or has not measured the link yet.
     pub borders_narrow: usize,
-    /// Number of other zones to which this node holds back more, after a long queue or an outage at a narrow border.
+    /// Number of other zones whose link counts as congested. This node throttles more, after a long queue or an outage
+    /// at a bottleneck.
     pub borders_strained: usize,
 }
 

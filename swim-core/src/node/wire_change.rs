@@ -1,7 +1,7 @@
 //! Takes a running cluster from Serf's wire format to the native one (docs/protocol/membership.md 4).
 //!
-//! Nothing leads back, so members need not agree on a moment. One that has changed sends a notice to each member that
-//! seems not to have. One that was away for long finds out by itself, in `stream/negotiation.rs`.
+//! The change cannot be undone, so members need not agree on a moment. A member that has changed sends a notice to each
+//! one that seems not to have. A member that was away for long finds out by itself, in `stream/negotiation.rs`.
 
 use crate::log::log;
 use crate::node::input::Input;
@@ -15,7 +15,8 @@ use crate::wire::codec::Codec;
 use crate::wire::message::anti_entropy::fingerprint;
 
 impl Node {
-    /// For the driver, once all members have given their [`Consent`].
+    /// Changes to the native wire format, and tells all members to follow. For the driver, which calls it once all
+    /// members have given their [`Consent`].
     #[doc(hidden)]
     pub fn leave_serfs_wire(&mut self, now: Instant) {
         self.enter_with(
@@ -23,7 +24,8 @@ impl Node {
             (),
             |recorder, ()| recorder.input(now, &Input::LeaveSerfsWire),
             |node, ()| {
-                // If two members begin at once, they should choose the same identity.
+                // Derive the identity from the member with the first name, so that two members that begin at once
+                // choose the same one.
                 let Core { swim, roster, .. } = &node.core;
                 let members = swim.others().chain([swim.local()]);
                 let first = members.map(|id| (&roster.slot(id).name, roster.address(id))).min();
@@ -33,7 +35,8 @@ impl Node {
         );
     }
 
-    /// Must be called at the start, and when the keys have changed.
+    /// Decides whether this node agrees to leave Serf's wire. Must be called at the start, and when the keys have
+    /// changed.
     pub(super) fn review_consent(&mut self) {
         let may_change = self.config.adopt_wire || self.config.allow_wire_change;
         self.core.serf.wire_change.consent = if !may_change || self.config.swim.baseline.gossip_only {
@@ -45,7 +48,7 @@ impl Node {
         };
     }
 
-    /// Changes to the native format if we may, and sends a notice to so many members.
+    /// Changes to the native format if we may, and sends a notice to up to `notices` members.
     #[cold]
     pub(super) fn change_wire(&mut self, now: Instant, identity: u64, notices: usize) {
         let Ok(envelope) = self.envelope_in(Codec::Native) else { return };
@@ -74,5 +77,5 @@ impl Node {
     }
 }
 
-/// How many notices a member sends when it follows. Those of the first member may have been lost.
+/// How many notices a member sends when it follows another one, in case the notices of the first member were lost.
 pub(super) const NOTICES: usize = 4;

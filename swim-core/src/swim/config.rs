@@ -238,8 +238,8 @@ impl Config {
     /// ```
     pub fn detection_max(&self, members: usize) -> Duration {
         // Each member pings the next one on the hash ring in every second probe interval, so it may take two intervals
-        // until the failed member is pinged. One more is enough for other members to confirm the failure, and for the
-        // a broadcast to reach all members.
+        // until the failed member is pinged. One more is enough for other members to confirm the failure, and for a
+        // broadcast to reach all members.
         self.detection_min(members).saturating_add(self.probe_interval.saturating_mul(3))
     }
 
@@ -347,7 +347,8 @@ impl core::error::Error for NetworkError {}
 
 /// Minimum stall tolerance. With a shorter one, ordinary scheduling delays would look like failures.
 pub(super) const TOLERANCE_MIN: Duration = Duration::from_millis(50);
-/// A longer one, such as `Duration::MAX`, also means "never", but its multiples would overflow.
+/// Maximum stall tolerance, which in practice means "never". The multiples of a longer one, such as `Duration::MAX`,
+/// would overflow.
 const TOLERANCE_MAX: Duration = Duration::from_secs(u32::MAX as u64);
 
 fn same_prefix(a: u128, b: u128, prefix_len: u8) -> bool {

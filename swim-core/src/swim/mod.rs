@@ -4,7 +4,7 @@
 //! - `detector/` finds out who has failed.
 //! - `dissemination/` takes a message to all members.
 //! - `anti_entropy/` gives a member what it has missed.
-//! - `borders/` tells these three how much to hold back on the way to another zone.
+//! - `borders/` tells these three how much to throttle on the link to another zone.
 //!
 //! Each mechanism is a type that owns its state, and `protocol.rs` says which of them run. `Swim` owns them all and
 //! routes between them: here, in `members/updates.rs` and `members/accusations.rs` (claims about members), in
@@ -86,9 +86,10 @@ pub(crate) struct Swim {
     pub(crate) relays: Relays,
     pub(crate) pings: Pings,
     checks: Checks,
-    /// If there has been no probe tick by this time, we have slept.
+    /// If there has been no probe tick by this time, our process has been paused.
     asleep_at: Option<Instant>,
-    /// Until then, packets may have waited in the socket while we slept. Their events would pass for new ones.
+    /// Until then, we refuse packets of the tree. They may have waited in the socket during a long pause of our
+    /// process, and their events would pass for new ones.
     stale_until: Instant,
     /// `None` except in measurements.
     pub(crate) handoff: Option<Handoff>,
@@ -137,8 +138,8 @@ pub(crate) enum Exchange {
     Check { seq: SequenceNumber, peer: SocketAddr },
     /// A dial that only finds out whether the port refuses, for the probe or the witness's ping with this number.
     PortCheck { seq: SequenceNumber, peer: SocketAddr },
-    /// No stream: ends the tunnels in which `peer` has not answered for this long. After an outage, TCP would wait for
-    /// as long again before it tried them.
+    /// Opens no stream, but ends the tunnels in which `peer` has not answered for this long. TCP backs off during an
+    /// outage, so it would wait for as long again before it retransmitted in them.
     GiveUp { peer: SocketAddr, after: Duration },
     /// A full state exchange. If `join` is set, the peer may have forgotten us. In this case, we first check that the
     /// peer still belongs to our cluster, and then exchange states as if we joined it.
@@ -259,6 +260,8 @@ impl Swim {
         heard
     }
 
+    /// Announces that this process has restored the values of the one before it. Has no effect once we have met a
+    /// member.
     pub(crate) fn keep_values(&mut self, cx: &mut Cx<'_>) {
         if self.protocol.is_native() && !self.left && !self.has_met_others() {
             let versions = cx.roster.versions(self.local);
@@ -369,7 +372,8 @@ impl Swim {
         })
     }
 
-    /// Our successor and a few others. If each member passes news on to these, all soon have it.
+    /// Our successor on the hash ring and up to three other members. If each member passes news on to these, all soon
+    /// have it.
     pub(crate) fn choose_for_flood(&mut self, cx: &mut Cx<'_>) -> BTreeSet<MemberId> {
         let mut chosen = BTreeSet::from_iter(self.dissemination.successor());
         for turn in 1..=3 {
@@ -529,7 +533,7 @@ impl Swim {
         self.dissemination.send_batch(cx, &self.table);
     }
 
-    /// Prepares this node to stop, and requests full state exchanges with so many random members.
+    /// Prepares this node to stop, and requests full state exchanges with up to `exchanges` random live members.
     pub(crate) fn drain(&mut self, cx: &mut Cx<'_>, exchanges: usize) {
         if let Some(reliable) = self.dissemination.reliable() {
             reliable.drain(cx);

@@ -22,8 +22,10 @@ pub(crate) const KEEPS_VALUES: u32 = 1 << 6;
 /// Up to this number of members, those without datagrams keep connections to all others.
 pub(crate) const FULL_MESH_MAX: usize = 32;
 
-/// Whether a process may have had values from its start. Members before 0.1.3, which lack batches, do not announce
-/// that they have restored theirs.
+/// Whether a process may have had values from its start.
+///
+/// Compat(<0.1.3): such members do not announce that they have restored their values. They are recognised by their lack
+/// of batches.
 pub(crate) const fn may_bring_values(versions: Versions) -> bool {
     versions.features & (STARTS_WITH_VALUES | KEEPS_VALUES) != 0 || !Capabilities::of(versions).batches
 }
@@ -77,6 +79,7 @@ pub(crate) struct Capabilities {
     pub(crate) native: bool,
     /// Generations, and the other additions of 0.1.2.
     pub(crate) generations: bool,
+    /// Batches of messages on the tree, which came with 0.1.3.
     pub(crate) batches: bool,
 }
 

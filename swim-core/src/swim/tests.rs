@@ -311,7 +311,7 @@ fn restarted_member_is_accused_again() {
     let (mut swim, b) = knowing_b(&mut parts, gossip_only(), D);
     drain(&mut swim);
     swim.handle_alive(&mut parts.cx(), &alive("b", 1, address(2), b""), heard());
-    assert_eq!(swim.dissemination.queue.len(), 0, "not on hearsay");
+    assert_eq!(swim.dissemination.queue.len(), 0, "not on the word of another member");
     let itself = Origin::Datagram(address(2));
     swim.handle_alive(&mut parts.cx(), &alive("b", 1, address(2), b""), itself);
     swim.handle_alive(&mut parts.cx(), &alive("b", 1, address(2), b""), itself);

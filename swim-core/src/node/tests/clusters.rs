@@ -34,7 +34,7 @@ fn check_second_cluster(net: &mut Net) {
 /// The first cluster declares its `n3` dead, and also tells the node at the address of `n3`, in case `n3` is still
 /// alive. But this node now belongs to the second cluster, which must not believe that its own `n3` is dead.
 #[test]
-fn a_namesake_does_not_fail_as_well() {
+fn a_member_with_the_same_name_does_not_fail_as_well() {
     let mut net = with_a_reused_address();
     net.run(Duration::from_secs(10));
     assert_eq!(net.status(1, 3), Some(Status::Failed));
@@ -74,7 +74,7 @@ fn a_rejoin_does_not_take_serf_for_ourselves() {
 /// Before the first cluster notices that its `n3` has failed, its `n2` is forced to leave and is forgotten. The second
 /// cluster keeps its own `n2`.
 #[test]
-fn a_namesake_is_not_forced_to_leave() {
+fn a_member_with_the_same_name_is_not_forced_to_leave() {
     let mut net = with_a_reused_address();
     for _ in 0..4 {
         let now = net.now;

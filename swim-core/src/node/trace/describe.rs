@@ -72,7 +72,7 @@ impl Describer {
         let mut list = List { codec: self.incoming.config().codec, found: Vec::new() };
         let result = match &traffic.content {
             Content::Datagram(packet) | Content::Tunnelled(packet) => {
-                // A proxy that removes labels leaves those in a tunnel.
+                // A proxy may remove the label of a received datagram, but not that of a packet in a tunnel.
                 let is_tunnelled = matches!(traffic.content, Content::Tunnelled(_));
                 let has_label = traffic.is_sent || (is_tunnelled && packet.first() == Some(&kind::LABEL));
                 let envelope = if has_label { &mut self.outgoing } else { &mut self.incoming };
@@ -215,7 +215,7 @@ impl List {
     fn news(&mut self, body: &[u8]) -> Result<(), MessageError> {
         let packet = TreePacket::read(body)?;
         let acks: Vec<String> = packet.acks().map(|id| id.number.to_string()).collect();
-        // Otherwise it only names the cluster, in front of gossip.
+        // A packet with neither a number nor acks only names the cluster, in front of gossip, and is not shown.
         if packet.id.is_some() || !acks.is_empty() {
             let news = self.add("news");
             if let Some(id) = packet.id {

@@ -19,7 +19,7 @@ pub(crate) struct Recorder {
     outputs: Outputs,
     since_checkpoint: u32,
     list: Recorded,
-    /// They go into the record of the next input.
+    /// The changes of the `list` that go into the record of the next input.
     changes: Vec<Change>,
     /// Encoded records that have not been passed to the trace's sink yet.
     pub(crate) written: Vec<u8>,
@@ -50,7 +50,7 @@ impl Recorder {
         }
     }
 
-    /// Must be called before each input.
+    /// Notes how the list of members has changed since the last input. Must be called before each input.
     pub(crate) fn follow(&mut self, node: &mut Node) {
         self.changes = self.list.update(node);
     }

@@ -48,7 +48,8 @@ impl Core {
         }
     }
 
-    /// Notes the end of a connection. That of an ordinary stream says nothing, because each has only one exchange.
+    /// Notes that a connection has failed, or that the peer has closed a tunnel. The orderly end of an ordinary stream
+    /// is not noted, because each such stream ends after its one exchange.
     pub(crate) fn tap_end(&mut self, id: StreamId, input: StreamInput<'_>) {
         let failure = match input {
             StreamInput::Finished => None,

@@ -49,14 +49,16 @@ impl Swim {
             return self.weigh_dead(cx, accusation, grounds, path);
         }
 
+        // The message says that we, or an earlier process with our name, are dead.
         self.note_accusation(cx.roster, grounds.generation);
         let has_new_generation = self.succeed(cx, grounds.generation, accusation.incarnation);
         if !has_new_generation {
             self.handle_dead(cx, accusation);
         }
 
-        // Our broadcast does not reach the accuser if we consider it dead in turn, as after a partition. If it
-        // knows only our predecessor, we may also know only its predecessor, at another address.
+        // Our broadcast does not reach the accuser if we consider it dead in turn, as after a partition. So answer it
+        // directly. If it knows only our predecessor, we may also know only its predecessor, at another address. Each
+        // packet may make us send to an address of its sender's choice only once.
         let accuser = cx.find(accusation.from).filter(|id| !self.table.is_active(*id));
         let may_have_moved = has_new_generation && self.config.allows(from.ip());
         let is_answered = accuser.is_some_and(|id| may_have_moved || cx.roster.address(id) == from);
@@ -74,7 +76,7 @@ impl Swim {
         }
     }
 
-    /// Handles the claim that a member has died or left.
+    /// Handles another node's verdict that a member has died or left: ignores it, checks it first, or applies it.
     pub(super) fn weigh_dead(
         &mut self,
         cx: &mut Cx<'_>,
@@ -85,16 +87,17 @@ impl Swim {
         let Some(id) = self.accused(cx, accusation) else { return Outcome::Known };
         let Accusation { incarnation, node, from } = *accusation;
         let grounds = if from == node { Grounds { cause: Cause::Ended, ..grounds } } else { grounds };
-        let hearsay = Hearsay { accuser: from.into(), incarnation, grounds, is_on_tree: path == Path::Tree };
-        match self.weight(cx, id, &hearsay) {
+        let verdict = Hearsay { accuser: from.into(), incarnation, grounds, is_on_tree: path == Path::Tree };
+        match self.weight(cx, id, &verdict) {
             Weight::Ignore => Outcome::Known,
             Weight::ShortCheck | Weight::LongCheck if self.can_check(cx.roster, id) => {
-                Outcome::new_if(self.begin_check(cx, id, Some(hearsay)))
+                Outcome::new_if(self.begin_check(cx, id, Some(verdict)))
             }
-            Weight::ShortCheck | Weight::LongCheck | Weight::Believe => self.believe(cx, id, &hearsay),
+            Weight::ShortCheck | Weight::LongCheck | Weight::Believe => self.believe(cx, id, &verdict),
         }
     }
 
+    /// Gathers what we have seen of the accused member `id` and of its accuser, and lets [`weigh`] decide.
     pub(in crate::swim) fn weight(
         &self,
         cx: &Cx<'_>,
@@ -106,48 +109,53 @@ impl Swim {
         let accuser = cx.roster.find(accuser.as_bytes()).filter(|id| is_in_touch(*id));
         let seen = match accuser {
             _ if self.detector.is_silent(id) => Seen::AccusedSilent,
-            Some(accuser) if self.sees_for_us(cx, accuser, id) => Seen::AccusedSilent,
+            Some(accuser) if self.speaks_for_our_zone(cx, accuser, id) => Seen::AccusedSilent,
             Some(_) => Seen::Nothing,
             None => Seen::AccuserDoubted,
         };
         weigh(Succession::of(cx.roster.generation(id), grounds.generation), grounds.cause, self.contact(cx.now), seen)
     }
 
-    /// Whether the accuser shares with us, and with a large zone, a silent border that all our checks would cross.
-    fn sees_for_us(&self, cx: &Cx<'_>, accuser: MemberId, accused: MemberId) -> bool {
+    /// Whether the accuser's verdict counts like our own. It does if the accuser is in our zone, that zone is large,
+    /// and the zone of the accused does not answer us either. The checks of all members of our zone would overload the
+    /// link between the two zones (docs/protocol/failures.md 5).
+    fn speaks_for_our_zone(&self, cx: &Cx<'_>, accuser: MemberId, accused: MemberId) -> bool {
         let zone = ZoneId::of(cx.roster.zone(accused));
         self.dissemination.borders().shares_verdicts(cx.now, zone, self.stall_tolerance() / 2)
             && cx.roster.zone(accuser) == cx.roster.zone(self.local)
     }
 
-    pub(in crate::swim) fn believe(&mut self, cx: &mut Cx<'_>, id: MemberId, hearsay: &Hearsay) -> Outcome {
+    /// Applies another node's verdict about the member `id`, which has passed its check or needs none.
+    pub(in crate::swim) fn believe(&mut self, cx: &mut Cx<'_>, id: MemberId, verdict: &Hearsay) -> Outcome {
         let node = cx.roster.slot(id).name.clone();
-        let from = hearsay.accuser.as_bytes();
-        let accusation = Accusation { incarnation: hearsay.incarnation, node: node.as_bytes(), from };
+        let from = verdict.accuser.as_bytes();
+        let accusation = Accusation { incarnation: verdict.incarnation, node: node.as_bytes(), from };
         let outcome = self.handle_dead(cx, &accusation);
 
-        if let Some(silence) = hearsay.grounds.silence
+        if let Some(silence) = verdict.grounds.silence
             && self.table.state(id) == Some(State::Dead)
         {
             self.silences.insert_reported(id, silence);
         }
-        if outcome == Outcome::New && hearsay.is_on_tree && id != self.local {
+        if outcome == Outcome::New && verdict.is_on_tree && id != self.local {
             self.leave_to_tree(cx, id);
         }
         outcome
     }
 
-    /// Takes a `dead` message that came along the tree out of the gossip, if the tree reaches all members. One that it
-    /// misses finds the difference by anti-entropy, which needs probes.
+    /// Takes a `dead` message that came along the tree out of the gossip queue, if the tree reaches all members. A
+    /// member that misses the message learns of the death by anti-entropy, so this also requires that probes are on.
     fn leave_to_tree(&mut self, cx: &mut Cx<'_>, id: MemberId) {
         if self.reach_of(Path::Tree) == Reach::Partial || self.config.probe_interval.is_zero() {
             return;
         }
         self.dissemination.queue.forget(id);
 
-        // Gossip also goes to the dead, so that they can refute, but the tree does not.
-        let restraint = self.dissemination.borders().restraint_under_strain(cx.now, ZoneId::of(cx.roster.zone(id)));
-        let odds = self.table.active() * restraint as usize;
+        // Gossip also goes to the dead, so that they can refute, but the tree does not. So a few random members send
+        // the dead one a notice, and fewer do if the link to its zone is congested.
+        let throttle_factor =
+            self.dissemination.borders().restraint_under_strain(cx.now, ZoneId::of(cx.roster.zone(id)));
+        let odds = self.table.active() * throttle_factor as usize;
         if self.table.state(id) == Some(State::Dead) && cx.targets.below(odds) < DEAD_NOTICES {
             cx.outbox.push_answer(Outgoing::Notice { member: id, to: cx.roster.address(id) });
         }
@@ -270,7 +278,8 @@ impl Swim {
         if state == State::Dead
             && self.dissemination.borders().restraint_under_strain(cx.now, ZoneId::of(cx.roster.zone(id))) > 1
         {
-            // What a large zone has put into its tunnels would fill the border when that is back.
+            // End our tunnels to the dead member. What all members of a large zone have queued in theirs would fill the
+            // congested link between the zones as soon as it works again.
             self.exchanges.push_back(Exchange::GiveUp { peer: cx.roster.address(id), after: Duration::ZERO });
         }
 
@@ -324,6 +333,7 @@ impl Swim {
         }
     }
 
+    /// Ends the probe and the check of a member, if any are running.
     pub(super) fn end_probe(&mut self, cx: &mut Cx<'_>, id: MemberId) {
         if let Some(witness) = self.detector.witness() {
             witness.end(cx, id);

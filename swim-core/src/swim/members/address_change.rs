@@ -6,8 +6,8 @@
 //!
 //! - If the name belongs to another member, we ping that member at its old address, and keep the announcement until the
 //!   member answers or is declared dead.
-//! - If the name is our own, we ping the other address. If a node with our name answers there, that node is the *name
-//!   holder*. If not, the address was our own before a restart.
+//! - If the name is our own, we ping the other address, which is called a *name check*. If a node with our name answers
+//!   there, that node is the *name holder*. If not, the address was our own before a restart.
 //!
 //! A running process can also *move*, when its host gets another address. Its generation shows that it is the same
 //! process, so nobody is pinged. The move is remembered, because older announcements without a generation would look
@@ -36,7 +36,7 @@ pub(crate) struct AddressChanges {
     name_holder: Option<NameHolder>,
     /// Our address before a restart, and when we learned that no other node uses our name there.
     former: Option<(SocketAddr, Instant)>,
-    /// The result of the last search for a name holder, until [`poll_found`](Self::poll_found) returns it.
+    /// The result of the last name check, until [`poll_found`](Self::poll_found) returns it.
     found: Option<Found>,
     /// The latest moves, including our own, oldest first.
     moves: VecDeque<Move>,
@@ -69,21 +69,22 @@ struct NameHolder {
     address: SocketAddr,
     incarnation: Incarnation,
     /// The sequence number of our pings to this address. All of them have the same number, so that an answer counts
-    /// even if it takes longer than the pause between two pings.
+    /// even if it takes longer than the interval between two pings.
     seq: SequenceNumber,
-    /// When the search ends. If nobody has answered by then, we assume that no node at this address has our name.
+    /// When the name check ends. If nobody has answered by then, we assume that no node at this address has our name.
     until: Instant,
+    /// Whether [`AddressChanges::take_dial`] has returned the address.
     is_dialled: bool,
 }
 
-/// The result of a search for a name holder: whether a node with our name `lives` at this address.
+/// The result of a name check: whether a node with our name `lives` at this address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Found {
     pub(crate) address: SocketAddr,
     pub(crate) lives: bool,
 }
 
-/// What the search for a name holder is lent for one call.
+/// The parts of `Swim` that a name check borrows for one call.
 #[derive(Debug)]
 pub(in crate::swim) struct Search<'a> {
     pub(crate) local: MemberId,
@@ -167,12 +168,12 @@ impl AddressChanges {
             .any(|moved| moved.member == member && moved.from == address && incarnation < moved.incarnation)
     }
 
-    /// Starts to search for a node with our name at this address, for the stall tolerance at most. Later,
+    /// Starts a name check, which pings this address for the stall tolerance at most. Later,
     /// [`poll_found`](Self::poll_found) returns the result.
     pub(in crate::swim) fn seek(
         &mut self,
         cx: &mut Cx<'_>,
-        search: &mut Search<'_>,
+        env: &mut Search<'_>,
         address: SocketAddr,
         incarnation: Incarnation,
     ) {
@@ -180,22 +181,22 @@ impl AddressChanges {
             if holder.address == address {
                 holder.incarnation = holder.incarnation.max(incarnation);
             }
-            return; // Only one search at a time. Other members will repeat their claims.
+            return; // Only one name check runs at a time. Other members will repeat their claims.
         }
 
-        let seq = search.sequence.next();
-        let until = cx.now + search.tolerance;
+        let seq = env.sequence.next();
+        let until = cx.now + env.tolerance;
         let holder = NameHolder { address, incarnation, seq, until, is_dialled: false };
         self.name_holder = Some(holder);
-        holder.ping(cx, search);
+        holder.ping(cx, env);
     }
 
-    /// Whether the pings of the running search have this number.
+    /// Whether the pings of the running name check have this number.
     pub(in crate::swim) fn is_seeking(&self, seq: SequenceNumber) -> bool {
         self.name_holder.is_some_and(|holder| holder.seq == seq)
     }
 
-    /// Ends the search with this `seq`, because its ping has come back to us. Returns the address that leads to us.
+    /// Ends the name check with this `seq`, because its ping has come back to us. Returns the address that leads to us.
     pub(in crate::swim) fn on_own_ping(&mut self, pings: &mut Pings, seq: SequenceNumber) -> Option<SocketAddr> {
         let NameHolder { address, .. } = self.name_holder.take_if(|holder| holder.seq == seq)?;
         pings.end(seq);
@@ -203,7 +204,7 @@ impl AddressChanges {
         Some(address)
     }
 
-    /// Once in each search, returns the address to ping over a stream, in case datagrams do not pass.
+    /// Once in each name check, returns the address to ping over a stream, in case datagrams do not pass.
     pub(in crate::swim) fn take_dial(&mut self) -> Option<SocketAddr> {
         let holder = self.name_holder.as_mut()?;
         if holder.is_dialled {
@@ -213,21 +214,21 @@ impl AddressChanges {
         Some(holder.address)
     }
 
-    /// Called when the name holder has `answered`, and when the pause after a ping to it is over. If the address turns
-    /// out to be our former one, returns the incarnation with which the other members still list us there.
+    /// Called when the name holder has `answered`, and when the interval after a ping to it is over. If the address
+    /// turns out to be our former one, returns the incarnation with which the other members still list us there.
     pub(in crate::swim) fn on_ping_over(
         &mut self,
         cx: &mut Cx<'_>,
-        search: &mut Search<'_>,
+        env: &mut Search<'_>,
         answered: bool,
     ) -> Option<Incarnation> {
         let holder = self.name_holder?;
         if !answered && cx.now < holder.until {
-            holder.ping(cx, search);
+            holder.ping(cx, env);
             return None;
         }
 
-        search.pings.end(holder.seq);
+        env.pings.end(holder.seq);
         self.name_holder = None;
         self.found = Some(Found { address: holder.address, lives: answered });
         if answered {
@@ -246,7 +247,7 @@ impl AddressChanges {
         self.found.is_some() || self.find_free(table).is_some()
     }
 
-    /// Whether a recent search has shown that no node at this address has our name. A result that is older than the
+    /// Whether a recent name check has shown that no node at this address has our name. A result that is older than the
     /// stall `tolerance` does not count, because a node with our name may have been cut off and be back by now.
     pub(in crate::swim) fn is_former(&self, now: Instant, address: SocketAddr, tolerance: Duration) -> bool {
         self.former.is_some_and(|(former, since)| former == address && now - since < tolerance)
@@ -266,16 +267,17 @@ impl PendingAddress {
 }
 
 impl NameHolder {
-    fn ping(self, cx: &mut Cx<'_>, search: &mut Search<'_>) {
+    fn ping(self, cx: &mut Cx<'_>, env: &mut Search<'_>) {
         // If our socket is blocked, the previous ping may still be waiting to be sent. Do not queue another one.
-        if !search.pings.is_waiting(self.seq) {
-            let ping = Ping::new(PingPurpose::NameCheck, self.address, cx.roster.slot(search.local).name.as_bytes());
-            search.pings.start(cx, self.seq, ping);
+        if !env.pings.is_waiting(self.seq) {
+            let ping = Ping::new(PingPurpose::NameCheck, self.address, cx.roster.slot(env.local).name.as_bytes());
+            env.pings.start(cx, self.seq, ping);
         }
-        cx.timers.arm(Timer::Ping(self.seq), cx.now + SEARCH_PAUSE.min(search.tolerance / 4));
+        cx.timers.arm(Timer::Ping(self.seq), cx.now + PING_INTERVAL_MAX.min(env.tolerance / 4));
     }
 }
 
+/// Maximum number of announcements that are kept. Further ones are dropped.
 const PENDING_MAX: usize = 64;
 /// Outdated announcements are rare a few seconds after a move, so the oldest moves can be forgotten.
 const MOVES_MAX: usize = 256;
@@ -283,4 +285,4 @@ const MOVES_MAX: usize = 256;
 /// dead.
 const PENDING_KEPT: Duration = Duration::from_secs(60);
 /// Maximum time between two pings to an address at which there may be another node with our name.
-const SEARCH_PAUSE: Duration = Duration::from_millis(250);
+const PING_INTERVAL_MAX: Duration = Duration::from_millis(250);

@@ -102,6 +102,7 @@ impl ClusterId {
         self.hash = self.current().map_or(0, hash_of);
     }
 
+    /// Adds an identity: as the current one if it is smaller than that, and otherwise as the latest former one.
     fn add(&mut self, id: u64) {
         if id == 0 || self.ids.contains(&id) {
             return; // 0 means that there is no identity.
@@ -113,7 +114,8 @@ impl ClusterId {
     }
 }
 
-/// The identity of a cluster that leaves Serf's wire format. Its form shows that, and being small, it outlasts merges.
+/// The identity of a cluster that leaves Serf's wire format. Its upper 32 bits are 1, by which later members recognise
+/// it. That also makes it smaller than nearly all random identities, so it wins when two clusters merge.
 pub(crate) const fn of_changed_wire(hash: u32) -> u64 {
     1 << 32 | hash as u64
 }

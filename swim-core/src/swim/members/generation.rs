@@ -47,6 +47,7 @@ pub(crate) fn is_plausible(known: Generation, new: Generation) -> bool {
 /// Every count up to this one is plausible, because neither a new process nor a new member knows how many restarts
 /// there have been.
 const LEAP_MAX: u32 = 1 << 31;
+/// How far a plausible count can lie above both [`LEAP_MAX`] and the known count.
 const STEP_MAX: u32 = 1 << 16;
 
 #[cfg(test)]

@@ -37,6 +37,8 @@ impl Swim {
         self.advertise
     }
 
+    /// Handles an `alive` message with our name. If it has an address that is not known to have been ours, starts a
+    /// name check (`address_change.rs`). Otherwise refutes the message if it would replace our own announcement.
     pub(super) fn handle_own_alive(
         &mut self,
         cx: &mut Cx<'_>,
@@ -93,11 +95,15 @@ impl Swim {
     /// Announces a generation with another random part, as after a restart.
     pub(crate) fn become_new_process(&mut self, cx: &mut Cx<'_>) {
         let own = cx.roster.generation(self.local);
-        // The random numbers are the same each time that one snapshot is restored.
+        // Mix in the time, because a process draws the same random numbers each time that it is restored from one
+        // snapshot of its memory.
         let process = (cx.jitter.next_u64() ^ cx.now.as_nanos()) as u32 ^ own.count();
         self.take_generation(cx, Generation::new(own.count().saturating_add(1), process), own, Incarnation::NONE);
     }
 
+    /// Announces the generation `raised`, which is to outdo `other`, with an incarnation above `known` and our own.
+    /// Returns false if we have no generation, if its count would not rise, if we have left, or if `other` is not
+    /// plausible.
     fn take_generation(&mut self, cx: &mut Cx<'_>, raised: Generation, other: Generation, known: Incarnation) -> bool {
         let own = cx.roster.generation(self.local);
         if own == Generation::NONE || raised.count() == own.count() || self.left || !is_plausible(own, other) {
@@ -107,7 +113,8 @@ impl Swim {
         self.fingerprints.set_generation(cx.roster, self.local, raised);
         log_some!(cx, INFO, "generation_raised", generation = raised, earlier = other);
 
-        // A later generation wins with any incarnation, so a forged one need not use up ours.
+        // A later generation wins with any incarnation. So do not follow the highest incarnation, which may be forged:
+        // we could then refute nothing any more.
         let known = if known == Incarnation::MAX { Incarnation::NONE } else { known };
         self.announce(cx, self.incarnation(self.local).max(known).next(), None);
         self.changes.push_back(Change::GenerationRaised);
@@ -174,7 +181,7 @@ impl Swim {
         }
     }
 
-    /// Whether a recent search has shown that no node at this address has our name.
+    /// Whether a recent name check has shown that no node at this address has our name.
     pub(crate) fn is_former_address(&self, now: Instant, address: SocketAddr) -> bool {
         self.address_changes.is_former(now, address, self.stall_tolerance())
     }

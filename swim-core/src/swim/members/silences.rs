@@ -31,7 +31,8 @@ impl Silences {
     }
 }
 
-/// Appends the process that a leave or a notice is about, if that is known.
+/// Appends to the `dead` message of a leave or a notice the `generation` of the process that it is about, if that is
+/// known.
 pub(crate) fn write_about(generation: Generation, out: &mut Vec<u8>) {
     let silence = (generation != Generation::NONE).then_some(Duration::ZERO);
     Grounds { silence, generation, cause: Cause::Ended }.write(out);

@@ -206,7 +206,7 @@ impl Table {
         self.departed.iter().copied().chain(buried.map(|(id, _)| id))
     }
 
-    /// Drops what only the native protocol keeps.
+    /// Drops the tombstones and makes all records firm. Only the native protocol uses either.
     pub(crate) fn forget_tombstones(&mut self) {
         for record in &mut self.records {
             record.buried = None;

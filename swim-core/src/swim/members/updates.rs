@@ -37,8 +37,8 @@ pub(crate) enum Origin {
     Repair(SocketAddr),
     /// In a full state exchange.
     Exchange,
-    /// In a full state exchange, from a node that knows better than we do whether a member that we only presume dead is
-    /// alive.
+    /// In a full state exchange, from a node that can vouch for the members that we only presume dead: see
+    /// [`is_informed`].
     Informed,
     /// In a full state exchange, from the member itself.
     Sender,
@@ -151,6 +151,7 @@ impl Swim {
         self.incarnation(self.local) != before
     }
 
+    /// Applies one entry of a full state. `local` is our name, in which we suspect the members that the state accuses.
     fn merge_entry(
         &mut self,
         cx: &mut Cx<'_>,
@@ -199,6 +200,7 @@ impl Swim {
         origin: Origin,
     ) -> Outcome {
         let Announcement { alive, mut generation } = announcement.into();
+        // Compat(<0.1.2): such members have no generations. Neither has the memberlist protocol.
         if !self.protocol.is_native() || !alive.versions.is_some_and(|versions| Capabilities::of(versions).generations)
         {
             generation = Generation::NONE;
@@ -535,8 +537,10 @@ impl Swim {
         Outcome::New
     }
 
-    /// Whether an accepted announcement comes from another process than the last one. If only one of the two has a
-    /// generation, the member has been upgraded or downgraded.
+    /// Whether an accepted announcement comes from another process than the last one. Must be called before the
+    /// announcement is stored.
+    ///
+    /// Compat(<0.1.2): if only one of the two has a generation, the member has been upgraded or downgraded.
     fn is_restart(&self, roster: &Roster, id: MemberId, Announcement { alive, generation }: Announcement<'_>) -> bool {
         let had_one = roster.capabilities(id).generations;
         self.protocol.is_native()
@@ -564,7 +568,7 @@ impl Swim {
             cx.paths.note_choice(SocketAddr::new(ip.to_canonical(), alive.port), versions.features & STREAMS_ONLY != 0);
         }
 
-        // The announcement lacks the generation if it has passed a member of an earlier version.
+        // Compat(<0.1.2): the announcement lacks its generation if it has passed such a member, so keep the known one.
         let has_one = cx.roster.capabilities(id).generations;
         let generation = if has_one { generation.max(cx.roster.generation(id)) } else { Generation::NONE };
         self.fingerprints.set_generation(cx.roster, id, generation);
@@ -606,7 +610,7 @@ impl Swim {
         self.changes.push_back(Change::Conflict(member, other));
     }
 
-    /// Whether a search for another node with our name has ended, or [`readmit`](Self::readmit) has something to do.
+    /// Whether a name check has ended, or [`readmit`](Self::readmit) has something to do.
     pub(crate) fn has_address_results(&self) -> bool {
         self.address_changes.has_results(&self.table)
     }

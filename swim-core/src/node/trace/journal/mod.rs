@@ -38,13 +38,13 @@ use crate::wire::reader::Reader;
 pub enum Entry<'a> {
     /// A log event: its level, its name and its fields. Only the values of the fields may need escaping.
     Log(&'a str, &'a str, Vec<(&'a str, &'a str)>),
-    /// The process stands still, for at least and at most so many microseconds.
+    /// The process was paused. Contains the shortest and the longest possible length of the pause, in microseconds.
     Stall(u64, u64),
     /// See [`Packet`].
     Packet(Packet),
     /// A connection with this peer has ended.
     ConnectionEnd(SocketAddr, Vec<Description>),
-    /// The program has taken this event, and so many before it.
+    /// The program has taken this event. The number says how many it had taken before.
     Event(u64, Event),
     /// The journal was copied from the running process.
     Saved,

@@ -48,7 +48,8 @@ impl<S: Sink> Traced<S> {
             events: 0,
         };
 
-        // This covers a suspicion on Serf's wire, and the silence before a verdict on the native one.
+        // The prelude is how long before an incident the journal matters. It covers a suspicion on Serf's wire, and the
+        // silence before a verdict on the native one.
         let suspicion = config.swim.probe_interval.max(Duration::from_secs(1)).saturating_mul(40);
         let silence = self.node.core.swim.stall_tolerance().saturating_mul(3);
         let prelude = micros(Instant::after_origin(suspicion.max(silence)));
@@ -77,12 +78,13 @@ impl<S: Sink> Traced<S> {
         Flushed(self).0.node.fetch_journal(now, to, about, ages)
     }
 
-    /// The same part of our own journal.
+    /// The part of our own journal that [`fetch_journal`](Self::fetch_journal) would ask another member for.
     pub fn journal_excerpt(&mut self, now: Instant, about: &[u8], ages: &[u64]) -> Option<Vec<u8>> {
         Some(advance(&mut self.node.core, now)?.excerpt(about, &ages[..ages.len().min(AGES_MAX)], EXCERPT_LEN_MAX))
     }
 
-    /// Answers such requests of other members. Must be called before the stream actions are taken.
+    /// Answers the requests of other members for parts of our journal. Must be called before the stream actions are
+    /// taken.
     pub fn share_journal(&mut self, now: Instant, is_allowed: bool) {
         Flushed(self).0.node.share_journal(now, is_allowed);
     }
@@ -128,6 +130,8 @@ impl Journal {
         }
     }
 
+    /// Appends a message to those of the current packet, after its length in two bytes. Drops the message if they would
+    /// exceed [`MESSAGES_LEN_MAX`].
     fn keep(&mut self, codec: Codec, kind: u8, body: &[u8]) {
         let reader = &mut Reader::new(body);
         let Ok(message) = codec.decode_from(kind, reader) else { return };
@@ -178,15 +182,18 @@ impl Journal {
         if let Some(error) = refusal {
             self.messages = encoded(&Refusal(error));
         }
-        // If one direction fails, TCP stalls in both. Only the first packets show which, whatever they carry.
+        // Also keep a sample of the other packets in tunnels. If one direction fails, TCP soon stalls in both, and only
+        // the first packets show which one has failed, whatever they carry.
         if !self.messages.is_empty() || (is_tunnelled && self.is_sampled(from)) {
             let flags = flags(codec, is_tunnelled) | refusal.map_or(0, |_| flag::REFUSED);
             let start = self.packet(flags, from, arrival.fingerprint);
+            // Put the packet before the entries that its handling has caused.
             self.move_back(start, arrival.position);
             self.messages.clear();
         }
     }
 
+    /// Adds the entry of a packet with the chosen messages, and returns where this entry begins.
     fn packet(&mut self, flags: u8, peer: SocketAddr, fingerprint: [u8; 6]) -> usize {
         let messages = core::mem::take(&mut self.messages);
         let start = self.add(entry::PACKET, |out| {
@@ -233,4 +240,5 @@ fn encoded(value: &impl Serialize) -> Vec<u8> {
     bincode::serde::encode_to_vec(value, bincode::config::standard()).unwrap_or_default()
 }
 
+/// Maximum length of the messages that are kept of one packet, in bytes.
 const MESSAGES_LEN_MAX: usize = 4000;
