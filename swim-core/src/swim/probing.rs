@@ -52,7 +52,7 @@ impl Swim {
                 break;
             }
         }
-        if let Some(round) = self.observer.isolation.take_canvass() {
+        if let Some(round) = self.observer.isolation.take_connectivity_round() {
             // In a fixed order, so that none is left out by chance, but in another one than the other members use.
             let (mut all, own) = (Vec::from_iter(self.others()), cx.roster.generation(self.local).process());
             all.sort_unstable_by_key(|id| mix(id.index() as u32 ^ own));

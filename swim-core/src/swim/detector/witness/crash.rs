@@ -8,8 +8,9 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use super::WitnessDetector;
 use super::pacing::WitnessTiming;
-use super::{Cause, Probe, WitnessDetector};
+use super::probe::{Probe, Trigger};
 use crate::cx::Cx;
 use crate::ids::{MemberId, SequenceNumber};
 use crate::outbox::Outgoing;
@@ -33,7 +34,7 @@ impl WitnessDetector {
     /// Begins a crash check. Several members may have had a connection, so all but the one that `watches` the member
     /// wait a moment, in which its verdict usually arrives.
     pub(in crate::swim) fn check_crash(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, id: MemberId, watches: bool) {
-        self.probe_for(cx, env, id, Cause::Crash);
+        self.try_start(cx, env, id, Trigger::Crash);
         let Some(probe) = self.running.iter_mut().find(|probe| probe.target == id) else { return };
         if probe.crash.is_none() && !probe.is_overdue() {
             let delay = if watches { Duration::ZERO } else { (TIMING.timeout + env.dissemination.rto()) * 2 };

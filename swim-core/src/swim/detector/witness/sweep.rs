@@ -3,19 +3,28 @@
 
 use alloc::vec::Vec;
 
-use super::{Cause, WitnessDetector};
+use super::WitnessDetector;
+use super::probe::Trigger;
 use crate::cx::Cx;
 use crate::ids::MemberId;
 use crate::swim::detector::Env;
 
 impl WitnessDetector {
-    /// Must be called when a member has become `silent`. That we seem isolated is no reason to wait: if half of the
-    /// members have failed, all our latest probes may have gone to them.
+    /// Must be called when a member has become `silent`. If it belongs to the unbroken run of silent members that
+    /// follow us on the ring, this probes the members behind that run.
+    ///
+    /// It does so even if we seem isolated: if half of the members have failed, all our latest probes may have gone to
+    /// them. It does nothing if round trips are long.
     pub(super) fn sweep(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, silent: MemberId) {
-        let run = env.dissemination.successors().take_while(|id| self.is_silent(*id)).count();
-        if env.dissemination.successors().take(run).any(|id| id == silent) {
-            for id in env.dissemination.successors().skip(run).take(STEP).collect::<Vec<_>>() {
-                self.probe_for(cx, env, id, Cause::Sweep);
+        if env.dissemination.rto() >= env.stall_tolerance() / 4 {
+            return;
+        }
+        let run_len = env.dissemination.successors().take_while(|id| self.is_silent(*id)).count();
+        let is_in_run = env.dissemination.successors().take(run_len).any(|id| id == silent);
+        if is_in_run {
+            let unwatched: Vec<_> = env.dissemination.successors().skip(run_len).take(STEP).collect();
+            for id in unwatched {
+                self.try_start(cx, env, id, Trigger::Sweep);
             }
         }
     }

@@ -3,9 +3,10 @@
 use core::net::SocketAddr;
 
 use super::*;
+use crate::swim::trust::Contact;
 use crate::swim::{Exchange, Swim};
 use crate::testing::{Parts, accusation, address, alive, heard};
-use crate::wire::message::{IndirectPing, Source};
+use crate::wire::message::{IndirectPing, Source, State};
 
 /// A node that probes the member `m2`, which does not answer.
 struct Scene {
