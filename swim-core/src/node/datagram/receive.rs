@@ -4,16 +4,15 @@ use core::iter::Take;
 use core::net::SocketAddr;
 
 use crate::cx::{Packet, Via};
-use crate::ids::MemberId;
+use crate::ids::{MemberId, SequenceNumber};
 use crate::log::{Escaped, log, log_some};
 use crate::node::Core;
+use crate::node::datagram::ping::{AckOptions, NamedSender, PingAddresses, PingKind, PingTrailer};
 use crate::node::datagram::report_limit::Grown;
 use crate::node::strays::Ignored;
-use crate::outbox::{AckForm, Outgoing};
-use crate::path::Carrier;
+use crate::outbox::Outgoing;
 use crate::serf;
 use crate::stats::Refusals;
-use crate::swim::detector::witness::degraded::ReceivedPing;
 use crate::swim::dissemination::{Outcome, Path, Urgency};
 use crate::swim::handoff::{Handoff, Held};
 use crate::swim::members::updates::{Announcement, Origin};
@@ -336,6 +335,7 @@ impl Core {
         Outcome::Known
     }
 
+    /// Classifies a ping and answers it. The rules are in `ping.rs`.
     fn handle_ping(&mut self, now: Instant, from: SocketAddr, ping: &Ping<'_>, more: &[u8]) -> Outcome {
         if !self.is_for_us(ping) {
             self.stats.misaddressed_pings += 1; // Meant for a node that had this address before.
@@ -343,73 +343,93 @@ impl Core {
             log_some!(cx, WARN, "ping_misaddressed", member = Escaped(ping.node), from = from);
             return Outcome::Foreign;
         }
+        let addresses = PingAddresses::new(from, self.packet.via, ping.source.address());
         let (mut cx, swim, _) = self.parts(now);
-        swim.recognise_own_ping(&mut cx, ping.seq, ping.source.address());
+        swim.recognise_own_ping(&mut cx, ping.seq, addresses.advertised);
+
         let is_native = self.swim.protocol.is_native();
-        let (via, advertised) = (self.packet.via, ping.source.address());
-        let source = if let Via::OtherSource(source) = via { source } else { from };
-        let is_question = is_native && ping.node.is_empty() && ping.source.node.is_empty();
-        let sender = Some(ping.source.node).filter(|_| is_native).and_then(|name| self.roster.find(name));
-        let zone = sender.map_or(ZoneId::NONE, |id| self.zone_of(id));
+        let named = if is_native { self.roster.find(ping.source.node) } else { None };
+        let zone = named.map_or(ZoneId::NONE, |id| self.zone_of(id));
         if let Some(borders) = self.swim.dissemination.borders_mut() {
             borders.note_heard(now, zone);
         }
-        let skips_coordinates = self.swim.dissemination.borders().skips_coordinates(zone);
-        let form = match sender {
-            Some(sender) if self.roster.keeps_to_neighbours(sender) && !skips_coordinates => AckForm::Relaying,
-            Some(sender) if self.roster.capabilities(sender).native => AckForm::Rounded,
-            None if is_native && ping.source.node.is_empty() => AckForm::Bare,
-            Some(_) | None => AckForm::Exact,
-        };
-        // Members of another cluster may have the same names as ours, so the address has to match as well.
-        let to = advertised.unwrap_or(source);
-        let sender = sender.filter(|sender| self.roster.is_at(*sender, to.ip(), to.port()));
-        let is_datagram = via.carrier() == Carrier::Datagram;
-        if advertised.is_some()
-            && is_datagram
-            && (is_question || sender.is_some())
-            && to != from
-            && [source, to].iter().all(|address| self.swim.config().allows(address.ip()))
+        let sender = named.map(|id| self.named_sender(id, zone, addresses.reply()));
+        let kind = PingKind::of(is_native, ping, sender);
+
+        let is_allowed = |address: SocketAddr| self.swim.config().allows(address.ip());
+        if kind.teaches_source(&addresses) && is_allowed(addresses.source) && is_allowed(addresses.reply()) {
+            self.paths.note_source(addresses.source, addresses.reply());
+        }
+
+        if kind == PingKind::PathProbe {
+            self.answer_path_probe(now, ping.seq, &addresses);
+        } else {
+            self.answer_ping(now, ping.seq, kind, &addresses, more);
+        }
+        if kind.is_from_our_cluster() { Outcome::Known } else { Outcome::Unidentified }
+    }
+
+    fn named_sender(&self, id: MemberId, zone: ZoneId, reply: SocketAddr) -> NamedSender {
+        NamedSender {
+            id,
+            is_at_reply_address: self.roster.is_at(id, reply.ip(), reply.port()),
+            is_native: self.roster.capabilities(id).native,
+            is_recent: self.roster.capabilities(id).generations,
+            needs_coordinates: self.roster.keeps_to_neighbours(id)
+                && !self.swim.dissemination.borders().skips_coordinates(zone),
+        }
+    }
+
+    /// The ack to a path probe travels as the probe did: in a datagram or in a tunnel.
+    fn answer_path_probe(&mut self, now: Instant, seq: SequenceNumber, addresses: &PingAddresses) {
+        self.packet.is_question = true;
+        let to = addresses.path_probe_reply();
+        if addresses.is_datagram() {
+            self.paths.on_question(now, to);
+        }
+        self.queue_ack(Outgoing::Answer { to, seq, carrier: addresses.carrier });
+    }
+
+    /// Answers a ping that is no path probe, and acts on the bytes that follow its fields.
+    fn answer_ping(
+        &mut self,
+        now: Instant,
+        seq: SequenceNumber,
+        kind: PingKind,
+        addresses: &PingAddresses,
+        more: &[u8],
+    ) {
+        let digest = if kind == PingKind::Memberlist { None } else { ProbeDigest::read(more) };
+        let trailer = PingTrailer { generations: digest.map(|it| it.generations), earlier: EarlierPings::read(more) };
+        let AckOptions { form, with_generations, with_logs, with_gossip } =
+            kind.ack_options(trailer, self.swim.generations_sum());
+
+        let is_tunnelled = !addresses.is_datagram() || self.paths.len_max(now, addresses.reply()) == 0;
+        let is_loss_hidden = is_tunnelled && self.paths.has_just_restored(now);
+        if let Some(sample) = kind.loss_sample(seq, addresses, trailer, is_loss_hidden) {
+            let (mut cx, swim, _) = self.parts(now);
+            swim.note_ping(&mut cx, sample);
+        }
+
+        let ack = |to| Outgoing::Ack { to, seq, form, with_generations, with_logs, with_gossip };
+        self.queue_ack(ack(addresses.reply()));
+        if let Some(to) = addresses.second_reply() {
+            self.queue_ack(ack(to));
+        }
+
+        if let PingKind::Member(sender) = kind
+            && let Some(digest) = digest
         {
-            self.paths.note_source(source, to);
-        }
-        if is_question {
-            self.packet.is_question = true;
-            if is_datagram {
-                self.paths.on_question(now, to);
-            }
-            let answer =
-                Outgoing::Answer { to: if is_datagram { to } else { from }, seq: ping.seq, carrier: via.carrier() };
-            self.stats.acks_over_limit += u64::from(!self.outbox.push_answer(answer));
-            return Outcome::Unidentified;
-        }
-        let digest = ProbeDigest::read(more).filter(|_| is_native);
-        let with_generations = digest.is_some_and(|digest| digest.generations != self.swim.generations_sum());
-        let with_logs = digest.is_some() || sender.is_some_and(|sender| self.roster.capabilities(sender).generations);
-        let with_gossip = !is_native || sender.is_some();
-        let (mut cx, swim, _) = self.parts(now);
-        // In a tunnel, a repeated ping means that the tunnel was being opened, and not that our answer was lost.
-        let is_repeat = form == AckForm::Bare && is_datagram;
-        let earlier = if is_repeat { EarlierPings::read(more) } else { digest.map(|_| EarlierPings(0)) };
-        // If loss has driven the ping or its ack into a tunnel, TCP hides that loss, and we would seem to be well.
-        let is_hidden = (!is_datagram || cx.paths.len_max(now, to) == 0) && cx.paths.has_just_restored(now);
-        // Only probes repeat their pings, and those of recent versions begin with a digest.
-        if !is_hidden && (digest.is_some() || !with_logs) {
-            let earlier = earlier.filter(|_| is_datagram);
-            swim.note_ping(&mut cx, ReceivedPing { from, seq: ping.seq, is_repeat, earlier });
-        }
-        // If the ping does not say where to answer, either of its sender's addresses may be the one that works.
-        let other = Some(from).filter(|from| advertised.is_none() && *from != source);
-        for to in core::iter::once(to).chain(other) {
-            let ack = Outgoing::Ack { to, seq: ping.seq, form, with_generations, with_logs, with_gossip };
-            self.stats.acks_over_limit += u64::from(!self.outbox.push_answer(ack));
-        }
-        if let Some((sender, digest)) = sender.zip(digest) {
-            self.correct_failures(now, sender, digest.failed);
+            self.correct_failures(now, sender.id, digest.failed);
             let (mut cx, swim, serf) = self.parts(now);
             serf.check_own_history(&mut cx, swim, &digest);
         }
-        if with_gossip { Outcome::Known } else { Outcome::Unidentified }
+    }
+
+    fn queue_ack(&mut self, ack: Outgoing) {
+        if !self.outbox.push_answer(ack) {
+            self.stats.acks_over_limit += 1;
+        }
     }
 
     pub(crate) fn is_for_us(&self, ping: &Ping<'_>) -> bool {
