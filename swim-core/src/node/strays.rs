@@ -32,7 +32,8 @@ pub(super) enum Ignored {
 
 impl Core {
     pub(super) fn note_stray(&mut self, now: Instant, from: SocketAddr, what: Ignored) {
-        let (datagrams, exchanges) = (u64::from(what != Ignored::Exchange), u64::from(what == Ignored::Exchange));
+        let datagrams = u64::from(what != Ignored::Exchange);
+        let exchanges = u64::from(what == Ignored::Exchange);
         if let Some(known) = self.strays.0.iter_mut().find(|known| known.from == from) {
             known.datagrams += datagrams;
             known.exchanges += exchanges;
@@ -50,9 +51,8 @@ impl Core {
         }
         while self.strays.0.first().is_some_and(|stray| now - stray.since >= PATIENCE) {
             let stray = self.strays.0.remove(0);
-            if stray.first != Ignored::Datagram(self.swim.cluster_id.hash())
-                && !self.swim.is_member_at(&self.roster, stray.from)
-            {
+            let named_our_cluster = stray.first == Ignored::Datagram(self.swim.cluster_id.hash());
+            if !named_our_cluster && !self.swim.is_member_at(&self.roster, stray.from) {
                 self.count_stray(now, &stray);
             }
         }

@@ -34,11 +34,14 @@ pub(crate) struct Answered {
 
 impl Swim {
     pub(crate) fn on_probe_tick(&mut self, cx: &mut Cx<'_>) {
-        let (interval, tolerance) = (self.config.probe_interval, self.stall_tolerance());
+        let interval = self.config.probe_interval;
+        let tolerance = self.stall_tolerance();
         // To know within the tolerance that we are isolated, we have to ask in its first half.
         let is_too_rare = self.protocol.is_native() && tolerance / 2 < interval && interval < tolerance;
-        cx.timers.arm(Timer::ProbeTick, cx.now + if is_too_rare { tolerance / 2 } else { interval });
+        let next_tick_in = if is_too_rare { tolerance / 2 } else { interval };
+        cx.timers.arm(Timer::ProbeTick, cx.now + next_tick_in);
         self.asleep_at = Some(cx.now + interval + tolerance / 2);
+
         self.dissemination.shrink(cx.now);
         let tick = self.detect(|detector, env| detector.on_tick(cx, env));
         self.finish_tick(cx, tick);
@@ -53,13 +56,21 @@ impl Swim {
             }
         }
         if let Some(round) = self.observer.isolation.take_connectivity_round() {
-            // In a fixed order, so that none is left out by chance, but in another one than the other members use.
-            let (mut all, own) = (Vec::from_iter(self.others()), cx.roster.generation(self.local).process());
-            all.sort_unstable_by_key(|id| mix(id.index() as u32 ^ own));
-            for &member in all.iter().cycle().skip(round * CANVASS_PINGS).take(CANVASS_PINGS.min(all.len())) {
-                if !self.detector.is_probed(member) {
-                    self.ping_once(cx, member);
-                }
+            self.ping_for_connectivity(cx, round);
+        }
+    }
+
+    /// Queues the pings of one `round` of the connectivity check.
+    fn ping_for_connectivity(&mut self, cx: &mut Cx<'_>, round: usize) {
+        // The order is fixed, so that no member is left out by chance, but each process has another one.
+        let mut members = Vec::from_iter(self.others());
+        let salt = cx.roster.generation(self.local).process();
+        members.sort_unstable_by_key(|id| mix(id.index() as u32 ^ salt));
+
+        let count = CANVASS_PINGS.min(members.len());
+        for &member in members.iter().cycle().skip(round * CANVASS_PINGS).take(count) {
+            if !self.detector.is_probed(member) {
+                self.ping_once(cx, member);
             }
         }
     }
@@ -78,12 +89,18 @@ impl Swim {
         let tolerance = self.stall_tolerance();
         let slept = self.asleep_at.take().map_or(Duration::ZERO, |at| woke - at + tolerance / 2);
         self.become_unsure(cx.now);
-        self.detector.witness().into_iter().for_each(|witness| witness.end_all(cx));
+        if let Some(witness) = self.detector.witness() {
+            witness.end_all(cx);
+        }
+
         if slept > LONG_SLEEP {
             self.stale_until = cx.now + STALE_FOR;
-            self.dissemination.reliable().into_iter().for_each(|reliable| reliable.clear(cx));
+            if let Some(reliable) = self.dissemination.reliable() {
+                reliable.clear(cx);
+            }
         }
-        if slept > SLEEP_PER_MEMBER.saturating_mul(self.table.active() as u32).min(SLEEP_MIN) {
+        let check_all_after = SLEEP_PER_MEMBER.saturating_mul(self.table.active() as u32).min(SLEEP_MIN);
+        if slept > check_all_after {
             self.check_all(cx);
         }
     }
@@ -93,7 +110,8 @@ impl Swim {
     }
 
     fn check_all(&mut self, cx: &mut Cx<'_>) {
-        for id in self.table.iter_others(false).filter(|id| self.can_check(cx.roster, *id)).collect::<Vec<_>>() {
+        let members: Vec<_> = self.table.iter_others(false).filter(|id| self.can_check(cx.roster, *id)).collect();
+        for id in members {
             self.begin_check(cx, id, None);
         }
     }
@@ -122,16 +140,22 @@ impl Swim {
     fn continue_check(&mut self, cx: &mut Cx<'_>, member: MemberId) {
         let Some(timing) = self.detect(|detector, env| detector.witness_timing(env)) else { return };
         let is_long = self.checks.hearsay(member).is_none_or(|it| self.weight(cx, member, it) == Weight::LongCheck);
-        let (rto, tolerance) = (self.dissemination.rto(), self.stall_tolerance());
-        if self.checks.go_on(cx, &mut self.pings, member, Patience { witness: timing.timeout, rto, tolerance, is_long })
+        let tolerance = self.stall_tolerance();
+        let patience = Patience { witness: timing.timeout, rto: self.dissemination.rto(), tolerance, is_long };
+
+        let goes_on = self.checks.go_on(cx, &mut self.pings, member, patience);
+        if !goes_on {
+            self.on_check_failed(cx, member);
+        } else if let Some(seq) = self.checks.take_dial(member, tolerance / 4)
+            && !self.dissemination.borders().is_strained(cx.now, ZoneId::of(cx.roster.zone(member)))
         {
-            if let Some(seq) = self.checks.take_dial(member, tolerance / 4)
-                && !self.dissemination.borders().is_strained(cx.now, ZoneId::of(cx.roster.zone(member)))
-            {
-                self.exchanges.push_back(Exchange::Check { seq, peer: cx.roster.address(member) });
-            }
-            return;
+            self.exchanges.push_back(Exchange::Check { seq, peer: cx.roster.address(member) });
         }
+    }
+
+    /// Ends a check whose member has not answered. That confirms the verdict of another member. If the doubt was our
+    /// own, a probe decides, unless we are outnumbered and so would find too few witnesses.
+    fn on_check_failed(&mut self, cx: &mut Cx<'_>, member: MemberId) {
         self.exchanges.push_back(Exchange::GiveUp { peer: cx.roster.address(member), after: Duration::ZERO });
         if let Some(hearsay) = self.end_check(cx, member) {
             self.believe(cx, member, &hearsay);
@@ -166,6 +190,8 @@ impl Swim {
             self.refute_unseen(cx);
         }
         self.on_answer(cx);
+
+        // Probes, other pings and relays take their sequence numbers from one source, so at most one waits for the ack.
         if let Some(verdict) = self.detect(|detector, env| detector.on_ack(cx, env, seq, has_digest)) {
             return self.apply(cx, verdict);
         }
@@ -187,7 +213,12 @@ impl Swim {
                 }
             }
             Some(PingPurpose::Command(_) | PingPurpose::Canvass) => {}
-            None => cx.stats.unknown_acks += u64::from(!self.relays.on_ack(cx, seq)),
+            None => {
+                let is_relayed = self.relays.on_ack(cx, seq);
+                if !is_relayed {
+                    cx.stats.unknown_acks += 1;
+                }
+            }
         }
         None
     }
@@ -233,27 +264,31 @@ impl Swim {
         request: &IndirectPing<'_>,
         checks_port: bool,
     ) {
-        if self.relays.has_room(cx)
-            && let Some(mut relay) =
-                Relay::of(cx, &self.config, name_len_max(self.codec), self.advertise.port(), from, request)
-        {
-            let seq = self.observer.sequence.next();
-            if checks_port && self.protocol.is_native() {
-                relay.await_refusal();
-                // Dial only members, so that nobody can use us to scan ports.
-                let is_member = |id| self.table.is_active(id) && cx.roster.address(id) == relay.target;
-                if cx.find(request.node).is_some_and(is_member) && self.config.stream_probes {
-                    self.exchanges.push_back(Exchange::PortCheck { seq, peer: relay.target });
-                }
-            }
-            let timing = self.detect(|detector, env| detector.witness_timing(env));
-            self.relays.start(cx, &self.config, seq, relay, timing);
+        if !self.relays.has_room(cx) {
+            return;
         }
+        let own_port = self.advertise.port();
+        let Some(mut relay) = Relay::of(cx, &self.config, name_len_max(self.codec), own_port, from, request) else {
+            return;
+        };
+
+        let seq = self.observer.sequence.next();
+        if checks_port && self.protocol.is_native() {
+            relay.await_refusal();
+            // Dial only members, so that nobody can use us to scan ports.
+            let is_member = |id| self.table.is_active(id) && cx.roster.address(id) == relay.target;
+            if cx.find(request.node).is_some_and(is_member) && self.config.stream_probes {
+                self.exchanges.push_back(Exchange::PortCheck { seq, peer: relay.target });
+            }
+        }
+        let timing = self.detect(|detector, env| detector.witness_timing(env));
+        self.relays.start(cx, &self.config, seq, relay, timing);
     }
 
     /// Handles the refusal of an [`Exchange::PortCheck`].
     pub(crate) fn on_port_refused(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber) {
-        if !self.detector.witness().is_some_and(|witness| witness.on_refused(cx, seq)) {
+        let is_for_probe = self.detector.witness().is_some_and(|witness| witness.on_refused(cx, seq));
+        if !is_for_probe {
             self.relays.on_refused(cx, seq);
         }
     }
@@ -290,35 +325,49 @@ impl Swim {
         self.ping_for(cx, PingPurpose::Canvass, member);
     }
 
-    /// Pings the members whose crash we have just declared. If we have been cut off, pings a few of the `failed`
-    /// members that we only presume dead. The members also take turns at pinging the `senders` whose events they lack.
+    /// Pings members that may have come back. `failed` lists all failed members, and `senders` those of them whose
+    /// events we lack.
     pub(crate) fn seek_return(&mut self, cx: &mut Cx<'_>, failed: &[MemberId], senders: &[MemberId]) {
-        for member in self.detector.witness().map(|witness| witness.awaited(cx.now, &self.table)).unwrap_or_default() {
-            self.ping_for(cx, PingPurpose::Return(cx.roster.address(member)), member);
+        // A supervisor may have restarted the members whose crash we have just declared.
+        if let Some(witness) = self.detector.witness() {
+            for member in witness.awaited(cx.now, &self.table) {
+                self.ping_for_return(cx, member);
+            }
         }
-        let borders = self.dissemination.borders();
-        let sought = if borders.has_zones()
-            && !failed.is_empty()
-            && let member = failed[cx.targets.below(failed.len())]
-            && let Some(is_turn) = borders.seeks_lost_zone(ZoneId::of(cx.roster.zone(member)), cx.targets)
-        {
-            is_turn.then_some(member)
-        } else {
-            let is_turn = !senders.is_empty() && cx.targets.below(self.table.active() + 1) < RETURN_PINGS;
-            is_turn.then(|| senders[cx.targets.below(senders.len())])
-        };
-        if let Some(member) = sought {
-            self.ping_for(cx, PingPurpose::Return(cx.roster.address(member)), member);
+
+        if let Some(member) = self.choose_failed_member(cx, failed, senders) {
+            self.ping_for_return(cx, member);
         }
+
         if self.is_isolated_in_tunnels(cx) {
             for member in self.choose(cx.targets, RETURN_PINGS, |_| true) {
                 self.drop_stalled_tunnels(cx.roster, member);
                 self.ping_once(cx, member);
             }
         }
-        if !self.observer.isolation.is_searching(cx.now, self.table.active() * 2 <= failed.len()) {
-            return;
+
+        let are_few_alive = self.table.active() * 2 <= failed.len();
+        if self.observer.isolation.is_searching(cx.now, are_few_alive) {
+            self.ping_presumed_dead(cx, failed);
         }
+    }
+
+    /// The members take turns at pinging a zone that has failed as a whole, and the `senders` whose events they lack.
+    /// Returns a member if it is our turn, which is decided at random.
+    fn choose_failed_member(&self, cx: &mut Cx<'_>, failed: &[MemberId], senders: &[MemberId]) -> Option<MemberId> {
+        let borders = self.dissemination.borders();
+        if borders.has_zones() && !failed.is_empty() {
+            let member = failed[cx.targets.below(failed.len())];
+            if let Some(is_turn) = borders.seeks_lost_zone(ZoneId::of(cx.roster.zone(member)), cx.targets) {
+                return is_turn.then_some(member);
+            }
+        }
+        let is_turn = !senders.is_empty() && cx.targets.below(self.table.active() + 1) < RETURN_PINGS;
+        is_turn.then(|| senders[cx.targets.below(senders.len())])
+    }
+
+    /// Pings a few of the `failed` members that we only presume dead, or ends the search if there are none.
+    fn ping_presumed_dead(&mut self, cx: &mut Cx<'_>, failed: &[MemberId]) {
         let mut presumed: Vec<_> =
             failed.iter().filter(|id| self.table.record(**id).trust == Trust::Presumed).collect();
         if presumed.is_empty() {
@@ -327,15 +376,20 @@ impl Swim {
         for _ in 0..RETURN_PINGS.min(presumed.len()) {
             let member = *presumed.swap_remove(cx.targets.below(presumed.len()));
             self.drop_stalled_tunnels(cx.roster, member);
-            self.ping_for(cx, PingPurpose::Return(cx.roster.address(member)), member);
+            self.ping_for_return(cx, member);
         }
+    }
+
+    fn ping_for_return(&mut self, cx: &mut Cx<'_>, member: MemberId) {
+        self.ping_for(cx, PingPurpose::Return(cx.roster.address(member)), member);
     }
 
     /// Must be called when the node with this `name` and `generation` at the address `peer` has turned out to belong to
     /// another cluster. If one of our members had this address, its process has ended.
     pub(crate) fn on_foreign_node(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, name: &[u8], generation: Generation) {
         let known = self.table.iter_others(false).chain(self.table.iter_departed());
-        for member in known.filter(|id| cx.roster.address(*id) == peer).collect::<Vec<_>>() {
+        let members: Vec<_> = known.filter(|id| cx.roster.address(*id) == peer).collect();
+        for member in members {
             self.table.settle(member, Trust::Presumed);
             // Pings would never show this failure, because the node answers to the member's name.
             let succession = Succession::of(cx.roster.generation(member), generation);
@@ -376,7 +430,9 @@ impl Swim {
             self.continue_check(cx, member);
         } else if purpose == PingPurpose::NameCheck {
             self.on_name_check(cx, false);
-            if let Some(peer) = self.address_changes.take_dial().filter(|_| self.config.stream_probes) {
+            if let Some(peer) = self.address_changes.take_dial()
+                && self.config.stream_probes
+            {
                 self.exchanges.push_back(Exchange::Check { seq, peer });
             }
         }
@@ -410,7 +466,8 @@ impl Swim {
         self.changes.push_back(Change::IsolationOver(after));
         // TCP has backed off meanwhile, so our refutation would wait for seconds.
         let is_tunnelled = |id: &MemberId| cx.paths.len_max(cx.now, cx.roster.address(*id)) == 0;
-        for member in self.table.iter_others(false).filter(is_tunnelled).collect::<Vec<_>>() {
+        let tunnelled: Vec<_> = self.table.iter_others(false).filter(is_tunnelled).collect();
+        for member in tunnelled {
             self.drop_stalled_tunnels(cx.roster, member);
         }
     }
@@ -436,7 +493,10 @@ impl Swim {
     /// The member to which we hold a connection, to learn of its crash, and the one that holds such a connection to us.
     pub(crate) fn watch_pair(&mut self) -> Option<[MemberId; 2]> {
         let mut others = self.dissemination.successors();
-        let watched = others.next().filter(|_| self.config.crash_detection && !self.left)?;
+        let watched = others.next()?;
+        if !self.config.crash_detection || self.left {
+            return None;
+        }
         Some([watched, others.next_back().unwrap_or(watched)])
     }
 
@@ -451,10 +511,14 @@ impl Swim {
     /// Must be called instead if the connection has reached the process with this `generation` directly, and was closed
     /// as the kernel closes it when the process ends.
     pub(crate) fn on_process_closed(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, generation: Generation) {
-        let is_named = |id: &MemberId| Succession::of(cx.roster.generation(*id), generation) == Succession::Same;
-        let Some(id) = self.member_at(cx.roster, peer).filter(is_named).filter(|_| self.config.crash_detection) else {
+        if !self.config.crash_detection {
+            return self.on_connection_lost(cx, peer);
+        }
+        let is_that_process = |id: &MemberId| Succession::of(cx.roster.generation(*id), generation) == Succession::Same;
+        let Some(id) = self.member_at(cx.roster, peer).filter(is_that_process) else {
             return self.on_connection_lost(cx, peer);
         };
+
         // If all members use tunnels, all see the crash. Its two neighbours on the ring are enough to check it.
         let watches = self.dissemination.successor() == Some(id);
         if watches || self.dissemination.successors().next_back() == Some(id) {
@@ -509,7 +573,8 @@ impl Swim {
                 answered = rtt.map(|rtt| Answered { member, rtt });
             }
             Verdict::Suspect { member, incarnation } => {
-                let [node, from] = [member, self.local].map(|id| cx.roster.slot(id).name.clone());
+                let node = cx.roster.slot(member).name.clone();
+                let from = cx.roster.slot(self.local).name.clone();
                 let accusation = Accusation { incarnation, node: node.as_bytes(), from: from.as_bytes() };
                 self.handle_suspect(cx, &accusation, Path::Local);
             }
@@ -523,6 +588,7 @@ impl Swim {
                 self.refute_unseen(cx);
             }
         }
+
         let tick = self.detect(|detector, env| detector.after_verdict(cx, env));
         self.finish_tick(cx, tick);
         answered
@@ -551,7 +617,9 @@ impl Swim {
             self.dissemination.queue.forget(member);
             return;
         }
-        let (codec, local) = (self.codec, self.local);
+
+        let codec = self.codec;
+        let local = self.local;
         self.broadcast_update(cx, Update::ConfirmedDeath, |roster, out| {
             codec.encode_dead(&accusation_by(roster, local, member, incarnation), out);
             Grounds { silence: Some(silence), generation: roster.generation(member), cause }.write(out);
@@ -567,7 +635,8 @@ impl Swim {
     }
 
     fn search<T>(&mut self, act: impl FnOnce(&mut AddressChanges, &mut Search<'_>) -> T) -> T {
-        let (local, tolerance) = (self.local, self.stall_tolerance());
+        let local = self.local;
+        let tolerance = self.stall_tolerance();
         let Self { address_changes, pings, observer, .. } = self;
         act(address_changes, &mut Search { local, pings, sequence: &mut observer.sequence, tolerance })
     }

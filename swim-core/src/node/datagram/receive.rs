@@ -23,7 +23,9 @@ use crate::wire::compound::Parts;
 use crate::wire::envelope::{DatagramError, PartError};
 use crate::wire::framing::StreamError;
 use crate::wire::message::tree::{Item, Range, TreePacket, ZoneId};
-use crate::wire::message::{EarlierPings, Message, PORT_CHECK, Ping, ProbeDigest, batch, generation, kind as swim};
+use crate::wire::message::{
+    Ack, EarlierPings, Message, PORT_CHECK, Ping, ProbeDigest, batch, generation, kind as swim,
+};
 use crate::wire::reader::Reader;
 use crate::wire::serf::kind;
 use crate::wire::unpack::{PARTS_AHEAD, Receiver};
@@ -54,7 +56,8 @@ impl<'a> Reading<'a> {
 impl Receiver for Reading<'_> {
     fn ahead(&mut self, parts: Take<Parts<'_>>) {
         if let Some(guesses) = self.core.look_ahead(self.codec, parts) {
-            (self.guesses, self.taken) = (guesses, 0);
+            self.guesses = guesses;
+            self.taken = 0;
         }
     }
 
@@ -65,10 +68,12 @@ impl Receiver for Reading<'_> {
         if let (Some(journal), Ok((kind, body))) = (&mut core.lines.journal, part) {
             journal.choose(*codec, kind, body);
         }
+
         let is_gossip = || part.is_ok_and(|(kind, body)| is_for_all(kind, body));
         if distrust.is_some_and(|distrust| distrust == Outcome::Foreign || is_gossip()) {
             return;
         }
+
         match part {
             Ok((kind, body)) if core.swim.handoff.as_mut().is_some_and(|handoff| handoff.push(*from, kind, body)) => {}
             Ok((kind, body)) => {
@@ -112,6 +117,7 @@ impl Core {
             | DatagramError::Unsupported => &mut self.stats.datagrams_malformed,
         };
         *counter += 1;
+
         let (cx, ..) = self.parts(now);
         log_some!(cx, DEBUG, "datagram_dropped", from = from, error = error);
         if self.report_rejected(now, from, error)
@@ -191,6 +197,7 @@ impl Core {
             self.held.push(now, from, packet.cluster, body);
             return Outcome::Foreign;
         }
+
         let (mut cx, swim, serf) = self.parts(now);
         if swim.active() == 0 && !serf.healer.seeds.has_met_members() {
             // Until we know another member, we have not joined, and must not report user events from before our join.
@@ -204,6 +211,7 @@ impl Core {
             self.stats.messages_unknown += 1;
             return Outcome::Known;
         }
+
         for item in packet.items() {
             let Ok(Item { range, message }) = item else {
                 self.stats.messages_malformed += 1;
@@ -232,8 +240,11 @@ impl Core {
     /// Handles each message of a batch, and forwards the batch as a whole. Only messages that leave at once are in one.
     fn handle_batch(&mut self, now: Instant, whole: &[u8], range: Range) {
         let (mut cx, swim, serf) = self.parts(now);
-        let (cx, mut is_new) = (&mut cx, None);
+        let cx = &mut cx;
         serf.handle_changes(cx, swim);
+
+        // The batch is new if any of its messages is. An empty one is malformed.
+        let mut batch_outcome = Outcome::Malformed;
         for message in batch::unpack(whole) {
             let [swim::USER, kind::USER_EVENT | kind::LEAVE, ..] = message else {
                 cx.stats.messages_malformed += 1;
@@ -243,9 +254,9 @@ impl Core {
             if outcome == Outcome::Malformed {
                 return;
             }
-            is_new = is_new.max(Some(outcome == Outcome::New));
+            batch_outcome = Outcome::new_if(batch_outcome == Outcome::New || outcome == Outcome::New);
         }
-        swim.forward(cx, whole, Urgency::Event, range, is_new.map_or(Outcome::Malformed, Outcome::new_if));
+        swim.forward(cx, whole, Urgency::Event, range, batch_outcome);
     }
 
     /// Sends a message that came along the tree on to the other members in its `range`, if its `outcome` allows that.
@@ -271,11 +282,15 @@ impl Core {
         more: &[u8],
         path: Path,
     ) -> Outcome {
-        if is_request(message) && core::mem::replace(&mut self.packet.requested, true) {
-            // Ignore all requests after the first one: honest members send at most one request per packet.
-            self.stats.requests_over_limit += 1;
-            return Outcome::Known;
+        if is_request(message) {
+            if self.packet.requested {
+                // Ignore all requests after the first one: honest members send at most one request per packet.
+                self.stats.requests_over_limit += 1;
+                return Outcome::Known;
+            }
+            self.packet.requested = true;
         }
+
         if let (Message::Ack(_), Via::Tunnel { .. }) = (message, self.packet.via) {
             self.tunnels.on_answer(from);
         }
@@ -286,35 +301,13 @@ impl Core {
         {
             reliable.on_peer_activity(cx, from);
         }
+
         match message {
             Message::Ping(ping) => return self.handle_ping(now, from, ping, more),
             Message::IndirectPing(request) => {
                 swim.handle_indirect_ping(cx, from, request, more.first() == Some(&PORT_CHECK))
             }
-            Message::Ack(ack) => {
-                if let Some(peer) = cx.paths.on_ack(now, ack.seq, cx.packet.via.carrier()) {
-                    self.on_path_changed(now, peer);
-                    return Outcome::Foreign; // Any node answers a question, so this is no sign of our cluster.
-                }
-                let commanded =
-                    swim.pings.commanded(ack.seq).and_then(|(name, sent)| Some((cx.roster.find(name)?, sent)));
-                if let Some(Answered { member, rtt }) = swim.handle_ack(cx, ack.seq, !more.is_empty()) {
-                    serf.note_answer(cx, member);
-                    serf.handle_ack_payload(cx, member, rtt, ack.payload.as_deref().unwrap_or_default());
-                    self.read_digest(now, member, more);
-                } else if let Some((member, sent)) = commanded {
-                    // Over streams, few members are probed.
-                    if let Via::Tunnel { connected } = cx.packet.via {
-                        serf.handle_ack_payload(
-                            cx,
-                            member,
-                            now - sent.max(connected),
-                            ack.payload.as_deref().unwrap_or_default(),
-                        );
-                    }
-                    self.catch_up_by_ping(now, from, more);
-                }
-            }
+            Message::Ack(ack) => return self.handle_ack(now, from, ack, more),
             Message::Nack(nack) => swim.handle_nack(cx, nack.seq),
             Message::Suspect(accusation) => swim.handle_suspect(cx, accusation, path),
             Message::Dead(accusation) => return swim.handle_dead_from(cx, from, accusation, more, path),
@@ -331,6 +324,32 @@ impl Core {
                 serf.handle_changes(cx, swim);
                 return serf.handle_message(cx, swim, bytes, path);
             }
+        }
+        Outcome::Known
+    }
+
+    /// Passes an ack to whatever has sent the ping, and reads its coordinate and its `digest` if that ping was timed.
+    fn handle_ack(&mut self, now: Instant, from: SocketAddr, ack: &Ack<'_>, digest: &[u8]) -> Outcome {
+        let (mut cx, swim, serf) = self.parts(now);
+        let cx = &mut cx;
+        if let Some(peer) = cx.paths.on_ack(now, ack.seq, cx.packet.via.carrier()) {
+            self.on_path_changed(now, peer);
+            return Outcome::Foreign; // Any node answers a path probe, so this is no sign of our cluster.
+        }
+
+        // Look up a ping of the application first, because `handle_ack` ends it.
+        let commanded = swim.pings.commanded(ack.seq).and_then(|(name, sent)| Some((cx.roster.find(name)?, sent)));
+        let payload = ack.payload.as_deref().unwrap_or_default();
+        if let Some(Answered { member, rtt }) = swim.handle_ack(cx, ack.seq, !digest.is_empty()) {
+            serf.note_answer(cx, member);
+            serf.handle_ack_payload(cx, member, rtt, payload);
+            self.read_digest(now, member, digest);
+        } else if let Some((member, sent)) = commanded {
+            // A node that uses only streams probes few members, so these pings also update its coordinate.
+            if let Via::Tunnel { connected } = cx.packet.via {
+                serf.handle_ack_payload(cx, member, now - sent.max(connected), payload);
+            }
+            self.catch_up_by_ping(now, from, digest);
         }
         Outcome::Known
     }

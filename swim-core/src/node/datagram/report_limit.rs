@@ -45,7 +45,9 @@ pub(crate) struct Grown {
 impl fmt::Display for Grown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (n, name) in self.after.grown_since(self.before).enumerate() {
-            f.write_str(if n == 0 { "" } else { ", " })?;
+            if n > 0 {
+                f.write_str(", ")?;
+            }
             f.write_str(name)?;
         }
         Ok(())

@@ -35,6 +35,7 @@ impl Core {
             {
                 return Some(transmit);
             }
+
             let checksum = self.checksum(&outgoing);
             let mut packet = envelope.begin(buf, checksum);
             let Some((destination, piggyback)) = self.write(codec, now, &outgoing, &mut packet) else { continue };
@@ -49,6 +50,7 @@ impl Core {
             if packet.is_empty() {
                 continue; // The packet was meant for gossip, but all updates have been sent in the meantime.
             }
+
             if let Some(journal) = &mut self.lines.journal {
                 packet.for_each_part(|kind, body| journal.choose(codec, kind, body));
             }
@@ -92,9 +94,14 @@ impl Core {
                 });
                 packet.push(|buf| {
                     codec.encode_ping(&Ping { seq, node, source }, buf);
-                    digest.inspect(|digest| digest.write(buf));
-                    earlier.inspect(|earlier| earlier.write(buf));
+                    if let Some(digest) = &digest {
+                        digest.write(buf);
+                    }
+                    if let Some(earlier) = earlier {
+                        earlier.write(buf);
+                    }
                 });
+
                 // With the native wire format, the suspicion of a live member ends only when the member itself refutes
                 // it. So tell the target about the suspicion even if `buddy` is off.
                 let is_told = self.swim.config().buddy || self.swim.protocol.is_native();
@@ -105,6 +112,7 @@ impl Core {
                     let accusation = Accusation { incarnation: self.swim.incarnation(target), node, from };
                     packet.push(|buf| codec.encode_suspect(&accusation, buf));
                 }
+
                 let (mut cx, swim, _) = self.parts(now);
                 swim.ping_sent(&mut cx, seq);
                 self.remind_probed(target);
@@ -124,7 +132,9 @@ impl Core {
                 };
                 packet.push(|buf| {
                     codec.encode_indirect_ping(&request, buf);
-                    buf.extend(self.swim.detector.asks_for_port_check(seq).then_some(PORT_CHECK));
+                    if self.swim.detector.asks_for_port_check(seq) {
+                        buf.push(PORT_CHECK);
+                    }
                 });
                 let (mut cx, swim, _) = self.parts(now);
                 swim.indirect_sent(&mut cx, seq);
@@ -195,7 +205,9 @@ impl Core {
                     buf.extend_from_slice(&message);
                 });
                 self.stats.messages_direct_sent += 1;
-                command.into_iter().for_each(|command| self.commands.done(command, Ok(())));
+                if let Some(command) = command {
+                    self.commands.done(command, Ok(()));
+                }
                 Some((to, false))
             }
             Outgoing::Compare { to } => {
@@ -229,7 +241,9 @@ impl Core {
             Outgoing::DeadNotice { member } => {
                 let (mut cx, swim, _) = self.parts(now);
                 swim.gossip_sent(&mut cx);
-                self.swim.state(member).filter(|state| *state == State::Dead)?;
+                if self.swim.state(member) != Some(State::Dead) {
+                    return None;
+                }
                 self.push_notice(member, packet);
                 Some((self.roster.address(member), false))
             }
@@ -264,6 +278,7 @@ impl Core {
             Question::Datagram(len) if len > BASE_LEN => packet.room().saturating_sub(self.paths.full() - len),
             Question::Datagram(_) | Question::Source | Question::Stream => 0,
         };
+
         packet.push(|buf| {
             let end = buf.len() + len;
             codec.encode_ping(&Ping { seq, node: b"", source }, buf);
@@ -382,7 +397,11 @@ impl Core {
         buf: &mut Vec<u8>,
     ) -> Option<Transmit> {
         // The member may have been forgotten while the socket was blocked.
-        self.roster.slot(member).ip.filter(|_| self.paths.has_datagrams())?;
+        let is_forgotten = self.roster.slot(member).ip.is_none();
+        if is_forgotten || !self.paths.has_datagrams() {
+            return None;
+        }
+
         let mut envelope = Envelope::new(crate::wire::Config { codec: Codec::Serf, ..ours.config().clone() }).ok()?;
         let mut packet = envelope.begin(buf, false);
         packet.push(|out| {

@@ -94,23 +94,32 @@ impl Checks {
         let address = cx.roster.address(member);
         let needs_tunnel = cx.paths.len_max(cx.now, address) == 0;
         let (pause_min, limit) = patience.times(needs_tunnel);
-        let (is_unsent, pause) = (pings.is_waiting(check.seq), pause_min.max(check.waited / 2));
+        let is_unsent = pings.is_waiting(check.seq);
+        let pause = pause_min.max(check.waited / 2);
+
         // The pings wait for a connection, so its refusal is their answer.
         let is_answered = needs_tunnel && check.is_refused && !patience.is_long;
-        if (is_answered || check.waited + pause / 2 >= limit) && !is_unsent {
+        // The check ends at the ping that is nearest to its limit.
+        let is_time_up = check.waited + pause / 2 >= limit;
+        if (is_answered || is_time_up) && !is_unsent {
             return false;
         }
+
         cx.timers.arm(Timer::Ping(check.seq), cx.now + pause);
         if needs_tunnel && !check.is_tunnelled && self.tunnelled < TUNNELLED_MAX {
-            (check.is_tunnelled, self.tunnelled) = (true, self.tunnelled + 1);
+            check.is_tunnelled = true;
+            self.tunnelled += 1;
         }
-        if !is_unsent {
-            let ping = Ping::new(PingPurpose::Check(member), address, cx.roster.slot(member).name.as_bytes());
-            if (check.is_tunnelled || !needs_tunnel) && pings.start(cx, check.seq, ping.clone()) {
-                check.waited += pause;
-            } else {
-                pings.reserve(cx.now, check.seq, ping);
-            }
+        if is_unsent {
+            return true;
+        }
+
+        let ping = Ping::new(PingPurpose::Check(member), address, cx.roster.slot(member).name.as_bytes());
+        let may_send = check.is_tunnelled || !needs_tunnel;
+        if may_send && pings.start(cx, check.seq, ping.clone()) {
+            check.waited += pause;
+        } else {
+            pings.reserve(cx.now, check.seq, ping);
         }
         true
     }
@@ -118,8 +127,13 @@ impl Checks {
     /// Once in the check of a verdict, `after` this time, returns the number for a ping on a new connection. All pings
     /// in a tunnel may be waiting behind one lost segment.
     pub(crate) fn take_dial(&mut self, member: MemberId, after: Duration) -> Option<SequenceNumber> {
-        let check = self.running.get_mut(&member).filter(|it| it.is_tunnelled && it.hearsay.is_some())?;
-        (check.waited > after && !core::mem::replace(&mut check.is_dialled, true)).then_some(check.seq)
+        let check = self.running.get_mut(&member)?;
+        let is_due = check.is_tunnelled && check.hearsay.is_some() && check.waited > after;
+        if !is_due || check.is_dialled {
+            return None;
+        }
+        check.is_dialled = true;
+        Some(check.seq)
     }
 
     /// Handles the refusal of a tunnel to this address.

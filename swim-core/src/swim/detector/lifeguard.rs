@@ -75,10 +75,12 @@ impl Lifeguard {
     pub(super) fn probe_next(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>) -> Tick {
         let Some(target) = env.table.next_in_round(cx.targets) else { return Tick::ReapFirst };
         let seq = env.observer.sequence.next();
-        let (config, awareness) = (env.config, &env.observer.awareness);
-        let timeout = match config.baseline.scale_probe_timeout {
-            true => awareness.scale(config.probe_timeout),
-            false => config.probe_timeout,
+        let config = env.config;
+        let awareness = &env.observer.awareness;
+        let timeout = if config.baseline.scale_probe_timeout {
+            awareness.scale(config.probe_timeout)
+        } else {
+            config.probe_timeout
         };
         self.running = Some(LifeguardProbe {
             target,
@@ -90,6 +92,7 @@ impl Lifeguard {
             nacks_expected: 0,
             nacks: 0,
         });
+
         let whole = awareness.scale(config.probe_interval);
         if !config.baseline.stale_probe_on_release {
             cx.timers.arm(Timer::ProbeDirect, cx.now + timeout.min(whole));
@@ -144,16 +147,23 @@ impl Lifeguard {
 
     pub(super) fn on_ack(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, seq: SequenceNumber) -> Option<Verdict> {
         let probe = self.running.as_ref().filter(|probe| probe.seq == seq)?;
-        let (member, rtt) = (probe.target, cx.now - probe.stage.awaits_ack_since()?);
+        let member = probe.target;
+        let rtt = cx.now - probe.stage.awaits_ack_since()?;
         // Check the clock as well, because packets are read before timers fire. So this ack may have waited in our
         // socket until it was too late.
         let is_late = matches!(probe.stage, Stage::Indirect { .. }) || rtt > probe.timeout;
+
         self.running = None;
         cx.timers.disarm(Timer::ProbeDirect);
         cx.timers.disarm(Timer::ProbeEnd);
         env.observer.awareness.apply(-1);
-        *if is_late { &mut cx.stats.probes_acked_late } else { &mut cx.stats.probes_acked_directly } += 1;
-        Some(Verdict::Alive { member, rtt: (!is_late).then_some(rtt) })
+        if is_late {
+            cx.stats.probes_acked_late += 1;
+            Some(Verdict::Alive { member, rtt: None })
+        } else {
+            cx.stats.probes_acked_directly += 1;
+            Some(Verdict::Alive { member, rtt: Some(rtt) })
+        }
     }
 
     pub(super) fn on_nack(&mut self, cx: &mut Cx<'_>, config: &Config, seq: SequenceNumber) {
@@ -180,6 +190,7 @@ impl Lifeguard {
             probe.stage = Stage::Expired;
             return None;
         }
+
         let probe = self.running.take()?;
         match probe.stage {
             // Packets of this probe are still waiting to be sent, so the missing answer says nothing about the target
@@ -222,7 +233,8 @@ impl LifeguardProbe {
         });
         for &relay in &env.observer.chosen {
             let peer = cx.roster.capabilities(relay);
-            let (relay, nack) = (cx.roster.address(relay), env.config.nacks && peer.nacks);
+            let relay = cx.roster.address(relay);
+            let nack = env.config.nacks && peer.nacks;
             self.nacks_expected += u32::from(nack);
             cx.outbox.push(Outgoing::Indirect { seq: self.seq, relay, nack, checksum: peer.checksum });
             self.unsent += 1;

@@ -57,6 +57,7 @@ impl Relay {
             cx.stats.refused_names += 1;
             return None;
         }
+
         let port = if request.port == 0 { own_port } else { request.port };
         let target = SocketAddr::new(request.target.to_canonical(), port);
         let requester = request.source.address().unwrap_or(from);
@@ -66,9 +67,18 @@ impl Relay {
             cx.stats.refused_addresses += 1;
             return None;
         }
-        let (requested, nack, node, end) =
-            (request.seq, request.nack, request.node.into(), cx.now + config.probe_timeout);
-        Some(Self { requester, requested, nack, is_refused: false, first: None, is_unsent: true, end, target, node })
+
+        Some(Self {
+            requester,
+            requested: request.seq,
+            nack: request.nack,
+            is_refused: false,
+            first: None,
+            is_unsent: true,
+            end: cx.now + config.probe_timeout,
+            target,
+            node: request.node.into(),
+        })
     }
 
     /// Lets the nack depend on a call of [`Relays::on_refused`].
@@ -81,7 +91,9 @@ impl Relays {
     /// Whether another request may be accepted. If not, counts the request as refused.
     pub(in crate::swim) fn has_room(&self, cx: &mut Cx<'_>) -> bool {
         let has_room = self.running.len() < RELAYS_MAX;
-        cx.stats.relays_over_limit += u64::from(!has_room);
+        if !has_room {
+            cx.stats.relays_over_limit += 1;
+        }
         has_room
     }
 
@@ -101,7 +113,8 @@ impl Relays {
         let timeout = config.probe_timeout;
         let wait = match timing {
             Some(timing) => timing.pause,
-            None => config.baseline.nack_at.filter(|_| relay.nack).unwrap_or(timeout).min(timeout),
+            None if relay.nack => config.baseline.nack_at.unwrap_or(timeout).min(timeout),
+            None => timeout,
         };
         self.running.insert(seq, relay);
         cx.timers.arm(Timer::Relay(seq), cx.now + wait);
@@ -110,7 +123,9 @@ impl Relays {
     /// Handles the refusal of the target's port: pings the target a few more times, and then sends a nack.
     pub(in crate::swim) fn on_refused(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber) {
         if let Some(relay) = self.running.get_mut(&seq) {
-            (relay.nack, relay.is_refused, relay.first) = (true, true, Some(cx.now));
+            relay.nack = true;
+            relay.is_refused = true;
+            relay.first = Some(cx.now);
             cx.timers.arm(Timer::Relay(seq), cx.now + crash::TIMING.pause);
         }
     }
@@ -120,21 +135,23 @@ impl Relays {
     pub(in crate::swim) fn on_ack(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber) -> bool {
         let Some(relay) = self.running.remove(&seq) else { return false };
         cx.timers.disarm(Timer::Relay(seq));
-        let answer = Outgoing::RelayedAck { to: relay.requester, seq: relay.requested };
-        cx.stats.acks_over_limit += u64::from(!cx.outbox.push_answer(answer));
+        queue_answer(cx, Outgoing::RelayedAck { to: relay.requester, seq: relay.requested });
         true
     }
 
     /// Handles a ping that we sent on behalf of another member and that was not answered in time: pings the target
     /// again, or sends the other member a nack.
     pub(in crate::swim) fn on_timeout(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber, timing: Option<WitnessTiming>) {
-        if timing.is_some_and(|timing| self.pings_again(cx, seq, timing)) {
+        if let Some(timing) = timing
+            && self.pings_again(cx, seq, timing)
+        {
             return;
         }
+
         let Some(relay) = self.running.get_mut(&seq) else { return };
-        if core::mem::take(&mut relay.nack) {
-            let answer = Outgoing::Nack { to: relay.requester, seq: relay.requested };
-            cx.stats.acks_over_limit += u64::from(!cx.outbox.push_answer(answer));
+        if relay.nack {
+            relay.nack = false;
+            queue_answer(cx, Outgoing::Nack { to: relay.requester, seq: relay.requested });
         }
         let end = relay.end;
         if cx.now < end {
@@ -158,6 +175,7 @@ impl Relays {
             }
             return true;
         }
+
         let left = timeout.saturating_sub(relay.first.map_or(Duration::ZERO, |first| cx.now - first));
         if left.is_zero() {
             return false;
@@ -174,6 +192,12 @@ impl Relays {
         relay.first.get_or_insert(now);
         relay.is_unsent = false;
         Some(relay)
+    }
+}
+
+fn queue_answer(cx: &mut Cx<'_>, answer: Outgoing) {
+    if !cx.outbox.push_answer(answer) {
+        cx.stats.acks_over_limit += 1;
     }
 }
 

@@ -46,7 +46,9 @@ impl WitnessDetector {
     /// Handles a dial that was refused. Returns false if no probe has this sequence number.
     pub(in crate::swim) fn on_refused(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber) -> bool {
         let Some(probe) = self.running.iter_mut().find(|probe| probe.seq == seq) else { return false };
-        if let Some(check) = probe.crash.as_mut().filter(|check| !check.is_refused) {
+        if let Some(check) = &mut probe.crash
+            && !check.is_refused
+        {
             *check = CrashCheck { due: cx.now, rounds: 0, is_refused: true };
             self.arm(cx);
         }
@@ -55,7 +57,10 @@ impl WitnessDetector {
 
     /// Whether the witness with this sequence number is to dial the target's port.
     pub(in crate::swim) fn asks_for_port_check(&self, seq: SequenceNumber) -> bool {
-        self.find(seq).map(|index| &self.running[index]).is_some_and(|probe| probe.seq != seq && probe.crash.is_some())
+        let Some(index) = self.find(seq) else { return false };
+        let probe = &self.running[index];
+        let is_witness = probe.seq != seq;
+        is_witness && probe.crash.is_some()
     }
 
     /// A supervisor may restart the member at once, and if that is a seed without a snapshot, it knows nobody. So the
@@ -75,24 +80,29 @@ impl WitnessDetector {
     pub(super) fn run_crash_round(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, index: usize) -> Option<Verdict> {
         let is_last_survivor = self.possible_witnesses(env.table) == 0;
         let probe = &mut self.running[index];
-        let check = probe.crash.as_mut().filter(|check| check.rounds < ROUNDS_MAX);
-        let Some(check) = check else {
+        let check = probe.crash.as_mut()?;
+        if check.rounds >= ROUNDS_MAX {
             probe.end_crash_check();
             return None;
-        };
+        }
         let round = check.rounds;
         check.rounds += 1;
+
         if !check.is_refused {
             check.due = cx.now + DIALS.pause(round);
             env.exchanges.push_back(Exchange::PortCheck { seq: probe.seq, peer: cx.roster.address(probe.target) });
             return None;
         }
+
         check.due = cx.now + TIMING.timeout + TIMING.pause + env.dissemination.rto();
-        if is_last_survivor && round > 0 && probe.pings >= PINGS_ALONE && !probe.is_unsent {
-            let (target, incarnation) = (probe.target, probe.incarnation);
+        let are_pings_unanswered = round > 0 && probe.pings >= PINGS_ALONE && !probe.is_unsent;
+        if is_last_survivor && are_pings_unanswered {
+            let Probe { target, incarnation, .. } = *probe;
             return self.declare_dead(cx, env, target, incarnation, true).map(Verdict::Dead);
         }
-        if !core::mem::replace(&mut probe.is_unsent, true) {
+
+        if !probe.is_unsent {
+            probe.is_unsent = true;
             cx.outbox.push(Outgoing::Probe { seq: probe.seq });
         }
         self.ask_witnesses(cx, env, index);

@@ -53,22 +53,13 @@ impl DegradedEstimator {
     /// their answers. If they do not, lost pings are the fault of their senders.
     pub(in crate::swim) fn note(&mut self, ping: ReceivedPing, is_troubled: bool) -> bool {
         let ReceivedPing { from, seq, is_repeat, earlier } = ping;
-        let known = self.latest.iter_mut().find(|first| is_repeat && (first.from, first.seq) == (from, seq));
-        if let Some(first) = known {
+        if is_repeat && let Some(first) = self.latest.iter_mut().find(|it| it.from == from && it.seq == seq) {
             first.is_repeated = true;
         } else if !is_repeat || earlier.is_some() {
+            // This is the first ping of its probe that has reached us. Those of relays and witnesses do not get here.
             self.note_outbound(Received { from, seq, is_repeated: false });
-            // One member sends half of all pings to us, and must not decide alone.
-            if let Some(lost) = earlier.filter(|lost| self.counted != Some(from) || lost.0 == 0 && self.loses_inbound) {
-                self.counted = Some(from);
-                self.weigh(lost.0.into(), OF_OTHERS);
-                if self.loses_inbound {
-                    // Our own probes may have failed on the way out, which the other estimate takes longer to show.
-                    let repeated = self.latest.iter().filter(|first| first.is_repeated).count();
-                    self.loses_inbound = self.evidence > 0 || repeated * 3 > self.latest.len();
-                } else if self.evidence >= EVIDENCE_ENOUGH && is_troubled {
-                    (self.loses_inbound, self.evidence) = (true, EVIDENCE_MAX); // So that luck does not end it.
-                }
+            if let Some(lost) = earlier {
+                self.note_inbound(from, lost, is_troubled);
             }
         }
         self.loses_outbound || self.loses_inbound
@@ -86,6 +77,27 @@ impl DegradedEstimator {
             self.repeated.note(was_repeated, Rounding::Up);
             let limit = if self.loses_outbound { RECOVERED_BELOW } else { DEGRADED_ABOVE };
             self.loses_outbound = self.repeated.share() > limit;
+        }
+    }
+
+    /// Records that so many pings of a probe were `lost` before one has reached us.
+    fn note_inbound(&mut self, from: SocketAddr, lost: EarlierPings, is_troubled: bool) {
+        // One member sends half of all pings to us, and must not decide alone. So its next probe counts only if it is
+        // a sign of recovery.
+        let is_recovery = lost.0 == 0 && self.loses_inbound;
+        if self.counted == Some(from) && !is_recovery {
+            return;
+        }
+        self.counted = Some(from);
+        self.weigh(lost.0.into(), OF_OTHERS);
+
+        if self.loses_inbound {
+            // Our own probes may have failed on the way out, which the other estimate takes longer to show.
+            let repeated = self.latest.iter().filter(|first| first.is_repeated).count();
+            self.loses_inbound = self.evidence > 0 || repeated * 3 > self.latest.len();
+        } else if self.evidence >= EVIDENCE_ENOUGH && is_troubled {
+            self.loses_inbound = true;
+            self.evidence = EVIDENCE_MAX; // A few pings that arrive by luck must not end this state.
         }
     }
 

@@ -22,9 +22,11 @@ impl FlapDamping {
             self.pruned = now;
             self.flaps.retain(|_, (_, last)| now - *last < FLAPPING);
         }
+
         let (times, last) = self.flaps.entry(id).or_insert((0, now));
         let before = if now - *last < FLAPPING { *times } else { 0 };
-        (*times, *last) = (before.saturating_add(1), now);
+        *times = before.saturating_add(1);
+        *last = now;
     }
 
     pub(crate) fn forget(&mut self, id: MemberId) {

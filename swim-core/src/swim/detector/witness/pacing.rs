@@ -77,7 +77,8 @@ impl Pacing {
 
     pub(super) fn witness_timing(&self, tolerance: Duration, rto: Duration) -> WitnessTiming {
         let timeout = WITNESS_TIMEOUT.min(tolerance / 5).max(rto * 2).min(tolerance / 2);
-        WitnessTiming { pause: timeout / if self.unanswered.share() > LOSSY { 4 } else { 2 }, timeout }
+        let pings = if self.unanswered.share() > LOSSY { 4 } else { 2 };
+        WitnessTiming { pause: timeout / pings, timeout }
     }
 }
 
