@@ -1,5 +1,5 @@
-//! Counts what comes from other clusters. While a node joins, or while two clusters unite, members look like strangers
-//! for a moment. So a sender counts only if it has not become a member a few seconds later.
+//! Counts the packets and exchanges that come from other clusters. While a node joins, or while two clusters merge,
+//! members look foreign for a moment. So a sender counts only if it has not become a member a few seconds later.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -11,10 +11,10 @@ use crate::time::Instant;
 
 /// Senders that may belong to another cluster, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Strays(Vec<Stray>);
+pub(super) struct Strays(Vec<ForeignSender>);
 
 #[derive(Debug)]
-struct Stray {
+struct ForeignSender {
     from: SocketAddr,
     since: Instant,
     first: Ignored,
@@ -25,12 +25,13 @@ struct Stray {
 /// What was ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ignored {
-    /// With this hash of a cluster's identity.
+    /// A datagram with this hash of a cluster's identity.
     Datagram(u32),
     Exchange,
 }
 
 impl Core {
+    /// Records that we have ignored something because it seemed to come from another cluster.
     pub(super) fn note_stray(&mut self, now: Instant, from: SocketAddr, what: Ignored) {
         let datagrams = u64::from(what != Ignored::Exchange);
         let exchanges = u64::from(what == Ignored::Exchange);
@@ -38,9 +39,9 @@ impl Core {
             known.datagrams += datagrams;
             known.exchanges += exchanges;
         } else if self.strays.0.len() < SENDERS_MAX {
-            self.strays.0.push(Stray { from, since: now, first: what, datagrams, exchanges });
+            self.strays.0.push(ForeignSender { from, since: now, first: what, datagrams, exchanges });
         } else {
-            self.count_stray(now, &Stray { from, since: now, first: what, datagrams, exchanges });
+            self.count_foreign_sender(now, &ForeignSender { from, since: now, first: what, datagrams, exchanges });
         }
     }
 
@@ -49,26 +50,26 @@ impl Core {
         if self.swim.cluster_id.get() == 0 && self.serf.healer.seeds.points_anywhere() {
             return; // They may belong to the cluster that we are trying to join.
         }
-        while self.strays.0.first().is_some_and(|stray| now - stray.since >= PATIENCE) {
-            let stray = self.strays.0.remove(0);
-            let named_our_cluster = stray.first == Ignored::Datagram(self.swim.cluster_id.hash());
-            if !named_our_cluster && !self.swim.is_member_at(&self.roster, stray.from) {
-                self.count_stray(now, &stray);
+        while self.strays.0.first().is_some_and(|sender| now - sender.since >= GRACE_PERIOD) {
+            let sender = self.strays.0.remove(0);
+            let named_our_cluster = sender.first == Ignored::Datagram(self.swim.cluster_id.hash());
+            if !named_our_cluster && !self.swim.is_member_at(&self.roster, sender.from) {
+                self.count_foreign_sender(now, &sender);
             }
         }
     }
 
-    fn count_stray(&mut self, now: Instant, stray: &Stray) {
+    fn count_foreign_sender(&mut self, now: Instant, sender: &ForeignSender) {
         let (cx, ..) = self.parts(now);
-        cx.stats.strays += stray.datagrams;
-        cx.stats.foreign_clusters += stray.exchanges;
-        if stray.exchanges > 0 {
-            log_some!(cx, INFO, "foreign_cluster", peer = stray.from);
+        cx.stats.strays += sender.datagrams;
+        cx.stats.foreign_clusters += sender.exchanges;
+        if sender.exchanges > 0 {
+            log_some!(cx, INFO, "foreign_cluster", peer = sender.from);
         }
     }
 }
 
 /// How long a sender has to become a member.
-const PATIENCE: Duration = Duration::from_secs(10);
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// Maximum number of senders that are given this time. Further ones count at once.
 const SENDERS_MAX: usize = 256;

@@ -7,11 +7,11 @@ use core::time::Duration;
 use crate::cx::Cx;
 use crate::ids::{CommandId, Generation, Incarnation, MemberId, SequenceNumber};
 use crate::roster::Roster;
-use crate::swim::detector::check::{Hearsay, Patience};
+use crate::swim::detector::check::{CheckTiming, Hearsay};
 use crate::swim::detector::ping::{Ping, PingPurpose};
 use crate::swim::detector::relay::Relay;
 use crate::swim::detector::witness::degraded::{self, ReceivedPing};
-use crate::swim::detector::{Death, Detector, Env, Tick, Verdict};
+use crate::swim::detector::{Death, Detector, Env, ProbeVerdict, Tick};
 use crate::swim::dissemination::{Path, Update};
 use crate::swim::members::accusations::accusation_by;
 use crate::swim::members::address_change::{AddressChanges, Search};
@@ -36,7 +36,7 @@ impl Swim {
     pub(crate) fn on_probe_tick(&mut self, cx: &mut Cx<'_>) {
         let interval = self.config.probe_interval;
         let tolerance = self.stall_tolerance();
-        // To know within the tolerance that we are isolated, we have to ask in its first half.
+        // To find out within the tolerance that we are isolated, we have to start a probe in its first half.
         let is_too_rare = self.protocol.is_native() && tolerance / 2 < interval && interval < tolerance;
         let next_tick_in = if is_too_rare { tolerance / 2 } else { interval };
         cx.timers.arm(Timer::ProbeTick, cx.now + next_tick_in);
@@ -51,6 +51,7 @@ impl Swim {
     pub(crate) fn on_probe_timeout(&mut self, cx: &mut Cx<'_>, timer: Timer) {
         while let Some(verdict) = self.detect(|detector, env| detector.on_timeout(cx, env, timer)) {
             self.apply(cx, verdict);
+            // Only the witness detector runs several probes, and it must be called until it has no further verdict.
             if timer != Timer::ProbeRetry {
                 break;
             }
@@ -67,23 +68,23 @@ impl Swim {
         let salt = cx.roster.generation(self.local).process();
         members.sort_unstable_by_key(|id| mix(id.index() as u32 ^ salt));
 
-        let count = CANVASS_PINGS.min(members.len());
-        for &member in members.iter().cycle().skip(round * CANVASS_PINGS).take(count) {
+        let count = CONNECTIVITY_PINGS.min(members.len());
+        for &member in members.iter().cycle().skip(round * CONNECTIVITY_PINGS).take(count) {
             if !self.detector.is_probed(member) {
                 self.ping_once(cx, member);
             }
         }
     }
 
-    /// Whether our process has stood still for so long that [`wake_up`](Self::wake_up) must be called.
+    /// Whether our process was paused for so long that [`wake_up`](Self::wake_up) must be called.
     #[inline]
     pub(crate) fn has_slept(&self, now: Instant) -> bool {
         self.asleep_at.is_some_and(|at| now > at)
     }
 
-    /// Forgets who was silent before the pause. After a long one, checks all members: the others may have forgotten one
-    /// that has gone, and would take our word that it is alive.
-    /// `woke` is what our clock would show if it had not stood still.
+    /// Ends the probes from before a pause of our process, because their silence may have been our own. After a long
+    /// pause, also checks all members: the others may have forgotten one that has gone, and would learn from us that it
+    /// is alive. `woke` is what our clock would show if it had kept running during the pause.
     #[cold]
     pub(crate) fn wake_up(&mut self, cx: &mut Cx<'_>, woke: Instant) {
         let tolerance = self.stall_tolerance();
@@ -99,7 +100,7 @@ impl Swim {
                 reliable.clear(cx);
             }
         }
-        let check_all_after = SLEEP_PER_MEMBER.saturating_mul(self.table.active() as u32).min(SLEEP_MIN);
+        let check_all_after = SLEEP_PER_MEMBER.saturating_mul(self.table.active() as u32).min(SLEEP_ENOUGH);
         if slept > check_all_after {
             self.check_all(cx);
         }
@@ -116,15 +117,16 @@ impl Swim {
         }
     }
 
-    /// Only pings to members of the native protocol find their way where datagrams do not pass.
+    /// Whether a check of this member is possible. It must run the native protocol, because otherwise our pings have no
+    /// tunnel to fall back on where datagrams do not pass.
     pub(super) fn can_check(&self, roster: &Roster, id: MemberId) -> bool {
         let may_ping = !self.config.probe_interval.is_zero() && id != self.local;
         may_ping && self.table.is_active(id) && self.protocol.is_native_with(roster.capabilities(id))
     }
 
-    /// Returns false if the member is being checked already.
-    pub(super) fn begin_check(&mut self, cx: &mut Cx<'_>, id: MemberId, hearsay: Option<Hearsay>) -> bool {
-        let is_new = self.checks.begin(id, self.observer.sequence.next(), hearsay);
+    /// Begins a check, during which the member is doubted. Returns false if the member is being checked already.
+    pub(super) fn begin_check(&mut self, cx: &mut Cx<'_>, id: MemberId, remote_verdict: Option<Hearsay>) -> bool {
+        let is_new = self.checks.begin(id, self.observer.sequence.next(), remote_verdict);
         if is_new {
             self.table.set_trust(id, Trust::Doubted);
             self.continue_check(cx, id);
@@ -137,13 +139,16 @@ impl Swim {
         self.checks.end(cx, &mut self.pings, id)
     }
 
+    /// Sends the next ping of a check, or ends the check if its time is up.
     fn continue_check(&mut self, cx: &mut Cx<'_>, member: MemberId) {
         let Some(timing) = self.detect(|detector, env| detector.witness_timing(env)) else { return };
-        let is_long = self.checks.hearsay(member).is_none_or(|it| self.weight(cx, member, it) == Weight::LongCheck);
+        let is_long =
+            self.checks.remote_verdict(member).is_none_or(|it| self.weight(cx, member, it) == Weight::LongCheck);
         let tolerance = self.stall_tolerance();
-        let patience = Patience { witness: timing.timeout, rto: self.dissemination.rto(), tolerance, is_long };
+        let check_timing =
+            CheckTiming { witness_timeout: timing.timeout, rto: self.dissemination.rto(), tolerance, is_long };
 
-        let goes_on = self.checks.go_on(cx, &mut self.pings, member, patience);
+        let goes_on = self.checks.advance(cx, &mut self.pings, member, check_timing);
         if !goes_on {
             self.on_check_failed(cx, member);
         } else if let Some(seq) = self.checks.take_dial(member, tolerance / 4)
@@ -157,8 +162,8 @@ impl Swim {
     /// own, a probe decides, unless we are outnumbered and so would find too few witnesses.
     fn on_check_failed(&mut self, cx: &mut Cx<'_>, member: MemberId) {
         self.exchanges.push_back(Exchange::GiveUp { peer: cx.roster.address(member), after: Duration::ZERO });
-        if let Some(hearsay) = self.end_check(cx, member) {
-            self.believe(cx, member, &hearsay);
+        if let Some(remote_verdict) = self.end_check(cx, member) {
+            self.believe(cx, member, &remote_verdict);
         } else if self.contact(cx.now) == Contact::Outnumbered {
             let death = self.detect(|detector, env| {
                 detector.witness()?.declare_dead(cx, env, member, env.table.record(member).incarnation, false)
@@ -184,9 +189,10 @@ impl Swim {
         }
     }
 
+    /// Passes an ack to the probe, the ping or the relay that waits for it.
     pub(crate) fn handle_ack(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber, has_digest: bool) -> Option<Answered> {
         if self.is_isolated_in_tunnels(cx) && self.table.active() > 0 {
-            // The news of our death is stuck in stalled tunnels, so do not wait for it.
+            // The others have probably declared us dead, but that news is stuck in stalled tunnels. Refute it now.
             self.refute_unseen(cx);
         }
         self.on_answer(cx);
@@ -203,6 +209,7 @@ impl Swim {
                 }
             }
             Some(PingPurpose::Check(member)) => {
+                // If the check was about a remote verdict, that has proved false, and so may the next ones.
                 if self.end_check(cx, member).is_some() {
                     self.become_unsure(cx.now);
                 }
@@ -212,7 +219,7 @@ impl Swim {
                     self.report_conflict(cx, member, other);
                 }
             }
-            Some(PingPurpose::Command(_) | PingPurpose::Canvass) => {}
+            Some(PingPurpose::Command(_) | PingPurpose::Connectivity) => {}
             None => {
                 let is_relayed = self.relays.on_ack(cx, seq);
                 if !is_relayed {
@@ -249,14 +256,14 @@ impl Swim {
             self.handle_ack(cx, seq, false);
         } else if let Some(verdict) = self.detector.on_stream_ack(cx, seq) {
             // A new connection works, while TCP may wait for many seconds before it tries the old one again.
-            if let Verdict::Alive { member, .. } = verdict {
+            if let ProbeVerdict::Alive { member, .. } = verdict {
                 self.drop_stalled_tunnels(cx.roster, member);
             }
             self.apply(cx, verdict);
         }
     }
 
-    /// If the request `checks_port`, the target's port is dialled as well.
+    /// Pings a member as a relay or a witness. If the request `checks_port`, also dials the member's port.
     pub(crate) fn handle_indirect_ping(
         &mut self,
         cx: &mut Cx<'_>,
@@ -315,14 +322,14 @@ impl Swim {
         self.is_isolated() && !cx.paths.has_datagrams()
     }
 
-    /// Whether another member has answered us after this time, or has acknowledged what we have broadcast then.
+    /// Whether another member has answered us after this `time`, or has acknowledged what we broadcast at that time.
     pub(crate) fn has_been_heard_since(&self, time: Instant) -> bool {
         self.observer.isolation.last_answer() > time || self.dissemination.is_confirmed(time)
     }
 
     /// Sends a ping whose loss has no consequences.
     pub(crate) fn ping_once(&mut self, cx: &mut Cx<'_>, member: MemberId) {
-        self.ping_for(cx, PingPurpose::Canvass, member);
+        self.ping_for(cx, PingPurpose::Connectivity, member);
     }
 
     /// Pings members that may have come back. `failed` lists all failed members, and `senders` those of them whose
@@ -407,6 +414,7 @@ impl Swim {
         }
     }
 
+    /// Gives up the tunnels to a member that have been stalled for half of the stall tolerance.
     pub(super) fn drop_stalled_tunnels(&mut self, roster: &Roster, id: MemberId) {
         if self.protocol.is_native() {
             self.exchanges.push_back(Exchange::GiveUp { peer: roster.address(id), after: self.stall_tolerance() / 2 });
@@ -443,8 +451,9 @@ impl Swim {
         self.search(|changes, search| changes.seek(cx, search, address, incarnation));
     }
 
-    /// Must be called for each ping with our name. If it is our own search for a name holder, the cluster lists us at
-    /// another address of our host. We answer there, so nobody would give that address up, and we go on with it.
+    /// Must be called for each ping with our name. If it is the ping by which we look for another holder of our name,
+    /// then the cluster lists us at another address of our own host. We answer pings there, so no member would ever
+    /// give that address up. So we move to it.
     pub(crate) fn recognise_own_ping(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber, source: Option<SocketAddr>) {
         if self.address_changes.is_seeking(seq)
             && source.is_some_and(|it| cx.roster.is_at(self.local, it.ip(), it.port()))
@@ -477,9 +486,9 @@ impl Swim {
         if !self.protocol.is_native() || self.left {
             return;
         }
-        let is_troubled = self.detector.witness().is_some_and(|witness| witness.misses_most_answers());
+        let misses_answers = self.detector.witness().is_some_and(|witness| witness.misses_most_answers());
         let was_degraded = degraded::is_degraded(cx.roster, self.local);
-        if self.observer.degraded.note(ping, is_troubled) != was_degraded {
+        if self.observer.degraded.note(ping, misses_answers) != was_degraded {
             degraded::toggle(cx.roster, self.local);
             self.announce(cx, self.incarnation(self.local).next(), None);
             self.changes.push_back(Change::Degraded(self.local));
@@ -500,16 +509,16 @@ impl Swim {
         Some([watched, others.next_back().unwrap_or(watched)])
     }
 
-    /// Must be called when a connection to `peer` has ended without notice. Many members may see that, so only the one
-    /// that watches it probes it at once.
+    /// Must be called when a connection to `peer` has ended without notice. Many members may see that, so we probe the
+    /// peer at once only if we watch it, as its predecessor on the ring.
     pub(crate) fn on_connection_lost(&mut self, cx: &mut Cx<'_>, peer: SocketAddr) {
         if let Some(id) = self.dissemination.successor().filter(|id| cx.roster.address(*id) == peer) {
             self.detect(|detector, env| detector.witness().map(|witness| witness.probe_now(cx, env, id)));
         }
     }
 
-    /// Must be called instead if the connection has reached the process with this `generation` directly, and was closed
-    /// as the kernel closes it when the process ends.
+    /// Must be called instead of [`on_connection_lost`](Self::on_connection_lost) if the connection had reached the
+    /// process with this `generation` directly, and was closed as the kernel closes it when the process ends.
     pub(crate) fn on_process_closed(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, generation: Generation) {
         if !self.config.crash_detection {
             return self.on_connection_lost(cx, peer);
@@ -556,10 +565,11 @@ impl Swim {
         }
     }
 
-    fn apply(&mut self, cx: &mut Cx<'_>, verdict: Verdict) -> Option<Answered> {
+    /// Acts on a verdict of our own detector.
+    fn apply(&mut self, cx: &mut Cx<'_>, verdict: ProbeVerdict) -> Option<Answered> {
         let mut answered = None;
         match verdict {
-            Verdict::Alive { member, rtt } => {
+            ProbeVerdict::Alive { member, rtt } => {
                 self.end_check(cx, member);
                 match self.address_changes.on_answer(cx.now, member, || self.dissemination.settling_time()) {
                     Some((other, Generation::NONE)) => self.report_conflict(cx, member, other),
@@ -572,18 +582,18 @@ impl Swim {
                 }
                 answered = rtt.map(|rtt| Answered { member, rtt });
             }
-            Verdict::Suspect { member, incarnation } => {
+            ProbeVerdict::Suspect { member, incarnation } => {
                 let node = cx.roster.slot(member).name.clone();
                 let from = cx.roster.slot(self.local).name.clone();
                 let accusation = Accusation { incarnation, node: node.as_bytes(), from: from.as_bytes() };
                 self.handle_suspect(cx, &accusation, Path::Local);
             }
-            Verdict::Dead(death) => self.declare_dead(cx, death),
-            Verdict::CutOff(deaths) => {
+            ProbeVerdict::Dead(death) => self.declare_dead(cx, death),
+            ProbeVerdict::CutOff(deaths) => {
                 self.presume_dead(cx, deaths);
                 self.refute_unseen(cx);
             }
-            Verdict::Outnumbered => {
+            ProbeVerdict::Outnumbered => {
                 self.check_all(cx);
                 self.refute_unseen(cx);
             }
@@ -594,6 +604,7 @@ impl Swim {
         answered
     }
 
+    /// Lists members as dead because we are cut off from them, and begins to search for them.
     fn presume_dead(&mut self, cx: &mut Cx<'_>, deaths: impl IntoIterator<Item = Death>) {
         for death in deaths {
             self.declare_dead(cx, death);
@@ -602,7 +613,8 @@ impl Swim {
         self.observer.isolation.set_searching(cx.now, true);
     }
 
-    /// The others have declared us dead by now. With a higher incarnation, they take us back at once.
+    /// Refutes our death without having seen the verdict. The others have probably declared us dead by now, and with a
+    /// higher incarnation they take us back at once.
     fn refute_unseen(&mut self, cx: &mut Cx<'_>) {
         if !self.left {
             self.announce(cx, self.incarnation(self.local).next(), None);
@@ -610,6 +622,7 @@ impl Swim {
         }
     }
 
+    /// Lists a member as dead, and tells the cluster if the death is confirmed.
     fn declare_dead(&mut self, cx: &mut Cx<'_>, Death { member, incarnation, silence, cause, is_confirmed }: Death) {
         self.silences.insert(member, silence);
         self.depart(cx, member, State::Dead, incarnation, None);
@@ -644,12 +657,13 @@ impl Swim {
 
 /// Number of members that a node that was cut off pings at each tick.
 const RETURN_PINGS: usize = 3;
-/// Number of members that are pinged in each round of a canvass.
-const CANVASS_PINGS: usize = 2;
-/// We do not trust our list after a stall. Checking a long list is costly, so the stall must be this long for each
-/// member, or else this long in all.
+/// Number of members that are pinged in each round of the connectivity check.
+const CONNECTIVITY_PINGS: usize = 2;
+/// We check all members after a pause that is longer than this for each member, or longer than [`SLEEP_ENOUGH`].
+/// Checking a long list is costly, so it takes a longer pause.
 const SLEEP_PER_MEMBER: Duration = Duration::from_millis(500);
-const SLEEP_MIN: Duration = Duration::from_secs(60);
-/// After so long a sleep, tree packets are ignored for a moment. Those that are fresh are sent again.
+const SLEEP_ENOUGH: Duration = Duration::from_secs(60);
+/// After so long a pause, tree packets are ignored for [`STALE_FOR`], because they may have waited in the socket. The
+/// senders of fresh ones retransmit them.
 const LONG_SLEEP: Duration = Duration::from_secs(3600);
 const STALE_FOR: Duration = Duration::from_millis(200);

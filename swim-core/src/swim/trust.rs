@@ -1,4 +1,5 @@
-//! Whether to believe that a member is gone, and whether to tell others that it is alive (docs/protocol/failures.md 5).
+//! Decides whether to apply another member's verdict that a member is gone, and whether to tell others that a member is
+//! alive (docs/protocol/failures.md 5).
 //!
 //! That depends on three things: our own [`Contact`] with the cluster, our [`Trust`] in the member's record, and the
 //! [`Cause`] that a verdict names. `detector/witness/isolation.rs` keeps the first, and the table keeps the second.
@@ -14,7 +15,7 @@ pub(crate) enum Contact {
     Isolated,
     /// An isolation has just ended, and our list is from before it.
     Returning,
-    /// Our process has stood still, or a verdict has proved false. More stale verdicts may be on their way.
+    /// Our process was paused, or a verdict has proved false. More stale verdicts may be on their way.
     Unsure,
     /// A few members answer, but too few to be witnesses. So we check all, and presume the silent ones dead.
     Outnumbered,
@@ -30,7 +31,7 @@ pub(crate) enum Trust {
     Presumed,
 }
 
-/// What our own probes say about the members in a verdict.
+/// What our own probes say about the members in a remote verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Seen {
     Nothing,
@@ -39,6 +40,7 @@ pub(crate) enum Seen {
     AccuserDoubted,
 }
 
+/// What to do with a remote verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Weight {
     Ignore,
@@ -54,7 +56,7 @@ pub(crate) const fn weigh(succession: Succession, cause: Cause, contact: Contact
         (NotLater, ..) => Weight::Ignore,
         // That a process has ended stays true. That it was silent was true for one time and place.
         (Same | Unknown, Cause::Ended, ..) => Weight::Believe,
-        // If the accused was silent for us too, that was our own fault.
+        // Our own probes prove nothing here: if the accused was silent for us too, the isolation may be the cause.
         (_, _, Contact::Isolated | Contact::Returning, _) => Weight::LongCheck,
         (Same | Unknown, _, _, Seen::AccusedSilent) => Weight::Believe,
         (_, _, Contact::Unsure | Contact::Outnumbered, _) | (.., Seen::AccuserDoubted) => Weight::LongCheck,
@@ -63,7 +65,7 @@ pub(crate) const fn weigh(succession: Succession, cause: Cause, contact: Contact
     }
 }
 
-/// Whether our full state may include the record of another member. A node that was cut off would believe it.
+/// Whether our full state may include the record of another member. A node that was cut off would take it over.
 pub(crate) const fn vouches(contact: Contact, trust: Trust, is_active: bool) -> bool {
     match (contact, trust) {
         (_, Trust::Doubted | Trust::Presumed) => false,

@@ -43,7 +43,8 @@ pub(crate) struct Reading<'a> {
     taken: usize,
     /// Whether no message has been handled yet.
     is_first: bool,
-    /// [`Outcome::Foreign`] or [`Outcome::Unidentified`], if a message had this outcome.
+    /// [`Outcome::Foreign`] or [`Outcome::Unidentified`], if a message had this outcome. After the first, the rest of
+    /// the datagram is ignored, and after the second, its gossip.
     distrust: Option<Outcome>,
 }
 
@@ -78,7 +79,8 @@ impl Receiver for Reading<'_> {
             Ok((kind, body)) if core.swim.handoff.as_mut().is_some_and(|handoff| handoff.push(*from, kind, body)) => {}
             Ok((kind, body)) => {
                 let outcome = core.decode(*codec, *now, *from, kind, body, Path::Gossip);
-                // The first message says who the sender is. We hear ourselves if a dead member had our address.
+                // The first message shows whether the sender may be a member. Our own packets do not count: they come
+                // back to us if a dead member had our address.
                 if core::mem::take(is_first)
                     && outcome != Outcome::Foreign
                     && !core.packet.is_question
@@ -97,6 +99,7 @@ impl Receiver for Reading<'_> {
 }
 
 impl Core {
+    /// Counts and reports a datagram that could not be opened.
     pub(crate) fn reject(&mut self, now: Instant, from: SocketAddr, error: DatagramError) {
         let counter = match error {
             DatagramError::LabelMissing | DatagramError::LabelWrong | DatagramError::LabelMalformed => {
@@ -237,7 +240,8 @@ impl Core {
         Outcome::Known
     }
 
-    /// Handles each message of a batch, and forwards the batch as a whole. Only messages that leave at once are in one.
+    /// Handles each message of a batch, and forwards the batch as a whole. A batch contains only user events and
+    /// leaves, which are forwarded without delay.
     fn handle_batch(&mut self, now: Instant, whole: &[u8], range: Range) {
         let (mut cx, swim, serf) = self.parts(now);
         let cx = &mut cx;
@@ -455,7 +459,8 @@ impl Core {
         ping.node.is_empty() || self.roster.slot(self.swim.local()).name.as_bytes() == ping.node
     }
 
-    /// Answers a datagram in Serf's format with a notice, if it comes from a member.
+    /// Answers a datagram in Serf's format with a notice that the cluster has left that format, if it comes from a
+    /// member. If several members have had the address, the notice names an active one if it can.
     pub(in crate::node) fn remind_sender(&mut self, now: Instant, from: SocketAddr) {
         if self.swim.has_left_serfs_wire() && self.reminders.take(now) {
             let there = self.serf.records().iter().map(|(id, _)| id).filter(|id| self.roster.address(*id) == from);

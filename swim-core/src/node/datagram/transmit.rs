@@ -84,6 +84,7 @@ impl Core {
                 let earlier = self.swim.detector.earlier_pings(seq);
                 let is_repeat = earlier.is_some();
                 let source = if is_repeat { BARE } else { self.swim.source(&self.roster) };
+                // Compat(<0.1.2): such a member does not read the digest.
                 let has_digest =
                     !is_repeat && self.swim.protocol.is_native() && self.roster.capabilities(target).generations;
                 let digest = has_digest.then(|| ProbeDigest {
@@ -226,7 +227,7 @@ impl Core {
                 Some((to, false))
             }
             Outgoing::Question { to, question } => {
-                self.push_question(codec, now, to, question, packet);
+                self.push_path_probe(codec, now, to, question, packet);
                 Some((to, false))
             }
             Outgoing::Answer { to, seq, .. } => {
@@ -253,7 +254,7 @@ impl Core {
                 self.push_notice(member, packet);
                 Some((to, false))
             }
-            Outgoing::WireNotice { .. } => None,
+            Outgoing::WireNotice { .. } => None, // It needs another envelope: see `transmit_wire_notice`.
             Outgoing::Events { to, .. } => {
                 self.serf.fill_events(&mut self.stats, room_for_user(packet), |message| push_user(packet, message));
                 Some((to, false))
@@ -261,8 +262,8 @@ impl Core {
         }
     }
 
-    /// Writes a ping without any name, which members of every version answer with a short ack.
-    fn push_question(
+    /// Writes a path probe: a ping without any name, which members of every version answer with a short ack.
+    fn push_path_probe(
         &mut self,
         codec: Codec,
         now: Instant,
@@ -289,6 +290,7 @@ impl Core {
         });
     }
 
+    /// Writes what we know about a member.
     fn push_notice(&self, member: MemberId, packet: &mut Packet<'_>) {
         if self.swim.protocol.is_native_with(self.roster.capabilities(member)) {
             // The address may by now belong to a node of another cluster, in which a live member has the same name. So
@@ -307,10 +309,10 @@ impl Core {
         if self.swim.dissemination.queue.is_empty() && self.serf.queue_len() == 0 {
             return;
         }
-        let names_receiver = match outgoing {
+        let omits_hash = match outgoing {
             Outgoing::Probe { .. } | Outgoing::RelayPing { .. } | Outgoing::Ping { .. } => true,
-            // If `is_named` is false, leave the hash out: the receiver runs an earlier version, which would count it as
-            // an unknown message.
+            // Compat(<0.1.1): if `is_named` is false, leave the hash out. The receiver does not run the native
+            // protocol, and would count it as an unknown message.
             Outgoing::Gossip { is_named, .. } => !is_named,
             Outgoing::Indirect { .. }
             | Outgoing::Ack { .. }
@@ -327,7 +329,7 @@ impl Core {
             | Outgoing::WireNotice { .. }
             | Outgoing::Tree { .. } => false,
         };
-        if !names_receiver {
+        if !omits_hash {
             self.push_cluster(packet);
         }
     }
@@ -389,6 +391,7 @@ impl Core {
         }
     }
 
+    /// Encodes a datagram in Serf's format that tells a member that the cluster has left that format.
     #[cold]
     pub(in crate::node) fn transmit_wire_notice(
         &mut self,

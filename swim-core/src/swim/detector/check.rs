@@ -1,8 +1,10 @@
-//! Checks what we have not seen ourselves, or not lately, before it decides anything (docs/protocol/failures.md 5).
+//! Checks whether a member is alive, before we act on what we have not seen ourselves, or not lately
+//! (docs/protocol/failures.md 5).
 //!
-//! That a member was silent is true for one time and one place: its accuser may have been cut off, and the verdict may
-//! have waited in a queue. That a member was alive is as doubtful after we have slept. A *check* pings the member a few
-//! times, and any answer ends it.
+//! A *remote verdict* says that a member was silent for its accuser. But the accuser may have been cut off, and the
+//! verdict may have waited in a queue. Our own list of live members is as doubtful after we were paused. A *check*
+//! pings the member a few times, and any answer ends it. `swim/trust.rs` decides whether to check a verdict, and for
+//! how long.
 
 use alloc::collections::BTreeMap;
 use core::net::SocketAddr;
@@ -25,10 +27,12 @@ pub(crate) struct Checks {
 struct Check {
     seq: SequenceNumber,
     /// `None` if the doubt is our own.
-    hearsay: Option<Hearsay>,
-    /// The sum of the pauses after its pings. So a stall of our own does not count.
+    remote_verdict: Option<Hearsay>,
+    /// The sum of the intervals after its pings. We count these and not the clock, so a stall of our own adds nothing.
     waited: Duration,
+    /// Whether the check has one of the [`TUNNELLED_MAX`] places for checks through a tunnel.
     is_tunnelled: bool,
+    /// Whether the check has tried a second connection.
     is_dialled: bool,
     /// Whether the host has refused our connection.
     is_refused: bool,
@@ -46,19 +50,20 @@ pub(crate) struct Hearsay {
 
 /// The times from which the length of a check follows.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Patience {
-    pub(crate) witness: Duration,
+pub(crate) struct CheckTiming {
+    pub(crate) witness_timeout: Duration,
     pub(crate) rto: Duration,
     pub(crate) tolerance: Duration,
     pub(crate) is_long: bool,
 }
 
-impl Patience {
-    /// The shortest pause between the pings of a check, and its length.
+impl CheckTiming {
+    /// The shortest interval between the pings of a check, and its length.
     fn times(self, needs_tunnel: bool) -> (Duration, Duration) {
-        let Self { witness, rto, tolerance, is_long } = self;
+        let Self { witness_timeout, rto, tolerance, is_long } = self;
         // The pings in a tunnel are not independent tries: all wait for the connection, and for each lost segment.
-        let needed = if needs_tunnel { witness + rto * DIAL_ROUND_TRIPS } else { witness.min(tolerance / 5) };
+        let needed =
+            if needs_tunnel { witness_timeout + rto * DIAL_ROUND_TRIPS } else { witness_timeout.min(tolerance / 5) };
         let short = needed.min(tolerance / 5);
         let long = short + tolerance / 2;
         (short / PINGS, if is_long { long } else { needed.min(long) })
@@ -66,14 +71,15 @@ impl Patience {
 }
 
 impl Checks {
-    /// Begins a check, unless one runs. Returns whether it does.
-    pub(crate) fn begin(&mut self, member: MemberId, seq: SequenceNumber, hearsay: Option<Hearsay>) -> bool {
+    /// Begins a check and returns true, unless the member has one already. That check then takes over the new
+    /// `remote_verdict`, even `None`, unless it has one that came along the tree.
+    pub(crate) fn begin(&mut self, member: MemberId, seq: SequenceNumber, remote_verdict: Option<Hearsay>) -> bool {
         let Some(check) = self.running.get_mut(&member) else {
             self.running.insert(
                 member,
                 Check {
                     seq,
-                    hearsay,
+                    remote_verdict,
                     waited: Duration::ZERO,
                     is_tunnelled: false,
                     is_dialled: false,
@@ -82,30 +88,37 @@ impl Checks {
             );
             return true;
         };
-        if check.hearsay.as_ref().is_none_or(|known| !known.is_on_tree) {
-            check.hearsay = hearsay;
+        if check.remote_verdict.as_ref().is_none_or(|known| !known.is_on_tree) {
+            check.remote_verdict = remote_verdict;
         }
         false
     }
 
-    /// Sends the next ping. Returns false instead if the member has been silent for long enough.
-    pub(crate) fn go_on(&mut self, cx: &mut Cx<'_>, pings: &mut Pings, member: MemberId, patience: Patience) -> bool {
+    /// Sends the next ping, and arms the timer for the next call. Returns false instead if the member has been silent
+    /// for long enough.
+    pub(crate) fn advance(
+        &mut self,
+        cx: &mut Cx<'_>,
+        pings: &mut Pings,
+        member: MemberId,
+        timing: CheckTiming,
+    ) -> bool {
         let Some(check) = self.running.get_mut(&member) else { return true };
         let address = cx.roster.address(member);
         let needs_tunnel = cx.paths.len_max(cx.now, address) == 0;
-        let (pause_min, limit) = patience.times(needs_tunnel);
+        let (interval_min, limit) = timing.times(needs_tunnel);
         let is_unsent = pings.is_waiting(check.seq);
-        let pause = pause_min.max(check.waited / 2);
+        let interval = interval_min.max(check.waited / 2);
 
-        // The pings wait for a connection, so its refusal is their answer.
-        let is_answered = needs_tunnel && check.is_refused && !patience.is_long;
+        // The pings wait for a connection. If the host has refused it, a short check need not wait any longer.
+        let is_refused = needs_tunnel && check.is_refused && !timing.is_long;
         // The check ends at the ping that is nearest to its limit.
-        let is_time_up = check.waited + pause / 2 >= limit;
-        if (is_answered || is_time_up) && !is_unsent {
+        let is_time_up = check.waited + interval / 2 >= limit;
+        if (is_refused || is_time_up) && !is_unsent {
             return false;
         }
 
-        cx.timers.arm(Timer::Ping(check.seq), cx.now + pause);
+        cx.timers.arm(Timer::Ping(check.seq), cx.now + interval);
         if needs_tunnel && !check.is_tunnelled && self.tunnelled < TUNNELLED_MAX {
             check.is_tunnelled = true;
             self.tunnelled += 1;
@@ -117,18 +130,18 @@ impl Checks {
         let ping = Ping::new(PingPurpose::Check(member), address, cx.roster.slot(member).name.as_bytes());
         let may_send = check.is_tunnelled || !needs_tunnel;
         if may_send && pings.start(cx, check.seq, ping.clone()) {
-            check.waited += pause;
+            check.waited += interval;
         } else {
             pings.reserve(cx.now, check.seq, ping);
         }
         true
     }
 
-    /// Once in the check of a verdict, `after` this time, returns the number for a ping on a new connection. All pings
-    /// in a tunnel may be waiting behind one lost segment.
+    /// Returns the sequence number for a ping on a new connection, because all pings in a tunnel may be waiting behind
+    /// one lost segment. It does so once in the check of a remote verdict, when that has waited for more than `after`.
     pub(crate) fn take_dial(&mut self, member: MemberId, after: Duration) -> Option<SequenceNumber> {
         let check = self.running.get_mut(&member)?;
-        let is_due = check.is_tunnelled && check.hearsay.is_some() && check.waited > after;
+        let is_due = check.is_tunnelled && check.remote_verdict.is_some() && check.waited > after;
         if !is_due || check.is_dialled {
             return None;
         }
@@ -153,11 +166,11 @@ impl Checks {
         cx.timers.disarm(Timer::Ping(check.seq));
         pings.end(check.seq);
         self.tunnelled -= usize::from(check.is_tunnelled);
-        check.hearsay
+        check.remote_verdict
     }
 
-    pub(crate) fn hearsay(&self, member: MemberId) -> Option<&Hearsay> {
-        self.running.get(&member)?.hearsay.as_ref()
+    pub(crate) fn remote_verdict(&self, member: MemberId) -> Option<&Hearsay> {
+        self.running.get(&member)?.remote_verdict.as_ref()
     }
 }
 
@@ -165,7 +178,8 @@ impl Checks {
 const PINGS: u32 = 3;
 /// What TCP, TLS and the challenge add before the first ping in a new tunnel.
 const DIAL_ROUND_TRIPS: u32 = 3;
-/// Further checks wait, so that the failure of many members does not fill the pool of tunnels.
+/// Maximum number of checks that ping through a tunnel at once. Further ones wait, so that the failure of many members
+/// does not fill the pool of tunnels.
 const TUNNELLED_MAX: usize = 64;
 
 #[cfg(test)]
@@ -176,13 +190,17 @@ mod tests {
     fn a_check_leaves_a_slow_tunnel_the_time_to_open() {
         let millis = Duration::from_millis;
         // The RTO and a witness's timeout; a short check in datagrams, and a short and a long one in a tunnel.
-        for (rto, witness, lengths) in
+        for (rto, witness_timeout, lengths) in
             [(10, 200, [200, 230, 1730]), (200, 400, [400, 1000, 2100]), (500, 1000, [600, 2100, 2100])]
         {
             let length = |(is_long, needs_tunnel)| {
-                let patience =
-                    Patience { witness: millis(witness), rto: millis(rto), tolerance: millis(3000), is_long };
-                patience.times(needs_tunnel).1
+                let timing = CheckTiming {
+                    witness_timeout: millis(witness_timeout),
+                    rto: millis(rto),
+                    tolerance: millis(3000),
+                    is_long,
+                };
+                timing.times(needs_tunnel).1
             };
             assert_eq!([(false, false), (false, true), (true, true)].map(length), lengths.map(millis), "{rto}");
         }

@@ -8,7 +8,7 @@ use crate::ids::{Incarnation, MemberId, SequenceNumber};
 use crate::log::log;
 use crate::outbox::Outgoing;
 use crate::swim::config::Config;
-use crate::swim::detector::{Env, Tick, Verdict};
+use crate::swim::detector::{Env, ProbeVerdict, Tick};
 use crate::swim::members::selection::choose;
 use crate::time::Instant;
 use crate::timers::Timer;
@@ -103,7 +103,12 @@ impl Lifeguard {
         Tick::Done
     }
 
-    pub(super) fn on_ping_sent(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, seq: SequenceNumber) -> Option<Verdict> {
+    pub(super) fn on_ping_sent(
+        &mut self,
+        cx: &mut Cx<'_>,
+        env: &mut Env<'_>,
+        seq: SequenceNumber,
+    ) -> Option<ProbeVerdict> {
         let probe = self.find(seq)?;
         probe.unsent -= 1;
         if matches!(probe.stage, Stage::Expired) {
@@ -124,7 +129,7 @@ impl Lifeguard {
         cx: &mut Cx<'_>,
         env: &mut Env<'_>,
         seq: SequenceNumber,
-    ) -> Option<Verdict> {
+    ) -> Option<ProbeVerdict> {
         let probe = self.find(seq)?;
         probe.unsent = probe.unsent.saturating_sub(1);
         self.fail_if_expired(cx, env)
@@ -145,7 +150,7 @@ impl Lifeguard {
         env.probe_by_stream(cx, probe.seq, probe.target);
     }
 
-    pub(super) fn on_ack(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, seq: SequenceNumber) -> Option<Verdict> {
+    pub(super) fn on_ack(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, seq: SequenceNumber) -> Option<ProbeVerdict> {
         let probe = self.running.as_ref().filter(|probe| probe.seq == seq)?;
         let member = probe.target;
         let rtt = cx.now - probe.stage.awaits_ack_since()?;
@@ -159,10 +164,10 @@ impl Lifeguard {
         env.observer.awareness.apply(-1);
         if is_late {
             cx.stats.probes_acked_late += 1;
-            Some(Verdict::Alive { member, rtt: None })
+            Some(ProbeVerdict::Alive { member, rtt: None })
         } else {
             cx.stats.probes_acked_directly += 1;
-            Some(Verdict::Alive { member, rtt: Some(rtt) })
+            Some(ProbeVerdict::Alive { member, rtt: Some(rtt) })
         }
     }
 
@@ -182,7 +187,7 @@ impl Lifeguard {
         }
     }
 
-    pub(super) fn on_end(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>) -> Option<Verdict> {
+    pub(super) fn on_end(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>) -> Option<ProbeVerdict> {
         cx.timers.disarm(Timer::ProbeDirect);
         if env.config.baseline.stale_probe_on_release
             && let Some(probe) = self.running.as_mut().filter(|probe| probe.unsent > 0)
@@ -200,7 +205,7 @@ impl Lifeguard {
                 cx.stats.probes_acked_by_stream += 1;
                 log!(cx, WARN, "only_stream_answers", member = cx.roster.slot(probe.target).name);
                 env.observer.awareness.apply(-1);
-                Some(Verdict::Alive { member: probe.target, rtt: None })
+                Some(ProbeVerdict::Alive { member: probe.target, rtt: None })
             }
             Stage::Direct { .. } | Stage::Indirect { .. } => Some(probe.fail(cx, env)),
         }
@@ -220,7 +225,7 @@ impl Lifeguard {
 
     /// If the time of the probe ran out before all its packets were sent, the probe fails as soon as the last packet is
     /// sent.
-    fn fail_if_expired(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>) -> Option<Verdict> {
+    fn fail_if_expired(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>) -> Option<ProbeVerdict> {
         let probe = self.running.take_if(|probe| matches!(probe.stage, Stage::Expired) && probe.unsent == 0)?;
         Some(probe.fail(cx, env))
     }
@@ -242,7 +247,7 @@ impl LifeguardProbe {
     }
 
     /// Ends a probe whose target has answered neither us nor the relays.
-    fn fail(self, cx: &mut Cx<'_>, env: &mut Env<'_>) -> Verdict {
+    fn fail(self, cx: &mut Cx<'_>, env: &mut Env<'_>) -> ProbeVerdict {
         cx.stats.probes_failed += 1;
         log!(cx, INFO, "probe_failed", member = cx.roster.slot(self.target).name);
         // Each nack shows that a relay has received our request. If nacks are missing, our own node is probably the
@@ -252,7 +257,7 @@ impl LifeguardProbe {
             expected => expected.saturating_sub(self.nacks),
         };
         env.observer.awareness.apply(delta as i32);
-        Verdict::Suspect { member: self.target, incarnation: self.incarnation }
+        ProbeVerdict::Suspect { member: self.target, incarnation: self.incarnation }
     }
 }
 

@@ -1,8 +1,8 @@
-//! Who has failed.
+//! Finds out which members have failed.
 //!
 //! A *probe* finds out whether one member, its *target*, still answers. It begins with a ping. If the ack is late,
 //! other members, the *relays*, are asked to ping the target too (`relay.rs`), and a ping over a stream is tried. A
-//! relay that gets no answer either may say so with a *nack*. A probe ends with a [`Verdict`].
+//! relay that gets no answer either may say so with a *nack*. A probe ends with a [`ProbeVerdict`].
 //!
 //! A node has one [`Detector`], which follows from its [`Protocol`]:
 //!
@@ -75,7 +75,7 @@ pub(super) struct Sequence(SequenceNumber);
 #[derive(Debug)]
 pub(super) struct Env<'a> {
     pub(super) config: &'a Config,
-    /// A detector changes only the order of probes in it.
+    /// A detector changes nothing in the table but its shuffled round of probe targets.
     pub(super) table: &'a mut Table,
     pub(super) observer: &'a mut Observer,
     /// For the round-trip time, and for our successor on the hash ring.
@@ -84,9 +84,9 @@ pub(super) struct Env<'a> {
     pub(super) exchanges: &'a mut VecDeque<Exchange>,
 }
 
-/// How a probe has ended.
+/// What a probe has found out.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum ProbeVerdict {
     /// The member has answered. `rtt` is known if the ack belongs to the first ping, and came in time.
     Alive {
         member: MemberId,
@@ -98,9 +98,10 @@ pub(super) enum Verdict {
         incarnation: Incarnation,
     },
     Dead(Death),
-    /// We have long heard from nobody, so all other members count as dead.
+    /// We have long received nothing from any member, so all other members count as dead.
     CutOff(Vec<Death>),
-    /// Most of the members that were asked to be witnesses do not answer either.
+    /// Most of the members that were asked to be witnesses do not answer either. Unlike the other verdicts, this one
+    /// does not end the probe.
     Outnumbered,
 }
 
@@ -147,7 +148,7 @@ impl Detector {
         }
     }
 
-    /// Must be called after a verdict has been applied.
+    /// Must be called after a verdict has been applied. Lifeguard may then start the probe of a tick that it has kept.
     pub(super) fn after_verdict(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>) -> Tick {
         match self {
             Self::Lifeguard(lifeguard) => lifeguard.use_kept_tick(cx, env),
@@ -156,7 +157,7 @@ impl Detector {
     }
 
     /// Handles one of the timers of a probe. Several probes may be due, so call this again after each verdict.
-    pub(super) fn on_timeout(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, timer: Timer) -> Option<Verdict> {
+    pub(super) fn on_timeout(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, timer: Timer) -> Option<ProbeVerdict> {
         match (self, timer) {
             (Self::Lifeguard(lifeguard), Timer::ProbeDirect) => {
                 lifeguard.on_direct_timeout(cx, env);
@@ -169,7 +170,12 @@ impl Detector {
     }
 
     /// Must be called when the ping of a probe is handed to the network. The round-trip time counts from this moment.
-    pub(super) fn on_ping_sent(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, seq: SequenceNumber) -> Option<Verdict> {
+    pub(super) fn on_ping_sent(
+        &mut self,
+        cx: &mut Cx<'_>,
+        env: &mut Env<'_>,
+        seq: SequenceNumber,
+    ) -> Option<ProbeVerdict> {
         match self {
             Self::Lifeguard(lifeguard) => lifeguard.on_ping_sent(cx, env, seq),
             Self::Witness(witness) => {
@@ -185,7 +191,7 @@ impl Detector {
         cx: &mut Cx<'_>,
         env: &mut Env<'_>,
         seq: SequenceNumber,
-    ) -> Option<Verdict> {
+    ) -> Option<ProbeVerdict> {
         match self {
             Self::Lifeguard(lifeguard) => lifeguard.on_indirect_sent(cx, env, seq),
             Self::Witness(_) => None,
@@ -199,7 +205,7 @@ impl Detector {
         env: &mut Env<'_>,
         seq: SequenceNumber,
         has_digest: bool,
-    ) -> Option<Verdict> {
+    ) -> Option<ProbeVerdict> {
         match self {
             Self::Lifeguard(lifeguard) => lifeguard.on_ack(cx, env, seq),
             Self::Witness(witness) => witness.on_ack(cx, env, seq, has_digest),
@@ -207,7 +213,7 @@ impl Detector {
     }
 
     /// Handles the target's answer over a stream.
-    pub(super) fn on_stream_ack(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber) -> Option<Verdict> {
+    pub(super) fn on_stream_ack(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber) -> Option<ProbeVerdict> {
         match self {
             Self::Lifeguard(lifeguard) => {
                 lifeguard.on_stream_ack(seq);
@@ -217,7 +223,7 @@ impl Detector {
         }
     }
 
-    pub(super) fn on_nack(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, seq: SequenceNumber) -> Option<Verdict> {
+    pub(super) fn on_nack(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, seq: SequenceNumber) -> Option<ProbeVerdict> {
         match self {
             Self::Lifeguard(lifeguard) => {
                 lifeguard.on_nack(cx, env.config, seq);

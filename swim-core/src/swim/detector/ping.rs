@@ -35,8 +35,8 @@ pub(crate) enum PingPurpose {
     Return(SocketAddr),
     /// One of the pings of a check, which all have the same sequence number.
     Check(MemberId),
-    /// To find out whether anybody answers.
-    Canvass,
+    /// To find out whether any member answers us. A missing answer has no consequences for this member.
+    Connectivity,
     /// To find out whether a second node with the name of this member runs at this address.
     Rival(MemberId, SocketAddr),
 }
@@ -92,7 +92,8 @@ impl Pings {
         Some(ping.purpose)
     }
 
-    /// Ends a ping that was not answered in time. A name check goes on.
+    /// Ends a ping that was not answered in time. The ping of a name check or of a check stays, so that a late ack
+    /// still counts.
     pub(in crate::swim) fn on_timeout(&mut self, seq: SequenceNumber) -> PingPurpose {
         // Only a name check has a timer although its ping did not fit into the outbox.
         let purpose = self.running.get(&seq).map_or(PingPurpose::NameCheck, |ping| ping.purpose);

@@ -28,11 +28,13 @@ pub(crate) struct Relay {
     requester: SocketAddr,
     /// The sequence number of the request. Our answer to the requester contains the same number.
     requested: SequenceNumber,
+    /// Whether we owe the requester a nack if the target does not answer.
     nack: bool,
     /// Whether the target's port has refused us, so that a few pings are enough.
     is_refused: bool,
-    /// `first` is when the first ping was sent. `is_unsent` says whether a ping is still waiting to be sent.
+    /// When the first ping was sent, or when the port refused us. The timeout of a witness counts from then.
     first: Option<Instant>,
+    /// Whether a ping is still waiting to be sent.
     is_unsent: bool,
     /// When to stop waiting for the target's answer. The nack that tells the requester that there was no answer may be
     /// due earlier.
@@ -81,7 +83,7 @@ impl Relay {
         })
     }
 
-    /// Lets the nack depend on a call of [`Relays::on_refused`].
+    /// Sends no nack unless the target's port refuses us, which [`Relays::on_refused`] reports.
     pub(in crate::swim) fn await_refusal(&mut self) {
         self.nack = false;
     }
@@ -112,7 +114,7 @@ impl Relays {
         }
         let timeout = config.probe_timeout;
         let wait = match timing {
-            Some(timing) => timing.pause,
+            Some(timing) => timing.interval,
             None if relay.nack => config.baseline.nack_at.unwrap_or(timeout).min(timeout),
             None => timeout,
         };
@@ -126,7 +128,7 @@ impl Relays {
             relay.nack = true;
             relay.is_refused = true;
             relay.first = Some(cx.now);
-            cx.timers.arm(Timer::Relay(seq), cx.now + crash::TIMING.pause);
+            cx.timers.arm(Timer::Relay(seq), cx.now + crash::TIMING.interval);
         }
     }
 
@@ -165,11 +167,11 @@ impl Relays {
     /// because it is too early, or because our own ping could not be sent.
     fn pings_again(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber, timing: WitnessTiming) -> bool {
         let Some(relay) = self.running.get_mut(&seq).filter(|relay| relay.nack) else { return false };
-        let WitnessTiming { pause, timeout } = if relay.is_refused { crash::TIMING } else { timing };
+        let WitnessTiming { interval, timeout } = if relay.is_refused { crash::TIMING } else { timing };
         if relay.is_unsent {
             // Our own socket is blocked, so we cannot tell whether the target is silent.
             if cx.now < relay.end {
-                cx.timers.arm(Timer::Relay(seq), cx.now + pause);
+                cx.timers.arm(Timer::Relay(seq), cx.now + interval);
             } else {
                 self.running.remove(&seq);
             }
@@ -182,7 +184,7 @@ impl Relays {
         }
         relay.is_unsent = true;
         cx.outbox.push(Outgoing::RelayPing { seq });
-        cx.timers.arm(Timer::Relay(seq), cx.now + pause.min(left));
+        cx.timers.arm(Timer::Relay(seq), cx.now + interval.min(left));
         true
     }
 

@@ -8,7 +8,7 @@ use crate::cx::{Cx, Via};
 use crate::ids::{MemberId, SequenceNumber};
 use crate::log::log;
 use crate::path::search::Question;
-use crate::swim::detector::{Env, Verdict};
+use crate::swim::detector::{Env, ProbeVerdict};
 use crate::time::Instant;
 use crate::wire::message::tree::ZoneId;
 
@@ -44,7 +44,7 @@ impl WitnessDetector {
         env: &mut Env<'_>,
         seq: SequenceNumber,
         has_digest: bool,
-    ) -> Option<Verdict> {
+    ) -> Option<ProbeVerdict> {
         let probe = &self.running[self.find(seq)?];
         let member = probe.target;
         let sample = AckSample::of(probe.first_ping?, probe.pings, cx.packet.via, has_digest);
@@ -79,11 +79,15 @@ impl WitnessDetector {
         self.end(cx, member);
         env.observer.awareness.apply(-1);
         self.note_first_ping(cx, member, sample.answers_first_ping);
-        Some(Verdict::Alive { member, rtt: sample.answers_first_ping.then_some(elapsed) })
+        Some(ProbeVerdict::Alive { member, rtt: sample.answers_first_ping.then_some(elapsed) })
     }
 
     /// Ends a probe whose target has answered on a new connection, but not to our packets.
-    pub(in crate::swim::detector) fn on_stream_ack(&mut self, cx: &mut Cx<'_>, seq: SequenceNumber) -> Option<Verdict> {
+    pub(in crate::swim::detector) fn on_stream_ack(
+        &mut self,
+        cx: &mut Cx<'_>,
+        seq: SequenceNumber,
+    ) -> Option<ProbeVerdict> {
         let member = self.target(seq)?;
         cx.stats.probes_acked_by_stream += 1;
         // Compat(<0.1.2): such a member cannot use a tunnel. For the others, path discovery reports the fault, once.
@@ -93,7 +97,7 @@ impl WitnessDetector {
         discover_path(cx, member);
         cx.paths.on_answer(cx.now, cx.roster.address(member), Question::Stream);
         self.end(cx, member);
-        Some(Verdict::Alive { member, rtt: None })
+        Some(ProbeVerdict::Alive { member, rtt: None })
     }
 
     /// Handles the nack by which a witness confirms that the target does not answer.
@@ -102,7 +106,7 @@ impl WitnessDetector {
         cx: &mut Cx<'_>,
         env: &mut Env<'_>,
         seq: SequenceNumber,
-    ) -> Option<Verdict> {
+    ) -> Option<ProbeVerdict> {
         let Some(index) = self.note_confirmation(seq) else {
             cx.stats.unknown_acks += 1;
             return None;
@@ -115,7 +119,7 @@ impl WitnessDetector {
         if self.has_time_left(cx, env, index) {
             return None;
         }
-        self.declare_dead(cx, env, probe.target, probe.incarnation, true).map(Verdict::Dead)
+        self.declare_dead(cx, env, probe.target, probe.incarnation, true).map(ProbeVerdict::Dead)
     }
 
     /// Records the nack of the witness with this sequence number, and returns the index of its probe.

@@ -16,7 +16,7 @@ use crate::ids::{MemberId, SequenceNumber};
 use crate::outbox::Outgoing;
 use crate::rate::Backoff;
 use crate::swim::Exchange;
-use crate::swim::detector::{Env, Verdict};
+use crate::swim::detector::{Env, ProbeVerdict};
 use crate::swim::members::table::Table;
 use crate::time::Instant;
 use crate::wire::message::State;
@@ -25,14 +25,15 @@ use crate::wire::message::State;
 pub(super) struct CrashCheck {
     /// When the next round is due.
     pub(super) due: Instant,
+    /// Number of our dials or, once the port has refused us, of the times that we have asked witnesses.
     rounds: u32,
     /// Whether the target's port has refused us.
     is_refused: bool,
 }
 
 impl WitnessDetector {
-    /// Begins a crash check. Several members may have had a connection, so all but the one that `watches` the member
-    /// wait a moment, in which its verdict usually arrives.
+    /// Begins a crash check, and a probe if none runs. Several members may have had a connection. The one that
+    /// `watches` the member begins at once. The others wait a moment, in which the watcher's verdict usually arrives.
     pub(in crate::swim) fn check_crash(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, id: MemberId, watches: bool) {
         self.try_start(cx, env, id, Trigger::Crash);
         let Some(probe) = self.running.iter_mut().find(|probe| probe.target == id) else { return };
@@ -63,8 +64,8 @@ impl WitnessDetector {
         is_witness && probe.crash.is_some()
     }
 
-    /// A supervisor may restart the member at once, and if that is a seed without a snapshot, it knows nobody. So the
-    /// address is pinged for as long as it would have been without the verdict.
+    /// Keeps pinging a crashed member for as long as a probe would have without the verdict. A supervisor may restart
+    /// the member at once, and if it is a seed without a snapshot, it knows no other member that it could contact.
     pub(super) fn await_restart(&mut self, now: Instant, env: &Env<'_>, member: MemberId) {
         self.crashed.retain(|(id, until)| *id != member && now < *until);
         self.crashed.push((member, now + env.config.detection_max(env.table.len())));
@@ -76,8 +77,9 @@ impl WitnessDetector {
         self.crashed.iter().map(|(id, _)| *id).collect()
     }
 
-    /// Dials the target, or asks witnesses once its port has refused us.
-    pub(super) fn run_crash_round(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, index: usize) -> Option<Verdict> {
+    /// Dials the target, or asks witnesses once its port has refused us. If no member is left that could be a witness,
+    /// our own unanswered pings decide.
+    pub(super) fn run_crash_round(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, index: usize) -> Option<ProbeVerdict> {
         let is_last_survivor = self.possible_witnesses(env.table) == 0;
         let probe = &mut self.running[index];
         let check = probe.crash.as_mut()?;
@@ -94,11 +96,11 @@ impl WitnessDetector {
             return None;
         }
 
-        check.due = cx.now + TIMING.timeout + TIMING.pause + env.dissemination.rto();
+        check.due = cx.now + TIMING.timeout + TIMING.interval + env.dissemination.rto();
         let are_pings_unanswered = round > 0 && probe.pings >= PINGS_ALONE && !probe.is_unsent;
         if is_last_survivor && are_pings_unanswered {
             let Probe { target, incarnation, .. } = *probe;
-            return self.declare_dead(cx, env, target, incarnation, true).map(Verdict::Dead);
+            return self.declare_dead(cx, env, target, incarnation, true).map(ProbeVerdict::Dead);
         }
 
         if !probe.is_unsent {
@@ -116,7 +118,8 @@ impl Probe {
         self.crash.as_ref().is_some_and(|check| check.is_refused)
     }
 
-    /// What the witnesses have said about the port does not show that the target is silent for the stall tolerance.
+    /// Ends the crash check, if there is one, and forgets its witnesses. Their nacks were about the port, and do not
+    /// show that the target has been silent for the stall tolerance.
     pub(super) fn end_crash_check(&mut self) {
         if self.crash.take().is_some() {
             self.witnesses.clear();
@@ -124,15 +127,15 @@ impl Probe {
     }
 }
 
-/// How a witness pings the target after its port has refused. The refusal has taken a round trip, so the ping that was
+/// How a witness pings the target after the port has refused. The refusal has taken a round trip, so the ping that was
 /// sent with the dial has had its time even on a slow path.
 pub(crate) const TIMING: WitnessTiming =
-    WitnessTiming { pause: Duration::from_millis(15), timeout: Duration::from_millis(60) };
+    WitnessTiming { interval: Duration::from_millis(15), timeout: Duration::from_millis(60) };
 /// Number of witnesses that have to confirm a crash; in small clusters, fewer are enough.
 pub(super) const QUORUM: usize = 3;
 /// Without any witness, this many of our own pings have to stay unanswered.
 const PINGS_ALONE: u32 = 4;
-/// The pauses between our dials. TCP would repeat a lost SYN only after a second. The first dial may also reach the
+/// The intervals between our dials. TCP would repeat a lost SYN only after a second. The first dial may also reach the
 /// port of a process whose sockets are just being closed.
 const DIALS: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::from_millis(160));
 /// Maximum number of our dials, and of the times that we ask witnesses.

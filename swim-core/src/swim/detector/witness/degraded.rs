@@ -17,6 +17,7 @@ const DEGRADED: u32 = 1 << 1;
 /// Judges from the pings of other members how much is lost on the way to us and back.
 #[derive(Debug, Default)]
 pub(crate) struct DegradedEstimator {
+    /// The latest probes that have reached us, oldest first. They do not count in `repeated` yet.
     latest: VecDeque<Received>,
     /// Share of the pings that were repeated although they had reached us, because our answer was lost or late.
     repeated: Ewma<AVERAGED>,
@@ -36,7 +37,8 @@ pub(crate) struct ReceivedPing {
     pub(crate) seq: SequenceNumber,
     /// Whether the sender has already sent a ping with this number, and got no answer in time.
     pub(crate) is_repeat: bool,
-    /// Known if the ping is a datagram from the probe of a member of 0.1.2 or later.
+    /// How many pings of its probe were sent before this one. Known if the ping is a datagram from the probe of a
+    /// member of 0.1.2 or later.
     pub(crate) earlier: Option<EarlierPings>,
 }
 
@@ -49,23 +51,24 @@ struct Received {
 }
 
 impl DegradedEstimator {
-    /// Records a ping, and returns whether we are degraded now. `is_troubled` says that our own probes miss most of
-    /// their answers. If they do not, lost pings are the fault of their senders.
-    pub(in crate::swim) fn note(&mut self, ping: ReceivedPing, is_troubled: bool) -> bool {
+    /// Records a ping, and returns whether we are degraded now. `misses_answers` says that most of our own probes need
+    /// a repeated ping. If they do not, lost pings are the fault of their senders.
+    pub(in crate::swim) fn note(&mut self, ping: ReceivedPing, misses_answers: bool) -> bool {
         let ReceivedPing { from, seq, is_repeat, earlier } = ping;
         if is_repeat && let Some(first) = self.latest.iter_mut().find(|it| it.from == from && it.seq == seq) {
             first.is_repeated = true;
         } else if !is_repeat || earlier.is_some() {
-            // This is the first ping of its probe that has reached us. Those of relays and witnesses do not get here.
+            // This is the first ping of its probe that has reached us. The condition leaves out the datagrams of relays
+            // and witnesses, which look like repeats but have no number.
             self.note_outbound(Received { from, seq, is_repeated: false });
             if let Some(lost) = earlier {
-                self.note_inbound(from, lost, is_troubled);
+                self.note_inbound(from, lost, misses_answers);
             }
         }
         self.loses_outbound || self.loses_inbound
     }
 
-    /// Records a probe of ours that was answered after so many pings in vain.
+    /// Records a probe of ours that was answered after so many `unanswered` pings.
     pub(super) fn note_probe(&mut self, unanswered: u32) {
         self.weigh(unanswered, OF_OURS);
     }
@@ -81,9 +84,9 @@ impl DegradedEstimator {
     }
 
     /// Records that so many pings of a probe were `lost` before one has reached us.
-    fn note_inbound(&mut self, from: SocketAddr, lost: EarlierPings, is_troubled: bool) {
-        // One member sends half of all pings to us, and must not decide alone. So its next probe counts only if it is
-        // a sign of recovery.
+    fn note_inbound(&mut self, from: SocketAddr, lost: EarlierPings, misses_answers: bool) {
+        // One member sends half of all pings to us, and must not decide alone. So a second probe in a row from the
+        // same member counts only if it is a sign of recovery.
         let is_recovery = lost.0 == 0 && self.loses_inbound;
         if self.counted == Some(from) && !is_recovery {
             return;
@@ -92,10 +95,11 @@ impl DegradedEstimator {
         self.weigh(lost.0.into(), OF_OTHERS);
 
         if self.loses_inbound {
-            // Our own probes may have failed on the way out, which the other estimate takes longer to show.
+            // Stay degraded while over a third of the latest pings are repeated. Our own probes may have failed on the
+            // way out, and `loses_outbound` takes longer to show that.
             let repeated = self.latest.iter().filter(|first| first.is_repeated).count();
             self.loses_inbound = self.evidence > 0 || repeated * 3 > self.latest.len();
-        } else if self.evidence >= EVIDENCE_ENOUGH && is_troubled {
+        } else if self.evidence >= EVIDENCE_ENOUGH && misses_answers {
             self.loses_inbound = true;
             self.evidence = EVIDENCE_MAX; // A few pings that arrive by luck must not end this state.
         }
@@ -107,7 +111,7 @@ impl DegradedEstimator {
     }
 }
 
-/// The evidence of one probe: that of each ping that was lost, against that of the one that has arrived.
+/// What one probe changes in the evidence: each lost ping adds `loss`, and the one that arrives subtracts `arrival`.
 #[derive(Clone, Copy, Debug)]
 struct Weights {
     loss: u32,
@@ -146,7 +150,7 @@ const DEGRADED_ABOVE: u32 = ONE / 100 * 68;
 const RECOVERED_BELOW: u32 = ONE / 100 * 50;
 /// For the probes of others: ln(0.8 / 0.4) and ln(0.6 / 0.2), in tenths.
 const OF_OTHERS: Weights = Weights { loss: 7, arrival: 11, lost_max: 4 };
-/// Our own need both directions: ln(0.8 / 0.64) and ln(0.36 / 0.2).
+/// For our own probes, which need both directions: ln(0.8 / 0.64) and ln(0.36 / 0.2).
 const OF_OURS: Weights = Weights { loss: 2, arrival: 6, lost_max: 10 };
 /// With 40 % loss, this much is reached less than once in e^11 = 60 000 probes.
 const EVIDENCE_ENOUGH: u32 = 110;
@@ -186,11 +190,11 @@ mod tests {
 
     #[test]
     fn lost_pings_count_if_they_are_from_several_members_and_our_probes_suffer_too() {
-        for (senders, is_troubled, expected) in [(5, true, true), (1, true, false), (5, false, false)] {
+        for (senders, misses_answers, expected) in [(5, true, true), (1, true, false), (5, false, false)] {
             let mut condition = DegradedEstimator::default();
-            let verdicts = (0..10).map(|seq| condition.note(ping(seq % senders, seq, 200), is_troubled));
+            let verdicts = (0..10).map(|seq| condition.note(ping(seq % senders, seq, 200), misses_answers));
             let verdicts: alloc::vec::Vec<_> = verdicts.collect();
-            assert_eq!((verdicts[2], verdicts[9]), (false, expected), "{senders} {is_troubled}");
+            assert_eq!((verdicts[2], verdicts[9]), (false, expected), "{senders} {misses_answers}");
             let well = (10..40).map(|seq| condition.note(ping(1, seq, 0), false)).last();
             assert_eq!(well, Some(false));
         }

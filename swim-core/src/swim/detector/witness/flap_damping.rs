@@ -18,7 +18,7 @@ impl FlapDamping {
     /// Records that a member that was declared dead is alive again.
     pub(crate) fn record_flap(&mut self, now: Instant, id: MemberId) {
         // Thousands of members may come back at once, so do not search for old entries each time.
-        if now - self.pruned >= PRUNE_PAUSE {
+        if now - self.pruned >= PRUNE_INTERVAL {
             self.pruned = now;
             self.flaps.retain(|_, (_, last)| now - *last < FLAPPING);
         }
@@ -46,7 +46,7 @@ impl FlapDamping {
 /// doubles it again, up to `DOUBLINGS_MAX` times in total.
 const FLAPPING: Duration = Duration::from_secs(120);
 const DOUBLINGS_MAX: u32 = 3;
-const PRUNE_PAUSE: Duration = Duration::from_secs(5);
+const PRUNE_INTERVAL: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {

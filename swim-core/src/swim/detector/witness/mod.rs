@@ -51,7 +51,7 @@ use crate::swim::detector::witness::flap_damping::FlapDamping;
 use crate::swim::detector::witness::pacing::{Pacing, WitnessTiming};
 use crate::swim::detector::witness::probe::{Probe, Trigger};
 use crate::swim::detector::witness::timeline::Stage;
-use crate::swim::detector::{Death, Env, Verdict};
+use crate::swim::detector::{Death, Env, ProbeVerdict};
 use crate::swim::members::table::Table;
 use crate::time::Instant;
 use crate::timers::{Timer, Timers};
@@ -110,7 +110,7 @@ impl WitnessDetector {
 
     /// Handles the probes that are due, up to the first one that gives a verdict. The caller must apply the verdict and
     /// call again: the timer is only sure to be set after a call that returns `None`.
-    pub(super) fn on_timeout(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>) -> Option<Verdict> {
+    pub(super) fn on_timeout(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>) -> Option<ProbeVerdict> {
         self.detect_isolation(cx, env);
 
         // The loop ends because each step moves the deadline that was due into the future, or removes it.

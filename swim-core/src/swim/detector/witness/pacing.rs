@@ -1,4 +1,5 @@
-//! The pauses between pings. They follow from the stall tolerance, the retransmission timeout and the loss rate.
+//! The intervals between pings. They follow from the stall tolerance, the retransmission timeout and the loss rate
+//! (docs/protocol/failures.md 1 and 2).
 
 use core::time::Duration;
 
@@ -13,8 +14,8 @@ pub(super) struct Pacing {
 /// How a witness pings the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WitnessTiming {
-    /// The pause between two pings.
-    pub(crate) pause: Duration,
+    /// The interval between two pings.
+    pub(crate) interval: Duration,
     /// How long the witness waits for an answer before it reports that there is none.
     pub(crate) timeout: Duration,
 }
@@ -44,13 +45,13 @@ impl Pacing {
 
     /// The time from the start of a probe to its first retry.
     pub(super) fn first_interval(tolerance: Duration, rto: Duration) -> Duration {
-        Self::shortest_pause(tolerance, rto) * QUICK_FACTOR
+        Self::shortest_interval(tolerance, rto) * QUICK_FACTOR
     }
 
     /// The time from a retry to the next regular one. `tolerance` is the stall tolerance itself, even if the target
     /// gets a multiple of it.
     pub(super) fn ping_interval(&self, tolerance: Duration, rto: Duration, facts: PingFacts) -> Duration {
-        let (shortest, usual) = self.pauses(tolerance, rto);
+        let (shortest, usual) = self.intervals(tolerance, rto);
         let base = if facts.is_target_degraded { shortest } else { usual };
         let unthrottled = if facts.pings < PINGS_QUICK {
             base.min(shortest * QUICK_FACTOR)
@@ -61,24 +62,26 @@ impl Pacing {
         unthrottled.max(throttled)
     }
 
-    /// The shortest and the usual pause between two pings of a probe. The usual one is chosen so that, if the member is
-    /// alive, the chance that all pings within the stall `tolerance` remain unanswered is one in a billion. If less
+    /// The shortest and the usual interval between two pings of a probe. The usual one is chosen so that, if the member
+    /// is alive, the chance that all pings within the stall `tolerance` remain unanswered is one in a billion. If less
     /// than 7.5 % of the pings are unanswered, [`PINGS_MIN`] pings are enough for this.
-    fn pauses(&self, tolerance: Duration, rto: Duration) -> (Duration, Duration) {
-        let shortest = Self::shortest_pause(tolerance, rto);
+    fn intervals(&self, tolerance: Duration, rto: Duration) -> (Duration, Duration) {
+        let shortest = Self::shortest_interval(tolerance, rto);
         let share = (f64::from(self.unanswered.share()) / f64::from(ONE)).clamp(0.01, 0.95);
         let pings = if share < 0.075 { PINGS_MIN } else { (LN_BILLIONTH / libm::log(share)) as u32 + 1 };
         (shortest, (tolerance / pings.max(PINGS_MIN)).max(shortest))
     }
 
-    fn shortest_pause(tolerance: Duration, rto: Duration) -> Duration {
-        PING_PAUSE.min(tolerance / 10).max(rto * 2).min(tolerance / PINGS_MIN)
+    /// Each bound overrides the ones before it, so [`PINGS_MIN`] pings fit into the tolerance however slow the network.
+    fn shortest_interval(tolerance: Duration, rto: Duration) -> Duration {
+        PING_INTERVAL_MIN.min(tolerance / 10).max(rto * 2).min(tolerance / PINGS_MIN)
     }
 
+    /// A witness waits for at least two retransmission timeouts, unless that is more than half of the tolerance.
     pub(super) fn witness_timing(&self, tolerance: Duration, rto: Duration) -> WitnessTiming {
         let timeout = WITNESS_TIMEOUT.min(tolerance / 5).max(rto * 2).min(tolerance / 2);
         let pings = if self.unanswered.share() > LOSSY { 4 } else { 2 };
-        WitnessTiming { pause: timeout / pings, timeout }
+        WitnessTiming { interval: timeout / pings, timeout }
     }
 }
 
@@ -94,8 +97,8 @@ const QUICK_FACTOR: u32 = 2;
 const PROBES_AT_FULL_RATE: u32 = 4;
 /// Each step of the throttle above 1 adds the stall tolerance divided by this to the least time between two pings.
 const THROTTLE_DIVISOR: u32 = 16;
-/// The shortest pause between two pings. On slow networks it is longer, and with a short stall tolerance it is shorter.
-const PING_PAUSE: Duration = Duration::from_millis(50);
+/// The shortest interval between two pings. It is longer on slow networks, and shorter with a short stall tolerance.
+const PING_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// The natural logarithm of one in a billion.
 const LN_BILLIONTH: f64 = -20.72;
 /// How long a witness usually waits for an answer.
@@ -108,11 +111,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_follow_tolerance_round_trip_and_loss() {
+    fn intervals_follow_tolerance_round_trip_and_loss() {
         #[rustfmt::skip]
         let table = [
             // All times in ms.
-            // tolerance, RTO, loss in %    shortest and usual pause, a witness's pause and timeout
+            // tolerance, RTO, loss in %    shortest and usual interval, a witness's interval and timeout
             ((3000, 10,   0),              [50,  375, 100, 200]),
             ((500,  10,   0),              [50,  62,  50,  100]),
             ((3000, 150,  0),              [300, 375, 150, 300]),
@@ -125,9 +128,9 @@ mod tests {
         for (given @ (tolerance, rto, loss), expected) in table {
             let pacing = Pacing { unanswered: Ewma::of(loss * ONE / 100) };
             let (tolerance, rto) = (Duration::from_millis(tolerance), Duration::from_millis(rto));
-            let (shortest, usual) = pacing.pauses(tolerance, rto);
-            let WitnessTiming { pause, timeout } = pacing.witness_timing(tolerance, rto);
-            assert_eq!([shortest, usual, pause, timeout].map(|time| time.as_millis()), expected, "{given:?}");
+            let (shortest, usual) = pacing.intervals(tolerance, rto);
+            let WitnessTiming { interval, timeout } = pacing.witness_timing(tolerance, rto);
+            assert_eq!([shortest, usual, interval, timeout].map(|time| time.as_millis()), expected, "{given:?}");
         }
     }
 

@@ -12,7 +12,7 @@ use crate::ids::MemberId;
 use crate::log::log;
 use crate::outbox::Outgoing;
 use crate::roster::Roster;
-use crate::swim::detector::{Env, Verdict};
+use crate::swim::detector::{Env, ProbeVerdict};
 use crate::swim::members::selection::{choose, choose_across_zones};
 use crate::swim::members::table::Table;
 use crate::swim::trust::Contact;
@@ -20,7 +20,7 @@ use crate::wire::message::State;
 
 impl WitnessDetector {
     /// Pings the target of a probe again, and does what else is due.
-    pub(super) fn retry(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, index: usize) -> Option<Verdict> {
+    pub(super) fn retry(&mut self, cx: &mut Cx<'_>, env: &mut Env<'_>, index: usize) -> Option<ProbeVerdict> {
         let timeline = self.gather_timeline(cx, env, index);
         let probe = &mut self.running[index];
         if probe.is_unsent {
@@ -55,7 +55,7 @@ impl WitnessDetector {
         if timeline.seems_outnumbered(silence, probe.witnesses.len(), probe.confirmations()) {
             let is_new = env.observer.isolation.worsen(cx.now, timeline.tolerance, Contact::Outnumbered);
             if is_new {
-                return Some(Verdict::Outnumbered);
+                return Some(ProbeVerdict::Outnumbered);
             }
         }
         if timeline.gives_up_on_quorum(silence, probe.pings) {

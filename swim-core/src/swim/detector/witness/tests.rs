@@ -88,7 +88,7 @@ fn probe_escalates_from_pings_to_relays_to_witnesses() {
         (0,     1,     0,                  0,         0,       false),
         (300,   4,     0,                  0,         0,       false), // the first pings follow each other quickly
         (749,   5,     0,                  0,         0,       false),
-        (1050,  6,     3,                  0,         1,       true),  // the first ping after a quarter of the tolerance
+        (1050,  6,     3,                  0,         1,       true),  // the first ping after T/4
         (2999,  11,    9,                  0,         1,       true),
         (3000,  12,    9,                  6,         1,       true),
         (3375,  13,    9,                  9,         1,       true),  // those not yet asked come first
@@ -197,7 +197,7 @@ fn flapping_member_gets_a_longer_tolerance() {
     }
 }
 
-/// With a tolerance below the probe interval, the verdict can come before the last round of the canvass.
+/// With a tolerance below the probe interval, the verdict can come before the last round of the connectivity check.
 #[test]
 fn one_of_two_reports_its_isolation_before_the_failure() {
     for hears_others in [false, true] {

@@ -10,7 +10,7 @@ use super::WitnessDetector;
 use crate::cx::Cx;
 use crate::path::search::Search;
 use crate::swim::Change;
-use crate::swim::detector::{Death, Env, Verdict};
+use crate::swim::detector::{Death, Env, ProbeVerdict};
 
 /// What is known when the wait for a quorum is over.
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +53,7 @@ impl WitnessDetector {
         env: &mut Env<'_>,
         index: usize,
         quorum_timeout: Duration,
-    ) -> Option<Verdict> {
+    ) -> Option<ProbeVerdict> {
         let probe = &self.running[index];
         let isolation = &env.observer.isolation;
         let evidence = Evidence {
@@ -84,9 +84,9 @@ impl WitnessDetector {
         match decision {
             Unconfirmed::Nobody => None,
             Unconfirmed::TargetAmongLiving | Unconfirmed::TargetWithoutWitnesses => {
-                self.declare_dead(cx, env, probe.target, probe.incarnation, false).map(Verdict::Dead)
+                self.declare_dead(cx, env, probe.target, probe.incarnation, false).map(ProbeVerdict::Dead)
             }
-            Unconfirmed::Everybody => Some(Verdict::CutOff(self.declare_all_dead(cx, env))),
+            Unconfirmed::Everybody => Some(ProbeVerdict::CutOff(self.declare_all_dead(cx, env))),
         }
     }
 
