@@ -83,7 +83,6 @@ pub(crate) struct Serf {
     local: MemberId,
     tags: Tags,
     clock: LamportClock,
-    query_clock: LamportClock,
     pub(crate) records: Records,
     recent_intents: RecentIntents,
     intents: BroadcastQueue,
@@ -119,7 +118,6 @@ impl Serf {
             local: swim.local(),
             tags,
             clock: LamportClock::started(),
-            query_clock: LamportClock::started(),
             records: Records::default(),
             recent_intents: RecentIntents::default(),
             intents: BroadcastQueue::default(),
@@ -363,7 +361,7 @@ impl Serf {
     /// received are not reported again.
     pub(crate) fn restore(&mut self, stats: &mut Stats, name: &[u8], mut restored: Restored) {
         self.clock.restore(stats, &mut restored.clocks.member);
-        self.query_clock.restore(stats, &mut restored.clocks.query);
+        self.queries.clock.restore(stats, &mut restored.clocks.query);
         self.queries.min_time = self.queries.min_time.max(LamportTime(restored.clocks.query.0.saturating_add(1)));
         let (events, serf) = &mut self.lend();
         events.restore(stats, serf, name, &mut restored);
@@ -415,7 +413,7 @@ impl Serf {
     }
 
     pub(crate) fn times(&self) -> (LamportTime, LamportTime, LamportTime) {
-        (self.clock.time(), self.user_events.time(), self.query_clock.time())
+        (self.clock.time(), self.user_events.time(), self.queries.clock.time())
     }
 
     pub(crate) fn coordinates(&self) -> Option<&Coordinates> {

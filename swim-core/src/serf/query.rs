@@ -23,6 +23,7 @@ pub use self::respond::RespondError;
 use crate::cx::Cx;
 use crate::ids::{CommandId, LamportTime, MemberId, Name, QueryId};
 use crate::log::{Escaped, log_some};
+use crate::serf::lamport::LamportClock;
 use crate::serf::queues::Queue;
 use crate::serf::reply::Reply;
 use crate::serf::{Serf, broadcast};
@@ -83,6 +84,7 @@ pub struct Query<'a> {
 /// Our own queries, and those that we have received.
 #[derive(Debug)]
 pub(crate) struct Queries {
+    pub(super) clock: LamportClock,
     /// Our queries whose deadline has not passed. The key includes the identifier, because the Lamport time alone is
     /// not always unique: when the clock has reached its maximum, all further queries have the same time.
     running: BTreeMap<(LamportTime, u32), Running>,
@@ -162,6 +164,7 @@ struct Seen {
 impl Queries {
     pub(super) fn new() -> Self {
         Self {
+            clock: LamportClock::started(),
             running: BTreeMap::new(),
             pending: BTreeMap::new(),
             last_id: 0,
@@ -216,7 +219,7 @@ impl Serf {
             let limit = retransmit_limit(self.config.query_timeout_mult, members);
             interval.unwrap_or(GOSSIP_INTERVAL).saturating_mul(limit)
         });
-        let ltime = self.query_clock.time();
+        let ltime = self.queries.clock.time();
         let mut id = new_id(cx);
         while self.queries.running.contains_key(&(ltime, id)) {
             id = new_id(cx);

@@ -26,7 +26,7 @@ use crate::wire::serf::{self, Destination, QueryResponse, Relay, SerfMessage, fl
 impl Serf {
     /// Handles a received query. Returns whether the query should be passed on.
     pub(in crate::serf) fn handle_query(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, query: &serf::Query<'_>) -> bool {
-        if !self.query_clock.witness(query.ltime) {
+        if !self.queries.clock.witness(query.ltime) {
             cx.stats.lamport_times_refused += 1;
             return false;
         }
@@ -122,7 +122,7 @@ impl Serf {
     /// arrives again.
     fn is_new(&mut self, cx: &mut Cx<'_>, ltime: LamportTime, id: u32, name: &[u8]) -> bool {
         let slots = self.config.query_buffer.max(1);
-        let now = self.query_clock.time();
+        let now = self.queries.clock.time();
         if now.0.checked_sub(slots as u64).is_some_and(|oldest| oldest > 0 && ltime.0 < oldest) {
             log_some!(cx, WARN, "query_old", name = Escaped(name), time = ltime, now = now);
             cx.stats.queries_old += 1;

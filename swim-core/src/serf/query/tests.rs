@@ -158,7 +158,7 @@ fn tag(tag: &str, expr: &str) -> Vec<u8> {
 fn queries_are_heard_once() {
     let mut scene = Scene::new();
     scene.serf.queries.min_time = LamportTime(3);
-    assert!(scene.serf.query_clock.witness(LamportTime(1000)));
+    assert!(scene.serf.queries.clock.witness(LamportTime(1000)));
     #[rustfmt::skip]
     let table = [
         // Each row: the Lamport time, the identifier and the flags of a query; whether the query is reported to the
@@ -183,7 +183,7 @@ fn queries_are_heard_once() {
     assert_eq!(scene.parts.stats.serf_messages_received, 9);
     assert_eq!(scene.parts.stats.queries, 6);
     assert_eq!(scene.parts.stats.queries_old, 1);
-    assert_eq!(scene.serf.query_clock.time(), LamportTime(1004));
+    assert_eq!(scene.serf.queries.clock.time(), LamportTime(1004));
 
     let mut scene = Scene::new();
     scene.serf.queries.min_time = LamportTime(3);
@@ -543,7 +543,7 @@ fn we_answer_ourselves() {
     scene.respond(id, b"12").unwrap();
     assert_eq!(scene.answers(), [(1, Reply::Response { from: "me".into(), payload: (*b"12").into() })]);
     assert_eq!(scene.sent(), []);
-    assert_eq!(scene.serf.query_clock.time(), LamportTime(2));
+    assert_eq!(scene.serf.queries.clock.time(), LamportTime(2));
     // When other members pass our query on to us, we recognise it and do not report it again.
     let gossiped = scene.gossiped();
     scene.receive(&gossiped[0]);

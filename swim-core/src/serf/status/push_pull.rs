@@ -167,7 +167,7 @@ impl Serf {
         if let Ok(SerfMessage::PushPull(state)) = self.codec.decode_serf(bytes) {
             self.clock.adopt(state.clocks.member);
             self.user_events.adopt_time(state.clocks.event);
-            self.query_clock.adopt(state.clocks.query);
+            self.queries.clock.adopt(state.clocks.query);
         }
     }
 
@@ -184,7 +184,7 @@ impl Serf {
         if let Some(before) = theirs.event.0.checked_sub(1) {
             self.user_events.witness_event(cx, LamportTime(before));
         }
-        for (clock, time) in [(&mut self.clock, theirs.member), (&mut self.query_clock, theirs.query)] {
+        for (clock, time) in [(&mut self.clock, theirs.member), (&mut self.queries.clock, theirs.query)] {
             if let Some(before) = time.0.checked_sub(1)
                 && !clock.witness(LamportTime(before))
             {

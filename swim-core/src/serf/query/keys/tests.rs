@@ -17,7 +17,7 @@ impl Scene {
     }
 
     fn told_if(&mut self, enforced: bool, keyring: &mut Keyring, name: &[u8], payload: &[u8]) -> Option<Vec<u8>> {
-        let time = self.serf.query_clock.time().0;
+        let time = self.serf.queries.clock.time().0;
         let payload = Some(payload.into());
         self.receive(&encoded(&serf::Query { name, payload, ..asked(time, 1) }));
         self.serf.run_key_tasks(&mut self.parts.cx(), &mut self.swim, keyring, enforced);

@@ -42,7 +42,7 @@ impl Member {
         self.asked += 1;
         let (name, mut payload) = (name.as_bytes(), Vec::new());
         Codec::Native.encode_key_request(&[key; 32], &mut payload);
-        let time = self.scene.serf.query_clock.time().0;
+        let time = self.scene.serf.queries.clock.time().0;
         let payload = Some((&*payload).into());
         self.scene.receive(&encoded(&serf::Query { name, payload, ..asked(time, self.asked) }));
         self.run();
