@@ -79,8 +79,8 @@ const ROUTERS: [(&str, &str, &str); 3] = [
     ("Swim", "swim", "
         members/accusations members/local members/updates mod probing"),
     ("Serf", "serf", "
-        coalesce coordinate direct mod partition/reconnect query query/completion query/filter query/keys
-        query/keys/stored query/repeat query/respond queues status/changes status/intent status/leave
+        coalesce coordinate direct mod partition/reconnect query/dispatch query/keys
+        query/keys/stored queues status/changes status/intent status/leave
         status/name_conflict status/push_pull status/reap user_event/send values/mod values/store"),
     ("Core", "node", "
         anti_entropy catch_up commands/direct commands/join commands/mod datagram/prefetch datagram/receive

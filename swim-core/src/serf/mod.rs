@@ -231,9 +231,7 @@ impl Serf {
             Ok(SerfMessage::Query(query)) => {
                 log_some!(cx, DEBUG, "query", name = Escaped(query.name), time = query.ltime);
                 if self.handle_query(cx, swim, &query) {
-                    if broadcast(cx, swim, bytes, path) == Reach::Partial {
-                        self.queue_query(cx, swim, bytes);
-                    }
+                    self.spread_query(cx, swim, bytes, path);
                     return Outcome::New;
                 }
             }
@@ -361,8 +359,7 @@ impl Serf {
     /// received are not reported again.
     pub(crate) fn restore(&mut self, stats: &mut Stats, name: &[u8], mut restored: Restored) {
         self.clock.restore(stats, &mut restored.clocks.member);
-        self.queries.clock.restore(stats, &mut restored.clocks.query);
-        self.queries.min_time = self.queries.min_time.max(LamportTime(restored.clocks.query.0.saturating_add(1)));
+        self.queries.restore(stats, &mut restored.clocks.query);
         let (events, serf) = &mut self.lend();
         events.restore(stats, serf, name, &mut restored);
         self.healer.on_restored(!restored.alive.is_empty(), self.user_events.time() > LamportTime(1));

@@ -1,52 +1,61 @@
 //! Tells the application when all live members to which its query is addressed have answered (docs/protocol/serf.md
 //! 10.7).
 
-use super::{Asker, Running};
+use super::filter::retain_addressed;
+use super::{Asker, Queries, QueryParts, Running};
 use crate::cx::Cx;
 use crate::ids::{CommandId, MemberId, Name};
-use crate::serf::Serf;
 use crate::serf::member::Status;
 use crate::serf::reply::Reply;
 
-impl Serf {
+impl Queries {
     /// Starts to wait for the members that a query addresses. Does nothing if the query is over or already tracked.
-    pub(crate) fn track_answers(&mut self, cx: &Cx<'_>, command: CommandId) {
-        let mut running = self.queries.running.iter().rev();
-        let Some((&key, running)) = running.find(|(_, running)| running.asker == Asker::Application(command)) else {
-            return;
-        };
+    pub(super) fn track_answers(&mut self, cx: &Cx<'_>, serf: &QueryParts<'_>, command: CommandId) {
+        let mut newest_first = self.running.values_mut().rev();
+        let Some(running) = newest_first.find(|running| running.asker == Asker::Application(command)) else { return };
         if running.awaited.is_some() {
             return;
         }
-        let live = self.records.iter().filter(|(_, record)| record.status.is_some_and(Status::is_there));
+
+        let live = serf.records.iter().filter(|(_, record)| record.status.is_some_and(Status::is_there));
         let mut awaited = live.map(|(id, _)| id).filter(|id| !running.has_heard(&cx.roster.slot(*id).name)).collect();
-        self.retain_addressed(cx.roster, &running.filters, &mut awaited);
-        if awaited.is_empty() {
-            self.queries.tell(command, Reply::AllAnswered);
+        retain_addressed(serf.codec, cx.roster, &running.filters, &mut awaited);
+
+        let is_complete = awaited.is_empty();
+        running.awaited = Some(awaited);
+        if is_complete {
+            self.tell(command, Reply::AllAnswered);
         }
-        self.queries.running.entry(key).and_modify(|running| running.awaited = Some(awaited));
     }
 
     /// Stops waiting for a member that has failed or left.
-    pub(in crate::serf) fn stop_awaiting(&mut self, member: MemberId) {
-        for running in self.queries.running.values_mut() {
-            self.queries.answers.extend(running.stop_awaiting(member));
+    pub(super) fn stop_awaiting(&mut self, member: MemberId) {
+        for running in self.running.values_mut() {
+            if let Asker::Application(command) = running.asker
+                && running.stop_awaiting(member)
+            {
+                self.replies.push_back((command, Reply::AllAnswered));
+            }
         }
     }
 }
 
 impl Running {
-    /// Notes that an ack or an answer from this member has been accepted. Returns the reply if that was the last one.
-    pub(super) fn note_heard(&mut self, cx: &Cx<'_>, name: &Name) -> Option<(CommandId, Reply)> {
+    /// Must be called after a response from this member has been accepted. Returns whether it was the last one that we
+    /// awaited.
+    pub(super) fn note_heard(&mut self, cx: &Cx<'_>, name: &Name) -> bool {
         if self.awaited.is_none() || !self.has_heard(name) {
-            return None;
+            return false;
         }
-        self.stop_awaiting(cx.roster.find(name.as_bytes())?)
+        let Some(member) = cx.roster.find(name.as_bytes()) else { return false };
+        self.stop_awaiting(member)
     }
 
-    fn stop_awaiting(&mut self, member: MemberId) -> Option<(CommandId, Reply)> {
-        let (Some(awaited), Asker::Application(command)) = (&mut self.awaited, self.asker) else { return None };
-        (awaited.remove(&member) && awaited.is_empty()).then_some((command, Reply::AllAnswered))
+    /// Returns whether `member` was the last one that we awaited.
+    fn stop_awaiting(&mut self, member: MemberId) -> bool {
+        let Some(awaited) = &mut self.awaited else { return false };
+        let was_awaited = awaited.remove(&member);
+        was_awaited && awaited.is_empty()
     }
 
     /// Whether a member has sent all that the query asks for.

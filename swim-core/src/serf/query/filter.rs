@@ -7,100 +7,129 @@ use core::time::Duration;
 
 use regex::{Regex, RegexBuilder};
 
+use super::QueryParts;
 use crate::cx::Cx;
 use crate::ids::MemberId;
 use crate::log::log_some;
 use crate::roster::Roster;
-use crate::serf::Serf;
 use crate::serf::expression::Expression;
-use crate::serf::tags;
+use crate::serf::tags::{self, Tags};
 use crate::time::Instant;
+use crate::wire::codec::Codec;
 use crate::wire::serf::{Filter, Filters};
 
-impl Serf {
-    /// Whether we match all filters of a query.
-    ///
-    /// We do not match an invalid filter. If too many regular expressions have arrived recently, we do not match a
-    /// filter that contains one. Both cases are counted.
-    pub(crate) fn passes(&mut self, cx: &mut Cx<'_>, filters: Filters<'_>) -> bool {
-        // Compiling regular expressions takes time, so limit their total length in each query. The limit is the maximum
-        // length of a query that our own application may send.
-        let mut left = self.config.query_size_limit;
-        for encoded in filters {
-            let passes = match self.codec.decode_filter(&encoded) {
-                Ok(Filter::Nodes(mut names)) => {
-                    let local = cx.roster.slot(self.local).name.as_bytes();
-                    Ok(names.any(|name| name == local))
-                }
-                Ok(Filter::Tag { tag, expr }) => self.tag_matches(cx.now, tag, expr, &mut left),
-                Err(_) => Err(Refused::Invalid),
-            };
-            match passes {
-                Ok(true) => {}
-                Ok(false) => return false,
-                Err(Refused::OverLimit) => {
-                    cx.stats.queries_over_limit += 1;
-                    return false;
-                }
-                Err(Refused::Invalid) => {
-                    cx.stats.query_filters_invalid += 1;
-                    log_some!(cx, WARN, "query_filter_invalid", len = encoded.len());
-                    return false;
-                }
-            }
-        }
-        true
+/// Limits the time that we spend on the regular expressions of received queries. All queries share the budget, because
+/// other members decide how many queries arrive. It is enough for a burst of [`COMPILATIONS_MAX`] ordinary expressions,
+/// and an empty budget is full again after a second.
+#[derive(Debug)]
+pub(super) struct ExpressionBudget {
+    /// When the budget is full again. Each expression moves this time into the future.
+    full_at: Instant,
+}
+
+impl ExpressionBudget {
+    pub(super) const fn new() -> Self {
+        Self { full_at: Instant::ZERO }
     }
 
-    /// Keeps those of `members` that match all filters of one of our own queries, according to the tags that we know.
-    /// The time budget does not apply, because the expressions come from our application.
-    pub(super) fn retain_addressed(&self, roster: &Roster, filters: &[Vec<u8>], members: &mut BTreeSet<MemberId>) {
-        for encoded in filters {
-            match self.codec.decode_filter(encoded) {
-                Ok(Filter::Nodes(names)) => {
-                    *members = names.filter_map(|name| roster.find(name)).filter(|id| members.contains(id)).collect();
-                }
-                Ok(Filter::Tag { tag, expr }) => {
-                    let expression = core::str::from_utf8(expr).ok().and_then(Expression::read);
-                    let regex = expression.filter(|expression| cost(expression).is_some()).as_ref().and_then(compile);
-                    let (Some(regex), Ok(key)) = (regex, core::str::from_utf8(tag)) else { return members.clear() };
-                    members.retain(|id| regex.is_match(&tags::tag(&roster.slot(*id).meta, key).unwrap_or_default()));
-                }
-                Err(_) => members.clear(),
-            }
-        }
-    }
-
-    /// Whether our tag called `tag` matches the expression `expr`. `left` is the total length in bytes that `expr` and
-    /// the following expressions of the query may have. The length of `expr` is subtracted from it.
-    fn tag_matches(&mut self, now: Instant, tag: &[u8], expr: &[u8], left: &mut usize) -> Result<bool, Refused> {
-        let matching = (self.tag(tag).len() / MATCHING_LEN) as u32;
-        // Charge the time budget before parsing the expression, because even rejecting an invalid expression takes
-        // time.
-        self.charge(now, matching.saturating_add(1))?;
-        *left = left.checked_sub(expr.len()).ok_or(Refused::Invalid)?;
-        let expression = core::str::from_utf8(expr).ok().and_then(Expression::read).ok_or(Refused::Invalid)?;
-        self.charge(now, cost(&expression).ok_or(Refused::Invalid)? - 1)?;
-        let regex = compile(&expression).ok_or(Refused::Invalid)?;
-        Ok(regex.is_match(self.tag(tag)))
-    }
-
-    /// Our tag of this name, or an empty string if it is not set.
-    fn tag(&self, name: &[u8]) -> &str {
-        core::str::from_utf8(name).ok().and_then(|name| self.tags.get(name)).unwrap_or_default()
-    }
-
-    /// Subtracts the cost of an expression from a time budget, or fails if the budget is used up. All queries share the
-    /// budget, because other members decide how many queries arrive. The budget is enough for a burst of
-    /// [`COMPILATIONS_MAX`] ordinary expressions, and an empty budget is full again after a second.
+    /// Subtracts the cost of an expression, or fails and subtracts nothing if too little is left.
     fn charge(&mut self, now: Instant, cost: u32) -> Result<(), Refused> {
-        let until = self.queries.compiling_until.max(now) + COMPILATION * cost;
-        if until > now + COMPILATION * COMPILATIONS_MAX {
+        let full_at = self.full_at.max(now) + COMPILATION * cost;
+        if full_at > now + COMPILATION * COMPILATIONS_MAX {
             return Err(Refused::OverLimit);
         }
-        self.queries.compiling_until = until;
+        self.full_at = full_at;
         Ok(())
     }
+}
+
+/// Whether we match all filters of a query.
+///
+/// We do not match an invalid filter. If too many regular expressions have arrived recently, we do not match a
+/// filter that contains one. Both cases are counted.
+pub(super) fn passes(
+    cx: &mut Cx<'_>,
+    serf: &QueryParts<'_>,
+    budget: &mut ExpressionBudget,
+    filters: Filters<'_>,
+) -> bool {
+    // Compiling regular expressions takes time, so limit their total length in each query. The limit is the maximum
+    // length of a query that our own application may send.
+    let mut left = serf.config.query_size_limit;
+    for encoded in filters {
+        let passes = match serf.codec.decode_filter(&encoded) {
+            Ok(Filter::Nodes(mut names)) => {
+                let local = cx.roster.slot(serf.local).name.as_bytes();
+                Ok(names.any(|name| name == local))
+            }
+            Ok(Filter::Tag { tag, expr }) => tag_matches(budget, cx.now, tag_value(serf.tags, tag), expr, &mut left),
+            Err(_) => Err(Refused::Invalid),
+        };
+        match passes {
+            Ok(true) => {}
+            Ok(false) => return false,
+            Err(Refused::OverLimit) => {
+                cx.stats.queries_over_limit += 1;
+                return false;
+            }
+            Err(Refused::Invalid) => {
+                cx.stats.query_filters_invalid += 1;
+                log_some!(cx, WARN, "query_filter_invalid", len = encoded.len());
+                return false;
+            }
+        }
+    }
+    true
+}
+
+/// Keeps those of `members` that match all filters of one of our own queries, according to the tags that we know.
+/// The time budget does not apply, because the expressions come from our application.
+pub(super) fn retain_addressed(codec: Codec, roster: &Roster, filters: &[Vec<u8>], members: &mut BTreeSet<MemberId>) {
+    for encoded in filters {
+        match codec.decode_filter(encoded) {
+            Ok(Filter::Nodes(names)) => {
+                *members = names.filter_map(|name| roster.find(name)).filter(|id| members.contains(id)).collect();
+            }
+            Ok(Filter::Tag { tag, expr }) => {
+                let expression = core::str::from_utf8(expr).ok().and_then(Expression::read);
+                let regex = expression.filter(|expression| cost(expression).is_some()).as_ref().and_then(compile);
+                let (Some(regex), Ok(key)) = (regex, core::str::from_utf8(tag)) else {
+                    members.clear();
+                    return;
+                };
+                members.retain(|id| regex.is_match(&tags::tag(&roster.slot(*id).meta, key).unwrap_or_default()));
+            }
+            Err(_) => members.clear(),
+        }
+    }
+}
+
+/// Whether the `value` of our tag matches the expression `expr`. `left` is the total length in bytes that `expr` and
+/// the following expressions of the query may have. The length of `expr` is subtracted from it.
+fn tag_matches(
+    budget: &mut ExpressionBudget,
+    now: Instant,
+    value: &str,
+    expr: &[u8],
+    left: &mut usize,
+) -> Result<bool, Refused> {
+    // Charge for the match and for one ordinary expression before parsing, because even rejecting an invalid expression
+    // takes time.
+    let matching_cost = (value.len() / MATCHING_LEN) as u32;
+    budget.charge(now, matching_cost.saturating_add(1))?;
+    *left = left.checked_sub(expr.len()).ok_or(Refused::Invalid)?;
+    let expression = core::str::from_utf8(expr).ok().and_then(Expression::read).ok_or(Refused::Invalid)?;
+
+    // Charge the rest before compiling.
+    let compiling_cost = cost(&expression).ok_or(Refused::Invalid)?;
+    budget.charge(now, compiling_cost - 1)?;
+    let regex = compile(&expression).ok_or(Refused::Invalid)?;
+    Ok(regex.is_match(value))
+}
+
+/// The value of the tag with this name, or an empty string if it is not set.
+fn tag_value<'t>(tags: &'t Tags, name: &[u8]) -> &'t str {
+    core::str::from_utf8(name).ok().and_then(|name| tags.get(name)).unwrap_or_default()
 }
 
 /// The reason why a filter was rejected.
@@ -127,7 +156,8 @@ const MATCHING_LEN: usize = 32;
 /// The cost of compiling an expression, as a multiple of [`COMPILATION`]. `None` if the expression is too expensive to
 /// be compiled at all.
 fn cost(expression: &Expression) -> Option<u32> {
-    Some(FOLDING.saturating_mul(expression.foldings()).saturating_add(1)).filter(|cost| *cost <= COMPILATIONS_MAX)
+    let cost = FOLDING.saturating_mul(expression.foldings()).saturating_add(1);
+    (cost <= COMPILATIONS_MAX).then_some(cost)
 }
 
 /// Compiles an expression. `None` if the compiled expression would be too large.

@@ -21,7 +21,7 @@ use crate::serf::query::keys::stored::Unstored;
 use crate::serf::query::{Asker, Query, QueryError, Return, live_members};
 use crate::serf::reply::Reply;
 use crate::swim::Swim;
-use crate::wire::codec::MessageError;
+use crate::wire::codec::{Codec, MessageError};
 use crate::wire::key_text::KeyText;
 use crate::wire::keyring::{Key, Keyring};
 use crate::wire::serf::KeyResponse;
@@ -112,13 +112,7 @@ impl KeyOperation {
 
 /// Handles the requests of other members to list or change our keys.
 impl Serf {
-    pub(in crate::serf) fn queue_key_task(
-        &mut self,
-        cx: &mut Cx<'_>,
-        to: Return,
-        operation: KeyOperation,
-        payload: &[u8],
-    ) {
+    pub(super) fn queue_key_task(&mut self, cx: &mut Cx<'_>, to: Return, operation: KeyOperation, payload: &[u8]) {
         let name = operation.name();
         log_some!(
             cx,
@@ -200,7 +194,7 @@ impl Serf {
             let response = KeyResponse { result, message: message.as_bytes(), keys, primary };
             let mut payload = Vec::new();
             self.codec.encode_key_response(&response, &mut payload);
-            if self.check_response(&self.encode_response(cx, to, 0, Some(&payload))).is_ok() {
+            if self.answer_excess(cx, to, &payload) == 0 {
                 self.respond_internally(cx, swim, to, &payload);
                 return;
             }
@@ -245,7 +239,7 @@ impl Serf {
     }
 
     /// Starts the next waiting key change, unless one is running.
-    pub(crate) fn next_key_command(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) {
+    pub(super) fn next_key_command(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) {
         while !self.changes_keys()
             && let Some((id, command)) = self.keys.commands.pop_front()
         {
@@ -259,27 +253,25 @@ impl Serf {
     fn changes_keys(&self) -> bool {
         self.queries.askers().any(|asker| matches!(asker, Asker::Keys { changes: true, .. }))
     }
+}
 
-    /// Decodes a member's answer about keys.
-    pub(crate) fn read_key_response(&self, from: Name, payload: &[u8]) -> Reply {
-        let failed = |from, message| Reply::Key { from, result: false, message, keys: Vec::new(), primary: None };
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        match self.codec.decode_key_response(payload) {
-            Ok(response) => Reply::Key {
-                from,
-                result: response.result,
-                message: text(response.message),
-                keys: response.keys.take(KEYS_MAX).map(|key| text(key).into()).collect(),
-                primary: Some(response.primary)
-                    .filter(|primary| !primary.is_empty())
-                    .map(|primary| text(primary).into()),
-            },
-            Err(MessageError::UnknownKind(_)) => {
-                failed(from, format!("Invalid key query response type: {}", numbers(payload)))
-            }
-            Err(_) if payload.is_empty() => failed(from, "Invalid key query response type: []".into()),
-            Err(_) => failed(from, format!("Failed to decode key query response: {}", numbers(payload))),
+/// Decodes a member's answer about keys.
+pub(super) fn read_key_response(codec: Codec, from: Name, payload: &[u8]) -> Reply {
+    let failed = |from, message| Reply::Key { from, result: false, message, keys: Vec::new(), primary: None };
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    match codec.decode_key_response(payload) {
+        Ok(response) => Reply::Key {
+            from,
+            result: response.result,
+            message: text(response.message),
+            keys: response.keys.take(KEYS_MAX).map(|key| text(key).into()).collect(),
+            primary: if response.primary.is_empty() { None } else { Some(text(response.primary).into()) },
+        },
+        Err(MessageError::UnknownKind(_)) => {
+            failed(from, format!("Invalid key query response type: {}", numbers(payload)))
         }
+        Err(_) if payload.is_empty() => failed(from, "Invalid key query response type: []".into()),
+        Err(_) => failed(from, format!("Failed to decode key query response: {}", numbers(payload))),
     }
 }
 

@@ -3,23 +3,22 @@
 use alloc::string::String;
 use alloc::string::ToString;
 use alloc::vec;
-use core::net::IpAddr;
 
-use super::respond::SAME_TIME_MAX;
+use super::ask::{ANSWERS_MAX_MIN, RUNNING_MAX};
+use super::seen::SAME_TIME_MAX;
 use super::*;
 use crate::cx::Packet;
 use crate::outbox::Outgoing;
-use crate::serf::config::Config;
+use crate::serf::Serf;
 use crate::serf::event::Event;
 use crate::serf::member::Status;
-use crate::serf::tags::Tags;
 use crate::swim::config::Config as SwimConfig;
 use crate::swim::dissemination::Path;
 use crate::swim::members::updates::Origin;
 use crate::testing::{Parts, address, alive, versions};
-use crate::wire::codec::Codec;
 use crate::wire::keyring::Keyring;
-use crate::wire::serf::{Destination, Relay};
+use crate::wire::message::Bytes;
+use crate::wire::serf::{self, Confirmation, Destination, QueryResponse, Relay, flag};
 
 /// The node `me` at 127.0.0.1, and the members that it has met.
 pub(in crate::serf) struct Scene {

@@ -105,13 +105,12 @@ impl Serf {
                 KeyResponse { result: result.is_ok(), message: message.as_bytes(), keys: NO_KEYS, primary: b"" };
             let mut payload = Vec::new();
             self.codec.encode_key_response(&response, &mut payload);
-            let len = self.encode_response(cx, to, 0, Some(&payload)).len();
-            let over = len.saturating_sub(self.config.query_response_size_limit);
-            if over == 0 || message.is_empty() {
+            let excess = self.answer_excess(cx, to, &payload);
+            if excess == 0 || message.is_empty() {
                 self.respond_internally(cx, swim, to, &payload);
                 return;
             }
-            message = shortened(message, over);
+            message = shortened(message, excess);
         }
     }
 }

@@ -7,7 +7,6 @@ use crate::ids::LamportTime;
 use crate::serf::event::Event;
 use crate::serf::query::tests::{Scene, asked, encoded, response};
 use crate::testing::address;
-use crate::wire::codec::Codec;
 use crate::wire::serf::{self, SerfMessage};
 
 impl Scene {
@@ -207,8 +206,7 @@ fn requests_that_wait_are_bounded() {
 /// answer are shown.
 #[test]
 fn lists_of_keys_are_bounded() {
-    let scene = Scene::new();
-    let read = |payload: &[u8]| scene.serf.read_key_response("b".into(), payload);
+    let read = |payload: &[u8]| read_key_response(Codec::Native, "b".into(), payload);
     for (count, taken) in [(KEYS_MAX, KEYS_MAX), (KEYS_MAX + 1, KEYS_MAX)] {
         let (keys, mut payload) = (vec!["key"; count], Vec::new());
         let response = KeyResponse { result: true, message: &b""[..], keys: &*keys, primary: b"" };

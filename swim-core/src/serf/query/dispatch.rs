@@ -1,0 +1,278 @@
+//! Leads each query and each response through [`Queries`], and to the mechanisms that use internal queries: keys, name
+//! conflicts and the change of the wire format (docs/protocol/serf.md 10.5).
+//!
+//! These mechanisms ask and answer queries themselves, so `Queries` does not call them. It returns what is meant for
+//! them, and the methods here pass that on within the same call. The calls nest, because we receive our own queries
+//! and responses without the network: for example, the last answer to a key change starts the next change.
+
+use alloc::vec::Vec;
+
+use super::ask::{self, InternalAnswer};
+use super::keys::{KeyOperation, read_key_response};
+use super::receive::Received;
+use super::repeat::ResponseKey;
+use super::respond::encode_response;
+use super::{Asker, Queries, Query, QueryError, QueryKey, QueryParts, RespondError, Return, relay};
+use crate::cx::Cx;
+use crate::ids::{CommandId, KeyringChange, LamportTime, MemberId, QueryId};
+use crate::log::{Escaped, log_some};
+use crate::roster::Roster;
+use crate::serf::queues::Queue;
+use crate::serf::reply::Reply;
+use crate::serf::status::name_conflict;
+use crate::serf::wire_change::{self, Consent};
+use crate::serf::{Serf, broadcast};
+use crate::swim::Swim;
+use crate::swim::dissemination::{Outcome, Path, Reach};
+use crate::wire::serf::{self, QueryResponse, Relay, SerfMessage};
+
+/// Our own queries.
+impl Serf {
+    /// Sends a query. If the results are for the application, [`poll_answer`](Self::poll_answer) returns them.
+    pub(crate) fn ask(
+        &mut self,
+        cx: &mut Cx<'_>,
+        swim: &mut Swim,
+        query: &Query<'_>,
+        asker: Asker,
+    ) -> Result<(), QueryError> {
+        let (queries, serf) = &mut self.lend_queries();
+        let message = queries.start(cx, serf, swim, query, asker)?;
+
+        // Handle the query ourselves, because it may be addressed to us as well. The limits for the queries in one
+        // packet do not apply to it.
+        if let Ok(SerfMessage::Query(query)) = self.codec.decode_serf(&message) {
+            cx.packet.queries = 0;
+            cx.packet.relayed = false;
+            self.handle_query(cx, swim, &query);
+        }
+
+        self.spread_query(cx, swim, &message, Path::Local);
+        Ok(())
+    }
+
+    /// Handles an ack or an answer to one of our queries.
+    pub(in crate::serf) fn handle_query_response(
+        &mut self,
+        cx: &mut Cx<'_>,
+        swim: &mut Swim,
+        response: &QueryResponse<'_>,
+    ) {
+        let (queries, serf) = &mut self.lend_queries();
+        match queries.handle_response(cx, serf, swim, response) {
+            Some(InternalAnswer::Keys { command, from, payload, is_last }) => {
+                self.queries.tell(command, read_key_response(self.codec, from, payload));
+                if is_last {
+                    let key = (response.ltime, response.id);
+                    cx.timers.disarm(ask::timer(key));
+                    self.end_query(cx, swim, key);
+                }
+            }
+            Some(InternalAnswer::NameConflict { payload }) => self.count_claim(cx, payload),
+            None => {}
+        }
+    }
+
+    /// Ends one of our queries at its deadline.
+    pub(crate) fn on_query_timeout(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, ltime: LamportTime, id: u32) {
+        self.end_query(cx, swim, (ltime, id));
+    }
+
+    /// See [`Queries::track_answers`].
+    pub(crate) fn track_answers(&mut self, cx: &Cx<'_>, command: CommandId) {
+        let (queries, serf) = &mut self.lend_queries();
+        queries.track_answers(cx, serf, command);
+    }
+
+    /// See [`Queries::stop_awaiting`].
+    pub(in crate::serf) fn stop_awaiting(&mut self, member: MemberId) {
+        self.queries.stop_awaiting(member);
+    }
+
+    /// The next result of one of our queries.
+    pub(crate) fn poll_answer(&mut self) -> Option<(CommandId, Reply)> {
+        self.queries.replies.pop_front()
+    }
+
+    fn end_query(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, key: QueryKey) {
+        match self.queries.end(key) {
+            Some(Asker::Keys { .. }) => self.next_key_command(cx, swim),
+            Some(Asker::NameConflict) => self.decide_conflict(cx),
+            Some(Asker::Application(_)) | None => {}
+        }
+    }
+}
+
+/// Received queries, and our responses to them.
+impl Serf {
+    /// Handles a received query. Returns whether the query should be passed on.
+    pub(in crate::serf) fn handle_query(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, query: &serf::Query<'_>) -> bool {
+        let (queries, serf) = &mut self.lend_queries();
+        let to = match queries.receive(cx, serf, swim, query) {
+            Received::Ignored => return false,
+            Received::ForOthers => return query.may_spread(),
+            Received::ForUs(to) => to,
+        };
+
+        if query.wants_ack() && self.send_response(cx, swim, &to, None).is_err() {
+            log_some!(cx, WARN, "query_ack_not_relayed", member = Escaped(to.name.as_bytes()), time = to.ltime);
+        }
+
+        let payload = query.payload.as_deref().unwrap_or_default();
+        if query.name.starts_with(INTERNAL_PREFIX) {
+            self.handle_internal_query(cx, swim, to, query.name, payload);
+        } else {
+            let (queries, serf) = &mut self.lend_queries();
+            queries.offer(cx, serf, to, query.name, payload);
+        }
+        query.may_spread()
+    }
+
+    /// Sends the application's answer to a received query.
+    pub(crate) fn respond(
+        &mut self,
+        cx: &mut Cx<'_>,
+        swim: &mut Swim,
+        id: QueryId,
+        payload: &[u8],
+    ) -> Result<(), RespondError> {
+        let (queries, serf) = &mut self.lend_queries();
+        let to = queries.admit_answer(cx, serf, id, payload)?;
+        self.send_response(cx, swim, &to, Some(payload))?;
+        self.queries.note_answered(id);
+        Ok(())
+    }
+
+    /// Answers an internal query. The answer comes from the node itself, not from the application.
+    pub(in crate::serf) fn respond_internally(
+        &mut self,
+        cx: &mut Cx<'_>,
+        swim: &mut Swim,
+        to: &Return,
+        payload: &[u8],
+    ) {
+        if cx.now >= to.deadline || self.answer_excess(cx, to, payload) > 0 {
+            log_some!(cx, WARN, "query_not_answered", member = Escaped(to.name.as_bytes()), time = to.ltime);
+            return;
+        }
+        if self.send_response(cx, swim, to, Some(payload)).is_err() {
+            log_some!(cx, WARN, "query_answer_not_relayed", member = Escaped(to.name.as_bytes()), time = to.ltime);
+        }
+    }
+
+    /// By how many bytes an answer with this payload exceeds `query_response_size_limit`; 0 if it fits.
+    pub(super) fn answer_excess(&mut self, cx: &Cx<'_>, to: &Return, payload: &[u8]) -> usize {
+        let (_, serf) = &self.lend_queries();
+        let len = encode_response(cx, serf, to, 0, Some(payload)).len();
+        len.saturating_sub(serf.config.query_response_size_limit)
+    }
+
+    /// Forgets a received query when the member that sent it no longer waits for answers.
+    pub(crate) fn on_pending_query_timeout(&mut self, id: QueryId) {
+        self.queries.pending.remove(&id);
+    }
+
+    /// Handles [`Timer::Response`](crate::timers::Timer::Response).
+    pub(crate) fn on_response_due(&mut self, cx: &mut Cx<'_>, swim: &Swim, key: ResponseKey) {
+        let (queries, serf) = &mut self.lend_queries();
+        queries.unconfirmed.on_due(cx, serf, swim, key);
+    }
+
+    /// Handles the asker's confirmation of one of our responses.
+    pub(in crate::serf) fn handle_confirmation(&mut self, cx: &mut Cx<'_>, body: &[u8]) -> Outcome {
+        self.queries.unconfirmed.handle_confirmation(cx, self.local, body)
+    }
+
+    /// Forwards a response that another member sends through us.
+    pub(in crate::serf) fn handle_relay(&self, cx: &mut Cx<'_>, swim: &Swim, relay: &Relay<'_>) {
+        let len_max = self.message_len_max.max(self.config.query_response_size_limit);
+        relay::forward(cx, swim, relay, len_max);
+    }
+
+    /// See [`Queries::owes_answer`].
+    pub(crate) fn owes_answer(&self) -> bool {
+        self.queries.owes_answer()
+    }
+
+    /// Whether an ack or an answer has not been sent or confirmed yet, although its deadline has not passed.
+    pub(crate) fn has_unconfirmed_responses(&self) -> bool {
+        !self.queries.unconfirmed.is_empty()
+    }
+
+    /// Handles the queries that nodes send each other (docs/protocol/serf.md 10.5). Applications do not see them.
+    fn handle_internal_query(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, to: Return, name: &[u8], payload: &[u8]) {
+        match name {
+            PING => {} // The asker only wants the ack.
+            wire_change::QUERY => {
+                let answer = self.wire_answer(cx.roster);
+                self.respond_internally(cx, swim, &to, &answer);
+            }
+            name_conflict::QUERY => self.answer_conflict(cx, swim, &to, payload),
+            _ => match KeyOperation::from_query(name) {
+                Some(operation) => self.queue_key_task(cx, to, operation, payload),
+                None => {
+                    log_some!(cx, WARN, "query_unhandled", name = Escaped(name));
+                    cx.stats.queries_unhandled += 1;
+                }
+            },
+        }
+    }
+
+    /// Our answer to the query that asks whether we can leave Serf's wire format.
+    fn wire_answer(&self, roster: &Roster) -> Vec<u8> {
+        let consent = self.wire_change.consent;
+        let needs_new_keys = consent == Consent::ShortKey || self.last_keyring_change() > KeyringChange::default();
+        let loses_keys = needs_new_keys && !self.config.keyring_stored;
+        let failed = self.records.failed().iter().map(|id| roster.slot(*id).name.as_bytes());
+        wire_change::Answer::write(consent, loses_keys, failed, self.config.query_response_size_limit / 2)
+    }
+
+    /// Sends an ack or an answer directly to the member that sent the query and, if requested, also through relays. If
+    /// the message is too long to be relayed, it is still sent directly, but an error is returned.
+    ///
+    /// If the query is our own, we handle the answer immediately. In HashiCorp's Serf, the node sends itself a datagram
+    /// instead. The only visible difference is that our answer cannot get lost.
+    fn send_response(
+        &mut self,
+        cx: &mut Cx<'_>,
+        swim: &mut Swim,
+        to: &Return,
+        payload: Option<&[u8]>,
+    ) -> Result<(), RespondError> {
+        let (queries, serf) = &mut self.lend_queries();
+        let unsent = queries.send_response(cx, serf, swim, to, payload);
+        if let Some(message) = unsent.for_ourselves
+            && let Ok(SerfMessage::QueryResponse(response)) = self.codec.decode_serf(&message)
+        {
+            self.handle_query_response(cx, swim, &response);
+        }
+        if let Some(wrapped) = unsent.for_relays? {
+            relay::send_wrapped(cx, &self.records, swim, to.relay_factor, &wrapped);
+        }
+        Ok(())
+    }
+}
+
+/// Both our own and received queries.
+impl Serf {
+    /// Broadcasts a query, and queues it for gossip unless that reaches all members. If the queue is full, the queries
+    /// that were sent most often are dropped.
+    pub(in crate::serf) fn spread_query(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, message: &[u8], path: Path) {
+        let reach = broadcast(cx, swim, message, path);
+        if reach == Reach::Partial && self.fits(cx, message) {
+            self.queries.broadcasts.insert_encoded(None, None, message);
+            self.bound(cx, Queue::Queries);
+            swim.gossip_events(cx);
+        }
+    }
+
+    /// The queries, and the parts of this layer on which they work.
+    const fn lend_queries(&mut self) -> (&mut Queries, QueryParts<'_>) {
+        let Self { queries, config, codec, local, tags, records, events, snapshot, .. } = self;
+        (queries, QueryParts { config, codec: *codec, local: *local, tags, records, events, snapshot })
+    }
+}
+
+/// Prefix of names that are reserved for queries between nodes, which applications do not see.
+const INTERNAL_PREFIX: &[u8] = b"_serf_";
+const PING: &[u8] = b"_serf_ping";

@@ -1,0 +1,149 @@
+//! Accepts or ignores a received query, and reports it to the application.
+
+use core::time::Duration;
+
+use super::keys::KeyOperation;
+use super::seen::Novelty;
+use super::{NOWHERE, PENDING_MAX, Pending, Queries, QueryParts, Return, filter, repeat};
+use crate::cx::Cx;
+use crate::ids::QueryId;
+use crate::log::{Escaped, log_some};
+use crate::serf::event::Event;
+use crate::swim::Swim;
+use crate::swim::dissemination::reliable::QUERIES_MAX;
+use crate::timers::Timer;
+use crate::wire::codec::{Codec, MessageError};
+use crate::wire::serf;
+
+/// What a received query means for us.
+pub(super) enum Received {
+    /// The query is invalid, old, a duplicate, or over a limit. It must not be passed on.
+    Ignored,
+    /// The query is new, but we do not pass its filters.
+    ForOthers,
+    /// The query is new, and we have to respond.
+    ForUs(Return),
+}
+
+impl Queries {
+    /// Witnesses the time of a query, remembers the query, and finds out whether we have to respond. Sends nothing.
+    pub(super) fn receive(
+        &mut self,
+        cx: &mut Cx<'_>,
+        serf: &mut QueryParts<'_>,
+        swim: &Swim,
+        query: &serf::Query<'_>,
+    ) -> Received {
+        if !self.clock.witness(query.ltime) {
+            cx.stats.lamport_times_refused += 1;
+            return Received::Ignored;
+        }
+        if !is_readable(serf.codec, query) {
+            log_some!(cx, WARN, "query_unreadable", name = Escaped(query.name), time = query.ltime);
+            cx.stats.messages_malformed += 1;
+            return Received::Ignored;
+        }
+        if query.ltime < self.min_time || !self.remember(cx, serf, query) {
+            return Received::Ignored;
+        }
+
+        cx.stats.queries += 1;
+        serf.snapshot.on_query(cx.stats, query.ltime);
+        if !filter::passes(cx, serf, &mut self.expression_budget, query.filters.clone()) {
+            return Received::ForOthers;
+        }
+
+        let timeout = Duration::from_nanos(u64::try_from(query.timeout).unwrap_or_default());
+        let mut to = Return {
+            ltime: query.ltime,
+            id: query.id,
+            address: query.address().unwrap_or(NOWHERE),
+            name: query.source_node.into(),
+            // Each relay costs a packet to an address that the sender of the query chooses. So only one query in each
+            // received packet is answered through relays.
+            relay_factor: if cx.packet.relayed { 0 } else { query.relay_factor.min(RELAYS_MAX) },
+            deadline: cx.now + timeout,
+            pace: None,
+        };
+        to.pace = repeat::pace(cx, serf, swim, query, &to);
+        cx.packet.relayed |= to.relay_factor > 0;
+        Received::ForUs(to)
+    }
+
+    /// Reports the query to the application, which can answer until the deadline.
+    pub(super) fn offer(
+        &mut self,
+        cx: &mut Cx<'_>,
+        serf: &mut QueryParts<'_>,
+        to: Return,
+        name: &[u8],
+        payload: &[u8],
+    ) {
+        if self.pending.len() >= PENDING_MAX
+            && let Some((oldest, _)) = self.pending.pop_first()
+        {
+            // Drop the oldest query, not the new one. Otherwise one member could send many queries with distant
+            // deadlines, and block the queries of all others.
+            cx.timers.disarm(Timer::PendingQuery(oldest));
+            cx.stats.queries_over_limit += 1;
+        }
+
+        self.last_id += 1;
+        let id = QueryId(self.last_id);
+        let Return { ltime, deadline, .. } = to;
+        let from = to.name.clone();
+        if deadline > cx.now {
+            cx.timers.arm(Timer::PendingQuery(id), deadline);
+            self.pending.insert(id, Pending { to, answered: false });
+        }
+
+        serf.events.push(cx.stats, || Event::Query {
+            id,
+            ltime,
+            from,
+            name: name.into(),
+            payload: payload.into(),
+            deadline,
+        });
+    }
+
+    /// Remembers a query and returns `true` if it is new. Counts a query that is too old or over a limit.
+    fn remember(&mut self, cx: &mut Cx<'_>, serf: &QueryParts<'_>, query: &serf::Query<'_>) -> bool {
+        let slots = serf.config.query_buffer.max(1);
+        let now = self.clock.time();
+        let is_packet_full = cx.packet.queries >= PACKET_MAX;
+        let novelty = self.seen.remember(slots, now, (query.ltime, query.id), is_packet_full);
+        match novelty {
+            Novelty::New => cx.packet.queries += 1,
+            Novelty::Duplicate => {}
+            Novelty::TooOld => {
+                log_some!(cx, WARN, "query_old", name = Escaped(query.name), time = query.ltime, now = now);
+                cx.stats.queries_old += 1;
+            }
+            Novelty::TooManyWithSameTime => cx.stats.queries_over_limit += 1,
+            Novelty::TooManyInPacket => cx.stats.requests_over_limit += 1,
+        }
+        novelty == Novelty::New
+    }
+}
+
+/// Whether all parts of a query can be decoded. If not, the query is neither handled nor passed on, because some
+/// malformed queries crash every agent of HashiCorp's Serf that receives them. These are queries with an empty
+/// filter, and queries that request a key change but have no payload.
+fn is_readable(codec: Codec, query: &serf::Query<'_>) -> bool {
+    let needs_key = match KeyOperation::from_query(query.name) {
+        Some(KeyOperation::Install | KeyOperation::Use | KeyOperation::Remove) => true,
+        Some(KeyOperation::List) | None => false,
+    };
+    let has_key = || codec.decode_key_request(query.payload.as_deref().unwrap_or_default()).is_ok();
+    // Accept filters of an unknown kind, because later versions may add kinds.
+    let mut filters = query.filters.clone();
+    let is_filter = |filter: &[u8]| matches!(codec.decode_filter(filter), Ok(_) | Err(MessageError::UnknownKind(_)));
+    filters.all(|filter| is_filter(&filter)) && (!needs_key || has_key())
+}
+
+/// Maximum number of new queries that are accepted from one packet. Each query can make all members send packets, and
+/// with compression, hundreds of queries would fit into a single packet.
+const PACKET_MAX: usize = QUERIES_MAX;
+/// Maximum number of relays for one answer. A query can request up to 255.
+const RELAYS_MAX: u8 = 16;
