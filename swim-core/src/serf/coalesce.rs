@@ -102,10 +102,20 @@ impl Held {
     fn into_events(self) -> [Option<(MemberEvent, MemberInfo)>; 3] {
         let Self { kind, member, departure, last, .. } = self;
         let was_there = last.is_some_and(|last| last.kind == MemberEvent::Join);
-        let departure =
-            departure.filter(|(_, old)| was_there && (kind == MemberEvent::Reap || old.address != member.address));
+
+        // An earlier departure matters only if the application lists the member, and the latest event would not remove
+        // the old address from that list.
+        let departure = match departure {
+            Some((_, ref old)) if was_there && (kind == MemberEvent::Reap || old.address != member.address) => {
+                departure
+            }
+            Some(_) | None => None,
+        };
+
         let is_listed = was_there && departure.is_none();
-        let join = (kind == MemberEvent::Update && !is_listed).then(|| (MemberEvent::Join, member.clone()));
+        let needs_join = kind == MemberEvent::Update && !is_listed;
+        let join = needs_join.then(|| (MemberEvent::Join, member.clone()));
+
         let is_new = kind == MemberEvent::Update || last != Some(Reported::new(kind, &member));
         [departure, join, is_new.then_some((kind, member))]
     }
@@ -136,9 +146,10 @@ impl MemberCoalescer {
             // `MemberId`.
             Some(held) => {
                 held.id = id;
-                let earlier = (mem::replace(&mut held.kind, kind), mem::replace(&mut held.member, member));
-                if let (MemberEvent::Leave | MemberEvent::Failed, _) = earlier {
-                    held.departure.get_or_insert(earlier);
+                let earlier_kind = mem::replace(&mut held.kind, kind);
+                let earlier_member = mem::replace(&mut held.member, member);
+                if matches!(earlier_kind, MemberEvent::Leave | MemberEvent::Failed) && held.departure.is_none() {
+                    held.departure = Some((earlier_kind, earlier_member));
                 }
             }
             None => {
@@ -146,6 +157,7 @@ impl MemberCoalescer {
                 self.held.insert(member.name.clone(), Held { id, kind, member, departure: None, last });
             }
         }
+
         cx.timers.arm(Timer::FlushMembers, self.window.heard(cx.now));
         if self.held.len() >= self.max {
             cx.timers.disarm(Timer::FlushMembers);
@@ -165,7 +177,9 @@ impl MemberCoalescer {
     /// member may have taken over the address.
     fn flush(&mut self, stats: &mut Stats, events: &mut EventQueue) {
         self.window.end = None;
-        let (mut earlier, mut latest) = (Vec::new(), Vec::new());
+
+        let mut earlier = Vec::new();
+        let mut latest = Vec::new();
         for held in mem::take(&mut self.held).into_values() {
             let Held { id, kind, .. } = held;
             if kind != MemberEvent::Reap {
@@ -176,11 +190,16 @@ impl MemberCoalescer {
                 }
                 self.last[id.index()] = Some(Reported::new(kind, &held.member));
             }
+
             let [departure, join, event] = held.into_events();
-            let event = event.filter(|_| join.is_none() || !self.join_replaces_update);
+            let is_replaced = join.is_some() && self.join_replaces_update;
             earlier.extend(departure);
-            latest.extend(join.into_iter().chain(event));
+            latest.extend(join);
+            if !is_replaced {
+                latest.extend(event);
+            }
         }
+
         for list in [&mut earlier, &mut latest] {
             // The sort is stable, so it keeps the order by name.
             list.sort_by_key(|(kind, _)| (!matches!(kind, MemberEvent::Leave | MemberEvent::Failed), *kind as u8));

@@ -148,6 +148,7 @@ impl Coordinate {
             self.height = if height < HEIGHT_MIN { HEIGHT_MIN } else { height };
             return;
         }
+
         // Both nodes have the same coordinate, as all nodes do at first. Move in a random direction, so that the two
         // nodes choose different directions.
         let random: [f64; DIMENSIONS] = array::from_fn(|_| rng.f64_unit() - 0.5);
@@ -263,10 +264,12 @@ impl Coordinates {
         if rtt > RTT_MAX {
             return Err(CoordinateError::RttOutOfRange { rtt });
         }
+
         let before = self.own;
         let peer = self.peer_mut(member);
         peer.coordinate = *other;
         let rtt = peer.filter(rtt).as_secs_f64();
+
         self.stretch(rng, other, rtt);
         self.adjust(other, rtt);
         self.gravitate(rng);
@@ -408,7 +411,8 @@ fn at_least(value: f64, min: f64) -> f64 {
 
 /// Formats a duration of at least one second as Go does: `10.5s`, `1m0s`, `1h0m0.25s`.
 fn fmt_as_go(duration: Duration, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let (minutes, seconds) = (duration.as_secs() / 60, duration.as_secs() % 60);
+    let minutes = duration.as_secs() / 60;
+    let seconds = duration.as_secs() % 60;
     if minutes >= 60 {
         write!(f, "{}h", minutes / 60)?;
     }
@@ -416,7 +420,9 @@ fn fmt_as_go(duration: Duration, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}m", minutes % 60)?;
     }
     write!(f, "{seconds}")?;
-    let (mut fraction, mut digits) = (duration.subsec_nanos(), 9);
+
+    let mut fraction = duration.subsec_nanos();
+    let mut digits = 9;
     if fraction > 0 {
         while fraction % 10 == 0 {
             fraction /= 10;
@@ -458,6 +464,7 @@ impl Serf {
             return;
         }
         let Some(coordinates) = &mut self.coordinates else { return };
+
         let other = match self.codec.decode_coordinate(payload) {
             Ok(None) => return,
             Ok(Some(WireCoordinate { vec, error, adjustment, height })) => {
@@ -468,6 +475,7 @@ impl Serf {
                 Err(CoordinateError::InvalidValue)
             }
         };
+
         match other.and_then(|other| coordinates.update(&mut self.coordinate_rng, member, &other, rtt)) {
             Ok(_moved) => {
                 cx.stats.coordinates_zero_rtt += u64::from(rtt.is_zero());

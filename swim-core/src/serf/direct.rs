@@ -52,6 +52,7 @@ impl Serf {
         if !matches!(swim.state(receiver), Some(State::Alive | State::Suspect)) {
             return Err(SendError::NoMember);
         }
+
         let message = DirectMessage { to, from: roster.slot(self.local).name.as_bytes(), payload };
         let configured = self.config.message_size_limit;
         let limit = match by {
@@ -61,6 +62,7 @@ impl Serf {
         if limit.is_none_or(|limit| payload.len() > limit) {
             return Err(SendError::TooLong { len: payload.len(), limit: limit.unwrap_or(0) });
         }
+
         let mut encoded = Vec::with_capacity(payload.len() + to.len() + message.from.len() + HEAD_LEN_MAX);
         message.encode(&mut encoded);
         Ok((receiver, encoded))
@@ -91,8 +93,11 @@ impl Serf {
 
     /// Queues a message for the application, unless it belongs to an election. Returns whether there was room.
     pub(crate) fn queue_direct(&mut self, stats: &mut Stats, from: &Name, payload: &[u8], by: Delivery) -> bool {
+        if payload.starts_with(&MARK) {
+            return true;
+        }
         let event = || Event::Message { from: from.clone(), payload: payload.into(), by };
-        payload.starts_with(&MARK) || self.events.push_sized(stats, payload.len(), event)
+        self.events.push_sized(stats, payload.len(), event)
     }
 
     fn tell_direct(&mut self, cx: &mut Cx<'_>, message: &DirectMessage<'_>, by: Delivery) -> Result<(), Refusal> {
@@ -106,6 +111,7 @@ impl Serf {
         if payload.len() > self.config.message_size_limit {
             return Err(Refusal::TooLong);
         }
+
         // Elections send only datagrams.
         if by == Delivery::Datagram && payload.starts_with(&MARK) {
             self.election_inputs.push_back(ElectionInput::Message { from: from.into(), payload: payload.into() });

@@ -267,13 +267,17 @@ impl EventQueue {
         (len, count): (usize, u64),
         event: impl FnOnce() -> (Event, Option<EventOrigin>),
     ) -> bool {
+        // After dropped events, the `Event::Missed` that precedes this event needs a place too.
         let notice = usize::from(self.missed > 0);
-        let long = self.message_bytes > 0 && self.message_bytes.saturating_add(len) > self.message_bytes_max;
-        if self.waiting.len() + notice >= queue_limit(self.max, self.members) || (len > 0 && long) {
+        let is_full = self.waiting.len() + notice >= queue_limit(self.max, self.members);
+        let is_too_long =
+            len > 0 && self.message_bytes > 0 && self.message_bytes.saturating_add(len) > self.message_bytes_max;
+        if is_full || is_too_long {
             self.missed = self.missed.saturating_add(count);
             stats.events_dropped += 1;
             return false;
         }
+
         if self.waiting.is_empty() {
             self.waiting.clear(); // Begin again at the start of the ring, which is probably still in the cache.
         }

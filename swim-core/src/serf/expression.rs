@@ -38,7 +38,10 @@ impl Expression {
     pub fn read(expression: &str) -> Option<Self> {
         let text = translate(expression)?;
         let tree = ParserBuilder::new().nest_limit(NESTING_MAX).build().parse(&text).ok()?;
-        repetition::is_allowed(&tree).then(|| Self { foldings: folding::foldings(&tree), text })
+        if !repetition::is_allowed(&tree) {
+            return None;
+        }
+        Some(Self { foldings: folding::foldings(&tree), text })
     }
 
     /// The expression in the syntax of the crate `regex`. Groups do not capture, because each capture would need memory
@@ -114,9 +117,13 @@ fn group<'t>(tail: &'t str, out: &mut String) -> Option<&'t str> {
     };
     if let Some(name) = flags.strip_prefix("P<").or_else(|| flags.strip_prefix('<')) {
         let after = name.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
+        if after.len() == name.len() {
+            return None; // The name is empty.
+        }
         out.push_str("(?:");
-        return after.strip_prefix('>').filter(|_| after.len() < name.len());
+        return after.strip_prefix('>');
     }
+
     let (flags, after) = flags.split_at(flags.find([':', ')'])?);
     let (set, cleared) = flags.split_once('-').unwrap_or((flags, ""));
     let known = |flags: &str| flags.chars().all(|flag| FLAGS.contains(flag));
@@ -126,6 +133,7 @@ fn group<'t>(tail: &'t str, out: &mut String) -> Option<&'t str> {
     if flags.is_empty() && after.starts_with(')') {
         return Some(&after[1..]);
     }
+
     // Write each flag at most once, because the crate `regex` rejects repeated flags.
     out.push_str("(?");
     out.extend(FLAGS.chars().filter(|flag| set.contains(*flag) && !cleared.contains(*flag)));
@@ -272,7 +280,9 @@ fn escaped_character(tail: &str) -> Option<(char, &str)> {
                 None => rest.split_at_checked(2)?,
             };
             // Reject a sign, which `from_str_radix` would accept.
-            let digits = Some(digits).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
+            if !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+                return None;
+            }
             return Some((char::from_u32(u32::from_str_radix(digits, 16).ok()?)?, after));
         }
         'a' => '\u{7}',

@@ -243,7 +243,8 @@ impl<'a> Member<'a> {
     /// assert_eq!(a.member(b"b").expect("they have met").generation(), Some(generation));
     /// ```
     pub fn generation(self) -> Option<Generation> {
-        Some(self.roster.generation(self.id)).filter(|generation| *generation != Generation::NONE)
+        let generation = self.roster.generation(self.id);
+        (generation != Generation::NONE).then_some(generation)
     }
 
     /// Lamport time of the last intent about the member. An intent is an announcement that a member joins or leaves.

@@ -181,6 +181,7 @@ impl Serf {
             cx.stats.serf_messages_unknown += 1;
             return Outcome::Known;
         }
+
         if let (Codec::Native, Some(&(kind::VALUES | kind::VALUES_CHANGED))) = (self.codec, bytes.first()) {
             return self.handle_values(cx, swim, bytes);
         }
@@ -191,6 +192,7 @@ impl Serf {
             self.wire_change.handle_notice(cx.roster, self.local, body);
             return Outcome::Known;
         }
+
         let reader = &mut Reader::new(bytes);
         match self.codec.decode_serf_from(reader) {
             Ok(SerfMessage::Leave(_) | SerfMessage::Join(_)) if bytes.len() > INTENT_LEN_MAX => {
@@ -326,6 +328,7 @@ impl Serf {
             waiting.push(message.to_vec());
             usize::MAX
         });
+
         self.switch_wire(cx, Codec::Native);
         for message in waiting {
             if let Ok(SerfMessage::UserEvent(event)) = Codec::Serf.decode_serf(&message) {

@@ -51,6 +51,7 @@ impl Serf {
         if dropped > 0 {
             log_some!(cx, WARN, "queue_over_limit", queue = which.as_str(), depth = depth + dropped, limit = max);
         }
+
         let interval = self.config.queue_check_interval;
         let is_long = depth >= self.config.queue_depth_warning;
         if is_long && interval > Duration::ZERO && cx.timers.deadline(Timer::QueueCheck).is_none() {
@@ -61,10 +62,12 @@ impl Serf {
     /// Must be called when another member has turned out to have our user events. Gossip takes minutes for those that
     /// piled up while the tree was broken. Once it is whole, members that still lack them fetch them sooner.
     pub(crate) fn end_event_gossip(&mut self, roster: &Roster, swim: &Swim) {
-        if !self.event_gossip.is_empty()
-            && swim.reach_of(Path::Tree) == Reach::All
-            && self.records.iter().all(|(id, _)| !swim.is_active(id) || roster.capabilities(id).generations)
-        {
+        if self.event_gossip.is_empty() || swim.reach_of(Path::Tree) != Reach::All {
+            return;
+        }
+        let all_have_logs =
+            self.records.iter().all(|(id, _)| !swim.is_active(id) || roster.capabilities(id).generations);
+        if all_have_logs {
             self.event_gossip.prune(0);
         }
     }

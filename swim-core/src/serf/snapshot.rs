@@ -109,6 +109,7 @@ impl<'a> Record<'a> {
         if line.is_empty() || line.starts_with(b"#") || line.starts_with(COORDINATE) {
             return Ok(Mark::parse(line).map(Self::Cursor));
         }
+
         let name_of = |name: &'a [u8]| if name.is_empty() { Err(LineError::Name(line)) } else { Ok(Cow::from(name)) };
         let record = if let Some(member) = line.strip_prefix(ALIVE) {
             let (name, address) = split_at_last_space(member).ok_or(LineError::Address(line))?;
@@ -359,14 +360,17 @@ impl SnapshotLog {
     pub(crate) fn restore(&mut self, restored: Restored) {
         if self.enabled {
             self.unmet = restored.alive;
-            (self.written, self.marks.writer) = (restored.clocks, restored.marks.writer);
-            (self.wire, self.cluster) = (restored.wire, restored.cluster.unwrap_or(0));
+            self.written = restored.clocks;
+            self.marks.writer = restored.marks.writer;
+            self.wire = restored.wire;
+            self.cluster = restored.cluster.unwrap_or(0);
         }
     }
 
     /// Drops the members of the earlier run, and replaces its cluster.
     pub(crate) fn forget_unmet(&mut self, cluster: u64) {
-        (self.unmet, self.cluster) = (BTreeMap::new(), cluster);
+        self.unmet = BTreeMap::new();
+        self.cluster = cluster;
         self.rewrite();
     }
 
@@ -434,9 +438,11 @@ impl SnapshotLog {
     /// Records who writes the heads, if that has changed or the event clock has gone on without them.
     pub(crate) fn on_cursor(&mut self, stats: &mut Stats, name: &[u8], (count, floor): (u32, LamportTime)) {
         let clock = self.written.event;
-        if clock > self.marked || self.marks.writer.is_none_or(|known| (known.count, known.floor) != (count, floor)) {
+        let is_new_writer = self.marks.writer.is_none_or(|known| known.count != count || known.floor != floor);
+        if clock > self.marked || is_new_writer {
             let writer = Writer { member: Origin::of(name).bytes(), count, floor, clock };
-            (self.marks.writer, self.marked) = (Some(writer), clock);
+            self.marks.writer = Some(writer);
+            self.marked = clock;
             self.push(stats, Record::Cursor(Mark(Part::Writer(writer))));
         }
     }
@@ -498,8 +504,10 @@ impl SnapshotLog {
 
     /// Returns what the driver must do next with the snapshot file.
     pub(crate) fn poll(&mut self) -> Option<Step> {
-        let head = self.marks.heads.pop_first().map(|(id, head)| Record::Cursor(Mark(Part::Head(id, head))));
-        head.map(Step::Append).or_else(|| self.waiting.pop_front())
+        if let Some((id, head)) = self.marks.heads.pop_first() {
+            return Some(Step::Append(Record::Cursor(Mark(Part::Head(id, head)))));
+        }
+        self.waiting.pop_front()
     }
 
     /// All records that the file needs in order to describe the current state: the live members, the members of the
@@ -530,16 +538,22 @@ impl SnapshotLog {
         let unmet = self.unmet.iter().filter(move |(name, _)| !is_known(name));
         let unmet =
             unmet.map(|(name, address)| Record::Alive { name: Cow::Borrowed(name.as_bytes()), address: *address });
+        let members = alive.chain(unmet).filter(Record::is_one_line);
+
+        // If the member clock has gone on since our leave, its time then precedes the leave, and its time now follows.
         let Clocks { member, event, query } = self.written;
         let before = self.left.unwrap_or(member);
         let clocks = [Record::Clock(before), Record::EventClock(event), Record::QueryClock(query)];
-        let leave = self.left.map(|_| Record::Leave);
+        let leave = self.left.is_some().then_some(Record::Leave);
         let after = (before != member).then_some(Record::Clock(member));
+
         let wire = self.wire.map(Record::Wire);
         let cluster = (self.cluster != 0).then_some(Record::Cluster(self.cluster));
-        let members = alive.chain(unmet).filter(Record::is_one_line);
-        let marks = heads.map(|(id, head)| Part::Head(id, head)).chain(self.marks.writer.map(Part::Writer));
-        let marks = marks.filter(|_| self.follows_events()).map(|part| Record::Cursor(Mark(part)));
+
+        let parts = heads.map(|(id, head)| Part::Head(id, head)).chain(self.marks.writer.map(Part::Writer));
+        let parts = if self.follows_events() { Some(parts) } else { None };
+        let marks = parts.into_iter().flatten().map(|part| Record::Cursor(Mark(part)));
+
         members.chain(clocks).chain(wire).chain(cluster).chain(marks).chain(leave).chain(after)
     }
 
@@ -563,6 +577,7 @@ impl SnapshotLog {
             self.waiting.push_back(Step::Append(record));
             return;
         }
+
         // If only one record were dropped, the file would describe a state that never existed. So drop all waiting
         // records, and request a rewrite of the file, which will contain all current records.
         let dropped = self.waiting.drain(..).filter(|step| *step != Step::Rewrite).count() as u64 + 1;
@@ -585,8 +600,10 @@ fn split_at_last_space(text: &[u8]) -> Option<(&[u8], &[u8])> {
 
 /// Parses a time that consists only of digits, as HashiCorp's Serf requires. `parse` alone would also accept a sign.
 fn parse_time(text: &[u8]) -> Option<LamportTime> {
-    let digits = text.iter().all(u8::is_ascii_digit).then_some(text)?;
-    core::str::from_utf8(digits).ok()?.parse().ok().map(LamportTime)
+    if !text.iter().all(u8::is_ascii_digit) {
+        return None;
+    }
+    core::str::from_utf8(text).ok()?.parse().ok().map(LamportTime)
 }
 
 fn write_time(out: &mut Vec<u8>, prefix: &[u8], time: LamportTime) {
@@ -607,8 +624,10 @@ fn push_display(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
 }
 
 fn parse_cluster(text: &[u8]) -> Option<u64> {
-    let digits = (text.len() == 16 && text.iter().all(u8::is_ascii_hexdigit)).then_some(text)?;
-    u64::from_str_radix(core::str::from_utf8(digits).ok()?, 16).ok()
+    if text.len() != 16 || !text.iter().all(u8::is_ascii_hexdigit) {
+        return None;
+    }
+    u64::from_str_radix(core::str::from_utf8(text).ok()?, 16).ok()
 }
 
 const fn wire_name(codec: Codec) -> &'static [u8] {

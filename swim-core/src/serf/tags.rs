@@ -118,7 +118,8 @@ impl Tags {
     pub(crate) fn check_with(&self, protocol: u8, zone: Option<&str>) -> Result<(), TagsTooLarge> {
         let mut taken = Vec::new();
         zone::write(zone, &mut taken);
-        let (len, max) = (self.encode(protocol).len(), META_LEN_MAX.saturating_sub(taken.len()));
+        let len = self.encode(protocol).len();
+        let max = META_LEN_MAX.saturating_sub(taken.len());
         if len > max { Err(TagsTooLarge { len, max }) } else { Ok(()) }
     }
 

@@ -76,15 +76,25 @@ pub(crate) struct WireChange {
 impl WireChange {
     pub(crate) fn encode_notice(roster: &Roster, identity: u64, from_and_to: [MemberId; 2], out: &mut Vec<u8>) {
         let [from, to] = from_and_to.map(|id| roster.slot(id).name.as_bytes());
-        out.extend([&[kind::WIRE_NOTICE][..], &identity.to_le_bytes(), &[from.len() as u8], from, to].concat());
+        out.push(kind::WIRE_NOTICE);
+        out.extend_from_slice(&identity.to_le_bytes());
+        out.push(from.len() as u8);
+        out.extend_from_slice(from);
+        out.extend_from_slice(to);
     }
 
     /// Both names must be right, because our address may have belonged to a member of another cluster.
     pub(super) fn handle_notice(&mut self, roster: &Roster, local: MemberId, body: &[u8]) -> Option<()> {
         let (identity, rest) = body.split_first_chunk()?;
         let (len, names) = rest.split_first()?;
-        let (identity, (from, to)) = (u64::from_le_bytes(*identity), names.split_at_checked(usize::from(*len))?);
+        let (from, to) = names.split_at_checked(usize::from(*len))?;
+        let identity = u64::from_le_bytes(*identity);
+
         let is_for_us = roster.is_called(local, to) && roster.find(from).is_some();
-        (is_for_us && is_of_changed_wire(identity)).then(|| self.due = Some(identity))
+        if !is_for_us || !is_of_changed_wire(identity) {
+            return None;
+        }
+        self.due = Some(identity);
+        Some(())
     }
 }

@@ -63,6 +63,7 @@ impl Node {
                 core.commands.done(id, if lost { Err(CommandError::Refused(Refusal::Full)) } else { Ok(()) });
                 return Ok(id);
             }
+
             let peer = core.roster.address(receiver);
             let taken = match by {
                 Delivery::Datagram => core.outbox.push_direct(peer, Some(id), message),

@@ -66,7 +66,9 @@ impl Node {
     pub fn join(&mut self, now: Instant, seeds: &[SocketAddr], replay: bool) -> CommandId {
         let input = || Input::Join { seeds: seeds.into(), replay };
         self.enter(now, input, |core| {
-            seeds.iter().for_each(|seed| core.serf.healer.seeds.note_joined(*seed));
+            for seed in seeds {
+                core.serf.healer.seeds.note_joined(*seed);
+            }
             core.drop_borrowed_identity();
             core.start_join(now, seeds, replay, false)
         })
@@ -137,11 +139,16 @@ impl Node {
                     writer.count = writer.count.saturating_add(1);
                 }
             }
-            let own = restored.alive.remove(core.roster.slot(core.swim.local()).name.as_bytes());
-            // A snapshot lists its writer, until that leaves.
-            let name = Origin::of(core.roster.slot(core.swim.local()).name.as_bytes()).bytes();
-            let has_left = records.contains(&Record::Leave) && restored.marks.writer.is_none_or(|it| it.member == name);
-            core.serf.healer.seeds.is_borrowed = own.is_none() && !has_left && !restored.alive.is_empty();
+
+            // A snapshot lists its writer, until that leaves. So if it lists only other members, and we have not left,
+            // it was written under another name.
+            let name = core.roster.slot(core.swim.local()).name.as_bytes();
+            let lists_us = restored.alive.remove(name).is_some();
+            let name_hash = Origin::of(name).bytes();
+            let may_be_ours = restored.marks.writer.is_none_or(|writer| writer.member == name_hash);
+            let has_left = records.contains(&Record::Leave) && may_be_ours;
+            core.serf.healer.seeds.is_borrowed = !lists_us && !has_left && !restored.alive.is_empty();
+
             // Members that we cannot reach stay in the snapshot file. Without this limit, the file could grow with
             // every restart.
             while restored.alive.len() > core.swim.config().members_max {
@@ -151,6 +158,7 @@ impl Node {
             if rejoin_after_leave && records.contains(&Record::Leave) {
                 log!(core, INFO, "snapshot_leave_ignored", members = restored.alive.len());
             }
+
             let members: Vec<_> = restored.alive.iter().map(|(name, address)| (name.clone(), *address)).collect();
             if let Some(id) = restored.cluster {
                 core.swim.restore_cluster(id);
@@ -215,7 +223,8 @@ impl Core {
             if replay {
                 self.serf.user_events.ask_for_replay();
             }
-            let (is_again, waiting) = (self.serf.user_events.cursor().has_met(), seeds.iter().copied().collect());
+            let is_again = self.serf.user_events.cursor().has_met();
+            let waiting = seeds.iter().copied().collect();
             let join = Join { replay, needs_evidence, is_again, waiting, running: 0, reached: 0 };
             self.commands.joins.insert(id, join);
             self.continue_join(now, id);
@@ -256,12 +265,14 @@ impl Core {
             join.running += 1;
             self.dial(now, Dial::new(Initiator::Join(id), seed));
         }
+
         let Some(join) = self.commands.joins.get(&id) else { return };
         if join.running > 0 {
             return;
         }
         let reached = join.reached;
         self.commands.joins.remove(&id);
+
         if !staying {
             // Do not announce the join, because we are leaving: the join intent would be newer than our leave intent,
             // so all members would believe that we stay.
@@ -273,6 +284,7 @@ impl Core {
             self.commands.done(id, Err(CommandError::NoSeed));
             return;
         }
+
         let (mut cx, swim, serf) = self.parts(now);
         serf.healer.pace_seeds(false, false);
         serf.broadcast_join(&mut cx, swim);

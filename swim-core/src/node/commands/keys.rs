@@ -219,13 +219,15 @@ impl Node {
     fn key_command(&mut self, now: Instant, operation: KeyOperation, key: &[u8]) -> Result<CommandId, QueryError> {
         let is_serf = self.config.wire.codec == Codec::Serf;
         let enforced = self.keyring().is_empty() || self.envelope.is_enforcing() || is_serf;
-        let (named, is_in_clear) = (KeyRef::new(key), self.keyring().is_empty());
+        let named = KeyRef::new(key);
+        let is_in_clear = self.keyring().is_empty();
         let input = || match operation {
             KeyOperation::Install => Input::InstallKey { key: named },
             KeyOperation::Use => Input::UseKey { key: named },
             KeyOperation::Remove => Input::RemoveKey { key: named },
             KeyOperation::List => Input::ListKeys,
         };
+
         self.enter(now, input, |core| {
             if !enforced {
                 return Err(QueryError::NotEnforced);

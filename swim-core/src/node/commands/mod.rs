@@ -236,6 +236,7 @@ impl Node {
                 core.commands.done(id, Err(CommandError::NotAlive));
                 return Ok(id);
             }
+
             let timeout = core.serf.config().broadcast_timeout;
             let (mut cx, swim, serf) = core.parts(now);
             if serf.set_tags(&mut cx, swim, tags.clone(), id) {
@@ -279,8 +280,11 @@ impl Node {
             check_advertise(address)?;
             if !node.was_reached() && address != node.core.swim.advertise() {
                 // The addresses that the members advertise may be as useless as ours was.
-                node.core.dials.reached.drain(..).for_each(|peer| node.core.swim.exchange_as_joiner(peer));
+                for peer in node.core.dials.reached.drain(..) {
+                    node.core.swim.exchange_as_joiner(peer);
+                }
             }
+
             let (mut cx, swim, serf) = node.core.parts(now);
             if swim.active() == 0 && address != swim.advertise() {
                 serf.healer.retry_seeds(&mut cx);

@@ -16,13 +16,16 @@ impl Coordinates {
     pub(crate) fn relay(&mut self, now: Instant, roster: &Roster, len_max: usize, payload: &mut Vec<u8>) {
         for _ in 0..PER_ACK.min(self.peers.len()) {
             self.relayed = (self.relayed + 1) % self.peers.len();
-            let (peer, len) = (&self.peers[self.relayed], payload.len());
+            let peer = &self.peers[self.relayed];
             let Coordinate { vec, error, adjustment, height } = peer.coordinate;
-            let (name, age) = (roster.slot(peer.member).name.as_bytes(), ticks(now).wrapping_sub(peer.sent));
-            RelayedCoordinate { name, age, coordinate: WireCoordinate { vec, error, adjustment, height } }
-                .write(payload);
+            let coordinate = WireCoordinate { vec, error, adjustment, height };
+            let name = roster.slot(peer.member).name.as_bytes();
+            let age = ticks(now).wrapping_sub(peer.sent);
+
+            let len_before = payload.len();
+            RelayedCoordinate { name, age, coordinate }.write(payload);
             if payload.len() > len_max {
-                payload.truncate(len);
+                payload.truncate(len_before);
             }
         }
     }
@@ -40,7 +43,8 @@ impl Coordinates {
                 && let Ok(coordinate) = Coordinate::from_parts(&vec, error, adjustment, height)
             {
                 let peer = self.peer_mut(id);
-                (peer.coordinate, peer.sent) = (coordinate, now.wrapping_sub(age));
+                peer.coordinate = coordinate;
+                peer.sent = now.wrapping_sub(age);
             }
         }
     }

@@ -33,7 +33,11 @@ impl Visitor for Count {
     fn visit_pre(&mut self, ast: &Ast) -> Result<(), Self::Err> {
         match ast {
             Ast::Flags(set) => self.see(&set.flags),
-            Ast::Group(group) => group.flags().into_iter().for_each(|flags| self.see(flags)),
+            Ast::Group(group) => {
+                if let Some(flags) = group.flags() {
+                    self.see(flags);
+                }
+            }
             Ast::ClassUnicode(_) | Ast::ClassPerl(_) => self.classes += 1,
             Ast::ClassBracketed(class) => self.classes += u32::from(self.is_wide(&class.kind)),
             Ast::Empty(_)
@@ -63,7 +67,8 @@ impl Count {
             // The crate `regex` folds each side of an operation such as `&&` separately, so count each side that must
             // be folded.
             ClassSet::BinaryOp(operation) => {
-                let (left, right) = (self.is_wide(&operation.lhs), self.is_wide(&operation.rhs));
+                let left = self.is_wide(&operation.lhs);
+                let right = self.is_wide(&operation.rhs);
                 self.classes += u32::from(left) + u32::from(right);
                 left || right
             }

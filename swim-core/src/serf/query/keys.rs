@@ -122,6 +122,7 @@ impl Serf {
             operation = Escaped(name.strip_prefix(b"_serf_").unwrap_or(name)),
             member = Escaped(to.name.as_bytes())
         );
+
         if self.keys.tasks.len() >= KEY_TASKS_MAX {
             cx.stats.queries_over_limit += 1;
             return;
@@ -145,15 +146,16 @@ impl Serf {
     /// `enforced`, anybody could have sent a request and anybody could read the answer, so all requests are refused.
     pub(crate) fn run_key_tasks(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, keyring: &mut Keyring, enforced: bool) {
         while let Some(KeyTask { to, operation, key }) = self.keys.tasks.pop_front() {
-            let unsafe_here = !keyring.is_empty() && !enforced;
-            if operation == KeyOperation::List && !unsafe_here {
+            let is_unprotected = !keyring.is_empty() && !enforced;
+            if operation == KeyOperation::List && !is_unprotected {
                 self.answer_key_list(cx, swim, &to, keyring);
                 continue;
             }
+
             let done = match key {
                 None => Err(String::new()),
                 Some(_) if keyring.is_empty() => Err("No keyring to modify (encryption not enabled)".into()),
-                Some(_) if unsafe_here => Err(QueryError::NotEnforced.to_string()),
+                Some(_) if is_unprotected => Err(QueryError::NotEnforced.to_string()),
                 Some(_) if !self.can_hold_key_change(cx) => Err(QueryError::Busy.to_string()),
                 Some(key) => change(keyring, operation, &key.0),
             };
@@ -182,6 +184,8 @@ impl Serf {
         if keys.is_empty() {
             log_some!(cx, ERROR, "key_query_refused", member = Escaped(to.name.as_bytes()), error = KEYRING_EMPTY);
         }
+
+        // Try all keys first, and then ever fewer, beginning with the most that could fit.
         let fewer = (self.config.query_response_size_limit / ENCODED_KEY_LEN_MIN).min(keys.len());
         for shown in iter::once(keys.len()).chain((1..=fewer).rev()) {
             let message = match keys.len() {

@@ -49,7 +49,11 @@ impl Marks {
     pub(super) fn apply(&mut self, Mark(part): Mark) {
         match part {
             Part::Writer(writer) => self.writer = Some(writer),
-            Part::Head(id, head) => self.heads.extend((1..=NUMBER_MAX).contains(&head.number).then_some((id, head))),
+            Part::Head(id, head) => {
+                if (1..=NUMBER_MAX).contains(&head.number) {
+                    self.heads.insert(id, head);
+                }
+            }
         }
     }
 }
@@ -58,11 +62,17 @@ impl Mark {
     /// `None` for any other line. An invalid mark is an ordinary comment.
     pub(super) fn parse(line: &[u8]) -> Option<Self> {
         let mut words = line.strip_prefix(b"# ")?.splitn(4, |byte| *byte == b' ');
-        let (key, id) = (words.next()?, parse_cluster(words.next()?)?);
-        let (first, second) = (parse_time(words.next()?)?, parse_time(words.next()?)?);
-        let (member, count) = (((id >> 32) as u32).to_be_bytes(), id as u32);
+        let key = words.next()?;
+        let id = parse_cluster(words.next()?)?;
+        let first = parse_time(words.next()?)?;
+        let second = parse_time(words.next()?)?;
+
         match key {
-            b"cursor:" => Some(Self(Part::Writer(Writer { member, count, floor: first, clock: second }))),
+            b"cursor:" => {
+                let member = ((id >> 32) as u32).to_be_bytes();
+                let count = id as u32;
+                Some(Self(Part::Writer(Writer { member, count, floor: first, clock: second })))
+            }
             b"head:" => Some(Self(Part::Head(LogId(id.to_be_bytes()), Head { number: first.0, ltime: second }))),
             _ => None,
         }

@@ -46,6 +46,7 @@ impl Serf {
             log_some!(cx, WARN, "name_disputed", member = name, existing = existing, other = other);
             return;
         }
+
         let resolve = self.config.resolve_name_conflicts;
         log_some!(cx, ERROR, "name_conflict", other = other, resolution = resolve);
         let is_open = matches!(self.name_conflict, NameConflict::None | NameConflict::Refused);
@@ -121,6 +122,7 @@ impl Serf {
         if cx.roster.slot(self.local).name.as_bytes() == name {
             return;
         }
+
         let member = cx.roster.find(name).and_then(|id| Some((id, self.records.get(id).status?)));
         let mut tags = Vec::new();
         let view = member.map(|(id, status)| {
@@ -136,6 +138,7 @@ impl Serf {
                 versions: cx.roster.versions(id),
             }
         });
+
         let mut payload = Vec::new();
         self.codec.encode_conflict_response(view.as_ref(), &mut payload);
         self.respond_internally(cx, swim, to, &payload);

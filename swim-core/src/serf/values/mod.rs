@@ -137,7 +137,10 @@ impl Values {
     }
 
     fn remove(&mut self, key: &str) -> Option<Stored> {
-        self.map().get(key)?;
+        // Look first, because `make_mut` copies a map that is shared.
+        if !self.map().contains_key(key) {
+            return None;
+        }
         let map = Arc::make_mut(self.0.as_mut()?);
         let removed = map.remove(key);
         if map.is_empty() {
@@ -192,6 +195,7 @@ impl Serf {
         if let Some(value) = value {
             check_value(&self.config, key, value, others)?;
         }
+
         self.expiries.set(key, lifetime.map(|lifetime| cx.now + lifetime));
         self.arm_expiry(cx);
         if !is_same {
@@ -239,6 +243,7 @@ impl Serf {
             }
             message
         });
+
         self.broadcast_values(cx, swim, &message);
         self.records.touch_keys(self.local, [key]);
         self.events.push(cx.stats, || Event::Values { member: owner, changed: [key.into()].into() });
@@ -253,7 +258,8 @@ impl Serf {
     }
 
     fn broadcast_values(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, message: &[u8]) {
-        if ValuesUpdate::read(&message[1..]).is_ok_and(|update| update.since == update.version) {
+        let is_announcement = ValuesUpdate::read(&message[1..]).is_ok_and(|update| update.since == update.version);
+        if is_announcement {
             self.long_values_until = cx.now + REQUESTED_WITHIN;
         }
         self.note_announced(cx.now, message);
@@ -277,7 +283,8 @@ pub(crate) fn check_value(config: &Config, key: &str, value: &[u8], others: usiz
     if value.len() > config.value_size_limit {
         return Err(ValueError::TooLong { len: value.len(), limit: config.value_size_limit });
     }
-    let (len, limit) = (others + cost(key, Some(value)), config.values_size_limit);
+    let len = others + cost(key, Some(value));
+    let limit = config.values_size_limit;
     if len > limit { Err(ValueError::TooMuch { len, limit }) } else { Ok(len) }
 }
 
@@ -293,8 +300,10 @@ impl Expiries {
         if let Some((key, earlier)) = self.by_key.remove_entry(key) {
             self.by_time.remove(&(earlier, key));
         }
-        self.by_key.extend(at.map(|at| (key.into(), at)));
-        self.by_time.extend(at.map(|at| (at, key.into())));
+        if let Some(at) = at {
+            self.by_key.insert(key.into(), at);
+            self.by_time.insert((at, key.into()));
+        }
     }
 }
 

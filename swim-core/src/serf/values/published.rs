@@ -109,6 +109,7 @@ impl Published {
         let ValuesUpdate { generation, since, version, entries, .. } = *update;
         let is_first = (generation, version) > self.latest;
         self.latest = self.latest.max((generation, version));
+
         if generation > self.generation && since > 0 {
             // The update does not contain all values of the new generation. Keep the old values until we get all new
             // ones.
@@ -116,9 +117,10 @@ impl Published {
         }
         let is_announcement = since > 0 && since >= version;
         let is_known = is_announcement || self.knows(since, version);
-        if generation < self.generation || generation == self.generation && is_known {
+        if generation < self.generation || (generation == self.generation && is_known) {
             return Merged { is_new: is_first, changed: Vec::new() };
         }
+
         let changed = if since == 0 {
             let before = self.values.clone();
             if generation > self.generation {
@@ -134,6 +136,7 @@ impl Published {
             // Compare only the updated keys, because there may be very many others.
             entries.filter_map(|entry| self.put(&entry)).map(String::from).collect()
         };
+
         self.cover(since, version);
         self.forget_removed();
         Merged { is_new: true, changed }
@@ -186,6 +189,7 @@ impl Published {
         if version <= known.unwrap_or(self.complete) {
             return None;
         }
+
         let is_changed = self.values.get(key) != value;
         self.take(key);
         self.len += cost(key, value);
@@ -217,6 +221,7 @@ impl Published {
         }
         let place = self.ahead.partition_point(|(from, _)| *from < since);
         self.ahead.insert(place, (since, version));
+
         let mut joined: Vec<(u64, u64)> = Vec::new();
         for (from, to) in self.ahead.drain(..) {
             match joined.last_mut() {
@@ -225,6 +230,7 @@ impl Published {
                 _ => joined.push((from, to)),
             }
         }
+
         // Changes that are dropped from the list here are requested again. The last pair stays, because it shows how
         // far the values are ahead.
         if joined.len() > AHEAD_MAX {
@@ -239,14 +245,20 @@ impl Published {
     /// removed after the version `complete` do not count and are kept, because an earlier value may still arrive.
     fn forget_removed(&mut self) {
         let mut versions: Vec<u64> = self.removed.values().copied().filter(|at| *at <= self.complete).collect();
-        let Some(excess) = versions.len().checked_sub(REMOVED_MAX).filter(|excess| *excess > 0) else { return };
+        let excess = versions.len().saturating_sub(REMOVED_MAX);
+        if excess == 0 {
+            return;
+        }
+
         versions.sort_unstable();
         let last = versions[excess - 1];
         self.forgotten = self.forgotten.max(last);
         let Self { removed, len, .. } = self;
         removed.retain(|key, version| {
             let is_kept = *version > last;
-            *len -= if is_kept { 0 } else { cost(key, None) };
+            if !is_kept {
+                *len -= cost(key, None);
+            }
             is_kept
         });
     }

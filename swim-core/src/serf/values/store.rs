@@ -80,7 +80,8 @@ impl Store {
     pub(super) fn compare(&self, id: MemberId, key: &str, value: Option<&[u8]>) -> (bool, usize) {
         let Some(published) = self.published.get(&id) else { return (value.is_none(), 0) };
         let known = published.values.get(key);
-        (known == value, published.values_cost() - known.map_or(0, |_| cost(key, known)))
+        let known_cost = if known.is_some() { cost(key, known) } else { 0 };
+        (known == value, published.values_cost() - known_cost)
     }
 
     /// Changes our own values.
@@ -93,7 +94,8 @@ impl Store {
         let own = self.published.entry(local).or_insert_with(|| Published::new(generation.0));
         let before = own.len;
         let result = change(own);
-        (self.len, self.own_change) = (self.len - before + own.len, Some(own.complete));
+        self.len = self.len - before + own.len;
+        self.own_change = Some(own.complete);
         self.sum = None;
         result
     }
@@ -131,7 +133,7 @@ impl Store {
         }
         let keys = published.values.differences(&Values::default());
         self.remove(id);
-        Some(keys).filter(|keys| !keys.is_empty())
+        if keys.is_empty() { None } else { Some(keys) }
     }
 
     /// Must be called after a member has joined, failed or left, because only the values of live members are compared.
@@ -146,23 +148,27 @@ impl Store {
         if !is_plausible(Generation(generation), Generation(update.generation)) {
             return None;
         }
+
         let others = self.len - before;
-        let fits = |len: usize| len <= before || len <= VALUES_LEN_MAX && others + len <= TOTAL_LEN_MAX;
+        let fits = |len: usize| len <= before || (len <= VALUES_LEN_MAX && others + len <= TOTAL_LEN_MAX);
         // An update adds at most the length of its entries, and usually there is room for that. If not, apply it to a
         // copy first: it may still fit, because its entries may replace known ones.
         let added: usize = update.entries.map(|entry| cost(entry.key, entry.value)).sum();
         let (merged, len) = if fits(before + added) {
             let published = self.published.entry(id).or_default();
-            (published.merge(update), published.len)
+            let merged = published.merge(update);
+            (merged, published.len)
         } else {
             let mut copy = known.cloned().unwrap_or_default();
-            let (merged, len) = (copy.merge(update), copy.len);
+            let merged = copy.merge(update);
+            let len = copy.len;
             if !fits(len) {
                 return None;
             }
             self.published.insert(id, copy);
             (merged, len)
         };
+
         self.len = others + len;
         self.sum = None;
         Some(merged)
@@ -330,6 +336,7 @@ impl Serf {
         if let Succession::Later | Succession::NotLater = succession {
             return Outcome::Known; // If the process is a later one, anti-entropy brings its values after its announcement.
         }
+
         let Some(merged) = self.records.values.merge(owner, &update) else {
             cx.stats.values_over_limit += 1;
             return Outcome::Known;
@@ -347,17 +354,21 @@ impl Serf {
             let member = cx.roster.slot(owner).name.clone();
             self.events.push(cx.stats, || Event::Values { member, changed: merged.changed });
         }
+
         self.records.values.hold_if_early(owner, &update, bytes);
         if update.since == 0 {
             for change in self.records.values.take_early(owner) {
                 self.handle_values(cx, swim, &change);
             }
         }
+
         let version = self.records.version_of(cx.roster, owner);
         let (events, serf) = &mut self.lend();
         events.on_values(cx, serf, || LogId::of(update.owner, Generation(update.generation)), version);
+
         let is_announced = update.since == update.version;
-        if self.want_values(cx, swim, owner, is_announced) && is_announced {
+        let is_wanted = self.want_values(cx, swim, owner, is_announced);
+        if is_wanted && is_announced {
             return if merged.is_new { Outcome::Deferred(owner) } else { Outcome::DeferredKnown(owner) };
         }
         Outcome::new_if(merged.is_new)
@@ -372,6 +383,7 @@ impl Serf {
             wants.remove(&owner);
             return false;
         }
+
         let Some(from) = cx.packet.from else { return false };
         let at = if is_announced { cx.now } else { cx.now + swim.dissemination.settling_time() };
         let want = wants.entry(owner).or_insert(Want { at, from, tries: 0 });
@@ -415,7 +427,8 @@ impl Serf {
     /// Handles values that others know under our name. If an earlier process has published them, replaces them with
     /// ours, even if we have none.
     fn refute_values(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, update: &ValuesUpdate<'_>) {
-        let (own, theirs) = (self.records.values.wanted(cx.roster, self.local), Generation(update.generation));
+        let own = self.records.values.wanted(cx.roster, self.local);
+        let theirs = Generation(update.generation);
         let is_newer = (update.generation, update.version) > (own.generation, own.version);
         let generation = cx.roster.generation(self.local);
         if !is_newer || self.life() != Life::Alive || generation == Generation::NONE {
@@ -425,6 +438,7 @@ impl Serf {
             cx.stats.values_over_limit += 1;
             return;
         }
+
         self.records.values.change_own(self.local, generation, |_| {});
         if !swim.raise_generation(cx, theirs, Incarnation::NONE) {
             self.publish_all(cx, swim);
@@ -445,9 +459,12 @@ impl Serf {
         let start = out.len();
         for Wanted { owner, generation, version } in wanted {
             let published = roster.find(owner).and_then(|id| self.records.values.published.get(&id));
-            let has_more =
-                |published: &&Published| (published.generation, published.complete) > (*generation, *version);
-            let Some(published) = published.filter(|published| published.is_whole()).filter(has_more) else { continue };
+            let Some(published) = published else { continue };
+            let has_more = (published.generation, published.complete) > (*generation, *version);
+            if !published.is_whole() || !has_more {
+                continue;
+            }
+
             let mut message = Vec::new();
             published.encode_since(owner, *generation, *version, &mut message);
             if out.len() > start && out.len() + message.len() > start + ANSWER_LEN_MAX {

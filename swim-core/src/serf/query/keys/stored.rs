@@ -76,12 +76,9 @@ impl Serf {
         if change > self.keys.unstored.last {
             return; // There is no such change yet.
         }
-        loop {
-            let held = &mut self.keys.unstored.held;
-            if held.front().is_none_or(|(held, _)| *held > change) {
-                return;
-            }
-            let Some((_, to)) = held.pop_front() else { return };
+        while self.keys.unstored.held.front().is_some_and(|(held, _)| *held <= change)
+            && let Some((_, to)) = self.keys.unstored.held.pop_front()
+        {
             self.answer_key_change(cx, swim, &to, result);
         }
     }
