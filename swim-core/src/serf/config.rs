@@ -50,12 +50,12 @@ pub struct Config {
     pub recent_intents_max: usize,
     /// Interval between attempts to reach a failed member. If this is zero, no attempts are made.
     pub reconnect_interval: Duration,
-    /// Initial interval between attempts to reunite a split cluster. An attempt contacts a seed that is not a member,
+    /// Initial interval between attempts to merge a split cluster. An attempt contacts a seed that is not a member,
     /// or a former member that had failed and was then forgotten. Until an attempt finds a member, the interval doubles
     /// each time, except while a seed is listed as left and no other seed is a member. If `heal_interval` is zero, no
     /// attempts are made, and seeds are not used at all.
     pub heal_interval: Duration,
-    /// Maximum interval between attempts to reunite a split cluster. The interval starts at `heal_interval` and doubles
+    /// Maximum interval between attempts to merge a split cluster. The interval starts at `heal_interval` and doubles
     /// until it reaches this value, which must be at least `heal_interval`.
     pub heal_interval_max: Duration,
     /// Maximum number of former members that the node keeps trying to reach (see `heal_interval`). These are members

@@ -48,7 +48,7 @@ use crate::time::Instant;
 use crate::timers::{Timer, Timers};
 use crate::wire::codec::Codec;
 
-/// A question to all members, or to some of them. Later versions may add fields, so end the struct expression with
+/// A query to all members, or to some of them. Later versions may add fields, so end the struct expression with
 /// `..Query::default()`.
 ///
 /// ```

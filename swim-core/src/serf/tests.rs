@@ -312,7 +312,7 @@ fn a_leave_that_is_not_ours_is_refuted() {
     Codec::Native.encode_serf_join(&Join { ltime: LamportTime(42), node: b"me" }, &mut expected);
     assert_eq!(said, [expected]);
 
-    // Members that have missed our join believe a leave with the same time.
+    // Members that have missed our join apply a leave with the same time.
     let leave = Leave { ltime: LamportTime(42), ..leave };
     scene.serf.handle_leave_intent(&mut scene.parts.cx(), &mut scene.swim, &leave);
     assert_eq!(scene.serf.records.get(scene.swim.local()).status_time, LamportTime(43));
@@ -494,8 +494,8 @@ fn floods_do_not_fill_the_log() {
         hear(scene, &encoded(&Query { filters: alloc::vec![b"\x09".to_vec()], ..asked(u64::from(n) + 1, 2) }));
     });
     flood(&mut scene, &["query_not_answered"], &|scene, n| {
-        let question = Query { name: b"_serf_conflict", payload: Some((&b"b"[..]).into()), timeout: 0, ..asked(0, 3) };
-        hear(scene, &encoded(&Query { ltime: LamportTime(u64::from(n) + 1), ..question }));
+        let query = Query { name: b"_serf_conflict", payload: Some((&b"b"[..]).into()), timeout: 0, ..asked(0, 3) };
+        hear(scene, &encoded(&Query { ltime: LamportTime(u64::from(n) + 1), ..query }));
     });
     flood(&mut scene, &["key_query"], &|scene, n| {
         hear(scene, &encoded(&Query { name: b"_serf_list-keys", ..asked(u64::from(n) + 1, 4) }));

@@ -75,7 +75,7 @@ impl Node {
     }
 
     /// Like [`join`](Self::join), for addresses from the configuration, which should have been passed to
-    /// [`set_seeds`](Self::set_seeds). Such an address may belong to another cluster by now. `join` would unite the two
+    /// [`set_seeds`](Self::set_seeds). Such an address may belong to another cluster by now. `join` would merge the two
     /// clusters; this method applies the rules for seeds, and fails with [`ExchangeError::Foreign`] for that address.
     ///
     /// Until such a call has succeeded, the node leaves quick retries to the caller.

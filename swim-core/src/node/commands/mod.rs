@@ -99,7 +99,7 @@ impl Node {
     ///
     /// Seeds also show which clusters are meant to be one (docs/protocol/membership.md). So include our own address if
     /// it is a seed, and an unspecified address (`0.0.0.0`) if some name has no address yet. Neither is dialled. Put
-    /// addresses that you could not confirm just now last, after `255.255.255.255:0`: they unite no clusters.
+    /// addresses that you could not confirm just now last, after `255.255.255.255:0`: they merge no clusters.
     ///
     /// Only the first 256 seeds are used. Duplicates are ignored. If there are new seeds, the call
     /// scans all members, so its cost grows with the size of the cluster.

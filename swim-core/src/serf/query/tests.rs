@@ -579,7 +579,7 @@ fn timeouts_follow_the_cluster() {
 }
 
 #[test]
-fn questions_have_a_limit() {
+fn queries_have_a_limit() {
     let mut scene = Scene::new();
     let error = scene.ask(1, &Query { payload: Some(&[0; 1024]), ..Query::default() }).unwrap_err();
     assert_eq!(error.to_string(), "query exceeds limit of 1024 bytes");

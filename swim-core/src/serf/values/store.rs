@@ -34,7 +34,7 @@ use crate::wire::serf::{ValuesUpdate, Wanted, kind};
 pub(crate) struct Store {
     published: BTreeMap<MemberId, Published>,
     /// The sum of the fingerprints of all live members' values. `None` if it must be computed again.
-    sum: Option<u32>,
+    digest: Option<u32>,
     /// The total cost of the values of all members, see [`cost`](super::published::cost).
     len: usize,
     /// The values that we still have to request, by the member that has published them.
@@ -96,7 +96,7 @@ impl Store {
         let result = change(own);
         self.len = self.len - before + own.len;
         self.own_change = Some(own.complete);
-        self.sum = None;
+        self.digest = None;
         result
     }
 
@@ -120,7 +120,7 @@ impl Store {
     pub(in crate::serf) fn remove(&mut self, id: MemberId) {
         if let Some(published) = self.published.remove(&id) {
             self.len -= published.len;
-            self.sum = None;
+            self.digest = None;
         }
         self.wants.remove(&id);
     }
@@ -138,7 +138,7 @@ impl Store {
 
     /// Must be called after a member has joined, failed or left, because only the values of live members are compared.
     pub(in crate::serf) fn on_status(&mut self) {
-        self.sum = None;
+        self.digest = None;
     }
 
     /// Applies an update. Returns `None`, and changes nothing, if it would exceed a limit.
@@ -170,7 +170,7 @@ impl Store {
         };
 
         self.len = others + len;
-        self.sum = None;
+        self.digest = None;
         Some(merged)
     }
 
@@ -308,15 +308,15 @@ impl Serf {
         Some((published.fingerprint(roster.slot(id).name.as_bytes()), published.content()?))
     }
 
-    /// The sum of the fingerprints of all live members' values; 0 if there are none.
+    /// The digest of all live members' values, which is the sum of their fingerprints; 0 if there are none.
     pub(crate) fn values_sum(&mut self, roster: &Roster) -> u32 {
-        if let Some(sum) = self.records.values.sum {
-            return sum;
+        if let Some(digest) = self.records.values.digest {
+            return digest;
         }
         let fingerprints = AllValues { records: &self.records, roster };
-        let sum = fingerprints.present().map(|(fingerprint, _)| fingerprint).fold(0, u32::wrapping_add);
-        self.records.values.sum = Some(sum);
-        sum
+        let digest = fingerprints.present().map(|(fingerprint, _)| fingerprint).fold(0, u32::wrapping_add);
+        self.records.values.digest = Some(digest);
+        digest
     }
 
     /// Handles a message about a member's values. `bytes` includes the kind byte of the message.

@@ -44,7 +44,7 @@ fn names_are_kept_by_majority() {
             scene.serf.handle_change(&mut scene.parts.cx(), &mut scene.swim, conflict.clone());
         }
         assert!(scene.serf.resolve_conflict(&mut scene.parts.cx(), &mut scene.swim));
-        assert!(!scene.serf.resolve_conflict(&mut scene.parts.cx(), &mut scene.swim), "one question at a time");
+        assert!(!scene.serf.resolve_conflict(&mut scene.parts.cx(), &mut scene.swim), "one query at a time");
         let to = scene.running();
         let mut members = (0u32..).map(|n| n.to_string());
         for (count, place) in [(ours, Some(1)), (theirs, Some(64)), (nobody, None)] {
