@@ -65,11 +65,13 @@ pub(crate) struct MemberCoalescer {
     /// The last event that was reported for each member, indexed by `MemberId`. While another event for the member is
     /// delayed, the entry is `None`, and the last reported event is in [`Held::last`].
     last: Vec<Option<Reported>>,
-    /// Set in the replay of a recording of 0.1.2, whose program got no update right after a join.
+    /// Compat(=0.1.2): if an update follows a join within one window, report only the join. This is set only in the
+    /// replay of a recording of that version, whose application got no such update.
     pub(crate) join_replaces_update: bool,
     max: usize,
 }
 
+/// The delayed events about one member. `kind` and `member` are those of the latest.
 #[derive(Debug)]
 struct Held {
     id: MemberId,
@@ -91,6 +93,7 @@ struct Reported {
 }
 
 impl Reported {
+    /// An update is remembered as a join, because after both the application lists the member as alive.
     fn new(kind: MemberEvent, member: &MemberInfo) -> Self {
         let kind = if kind == MemberEvent::Update { MemberEvent::Join } else { kind };
         Self { kind, data: FixedState::default().hash_one((member.address, &member.meta)) }
@@ -133,6 +136,7 @@ impl MemberCoalescer {
         self.window.is_on()
     }
 
+    /// Delays an event. It replaces the delayed event about the same member, of which only a departure is kept.
     pub(super) fn hold(
         &mut self,
         cx: &mut Cx<'_>,

@@ -317,6 +317,7 @@ impl Coordinates {
         self.own.apply(rng, CC * weight * (rtt - distance), other);
     }
 
+    /// Sets our adjustment from the last [`ADJUSTMENT_WINDOW`] differences between measured and estimated times.
     fn adjust(&mut self, other: &Coordinate, rtt: f64) {
         self.excesses[usize::from(self.excess_next)] = rtt - self.own.raw_distance_to(other);
         self.excess_next = (self.excess_next + 1) % ADJUSTMENT_WINDOW as u8;

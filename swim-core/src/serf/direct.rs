@@ -28,7 +28,7 @@ pub(crate) enum ElectionInput {
         from: Name,
         payload: Vec<u8>,
     },
-    /// A member that is not listed any more is gone for good, and not just cut off.
+    /// This member is no longer listed. So it is gone for good, and not just cut off.
     Removed(Name),
 }
 
@@ -112,7 +112,8 @@ impl Serf {
             return Err(Refusal::TooLong);
         }
 
-        // Elections send only datagrams.
+        // The mark identifies a message of the elections, which send only datagrams. `queue_direct` keeps every marked
+        // message from the application.
         if by == Delivery::Datagram && payload.starts_with(&MARK) {
             self.election_inputs.push_back(ElectionInput::Message { from: from.into(), payload: payload.into() });
         }

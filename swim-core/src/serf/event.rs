@@ -218,7 +218,7 @@ impl MemberEvent {
 pub(crate) struct EventQueue {
     waiting: VecDeque<(Event, Option<EventOrigin>)>,
     max: usize,
-    /// The highest number of known members.
+    /// The highest number of known members so far. It raises the limit, see [`queue_limit`].
     pub(super) members: usize,
     /// Total payload of the waiting [`Event::Message`] events, in bytes.
     message_bytes: usize,
@@ -227,7 +227,7 @@ pub(crate) struct EventQueue {
     missed: u64,
 }
 
-/// How many events may wait in a cluster of this size, if `max` may in a small one.
+/// Maximum number of waiting events in a cluster of this size: `max` for each 1024 members, up to 16 times.
 #[doc(hidden)]
 pub fn queue_limit(max: usize, members: usize) -> usize {
     max.saturating_mul(members.div_ceil(1024).clamp(1, 16))
@@ -260,7 +260,8 @@ impl EventQueue {
         self.push_counted(stats, (0, count), || (Event::Missed { count }, Some(origin)));
     }
 
-    /// If there is no room for the event, `count` events are missed.
+    /// Queues an event with `len` bytes of message payload, and returns whether there was room. If not, the next
+    /// [`Event::Missed`] counts `count` more events.
     fn push_counted(
         &mut self,
         stats: &mut Stats,

@@ -95,7 +95,7 @@ pub(crate) struct Serf {
     leaving: Leaving,
     pub(crate) member_coalescer: MemberCoalescer,
     events: EventQueue,
-    /// The node empties this after each input.
+    /// Messages and removals for the elections. The node empties this queue after each input.
     pub(crate) election_inputs: VecDeque<ElectionInput>,
     pub(crate) coordinates: Option<Coordinates>,
     coordinate_rng: Rng,
@@ -106,7 +106,7 @@ pub(crate) struct Serf {
     expiries: Expiries,
     /// Until when other members may request values that we have announced.
     announced_until: Instant,
-    /// The same for our own values that have not fitted into a packet.
+    /// Like `announced_until`, but only for our own values, which we announce if they do not fit into a packet.
     long_values_until: Instant,
 }
 
@@ -320,8 +320,9 @@ impl Serf {
         }
     }
 
-    /// Like [`switch_wire`](Self::switch_wire) to the native format, but goes on with the gossip of user events. They
-    /// have no numbers, so only the slow comparison of recent events would make up for them.
+    /// Like [`switch_wire`](Self::switch_wire) to the native format, but encodes the waiting user events again and
+    /// keeps gossiping them. These events have no numbers, so if we dropped them, only the slow comparison of recent
+    /// events would repair the loss.
     pub(crate) fn leave_serfs_wire(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) {
         let mut waiting = Vec::new();
         self.event_gossip.fill(1, usize::MAX, |message| {
@@ -412,6 +413,7 @@ impl Serf {
         &self.records
     }
 
+    /// The times of the Lamport clocks for members, for user events and for queries.
     pub(crate) fn times(&self) -> (LamportTime, LamportTime, LamportTime) {
         (self.clock.time(), self.user_events.time(), self.queries.clock.time())
     }
@@ -435,8 +437,8 @@ impl Serf {
         self.healer.check();
     }
 
-    /// Whether a message fits into a packet. A message that does not fit must not be queued: it would stay in the queue
-    /// forever and displace others.
+    /// Whether a message fits into a packet. A message that does not fit is counted, and must not be queued: it would
+    /// stay in the queue forever and displace others.
     fn fits(&self, cx: &mut Cx<'_>, encoded: &[u8]) -> bool {
         let fits = encoded.len() <= self.message_len_max;
         cx.stats.broadcasts_too_long += u64::from(!fits);

@@ -59,12 +59,14 @@ impl Serf {
         }
     }
 
-    /// Must be called when another member has turned out to have our user events. Gossip takes minutes for those that
-    /// piled up while the tree was broken. Once it is whole, members that still lack them fetch them sooner.
+    /// Must be called when a comparison has shown that another member has the same user events as we do. Drops the
+    /// events that wait for gossip, if the tree reaches all members again. Gossip would take minutes for those that
+    /// piled up while the tree was broken, and members that still lack them fetch them sooner.
     pub(crate) fn end_event_gossip(&mut self, roster: &Roster, swim: &Swim) {
         if self.event_gossip.is_empty() || swim.reach_of(Path::Tree) != Reach::All {
             return;
         }
+        // Compat(<0.1.2): these members have no event logs and fetch nothing, so gossip goes on while one is active.
         let all_have_logs =
             self.records.iter().all(|(id, _)| !swim.is_active(id) || roster.capabilities(id).generations);
         if all_have_logs {

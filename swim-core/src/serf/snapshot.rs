@@ -71,7 +71,7 @@ pub enum Record<'a> {
     Cluster(u64),
     /// The wire format of our cluster. Written as a comment, which other programs skip.
     Wire(Codec),
-    /// Where we stand in the user events on the native wire. Written as a comment, which other programs skip.
+    /// Our position in the user events on the native wire. Written as a comment, which other programs skip.
     Cursor(Mark),
 }
 
@@ -325,6 +325,7 @@ pub enum Step {
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotLog {
     enabled: bool,
+    /// Whether a restarted node rejoins even after a leave (`rejoin_after_leave`).
     rejoins: bool,
     waiting: VecDeque<Step>,
     /// The last time of each Lamport clock in the file and in the records that are still waiting to be written.
@@ -341,7 +342,8 @@ pub(crate) struct SnapshotLog {
     /// written. The identity is 0 if there is none.
     wire: Option<Codec>,
     cluster: u64,
-    /// The last writer that was recorded, and the heads that wait. A burst of events adds only one for each sender.
+    /// The last writer that was recorded, and the heads that wait to be written. Only the latest head of each log
+    /// waits, so a burst of events adds one record for each sender.
     marks: Marks,
     /// The highest Lamport time in any mark of this process.
     marked: LamportTime,
@@ -367,7 +369,8 @@ impl SnapshotLog {
         }
     }
 
-    /// Drops the members of the earlier run, and replaces its cluster.
+    /// Drops the members of the earlier run that we have not met again, sets the identity of the cluster, and asks for
+    /// a new file.
     pub(crate) fn forget_unmet(&mut self, cluster: u64) {
         self.unmet = BTreeMap::new();
         self.cluster = cluster;
@@ -435,7 +438,8 @@ impl SnapshotLog {
         }
     }
 
-    /// Records who writes the heads, if that has changed or the event clock has gone on without them.
+    /// Records the [`Writer`] of the heads, if it has changed, or if the event clock in the file is later than all
+    /// marks. In the second case, a restarted node would otherwise conclude that another program has used the file.
     pub(crate) fn on_cursor(&mut self, stats: &mut Stats, name: &[u8], (count, floor): (u32, LamportTime)) {
         let clock = self.written.event;
         let is_new_writer = self.marks.writer.is_none_or(|known| known.count != count || known.floor != floor);
@@ -502,7 +506,7 @@ impl SnapshotLog {
         }
     }
 
-    /// Returns what the driver must do next with the snapshot file.
+    /// Returns what the driver must do next with the snapshot file. Waiting heads come before all other steps.
     pub(crate) fn poll(&mut self) -> Option<Step> {
         if let Some((id, head)) = self.marks.heads.pop_first() {
             return Some(Step::Append(Record::Cursor(Mark(Part::Head(id, head)))));

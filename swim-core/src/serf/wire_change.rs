@@ -9,7 +9,8 @@ use crate::swim::members::cluster_id::is_of_changed_wire;
 use crate::wire::reader::Reader;
 use crate::wire::serf::kind;
 
-/// Serf's agents acknowledge a query with this prefix, and pass it on, but run no handler.
+/// Name of the query that asks whether a member can change its wire format. Because of the prefix `_serf_`, Serf's
+/// agents acknowledge it and pass it on, but run no handler.
 pub const QUERY: &[u8] = b"_serf_swim-wire";
 
 /// The first byte of the answer to [`QUERY`].
@@ -21,14 +22,14 @@ pub enum Consent {
     ShortKey,
 }
 
-/// The answer to [`QUERY`]. That of 0.1.4 has only the consent.
+/// The answer to [`QUERY`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answer {
     /// A [`Consent`], unless the answer is empty or from a later version.
     pub consent: Option<u8>,
-    /// Whether its keys have changed, or have to, and would not survive a restart.
+    /// Whether the member's keys have changed, or have to change, and would not survive a restart.
     pub loses_keys: bool,
-    /// Some of the members that it lists as failed. An asker that has restarted does not know them.
+    /// Some of those that the member lists as failed. An asker that has restarted does not know them.
     pub failed: Vec<Name>,
 }
 
@@ -36,6 +37,7 @@ impl Answer {
     pub fn read(payload: &[u8]) -> Self {
         let reader = &mut Reader::new(payload);
         let consent = reader.u8().ok();
+        // Compat(<0.1.5): the answer of 0.1.4 ends after the consent.
         let loses_keys = reader.u8().is_ok_and(|flags| flags & LOSES_KEYS != 0);
         let failed = core::iter::from_fn(|| {
             let len = reader.u8().ok()?;
@@ -83,7 +85,8 @@ impl WireChange {
         out.extend_from_slice(to);
     }
 
-    /// Both names must be right, because our address may have belonged to a member of another cluster.
+    /// Sets `due` if the notice is valid, and returns `None` if not. It must name us as its receiver and a known member
+    /// as its sender, because our address may have belonged to a member of another cluster.
     pub(super) fn handle_notice(&mut self, roster: &Roster, local: MemberId, body: &[u8]) -> Option<()> {
         let (identity, rest) = body.split_first_chunk()?;
         let (len, names) = rest.split_first()?;

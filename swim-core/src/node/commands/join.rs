@@ -15,6 +15,7 @@ use crate::time::Instant;
 use crate::wire::serf::Origin;
 use crate::wire::serf::event_log::Stamp;
 
+/// A running join command.
 #[derive(Debug)]
 pub(crate) struct Join {
     /// Whether to report user events from before the join.
@@ -23,8 +24,11 @@ pub(crate) struct Join {
     pub(crate) needs_evidence: bool,
     /// Whether we had met a cluster before.
     pub(crate) is_again: bool,
+    /// The seeds that have not been dialled yet.
     waiting: VecDeque<SocketAddr>,
+    /// Number of exchanges that have no result yet.
     running: usize,
+    /// Number of exchanges that have succeeded.
     reached: usize,
 }
 
@@ -132,7 +136,8 @@ impl Node {
             let mut restored = Restored::default();
             for record in records {
                 restored.apply(record, rejoin_after_leave);
-                // Each process that uses the file lists itself, also one of a version that writes no cursor.
+                // Each process that uses the file lists itself as alive, even if its version writes no cursor. So each
+                // such line after the last cursor counts as one more process.
                 if let (Record::Alive { name, .. }, Some(writer)) = (record, &mut restored.marks.writer)
                     && core.roster.is_called(core.swim.local(), name)
                 {
@@ -199,8 +204,8 @@ impl Node {
 }
 
 impl Core {
-    /// A snapshot that was written under another name says which cluster is ours only while no seed says so. It may
-    /// come from the disk of another cluster's machine.
+    /// Forgets the cluster identity from a snapshot that was written under another name, if we have seeds or addresses
+    /// to join and have met no member yet. Such a snapshot may come from the disk of another cluster's machine.
     pub(super) fn drop_borrowed_identity(&mut self) {
         let seeds = &self.serf.healer.seeds;
         if seeds.is_borrowed && seeds.awaits_members() {
@@ -251,6 +256,7 @@ impl Core {
         self.continue_join(now, id);
     }
 
+    /// Dials waiting seeds, up to [`SEEDS_AT_ONCE`] at a time. Completes the command when all seeds have a result.
     fn continue_join(&mut self, now: Instant, id: CommandId) {
         let staying = self.serf.life() == Life::Alive;
         loop {

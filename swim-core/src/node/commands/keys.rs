@@ -233,7 +233,8 @@ impl Node {
                 return Err(QueryError::NotEnforced);
             }
             let key = match named {
-                // The members still say why they cannot take a key.
+                // Without keys, the query is not encrypted, so leave the key out. The members still answer why they
+                // cannot take one.
                 _ if is_in_clear => alloc::vec![],
                 KeyRef::Id(_) => key.to_vec(),
                 // Invalid bytes may be some other secret, such as a password, so only their length is sent.

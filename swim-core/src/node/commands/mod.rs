@@ -34,6 +34,7 @@ pub(super) struct Commands {
     /// Running `set_tags` commands, oldest first. Their tags are set, but have not been announced to the other members
     /// yet.
     updates: VecDeque<CommandId>,
+    /// Running `leave` commands. They all complete together.
     leaves: VecDeque<CommandId>,
 }
 
@@ -75,8 +76,8 @@ impl Commands {
         CommandId(self.last)
     }
 
-    /// Leaves out one id. A rejoin does so, and so does the first attempt to heal. Recordings contain the ids of the
-    /// application's commands, so they replay only with these gaps.
+    /// Skips one command id. A rejoin calls this, and so does the first attempt to heal. Recordings contain the ids of
+    /// the application's commands, so they replay only if the same ids are skipped.
     pub(super) fn skip_id(&mut self) {
         self.last += 1;
     }
@@ -279,7 +280,8 @@ impl Node {
         self.enter_with(now, address, record, |node, address| {
             check_advertise(address)?;
             if !node.was_reached() && address != node.core.swim.advertise() {
-                // The addresses that the members advertise may be as useless as ours was.
+                // No member has reached us at our old address, and those that the members advertise may be as useless.
+                // So exchange states again at the addresses at which we have reached them.
                 for peer in node.core.dials.reached.drain(..) {
                     node.core.swim.exchange_as_joiner(peer);
                 }
@@ -547,7 +549,7 @@ impl Core {
         self.await_spread(now);
     }
 
-    /// Must be called when a step of the leave has begun.
+    /// Must be called when a step of the leave has begun. If the step has to spread first, starts to check for that.
     fn await_spread(&mut self, now: Instant) {
         self.spread = Spread::Sent(now);
         if Spread::is_awaited(&self.swim, &self.serf) {

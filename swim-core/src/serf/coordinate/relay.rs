@@ -12,7 +12,8 @@ use crate::time::Instant;
 use crate::wire::serf::{RelayedCoordinate, WireCoordinate};
 
 impl Coordinates {
-    /// Appends the next coordinates in turn to the `payload` of an ack, as far as it stays within `len_max`.
+    /// Appends the coordinates of the next [`PER_ACK`] members, round-robin, to the `payload` of an ack. Skips those
+    /// that would make it longer than `len_max`.
     pub(crate) fn relay(&mut self, now: Instant, roster: &Roster, len_max: usize, payload: &mut Vec<u8>) {
         for _ in 0..PER_ACK.min(self.peers.len()) {
             self.relayed = (self.relayed + 1) % self.peers.len();
@@ -30,7 +31,8 @@ impl Coordinates {
         }
     }
 
-    /// Takes the coordinates in an ack of `sender` that are newer than ours. They do not move our own.
+    /// Stores the relayed coordinates in an ack of `sender`, if they are newer than those that we know of these
+    /// members. They do not move our own coordinate.
     pub(super) fn take_relayed(&mut self, cx: &Cx<'_>, records: &Records, sender: MemberId, payload: &[u8]) {
         let now = ticks(cx.now);
         self.peer_mut(sender).sent = now;
@@ -55,5 +57,6 @@ fn ticks(now: Instant) -> u16 {
     (now.as_nanos() / 4_000_000_000) as u16
 }
 
-/// With so many, a member knows all others about as soon as if it probed them in turn.
+/// Number of relayed coordinates in one ack. With this many, a member learns those of all others about as soon as if it
+/// probed them in turn.
 const PER_ACK: usize = 3;

@@ -31,6 +31,7 @@ use crate::wire::serf::KeyResponse;
 pub(crate) struct Keys {
     /// Key changes that our application has requested, and that wait for the current change to end.
     commands: VecDeque<(CommandId, KeyCommand)>,
+    /// Requests of members to us. The node empties this queue after each input.
     tasks: VecDeque<KeyTask>,
     unstored: Unstored,
 }
@@ -112,6 +113,7 @@ impl KeyOperation {
 
 /// Handles the requests of other members to list or change our keys.
 impl Serf {
+    /// Queues a member's request for [`run_key_tasks`](Self::run_key_tasks). If too many wait, it gets no answer.
     pub(super) fn queue_key_task(&mut self, cx: &mut Cx<'_>, to: Return, operation: KeyOperation, payload: &[u8]) {
         let name = operation.name();
         log_some!(
@@ -242,7 +244,8 @@ impl Serf {
         self.ask(cx, swim, &query, Asker::Keys { command: id, members: live_members(swim), changes })
     }
 
-    /// Starts the next waiting key change, unless one is running.
+    /// Starts the next waiting key change, unless one is running. A change whose query cannot be sent ends at once,
+    /// without any answers.
     pub(super) fn next_key_command(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) {
         while !self.changes_keys()
             && let Some((id, command)) = self.keys.commands.pop_front()

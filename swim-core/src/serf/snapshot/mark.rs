@@ -1,4 +1,4 @@
-//! The lines of a snapshot that say where the member stands in the user events of each sender.
+//! The lines of a snapshot that record the member's position in the user events of each sender.
 
 use alloc::collections::BTreeMap;
 use core::fmt;
@@ -22,10 +22,11 @@ pub(crate) enum Part {
 /// The process that has written the heads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Writer {
-    /// The hash of its name, and the count of its generation.
+    /// The hash of the member's name.
     pub(crate) member: [u8; 4],
+    /// The count of the process's generation.
     pub(crate) count: u32,
-    /// It may be done with events before this Lamport time, although no head says so.
+    /// The process may be done with events before this Lamport time, although no head says so.
     pub(crate) floor: LamportTime,
     /// The event clock of the file when this was written.
     pub(crate) clock: LamportTime,
@@ -59,7 +60,8 @@ impl Marks {
 }
 
 impl Mark {
-    /// `None` for any other line. An invalid mark is an ordinary comment.
+    /// Parses a line `# cursor:` or `# head:`. `None` for any other line, and for an invalid mark, which then counts as
+    /// an ordinary comment.
     pub(super) fn parse(line: &[u8]) -> Option<Self> {
         let mut words = line.strip_prefix(b"# ")?.splitn(4, |byte| *byte == b' ');
         let key = words.next()?;

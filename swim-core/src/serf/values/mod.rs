@@ -98,7 +98,7 @@ impl Values {
         self.0.is_none()
     }
 
-    /// The keys that only one of the two has, or whose values differ.
+    /// The keys that only one of the two has, or whose values or versions differ.
     pub(crate) fn keys_unlike(&self, other: &Self) -> Vec<String> {
         let keys: BTreeSet<_> = self.map().keys().chain(other.map().keys()).collect();
         keys.into_iter().filter(|key| self.is_unlike(other, key)).map(|key| (**key).into()).collect()
@@ -137,7 +137,7 @@ impl Values {
     }
 
     fn remove(&mut self, key: &str) -> Option<Stored> {
-        // Look first, because `make_mut` copies a map that is shared.
+        // Check first, because `make_mut` copies a map that is shared.
         if !self.map().contains_key(key) {
             return None;
         }
@@ -149,7 +149,7 @@ impl Values {
         removed
     }
 
-    /// The keys whose values differ, in order.
+    /// The keys that only one of the two has, or whose values differ, in order. Versions are not compared.
     fn differences(&self, other: &Self) -> Vec<String> {
         let changed = other.iter().filter(|(key, value)| self.get(key) != Some(*value)).map(|(key, _)| key);
         let removed = self.iter().filter(|(key, _)| other.get(key).is_none()).map(|(key, _)| key);
@@ -224,6 +224,8 @@ impl Serf {
         }
     }
 
+    /// Changes one of our values, broadcasts the change, and reports it to the application. If the change does not fit
+    /// into a packet, only its version is announced, and the receivers request the value.
     fn publish(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, key: &str, value: Option<&[u8]>) {
         let owner = cx.roster.slot(self.local).name.clone();
         let room = swim.dissemination.body_len_max();

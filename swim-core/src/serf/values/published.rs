@@ -105,6 +105,8 @@ impl Published {
         self.latest = (self.generation, self.complete);
     }
 
+    /// Applies the changes after `update.since` up to `update.version`. If `since` is 0, the update contains all
+    /// values. Otherwise, if the two are equal, it only announces that version.
     pub(super) fn merge(&mut self, update: &ValuesUpdate<'_>) -> Merged {
         let ValuesUpdate { generation, since, version, entries, .. } = *update;
         let is_first = (generation, version) > self.latest;
@@ -162,6 +164,7 @@ impl Published {
         ValuesUpdate::write((owner, self.generation), (self.complete, self.complete), [].into_iter(), out);
     }
 
+    /// Whether we know all changes after `since` up to `version`.
     fn knows(&self, since: u64, version: u64) -> bool {
         version <= self.complete || self.ahead.iter().any(|(from, to)| *from <= since && version <= *to)
     }
@@ -205,6 +208,7 @@ impl Published {
         is_changed.then_some(key)
     }
 
+    /// Forgets the value of a key, or its removal, and subtracts it from `len` and `content`.
     fn take(&mut self, key: &str) {
         if let Some(Stored { bytes, .. }) = self.values.remove(key) {
             self.len -= cost(key, Some(&bytes));

@@ -60,6 +60,8 @@ pub(crate) struct Want {
 }
 
 impl Store {
+    /// Keeps a change of a newer generation than we have values of, until all values of that generation arrive. Must be
+    /// called after `merge`, which does not apply such a change.
     fn hold_if_early(&mut self, owner: MemberId, update: &ValuesUpdate<'_>, bytes: &[u8]) {
         let is_change = (1..update.version).contains(&update.since) && bytes.len() <= EARLY_LEN_MAX;
         if is_change && self.published.get(&owner).is_some_and(|known| known.generation < update.generation) {
@@ -70,6 +72,7 @@ impl Store {
         }
     }
 
+    /// Removes and returns the changes that `hold_if_early` has kept for this owner, oldest first.
     fn take_early(&mut self, owner: MemberId) -> Vec<Vec<u8>> {
         let (taken, others): (VecDeque<_>, _) = self.early.drain(..).partition(|(id, _)| *id == owner);
         self.early = others;
@@ -125,7 +128,7 @@ impl Store {
         self.wants.remove(&id);
     }
 
-    /// Removes a member's values if another than its `current` process has published them. Returns their keys, if any.
+    /// Removes a member's values if they are from a process other than the `current` one. Returns their keys, if any.
     pub(in crate::serf) fn remove_outlived(&mut self, id: MemberId, current: Generation) -> Option<Vec<String>> {
         let published = self.published.get(&id)?;
         if let Succession::Same | Succession::Unknown = Succession::of(current, Generation(published.generation)) {
@@ -243,7 +246,8 @@ impl Records {
         (starts_with_values(roster, id) || self.lacks_values(id)) && !self.has_values(roster, id)
     }
 
-    /// Whether we have values of the current process of a member. The first that are accepted are always all of them.
+    /// Whether we have values of the current process of a member. The first update that we apply for a process always
+    /// contains all its values.
     pub(crate) fn has_values(&self, roster: &Roster, id: MemberId) -> bool {
         self.values.published.get(&id).is_some_and(|published| {
             let succession = Succession::of(roster.generation(id), Generation(published.generation));
@@ -334,7 +338,9 @@ impl Serf {
         }
         let succession = Succession::of(cx.roster.generation(owner), Generation(update.generation));
         if let Succession::Later | Succession::NotLater = succession {
-            return Outcome::Known; // If the process is a later one, anti-entropy brings its values after its announcement.
+            // The values are from another process than the one that we know. If that process is a later one,
+            // anti-entropy brings its values after its announcement.
+            return Outcome::Known;
         }
 
         let Some(merged) = self.records.values.merge(owner, &update) else {
@@ -342,7 +348,7 @@ impl Serf {
             return Outcome::Known;
         };
         if update.since == 0 {
-            self.records.touch(owner); // The keys that it does not name are removed.
+            self.records.touch(owner); // The update also removes the keys that it does not name.
         } else {
             self.records.touch_keys(owner, update.entries.map(|entry| entry.key));
         }
@@ -439,6 +445,7 @@ impl Serf {
             return;
         }
 
+        // Create our entry if we have no values, because only an existing entry is published.
         self.records.values.change_own(self.local, generation, |_| {});
         if !swim.raise_generation(cx, theirs, Incarnation::NONE) {
             self.publish_all(cx, swim);
@@ -494,9 +501,11 @@ impl Serf {
 const ANSWER_LEN_MAX: usize = 24 << 10;
 /// Maximum total size of the values of all members, in bytes. Changes that would exceed it are refused.
 const TOTAL_LEN_MAX: usize = 256 << 20;
-/// Limits of the number and the length of early changes. Others have to be requested.
+/// Maximum number of changes in `Store::early`. If another one arrives, the oldest is dropped, and has to be requested.
 const EARLY_MAX: usize = 64;
+/// Maximum length in bytes of a change in `Store::early`. A longer one has to be requested.
 const EARLY_LEN_MAX: usize = 2048;
+/// Number of unsuccessful requests for a member's values after which we give up.
 const TRIES_MAX: u32 = 4;
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ use crate::wire::serf::KeyResponse;
 /// The changes to our keys that the application has not stored yet.
 #[derive(Debug, Default)]
 pub(super) struct Unstored {
+    /// The number of the latest change, stored or not.
     last: KeyringChange,
     /// The changes whose answers wait until the application has stored the keys, oldest first, and where to send each
     /// answer.
