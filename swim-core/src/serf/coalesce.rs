@@ -106,14 +106,11 @@ impl Held {
         let Self { kind, member, departure, last, .. } = self;
         let was_there = last.is_some_and(|last| last.kind == MemberEvent::Join);
 
-        // An earlier departure matters only if the application lists the member, and the latest event would not remove
-        // the old address from that list.
-        let departure = match departure {
-            Some((_, ref old)) if was_there && (kind == MemberEvent::Reap || old.address != member.address) => {
-                departure
-            }
-            Some(_) | None => None,
-        };
+        // If the application lists a member that is now forgotten, or back at another address, first report that the
+        // member is gone at its old address.
+        let has_moved = departure.as_ref().is_some_and(|(_, old)| old.address != member.address);
+        let needs_departure = was_there && (kind == MemberEvent::Reap || has_moved);
+        let departure = if needs_departure { departure } else { None };
 
         let is_listed = was_there && departure.is_none();
         let needs_join = kind == MemberEvent::Update && !is_listed;

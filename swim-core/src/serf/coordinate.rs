@@ -425,7 +425,7 @@ fn fmt_as_go(duration: Duration, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let mut fraction = duration.subsec_nanos();
     let mut digits = 9;
     if fraction > 0 {
-        while fraction % 10 == 0 {
+        while fraction.is_multiple_of(10) {
             fraction /= 10;
             digits -= 1;
         }

@@ -230,8 +230,8 @@ fn count_unmatched(cx: &mut Cx<'_>, swim: &Swim, response: &QueryResponse<'_>) {
 
 /// The timeout of a query that has none of its own: `mult` gossip intervals for each decimal digit of `members`.
 fn default_timeout(gossip_interval: Duration, mult: u32, members: usize) -> Duration {
-    // If gossip is off, its interval is zero. Use the interval of a LAN instead. With a timeout of zero, a query about a
-    // name conflict would end before any member could answer, and we would lose our name.
+    // If gossip is off, its interval is zero. Use the interval of a LAN instead. With a timeout of zero, a query about
+    // a name conflict would end before any member could answer, and we would lose our name.
     let interval = if gossip_interval.is_zero() { GOSSIP_INTERVAL } else { gossip_interval };
     interval.saturating_mul(retransmit_limit(mult, members))
 }
