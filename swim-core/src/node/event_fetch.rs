@@ -1,9 +1,13 @@
 //! Carries the requests for user events that we lack, and their answers (docs/protocol/repair.md 4). A few events
 //! travel in a packet, many in a stream. One request runs at a time.
 
+mod sources;
+
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use self::sources::SourcePicker;
+pub(super) use self::sources::importers;
 use crate::ids::MemberId;
 use crate::node::Core;
 use crate::node::input::ExchangeError;
@@ -11,13 +15,10 @@ use crate::node::stream::request;
 use crate::node::stream::role::Role;
 use crate::path::search::Search;
 use crate::rate::Backoff;
-use crate::roster::Roster;
-use crate::serf::user_event::logs::{Ask, Micros, Source};
-use crate::swim::Swim;
+use crate::serf::user_event::logs::{FetchRequest, Micros};
 use crate::time::Instant;
 use crate::wire::message::StreamMessage;
 use crate::wire::message::anti_entropy::{self, Set};
-use crate::wire::message::tree::ZoneId;
 use crate::wire::serf::event_log::{REQUEST_LEN_MAX, Reading, WANTED_LEN_MAX};
 use crate::wire::serf::kind;
 
@@ -37,7 +38,7 @@ pub(super) struct EventFetch {
 
 #[derive(Debug)]
 struct Running {
-    ask: Ask,
+    ask: FetchRequest,
     is_abroad: bool,
     since: Instant,
     /// The time lost in pauses that the request has allowed for.
@@ -72,7 +73,7 @@ impl Core {
         let rests_until = Some(self.event_fetch.rests_until).filter(|until| now < *until);
         if self.event_fetch.running.is_none()
             && rests_until.is_none()
-            && let Some(ask) = self.next_ask(now)
+            && let Some(ask) = self.next_request(now)
         {
             self.send_ask(now, ask);
         }
@@ -82,48 +83,15 @@ impl Core {
         events.end_round(&mut cx, serf, until);
     }
 
-    fn next_ask(&mut self, now: Instant) -> Option<Ask> {
+    fn next_request(&mut self, now: Instant) -> Option<FetchRequest> {
+        // The request may have to fit into a packet, together with the range that marks it for a zone fetcher.
         let ranges_max = (self.room_for_step().saturating_sub(REQUEST_LEN_MAX) / WANTED_LEN_MAX).max(2) - 1;
         let (cx, swim, serf) = self.parts(now);
-        let coordinates = serf.coordinates.as_ref();
-        let distance = |id| coordinates.and_then(|all| Some(all.get(id)?.distance_to(&all.own())));
-        let is_abroad = |id| cx.roster.zone(id) != cx.roster.zone(swim.local());
-        let zone = |id| ZoneId::of(cx.roster.zone(id));
-        let borders = swim.dissemination.borders();
-        let mut ranked = None;
-        serf.user_events.next_ask(now, ranges_max, |source, lacking| {
-            let is_fit = |id: MemberId| cx.roster.capabilities(id).generations && !lacking.contains(&id);
-            let preferred = match source {
-                Source::Informant(id) => Some(id),
-                Source::Near => {
-                    let some = swim.choose(cx.targets, NEAREST_OF, is_fit);
-                    some.into_iter().min_by_key(|id| (is_abroad(*id), distance(*id).unwrap_or(Duration::MAX)))
-                }
-                Source::Importer(from) if is_abroad(from) => {
-                    let all = ranked.get_or_insert_with(|| importers(cx.roster, swim));
-                    let waits = all.len() == IMPORTERS && borders.waits_for_importers(now, zone(from), cx.targets);
-                    return all.iter().find(|id| !lacking.contains(id)).or(all.first().filter(|_| waits)).copied();
-                }
-                Source::Instead(of) if borders.restraint_under_strain(now, zone(of)) > 1 => {
-                    let all = ranked.get_or_insert_with(|| importers(cx.roster, swim));
-                    let near = || swim.choose(cx.targets, NEAREST_OF, |id| is_fit(id) && !is_abroad(id)).pop();
-                    (all.len() == IMPORTERS).then(near)?
-                }
-                Source::Importer(_) | Source::Instead(_) => None,
-                Source::Far => {
-                    swim.choose(cx.targets, swim.active(), is_fit).into_iter().max_by_key(|id| is_abroad(*id))
-                }
-                Source::Sender(name) => cx.roster.find(name),
-                // A few draws usually find one. If they do not, look at all members.
-                Source::Any => {
-                    [1, swim.active()].iter().find_map(|count| swim.choose(cx.targets, *count, is_fit).pop())
-                }
-            };
-            preferred.filter(|id| *id != swim.local() && swim.is_active(*id) && is_fit(*id))
-        })
+        let mut picker = SourcePicker::new(now, cx.roster, swim, serf.coordinates.as_ref(), cx.targets);
+        serf.user_events.next_request(now, ranges_max, |source, except| picker.pick(source, except))
     }
 
-    fn send_ask(&mut self, now: Instant, ask: Ask) {
+    fn send_ask(&mut self, now: Instant, ask: FetchRequest) {
         let rto = self.swim.dissemination.rto();
         let (fetch, peer) = (&self.event_fetch, self.roster.address(ask.member));
         let mut request = Vec::new();
@@ -222,21 +190,6 @@ impl Core {
     }
 }
 
-/// A backlog should cross a border only once. So the members with the lowest names fetch it for their zone: each one
-/// if those before it cannot. Returns those that come before us.
-pub(super) fn importers(roster: &Roster, swim: &Swim) -> Vec<MemberId> {
-    let (own, name) = (swim.local(), |id: &MemberId| &roster.slot(*id).name);
-    let mut all =
-        Vec::from_iter(swim.others().filter(|id| roster.zone(*id) == roster.zone(own) && name(id) < name(&own)));
-    all.retain(|id| roster.capabilities(*id).generations);
-    all.sort_unstable_by_key(name);
-    all.truncate(IMPORTERS);
-    all
-}
-
-const IMPORTERS: usize = 3;
-/// A near member is the nearest of this many.
-const NEAREST_OF: usize = 32;
 /// More events than this are requested on a stream.
 const FEW: u64 = 32;
 /// Limits of [`EventFetch::rooms`], in bytes. The longest event fits into the minimum.

@@ -80,7 +80,7 @@ impl UserEvents {
         events.settled.after = settling;
         if let Some(logs) = &mut self.logs {
             logs.settling = settling;
-            events.settled.after = logs.patience(now);
+            events.settled.after = logs.reordering_window(now);
         }
         let Some(logs) = self.logs.as_mut().filter(|_| has_logs) else {
             return events.digest(&self.config, now, current);

@@ -136,7 +136,7 @@ impl Logs {
             fits.then_some(())
         };
         let imported = ranges.strip_prefix(&[IMPORT]).unwrap_or_default();
-        let pending = BTreeSet::from_iter(imported.iter().filter(|it| self.import(now, **it)).map(|it| it.log));
+        let pending = BTreeSet::from_iter(imported.iter().filter(|it| self.fetch_for_zone(now, **it)).map(|it| it.log));
         let found = ranges.iter().try_for_each(|wanted| {
             let is_dropped = |log: &&Log| !imported.is_empty() && wanted.first <= log.dropped_by_sender.number;
             let log = self.logs.get(&wanted.log).filter(is_dropped);

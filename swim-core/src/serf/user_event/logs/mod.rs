@@ -1,14 +1,27 @@
 //! Numbered user events (docs/protocol/repair.md 4). Each process numbers its events, and each member keeps a *log* for
 //! every such process (`log.rs`). So a member can deliver the events of one sender in order, and knows exactly which it
-//! lacks. `gaps.rs` decides when to ask for them and when to give up, and `search.rs` whom to ask. `exchange.rs` has
-//! what members tell each other about their logs. This file accepts, delivers and retains the events.
+//! lacks. This file accepts and retains the events, and opens and forgets the logs.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `delivery.rs` | hands the events to the application in order, and reports those that are given up |
+//! | `gaps.rs` | the wait for a missing event, and when a request is due |
+//! | `requests.rs`, `search.rs` | which gaps go into the next request, and whom to ask |
+//! | `answers.rs` | what an answer shows about the missing events |
+//! | `loss.rs`, `reach.rs` | when to give events up |
+//! | `exchange.rs` | what we tell other members about our logs |
+//! | `order.rs`, `fork.rs`, `sleep.rs` | events that wait for values, restored senders, and paused clocks |
 
+mod answers;
+mod delivery;
 mod exchange;
 mod fork;
 mod gaps;
 mod log;
+mod loss;
 mod order;
 mod reach;
+mod requests;
 mod search;
 mod sleep;
 #[cfg(test)]
@@ -18,16 +31,17 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use self::delivery::Credit;
 pub(super) use self::exchange::Heads;
 use self::exchange::KnownSum;
 pub(crate) use self::fork::{Fork, ForkStep};
 use self::fork::{Forks, event_fingerprint};
-pub(crate) use self::gaps::Ask;
 use self::gaps::Gap;
 use self::log::Log;
 pub(crate) use self::log::Micros;
 pub(in crate::serf) use self::log::{Content, Entry, Position, micros};
 pub(in crate::serf) use self::reach::Reach;
+pub(crate) use self::requests::FetchRequest;
 pub(crate) use self::search::Source;
 pub(in crate::serf) use self::sleep::SLEEP_MAX;
 use super::Cursor;
@@ -88,30 +102,8 @@ pub(super) enum Output {
     Evicted(LamportTime),
 }
 
-/// A token bucket for the delivery of held events, so that a long backlog does not overflow the application's queue.
-#[derive(Debug)]
-struct Credit {
-    left: u64,
-    max: u64,
-    since: Micros,
-}
-
-impl Credit {
-    fn add(&mut self, count: u64) {
-        self.left = (self.left + count).min(self.max);
-    }
-
-    fn take(&mut self, now: Instant) -> bool {
-        let earned = (micros(now) - self.since) / CREDIT_EVERY;
-        self.since += earned * CREDIT_EVERY;
-        self.add(earned.max(0) as u64);
-        self.left.checked_sub(1).inspect(|left| self.left = *left).is_some()
-    }
-}
-
 impl Logs {
     pub(in crate::serf) fn new(now: Instant, config: &Config, name: &[u8], generation: Generation) -> Self {
-        let burst = (config.event_queue_max as u64 / 4).clamp(1, BURST_MAX);
         Self {
             logs: BTreeMap::new(),
             gaps: BTreeMap::new(),
@@ -125,7 +117,7 @@ impl Logs {
             evicted: Micros::MIN,
             evicted_ltime: LamportTime(0),
             swept: now,
-            credit: Credit { left: burst, max: burst, since: micros(now) },
+            credit: Credit::new(now, config.event_queue_max),
             known_sum: None,
             wake: None,
             settling: SETTLING_MIN,
@@ -411,74 +403,6 @@ impl Logs {
         (self.retained_bytes_max / 4).max(HELD_BYTES_MIN)
     }
 
-    /// Leaves out the events up to `position` without telling the application.
-    fn leave_out(&mut self, now: Instant, id: LogId, position: Position) {
-        let Some(log) = self.logs.get_mut(&id) else { return };
-        while let Some(first) = log.held.first_entry().filter(|first| *first.key() <= position.number) {
-            self.held_bytes -= first.remove().size();
-        }
-        log.skip_to(position);
-        self.known_sum = None;
-        self.output.push_back(Output::Done(id, log.head()));
-        self.note_progress(now, id);
-        self.release(now, id);
-    }
-
-    /// Delivers the held events of a log that are next in order, and reports those that we have given up.
-    fn release(&mut self, now: Instant, id: LogId) {
-        while let Some(log) = self.logs.get_mut(&id) {
-            if log.known == log.done.number {
-                self.gaps.remove(&id);
-                return;
-            }
-            let lost = self.gaps.get(&id).and_then(|gap| gap.given_up).filter(|(lost, _)| lost.number >= log.next());
-            if !log.has_next() && lost.is_none() {
-                return;
-            }
-            if let Some(&(_, until)) = self.awaited.get(&(id, log.next())).filter(|(_, until)| now < *until) {
-                return self.wake_at(until);
-            }
-            if !self.credit.take(now) {
-                self.wake_at(now + RELEASE_EVERY);
-                return;
-            }
-            if log.has_next()
-                && let Some((_, entry)) = log.held.pop_first()
-            {
-                self.held_bytes -= entry.size();
-                self.deliver(now, id, entry);
-            } else if let Some((lost, is_promised)) = lost {
-                let held = log.held.values().next().map(|entry| entry.position.before());
-                let end = held.filter(|held| held.number < lost.number).unwrap_or(lost);
-                let missed = Output::Missed(log.origin(log.next()), end.number - log.done.number);
-                log.skip_to(end);
-                self.known_sum = None;
-                self.output.extend(is_promised.then_some(missed));
-                self.output.push_back(Output::Done(id, log.head()));
-            }
-            self.note_progress(now, id);
-        }
-    }
-
-    /// Delivers and retains the next event of a log.
-    fn deliver(&mut self, now: Instant, id: LogId, mut entry: Entry) {
-        let Some(log) = self.logs.get_mut(&id) else { return };
-        self.known_sum.iter_mut().for_each(|sum| sum.take_out(id, log));
-        let output = if log.rewound().is_some() { Output::Repeat } else { Output::Event };
-        // Coalescing needs the event's own age, also if the one before it has come without any.
-        let told = (!entry.is_told).then(|| output(log.origin(entry.position.number), entry.clone()));
-        entry.position.sent = entry.position.sent.max(log.done.sent);
-        (log.done, log.known, log.has_begun) = (entry.position, log.known.max(entry.position.number), true);
-        log.is_resumed = false;
-        log.has_had = true;
-        self.output.push_back(Output::Done(id, log.head()));
-        self.output.extend(told);
-        self.retained_bytes += entry.size();
-        push(&mut log.retained, entry);
-        push(&mut self.retained, id);
-        self.expire(now);
-    }
-
     fn wake_at(&mut self, at: Instant) {
         self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
     }
@@ -507,7 +431,3 @@ const SWEEP_EVERY: Duration = Duration::from_secs(3600);
 pub(super) const LOGS_MAX: usize = 65_536;
 /// Held events may take this much memory even if little is retained.
 const HELD_BYTES_MIN: usize = 1 << 20;
-/// At most `BURST_MAX` held events are delivered at once, and then one for each `CREDIT_EVERY`, in batches.
-const BURST_MAX: u64 = 1024;
-const CREDIT_EVERY: Micros = 100;
-const RELEASE_EVERY: Duration = Duration::from_millis(10);

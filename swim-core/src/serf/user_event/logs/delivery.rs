@@ -1,0 +1,168 @@
+//! Moves a log on: delivers its events in order, and skips those that are given up or not meant for us.
+//!
+//! Each change of a log's head produces an [`Output::Done`] for the snapshot.
+
+use core::time::Duration;
+
+use super::log::{Entry, Log, Micros, Position, micros};
+use super::loss::GivenUp;
+use super::{Logs, Output, push};
+use crate::time::Instant;
+use crate::wire::serf::event_log::LogId;
+
+/// A token bucket for the delivery of held events, so that a long backlog does not overflow the application's queue.
+#[derive(Debug)]
+pub(super) struct Credit {
+    left: u64,
+    max: u64,
+    since: Micros,
+}
+
+impl Credit {
+    /// A full bucket, for a quarter of an application's queue of this length.
+    pub(super) fn new(now: Instant, event_queue_max: usize) -> Self {
+        let burst = (event_queue_max as u64 / 4).clamp(1, BURST_MAX);
+        Self { left: burst, max: burst, since: micros(now) }
+    }
+
+    pub(super) fn add(&mut self, count: u64) {
+        self.left = (self.left + count).min(self.max);
+    }
+
+    /// Takes a token. Returns false if there is none.
+    fn take(&mut self, now: Instant) -> bool {
+        let earned = (micros(now) - self.since) / CREDIT_EVERY;
+        self.since += earned * CREDIT_EVERY;
+        self.add(earned.max(0) as u64);
+
+        if self.left == 0 {
+            return false;
+        }
+        self.left -= 1;
+        true
+    }
+}
+
+/// How a log with a gap can move on.
+#[derive(Clone, Copy, Debug)]
+enum Advance {
+    /// Its next event has arrived.
+    Deliver,
+    /// Its next event has not arrived, and is given up.
+    Skip(GivenUp),
+}
+
+impl Logs {
+    /// Delivers the held events of a log that are next in order, and reports those that we have given up. Closes the
+    /// gap if that completes the log.
+    pub(super) fn release(&mut self, now: Instant, id: LogId) {
+        while let Some(log) = self.logs.get_mut(&id) {
+            if log.known == log.done.number {
+                self.gaps.remove(&id);
+                return;
+            }
+
+            let advance = if log.has_next() {
+                Advance::Deliver
+            } else if let Some(given_up) = self.gaps.get(&id).and_then(|gap| gap.given_up_at(log.next())) {
+                Advance::Skip(given_up)
+            } else {
+                return;
+            };
+
+            // The next event may have to wait for its sender's values (`order.rs`), or for the application.
+            if let Some(&(_, until)) = self.awaited.get(&(id, log.next()))
+                && now < until
+            {
+                self.wake_at(until);
+                return;
+            }
+            if !self.credit.take(now) {
+                self.wake_at(now + RELEASE_EVERY);
+                return;
+            }
+
+            match advance {
+                Advance::Deliver => {
+                    let (_, entry) = log.held.pop_first().expect("the next event is held");
+                    self.held_bytes -= entry.size();
+                    self.deliver(now, id, entry);
+                }
+                Advance::Skip(GivenUp { through, report }) => {
+                    let end = end_of_hole(log, through);
+                    if report {
+                        self.output.push_back(Output::Missed(log.origin(log.next()), end.number - log.done.number));
+                    }
+                    log.skip_to(end);
+                    self.known_sum = None;
+                    self.output.push_back(Output::Done(id, log.head()));
+                }
+            }
+            self.note_progress(now, id);
+        }
+    }
+
+    /// Delivers and retains the next event of a log.
+    pub(super) fn deliver(&mut self, now: Instant, id: LogId, mut entry: Entry) {
+        let Some(log) = self.logs.get_mut(&id) else { return };
+        if let Some(sum) = &mut self.known_sum {
+            sum.take_out(id, log);
+        }
+
+        // Make the output before the log moves: that may end a rewind, and changes the time of the entry. Coalescing
+        // needs the event's own age, also if the one before it has come without any.
+        let output = if entry.is_told {
+            None
+        } else if log.rewound().is_some() {
+            Some(Output::Repeat(log.origin(entry.position.number), entry.clone()))
+        } else {
+            Some(Output::Event(log.origin(entry.position.number), entry.clone()))
+        };
+
+        // Within a log, the times of sending never go back.
+        entry.position.sent = entry.position.sent.max(log.done.sent);
+        log.done = entry.position;
+        log.known = log.known.max(entry.position.number);
+        log.has_begun = true;
+        log.has_had = true;
+        log.is_resumed = false;
+
+        self.output.push_back(Output::Done(id, log.head()));
+        if let Some(output) = output {
+            self.output.push_back(output);
+        }
+
+        self.retained_bytes += entry.size();
+        push(&mut log.retained, entry);
+        push(&mut self.retained, id);
+        self.expire(now);
+    }
+
+    /// Leaves out the events up to `position` without telling the application.
+    pub(super) fn leave_out(&mut self, now: Instant, id: LogId, position: Position) {
+        let Some(log) = self.logs.get_mut(&id) else { return };
+        while let Some(first) = log.held.first_entry().filter(|first| *first.key() <= position.number) {
+            self.held_bytes -= first.remove().size();
+        }
+        log.skip_to(position);
+        self.known_sum = None;
+        self.output.push_back(Output::Done(id, log.head()));
+
+        self.note_progress(now, id);
+        self.release(now, id);
+    }
+}
+
+/// The last event of the log's first hole, but no later than `limit`.
+fn end_of_hole(log: &Log, limit: Position) -> Position {
+    match log.held.values().next() {
+        Some(held) if held.position.number <= limit.number => held.position.before(),
+        Some(_) | None => limit,
+    }
+}
+
+/// At most `BURST_MAX` held events are delivered at once. Further ones earn a token for each `CREDIT_EVERY`, and are
+/// delivered in batches, each `RELEASE_EVERY`.
+const BURST_MAX: u64 = 1024;
+const CREDIT_EVERY: Micros = 100;
+const RELEASE_EVERY: Duration = Duration::from_millis(10);
