@@ -32,7 +32,8 @@ pub(super) struct CatchUp {
 impl CatchUp {
     /// Must be called when a comparison has brought a member, or the first values of one.
     pub(super) const fn on_discovery(&mut self) {
-        (self.awaited, self.keeps_up) = (None, false);
+        self.awaited = None;
+        self.keeps_up = false;
     }
 
     /// Must be called with the fingerprints that we lack in a member's list of values. That of a change on its way
@@ -87,7 +88,9 @@ impl Node {
 impl Core {
     /// Must be called after a full state has been merged. Members without the native protocol have nothing else.
     pub(super) fn catch_up_by_state(&mut self) {
-        self.catch_up.is_over = self.catch_up.is_over || self.swim.active() > 0 && self.oldest_peer().is_none();
+        if !self.catch_up.is_over && self.swim.active() > 0 && self.oldest_peer().is_none() {
+            self.catch_up.is_over = true;
+        }
     }
 
     /// Handles the digest in the ack to a ping of the application.
@@ -105,16 +108,22 @@ impl Core {
         if self.catch_up.is_over {
             return;
         }
+
         let records = self.serf.records();
         let awaited = self.catch_up.awaited.unwrap_or_else(|| self.swim.active());
         let is_waiting = self.living().take(awaited).any(|id| records.awaits_values(&self.roster, id));
         let agrees = has_members && has_values && self.oldest_peer() == Some(member);
+
         let state = &mut self.catch_up;
-        if state.awaited.replace(awaited).is_none() {
-            (state.quiet, state.counted) = (0, now);
+        if state.awaited.is_none() {
+            // This is the first digest since a discovery, so the count begins anew.
+            state.awaited = Some(awaited);
+            state.quiet = 0;
+            state.counted = now;
         } else if now - state.counted >= self.swim.dissemination.settling_time() * 2 {
             let needed = state.digests_needed(has_members, has_values);
-            (state.quiet, state.counted) = (state.quiet + QUIET_DIGESTS / needed, now);
+            state.quiet += QUIET_DIGESTS / needed;
+            state.counted = now;
         }
         state.is_over = !is_waiting && (agrees || state.quiet >= QUIET_DIGESTS);
     }

@@ -22,18 +22,22 @@ impl Node {
     /// reveals that the machine was suspended or paused. Call this at the start, and whenever your driver wakes up,
     /// before the other inputs. It has an effect only if the time of day has jumped.
     pub fn note_time_of_day(&mut self, now: Instant, since_epoch: Duration) {
-        let (known, new) = (self.core.elections.time_of_day, TimeOfDay { since_epoch, at: now });
+        let known = self.core.elections.time_of_day;
+        let new = TimeOfDay { since_epoch, at: now };
         let slept = known.map_or(Duration::ZERO, |known| new.ahead_of(known));
         if slept.is_zero() && known.is_some_and(|known| known.ahead_of(new).is_zero()) {
             return;
         }
+
         let input = || Input::TimeOfDay { since_epoch };
         self.enter(now, input, |core| {
             if let Some(journal) = &mut core.lines.journal {
                 journal.set_origin(micros(Instant::after_origin(since_epoch)) as i64 - micros(now) as i64);
             }
+
             let (mut cx, layers, elections) = core.election_parts(now);
             elections.set_time_of_day(&mut cx, layers, new, slept);
+
             let (mut cx, swim, serf) = core.parts(now);
             serf.user_events.set_time_of_day(new);
             if swim.has_slept(now + slept) {

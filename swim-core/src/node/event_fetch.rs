@@ -70,14 +70,18 @@ impl Core {
     /// Sends the next request, if one is due.
     fn fetch_events(&mut self, now: Instant) {
         self.event_fetch.running.take_if(|running| running.until.is_some_and(|until| until <= now));
-        let rests_until = Some(self.event_fetch.rests_until).filter(|until| now < *until);
+        let is_backing_off = now < self.event_fetch.rests_until;
         if self.event_fetch.running.is_none()
-            && rests_until.is_none()
+            && !is_backing_off
             && let Some(ask) = self.next_request(now)
         {
             self.send_ask(now, ask);
         }
-        let until = self.event_fetch.running.as_ref().and_then(|running| running.until).or(rests_until);
+
+        let until = match self.event_fetch.running.as_ref().and_then(|running| running.until) {
+            None if is_backing_off => Some(self.event_fetch.rests_until),
+            until => until,
+        };
         let (mut cx, _, serf) = self.parts(now);
         let (events, serf) = &mut serf.lend();
         events.end_round(&mut cx, serf, until);
@@ -92,35 +96,49 @@ impl Core {
     }
 
     fn send_ask(&mut self, now: Instant, ask: FetchRequest) {
-        let rto = self.swim.dissemination.rto();
-        let (fetch, peer) = (&self.event_fetch, self.roster.address(ask.member));
-        let mut request = Vec::new();
         let is_abroad = self.is_abroad(ask.member);
         let is_beyond_packets = self.paths.iter().any(Search::is_beyond_packets);
-        let until = if (fetch.was_cut_short || is_beyond_packets || ask.count() > FEW) && now >= fetch.next_stream {
-            request = request::begin(kind::EVENTS_WANTED, &self.swim);
-            // An answer that is given up has taken its bandwidth in vain.
-            let is_strained = self.swim.dissemination.borders().is_strained(now, self.zone_of(ask.member));
-            let patience = STREAM_BACKOFF.pause(fetch.failures.max(if is_strained { 2 } else { 0 }));
-            // The member judges the ages of its events when the request arrives, which may be as late as this.
-            let deadline = now + patience + rto.min(QUICK * 2) * 4;
-            let room = fetch.rooms[usize::from(is_abroad)];
-            self.serf.user_events.encode_request(deadline, &ask, room, &mut request);
-            self.start_request(peer, Role::Events, deadline, request);
+        let prefers_stream = self.event_fetch.was_cut_short || is_beyond_packets || ask.count() > FEW;
+
+        let until = if prefers_stream && now >= self.event_fetch.next_stream {
+            self.request_events_on_stream(now, &ask, is_abroad);
             None
         } else {
-            let room = self.room_for_step().saturating_sub(self.paths.shortfall(now, peer));
-            self.serf.user_events.encode_request(now, &ask, room, &mut request);
-            self.send_step(ask.member, Set::NO_LOGS, |out| anti_entropy::fetch(&request, out));
-            Some(now + self.swim.dissemination.settling_time_with(rto))
+            Some(self.request_events_in_packet(now, &ask))
         };
-        self.event_fetch.running =
-            Some(Running { ask, is_abroad, since: now, lost_time: self.serf.user_events.lost_time(), until });
+
+        let lost_time = self.serf.user_events.lost_time();
+        self.event_fetch.running = Some(Running { ask, is_abroad, since: now, lost_time, until });
+    }
+
+    fn request_events_on_stream(&mut self, now: Instant, ask: &FetchRequest, is_abroad: bool) {
+        // An answer that is given up has taken its bandwidth in vain. So across a strained border, wait at least as long
+        // as after two failures.
+        let is_strained = self.swim.dissemination.borders().is_strained(now, self.zone_of(ask.member));
+        let timeout = STREAM_BACKOFF.pause(self.event_fetch.failures.max(if is_strained { 2 } else { 0 }));
+        let deadline = now + timeout + self.swim.dissemination.rto().min(QUICK * 2) * 4;
+
+        // The member judges the ages of its events when the request arrives, which may be as late as the deadline.
+        let mut message = request::begin(kind::EVENTS_WANTED, &self.swim);
+        let room = self.event_fetch.rooms[usize::from(is_abroad)];
+        self.serf.user_events.encode_request(deadline, ask, room, &mut message);
+        self.start_request(self.roster.address(ask.member), Role::Events, deadline, message);
+    }
+
+    /// Returns until when to wait for the answer.
+    fn request_events_in_packet(&mut self, now: Instant, ask: &FetchRequest) -> Instant {
+        let rto = self.swim.dissemination.rto();
+        let room = self.room_for_step().saturating_sub(self.paths.shortfall(now, self.roster.address(ask.member)));
+        let mut message = Vec::new();
+        self.serf.user_events.encode_request(now, ask, room, &mut message);
+        self.send_step(ask.member, Set::NO_LOGS, |out| anti_entropy::fetch(&message, out));
+        now + self.swim.dissemination.settling_time_with(rto)
     }
 
     /// Answers the request in a packet from `member`.
     pub(super) fn answer_event_packet(&mut self, now: Instant, member: MemberId, request: &[u8]) {
-        let (mut answer, room) = (Vec::new(), self.room_for_step());
+        let mut answer = Vec::new();
+        let room = self.room_for_step();
         if self.answer_request(now, request, room, &mut answer) {
             self.send_step(member, Set::NO_LOGS, |out| anti_entropy::found(&answer, out));
         } else {
@@ -132,7 +150,10 @@ impl Core {
     pub(super) fn answer_event_stream(&mut self, now: Instant, message: &[u8]) -> Option<Vec<u8>> {
         let (is_ours, request) = request::read(kind::EVENTS_WANTED, &self.swim, message)?;
         let mut answer = alloc::vec![kind::EVENTS_FOUND];
-        (is_ours && self.answer_request(now, request, ROOM_MAX, &mut answer)).then_some(answer)
+        if !is_ours || !self.answer_request(now, request, ROOM_MAX, &mut answer) {
+            return None;
+        }
+        Some(answer)
     }
 
     fn answer_request(&mut self, now: Instant, request: &[u8], room: usize, out: &mut Vec<u8>) -> bool {
@@ -157,12 +178,16 @@ impl Core {
         let fetch = &mut self.event_fetch;
         let Some(running @ Running { is_abroad, since, .. }) = fetch.running.take() else { return Ok(()) };
         fetch.failures = 0;
+
         let room = &mut fetch.rooms[usize::from(is_abroad)];
-        if now - since > QUICK + self.swim.dissemination.rto().min(QUICK * 2) * 2 {
-            (*room, fetch.rests_until) = ((*room / 2).max(ROOM_MIN), now + QUICK);
+        let is_slow = now - since > QUICK + self.swim.dissemination.rto().min(QUICK * 2) * 2;
+        if is_slow {
+            *room = (*room / 2).max(ROOM_MIN);
+            fetch.rests_until = now + QUICK;
         } else if answer.len() > *room / 2 {
             *room = (*room * 2).min(ROOM_MAX);
         }
+
         self.take_answer(now, running.ask.member, answer, Some(running));
         Ok(())
     }
@@ -172,7 +197,10 @@ impl Core {
         let fetch = &mut self.event_fetch;
         match fetch.running.take() {
             Some(running) if is_refused && fetch.failures == 0 => self.serf.user_events.ask_again(now, &running.ask),
-            _ => (fetch.next_stream, fetch.rooms) = (now + STREAM_BACKOFF.pause(fetch.failures), [ROOM_MIN; 2]),
+            _ => {
+                fetch.next_stream = now + STREAM_BACKOFF.pause(fetch.failures);
+                fetch.rooms = [ROOM_MIN; 2];
+            }
         }
         fetch.failures = fetch.failures.saturating_add(1);
         self.fetch_events(now);
@@ -182,9 +210,11 @@ impl Core {
         let (mut cx, _, serf) = self.parts(now);
         let (events, serf) = &mut serf.lend();
         events.compare_clocks(&mut cx, member, Reading::from_answer(answer));
+
         // If we have asked for too little, the answer does not show what the member lacks.
         let ask = running.filter(|running| running.lost_time == events.lost_time()).map(|running| running.ask);
         let brought = events.handle_found_events(&mut cx, serf, member, answer, ask.as_ref());
+
         self.event_fetch.was_cut_short = brought.is_cut_short;
         self.fetch_events(now);
     }

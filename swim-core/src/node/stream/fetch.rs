@@ -49,15 +49,19 @@ impl Core {
         while self.fetches.open.len() < FETCHES_MAX {
             let due = self.serf.take_wants(now, WANTS_MAX);
             let Some(&(owner, first)) = due.first() else { break };
+
             // If we lack the values of many members, we have probably just joined. All other members have these values,
             // so ask random ones, to spread the load. If we lack only a few, ask the member that told us about them,
             // because others may not have them yet. The address from which we were told may be forged, so use it only
             // if it belongs to a known member.
-            let (is_much, from) = (due.len() > FEW || first.tries > 0, first.from);
+            let is_much = due.len() > FEW || first.tries > 0;
+            let from = first.from;
+
             let (mut cx, swim, _) = self.parts(now);
             // Stay in the zone that has told us, so that the values cross a border about once.
             let told_by = swim.member_at(cx.roster, from).unwrap_or(swim.local());
             let is_there = |id| cx.roster.zone(id) == cx.roster.zone(told_by) && cx.roster.capabilities(id).native;
+
             if first.tries == 2 && due.len() <= FEW && swim.is_active(owner) && is_there(owner) {
                 self.request_values(now, self.roster.address(owner), due); // Perhaps nobody else has them.
             } else if is_much || !swim.is_native_at(cx.roster, from) {
@@ -75,6 +79,7 @@ impl Core {
                 self.request_values(now, from, due);
             }
         }
+
         // If the maximum number of requests is running, no timer is needed: this method is called again when one of
         // them ends.
         if self.fetches.open.len() < FETCHES_MAX {
@@ -85,11 +90,15 @@ impl Core {
 
     fn request_values(&mut self, now: Instant, peer: SocketAddr, wants: Vec<(MemberId, Want)>) {
         let mut message = request::begin(kind::VALUES_WANTED, &self.swim);
-        wants.iter().for_each(|(id, _)| self.serf.records().wanted(&self.roster, *id).write(&mut message));
+        for (id, _) in &wants {
+            self.serf.records().wanted(&self.roster, *id).write(&mut message);
+        }
+
         let tries = wants.first().map_or(0, |(_, want)| want.tries);
         self.fetches.last += 1;
         self.fetches.open.insert(self.fetches.last, wants);
         self.stats.values_requests += 1;
+
         // Other members have the values as well, so the first tries do not wait long for the connection.
         let patience = (FETCH_DIAL + self.swim.dissemination.rto() * 2).saturating_mul(tries.saturating_add(1));
         self.start_request(peer, Role::Fetch(self.fetches.last), now + patience.min(self.streams.timeout), message);
@@ -113,6 +122,7 @@ impl Core {
         let missing: Vec<_> = wants.into_iter().filter(|(id, _)| self.serf.records().lacks_values(*id)).collect();
         let found = asked - missing.len();
         self.fetches.found += found;
+
         for (id, want) in missing {
             let again = match found {
                 0 => Want { at: now + PAUSE * want.tries, tries: want.tries + 1, ..want },
@@ -124,6 +134,7 @@ impl Core {
             self.serf.put_want_back(id, again);
         }
         self.fetch_values(now);
+
         if self.fetches.open.is_empty() && core::mem::take(&mut self.fetches.found) > 1 {
             // Compare our values with another member's again, because we may lack more of them: a comparison lists only
             // as many as fit into a packet.
@@ -156,6 +167,7 @@ impl Core {
             self.stats.strays += u64::from(self.serf.healer.seeds.history.has_lost_members);
             return Some(answer);
         }
+
         match Wanted::read_all(wanted) {
             Ok(wanted) => self.serf.answer_wanted(&self.roster, &wanted, &mut answer),
             Err(_) => self.stats.messages_malformed += 1,

@@ -181,12 +181,14 @@ impl Buffer {
         if time < first {
             return Verdict::TooOld;
         }
+
         let mut place = None;
         if let Some(slot) = self.slots.get_mut(time) {
             match slot.find(name, payload, origin, numbered) {
                 Ok(known) => {
                     if known.origin.is_none() && origin.is_some() {
-                        (known.origin, known.fingerprint) = (origin, None);
+                        known.origin = origin;
+                        known.fingerprint = None;
                         self.known_sum = None;
                     }
                     if known.numbered.is_none() && numbered.is_some() {
@@ -201,6 +203,7 @@ impl Buffer {
                 return Verdict::OverLimit;
             }
         }
+
         let len = name.len() + payload.unwrap_or_default().len();
         if len > USER_EVENT_LEN_MAX {
             return Verdict::OverLimit;
@@ -212,6 +215,7 @@ impl Buffer {
         if !self.make_room(size, time, config.event_bytes_max) {
             return Verdict::OverLimit;
         }
+
         self.bytes += size;
         let content = content.cloned().unwrap_or_else(|| Content::of(event));
         let recorded = Recorded { content, numbered, origin, fingerprint: None };
@@ -219,7 +223,10 @@ impl Buffer {
             Some((place, slot)) => slot.insert(place, recorded),
             None => self.slots.insert(time, Slot(Events::One(recorded))),
         }
-        self.last_unnumbered = self.last_unnumbered.max(numbered.is_none().then_some(time));
+
+        if numbered.is_none() {
+            self.last_unnumbered = self.last_unnumbered.max(Some(time));
+        }
         self.known_sum = None;
         if self.late.is_some() {
             self.settled.read(now, current);
@@ -271,9 +278,11 @@ impl Late {
     /// The earliest Lamport time that an event can have if it is at most [`LATE_MAX`] old.
     fn first(&mut self, now: Instant, current: LamportTime) -> LamportTime {
         let age = now - self.since;
-        if age >= LATE_MAX || self.recent == LamportTime(0) {
-            self.long_ago = if age >= LATE_MAX * 2 || self.recent == LamportTime(0) { current } else { self.recent };
-            (self.recent, self.since) = (current, now);
+        let is_first = self.recent == LamportTime(0);
+        if age >= LATE_MAX || is_first {
+            self.long_ago = if age >= LATE_MAX * 2 || is_first { current } else { self.recent };
+            self.recent = current;
+            self.since = now;
         }
         self.long_ago
     }
@@ -318,7 +327,8 @@ impl Slot {
         origin: Option<Origin>,
         numbered: Option<Numbered>,
     ) -> Result<&mut Recorded, usize> {
-        let (events, sorted) = (self.all(), self.sorted());
+        let events = self.all();
+        let sorted = self.sorted();
         let wanted = (name, payload.unwrap_or_default());
         let mut place = sorted.partition_point(|at| events[*at as usize].key() < wanted);
         while let Some(at) = sorted.get(place).map(|at| *at as usize).filter(|at| events[*at].key() == wanted) {
@@ -379,10 +389,11 @@ impl Recorded {
         if let Some(known) = self.fingerprint {
             return known.get();
         }
-        let (time, bytes) = (time.0.to_le_bytes(), self.content.bytes());
-        match self.origin.filter(|_| bytes.len() <= LEN_WITH_ORIGIN) {
-            Some(origin) => fingerprint(&[&time, bytes, &origin.bytes()]),
-            None => fingerprint(&[&time, bytes]),
+        let time = time.0.to_le_bytes();
+        let bytes = self.content.bytes();
+        match self.origin {
+            Some(origin) if bytes.len() <= LEN_WITH_ORIGIN => fingerprint(&[&time, bytes, &origin.bytes()]),
+            Some(_) | None => fingerprint(&[&time, bytes]),
         }
     }
 

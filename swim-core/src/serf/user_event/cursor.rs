@@ -70,9 +70,9 @@ pub(crate) enum History {
 
 impl Cursor {
     pub(in crate::serf) const fn new(now: Instant) -> Self {
-        let (joined, floor) = (micros(now), LamportTime(0));
+        let floor = LamportTime(0);
         Self {
-            joined,
+            joined: micros(now),
             joined_ltime: LamportTime(u64::MAX),
             has_lost_touch: false,
             was_absent: false,
@@ -94,14 +94,20 @@ impl Cursor {
         if writer.is_some_and(|writer| writer.member != Origin::of(name).bytes()) {
             return false;
         }
+
         let mut heads: Vec<_> = heads.into_iter().collect();
         heads.sort_by_key(|(_, head)| head.ltime);
+
         // If the clock has gone on without the marks, Serf or an older version has used the file since.
         let last = heads.last().map(|(_, head)| head.ltime);
         let writer = writer.filter(|writer| Some(clock) <= last.max(Some(writer.clock)));
         self.past = Past::Resume(writer.map(|writer| writer.count));
         self.floor = writer.map_or(after(clock), |writer| writer.floor.min(after(clock)));
-        heads.drain(..heads.len().saturating_sub(LOGS_MAX)).for_each(|(_, head)| self.pass(head.ltime));
+
+        // If there are too many heads, the floor stands in for the oldest.
+        for (_, head) in heads.drain(..heads.len().saturating_sub(LOGS_MAX)) {
+            self.pass(head.ltime);
+        }
         self.heads = heads.into_iter().collect();
         true
     }
@@ -111,7 +117,8 @@ impl Cursor {
     pub(super) fn drop_if_stale(&mut self, own: Generation) -> bool {
         let is_stale = matches!(self.past, Past::Resume(Some(count)) if own.count() > count.saturating_add(1));
         if is_stale {
-            (self.past, self.heads) = (Past::None, BTreeMap::new());
+            self.past = Past::None;
+            self.heads = BTreeMap::new();
         }
         is_stale
     }
@@ -234,7 +241,8 @@ impl Cursor {
     /// The snapshot has no ages. But members that still have a log with the Lamport time `last_aged` would also have
     /// mentioned an earlier one, unless it is too old to be compared.
     pub(super) fn expire(&mut self, now: Instant, last_aged: impl FnOnce() -> Option<LamportTime>) -> bool {
-        let (count, since_join) = (self.heads.len(), micros(now) - self.joined);
+        let count = self.heads.len();
+        let since_join = micros(now) - self.joined;
         if self.has_met && count > 0 && since_join > self.next_expiry {
             self.next_expiry = since_join + COMPARED_FOR / 24;
             let last_aged = last_aged();
@@ -265,8 +273,10 @@ impl Cursor {
     /// The count and the floor for our snapshot; `None` while we stand nowhere.
     pub(super) fn to_keep(&self, own: Generation) -> Option<(u32, LamportTime)> {
         let earlier = if let Past::Resume(count) = self.past { count } else { None };
-        (self.has_met || earlier.is_some())
-            .then(|| (own.count().max(earlier.unwrap_or(0)), self.floor.max(self.next_floor)))
+        if !self.has_met && earlier.is_none() {
+            return None;
+        }
+        Some((own.count().max(earlier.unwrap_or(0)), self.floor.max(self.next_floor)))
     }
 }
 

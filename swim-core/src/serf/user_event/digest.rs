@@ -38,7 +38,9 @@ impl Settled {
     /// `after` ago. Returns the time that the clock showed at least `after` ago.
     pub(super) fn read(&mut self, now: Instant, current: LamportTime) -> LamportTime {
         if now - self.since >= self.after {
-            (self.before, self.last, self.since) = (self.last, current, now);
+            self.before = self.last;
+            self.last = current;
+            self.since = now;
         }
         self.before
     }
@@ -76,20 +78,28 @@ impl UserEvents {
     /// For a member that `has_logs`, the span begins with 0 and the sum is that of the logs. If there are also events
     /// without a number, the two kinds of digests take turns.
     pub(crate) fn event_digest(&mut self, now: Instant, settling: Duration, has_logs: bool) -> Option<(Span, u32)> {
-        let (events, current) = (&mut self.buffer, self.clock.time());
+        let events = &mut self.buffer;
+        let current = self.clock.time();
         events.settled.after = settling;
         if let Some(logs) = &mut self.logs {
             logs.settling = settling;
             events.settled.after = logs.reordering_window(now);
         }
-        let Some(logs) = self.logs.as_mut().filter(|_| has_logs) else {
+
+        let (Some(logs), true) = (&mut self.logs, has_logs) else {
+            // Compat(<0.1.2): such a member keeps no logs, so it can compare only the buffer.
             return events.digest(&self.config, now, current);
         };
+
         let first = events.first(&self.config, now, current);
-        events.had_turn = !events.had_turn && events.last_unnumbered >= Some(first);
-        let unnumbered = events.had_turn.then(|| events.digest(&self.config, now, current)).flatten();
+        let has_unnumbered = events.last_unnumbered >= Some(first);
+        events.had_turn = has_unnumbered && !events.had_turn;
+        let of_buffer = if events.had_turn { events.digest(&self.config, now, current) } else { None };
         let to = LamportTime(events.settled.read(now, current).0.saturating_sub(1));
-        unnumbered.or_else(|| (to.0 > 0).then(|| (Span { from: LamportTime(0), to }, logs.sum(now, to))))
+        if of_buffer.is_some() {
+            return of_buffer;
+        }
+        (to.0 > 0).then(|| (Span { from: LamportTime(0), to }, logs.sum(now, to)))
     }
 
     /// Adds up the fingerprints of our user events whose Lamport times are in `span`. `None` if we may have forgotten
@@ -107,7 +117,9 @@ impl UserEvents {
 
     /// Must be called when another member has the same sum.
     pub(crate) fn note_agreement(&mut self, now: Instant, cut: LamportTime) {
-        self.logs.iter_mut().for_each(|logs| logs.confirm_own(now, cut));
+        if let Some(logs) = &mut self.logs {
+            logs.confirm_own(now, cut);
+        }
     }
 
     /// How far each log had come at a Lamport time.
@@ -172,7 +184,9 @@ impl Events<'_> {
             self.codec.encode_serf_user_event(&content.at(ltime), out);
             write_origin(self.codec, origin, out);
             let header = self.logs.zip(numbered).and_then(|(logs, at)| logs.header(self.now, at.log, at.position));
-            header.iter().for_each(|header| header.write(out));
+            if let Some(header) = header {
+                header.write(out);
+            }
         }
     }
 }

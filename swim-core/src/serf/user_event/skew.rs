@@ -22,6 +22,7 @@ impl Skew {
         self.peers.retain(|(peer, _)| *peer != member);
         self.peers.truncate(PEERS_MAX - 1);
         self.peers.insert(0, (member, origins.map(|origin| origin - clock.lost())));
+
         let skew = self.get(clock);
         if skew > WARNED_ABOVE && !self.has_warned {
             log!(cx, WARN, "clock_differs", member = cx.roster.slot(member).name, seconds = skew.as_secs());

@@ -41,7 +41,8 @@ impl Heads<'_> {
 }
 
 fn fingerprint_at(id: LogId, log: &Log, cut: LamportTime) -> Option<u32> {
-    Some(log.count_until(cut)).filter(|count| *count > 0).map(|count| fingerprint(&[&id.0, &count.to_le_bytes()]))
+    let count = log.count_until(cut);
+    (count > 0).then(|| fingerprint(&[&id.0, &count.to_le_bytes()]))
 }
 
 /// Lets [`Logs::sum`] hash only the logs that have had events lately.
@@ -76,13 +77,16 @@ impl Logs {
         let is_usable =
             |sum: &KnownSum| sum.cut_min <= cut && micros(now) < sum.until && sum.moving.len() <= sum.moving_max;
         let known = self.known_sum.take().filter(is_usable).unwrap_or_else(|| self.sum_anew(now, cut));
+
         let moving = known.moving.iter().filter_map(|id| {
-            fingerprint_at(*id, self.logs.get(id).filter(|log| log.sent_min(log.done) > self.forgotten(now))?, cut)
+            let log = self.logs.get(id).filter(|log| log.sent_min(log.done) > self.forgotten(now))?;
+            fingerprint_at(*id, log, cut)
         });
         let sum = moving.fold(known.resting, u32::wrapping_add);
         debug_assert!(
             self.logs.len() > 1000 || sum == self.heads(now, cut).present().map(|it| it.0).fold(0, u32::wrapping_add)
         );
+
         self.known_sum = Some(known);
         sum
     }
@@ -127,23 +131,41 @@ impl Logs {
     pub(crate) fn answer(&mut self, now: Instant, request: &[u8], room: usize, out: &mut Vec<u8>) -> bool {
         let Some((request, ranges)) = Request::read(request) else { return false };
         let ranges = Vec::from_iter(ranges);
+
+        // As zone fetcher, we take on all wanted events, also those for which the answer has no room.
+        let for_zone = ranges.strip_prefix(&[IMPORT]).unwrap_or_default();
+        let mut pending = BTreeSet::new();
+        for wanted in for_zone {
+            if self.fetch_for_zone(now, *wanted) {
+                pending.insert(wanted.log);
+            }
+        }
+
+        // Appends a part, or returns `None` if it does not fit. One byte is kept for `Found::More`.
         let end = out.len() + room.min(request.room as usize).saturating_sub(1);
         let mut push = |part: Found<'_>| {
             let len = out.len();
             part.write(out);
-            let fits = out.len() <= end;
-            out.truncate(if fits { out.len() } else { len });
-            fits.then_some(())
+            if out.len() > end {
+                out.truncate(len);
+                return None;
+            }
+            Some(())
         };
-        let imported = ranges.strip_prefix(&[IMPORT]).unwrap_or_default();
-        let pending = BTreeSet::from_iter(imported.iter().filter(|it| self.fetch_for_zone(now, **it)).map(|it| it.log));
-        let found = ranges.iter().try_for_each(|wanted| {
-            let is_dropped = |log: &&Log| !imported.is_empty() && wanted.first <= log.dropped_by_sender.number;
-            let log = self.logs.get(&wanted.log).filter(is_dropped);
-            log.into_iter().try_for_each(|log| push(Found::Dropped(log.header(now, log.dropped_by_sender))))?;
-            self.answer_range(now, &request, *wanted, &mut push)
-        });
-        if found.and_then(|()| pending.into_iter().map(Found::Pending).try_for_each(push)).is_none() {
+        let mut push_all = || {
+            for wanted in &ranges {
+                if !for_zone.is_empty()
+                    && let Some(log) = self.logs.get(&wanted.log)
+                    && wanted.first <= log.dropped_by_sender.number
+                {
+                    push(Found::Dropped(log.header(now, log.dropped_by_sender)))?;
+                }
+                self.answer_range(now, &request, *wanted, &mut push)?;
+            }
+            pending.iter().try_for_each(|id| push(Found::Pending(*id)))
+        };
+
+        if push_all().is_none() {
             Found::More.write(out);
         }
         true
@@ -163,18 +185,28 @@ impl Logs {
         let is_unwanted = |at: Position| {
             at.number < wanted.first || log.age_of(now, at) > request.age_max && at.ltime < request.replay_from
         };
-        let start = log.retained.partition_point(|entry| is_unwanted(entry.position));
-        let pause = log.pauses.iter().find(|at| at.number >= wanted.first && is_unwanted(**at));
-        if let Some(at) = pause.filter(|_| !is_unwanted(log.dropped)) {
+
+        // If we have dropped events that the member wants, first name the last known one that is too old for it. It then
+        // does not report the events up to that one as missed.
+        if let Some(at) = log.pauses.iter().find(|at| at.number >= wanted.first && is_unwanted(**at))
+            && !is_unwanted(log.dropped)
+        {
             push(Found::After(log.header(now, *at)))?;
         }
+
+        // A `Found::After` begins each run of consecutive events. One also ends the range if we are done with later events
+        // than the last one sent, and do not have the next.
+        let start = log.retained.partition_point(|entry| is_unwanted(entry.position));
         let mut last = None;
         for index in start..=log.retained.len() {
             let before = log.before(index);
             if last != Some(before.number) {
                 push(Found::After(log.header(now, before)))?;
             }
-            let Some(entry) = log.retained.get(index).filter(|_| before.number < wanted.last) else { break };
+            if before.number >= wanted.last {
+                break;
+            }
+            let Some(entry) = log.retained.get(index) else { break };
             push(Found::Event(entry.content.at(entry.position.ltime), log.age_of(now, entry.position)))?;
             last = Some(entry.position.number);
         }

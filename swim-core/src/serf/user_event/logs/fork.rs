@@ -51,7 +51,8 @@ pub(super) fn event_fingerprint(event: &UserEvent<'_>) -> u32 {
 impl Logs {
     /// Checks that an event whose number we have had is indeed a copy.
     pub(in crate::serf) fn check_copy(&mut self, now: Instant, header: &Header<'_>, event: &UserEvent<'_>) {
-        let (id, first) = (LogId::of(header.stamp.name, header.stamp.generation), header.stamp.number);
+        let id = LogId::of(header.stamp.name, header.stamp.generation);
+        let first = header.stamp.number;
         let Some(log) = self.logs.get(&id) else { return };
         let known = log.retained.binary_search_by_key(&first, |entry| entry.position.number);
         let differs = match known.map(|index| &log.retained[index]) {
@@ -65,18 +66,22 @@ impl Logs {
         if !differs {
             return;
         }
+
         if self.is_or_was_own(id) {
             self.note_own_fork(id, Fork { first, head: Position::of(now, header) });
         } else {
             // Events of the new branch may have overtaken this one.
             let earlier = log.retained.partition_point(|entry| entry.position.sent < micros(now) - RESTORE_TAKES);
-            let new = (Fork { first: u64::MAX, head: log.before(earlier) }, now);
-            let (fork, noticed) = self.forks.others.entry(id).or_insert(new);
+            let new = Fork { first: u64::MAX, head: log.before(earlier) };
+            let (fork, noticed) = self.forks.others.entry(id).or_insert((new, now));
             if now - *noticed > ONE_RESTORE {
-                (*fork, *noticed) = new;
+                *fork = new;
+                *noticed = now;
             }
+
             if !(fork.first..=fork.head.number).contains(&first) {
-                (fork.first, fork.head.number) = (fork.first.min(first), fork.head.number.max(first));
+                fork.first = fork.first.min(first);
+                fork.head.number = fork.head.number.max(first);
                 self.forks.steps.push_back(ForkStep::Tell(log.name.clone()));
             }
         }
@@ -94,7 +99,10 @@ impl Logs {
 
     /// What the sender of a log has to hear, if that has forked.
     pub(in crate::serf) fn fork(&self, now: Instant, id: impl FnOnce() -> LogId) -> Option<(u64, Header<'_>)> {
-        let id = (!self.forks.others.is_empty()).then(id)?;
+        if self.forks.others.is_empty() {
+            return None;
+        }
+        let id = id();
         let (fork, _) = self.forks.others.get(&id)?;
         Some((fork.first, self.header(now, id, fork.head)?))
     }
@@ -126,17 +134,26 @@ impl Logs {
     ) -> Vec<Content> {
         let mut confirmed = u64::MAX;
         if own != self.own {
-            (confirmed, self.forks.matched) = (core::mem::take(&mut self.forks.confirmed), None);
-            (self.forks.former, self.own) = (Some((self.own, BTreeSet::new())), own);
+            confirmed = core::mem::take(&mut self.forks.confirmed);
+            self.forks.matched = None;
+            self.forks.former = Some((self.own, BTreeSet::new()));
+            self.own = own;
         }
+
         let former = self.forks.former.as_mut().filter(|(former, _)| *former == forked);
         let (Some((_, resent)), Some(log)) = (former, self.logs.get(&forked)) else { return Vec::new() };
+
         // We cannot tell when we were restored, but it was after the last event of the other branch.
         let is_lost = |at: Position| {
             at.number <= head.number && (at.number >= first || at.number > confirmed && at.sent > head.sent)
         };
-        let lost = log.retained.iter().filter(|entry| is_lost(entry.position) && resent.insert(entry.position.number));
-        lost.map(|entry| entry.content.clone()).collect()
+        let mut lost = Vec::new();
+        for entry in &log.retained {
+            if is_lost(entry.position) && resent.insert(entry.position.number) {
+                lost.push(entry.content.clone());
+            }
+        }
+        lost
     }
 }
 

@@ -145,14 +145,20 @@ impl Logs {
     /// Goes back in a log of the snapshot, so that the events from `first` on come again. Returns its head there.
     pub(super) fn rewind(&mut self, now: Instant, cursor: &mut Cursor, first: &Stamp<'_>) -> Option<u64> {
         let id = LogId::of(first.name, first.generation);
-        let (head, _) = cursor.take_head(id).filter(|_| id != self.own && !self.logs.contains_key(&id))?;
-        let (mut log, number) = (Log::new(first), first.number.clamp(1, head.number) - 1);
+        let (head, _) = cursor.take_head(id)?;
+        if id == self.own || self.logs.contains_key(&id) {
+            return None;
+        }
+
+        let mut log = Log::new(first);
+        let number = first.number.clamp(1, head.number) - 1;
         if number > 0 {
             log.skip_to(Position { number, ltime: head.ltime, sent: micros(now) });
         }
         log.known = head.number;
         log.rewound_from = Some(head);
         log.resume(true);
+
         self.make_room(now);
         self.logs.insert(id, log);
         self.known_sum = None;
@@ -188,16 +194,20 @@ impl Logs {
         informant: Option<MemberId>,
         is_here: bool,
     ) -> Option<LogId> {
-        let (id, position) = (LogId::of(header.stamp.name, header.stamp.generation), Position::of(now, header));
+        let id = LogId::of(header.stamp.name, header.stamp.generation);
+        let position = Position::of(now, header);
         if position.number > NUMBER_MAX {
             return None;
         }
+
         let is_unwanted = position.sent <= self.evicted || !cursor.is_owed(now, position);
-        let (is_own, has_room) = (id == self.own, self.held_bytes < self.held_bytes_max());
+        let is_own = id == self.own;
+        let has_room = self.held_bytes < self.held_bytes_max();
         let log = self.open(now, cursor, id, header, is_here)?;
         if position.number <= log.done.number {
             return None;
         }
+
         if is_own || is_unwanted && !log.has_begun {
             if is_own {
                 self.note_own_fork(id, Fork { first: u64::MAX, head: position });
@@ -209,12 +219,14 @@ impl Logs {
             self.note_gap(now, id, informant); // It also has the events before this one.
             return None;
         }
+
         log.known = log.known.max(position.number);
         let is_accepted = is_here && !cursor.is_outdated(position) && (has_room || position.number == log.next());
         if !is_accepted {
             self.note_gap(now, id, informant);
+            return None;
         }
-        is_accepted.then_some(id)
+        Some(id)
     }
 
     /// Takes an event for which [`hear_of`](Self::hear_of) has returned a log. `is_live` unless it was fetched.
@@ -224,6 +236,7 @@ impl Logs {
             // However fast events come, a backlog shrinks.
             self.credit.add(2);
         }
+
         if is_live && entry.position.number == log.next() && !self.awaited.contains_key(&(id, log.next())) {
             let is_complete = entry.position.number == log.known;
             self.deliver(now, id, entry);
@@ -255,7 +268,11 @@ impl Logs {
     fn begin(&mut self, now: Instant, cursor: &mut Cursor, header: &Header<'_>, after: Position) {
         let id = LogId::of(header.stamp.name, header.stamp.generation);
         let Some(log) = self.open(now, cursor, id, header, false) else { return };
-        if !core::mem::replace(&mut log.has_begun, true) && after.number > log.done.number {
+        if log.has_begun {
+            return;
+        }
+        log.has_begun = true;
+        if after.number > log.done.number {
             self.leave_out(now, id, after);
         }
     }
@@ -311,9 +328,11 @@ impl Logs {
     ) -> Option<&mut Log> {
         let at = Position::of(now, header);
         if !self.logs.contains_key(&id) {
-            if at.number == 0 || at.sent <= self.evicted && self.logs.len() > LOGS_MAX / 2 && !is_here {
+            let stays_forgotten = at.sent <= self.evicted && self.logs.len() > LOGS_MAX / 2 && !is_here;
+            if at.number == 0 || stays_forgotten {
                 return None;
             }
+
             self.make_room(now);
             let log = self.logs.entry(id).or_insert(Log::new(&header.stamp));
             if let Some((Head { number, ltime }, is_exact)) = cursor.take_head(id) {
@@ -327,6 +346,7 @@ impl Logs {
                 self.known_sum = None;
             }
         }
+
         let log = self.logs.get_mut(&id)?;
         log.generation = log.generation.max(header.stamp.generation);
         if log.compare_age(at, is_here) {
@@ -337,7 +357,9 @@ impl Logs {
             && at.number >= log.done.number
             && (at.sent < log.done.sent || at.number == log.done.number && cursor.is_outdated(log.done))
         {
-            (log.done.sent, log.dropped.sent, self.known_sum) = (at.sent, at.sent, None);
+            log.done.sent = at.sent;
+            log.dropped.sent = at.sent;
+            self.known_sum = None;
         }
         Some(log)
     }
@@ -361,6 +383,7 @@ impl Logs {
             return;
         }
         self.swept = now;
+
         let is_over = |log: &Log| {
             log.done.sent < micros(now) - 2 * COMPARED_FOR && log.done.ltime < buffered && !may_return(&log.name)
         };
@@ -381,7 +404,10 @@ impl Logs {
         let mut silent: Vec<_> = others.map(|(id, log)| (log.done.sent, *id)).collect();
         silent.sort_unstable();
         silent.truncate(LOGS_MAX / 4);
-        self.output.extend(silent.iter().map(|(_, id)| self.logs[id].done.ltime).max().map(Output::Evicted));
+
+        if let Some(ltime) = silent.iter().map(|(_, id)| self.logs[id].done.ltime).max() {
+            self.output.push_back(Output::Evicted(ltime));
+        }
         // The newest events stay acceptable, however many logs somebody invents.
         self.forget(&silent, silent[silent.len() - 1].0.min(micros(now) - ALWAYS_NEW_FOR));
     }
@@ -395,7 +421,9 @@ impl Logs {
             self.retained_bytes -= log.retained.iter().map(Entry::size).sum::<usize>();
             self.held_bytes -= log.held.values().map(Entry::size).sum::<usize>();
         }
-        (self.evicted, self.known_sum) = (self.evicted.max(until), None);
+
+        self.evicted = self.evicted.max(until);
+        self.known_sum = None;
         self.retained.retain(|id| self.logs.contains_key(id));
     }
 

@@ -34,6 +34,7 @@ impl Log {
         // The buffer of recent events has its own copies of positions. No event is younger than a later one.
         let later = if at.number <= self.dropped.number { self.dropped } else { self.done };
         let at = Position { sent: if at.number <= later.number { at.sent.min(later.sent) } else { at.sent }, ..at };
+
         let oldest = Position { sent: self.sent_min(at), ..at };
         if oldest.sent < micros(now) - COMPARED_FOR { oldest.age(now) } else { at.age(now) }
     }
@@ -41,9 +42,13 @@ impl Log {
     /// Settles the doubt if another member tells the age of our last event, or if a later one is clearly older than
     /// that seems. An event that `is_here` may have come along the tree, which tells no ages. Returns whether it did.
     pub(super) fn compare_age(&mut self, theirs: Position, is_here: bool) -> bool {
-        let (Doubt { slept, until, .. }, older) = (self.doubt, self.done.sent.saturating_sub(theirs.sent));
+        let Doubt { slept, until, .. } = self.doubt;
+        if slept == 0 || self.done.number > until {
+            return false;
+        }
+
+        let older = self.done.sent.saturating_sub(theirs.sent);
         match theirs.number.cmp(&self.done.number) {
-            _ if slept == 0 || self.done.number > until => return false,
             Ordering::Equal if !is_here => self.settle_doubt(older.clamp(0, slept)),
             Ordering::Greater if older > CLEARLY_OLDER => self.settle_doubt(slept),
             Ordering::Less | Ordering::Equal | Ordering::Greater => return false,
@@ -60,7 +65,9 @@ impl Log {
         let retained = self.retained.iter_mut().chain(self.held.values_mut()).map(|entry| &mut entry.position);
         let all =
             retained.chain(&mut self.pauses).chain([&mut self.done, &mut self.dropped, &mut self.dropped_by_sender]);
-        all.filter(|at| at.number <= until).for_each(|at| at.sent = (at.sent - slept).max(Position::START.sent));
+        for at in all.filter(|at| at.number <= until) {
+            at.sent = (at.sent - slept).max(Position::START.sent);
+        }
     }
 }
 
