@@ -1,7 +1,7 @@
 //! Time that the monotonic clock has not counted (docs/protocol/membership.md 10).
 //!
-//! That clock stands still while a machine is suspended, so the time of day seems to jump ahead. But it also does when
-//! somebody sets it. So a jump has only those effects that are right in both cases:
+//! That clock is paused while a machine is suspended, so the time of day seems to jump ahead. But it also jumps when
+//! it is set. So a jump has only those effects that are right in both cases:
 //!
 //! | What | After a jump |
 //! |---|---|

@@ -33,13 +33,13 @@ pub(super) struct EventFetch {
     failures: u32,
     next_stream: Instant,
     /// After a slow answer, the next request waits until then, to leave room for other traffic.
-    rests_until: Instant,
+    backoff_until: Instant,
 }
 
 #[derive(Debug)]
 struct Running {
-    ask: FetchRequest,
-    is_abroad: bool,
+    request: FetchRequest,
+    is_remote: bool,
     since: Instant,
     /// The time lost in pauses that the request has allowed for.
     lost_time: Micros,
@@ -55,7 +55,7 @@ impl Default for EventFetch {
             was_cut_short: false,
             failures: 0,
             next_stream: Instant::ZERO,
-            rests_until: Instant::ZERO,
+            backoff_until: Instant::ZERO,
         }
     }
 }
@@ -70,16 +70,16 @@ impl Core {
     /// Sends the next request, if one is due.
     fn fetch_events(&mut self, now: Instant) {
         self.event_fetch.running.take_if(|running| running.until.is_some_and(|until| until <= now));
-        let is_backing_off = now < self.event_fetch.rests_until;
+        let is_backing_off = now < self.event_fetch.backoff_until;
         if self.event_fetch.running.is_none()
             && !is_backing_off
-            && let Some(ask) = self.next_request(now)
+            && let Some(request) = self.next_request(now)
         {
-            self.send_ask(now, ask);
+            self.send_fetch_request(now, request);
         }
 
         let until = match self.event_fetch.running.as_ref().and_then(|running| running.until) {
-            None if is_backing_off => Some(self.event_fetch.rests_until),
+            None if is_backing_off => Some(self.event_fetch.backoff_until),
             until => until,
         };
         let (mut cx, _, serf) = self.parts(now);
@@ -95,43 +95,43 @@ impl Core {
         serf.user_events.next_request(now, ranges_max, |source, except| picker.pick(source, except))
     }
 
-    fn send_ask(&mut self, now: Instant, ask: FetchRequest) {
-        let is_abroad = self.is_abroad(ask.member);
+    fn send_fetch_request(&mut self, now: Instant, request: FetchRequest) {
+        let is_remote = self.is_abroad(request.member);
         let is_beyond_packets = self.paths.iter().any(Search::is_beyond_packets);
-        let prefers_stream = self.event_fetch.was_cut_short || is_beyond_packets || ask.count() > FEW;
+        let prefers_stream = self.event_fetch.was_cut_short || is_beyond_packets || request.count() > FEW;
 
         let until = if prefers_stream && now >= self.event_fetch.next_stream {
-            self.request_events_on_stream(now, &ask, is_abroad);
+            self.request_events_on_stream(now, &request, is_remote);
             None
         } else {
-            Some(self.request_events_in_packet(now, &ask))
+            Some(self.request_events_in_packet(now, &request))
         };
 
         let lost_time = self.serf.user_events.lost_time();
-        self.event_fetch.running = Some(Running { ask, is_abroad, since: now, lost_time, until });
+        self.event_fetch.running = Some(Running { request, is_remote, since: now, lost_time, until });
     }
 
-    fn request_events_on_stream(&mut self, now: Instant, ask: &FetchRequest, is_abroad: bool) {
+    fn request_events_on_stream(&mut self, now: Instant, request: &FetchRequest, is_remote: bool) {
         // An answer that is given up has taken its bandwidth in vain. So across a strained border, wait at least as long
         // as after two failures.
-        let is_strained = self.swim.dissemination.borders().is_strained(now, self.zone_of(ask.member));
+        let is_strained = self.swim.dissemination.borders().is_strained(now, self.zone_of(request.member));
         let timeout = STREAM_BACKOFF.pause(self.event_fetch.failures.max(if is_strained { 2 } else { 0 }));
         let deadline = now + timeout + self.swim.dissemination.rto().min(QUICK * 2) * 4;
 
         // The member judges the ages of its events when the request arrives, which may be as late as the deadline.
         let mut message = request::begin(kind::EVENTS_WANTED, &self.swim);
-        let room = self.event_fetch.rooms[usize::from(is_abroad)];
-        self.serf.user_events.encode_request(deadline, ask, room, &mut message);
-        self.start_request(self.roster.address(ask.member), Role::Events, deadline, message);
+        let room = self.event_fetch.rooms[usize::from(is_remote)];
+        self.serf.user_events.encode_request(deadline, request, room, &mut message);
+        self.start_request(self.roster.address(request.member), Role::Events, deadline, message);
     }
 
     /// Returns until when to wait for the answer.
-    fn request_events_in_packet(&mut self, now: Instant, ask: &FetchRequest) -> Instant {
+    fn request_events_in_packet(&mut self, now: Instant, request: &FetchRequest) -> Instant {
         let rto = self.swim.dissemination.rto();
-        let room = self.room_for_step().saturating_sub(self.paths.shortfall(now, self.roster.address(ask.member)));
+        let room = self.room_for_step().saturating_sub(self.paths.shortfall(now, self.roster.address(request.member)));
         let mut message = Vec::new();
-        self.serf.user_events.encode_request(now, ask, room, &mut message);
-        self.send_step(ask.member, Set::NO_LOGS, |out| anti_entropy::fetch(&message, out));
+        self.serf.user_events.encode_request(now, request, room, &mut message);
+        self.send_step(request.member, Set::NO_LOGS, |out| anti_entropy::fetch(&message, out));
         now + self.swim.dissemination.settling_time_with(rto)
     }
 
@@ -165,7 +165,7 @@ impl Core {
     /// Handles the answer in a packet from `member`. It may come after we have stopped waiting for it.
     pub(super) fn handle_event_packet(&mut self, now: Instant, member: MemberId, answer: &[u8]) {
         let running =
-            self.event_fetch.running.take_if(|running| running.until.is_some() && running.ask.member == member);
+            self.event_fetch.running.take_if(|running| running.until.is_some() && running.request.member == member);
         self.take_answer(now, member, answer, running);
     }
 
@@ -176,19 +176,19 @@ impl Core {
     ) -> Result<(), ExchangeError> {
         let answer = &request::answer(kind::EVENTS_FOUND, answer)?[1..];
         let fetch = &mut self.event_fetch;
-        let Some(running @ Running { is_abroad, since, .. }) = fetch.running.take() else { return Ok(()) };
+        let Some(running @ Running { is_remote, since, .. }) = fetch.running.take() else { return Ok(()) };
         fetch.failures = 0;
 
-        let room = &mut fetch.rooms[usize::from(is_abroad)];
+        let room = &mut fetch.rooms[usize::from(is_remote)];
         let is_slow = now - since > QUICK + self.swim.dissemination.rto().min(QUICK * 2) * 2;
         if is_slow {
             *room = (*room / 2).max(ROOM_MIN);
-            fetch.rests_until = now + QUICK;
+            fetch.backoff_until = now + QUICK;
         } else if answer.len() > *room / 2 {
             *room = (*room * 2).min(ROOM_MAX);
         }
 
-        self.take_answer(now, running.ask.member, answer, Some(running));
+        self.take_answer(now, running.request.member, answer, Some(running));
         Ok(())
     }
 
@@ -196,7 +196,9 @@ impl Core {
     pub(super) fn on_event_stream_failed(&mut self, now: Instant, is_refused: bool) {
         let fetch = &mut self.event_fetch;
         match fetch.running.take() {
-            Some(running) if is_refused && fetch.failures == 0 => self.serf.user_events.ask_again(now, &running.ask),
+            Some(running) if is_refused && fetch.failures == 0 => {
+                self.serf.user_events.ask_again(now, &running.request)
+            }
             _ => {
                 fetch.next_stream = now + STREAM_BACKOFF.pause(fetch.failures);
                 fetch.rooms = [ROOM_MIN; 2];
@@ -212,8 +214,8 @@ impl Core {
         events.compare_clocks(&mut cx, member, Reading::from_answer(answer));
 
         // If we have asked for too little, the answer does not show what the member lacks.
-        let ask = running.filter(|running| running.lost_time == events.lost_time()).map(|running| running.ask);
-        let brought = events.handle_found_events(&mut cx, serf, member, answer, ask.as_ref());
+        let request = running.filter(|running| running.lost_time == events.lost_time()).map(|running| running.request);
+        let brought = events.handle_found_events(&mut cx, serf, member, answer, request.as_ref());
 
         self.event_fetch.was_cut_short = brought.is_cut_short;
         self.fetch_events(now);

@@ -60,12 +60,13 @@ impl Core {
             let (mut cx, swim, _) = self.parts(now);
             // Stay in the zone that has told us, so that the values cross a border about once.
             let told_by = swim.member_at(cx.roster, from).unwrap_or(swim.local());
-            let is_there = |id| cx.roster.zone(id) == cx.roster.zone(told_by) && cx.roster.capabilities(id).native;
+            let is_in_that_zone =
+                |id| cx.roster.zone(id) == cx.roster.zone(told_by) && cx.roster.capabilities(id).native;
 
-            if first.tries == 2 && due.len() <= FEW && swim.is_active(owner) && is_there(owner) {
+            if first.tries == 2 && due.len() <= FEW && swim.is_active(owner) && is_in_that_zone(owner) {
                 self.request_values(now, self.roster.address(owner), due); // Perhaps nobody else has them.
             } else if is_much || !swim.is_native_at(cx.roster, from) {
-                let there = swim.choose(cx.targets, 1, is_there).pop();
+                let there = swim.choose(cx.targets, 1, is_in_that_zone).pop();
                 let Some(member) = there.or_else(|| swim.choose_native(&mut cx, None)) else {
                     // There is no member to ask, so give up. Once there is one, comparing values with it finds the
                     // missing ones.
@@ -100,8 +101,8 @@ impl Core {
         self.stats.values_requests += 1;
 
         // Other members have the values as well, so the first tries do not wait long for the connection.
-        let patience = (FETCH_DIAL + self.swim.dissemination.rto() * 2).saturating_mul(tries.saturating_add(1));
-        self.start_request(peer, Role::Fetch(self.fetches.last), now + patience.min(self.streams.timeout), message);
+        let timeout = (FETCH_DIAL + self.swim.dissemination.rto() * 2).saturating_mul(tries.saturating_add(1));
+        self.start_request(peer, Role::Fetch(self.fetches.last), now + timeout.min(self.streams.timeout), message);
     }
 
     /// Handles the answer to one of our requests.
@@ -125,7 +126,7 @@ impl Core {
 
         for (id, want) in missing {
             let again = match found {
-                0 => Want { at: now + PAUSE * want.tries, tries: want.tries + 1, ..want },
+                0 => Want { at: now + RETRY_BACKOFF * want.tries, tries: want.tries + 1, ..want },
                 // The answer had no room for all values, so request the rest immediately. If `tries` is at least 1, the
                 // request goes to a random member. Otherwise, the last few values would always be requested from the
                 // member that told us about them, and the load would not be spread.
@@ -198,7 +199,7 @@ const FEW: usize = 4;
 /// passed on immediately.
 const HELD_MAX: usize = 1024;
 /// A failed request for values is repeated immediately. If it fails again, we wait for this time before the next
-/// attempt. Each further pause is longer by the same amount.
-const PAUSE: Duration = Duration::from_millis(200);
+/// attempt. Each further backoff is longer by the same amount.
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 /// How long the first request for values waits for its connection, in addition to a few round trips.
 const FETCH_DIAL: Duration = Duration::from_millis(500);

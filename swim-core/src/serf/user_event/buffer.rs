@@ -96,7 +96,7 @@ impl Numbered {
 /// Whether a user event is new and, if not, why it is ignored. An event is `Unwanted` if its Lamport time is lower than
 /// `min_time`, and `TooOld` if we may have forgotten it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum BufferVerdict {
     New,
     Known,
     /// The event has come with its number for the first time.
@@ -170,16 +170,16 @@ impl Buffer {
         event: &UserEvent<'_>,
         origin: Option<Origin>,
         numbered: Option<(Numbered, &Content)>,
-    ) -> Verdict {
+    ) -> BufferVerdict {
         let (numbered, content) = numbered.unzip();
         let UserEvent { ltime: time, name, .. } = *event;
         let payload = event.payload.as_deref();
         if time < self.min_time {
-            return Verdict::Unwanted;
+            return BufferVerdict::Unwanted;
         }
         let first = self.first(config, now, current);
         if time < first {
-            return Verdict::TooOld;
+            return BufferVerdict::TooOld;
         }
 
         let mut place = None;
@@ -193,27 +193,27 @@ impl Buffer {
                     }
                     if known.numbered.is_none() && numbered.is_some() {
                         known.numbered = numbered;
-                        return Verdict::KnownWithoutNumber;
+                        return BufferVerdict::KnownWithoutNumber;
                     }
-                    return Verdict::Known;
+                    return BufferVerdict::Known;
                 }
                 Err(at) => place = Some(at),
             }
             if slot.all().len() >= config.events_per_time_max {
-                return Verdict::OverLimit;
+                return BufferVerdict::OverLimit;
             }
         }
 
         let len = name.len() + payload.unwrap_or_default().len();
         if len > USER_EVENT_LEN_MAX {
-            return Verdict::OverLimit;
+            return BufferVerdict::OverLimit;
         }
         while let Some((_, oldest)) = self.slots.pop_before(first) {
             self.bytes -= oldest.size();
         }
         let size = len + EVENT_OVERHEAD;
         if !self.make_room(size, time, config.event_bytes_max) {
-            return Verdict::OverLimit;
+            return BufferVerdict::OverLimit;
         }
 
         self.bytes += size;
@@ -231,7 +231,7 @@ impl Buffer {
         if self.late.is_some() {
             self.settled.read(now, current);
         }
-        Verdict::New
+        BufferVerdict::New
     }
 
     /// All events from this Lamport time on are remembered, except those that were forgotten to save memory (see

@@ -34,8 +34,8 @@ pub(crate) struct Cursor {
     /// The snapshot does not record every delivered event: some had no number, or their log was evicted. All of those
     /// are older than this Lamport time.
     floor: LamportTime,
-    /// Whether a member has told us its logs, which older versions cannot do. Until then the floor also holds for
-    /// events that seem to be new, as does any copy that is still being gossiped.
+    /// Whether the first member that we have met has told us its logs. Compat(<0.1.2): such a member cannot. Without
+    /// them, the floor also holds for events that seem to be new, because any copy that is still being gossiped does.
     knows_logs: bool,
     /// The floor for the next process, if it is higher.
     next_floor: LamportTime,
@@ -251,7 +251,7 @@ impl Cursor {
         self.heads.len() < count
     }
 
-    /// Our clock has stood still for this long.
+    /// Our clock was paused for this long, so our join is that much longer ago than it seems.
     pub(super) fn on_pause(&mut self, len: Micros) {
         self.joined = (self.joined - len).max(-SLEEP_MAX);
     }

@@ -134,10 +134,10 @@ impl UserEvents {
         serf: &mut SerfParts<'_>,
         member: MemberId,
         items: impl Iterator<Item = &'a [u8]>,
-        reading: Option<Reading>,
+        sample: Option<Reading>,
     ) {
         for header in items.filter_map(|item| Header::read(&mut Reader::new(item))) {
-            if let Some(header) = self.vetted(cx.now, header, reading) {
+            if let Some(header) = self.vetted(cx.now, header, sample) {
                 self.handle_header(cx, serf, &header, Some(member));
             }
         }

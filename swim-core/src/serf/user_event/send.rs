@@ -64,7 +64,7 @@ impl Serf {
                     swim.ping_once(cx, member);
                 }
             }
-            ForkStep::Mend(forked, fork) => {
+            ForkStep::Repair(forked, fork) => {
                 for content in self.user_events.leave_fork(cx, swim, forked, fork) {
                     let (events, serf) = &mut self.lend();
                     let encoded = events.send_again(cx, serf, swim, &content);

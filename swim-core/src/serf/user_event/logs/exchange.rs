@@ -188,7 +188,7 @@ impl Logs {
 
         // If we have dropped events that the member wants, first name the last known one that is too old for it. It then
         // does not report the events up to that one as missed.
-        if let Some(at) = log.pauses.iter().find(|at| at.number >= wanted.first && is_unwanted(**at))
+        if let Some(at) = log.burst_ends.iter().find(|at| at.number >= wanted.first && is_unwanted(**at))
             && !is_unwanted(log.dropped)
         {
             push(Found::After(log.header(now, *at)))?;

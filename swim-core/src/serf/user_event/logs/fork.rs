@@ -41,7 +41,7 @@ pub(crate) enum ForkStep {
     /// This member has to hear that its log has forked.
     Tell(Name),
     /// A log of ours has forked.
-    Mend(LogId, Fork),
+    Repair(LogId, Fork),
 }
 
 pub(super) fn event_fingerprint(event: &UserEvent<'_>) -> u32 {
@@ -93,7 +93,7 @@ impl Logs {
 
     pub(in crate::serf) fn note_own_fork(&mut self, id: LogId, fork: Fork) {
         if self.is_or_was_own(id) {
-            self.forks.steps.push_back(ForkStep::Mend(id, fork));
+            self.forks.steps.push_back(ForkStep::Repair(id, fork));
         }
     }
 

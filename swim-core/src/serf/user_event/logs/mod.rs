@@ -184,14 +184,14 @@ impl Logs {
         self.deliver(now, self.own, entry);
     }
 
-    /// Handles the news that an event exists. `informant` has it. Returns its log if the event is meant for us and we
+    /// Handles the news that an event exists. The member `holder` has it. Returns its log if the event is meant for us and we
     /// lack it. If we go on to [`accept`](Self::accept) the event, it `is_here`.
     pub(super) fn hear_of(
         &mut self,
         now: Instant,
         cursor: &mut Cursor,
         header: &Header<'_>,
-        informant: Option<MemberId>,
+        holder: Option<MemberId>,
         is_here: bool,
     ) -> Option<LogId> {
         let id = LogId::of(header.stamp.name, header.stamp.generation);
@@ -216,14 +216,14 @@ impl Logs {
             return None;
         }
         if log.held.contains_key(&position.number) {
-            self.note_gap(now, id, informant); // It also has the events before this one.
+            self.note_gap(now, id, holder); // It also has the events before this one.
             return None;
         }
 
         log.known = log.known.max(position.number);
         let is_accepted = is_here && !cursor.is_outdated(position) && (has_room || position.number == log.next());
         if !is_accepted {
-            self.note_gap(now, id, informant);
+            self.note_gap(now, id, holder);
             return None;
         }
         Some(id)

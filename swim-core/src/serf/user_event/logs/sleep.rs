@@ -1,4 +1,4 @@
-//! The ages of events on a machine whose monotonic clock has stood still.
+//! The ages of events on a machine whose monotonic clock was paused.
 //!
 //! After a pause (`clock.rs`), our earlier events are older than they seem, and would pass for new with members that have
 //! forgotten them. A jump of our time of day shows which events those are. Without one, they may also be from after the
@@ -63,8 +63,11 @@ impl Log {
 
     fn make_older(&mut self, until: u64, slept: Micros) {
         let retained = self.retained.iter_mut().chain(self.held.values_mut()).map(|entry| &mut entry.position);
-        let all =
-            retained.chain(&mut self.pauses).chain([&mut self.done, &mut self.dropped, &mut self.dropped_by_sender]);
+        let all = retained.chain(&mut self.burst_ends).chain([
+            &mut self.done,
+            &mut self.dropped,
+            &mut self.dropped_by_sender,
+        ]);
         for at in all.filter(|at| at.number <= until) {
             at.sent = (at.sent - slept).max(Position::START.sent);
         }
@@ -72,7 +75,7 @@ impl Log {
 }
 
 impl Logs {
-    /// Our clock has stood still `at` this time, for so long.
+    /// Our clock was paused `at` this time, for `len`. Makes the events from before that time older.
     pub(in crate::serf) fn on_sleep(&mut self, at: Micros, len: Micros) {
         for log in self.logs.values_mut() {
             let before = log.before(log.retained.partition_point(|entry| entry.position.sent <= at));
@@ -83,7 +86,7 @@ impl Logs {
         self.known_sum = None;
     }
 
-    /// Our clock has stood still for so long, and we do not know when.
+    /// Our clock was paused for `len`, and we do not know when. Gives each log a doubt.
     pub(in crate::serf) fn on_pause(&mut self, len: Micros) {
         for (id, log) in &mut self.logs {
             let until = log.held.keys().last().copied().unwrap_or(log.done.number);
@@ -97,7 +100,7 @@ impl Logs {
 
     /// Keeps a member that may be stale from making an old event pass for one after our join. Repair brings a header
     /// again if we ignore it here.
-    pub(in crate::serf::user_event) fn vetted<'a>(
+    pub(in crate::serf::user_event) fn validated<'a>(
         &self,
         now: Instant,
         cursor: &Cursor,
@@ -110,7 +113,7 @@ impl Logs {
             Staleness::Unaware => {
                 self.logs.contains_key(&LogId::of(header.stamp.name, header.stamp.generation)).then_some(header)
             }
-            // Its clock may merely be wrong, so the Lamport time has to be old too.
+            // Compat(=0.1.5): we correct the age for it. Its clock may merely be wrong, so the Lamport time has to be old too.
             Staleness::Behind(lag) if header.ltime < cursor.joined_ltime || header.ltime <= self.evicted_ltime => {
                 Some(Header { age: header.age.saturating_add_signed(lag), ..header })
             }
