@@ -1,4 +1,4 @@
-//! Carries the requests for user events that we lack, and their answers (docs/protocol/repair.md 4). A few events
+//! Carries the requests for user events that we lack, and their answers (docs/protocol/repair.md 5). A few events
 //! travel in a packet, many in a stream. One request runs at a time.
 
 mod sources;
@@ -41,7 +41,7 @@ struct Running {
     request: FetchRequest,
     is_remote: bool,
     since: Instant,
-    /// The time lost in pauses that the request has allowed for.
+    /// The time that we knew our clock to have lost in pauses when we sent the request.
     lost_time: Micros,
     /// When we stop waiting for a packet. `None` for a stream, which has its own timer.
     until: Option<Instant>,
@@ -192,7 +192,8 @@ impl Core {
         Ok(())
     }
 
-    /// Goes on with packets for a while. But a single closed port only shows that this member has stopped.
+    /// After a failed stream, requests go in packets for a while. But a first refused connection only shows that this
+    /// member has stopped, so the events are requested again at once.
     pub(super) fn on_event_stream_failed(&mut self, now: Instant, is_refused: bool) {
         let fetch = &mut self.event_fetch;
         match fetch.running.take() {
@@ -213,7 +214,8 @@ impl Core {
         let (events, serf) = &mut serf.lend();
         events.compare_clocks(&mut cx, member, Reading::from_answer(answer));
 
-        // If we have asked for too little, the answer does not show what the member lacks.
+        // If we have learnt of a pause since the request, perhaps just now, its age limit was too low. The answer then
+        // does not show what the member lacks.
         let request = running.filter(|running| running.lost_time == events.lost_time()).map(|running| running.request);
         let brought = events.handle_found_events(&mut cx, serf, member, answer, request.as_ref());
 
@@ -228,6 +230,8 @@ const FEW: u64 = 32;
 const ROOM_MIN: usize = 10 << 10;
 const ROOM_INITIAL: usize = 32 << 10;
 const ROOM_MAX: usize = 1 << 20;
+/// An answer on a stream is slow if it takes longer than this, in addition to some round trips. We then back off for as
+/// long.
 const QUICK: Duration = Duration::from_millis(250);
 /// How long a stream may take, and how long we do without streams after it has failed.
 const STREAM_BACKOFF: Backoff = Backoff::doubling(Duration::from_secs(1), Duration::from_secs(8));

@@ -26,7 +26,7 @@ pub(crate) struct Cursor {
     has_met: bool,
     /// Whether the snapshot knows of a cluster, and its identity, which is 0 if it has none.
     pub(super) cluster: Option<u64>,
-    /// How long after the join the heads are next looked through.
+    /// How long after the join [`expire`](Self::expire) next checks the heads.
     next_expiry: Micros,
     past: Past,
     /// Where the snapshot stands in the logs that we have not heard of yet.
@@ -157,7 +157,8 @@ impl Cursor {
         Signs { joined: self.has_met.then_some(joined), was_absent, has_lost_touch }
     }
 
-    /// A cluster that is merged with ours has an event clock of its own, which says nothing about our absence.
+    /// Notes how many clusters have been merged into ours. A merge ends an absence: the other cluster has an event clock
+    /// of its own, so Lamport times no longer show which events are later than our join.
     pub(in crate::serf) const fn note_clusters(&mut self, count: usize) {
         self.was_absent &= count == self.clusters;
         self.clusters = count;
@@ -210,7 +211,8 @@ impl Cursor {
         !self.is_before_join(now, at) || self.resumes() && at.ltime >= self.floor
     }
 
-    /// The age of an event was measured with the clocks of other members, which may run a little faster than ours.
+    /// Whether an event was sent before our join. Its age was measured with the clocks of other members, which may run a
+    /// little faster than ours, so it counts as slightly younger.
     pub(super) fn is_before_join(&self, now: Instant, at: Position) -> bool {
         at.ltime < self.later_from() && at.sent + (micros(now) - at.sent) / DRIFT_ONE_IN < self.joined
     }
@@ -222,7 +224,7 @@ impl Cursor {
         if self.was_absent { self.joined_ltime } else { LamportTime(u64::MAX) }
     }
 
-    /// In microseconds.
+    /// The time since our join, in microseconds.
     pub(super) fn since_join(&self, now: Instant) -> u64 {
         u64::try_from(micros(now) - self.joined).unwrap_or(0)
     }
@@ -270,7 +272,8 @@ impl Cursor {
         self.heads.iter().map(|(id, head)| (*id, *head))
     }
 
-    /// The count and the floor for our snapshot; `None` while we stand nowhere.
+    /// The count of our generation and the floor, as our snapshot has to store them. `None` until we have met our cluster,
+    /// unless we go on from a snapshot that has a count.
     pub(super) fn to_keep(&self, own: Generation) -> Option<(u32, LamportTime)> {
         let earlier = if let Past::Resume(count) = self.past { count } else { None };
         if !self.has_met && earlier.is_none() {
@@ -284,6 +287,7 @@ const fn after(time: LamportTime) -> LamportTime {
     LamportTime(time.0.saturating_add(1))
 }
 
+/// Ages may be too high by one part in this many.
 const DRIFT_ONE_IN: Micros = 1000;
 /// After our join, repair takes no longer than this to show us all logs that members compare.
 const MENTIONED_WITHIN: Micros = 60_000_000;

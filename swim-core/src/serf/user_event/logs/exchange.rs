@@ -48,6 +48,7 @@ fn fingerprint_at(id: LogId, log: &Log, cut: LamportTime) -> Option<u32> {
 /// Lets [`Logs::sum`] hash only the logs that have had events lately.
 #[derive(Debug, Default)]
 pub(super) struct KnownSum {
+    /// The logs that are hashed each time. If there are more than `moving_max`, the sum is computed anew.
     moving: BTreeSet<LogId>,
     moving_max: usize,
     /// The sum for all other logs whose last event was sent after `forgotten`.
@@ -59,7 +60,7 @@ pub(super) struct KnownSum {
 }
 
 impl KnownSum {
-    /// Must be called before a log gets an event.
+    /// Moves a log from `resting` to `moving`. Must be called before it gets an event, while it has its old fingerprint.
     pub(super) fn take_out(&mut self, id: LogId, log: &Log) {
         if self.moving.insert(id) && log.sent_min(log.done) > self.forgotten {
             self.resting = self.resting.wrapping_sub(fingerprint_at(id, log, log.done.ltime).unwrap_or(0));
@@ -171,7 +172,7 @@ impl Logs {
         true
     }
 
-    /// Returns `None` as soon as `push` does.
+    /// Pushes the parts of the answer for one range. Returns `None` as soon as `push` does.
     fn answer_range(
         &self,
         now: Instant,
@@ -213,6 +214,7 @@ impl Logs {
         Some(())
     }
 
+    /// The logs that members compare. See [`forgotten`](Self::forgotten).
     fn compared(&self, now: Instant) -> impl Iterator<Item = (LogId, &Log)> {
         let forgotten = self.forgotten(now);
         self.logs.iter().filter(move |(_, log)| log.sent_min(log.done) > forgotten).map(|(id, log)| (*id, log))

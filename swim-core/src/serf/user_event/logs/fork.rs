@@ -15,11 +15,12 @@ use crate::wire::serf::event_log::{Header, LogId};
 
 #[derive(Debug, Default)]
 pub(super) struct Forks {
-    /// Those in the logs of other members, and when we noticed them.
+    /// The forks in the logs of other members, and when we noticed them.
     pub(super) others: BTreeMap<LogId, (Fork, Instant)>,
     /// Another member is known to have our events up to this number.
     confirmed: u64,
-    /// The last equal count, which does not wait for signs of a fork.
+    /// How many of our events another member had at the last equal digest. Unlike `confirmed`, this does not wait for
+    /// signs of a fork.
     pub(super) agreed: u64,
     /// The next value of `confirmed`, and since when it waits: equal counts prove nothing if a sign of a fork follows.
     matched: Option<(u64, Instant)>,
@@ -49,7 +50,8 @@ pub(super) fn event_fingerprint(event: &UserEvent<'_>) -> u32 {
 }
 
 impl Logs {
-    /// Checks that an event whose number we have had is indeed a copy.
+    /// Checks that an event whose number we have had is indeed a copy. If it differs, its log has forked: we repair our
+    /// own log, and tell the sender of any other.
     pub(in crate::serf) fn check_copy(&mut self, now: Instant, header: &Header<'_>, event: &UserEvent<'_>) {
         let id = LogId::of(header.stamp.name, header.stamp.generation);
         let first = header.stamp.number;
@@ -159,6 +161,7 @@ impl Logs {
 
 /// A sign of a fork that comes later than this is taken for another restore of the same snapshot.
 const ONE_RESTORE: Duration = Duration::from_secs(10);
+/// An equal count is confirmed after this time, unless we have left the log because of a fork.
 const SIGN_WITHIN: Duration = Duration::from_secs(2);
-/// No restore is quicker.
+/// No restore is quicker, so events that were sent longer ago than this belong to the first branch.
 const RESTORE_TAKES: Micros = 100_000;

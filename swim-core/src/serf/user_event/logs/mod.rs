@@ -71,8 +71,10 @@ pub(crate) struct Logs {
     evicted: Micros,
     /// The highest Lamport time in the logs that we have forgotten.
     evicted_ltime: LamportTime,
+    /// When [`sweep`](Self::sweep) has last run.
     swept: Instant,
     credit: Credit,
+    /// A cache. A change of a log's head or of its age must clear it, or call [`KnownSum::take_out`] first.
     known_sum: Option<KnownSum>,
     /// When [`on_timer`](Self::on_timer) is due, at the latest.
     wake: Option<Instant>,
@@ -134,7 +136,8 @@ impl Logs {
         self.logs.iter().filter(|(_, log)| log.head().number > 0).map(|(id, log)| (*id, log.head()))
     }
 
-    /// Lets the cursor decide again about the logs that have not moved since the snapshot.
+    /// Must be called if the snapshot turns out to be stale. In the logs that have not moved since, the cursor then
+    /// decides again which events are owed.
     pub(super) fn doubt_resumed(&mut self) {
         for log in self.logs.values_mut().filter(|log| log.is_resumed) {
             log.has_begun = false;
@@ -210,6 +213,7 @@ impl Logs {
 
         if is_own || is_unwanted && !log.has_begun {
             if is_own {
+                // Another member knows an event of ours that we have not sent, so our log has forked.
                 self.note_own_fork(id, Fork { first: u64::MAX, head: position });
             }
             self.leave_out(now, id, position);
@@ -233,7 +237,7 @@ impl Logs {
     pub(super) fn accept(&mut self, now: Instant, id: LogId, entry: Entry, is_live: bool) {
         let Some(log) = self.logs.get_mut(&id) else { return };
         if is_live {
-            // However fast events come, a backlog shrinks.
+            // Each new event earns two tokens, so a backlog shrinks however fast events come.
             self.credit.add(2);
         }
 
@@ -352,7 +356,8 @@ impl Logs {
         if log.compare_age(at, is_here) {
             self.known_sum = None;
         }
-        // An event is at least as old as any later one.
+        // The age of a head from the snapshot is a guess. Correct it by that of the same event or a later one: an event
+        // is at least as old as any later one.
         if log.is_resumed
             && at.number >= log.done.number
             && (at.sent < log.done.sent || at.number == log.done.number && cursor.is_outdated(log.done))
@@ -364,7 +369,7 @@ impl Logs {
         Some(log)
     }
 
-    /// Members compare the logs whose last event was sent after this time. They remember logs for as long again, so
+    /// Members compare only the logs whose last event was sent after this time. They remember logs for as long again, so
     /// that a forgotten log cannot come back as a new one.
     fn forgotten(&self, now: Instant) -> Micros {
         self.evicted.max(micros(now) - COMPARED_FOR)
@@ -408,10 +413,12 @@ impl Logs {
         if let Some(ltime) = silent.iter().map(|(_, id)| self.logs[id].done.ltime).max() {
             self.output.push_back(Output::Evicted(ltime));
         }
-        // The newest events stay acceptable, however many logs somebody invents.
+        // Events up to `evicted` are ignored in new logs. Keep it in the past, so that a flood of invented logs cannot
+        // make us ignore the newest events.
         self.forget(&silent, silent[silent.len() - 1].0.min(micros(now) - ALWAYS_NEW_FOR));
     }
 
+    /// Removes these logs, and raises `evicted` to `until`.
     fn forget(&mut self, logs: &[(Micros, LogId)], until: Micros) {
         for (_, id) in logs {
             let Some(log) = self.logs.remove(id) else { continue };
@@ -453,6 +460,7 @@ fn shrink<T>(queue: &mut VecDeque<T>) {
 
 /// See [`Logs::forgotten`].
 pub(super) const COMPARED_FOR: Micros = EVENT_RETENTION_MAX.as_micros() as Micros;
+/// Making room never raises `evicted` to less than this time ago.
 const ALWAYS_NEW_FOR: Micros = 1_000_000;
 const SWEEP_EVERY: Duration = Duration::from_secs(3600);
 /// A log outlives its sender by two days, so 10 000 senders with a deploy a day need up to 40 000.

@@ -1,4 +1,5 @@
-//! When each member has last come into reach or gone out of it.
+//! When each member has last come into reach or gone out of it. `loss.rs` shortens a wait only if the members
+//! concerned have done neither for a while.
 
 use alloc::vec::Vec;
 use core::time::Duration;

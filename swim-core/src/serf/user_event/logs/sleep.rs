@@ -39,8 +39,9 @@ impl Log {
         if oldest.sent < micros(now) - COMPARED_FOR { oldest.age(now) } else { at.age(now) }
     }
 
-    /// Settles the doubt if another member tells the age of our last event, or if a later one is clearly older than
-    /// that seems. An event that `is_here` may have come along the tree, which tells no ages. Returns whether it did.
+    /// Settles the doubt if another member tells the age of our last event, or if a later event is clearly older than
+    /// our last one seems. Returns whether it did. An event that `is_here` may have come along the tree, which tells no
+    /// ages, so a copy of our last one settles nothing.
     pub(super) fn compare_age(&mut self, theirs: Position, is_here: bool) -> bool {
         let Doubt { slept, until, .. } = self.doubt;
         if slept == 0 || self.done.number > until {
@@ -61,6 +62,7 @@ impl Log {
         self.make_older(until, slept);
     }
 
+    /// Makes the events up to the number `until` older by `slept`.
     fn make_older(&mut self, until: u64, slept: Micros) {
         let retained = self.retained.iter_mut().chain(self.held.values_mut()).map(|entry| &mut entry.position);
         let all = retained.chain(&mut self.burst_ends).chain([
