@@ -19,8 +19,8 @@ pub(super) struct CatchUp {
     is_over: bool,
     /// How many live members we knew at the first digest after the last discovery. We wait only for their values.
     awaited: Option<usize>,
-    /// The weight of the digests since that one, of which [`QUIET_DIGESTS`] ends the wait. A digest counts only if it is
-    /// late enough for the comparison before it to have ended.
+    /// The weight of the digests since that one, of which [`QUIET_DIGESTS`] ends the wait. A digest counts only if it
+    /// is late enough for the comparison before it to have ended.
     quiet: u32,
     /// When `quiet` was last changed.
     counted: Instant,
@@ -87,8 +87,8 @@ impl Node {
 }
 
 impl Core {
-    /// Must be called after a full state has been merged. That ends the wait if no other member runs the native protocol,
-    /// because only those send digests.
+    /// Must be called after a full state has been merged. That ends the wait if no other member runs the native
+    /// protocol, because only those send digests.
     pub(super) fn catch_up_by_state(&mut self) {
         if !self.catch_up.is_over && self.swim.active() > 0 && self.oldest_peer().is_none() {
             self.catch_up.is_over = true;

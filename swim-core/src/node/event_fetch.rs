@@ -112,8 +112,8 @@ impl Core {
     }
 
     fn request_events_on_stream(&mut self, now: Instant, request: &FetchRequest, is_remote: bool) {
-        // An answer that is given up has taken its bandwidth in vain. So across a strained border, wait at least as long
-        // as after two failures.
+        // An answer that is given up has taken its bandwidth in vain. So across a strained border, wait at least as
+        // long as after two failures.
         let is_strained = self.swim.dissemination.borders().is_strained(now, self.zone_of(request.member));
         let timeout = STREAM_BACKOFF.pause(self.event_fetch.failures.max(if is_strained { 2 } else { 0 }));
         let deadline = now + timeout + self.swim.dissemination.rto().min(QUICK * 2) * 4;

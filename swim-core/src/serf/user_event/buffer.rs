@@ -34,9 +34,9 @@ pub(super) struct Buffer {
     /// Whether our last digest for a member with logs was about this buffer instead.
     pub(super) had_turn: bool,
     pub(super) settled: Settled,
-    /// The last computed sum of the events' fingerprints, and the span of Lamport times that it covers. `None` if the
-    /// events have changed since then.
-    pub(super) known_sum: Option<(Span, u32)>,
+    /// The last digest of the events, which is the sum of their fingerprints, and the span of Lamport times that it
+    /// covers. `None` if the events have changed since then.
+    pub(super) cached_digest: Option<(Span, u32)>,
 }
 
 /// Two past readings of the event clock. They serve to estimate the lowest Lamport time of an event that is at most
@@ -123,7 +123,7 @@ impl Buffer {
             last_unnumbered: None,
             had_turn: false,
             settled: Settled::default(),
-            known_sum: None,
+            cached_digest: None,
         }
     }
 
@@ -189,7 +189,7 @@ impl Buffer {
                     if known.origin.is_none() && origin.is_some() {
                         known.origin = origin;
                         known.fingerprint = None;
-                        self.known_sum = None;
+                        self.cached_digest = None;
                     }
                     if known.numbered.is_none() && numbered.is_some() {
                         known.numbered = numbered;
@@ -227,7 +227,7 @@ impl Buffer {
         if numbered.is_none() {
             self.last_unnumbered = self.last_unnumbered.max(Some(time));
         }
-        self.known_sum = None;
+        self.cached_digest = None;
         if self.late.is_some() {
             self.settled.read(now, current);
         }

@@ -35,7 +35,7 @@ pub(crate) struct Cursor {
     /// are older than this Lamport time.
     floor: LamportTime,
     /// Whether the first member that we have met has told us its logs. Compat(<0.1.2): such a member cannot. Without
-    /// them, the floor also holds for events that seem to be new, because any copy that is still being gossiped does.
+    /// them, the floor also holds for events that seem to be new, as any copy that is still being gossiped does.
     knows_logs: bool,
     /// The floor for the next process, if it is higher.
     next_floor: LamportTime,
@@ -157,8 +157,8 @@ impl Cursor {
         Signs { joined: self.has_met.then_some(joined), was_absent, has_lost_touch }
     }
 
-    /// Notes how many clusters have been merged into ours. A merge ends an absence: the other cluster has an event clock
-    /// of its own, so Lamport times no longer show which events are later than our join.
+    /// Notes how many clusters have been merged into ours. A merge ends an absence: the other cluster has an event
+    /// clock of its own, so Lamport times no longer show which events are later than our join.
     pub(in crate::serf) const fn note_clusters(&mut self, count: usize) {
         self.was_absent &= count == self.clusters;
         self.clusters = count;
@@ -211,8 +211,8 @@ impl Cursor {
         !self.is_before_join(now, at) || self.resumes() && at.ltime >= self.floor
     }
 
-    /// Whether an event was sent before our join. Its age was measured with the clocks of other members, which may run a
-    /// little faster than ours, so it counts as slightly younger.
+    /// Whether an event was sent before our join. Its age was measured with the clocks of other members, which may run
+    /// a little faster than ours, so it counts as slightly younger.
     pub(super) fn is_before_join(&self, now: Instant, at: Position) -> bool {
         at.ltime < self.later_from() && at.sent + (micros(now) - at.sent) / DRIFT_ONE_IN < self.joined
     }
@@ -238,7 +238,7 @@ impl Cursor {
         }
     }
 
-    /// Forgets the heads that nobody has mentioned, if their events are outdated. Returns whether there were any.
+    /// Forgets the heads that no member has mentioned, if their events are outdated. Returns whether there were any.
     ///
     /// The snapshot has no ages. But members that still have a log with the Lamport time `last_aged` would also have
     /// mentioned an earlier one, unless it is too old to be compared.
@@ -272,8 +272,8 @@ impl Cursor {
         self.heads.iter().map(|(id, head)| (*id, *head))
     }
 
-    /// The count of our generation and the floor, as our snapshot has to store them. `None` until we have met our cluster,
-    /// unless we go on from a snapshot that has a count.
+    /// The count of our generation and the floor, as our snapshot has to store them. `None` until we have met our
+    /// cluster, unless we go on from a snapshot that has a count.
     pub(super) fn to_keep(&self, own: Generation) -> Option<(u32, LamportTime)> {
         let earlier = if let Past::Resume(count) = self.past { count } else { None };
         if !self.has_met && earlier.is_none() {

@@ -56,16 +56,17 @@ impl Buffer {
         // they could not compare a span that begins with 0.
         let from = self.first(config, now, current).max(self.min_time).max(LamportTime(1));
         let span = Span { from, to };
-        (from <= to).then(|| (span, self.sum(span)))
+        (from <= to).then(|| (span, self.digest_of(span)))
     }
 
-    fn sum(&mut self, span: Span) -> u32 {
-        if let Some((_, sum)) = self.known_sum.filter(|(known, _)| *known == span) {
+    /// The sum of the fingerprints of the events in `span`.
+    fn digest_of(&mut self, span: Span) -> u32 {
+        if let Some((_, sum)) = self.cached_digest.filter(|(known, _)| *known == span) {
             return sum;
         }
         let slots = self.slots.iter_mut(span.from).take_while(|(time, _)| *time <= span.to);
         let sum = slots.map(|(time, slot)| slot.sum(time)).fold(0, u32::wrapping_add);
-        self.known_sum = Some((span, sum));
+        self.cached_digest = Some((span, sum));
         sum
     }
 }
@@ -99,7 +100,7 @@ impl UserEvents {
         if of_buffer.is_some() {
             return of_buffer;
         }
-        (to.0 > 0).then(|| (Span { from: LamportTime(0), to }, logs.sum(now, to)))
+        (to.0 > 0).then(|| (Span { from: LamportTime(0), to }, logs.digest(now, to)))
     }
 
     /// Adds up the fingerprints of our user events whose Lamport times are in `span`. `None` if we may have forgotten
@@ -107,15 +108,15 @@ impl UserEvents {
     pub(crate) fn event_sum(&mut self, now: Instant, span: Span) -> Option<u32> {
         let first = self.buffer.first(&self.config, now, self.clock.time());
         let is_comparable = first.max(self.buffer.min_time) <= span.from && span.from <= span.to;
-        is_comparable.then(|| self.buffer.sum(span))
+        is_comparable.then(|| self.buffer.digest_of(span))
     }
 
-    /// The sum of the [`log_heads`](Self::log_heads).
+    /// The digest of the [`log_heads`](Self::log_heads).
     pub(crate) fn log_sum(&mut self, now: Instant, cut: LamportTime) -> Option<u32> {
-        Some(self.logs.as_mut()?.sum(now, cut))
+        Some(self.logs.as_mut()?.digest(now, cut))
     }
 
-    /// Must be called when another member has the same sum.
+    /// Must be called when another member has the same digest of its logs.
     pub(crate) fn note_agreement(&mut self, now: Instant, cut: LamportTime) {
         if let Some(logs) = &mut self.logs {
             logs.confirm_own(now, cut);

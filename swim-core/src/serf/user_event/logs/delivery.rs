@@ -94,7 +94,7 @@ impl Logs {
                         self.output.push_back(Output::Missed(log.origin(log.next()), end.number - log.done.number));
                     }
                     log.skip_to(end);
-                    self.known_sum = None;
+                    self.cached_digest = None;
                     self.output.push_back(Output::Done(id, log.head()));
                 }
             }
@@ -105,8 +105,8 @@ impl Logs {
     /// Delivers and retains the next event of a log.
     pub(super) fn deliver(&mut self, now: Instant, id: LogId, mut entry: Entry) {
         let Some(log) = self.logs.get_mut(&id) else { return };
-        if let Some(sum) = &mut self.known_sum {
-            sum.take_out(id, log);
+        if let Some(cached) = &mut self.cached_digest {
+            cached.take_out(id, log);
         }
 
         // Make the output before the log moves: that may end a rewind, and changes the time of the entry. Coalescing
@@ -145,7 +145,7 @@ impl Logs {
             self.held_bytes -= first.remove().size();
         }
         log.skip_to(position);
-        self.known_sum = None;
+        self.cached_digest = None;
         self.output.push_back(Output::Done(id, log.head()));
 
         self.note_progress(now, id);

@@ -45,10 +45,10 @@ fn fingerprint_at(id: LogId, log: &Log, cut: LamportTime) -> Option<u32> {
     (count > 0).then(|| fingerprint(&[&id.0, &count.to_le_bytes()]))
 }
 
-/// Lets [`Logs::sum`] hash only the logs that have had events lately.
+/// Lets [`Logs::digest`] hash only the logs that have had events lately.
 #[derive(Debug, Default)]
-pub(super) struct KnownSum {
-    /// The logs that are hashed each time. If there are more than `moving_max`, the sum is computed anew.
+pub(super) struct CachedDigest {
+    /// The logs that are hashed each time. If there are more than `moving_max`, the digest is computed anew.
     moving: BTreeSet<LogId>,
     moving_max: usize,
     /// The sum for all other logs whose last event was sent after `forgotten`.
@@ -59,8 +59,9 @@ pub(super) struct KnownSum {
     until: Micros,
 }
 
-impl KnownSum {
-    /// Moves a log from `resting` to `moving`. Must be called before it gets an event, while it has its old fingerprint.
+impl CachedDigest {
+    /// Moves a log from `resting` to `moving`. Must be called before it gets an event, while it has its old
+    /// fingerprint.
     pub(super) fn take_out(&mut self, id: LogId, log: &Log) {
         if self.moving.insert(id) && log.sent_min(log.done) > self.forgotten {
             self.resting = self.resting.wrapping_sub(fingerprint_at(id, log, log.done.ltime).unwrap_or(0));
@@ -73,37 +74,37 @@ impl Logs {
         Heads { logs: self, now, cut }
     }
 
-    /// The sum of the fingerprints of the [`heads`](Self::heads).
-    pub(crate) fn sum(&mut self, now: Instant, cut: LamportTime) -> u32 {
+    /// The digest of the [`heads`](Self::heads), which is the sum of their fingerprints.
+    pub(crate) fn digest(&mut self, now: Instant, cut: LamportTime) -> u32 {
         let is_usable =
-            |sum: &KnownSum| sum.cut_min <= cut && micros(now) < sum.until && sum.moving.len() <= sum.moving_max;
-        let known = self.known_sum.take().filter(is_usable).unwrap_or_else(|| self.sum_anew(now, cut));
+            |it: &CachedDigest| it.cut_min <= cut && micros(now) < it.until && it.moving.len() <= it.moving_max;
+        let cached = self.cached_digest.take().filter(is_usable).unwrap_or_else(|| self.digest_anew(now, cut));
 
-        let moving = known.moving.iter().filter_map(|id| {
+        let moving = cached.moving.iter().filter_map(|id| {
             let log = self.logs.get(id).filter(|log| log.sent_min(log.done) > self.forgotten(now))?;
             fingerprint_at(*id, log, cut)
         });
-        let sum = moving.fold(known.resting, u32::wrapping_add);
+        let sum = moving.fold(cached.resting, u32::wrapping_add);
         debug_assert!(
             self.logs.len() > 1000 || sum == self.heads(now, cut).present().map(|it| it.0).fold(0, u32::wrapping_add)
         );
 
-        self.known_sum = Some(known);
+        self.cached_digest = Some(cached);
         sum
     }
 
-    fn sum_anew(&self, now: Instant, cut: LamportTime) -> KnownSum {
-        let mut sum = KnownSum { forgotten: self.forgotten(now), until: Micros::MAX, ..KnownSum::default() };
+    fn digest_anew(&self, now: Instant, cut: LamportTime) -> CachedDigest {
+        let mut cached = CachedDigest { forgotten: self.forgotten(now), until: Micros::MAX, ..CachedDigest::default() };
         for (id, log) in self.compared(now) {
             if log.done.ltime > cut {
-                sum.moving.insert(id);
+                cached.moving.insert(id);
             } else {
-                sum.resting = sum.resting.wrapping_add(fingerprint_at(id, log, cut).unwrap_or(0));
-                sum.cut_min = sum.cut_min.max(log.done.ltime);
-                sum.until = sum.until.min(log.sent_min(log.done) + super::COMPARED_FOR);
+                cached.resting = cached.resting.wrapping_add(fingerprint_at(id, log, cut).unwrap_or(0));
+                cached.cut_min = cached.cut_min.max(log.done.ltime);
+                cached.until = cached.until.min(log.sent_min(log.done) + super::COMPARED_FOR);
             }
         }
-        KnownSum { moving_max: sum.moving.len() + self.logs.len() / 32, ..sum }
+        CachedDigest { moving_max: cached.moving.len() + self.logs.len() / 32, ..cached }
     }
 
     /// For each log that members compare or that may go on, the header of the last event that we are done with.
@@ -187,16 +188,16 @@ impl Logs {
             at.number < wanted.first || log.age_of(now, at) > request.age_max && at.ltime < request.replay_from
         };
 
-        // If we have dropped events that the member wants, first name the last known one that is too old for it. It then
-        // does not report the events up to that one as missed.
+        // If we have dropped events that the member wants, first name the last known one that is too old for it. It
+        // then does not report the events up to that one as missed.
         if let Some(at) = log.burst_ends.iter().find(|at| at.number >= wanted.first && is_unwanted(**at))
             && !is_unwanted(log.dropped)
         {
             push(Found::After(log.header(now, *at)))?;
         }
 
-        // A `Found::After` begins each run of consecutive events. One also ends the range if we are done with later events
-        // than the last one sent, and do not have the next.
+        // A `Found::After` begins each run of consecutive events. One also ends the range if we are done with later
+        // events than the last one sent, and do not have the next.
         let start = log.retained.partition_point(|entry| is_unwanted(entry.position));
         let mut last = None;
         for index in start..=log.retained.len() {

@@ -106,7 +106,7 @@ impl LossFacts {
             return LossVerdict::GiveUp(Extent::Passed);
         }
 
-        // The event may still exist, so the full wait applies. A stuck event is no matter of the sender's absence.
+        // The event may still exist, so the full wait applies. If it is stuck, we do not also wait for the sender.
         let may_sender_return = self.waited < self.sender_seen + SENDER_ABSENCE && !self.is_stuck;
         let may_cluster_have_it = self.is_rewound && self.awaits_cluster;
         if self.waited < GAP_WAIT_MAX || may_sender_return || may_cluster_have_it {
@@ -128,8 +128,8 @@ impl LossFacts {
 
     /// Whether the full wait would not bring the events that others have gone past.
     fn is_loss_certain(&self, passed: PassedEvents) -> bool {
-        // Others may have done the full wait before we heard of the events. We would fare no better, unless we have only
-        // just met those members, or have only just lost the sender.
+        // Others may have done the full wait before we heard of the events. We would fare no better, unless we have
+        // only just met those members, or have only just lost the sender.
         let full_wait = GAP_WAIT_MAX.as_micros() as Micros;
         let age_max = if self.is_reach_steady { self.retention.min(full_wait) } else { self.retention };
 

@@ -32,8 +32,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use self::delivery::Credit;
+use self::exchange::CachedDigest;
 pub(super) use self::exchange::Heads;
-use self::exchange::KnownSum;
 pub(crate) use self::fork::{Fork, ForkStep};
 use self::fork::{Forks, event_fingerprint};
 use self::gaps::Gap;
@@ -74,8 +74,8 @@ pub(crate) struct Logs {
     /// When [`sweep`](Self::sweep) has last run.
     swept: Instant,
     credit: Credit,
-    /// A cache. A change of a log's head or of its age must clear it, or call [`KnownSum::take_out`] first.
-    known_sum: Option<KnownSum>,
+    /// A cache. A change of a log's head or of its age must clear it, or call [`CachedDigest::take_out`] first.
+    cached_digest: Option<CachedDigest>,
     /// When [`on_timer`](Self::on_timer) is due, at the latest.
     wake: Option<Instant>,
     /// How long an event normally takes to reach all members.
@@ -120,7 +120,7 @@ impl Logs {
             evicted_ltime: LamportTime(0),
             swept: now,
             credit: Credit::new(now, config.event_queue_max),
-            known_sum: None,
+            cached_digest: None,
             wake: None,
             settling: SETTLING_MIN,
             reach: Reach::new(now),
@@ -164,7 +164,7 @@ impl Logs {
 
         self.make_room(now);
         self.logs.insert(id, log);
-        self.known_sum = None;
+        self.cached_digest = None;
         self.note_gap(now, id, None);
         Some(head.number)
     }
@@ -187,8 +187,8 @@ impl Logs {
         self.deliver(now, self.own, entry);
     }
 
-    /// Handles the news that an event exists. The member `holder` has it. Returns its log if the event is meant for us and we
-    /// lack it. If we go on to [`accept`](Self::accept) the event, it `is_here`.
+    /// Handles the news that an event exists. The member `holder` has it. Returns its log if the event is meant for us
+    /// and we lack it. If we go on to [`accept`](Self::accept) the event, it `is_here`.
     pub(super) fn hear_of(
         &mut self,
         now: Instant,
@@ -347,14 +347,14 @@ impl Logs {
                 let sent = if is_old { at.sent } else { micros(now) };
                 log.skip_to(Position { number, ltime, sent });
                 log.resume(is_exact);
-                self.known_sum = None;
+                self.cached_digest = None;
             }
         }
 
         let log = self.logs.get_mut(&id)?;
         log.generation = log.generation.max(header.stamp.generation);
         if log.compare_age(at, is_here) {
-            self.known_sum = None;
+            self.cached_digest = None;
         }
         // The age of a head from the snapshot is a guess. Correct it by that of the same event or a later one: an event
         // is at least as old as any later one.
@@ -364,13 +364,13 @@ impl Logs {
         {
             log.done.sent = at.sent;
             log.dropped.sent = at.sent;
-            self.known_sum = None;
+            self.cached_digest = None;
         }
         Some(log)
     }
 
-    /// Members compare only the logs whose last event was sent after this time. They remember logs for as long again, so
-    /// that a forgotten log cannot come back as a new one.
+    /// Members compare only the logs whose last event was sent after this time. They remember logs for as long again,
+    /// so that a forgotten log cannot come back as a new one.
     fn forgotten(&self, now: Instant) -> Micros {
         self.evicted.max(micros(now) - COMPARED_FOR)
     }
@@ -430,7 +430,7 @@ impl Logs {
         }
 
         self.evicted = self.evicted.max(until);
-        self.known_sum = None;
+        self.cached_digest = None;
         self.retained.retain(|id| self.logs.contains_key(id));
     }
 

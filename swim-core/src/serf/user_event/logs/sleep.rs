@@ -1,9 +1,9 @@
 //! The ages of events on a machine whose monotonic clock was paused.
 //!
-//! After a pause (`clock.rs`), our earlier events are older than they seem, and would pass for new with members that have
-//! forgotten them. A jump of our time of day shows which events those are. Without one, they may also be from after the
-//! pause, and must stay retained. So each log then has a *doubt* until another member tells its age. Meanwhile, a log
-//! that may be forgotten is treated as forgotten.
+//! After a pause (`clock.rs`), our earlier events are older than they seem, and would pass for new with members that
+//! have forgotten them. A jump of our time of day shows which events those are. Without one, they may also be from
+//! after the pause, and must stay retained. So each log then has a *doubt* until another member tells its age.
+//! Meanwhile, a log that may be forgotten is treated as forgotten.
 
 use core::cmp::Ordering;
 
@@ -85,7 +85,7 @@ impl Logs {
                 log.make_older(before.number, len);
             }
         }
-        self.known_sum = None;
+        self.cached_digest = None;
     }
 
     /// Our clock was paused for `len`, and we do not know when. Gives each log a doubt.
@@ -97,7 +97,7 @@ impl Logs {
             let presumed_until = if *id == self.own { self.forks.agreed.min(until) } else { until };
             log.doubt = Doubt { slept: (earlier + len).min(SLEEP_MAX), until, presumed_until };
         }
-        self.known_sum = None;
+        self.cached_digest = None;
     }
 
     /// Keeps a member that may be stale from making an old event pass for one after our join. Repair brings a header
@@ -115,7 +115,8 @@ impl Logs {
             Staleness::Unaware => {
                 self.logs.contains_key(&LogId::of(header.stamp.name, header.stamp.generation)).then_some(header)
             }
-            // Compat(=0.1.5): we correct the age for it. Its clock may merely be wrong, so the Lamport time has to be old too.
+            // Compat(=0.1.5): we correct the age for it. Its clock may merely be wrong, so the Lamport time has to be
+            // old too.
             Staleness::Behind(lag) if header.ltime < cursor.joined_ltime || header.ltime <= self.evicted_ltime => {
                 Some(Header { age: header.age.saturating_add_signed(lag), ..header })
             }
