@@ -9,10 +9,18 @@
 //! what the other lacks, and a request ->
 //!                                            <- what was requested
 //! ```
+//!
+//! This file gathers the facts and sends the messages. `decision.rs` decides which sets are compared and which sender
+//! may take which step, and `turn.rs` computes our next step.
+
+mod decision;
+mod turn;
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use self::decision::{ComparisonFacts, Handling, SetDigests, StepSender, count_fitting};
+use self::turn::{Turn, TurnInput, encode_all};
 use crate::ids::{Incarnation, MemberId};
 use crate::log::log;
 use crate::node::Core;
@@ -22,13 +30,13 @@ use crate::node::strays::Ignored;
 use crate::serf::values::store::AllValues;
 use crate::swim::anti_entropy::Repair;
 use crate::swim::anti_entropy::members::{Generations, Members};
-use crate::swim::anti_entropy::ranges::{self, Differences, Listed, RANGES_MAX, ReconciledSet, ranges_for};
+use crate::swim::anti_entropy::ranges::{RANGES_MAX, ReconciledSet};
 use crate::swim::dissemination::{Outcome, Path};
 use crate::swim::members::cluster_id::hash_of;
 use crate::swim::members::generation::Succession;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
-use crate::wire::message::anti_entropy::{self, Compare, Digest, FINGERPRINT_LEN, ITEM_OVERHEAD, Set, Step};
+use crate::wire::message::anti_entropy::{self, Compare, Digest, FINGERPRINT_LEN, ITEM_OVERHEAD, Items, Set, Step};
 use crate::wire::message::tree::ring_hash;
 use crate::wire::message::{State, kind};
 use crate::wire::serf::event_log::Reading;
@@ -74,42 +82,57 @@ impl Core {
         Some(leaving.fold(living, u32::wrapping_add))
     }
 
-    /// Compares the digest at the end of a member's ack with ours.
+    /// Compares the digest at the end of a member's ack with ours. A difference starts no comparison yet, because what
+    /// is missing may be on its way: see [`start_comparison`](Self::start_comparison).
     pub(super) fn read_digest(&mut self, now: Instant, member: MemberId, digest: &[u8]) {
         let Some(members) = self.members_sum() else { return };
         let digest = Digest::read(digest);
         let (mut cx, swim, _) = self.parts(now);
         swim.set_gossip_only(&mut cx, member, digest.is_none());
         let Some(digest) = digest else { return };
+
         if self.is_other_process(member, &digest) {
-            // Any member can repair other differences, but only this one can show who it is.
+            // Any member can repair other differences, but only this one can show which process has its name now. So
+            // it goes before the member that waits for a comparison.
             self.swim.reconciler.prefer(member, digest);
         } else {
             let (mut cx, _, serf) = self.parts(now);
             serf.witness_clocks(&mut cx, digest.clocks);
             self.check_incarnation(now, member, digest.incarnation);
         }
-        let sums = self.event_sums(now, member, &digest);
-        let events = sums.map(|(_, own, theirs)| own != theirs);
-        if let (Some((Set::Logs(cut), ..)), Some(false)) = (sums, events) {
+
+        let events = self.event_digests(now, member, &digest);
+        if let Some(events) = events
+            && let Set::Logs(cut) = events.set
+            && !events.differ()
+        {
             self.serf.user_events.note_agreement(now, cut);
             self.serf.end_event_gossip(&self.roster, &self.swim);
         }
-        let values = self.serf.values_sum(&self.roster) != digest.values;
-        self.catch_up_by_digest(now, member, digest.members == members, !values);
-        if digest.members != members || events == Some(true) || values || digest.generations.is_some() {
+
+        let members_differ = digest.members != members;
+        let events_differ = events.is_some_and(|events| events.differ());
+        let values_differ = self.serf.values_sum(&self.roster) != digest.values;
+        // An ack has generations only if their digest in our ping differed from the member's.
+        let generations_differed = digest.generations.is_some();
+        self.catch_up_by_digest(now, member, !members_differ, !values_differ);
+        if members_differ || events_differ || values_differ || generations_differed {
             let (mut cx, swim, _) = self.parts(now);
             swim.reconciler.on_difference(&mut cx, member, digest, swim.dissemination.settling_time());
         }
     }
 
-    /// The set of user events that a member's digest is about, our sum, and the member's. `None` if we cannot compare.
-    fn event_sums(&mut self, now: Instant, member: MemberId, digest: &Digest) -> Option<(Set, u32, u32)> {
+    /// The member's digest of user events, and ours of the same set. `None` if we cannot compare.
+    fn event_digests(&mut self, now: Instant, member: MemberId, digest: &Digest) -> Option<SetDigests> {
         let (span, theirs) = digest.events?;
+        // A span that begins with 0 stands for the logs.
+        // Compat(<0.1.2): such a member has no logs, so its span always selects events.
         if span.from.0 == 0 && self.roster.capabilities(member).generations {
-            return Some((Set::Logs(span.to), self.serf.user_events.log_sum(now, span.to)?, theirs));
+            let own = self.serf.user_events.log_sum(now, span.to)?;
+            return Some(SetDigests { set: Set::Logs(span.to), own, theirs });
         }
-        Some((Set::Events(span), self.serf.user_events.event_sum(now, span)?, theirs))
+        let own = self.serf.user_events.event_sum(now, span)?;
+        Some(SetDigests { set: Set::Events(span), own, theirs })
     }
 
     /// Whether a digest comes from another process than the one that we know under the member's name.
@@ -145,53 +168,67 @@ impl Core {
 
     /// Starts a comparison with the member whose digest differed from ours, if it still differs.
     pub(super) fn start_comparison(&mut self, now: Instant) {
-        let Some((member, digest)) = self
-            .swim
-            .reconciler
-            .take_difference()
-            .filter(|(id, _)| self.swim.state(*id).is_some() && self.swim.protocol.is_native())
-        else {
+        let Some((member, digest)) = self.swim.reconciler.take_difference() else { return };
+        if self.swim.state(member).is_none() || !self.swim.protocol.is_native() {
             return;
-        };
-        // The sum of the members includes the identity of the cluster.
-        let is_later = digest.generations.is_some_and(|(_, own)| own.count() > self.roster.generation(member).count());
-        if self.is_other_process(member, &digest) && !(is_later && self.members_sum() == Some(digest.members)) {
-            // The member has restarted without telling us. It may belong to another cluster now.
+        }
+        if self.may_have_changed_cluster(member, &digest) {
+            // This dial begins with an identity check.
             self.swim.exchange_as_joiner(self.roster.address(member));
             return;
         }
-        let members = self.members_sum().map(|own| match digest.generations {
-            Some((theirs, _)) if own == digest.members => (Set::Generations, self.swim.generations_sum(), theirs),
-            Some(_) | None => (Set::Members, own, digest.members),
-        });
-        let events = self.event_sums(now, member, &digest);
-        let values = (Set::Values, self.serf.values_sum(&self.roster), digest.values);
-        let zone = self.zone_of(member);
-        let (rank, comparers) = self.swim.dissemination.borders().comparers(now, zone, &mut self.jitter);
-        let is_ours = rank < comparers;
-        if let Some((set, ..)) =
-            events.filter(|(_, own, theirs)| own != theirs && !is_ours && rank < COMPARING_WITH_IMPORTER)
-            && let Some(&importer) = importers(&self.roster, &self.swim).first()
+
+        let facts = self.comparison_facts(now, member, &digest);
+        if let Some(set) = facts.set_for_zone_fetcher()
+            && let Some(&zone_fetcher) = importers(&self.roster, &self.swim).first()
         {
             self.stats.compares_started += 1;
-            self.send_sums(now, importer, set);
+            self.send_sums(now, zone_fetcher, set);
         }
-        for (set, own, theirs) in members.into_iter().chain(events.into_iter().chain([values]).filter(|_| is_ours)) {
-            if own == theirs {
-                continue;
-            }
-            let (mut cx, swim, _) = self.parts(now);
-            match swim.reconciler.repair(now, (own, theirs)) {
-                // Differences in values always need a comparison, because full states contain no values.
-                Some(repair) if repair == Repair::Compare || set == Set::Values => {
-                    self.stats.compares_started += 1;
-                    log!(DEBUG, "compare_started", member = self.roster.slot(member).name, what = name_of(set));
-                    self.send_sums(now, member, set);
-                }
-                Some(_) => swim.exchange_instead(&mut cx, member),
-                None => {}
-            }
+        for digests in facts.differing_sets() {
+            self.repair_difference(now, member, digests);
         }
+    }
+
+    /// Whether the member has restarted without telling us, so that it may belong to another cluster now. A later
+    /// process with our digest of the members does not, because that digest includes the identity of the cluster.
+    fn may_have_changed_cluster(&self, member: MemberId, digest: &Digest) -> bool {
+        if !self.is_other_process(member, digest) {
+            return false;
+        }
+        let known = self.roster.generation(member);
+        let is_later = digest.generations.is_some_and(|(_, generation)| generation.count() > known.count());
+        !is_later || self.members_sum() != Some(digest.members)
+    }
+
+    /// Pairs the member's `digest` with our current digests. Draws our rank if a bottleneck leads to the member's zone.
+    fn comparison_facts(&mut self, now: Instant, member: MemberId, digest: &Digest) -> ComparisonFacts {
+        let members = self.members_sum().map(|own| SetDigests { set: Set::Members, own, theirs: digest.members });
+        let generations = digest.generations.map(|(theirs, _)| {
+            let own = self.swim.generations_sum();
+            SetDigests { set: Set::Generations, own, theirs }
+        });
+        let events = self.event_digests(now, member, digest);
+        let values = SetDigests { set: Set::Values, own: self.serf.values_sum(&self.roster), theirs: digest.values };
+
+        let zone = self.zone_of(member);
+        let (rank, comparers) = self.swim.dissemination.borders().comparers(now, zone, &mut self.jitter);
+        ComparisonFacts { members, generations, events, values, rank, comparers }
+    }
+
+    /// Starts a comparison of a set that differs, or a full state exchange if comparisons have not helped.
+    fn repair_difference(&mut self, now: Instant, member: MemberId, SetDigests { set, own, theirs }: SetDigests) {
+        let (mut cx, swim, _) = self.parts(now);
+        let Some(repair) = swim.reconciler.repair(now, (own, theirs)) else { return };
+        // Differences in values always need a comparison, because full states contain no values.
+        if repair == Repair::Exchange && set != Set::Values {
+            swim.exchange_instead(&mut cx, member);
+            return;
+        }
+
+        self.stats.compares_started += 1;
+        log!(DEBUG, "compare_started", member = self.roster.slot(member).name, what = name_of(set));
+        self.send_sums(now, member, set);
     }
 
     /// After a join, compares what we know with what another member knows, because we may not know all members and
@@ -221,70 +258,101 @@ impl Core {
             return;
         };
         let known = self.roster.find(sender).filter(|id| *id != self.swim.local());
-        if cluster != 0
-            && cluster != self.swim.cluster_id.get()
-            && known.is_none_or(|id| self.roster.address(id) != from)
-        {
-            // The message comes from another cluster, and not from the address of our own member with this name.
-            // Another cluster may use the same names, so the message was probably meant for a node that had our address
-            // before. But the sender may also be our own member, with a translated address: if two clusters have just
-            // been joined, only one of us may know this yet. A full exchange with our own member settles this.
-            self.note_stray(now, from, Ignored::Datagram(hash_of(cluster)));
-            if let Some(member) = known.filter(|id| self.swim.state(*id) == Some(State::Alive)) {
-                let (mut cx, swim, _) = self.parts(now);
-                swim.exchange_instead(&mut cx, member);
-            }
+
+        // Our own members may have another identity for a moment after two clusters have merged.
+        let has_other_identity = cluster != 0 && cluster != self.swim.cluster_id.get();
+        if has_other_identity && known.is_none_or(|id| self.roster.address(id) != from) {
+            self.on_foreign_step(now, from, cluster, known);
             return;
         }
+
+        // Compat(<0.1.2): such a member has neither event logs nor clock samples.
         let with_logs = known.filter(|id| self.roster.capabilities(*id).generations);
-        let (reading, step) = if set.has_ages() { split_reading(step) } else { (None, step) };
+        let (clock_sample, step) = if set.has_ages() { split_clock_sample(step) } else { (None, step) };
+        // The clocks must be compared before the ages of events in the step are judged.
         if let Some(member) = with_logs {
-            self.compare_clocks(now, member, reading);
+            self.compare_clocks(now, member, clock_sample);
         }
-        if let (Set::Logs(_), Step::Items(items), Some(member)) = (set, step, with_logs) {
-            let (mut cx, _, serf) = self.parts(now);
-            let (events, serf) = &mut serf.lend();
-            events.handle_heads(&mut cx, serf, member, items, reading);
-            return;
-        }
-        if let (Step::Found(answer), Some(member)) = (step, with_logs) {
-            self.handle_event_packet(now, member, answer);
-            return;
-        }
-        if let (Step::Items(items), false) = (step, matches!(set, Set::Logs(_))) {
-            let count = |core: &Self| (core.swim.active(), core.serf.records().values.owners());
-            let (mut outdated, before) = (Vec::new(), count(self));
-            for message in items {
-                match message {
-                    [kind, body @ ..] if *kind == kind::SUSPECT || is_for_all(*kind, body) => {
-                        if let Outcome::Outdated(id) = self.decode(codec, now, from, *kind, body, Path::Repair) {
-                            outdated.push(id);
-                        }
-                    }
-                    _ => self.stats.messages_unknown += 1,
+
+        let native = known.filter(|id| self.is_native_member(*id));
+        match Handling::of(set, step, StepSender { native, with_logs }) {
+            Handling::MergeHeads(member, heads) => {
+                let (mut cx, _, serf) = self.parts(now);
+                let (events, serf) = &mut serf.lend();
+                events.handle_heads(&mut cx, serf, member, heads, clock_sample);
+            }
+            Handling::MergeFound(member, answer) => self.handle_event_packet(now, member, answer),
+            Handling::MergeItems(items) => self.merge_items(codec, now, from, known, items),
+            Handling::Answer(member) => {
+                if self.admit_request(now, member, cluster) {
+                    self.answer_step(now, member, set, step);
                 }
             }
-            if count(self) > before {
-                self.catch_up.on_discovery();
-            }
-            // Tombstones are not compared, so the sender learns only in this way that these members are gone.
-            if let Some(member) = known.filter(|id| self.swim.protocol.is_native_with(self.roster.capabilities(*id))) {
-                let members = self.members();
-                let corrections = encode_all(outdated, |id, out| members.encode(id, out));
-                self.send_items(now, member, Set::Members, &corrections);
-            }
-            return;
+            Handling::Ignore => self.stats.messages_unknown += 1,
         }
-        // Send the answer to the address that we know for the member, because the source address of the request may be
-        // forged.
-        let Some(member) = known.filter(|id| self.swim.protocol.is_native_with(self.roster.capabilities(*id))) else {
-            self.stats.messages_unknown += 1;
-            return;
-        };
+    }
+
+    /// Handles a step that names another `cluster`, and does not come from the address of the `known` member with the
+    /// sender's name.
+    ///
+    /// Another cluster may use the same names, so the step was probably meant for a node that had our address before.
+    /// But the sender may also be our own member, with a translated address: if two clusters have just been merged, only
+    /// one of us may know this yet. A full exchange with our own member settles this.
+    fn on_foreign_step(&mut self, now: Instant, from: SocketAddr, cluster: u64, known: Option<MemberId>) {
+        self.note_stray(now, from, Ignored::Datagram(hash_of(cluster)));
+        if let Some(member) = known
+            && self.swim.state(member) == Some(State::Alive)
+        {
+            let (mut cx, swim, _) = self.parts(now);
+            swim.exchange_instead(&mut cx, member);
+        }
+    }
+
+    /// Handles the messages that another node has sent because we lack them. Only suspicions and messages for all
+    /// members count, so that an item cannot make us answer a ping, for example.
+    fn merge_items(
+        &mut self,
+        codec: Codec,
+        now: Instant,
+        from: SocketAddr,
+        sender: Option<MemberId>,
+        items: Items<'_>,
+    ) {
+        let members_and_owners = |core: &Self| (core.swim.active(), core.serf.records().values.owners());
+        let before = members_and_owners(self);
+        let mut outdated = Vec::new();
+        for message in items {
+            match message {
+                [kind, body @ ..] if *kind == kind::SUSPECT || is_for_all(*kind, body) => {
+                    if let Outcome::Outdated(id) = self.decode(codec, now, from, *kind, body, Path::Repair) {
+                        outdated.push(id);
+                    }
+                }
+                _ => self.stats.messages_unknown += 1,
+            }
+        }
+        if members_and_owners(self) > before {
+            self.catch_up.on_discovery();
+        }
+
+        // Tombstones are not compared, so the sender learns only in this way that these members are gone.
+        if let Some(member) = sender
+            && self.is_native_member(member)
+        {
+            let members = self.members();
+            let corrections = encode_all(outdated, |id, out| members.encode(id, out));
+            self.send_items(now, member, Set::Members, &corrections);
+        }
+    }
+
+    /// Whether to answer a member's request, which names this identity of its `cluster`. Counts the request towards the
+    /// limit on answers, and within that limit merges the two identities.
+    fn admit_request(&mut self, now: Instant, member: MemberId, cluster: u64) -> bool {
         let (mut cx, swim, serf) = self.parts(now);
         if !swim.reconciler.may_answer(&mut cx) {
-            return;
+            return false;
         }
+
         let before = swim.cluster_id.get();
         let is_behind = swim.cluster_id.note(cluster);
         serf.follow_cluster(&mut cx, swim);
@@ -293,18 +361,28 @@ impl Core {
             // The other member does not know the identity of our cluster yet. Send our sums: this message contains the
             // identity, and starts the comparison anew.
             self.send_sums(now, member, Set::Members);
-            return;
+            return false;
         }
-        if let Step::Fetch(request) = step {
+        true
+    }
+
+    /// Answers an admitted request. The answer goes to the address that we know for the member, because the source
+    /// address of the request may be forged.
+    fn answer_step(&mut self, now: Instant, member: MemberId, set: Set, received: Step<'_>) {
+        if let Step::Fetch(request) = received {
             self.answer_event_packet(now, member, request);
             return;
         }
-        // A failed member must learn of that first, or it may take the events of its absence for old ones.
+        // A member that we list as failed must learn this before it gets our log heads. Otherwise it may take the
+        // events of its absence for old ones.
         if matches!(set, Set::Logs(_)) && !self.swim.is_active(member) {
             return;
         }
-        let Turn { items, step, wanted } = self.turn(now, member, set, Some(step));
-        if let (Set::Values, Some(wanted)) = (set, wanted) {
+
+        let Turn { items, step, wanted } = self.turn(now, member, set, Some(received));
+        if set == Set::Values
+            && let Some(wanted) = wanted
+        {
             self.catch_up.on_list(wanted);
         }
         self.send_items(now, member, set, &items);
@@ -313,11 +391,15 @@ impl Core {
         }
     }
 
-    /// Takes the reading with which a member's items begin, and answers with ours if the member needs that.
-    fn compare_clocks(&mut self, now: Instant, member: MemberId, reading: Option<Reading>) {
+    fn is_native_member(&self, member: MemberId) -> bool {
+        self.swim.protocol.is_native_with(self.roster.capabilities(member))
+    }
+
+    /// Handles the clock sample with which a member's items begin, and answers with ours if the member needs that.
+    fn compare_clocks(&mut self, now: Instant, member: MemberId, clock_sample: Option<Reading>) {
         let (mut cx, swim, serf) = self.parts(now);
-        serf.user_events.compare_clocks(&mut cx, member, reading);
-        if serf.user_events.needs_our_time(now, reading)
+        serf.user_events.compare_clocks(&mut cx, member, clock_sample);
+        if serf.user_events.needs_our_time(now, clock_sample)
             && let Some(ours) = serf.user_events.reading(now)
             && swim.reconciler.may_answer(&mut cx)
         {
@@ -330,32 +412,35 @@ impl Core {
 
     /// What we send in answer to the step that we have `received`, or at the start of a comparison.
     fn turn(&mut self, now: Instant, member: MemberId, set: Set, received: Option<Step<'_>>) -> Turn {
-        let start = if let Some(Step::Sums(_)) = received { self.jitter.below(RANGES_MAX) } else { 0 };
-        let room = (self.room_for_fingerprints(), start);
+        let first_range = if let Some(Step::Sums(_)) = received { self.jitter.below(RANGES_MAX) } else { 0 };
+        let input = TurnInput { received, room: self.room_for_fingerprints(), first_range };
+
         match set {
             Set::Members => {
                 let members = self.members();
-                Turn::new(&members, || self.swim.active(), |id, out| members.encode(id, out), received, room)
+                Turn::new(&members, || self.swim.active(), |id, out| members.encode(id, out), input)
             }
             Set::Generations => {
                 let members = self.members();
                 let encode = |id, out: &mut _| members.encode(id, out);
-                Turn::new(&Generations(&members), || self.swim.active(), encode, received, room)
+                Turn::new(&Generations(&members), || self.swim.active(), encode, input)
             }
             Set::Events(span) => {
                 let events = self.serf.user_events.events_in(now, span);
-                Turn::new(&events, || events.present().count(), |key, out| events.encode(key, out), received, room)
+                Turn::new(&events, || events.present().count(), |key, out| events.encode(key, out), input)
             }
             Set::Logs(cut) => self.serf.user_events.log_heads(now, cut).map_or_else(Turn::default, |heads| {
-                Turn::new(&heads, || heads.present().count(), |id, out| heads.encode(id, out), received, room)
+                Turn::new(&heads, || heads.present().count(), |id, out| heads.encode(id, out), input)
             }),
             Set::Values => {
                 let values = self.values();
-                // Half of those that differ are outdated. If they are only announced, the member fetches the others.
-                let is_scarce = self.swim.dissemination.borders().restraint_under_strain(now, self.zone_of(member)) > 1;
-                let len_max = self.room_for_item() / if is_scarce { 8 } else { 1 };
+                // Of the two versions of an owner's values that differ, one is outdated. So over a congested link, send
+                // only short values, and announce the others. The member then fetches those that it needs.
+                let throttle_factor =
+                    self.swim.dissemination.borders().restraint_under_strain(now, self.zone_of(member));
+                let len_max = if throttle_factor > 1 { self.room_for_item() / 8 } else { self.room_for_item() };
                 let encode = |id, out: &mut _| values.encode(id, len_max, out);
-                Turn::new(&values, || values.present().count(), encode, received, room)
+                Turn::new(&values, || values.present().count(), encode, input)
             }
         }
     }
@@ -363,34 +448,35 @@ impl Core {
     /// Sends a member the messages that it lacks, as far as the limit on packets per second allows.
     fn send_items(&mut self, now: Instant, member: MemberId, set: Set, messages: &[Vec<u8>]) {
         let room = self.room_for_step();
-        let reading = self.serf.user_events.reading(now).filter(|_| set.has_ages()).map(Reading::to_item);
+        let clock_sample = if set.has_ages() { self.serf.user_events.reading(now).map(Reading::to_item) } else { None };
+
         let mut rest = messages;
         while !rest.is_empty() {
-            let mut left = room;
-            let fits = |message: &&Vec<u8>| {
-                let fitting = left.checked_sub(ITEM_OVERHEAD + message.len());
-                left = fitting.unwrap_or(0);
-                fitting.is_some()
-            };
-            let count = rest.iter().take_while(fits).count();
-            let Some((packet, later)) = rest.split_at_checked(count.max(1)) else { return };
-            rest = later;
+            let count = count_fitting(rest, room);
             let (mut cx, swim, _) = self.parts(now);
             if count == 0 {
-                swim.exchange_instead(&mut cx, member); // The next message is too long for a packet.
+                // The next message is too long for a packet.
+                swim.exchange_instead(&mut cx, member);
+                rest = &rest[1..];
                 continue;
             }
             if !swim.reconciler.may_answer(&mut cx) {
                 return;
             }
+
+            let (packet, later) = rest.split_at(count);
+            rest = later;
             self.stats.compares_mended += packet.len() as u64;
             self.send_step(member, set, |out| {
                 anti_entropy::items(out);
-                reading.iter().chain(packet).for_each(|message| anti_entropy::item(message, out));
+                for message in clock_sample.iter().chain(packet) {
+                    anti_entropy::item(message, out);
+                }
             });
         }
     }
 
+    /// Sends a member one step of a comparison, whose content `write` appends.
     pub(super) fn send_step(&mut self, member: MemberId, set: Set, write: impl FnOnce(&mut Vec<u8>)) {
         let mut message = Vec::new();
         let name = self.roster.slot(self.swim.local()).name.as_bytes();
@@ -425,64 +511,14 @@ impl Core {
     }
 }
 
-/// Our next contribution to a comparison.
-#[derive(Default)]
-struct Turn {
-    /// The messages that the other member lacks.
-    items: Vec<Vec<u8>>,
-    /// The encoded step that the other member has to answer. Empty if the comparison ends here.
-    step: Vec<u8>,
-    /// If we answer a list, the fingerprints that we ask for.
-    wanted: Option<Vec<u32>>,
-}
-
-impl Turn {
-    /// `len` counts the elements of `set`, `encode` appends the message for one of them, `room` is the number of
-    /// fingerprints that fit into a packet, and `start` the range with which a list begins.
-    fn new<S: ReconciledSet>(
-        set: &S,
-        len: impl FnOnce() -> usize,
-        encode: impl Fn(S::Key, &mut Vec<u8>),
-        received: Option<Step<'_>>,
-        (room, start): (usize, usize),
-    ) -> Self {
-        let mut turn = Self::default();
-        match received {
-            None => anti_entropy::sums(&ranges::sums(set, ranges_for(len())), &mut turn.step),
-            Some(Step::Sums(theirs)) => {
-                if let Some(Listed { ranges, present, gone }) = ranges::list(set, theirs, room, start) {
-                    anti_entropy::list(&ranges, &present, &gone, &mut turn.step);
-                }
-            }
-            Some(Step::List(list)) => {
-                let Differences { missing_at_peer, mut wanted } = ranges::differences(set, &list);
-                turn.items = encode_all(missing_at_peer, encode);
-                wanted.truncate(room);
-                if !wanted.is_empty() {
-                    anti_entropy::wanted(&wanted, &mut turn.step);
-                }
-                turn.wanted = Some(wanted);
-            }
-            Some(Step::Wanted(fingerprints)) => turn.items = encode_all(ranges::find(set, fingerprints), encode),
-            Some(Step::Items(_) | Step::Fetch(_) | Step::Found(_)) => {}
-        }
-        turn
+/// Takes out the clock sample with which items may begin.
+fn split_clock_sample(step: Step<'_>) -> (Option<Reading>, Step<'_>) {
+    if let Step::Items(mut items) = step
+        && let Some(sample) = items.next().and_then(Reading::from_item)
+    {
+        return (Some(sample), Step::Items(items));
     }
-}
-
-/// Takes out the reading of the time of day with which items may begin.
-fn split_reading(step: Step<'_>) -> (Option<Reading>, Step<'_>) {
-    let Step::Items(mut items) = step else { return (None, step) };
-    items.next().and_then(Reading::from_item).map_or((None, step), |reading| (Some(reading), Step::Items(items)))
-}
-
-fn encode_all<K>(keys: Vec<K>, encode: impl Fn(K, &mut Vec<u8>)) -> Vec<Vec<u8>> {
-    let encoded = keys.into_iter().take(ITEMS_MAX).map(|key| {
-        let mut message = Vec::new();
-        encode(key, &mut message);
-        message
-    });
-    encoded.filter(|message| !message.is_empty()).collect()
+    (None, step)
 }
 
 const fn name_of(set: Set) -> &'static str {
@@ -495,10 +531,5 @@ const fn name_of(set: Set) -> &'static str {
 }
 
 /// Number of bytes in a packet that are reserved for what precedes the hashes or messages, such as the sender's name
-/// and the list of ranges, or for a reading of the time of day.
+/// and the list of ranges, or for a clock sample.
 const OVERHEAD_MAX: usize = 200;
-/// Maximum number of members, events or value updates that we send in response to one message. The next comparison
-/// finds the remaining ones.
-const ITEMS_MAX: usize = 1024;
-/// How many compare their events instead with the member that fetches them for the zone.
-const COMPARING_WITH_IMPORTER: usize = 48;
