@@ -12,6 +12,7 @@ use crate::node::commands::direct;
 use crate::node::input::{CommandError, ExchangeError, StreamFailure};
 use crate::node::strays::Ignored;
 use crate::node::stream::budget::Work;
+use crate::node::stream::dialler::{Dialler, DiallerFacts};
 use crate::node::stream::limit::Limit;
 use crate::node::stream::push_pull::MergeOptions;
 use crate::node::stream::role::{Purpose, Role};
@@ -22,7 +23,7 @@ use crate::timers::Timer;
 use crate::wire::codec::{Codec, MessageError};
 use crate::wire::envelope::Envelope;
 use crate::wire::framing::{Side, StreamError};
-use crate::wire::message::{Ack, FromCluster, Ping, StreamMessage, kind};
+use crate::wire::message::{Ack, FromCluster, Ping, PushPull, StreamMessage, kind};
 use crate::wire::serf::journal::{Request, status};
 use crate::wire::serf::kind::{JOURNAL_FOUND, JOURNAL_WANTED};
 use crate::wire::serf::{self, PushPullState, SerfMessage};
@@ -217,81 +218,112 @@ impl Core {
                 self.stats.misaddressed_pings += 1;
                 self.finish(id);
             }
-            StreamMessage::PushPull(state) => {
-                self.stats.push_pulls_accepted += 1;
-                let is_look = state.entries.is_empty();
-                let is_foreign = from.automatic && !is_look && !self.is_ours(now, &state, from);
-                let has_our_name = self.is_new_name_holder(&state);
-                let options = MergeOptions {
-                    is_joined: state.join && !from.automatic,
-                    // A cluster may find a restarted member before that has dialled its seeds.
-                    enters: !self.serf.healer.seeds.has_met_members() && state.entries.len() > 1,
-                    ..MergeOptions::default()
-                };
-                let before = self.swim.cluster_id.clone();
-                let mut has_announced = false;
-                if !is_foreign && !is_look && !has_our_name && !self.is_own_state(&state) {
-                    let (mut cx, swim, _) = self.parts(now);
-                    swim.join_clusters(from);
-                    has_announced = swim.merge_own_entry(&mut cx, &state, &from.generations);
-                }
-                // As in memberlist, encode the answer before merging the peer's state. So if the peer is joining, the
-                // answer does not list it yet.
-                let mut answer = Vec::new();
-                self.encode_answer(now, &state, from, &mut answer);
-                self.timers.arm(Timer::Stream(id), now + self.streams.timeout);
-                self.send(envelope, now, id, Side::Acceptor, answer, true);
-                let (cx, ..) = self.parts(now);
-                log_some!(cx, DEBUG, "exchange_answered", peer = peer);
-                if has_our_name {
-                    let (cx, ..) = self.parts(now);
-                    log_some!(cx, WARN, "namesake_refused", peer = peer);
-                } else if is_foreign {
-                    self.note_stray(now, state.entries[0].address().unwrap_or(peer), Ignored::Exchange);
-                } else if let Err(error) = self.merge(now, &state, from, options) {
-                    self.swim.cluster_id = before;
-                    let (cx, ..) = self.parts(now);
-                    log_some!(cx, ERROR, "merge_refused", peer = peer, error = error);
-                } else {
-                    self.note_detour(peer, &state);
-                    self.spread_identity(now, before.get());
-                    if has_announced {
-                        let (mut cx, swim, _) = self.parts(now);
-                        swim.announce_again(&mut cx);
-                    }
-                }
-            }
-            StreamMessage::User(bytes) => {
-                if bytes.first() != Some(&serf::kind::DIRECT) {
-                    self.streams.budget.spend(now, Work::Fetch(bytes.len()));
-                }
-                if self.take_journal_request(envelope, now, id, bytes) {
-                    return;
-                }
-                let answer = match codec.decode_serf(bytes) {
-                    Ok(SerfMessage::Direct(message)) => Some(self.take_direct(now, &message)),
-                    _ if codec == Codec::Native => {
-                        self.answer_wanted(bytes).or_else(|| self.answer_event_stream(now, bytes))
-                    }
-                    _ => None,
-                };
-                if let Some(message) = answer {
-                    let mut answer = Vec::new();
-                    codec.encode_stream_user(&message, &mut answer);
-                    self.timers.arm(Timer::Stream(id), now + self.streams.timeout);
-                    self.send(envelope, now, id, Side::Acceptor, answer, true);
-                    return;
-                }
-                let (mut cx, swim, serf) = self.parts(now);
-                *cx.packet = Packet::default();
-                serf.handle_message(&mut cx, swim, bytes, Path::Gossip);
-                self.finish(id);
-            }
+            StreamMessage::PushPull(state) => self.answer_push_pull(envelope, now, id, peer, &state, from),
+            StreamMessage::User(bytes) => self.answer_user_message(envelope, now, id, bytes),
             // A peer that opens a stream must send a request, but these are answers.
             StreamMessage::Ack(_) | StreamMessage::Error(_) => {
                 self.finish(id);
             }
         }
+    }
+
+    /// Answers the full state of a node that dialled us with our own, and then merges it if its [`Dialler`] allows.
+    fn answer_push_pull(
+        &mut self,
+        envelope: &Envelope,
+        now: Instant,
+        id: StreamId,
+        peer: SocketAddr,
+        state: &PushPull<'_>,
+        from: &FromCluster,
+    ) {
+        self.stats.push_pulls_accepted += 1;
+        let dialler = Dialler::of(DiallerFacts {
+            lists_members: !state.entries.is_empty(),
+            has_our_name: self.is_new_name_holder(state),
+            is_own_state: self.is_own_state(state),
+            is_automatic: from.automatic,
+            is_ours: &|| self.is_ours(now, state, from),
+        });
+        let options = MergeOptions {
+            is_joined: state.join && !from.automatic,
+            // A cluster may find a restarted member before that member has dialled its seeds.
+            enters: !self.serf.healer.seeds.has_met_members() && state.entries.len() > 1,
+            ..MergeOptions::default()
+        };
+
+        // The answer has to carry the common identity of the two clusters, and our reaction to what the state says
+        // about us. So these two are merged first.
+        let identity_before = self.swim.cluster_id.clone();
+        let mut has_announced = false;
+        if dialler == Dialler::Peer {
+            let (mut cx, swim, _) = self.parts(now);
+            swim.join_clusters(from);
+            has_announced = swim.merge_own_entry(&mut cx, state, &from.generations);
+        }
+
+        // As in memberlist, encode the answer before merging the peer's state. So if the peer is joining, the answer
+        // does not list it yet.
+        let mut answer = Vec::new();
+        self.encode_answer(now, state, from, &mut answer);
+        self.timers.arm(Timer::Stream(id), now + self.streams.timeout);
+        self.send(envelope, now, id, Side::Acceptor, answer, true);
+        let (cx, ..) = self.parts(now);
+        log_some!(cx, DEBUG, "exchange_answered", peer = peer);
+
+        match dialler {
+            Dialler::DuplicateName => {
+                let (cx, ..) = self.parts(now);
+                log_some!(cx, WARN, "namesake_refused", peer = peer);
+            }
+            Dialler::Foreign => self.note_stray(now, state.entries[0].address().unwrap_or(peer), Ignored::Exchange),
+            Dialler::Checking | Dialler::Ourselves | Dialler::Peer => {
+                if let Err(error) = self.merge(now, state, from, options) {
+                    self.swim.cluster_id = identity_before;
+                    let (cx, ..) = self.parts(now);
+                    log_some!(cx, ERROR, "merge_refused", peer = peer, error = error);
+                    return;
+                }
+
+                self.note_detour(peer, state);
+                self.spread_identity(now, identity_before.get());
+                // The members that the state has just brought us have missed the announcement above.
+                if has_announced {
+                    let (mut cx, swim, _) = self.parts(now);
+                    swim.announce_again(&mut cx);
+                }
+            }
+        }
+    }
+
+    /// Handles a user message on an accepted stream. A direct message gets an answer, and so does a request for a
+    /// journal, for values or for events. Anything else is handled like gossip.
+    fn answer_user_message(&mut self, envelope: &Envelope, now: Instant, id: StreamId, bytes: &[u8]) {
+        if bytes.first() != Some(&serf::kind::DIRECT) {
+            self.streams.budget.spend(now, Work::Fetch(bytes.len()));
+        }
+        if self.take_journal_request(envelope, now, id, bytes) {
+            return;
+        }
+
+        let codec = envelope.config().codec;
+        let answer = match codec.decode_serf(bytes) {
+            Ok(SerfMessage::Direct(message)) => Some(self.take_direct(now, &message)),
+            _ if codec == Codec::Native => self.answer_wanted(bytes).or_else(|| self.answer_event_stream(now, bytes)),
+            _ => None,
+        };
+        if let Some(message) = answer {
+            let mut answer = Vec::new();
+            codec.encode_stream_user(&message, &mut answer);
+            self.timers.arm(Timer::Stream(id), now + self.streams.timeout);
+            self.send(envelope, now, id, Side::Acceptor, answer, true);
+            return;
+        }
+
+        let (mut cx, swim, serf) = self.parts(now);
+        *cx.packet = Packet::default();
+        serf.handle_message(&mut cx, swim, bytes, Path::Gossip);
+        self.finish(id);
     }
 
     pub(super) fn on_stream_failed(&mut self, now: Instant, role: Role, error: ExchangeError) {

@@ -7,6 +7,7 @@
 //! - `crowding.rs` chooses the accepted stream that has to go when one of the limits of `limit.rs` is reached.
 //! - `budget.rs` makes expensive requests wait when they have had their share of processor time.
 //! - `dispatch.rs` passes each complete message to the code for the stream's role.
+//! - `dialler.rs` classifies a node that sends us its full state.
 //! - `dial.rs` starts full state exchanges, and `push_pull.rs` encodes and merges the states.
 //! - `verify.rs` looks at a node first, if it may belong to another cluster.
 //! - `negotiation.rs` finds the wire format of the cluster.
@@ -17,6 +18,7 @@
 mod budget;
 mod crowding;
 pub(super) mod dial;
+mod dialler;
 mod dispatch;
 pub(super) mod fetch;
 mod journal;

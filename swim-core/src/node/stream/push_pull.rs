@@ -10,9 +10,9 @@ use crate::node::input::ExchangeError;
 use crate::node::stream::Stream;
 use crate::node::stream::negotiation::WireChoice;
 use crate::node::stream::role::{Dial, Initiator, Purpose, Role};
-use crate::serf::Serf;
 use crate::serf::config::Life;
 use crate::serf::evidence::is_remembered_in;
+use crate::serf::status::push_pull::history::HistoryFacts;
 use crate::serf::user_event::History;
 use crate::swim::anti_entropy::push_pull::{FullState, MergeError};
 use crate::swim::members::address_change::Found;
@@ -217,69 +217,58 @@ impl Core {
         Ok(())
     }
 
-    /// Only the history of a cluster that is new to us is skipped. In our own, we may still lack some of it.
+    /// Gathers the facts for [`History::of`]. Must be called before `state` is merged.
     fn history(&self, state: &PushPull<'_>, from: &FromCluster, options: MergeOptions) -> History {
+        let cursor = self.serf.user_events.cursor();
         let is_known = |entry: &Entry<'_>| {
             let member = self.roster.find(entry.name).filter(|id| *id != self.swim.local());
             member.is_some_and(|id| entry.address() == Some(self.roster.address(id)))
         };
-        let cursor = self.serf.user_events.cursor();
-        let is_new = || !cursor.has_met() || !state.entries.iter().any(is_known);
-        let is_remembered = || is_remembered_in(&self.roster, &self.swim, state.user_state);
         let was_known = |entry: &Entry<'_>| is_known(entry) || self.serf.snapshot.awaits(entry.name, entry.address());
-        let is_ours = || cursor.is_of(&from.ids) || state.entries.iter().any(was_known) || is_remembered();
-        if cursor.resumes() && self.serf.user_events.has_logs() && is_ours() {
-            History::Usual
-        } else if cursor.replays() && !options.ignore_old && is_new() {
-            History::Replayed
-        } else if options.is_joined && !is_remembered() {
-            // A cluster that remembers us has given its events to an earlier process of ours.
-            History::Brought
-        } else if !options.ignore_old {
-            History::Usual
-        } else if is_new() {
-            History::Skipped
-        } else if options.joins_again {
-            History::Usual
-        } else {
-            History::SkippedBefore
-        }
+        let remembers_us = || is_remembered_in(&self.roster, &self.swim, state.user_state);
+
+        History::of(HistoryFacts {
+            resumes_logs: cursor.resumes() && self.serf.user_events.has_logs(),
+            replays: cursor.replays(),
+            ignore_old: options.ignore_old,
+            joins_again: options.joins_again,
+            is_joined: options.is_joined,
+            is_cluster_of_snapshot: &|| {
+                cursor.is_of(&from.ids) || state.entries.iter().any(was_known) || remembers_us()
+            },
+            is_new_cluster: &|| !cursor.has_met() || !state.entries.iter().any(is_known),
+            remembers_us: &remembers_us,
+        })
     }
 
-    /// Encodes our full state, which is everything that our SWIM and Serf layers know. What would make the message
-    /// longer than receivers accept is left out.
+    /// Encodes our full state for a `peer` that we have dialled. The state is everything that our SWIM and Serf layers
+    /// know. What would make the message longer than receivers accept is left out.
     pub(crate) fn encode_state(&mut self, now: Instant, purpose: Purpose, peer: SocketAddr, out: &mut Vec<u8>) {
-        let members = self.full_state(now).vouched((!purpose.unites()).then(|| self.swim.contact(now)));
-        let left_out = self.encode_full(now, &members.for_peer(peer), purpose, None, out);
-        self.stats.state_over_limit += left_out;
-    }
+        let join = purpose != Purpose::Repair;
+        let automatic = !purpose.unites();
+        let contact = automatic.then(|| self.swim.contact(now));
+        let members = self.full_state(now).vouched(contact).for_peer(peer);
 
-    /// `asked` is the state that we answer, if any.
-    fn encode_full(
-        &self,
-        now: Instant,
-        members: &FullState<'_>,
-        purpose: Purpose,
-        asked: Option<(&PushPull<'_>, &FromCluster)>,
-        out: &mut Vec<u8>,
-    ) -> u64 {
-        let (join, automatic) = (purpose != Purpose::Repair, !purpose.unites());
-        let mut user_state = Vec::new();
-        let room = MESSAGE_LEN_MAX.saturating_sub(members.len_max());
-        // The peer would take our recent events for those of a node that joins it, although they may be older than it.
-        let is_finding =
-            purpose == Purpose::Unite && self.serf.user_events.cursor().has_met() && self.serf.user_events.has_logs();
-        // After a partition, many members exchange their states at once. Their events would clog a narrow link.
-        let is_routine = asked.map_or(automatic, |(_, from)| from.automatic && from.seeding.is_some());
-        let spares = is_routine
-            && !self.drain.is_exchanging
-            && self.serf.user_events.are_events_fetchable(now, &self.roster, self.serf.records());
-        let encode = if is_finding || spares { Serf::encode_members } else { Serf::encode_state };
-        let left_out = match asked {
-            Some((theirs, _)) => self.serf.encode_answer(now, &self.roster, theirs, (room, !spares), &mut user_state),
-            None => encode(&self.serf, now, &self.roster, room, &mut user_state),
+        let events = &self.serf.user_events;
+        let omits_events = match purpose {
+            // The peer would take our recent events for those of a node that joins it, and deliver them, although they
+            // may be older than the peer itself.
+            Purpose::Unite => events.cursor().has_met() && events.has_logs(),
+            Purpose::Join => false,
+            Purpose::Rejoin | Purpose::Repair | Purpose::VerifyCluster | Purpose::DetectWire(_) => {
+                self.leaves_events_to_fetching(now)
+            }
         };
-        left_out + members.encode(join, automatic, &user_state, MESSAGE_LEN_MAX, out)
+
+        let room = room_for_user_state(&members);
+        let mut user_state = Vec::new();
+        let mut left_out = if omits_events {
+            self.serf.encode_members(now, &self.roster, room, &mut user_state)
+        } else {
+            self.serf.encode_state(now, &self.roster, room, &mut user_state)
+        };
+        left_out += members.encode(join, automatic, &user_state, MESSAGE_LEN_MAX, out);
+        self.stats.state_over_limit += left_out;
     }
 
     /// Encodes the answer to a node that has sent us its state. Normally the answer is our full state. But while very
@@ -289,25 +278,51 @@ impl Core {
         if state.entries.is_empty() && self.encode_brief_answer(now, from, out) {
             return;
         }
+        // `gets_partial_state` counts the joins that get a full state, so it is called only for joins.
         if state.join && !from.automatic && self.swim.gets_partial_state(now, state) {
-            let mut user_state = Vec::new();
-            let _left_out = self.serf.encode_state(now, &self.roster, 0, &mut user_state);
-            let mut targets = self.targets.clone();
-            self.full_state(now).encode_partial(&mut targets, state.entries[0].name, &user_state, out);
-            self.targets = targets;
-            return;
+            self.encode_partial_answer(now, state.entries[0].name, out);
+        } else {
+            self.encode_full_answer(now, state, from, out);
         }
-        let purpose = if state.join { Purpose::Join } else { Purpose::Repair };
-        let contact = (from.automatic && !state.entries.is_empty()).then(|| self.swim.contact(now));
-        let left_out = self.encode_full(
-            now,
-            &self.full_state(now).vouched(contact).for_sender(state),
-            purpose,
-            Some((state, from)),
-            out,
-        );
+    }
+
+    fn encode_partial_answer(&mut self, now: Instant, joiner: &[u8], out: &mut Vec<u8>) {
+        let mut user_state = Vec::new();
+        self.serf.encode_brief_state(now, &self.roster, &mut user_state);
+
+        // `full_state` borrows all of `self`, so the members are drawn with a copy of the generator.
+        let mut targets = self.targets.clone();
+        self.full_state(now).encode_partial(&mut targets, joiner, &user_state, out);
+        self.targets = targets;
+    }
+
+    fn encode_full_answer(&mut self, now: Instant, theirs: &PushPull<'_>, from: &FromCluster, out: &mut Vec<u8>) {
+        let is_automatic_exchange = from.automatic && !theirs.entries.is_empty();
+        let contact = is_automatic_exchange.then(|| self.swim.contact(now));
+        let members = self.full_state(now).vouched(contact).for_sender(theirs);
+
+        // Compat(<0.1.2): such a node tells no seeds and cannot fetch events, and neither can one on Serf's wire.
+        let omits_events = from.automatic && from.seeding.is_some() && self.leaves_events_to_fetching(now);
+
+        let room = room_for_user_state(&members);
+        let mut user_state = Vec::new();
+        let mut left_out = self.serf.encode_answer(now, &self.roster, theirs, room, !omits_events, &mut user_state);
+        let automatic = !theirs.join;
+        left_out += members.encode(theirs.join, automatic, &user_state, MESSAGE_LEN_MAX, out);
         self.stats.state_over_limit += left_out;
     }
+
+    /// Whether an automatic exchange goes without our recent events. After a partition, many members exchange their
+    /// states at once, and their events would clog a bottleneck. But a node that drains keeps them if it
+    /// relies on its exchanges to pass on an event that fits into no packet.
+    fn leaves_events_to_fetching(&self, now: Instant) -> bool {
+        !self.drain.is_exchanging && self.serf.user_events.are_events_fetchable(now, &self.roster, self.serf.records())
+    }
+}
+
+/// The bytes that remain for Serf's part of a message with all these `members`.
+fn room_for_user_state(members: &FullState<'_>) -> usize {
+    MESSAGE_LEN_MAX.saturating_sub(members.len_max())
 }
 
 /// So many nodes are told if we move before anybody has reached us.

@@ -9,6 +9,6 @@ mod changes;
 pub(super) mod intent;
 pub(super) mod leave;
 pub(super) mod name_conflict;
-mod push_pull;
+pub(crate) mod push_pull;
 mod reap;
 pub(crate) mod records;

@@ -1,9 +1,19 @@
 //! Serf's part of a full state exchange: clocks, intents, members that left, and recent user events
 //! (docs/protocol/serf.md 8).
+//!
+//! This file encodes and merges the members, and `user_event/full_state.rs` the events. `parts.rs` decides what is
+//! omitted from a long state, `trailer.rs` has the format of the event logs at its end, and `history.rs` decides which
+//! of the earlier events we take.
+
+pub(crate) mod history;
+mod parts;
+pub(in crate::serf) mod trailer;
 
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
+use self::parts::{Omission, Part, PartSizes};
+use self::trailer::{TrailerWriter, asks_for_no_events};
 use crate::cx::Cx;
 use crate::ids::{Generation, LamportTime, MemberId};
 use crate::roster::Roster;
@@ -17,8 +27,17 @@ use crate::swim::Swim;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
 use crate::wire::message::{Entry, PushPull};
-use crate::wire::serf::event_log::{Reading, SKIPS_EVENTS};
-use crate::wire::serf::{Clocks, Join, Leave, SerfMessage};
+use crate::wire::serf::{Clocks, Join, Leave, PushPullState, SerfMessage};
+
+/// What to put into our state.
+#[derive(Clone, Copy)]
+struct StateOptions<'a> {
+    len_max: usize,
+    /// Whether to include the recent user events, if they fit.
+    with_events: bool,
+    /// The state that we answer, if any.
+    theirs: Option<&'a PushPull<'a>>,
+}
 
 impl Serf {
     /// Appends our state for a full state exchange. If it would be longer than `len_max` bytes, its least important
@@ -26,12 +45,18 @@ impl Serf {
     /// who invents members could make the state longer than any receiver accepts. The part without members and events
     /// is always included, even if it is longer than `len_max`. Returns the number of omitted members and events.
     pub(crate) fn encode_state(&self, now: Instant, roster: &Roster, len_max: usize, out: &mut Vec<u8>) -> u64 {
-        self.encode_parts(now, roster, (len_max, Part::None), None, out)
+        self.encode_parts(now, roster, StateOptions { len_max, with_events: true, theirs: None }, out)
     }
 
     /// Like [`encode_state`](Self::encode_state), but without the recent user events.
     pub(crate) fn encode_members(&self, now: Instant, roster: &Roster, len_max: usize, out: &mut Vec<u8>) -> u64 {
-        self.encode_parts(now, roster, (len_max, Part::UserEvents), None, out)
+        self.encode_parts(now, roster, StateOptions { len_max, with_events: false, theirs: None }, out)
+    }
+
+    /// Appends the least that a state can have: our clocks, and the newest heads of the event logs. This is what
+    /// remains of any state that has no room at all.
+    pub(crate) fn encode_brief_state(&self, now: Instant, roster: &Roster, out: &mut Vec<u8>) {
+        self.encode_state(now, roster, 0, out);
     }
 
     /// Like [`encode_state`](Self::encode_state), but in answer to the state `theirs`. On the native wire, the answer
@@ -42,30 +67,38 @@ impl Serf {
         now: Instant,
         roster: &Roster,
         theirs: &PushPull<'_>,
-        (len_max, has_events): (usize, bool),
+        len_max: usize,
+        with_events: bool,
         out: &mut Vec<u8>,
     ) -> u64 {
-        let skips = matches!(self.codec.decode_serf(theirs.user_state), Ok(SerfMessage::PushPull(it))
-            if it.rest() == SKIPS_EVENTS && it.events.clone().next().is_none());
-        let end = if has_events && !skips { Part::None } else { Part::UserEvents };
-        self.encode_parts(now, roster, (len_max, end), Some(theirs), out)
+        let is_declined = match self.codec.decode_serf(theirs.user_state) {
+            Ok(SerfMessage::PushPull(state)) => asks_for_no_events(&state),
+            Ok(_) | Err(_) => false,
+        };
+        let with_events = with_events && !is_declined;
+        self.encode_parts(now, roster, StateOptions { len_max, with_events, theirs: Some(theirs) }, out)
     }
 
     /// The departed members that the sender of `theirs` has no use for, sorted. It needs all that it lists: it may
     /// have missed their leave, and it lists itself. Of the others, the latest leaves are of some use, because it may
     /// yet hear that these members are alive, or have them in its snapshot.
     fn needless_for(&self, roster: &Roster, theirs: &PushPull<'_>) -> Vec<MemberId> {
-        let (failed, left) = (self.records.failed(), self.records.left());
-        let kept = ((self.records.len() - failed.len() - left.len()) / 2).max(UNASKED_MIN);
+        let failed = self.records.failed();
+        let left = self.records.left();
+        let live = self.records.len() - failed.len() - left.len();
+        let kept = (live / 2).max(UNASKED_MIN);
         if self.codec != Codec::Native || failed.len() + left.len() <= kept {
             return Vec::new();
         }
+
         let mut listed: Vec<_> = theirs.entries.iter().filter_map(|entry| roster.find(entry.name)).collect();
         if let Ok(SerfMessage::PushPull(state)) = self.codec.decode_serf(theirs.user_state) {
             listed.extend(state.statuses.filter_map(|(name, _)| roster.find(name)));
         }
         listed.push(self.local);
         listed.sort_unstable();
+
+        // Sort the others so that those that we keep come first: left before failed, and the latest intents first.
         let mut unasked: Vec<_> =
             failed.iter().chain(left).copied().filter(|id| listed.binary_search(id).is_err()).collect();
         unasked.sort_unstable_by_key(|id| {
@@ -77,88 +110,88 @@ impl Serf {
         unasked
     }
 
-    /// Encodes at most the parts before `end`, possibly in answer to the state `theirs`.
-    fn encode_parts(
-        &self,
-        now: Instant,
-        roster: &Roster,
-        (len_max, end): (usize, Part),
-        theirs: Option<&PushPull<'_>>,
-        out: &mut Vec<u8>,
-    ) -> u64 {
-        let skipped = theirs.map_or_else(Vec::new, |theirs| self.needless_for(roster, theirs));
-        let records = || self.records.iter().filter(|(id, _)| skipped.binary_search(id).is_err());
-        let mut logs = self.user_events.encode_logs(now, roster, len_max == 0);
-        let len_max = len_max.saturating_sub(logs.len() + Reading::LEN_MAX);
-        let heads_len = logs.len();
-        if len_max > 0 {
-            self.user_events.encode_event_headers(now, &mut logs);
+    /// Appends a state. Returns the number of members and events that do not fit.
+    fn encode_parts(&self, now: Instant, roster: &Roster, options: StateOptions<'_>, out: &mut Vec<u8>) -> u64 {
+        let needless = match options.theirs {
+            Some(theirs) => self.needless_for(roster, theirs),
+            None => Vec::new(),
+        };
+        let records = || self.records.iter().filter(|(id, _)| needless.binary_search(id).is_err());
+
+        // The heads of the logs are sent whether they fit or not, so they get their room first.
+        let is_brief = options.len_max == 0;
+        let mut trailer = self.user_events.begin_trailer(now, roster, is_brief);
+        let room = options.len_max.saturating_sub(trailer.fixed_len_max());
+        if room > 0 {
+            self.user_events.push_event_headers(now, &mut trailer);
         }
-        let (fitting, left_out) = self.fitting(roster, records(), len_max, logs.len() - heads_len);
-        let fitting = fitting.min(end);
-        let sent = || records().filter(|(_, record)| Part::of(record) < fitting);
+
+        let omission = self.omission(roster, records(), &trailer, room);
+        let first_omitted = if options.with_events { omission.first } else { omission.first.min(Part::UserEvents) };
+        let has_all_members = first_omitted >= Part::UserEvents;
+        let has_events = first_omitted > Part::UserEvents;
+
+        let sent = || records().filter(|(_, record)| Part::of(record) < first_omitted);
         let statuses = Counted {
-            len: if fitting >= Part::UserEvents { self.records.len() - skipped.len() } else { sent().count() },
+            len: if has_all_members { self.records.len() - needless.len() } else { sent().count() },
             iter: sent().map(|(id, record)| (roster.slot(id).name.as_bytes(), record.status_time)),
         };
-        // The state contains a list of members that have left. Receivers assume that all other members have joined.
-        //
-        // With the native wire format, we also list members that are still leaving, because we may be wrong about them.
-        // If such a member does not want to leave, it finds itself in the list and refutes the leave. If it were not
-        // listed, it would see only the Lamport time of the supposed leave. If its last join had the same time, it
-        // would never learn of our mistake.
-        //
-        // With Serf's wire format, the list contains only members that have left, as in HashiCorp's Serf. Receivers
-        // there add one to the Lamport time of each listed leave. If we listed a member that does not want to leave,
-        // its refutation could have exactly this increased time, and the receivers would ignore it because it is not
-        // newer.
-        let is_leaving = |record: &Record| match self.codec {
-            Codec::Native => is_leaving(record),
-            Codec::Serf => record.status == Some(Status::Left),
-        };
-        let is_leaving = |id: MemberId, record: &Record| {
-            // If we are leaving, list ourselves even with Serf's wire format. We know that this leave is no mistake, so
-            // it will not be refuted.
-            is_leaving(record) || (id == self.local && record.status == Some(Status::Leaving))
-        };
-        let leavers = || sent().filter(|(id, record)| is_leaving(*id, record));
+        let leavers = || sent().filter(|(id, record)| self.is_listed_as_left(*id, record));
         let left = Counted { len: leavers().count(), iter: leavers().map(|(id, _)| roster.slot(id).name.as_bytes()) };
-        let events = self.user_events.ring();
-        let events = events.map(|slot| slot.filter(|_| fitting > Part::UserEvents));
-        let events = events.map(|slot| slot.map(|(time, slot)| (time, slot.events())));
+        // A state without events still has all slots of the ring, but empty.
+        let events = self.user_events.ring().map(|slot| match slot {
+            Some((time, slot)) if has_events => Some((time, slot.events())),
+            Some(_) | None => None,
+        });
         self.codec.encode_serf_push_pull(&self.clocks(), statuses, left, events, out);
-        logs.truncate(if fitting > Part::UserEvents { logs.len() } else { heads_len });
-        self.user_events.finish_state(now, &logs, theirs.is_some(), out);
-        left_out
+
+        if !has_events {
+            trailer.drop_event_headers();
+        }
+        self.user_events.write_trailer(now, &trailer, options.theirs.is_some(), out);
+        omission.count
     }
 
-    /// Decides which parts of the state have to be omitted. Returns the first part that does not fit, and the number of
-    /// members and events in this part and all following ones. If all parts fit, returns [`Part::None`] and 0.
-    fn fitting(
+    /// Whether our state has a member in its list of those that have left. Receivers assume that all other members have
+    /// joined.
+    ///
+    /// With the native wire format, we also list members that are still leaving, because we may be wrong about them.
+    /// If such a member does not want to leave, it finds itself in the list and refutes the leave. If it were not
+    /// listed, it would see only the Lamport time of the supposed leave. If its last join had the same time, it
+    /// would never learn of our mistake.
+    ///
+    /// With Serf's wire format, the list contains only members that have left, as in HashiCorp's Serf. Receivers
+    /// there add one to the Lamport time of each listed leave. If we listed a member that does not want to leave,
+    /// its refutation could have exactly this increased time, and the receivers would ignore it because it is not
+    /// newer. Our own leave is no mistake and will not be refuted, so we list ourselves with both formats.
+    fn is_listed_as_left(&self, id: MemberId, record: &Record) -> bool {
+        match record.status {
+            Some(Status::Left) => true,
+            Some(Status::Leaving) => self.codec == Codec::Native || id == self.local,
+            Some(Status::Alive | Status::Failed) | None => false,
+        }
+    }
+
+    /// What has to be omitted from a state with these `records` and our recent events, so that its fields and the
+    /// headers of events in the `trailer` fit into `room` bytes.
+    fn omission(
         &self,
         roster: &Roster,
         records: impl Iterator<Item = (MemberId, Record)>,
-        len_max: usize,
-        headers_len: usize,
-    ) -> (Part, u64) {
-        let mut parts = [Part::There, Part::Failed, Part::Left, Part::UserEvents].map(|part| (part, 0, 0));
+        trailer: &TrailerWriter,
+        room: usize,
+    ) -> Omission {
+        let mut sizes = PartSizes::default();
         for (id, record) in records {
-            let (_, len, count) = &mut parts[Part::of(&record) as usize];
+            // The name is among the statuses, and may be in the list of leaves as well.
             let times = 1 + usize::from(is_leaving(&record));
-            *len += times * (roster.slot(id).name.as_bytes().len() + NAME_OVERHEAD_MAX);
-            *count += 1;
+            let len = roster.slot(id).name.as_bytes().len() + NAME_OVERHEAD_MAX;
+            sizes.add_member(Part::of(&record), times * len);
         }
         let (events, events_len) = self.user_events.ring_len();
-        parts[Part::UserEvents as usize].1 = events_len + headers_len;
-        let mut room = len_max.saturating_sub(REST_LEN_MAX + self.config.event_buffer);
-        for (n, (part, len, _)) in parts.into_iter().enumerate() {
-            if len > room {
-                parts[Part::UserEvents as usize].2 = events;
-                return (part, parts[n..].iter().map(|(.., count)| *count as u64).sum());
-            }
-            room -= len;
-        }
-        (Part::None, 0)
+        sizes.set_events(events, events_len + trailer.event_headers_len());
+
+        sizes.omission(room.saturating_sub(REST_LEN_MAX + self.config.event_buffer))
     }
 
     /// Adopts the clocks of a cluster that we have just joined, from the answer of the member that we contacted. We
@@ -215,79 +248,114 @@ impl Serf {
             cx.stats.messages_malformed += 1;
             return;
         };
+        let sender = entries.first().map_or(&b""[..], |entry| entry.name);
         self.witness_clocks(cx, state.clocks);
-        // The list `left` contains only names, and the times of the leaves are in `statuses`. Sort the names, so that
-        // each member can be looked up quickly.
-        let mut left: Vec<(&[u8], LamportTime)> = state.left.clone().map(|name| (name, LamportTime(0))).collect();
-        left.sort_unstable_by_key(|(name, _)| *name);
-        left.dedup_by_key(|(name, _)| *name);
-        for (name, time) in state.statuses.clone() {
-            if let Ok(index) = left.binary_search_by_key(&name, |(name, _)| *name) {
-                left[index].1 = time;
-            }
-        }
-        let mut subjects = alloc::vec![Subject::Gone; left.len()];
+
+        let leaves = Leaves::of(&state);
+        self.merge_leaves(cx, swim, &leaves, entries, generations);
+        self.note_lost_members(cx.roster, &state);
+        self.merge_joins(cx, swim, &state, &leaves, sender);
+
+        let (events, serf) = &mut self.lend();
+        events.merge_user_events(cx, serf, sender, &state, history);
+    }
+
+    /// Applies the leaves of a state, in the order of their names. SWIM's `entries` and their `generations` tell which
+    /// process a leave is about.
+    fn merge_leaves(
+        &mut self,
+        cx: &mut Cx<'_>,
+        swim: &mut Swim,
+        leaves: &Leaves<'_>,
+        entries: &[Entry<'_>],
+        generations: &[Generation],
+    ) {
+        let mut subjects = alloc::vec![Subject::Gone; leaves.0.len()];
         for (place, entry) in entries.iter().enumerate() {
-            if let Ok(index) = left.binary_search_by_key(&entry.name, |(name, _)| *name) {
+            if let Some(index) = leaves.position(entry.name) {
                 subjects[index] = generations.get(place).copied().map_or(Subject::UNKNOWN, Subject::Process);
             }
         }
-        for (&(node, ltime), subject) in left.iter().zip(subjects) {
+
+        for (&(node, ltime), subject) in leaves.0.iter().zip(subjects) {
             self.take_leave(cx, swim, &Leave { ltime, node, prune: false }, subject, true);
         }
-        let sender = entries.first().map_or(&b""[..], |entry| entry.name);
+    }
+
+    /// Notes that the cluster has lost members if `state` has a status for a member that is not live in our records.
+    /// The members in SWIM's part of the state must have been merged before.
+    fn note_lost_members(&mut self, roster: &Roster, state: &PushPullState<'_>) {
+        let own = roster.slot(self.local).name.as_bytes();
+        let is_live =
+            |name| roster.find(name).is_some_and(|id| self.records.get(id).status.is_some_and(Status::is_there));
+        if !state.statuses.clone().all(|(name, _)| name == own || is_live(name)) {
+            self.healer.seeds.history.has_lost_members = true;
+        }
+    }
+
+    /// Applies each status of a state that is not among its `leaves` as a join intent.
+    fn merge_joins(
+        &mut self,
+        cx: &mut Cx<'_>,
+        swim: &mut Swim,
+        state: &PushPullState<'_>,
+        leaves: &Leaves<'_>,
+        sender: &[u8],
+    ) {
         let own = cx.roster.slot(self.local).name.clone();
-        let mut contested = false;
-        let is_there =
-            |name| cx.roster.find(name).is_some_and(|id| self.records.get(id).status.is_some_and(Status::is_there));
-        self.healer.seeds.history.has_lost_members |=
-            !state.statuses.clone().all(|(name, _)| name == own.as_bytes() || is_there(name));
+        let mut has_later_intent_about_us = false;
         for (node, ltime) in state.statuses.clone() {
-            if left.binary_search_by_key(&node, |(name, _)| *name).is_err() {
-                if node == sender
-                    && let Some(id) = cx.roster.find(node)
-                    && self.records.get(id).status_time == ltime
-                {
-                    self.note_stay(cx, id);
-                }
-                let is_new = self.handle_join_intent(cx, &Join { ltime, node });
-                contested |= is_new && node == own.as_bytes();
+            if leaves.position(node).is_some() {
+                continue;
+            }
+            // The sender says that its last intent was a join. If we know a leave with the same time, the intent below
+            // is not newer, and only `note_stay` can cancel that leave.
+            if node == sender
+                && let Some(id) = cx.roster.find(node)
+                && self.records.get(id).status_time == ltime
+            {
+                self.note_stay(cx, id);
+            }
+            let is_new = self.handle_join_intent(cx, &Join { ltime, node });
+            if is_new && node == own.as_bytes() {
+                has_later_intent_about_us = true;
             }
         }
-        if contested && self.leaving == Leaving::No {
+
+        if has_later_intent_about_us && self.leaving == Leaving::No {
             // The other node knows a later intent about us than we do, so it may believe that we are leaving. Without a
             // refutation, it would continue to believe this. In HashiCorp's Serf, such an error persists.
             self.refute_leave(cx, swim);
         }
-        let (events, serf) = &mut self.lend();
-        events.merge_user_events(cx, serf, sender, &state, history);
     }
 }
 
-/// The parts of our state in a full state exchange, the most important first. If there is not enough room, the last
-/// parts are omitted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Part {
-    /// Members that are alive or leaving.
-    There,
-    Failed,
-    Left,
-    UserEvents,
-    /// Not a part of the state. `fitting` returns this value if all parts fit.
-    None,
-}
+/// The members that a received state lists as left, each with the Lamport time of its leave. They are sorted by name,
+/// and no name occurs twice.
+struct Leaves<'a>(Vec<(&'a [u8], LamportTime)>);
 
-impl Part {
-    /// The part that contains a member.
-    fn of(record: &Record) -> Self {
-        match record.status {
-            Some(Status::Failed) => Self::Failed,
-            Some(Status::Left) => Self::Left,
-            Some(Status::Alive | Status::Leaving) | None => Self::There,
+impl<'a> Leaves<'a> {
+    /// The list `left` of a state contains only names, and the times of the leaves are in `statuses`. A name without a
+    /// status gets the time 0.
+    fn of(state: &PushPullState<'a>) -> Self {
+        let mut leaves = Self(state.left.clone().map(|name| (name, LamportTime(0))).collect());
+        leaves.0.sort_unstable_by_key(|(name, _)| *name);
+        leaves.0.dedup_by_key(|(name, _)| *name);
+
+        for (name, time) in state.statuses.clone() {
+            if let Some(index) = leaves.position(name) {
+                leaves.0[index].1 = time;
+            }
         }
+        leaves
+    }
+
+    fn position(&self, name: &[u8]) -> Option<usize> {
+        self.0.binary_search_by_key(&name, |(name, _)| *name).ok()
     }
 }
 
+/// Whether a member is leaving or has left.
 fn is_leaving(record: &Record) -> bool {
     matches!(record.status, Some(Status::Left | Status::Leaving))
 }
