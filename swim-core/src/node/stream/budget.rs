@@ -148,7 +148,8 @@ impl Class {
         if message.first() == Some(&kind::PUSH_PULL) {
             let is_brief = || FromCluster::read(codec, &message).seeding.is_some_and(|it| it.wants_seeds_only);
             let entries = codec.push_pull_entries(&message);
-            return Some(if entries == 1 || entries == 0 && is_brief() { Self::Join } else { Self::Short });
+            let is_join = entries == 1 || (entries == 0 && is_brief());
+            return Some(if is_join { Self::Join } else { Self::Short });
         }
         let Ok(StreamMessage::User(bytes)) = codec.decode_stream(&message) else { return None };
         (bytes.first() != Some(&serf::kind::DIRECT)).then_some(Self::Short)
@@ -169,19 +170,27 @@ impl Core {
             self.turn_away(now, id, Limit::Replay);
             return None;
         }
+
         let is_turn_due = budget.next_turn(now) == Some(Duration::ZERO);
         let must_wait = |class| is_turn_due || !budget.pause(now, class).is_zero();
         // As a rule not even a long request has to wait, and the glance can be saved.
-        let class = must_wait(Class::Long).then(|| Class::of(codec, &frame)).flatten();
-        let Some(class) = class.filter(|class| must_wait(*class)) else { return Some(frame) };
+        if !must_wait(Class::Long) {
+            return Some(frame);
+        }
+        let class = match Class::of(codec, &frame) {
+            Some(class) if must_wait(class) => class,
+            Some(_) | None => return Some(frame),
+        };
+
         budget.waiting.push_back(Waiting { id, source: Source::of(peer), class });
         let is_full = budget.waiting.len() > self.streams.accepted_max;
-        let last = is_full.then(|| budget.ranked().max()).flatten();
+        let last = if is_full { budget.ranked().max() } else { None };
         self.streams.keep_request(id, frame);
         match last {
             Some((_, last)) => self.turn_away(now, last, Limit::Requests),
             None => self.note_limit(now, peer, Limit::Time),
         }
+
         if let Some(pause) = self.streams.budget.next_turn(now) {
             self.timers.arm(Timer::Budget, now + pause);
         }

@@ -39,8 +39,10 @@ impl Streams {
     fn of_greediest(&self, now: Instant, holds: impl Fn(StreamId, &Stream) -> usize) -> Vec<(StreamId, &Stream)> {
         let accepted = self.open.iter().filter(|(id, it)| it.role == Role::Accepted && holds(**id, it) > 0);
         let mut streams: Vec<_> = accepted.map(|(id, stream)| (*id, stream)).collect();
+
         let weight = |id, stream: &Stream| holds(id, stream).saturating_mul(stream.idle(now).saturating_add(1));
         let totals = Source::totals(streams.iter().map(|(id, it)| (Source::of(it.peer), weight(*id, it))));
+
         let most = totals.values().max();
         streams.retain(|(_, stream)| totals.get(&Source::of(stream.peer)) == most);
         streams.sort_by_key(|(_, stream)| stream.busy_until);
@@ -59,9 +61,10 @@ impl Streams {
     fn to_empty(&self, now: Instant, id: StreamId, len: usize) -> StreamId {
         // If only the half for requests is full, answers are not in the way.
         let is_full = self.bytes.saturating_add(len) > self.bytes_max;
-        let (held, max): (fn(&Stream) -> usize, _) =
-            if is_full { (Stream::held, self.bytes_max) } else { (Stream::received, self.bytes_max / 2) };
+        let held: fn(&Stream) -> usize = if is_full { Stream::held } else { Stream::received };
+        let max = if is_full { self.bytes_max } else { self.bytes_max / 2 };
         let Some(own) = self.open.get(&id).filter(|own| held(own) + len <= max) else { return id };
+
         let holds = |other, stream: &Stream| held(stream) + if other == id { len } else { 0 };
         let streams = self.of_greediest(now, holds);
         let idle = streams.first().filter(|(_, stream)| stream.idle(now) > 0);
@@ -76,7 +79,8 @@ impl Streams {
     /// Requests may therefore take up only half of `bytes_max`. The rest is for our answers and the streams that we
     /// open.
     fn has_room(&self, is_request: bool, len: usize) -> bool {
-        let (bytes, half) = (self.bytes.saturating_add(len), self.bytes_max / 2);
+        let bytes = self.bytes.saturating_add(len);
+        let half = self.bytes_max / 2;
         if !is_request || bytes <= half {
             return bytes <= self.bytes_max;
         }

@@ -83,7 +83,9 @@ impl Core {
     }
 
     pub(super) fn dial_for(&mut self, now: Instant, dial: Dial, purpose: Purpose) {
-        self.stats.push_pulls_started += u64::from(!matches!(purpose, Purpose::VerifyCluster | Purpose::DetectWire(_)));
+        if !matches!(purpose, Purpose::VerifyCluster | Purpose::DetectWire(_)) {
+            self.stats.push_pulls_started += 1;
+        }
         log!(DEBUG, "exchange_started", peer = dial.peer);
         let alone = self.swim.active() == 0;
         self.open_stream(dial.peer, Role::PushPull { dial, purpose, alone }, now + self.streams.timeout);
@@ -91,7 +93,8 @@ impl Core {
 
     #[inline(never)] // see `Core::settle`
     pub(crate) fn start_heal(&mut self, now: Instant, peer: SocketAddr) {
-        if !core::mem::replace(&mut self.dials.has_healed, true) {
+        if !self.dials.has_healed {
+            self.dials.has_healed = true;
             self.commands.skip_id();
         }
         self.dial(now, Dial::new(Initiator::Heal, peer));
@@ -131,11 +134,16 @@ impl Core {
         if self.try_other_wire(now, dial, purpose, error) || self.dial_later(now, dial, error) {
             return;
         }
+
         // If the last of several streams got no answer that we can read, report the error of the first, which says more
         // about the cause.
         let is_foreign = error == ExchangeError::Frame(StreamError::ForeignWire);
         let is_unanswered = is_foreign || matches!(error, ExchangeError::Closed | ExchangeError::Stream(_));
-        let error = dial.retries.filter(|_| is_unanswered).map_or(error, |retries| retries.error);
+        let error = match dial.retries {
+            Some(retries) if is_unanswered => retries.error,
+            Some(_) | None => error,
+        };
+
         self.stats.push_pulls_failed += 1;
         if purpose == Purpose::Repair && error == ExchangeError::Foreign {
             self.reconnect(now, dial.peer); // A look shows whether to unite with the node there, or to give the member up.
@@ -155,11 +163,12 @@ impl Core {
     /// after any other error, after too many attempts, or if we are leaving.
     fn dial_later(&mut self, now: Instant, dial: Dial, error: ExchangeError) -> bool {
         let is_transient = matches!(error, ExchangeError::Closed | ExchangeError::Stream(StreamFailure::Reset))
-            || error == ExchangeError::TimedOut && self.paths.black_hole.explains_timeout(now);
+            || (error == ExchangeError::TimedOut && self.paths.black_hole.explains_timeout(now));
         let DialRetries { times, error } = dial.retries.unwrap_or(DialRetries::first(error));
         if !dial.initiator.awaits_result() || !is_transient || times >= REDIALS_MAX || self.serf.life() != Life::Alive {
             return false;
         }
+
         let pause = REDIAL.pause(times);
         let at = now + pause + self.jitter.duration_below(pause);
         self.dial_at(at, Dial { retries: Some(DialRetries { times: times + 1, error }), ..dial });
@@ -174,13 +183,15 @@ impl Core {
     /// Dials a failed or restarted member, unless we are waiting to do so already, or are connected. On a narrow link,
     /// each further exchange would slow the others down, until none ends in time.
     pub(super) fn reconnect(&mut self, now: Instant, peer: SocketAddr) {
-        let is_same = |dial: &Dial| (dial.initiator, dial.peer) == (Initiator::Reconnect, peer);
-        let mut connected = self.streams.open.values().filter(|stream| stream.opened);
-        if !self.dials.redials.iter().any(|(_, dial)| is_same(dial))
-            && !connected.any(|stream| matches!(&stream.role, Role::PushPull { dial, .. } if is_same(dial)))
-        {
-            self.dial(now, Dial::new(Initiator::Reconnect, peer));
+        let is_same = |dial: &Dial| dial.initiator == Initiator::Reconnect && dial.peer == peer;
+        if self.dials.redials.iter().any(|(_, dial)| is_same(dial)) {
+            return;
         }
+        let mut connected = self.streams.open.values().filter(|stream| stream.opened);
+        if connected.any(|stream| matches!(&stream.role, Role::PushPull { dial, .. } if is_same(dial))) {
+            return;
+        }
+        self.dial(now, Dial::new(Initiator::Reconnect, peer));
     }
 
     pub(crate) fn dial_again(&mut self, now: Instant) {
@@ -274,13 +285,13 @@ impl Core {
     fn continue_rejoin(&mut self, now: Instant) {
         let staying = self.serf.life() == Life::Alive;
         let Some(rejoin) = &mut self.dials.rejoin else { return };
-        match rejoin.waiting.pop().filter(|_| staying) {
-            Some((member, address)) => {
+        match rejoin.waiting.pop() {
+            Some((member, address)) if staying => {
                 log!(self, INFO, "rejoin_started", member = member, address = address);
                 rejoin.asked = Some((member, address));
                 self.dial(now, Dial::new(Initiator::Rejoin, address));
             }
-            None => {
+            Some(_) | None => {
                 log!(self, WARN, "rejoin_failed", leaving = !staying);
                 self.end_rejoin(now);
             }

@@ -51,8 +51,11 @@ impl Core {
                 let ping = Ping { seq: self.swim.next_sequence(), node: b"", source: self.swim.source(&self.roster) };
                 codec.encode_stream_ping(&ping, &mut message);
                 let len = message.len();
-                message.resize(if is_long { self.paths.black_hole.long_ping(now) } else { len }, 0);
-                self.jitter.fill(&mut message[len..]); // So that compression does not remove it.
+                if is_long {
+                    message.resize(self.paths.black_hole.long_ping(now), 0);
+                }
+                // The padding is random, so that compression does not remove it.
+                self.jitter.fill(&mut message[len..]);
             }
             Role::PushPull { dial, purpose, .. } => {
                 self.timers.arm(Timer::Stream(id), now + self.streams.timeout);
@@ -66,7 +69,9 @@ impl Core {
             }
             Role::Message(_) | Role::Fetch(_) => {
                 self.timers.arm(Timer::Stream(id), now + self.streams.timeout);
-                self.stats.messages_direct_sent += u64::from(matches!(role, Role::Message(_)));
+                if matches!(role, Role::Message(_)) {
+                    self.stats.messages_direct_sent += 1;
+                }
                 codec.encode_stream_user(&self.streams.take_pending_message(id), &mut message);
             }
             Role::Events | Role::Journal(_) => {
@@ -90,9 +95,12 @@ impl Core {
             self.note_limit(now, peer, Limit::Items);
             return self.abort(now, id, ExchangeError::Frame(StreamError::TooLarge));
         };
-        if let (Ok(StreamMessage::PushPull(state)), Codec::Serf) = (&mut decoded, envelope.config().codec) {
+        if envelope.config().codec == Codec::Serf
+            && let Ok(StreamMessage::PushPull(state)) = &mut decoded
+        {
             self.put_sender_first(state, peer);
         }
+
         match decoded {
             Ok(decoded) => match role {
                 Role::Accepted => {
@@ -113,7 +121,9 @@ impl Core {
                     }
                     self.finish(id);
                 }
-                Role::PortCheck(_) => _ = self.finish(id),
+                Role::PortCheck(_) => {
+                    self.finish(id);
+                }
                 Role::Trial { is_long } => {
                     self.finish(id);
                     self.end_trial(now, is_long, Ok(()));
@@ -140,18 +150,29 @@ impl Core {
                 Role::Message(command) => match direct::read_answer(envelope.config().codec, &decoded) {
                     Ok(refusal) => {
                         self.finish(id);
-                        self.direct_over(command, refusal.map_or(Ok(()), |why| Err(CommandError::Refused(why))));
+                        let result = match refusal {
+                            Some(why) => Err(CommandError::Refused(why)),
+                            None => Ok(()),
+                        };
+                        self.direct_over(command, result);
                     }
                     Err(error) => self.abort(now, id, error),
                 },
                 Role::Events => match self.handle_event_stream(now, &decoded) {
-                    Ok(()) => _ = self.finish(id),
+                    Ok(()) => {
+                        self.finish(id);
+                    }
                     Err(error) => self.abort(now, id, error),
                 },
                 Role::Journal(command) => {
                     self.finish(id);
-                    let result = journal::read_answer(&decoded).map(|reply| self.commands.answered(command, reply));
-                    self.commands.done(command, result);
+                    match journal::read_answer(&decoded) {
+                        Ok(reply) => {
+                            self.commands.answered(command, reply);
+                            self.commands.done(command, Ok(()));
+                        }
+                        Err(error) => self.commands.done(command, Err(error)),
+                    }
                 }
                 Role::Fetch(number) => match self.handle_found(now, &decoded) {
                     Ok(()) => {
@@ -181,6 +202,7 @@ impl Core {
         if message.first() != Some(&kind::PUSH_PULL) {
             return Some(codec.decode_stream(message));
         }
+
         let entries = codec.push_pull_entries(message);
         let left = items_max.checked_sub(entries)?;
         let decoded = codec.decode_stream(message);
@@ -188,11 +210,13 @@ impl Core {
             Ok(StreamMessage::PushPull(state)) => PushPullState::items(codec, state.user_state, left),
             _ => Some(0),
         };
+
         if role == Role::Accepted {
-            let (len, items, members) = (message.len(), entries + items.unwrap_or(0), self.serf.records().len());
-            self.streams.budget.spend(now, Work::State { codec, len, items, members });
+            let items = entries + items.unwrap_or(0);
+            let members = self.serf.records().len();
+            self.streams.budget.spend(now, Work::State { codec, len: message.len(), items, members });
         }
-        items.map(|_| decoded)
+        items.is_some().then_some(decoded)
     }
 
     /// Answers the request of a peer that dialled us.
@@ -339,27 +363,29 @@ impl Core {
             Role::Fetch(number) => self.fetch_over(now, number),
             Role::Journal(command) => self.commands.done(command, Err(CommandError::Exchange(error))),
             Role::Events => self.on_event_stream_failed(now, is_refused),
-            Role::Message(command) => self.direct_over(
-                command,
-                Err(if error == ExchangeError::TimedOut {
-                    CommandError::TimedOut
-                } else {
-                    CommandError::Exchange(error)
-                }),
-            ),
+            Role::Message(command) if error == ExchangeError::TimedOut => {
+                self.direct_over(command, Err(CommandError::TimedOut));
+            }
+            Role::Message(command) => self.direct_over(command, Err(CommandError::Exchange(error))),
         }
     }
 
     /// Handles a message on an accepted stream. Returns false unless it is a request for our journal.
     fn take_journal_request(&mut self, envelope: &Envelope, now: Instant, id: StreamId, message: &[u8]) -> bool {
         let Some((is_ours, body)) = request::read(JOURNAL_WANTED, &self.swim, message) else { return false };
-        let Some(request) = Request::read(body).filter(|_| self.swim.codec() == Codec::Native) else { return false };
+        let Some(request) = Request::read(body) else { return false };
+        if self.swim.codec() != Codec::Native {
+            return false;
+        }
+
         let is_member = self.roster.find(request.from).is_some_and(|id| self.swim.is_active(id));
-        let (open, requests) = (&mut self.streams.open, &mut self.streams.journal_requests);
+        let open = &mut self.streams.open;
         if !is_ours || !is_member || !self.roster.is_called(self.swim.local(), request.to) {
             self.send_journal(envelope, now, id, status::STRANGER, &[]);
-        } else if requests.admit(now, id, request, |id| open.contains_key(id)) {
-            open.entry(id).and_modify(|stream| stream.closing = true);
+        } else if self.streams.journal_requests.admit(now, id, request, |id| open.contains_key(id)) {
+            if let Some(stream) = open.get_mut(&id) {
+                stream.closing = true;
+            }
         } else {
             self.send_journal(envelope, now, id, status::BUSY, &[]);
         }

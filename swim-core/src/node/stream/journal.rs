@@ -79,10 +79,12 @@ impl Node {
                 if core.streams.open.values().filter(|it| matches!(it.role, Role::Journal(_))).count() >= ASKED_MAX {
                     return Err(SendError::Busy);
                 }
-                let (id, mut message) = (core.commands.start(), request::begin(kind::JOURNAL_WANTED, &core.swim));
+
+                let id = core.commands.start();
+                let mut message = request::begin(kind::JOURNAL_WANTED, &core.swim);
                 let ages = &Vec::from_iter(ages.iter().flat_map(|age| age.to_le_bytes()));
-                Request { to, from: core.roster.slot(core.swim.local()).name.as_bytes(), about, ages }
-                    .write(&mut message);
+                let from = core.roster.slot(core.swim.local()).name.as_bytes();
+                Request { to, from, about, ages }.write(&mut message);
                 core.start_request(core.roster.address(member), Role::Journal(id), now + PATIENCE, message);
                 Ok(id)
             },
@@ -92,9 +94,11 @@ impl Node {
     /// Answers the requests that wait.
     pub(in crate::node) fn share_journal(&mut self, now: Instant, is_allowed: bool) {
         while let Some((id, about, ages)) = self.core.streams.journal_requests.waiting.pop() {
-            let journal = self.core.lines.journal.as_mut().filter(|_| is_allowed);
-            let excerpt = journal.map(|journal| journal.excerpt(&about, &ages, EXCERPT_LEN_MAX));
-            self.answer_journal(now, id, &excerpt.unwrap_or_default());
+            let excerpt = match &mut self.core.lines.journal {
+                Some(journal) if is_allowed => journal.excerpt(&about, &ages, EXCERPT_LEN_MAX),
+                Some(_) | None => Vec::new(),
+            };
+            self.answer_journal(now, id, &excerpt);
         }
     }
 

@@ -101,10 +101,16 @@ impl Streams {
     /// The streams that have waited for an answer for this long since the first call that found them waiting. A dial
     /// that hangs counts only `with_dials`.
     pub(super) fn stalled(&mut self, now: Instant, time: Duration, with_dials: bool) -> Vec<(StreamId, SocketAddr)> {
-        let waiting = self.open.iter_mut().filter(|(_, it)| it.role.is_bulk() && (it.opened || with_dials));
-        waiting
-            .filter_map(|(id, it)| (now - *it.noticed.get_or_insert(now) >= time).then_some((*id, it.peer)))
-            .collect()
+        let mut stalled = Vec::new();
+        for (id, stream) in &mut self.open {
+            if stream.role.is_bulk() && (stream.opened || with_dials) {
+                let since = *stream.noticed.get_or_insert(now);
+                if now - since >= time {
+                    stalled.push((*id, stream.peer));
+                }
+            }
+        }
+        stalled
     }
 
     pub(super) fn new(accepted_max: usize, bytes_max: usize, timeout: Duration) -> Self {
@@ -164,12 +170,14 @@ impl Streams {
 
     fn take_request(&mut self, id: StreamId) -> Option<Frame> {
         self.budget.forget(id);
-        self.open.get_mut(&id)?.request.take().inspect(|request| self.bytes -= request.len())
+        let request = self.open.get_mut(&id)?.request.take()?;
+        self.bytes -= request.len();
+        Some(request)
     }
 
     fn take_pending_message(&mut self, id: StreamId) -> Vec<u8> {
-        let pending_message =
-            self.open.get_mut(&id).map(|stream| core::mem::take(&mut stream.pending_message)).unwrap_or_default();
+        let Some(stream) = self.open.get_mut(&id) else { return Vec::new() };
+        let pending_message = core::mem::take(&mut stream.pending_message);
         self.bytes -= pending_message.len();
         pending_message
     }
@@ -290,7 +298,8 @@ impl Core {
         let role = stream.role;
         match input {
             StreamInput::Opened => {
-                if !core::mem::replace(&mut stream.opened, true) {
+                if !stream.opened {
+                    stream.opened = true;
                     if let Role::Probe(seq) = role
                         && let Some(member) = self.swim.detector.target(seq)
                     {
@@ -325,28 +334,47 @@ impl Core {
     fn stream_data<'a>(&mut self, envelope: &Envelope, now: Instant, id: StreamId, data: &'a [u8]) -> Option<&'a [u8]> {
         let stream = self.streams.open.get(&id)?;
         self.stats.stream_bytes_received += data.len() as u64;
-        let (peer, role) = (stream.peer, stream.role);
-        if stream.closing || stream.request.is_some() || !self.make_space(now, id, role == Role::Accepted, data.len()) {
+        let Stream { peer, role, .. } = *stream;
+        // A stream carries one message in each direction, so bytes after a complete request are dropped.
+        if stream.closing || stream.request.is_some() {
             return None;
         }
+        if !self.make_space(now, id, role == Role::Accepted, data.len()) {
+            return None;
+        }
+
         let stream = self.streams.open.get_mut(&id)?;
         stream.note_received(now, data.len());
         let before = stream.reader.buffered();
         let taken = stream.reader.push_frame(envelope, data);
         self.streams.bytes = self.streams.bytes - before + stream.reader.buffered();
         let surplus = stream.reader.surplus();
-        let mut frame = taken.map_err(|error| self.on_bad_frame(envelope, now, id, error)).ok()??;
+        let mut frame = match taken {
+            Ok(Some(frame)) => frame,
+            Ok(None) => return None,
+            Err(error) => {
+                self.on_bad_frame(envelope, now, id, error);
+                return None;
+            }
+        };
+
         if role == Role::Accepted {
             frame = self.admit(now, (id, peer), envelope.config().codec, frame)?;
         }
         self.handle_frame(envelope, now, id, &frame);
-        data.get(data.len().saturating_sub(surplus)..).filter(|_| self.tunnels.contains(id))
+
+        // If the message was a greeting that has made the stream a tunnel, the bytes after it belong to the tunnel.
+        if !self.tunnels.contains(id) {
+            return None;
+        }
+        data.get(data.len().saturating_sub(surplus)..)
     }
 
     /// Decompresses the peer's message, and handles it.
     fn handle_frame(&mut self, envelope: &Envelope, now: Instant, id: StreamId, frame: &Frame) {
         let Some(&Stream { peer, role, challenge, .. }) = self.streams.open.get(&id) else { return };
-        let (codec, message) = (envelope.config().codec, frame.message());
+        let codec = envelope.config().codec;
+        let message = frame.message();
         if role == Role::Accepted && frame.is_packed() {
             let len = message.as_ref().map_or(frame.message_len_max(), |message| message.len());
             self.streams.budget.spend(now, Work::Unpacked(codec, len));
@@ -356,7 +384,11 @@ impl Core {
             Err(error) => return self.on_bad_frame(envelope, now, id, error),
         };
         self.tap(false, peer, || Content::Message(codec, message.to_vec()));
-        if let Some(greeting) = Greeting::read(&message).filter(|_| role == Role::Accepted && codec == Codec::Native) {
+
+        if role == Role::Accepted
+            && codec == Codec::Native
+            && let Some(greeting) = Greeting::read(&message)
+        {
             self.on_greeting(now, id, greeting, frame.tag().is_some());
         } else if challenge != 0 {
             self.abort(now, id, ExchangeError::Unexpected);
@@ -374,8 +406,10 @@ impl Core {
         if let Some(error) = as_datagram_error(error) {
             self.report_rejected(now, peer, error);
         }
-        match error.answer().filter(|_| role == Role::Accepted && challenge == 0) {
-            Some(text) => {
+
+        let may_answer = role == Role::Accepted && challenge == 0;
+        match error.answer() {
+            Some(text) if may_answer => {
                 let (cx, ..) = self.parts(now);
                 log_some!(cx, ERROR, "stream_refused", peer = peer, error = text);
                 let mut message = Vec::new();
@@ -384,7 +418,7 @@ impl Core {
                 let data = frame(envelope, Side::Acceptor, message, &mut self.stream_nonces);
                 self.write_stream(now, id, data, true);
             }
-            None => self.abort(now, id, ExchangeError::Frame(error)),
+            Some(_) | None => self.abort(now, id, ExchangeError::Frame(error)),
         }
     }
 

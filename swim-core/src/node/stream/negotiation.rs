@@ -71,6 +71,7 @@ impl Node {
         {
             stream.foreign = Some(other(self.config.wire.codec));
         }
+
         let mut records = None;
         self.in_wire_of(now, id, |core, envelope| records = core.handle_stream(envelope, now, id, input));
         if let Some(records) = records {
@@ -87,6 +88,7 @@ impl Node {
             },
             None => act(&mut self.core, &self.envelope),
         }
+
         let Some(FirstContact { codec, peer, kind }) = self.core.first_contact.take() else { return };
         if codec != self.config.wire.codec {
             if self.core.wire_choice == WireChoice::Open && self.core.swim.has_met_others() {
@@ -96,6 +98,7 @@ impl Node {
                 self.switch_wire(now, codec);
             }
         }
+
         let is_foreign = codec != self.config.wire.codec;
         let error = ExchangeError::Frame(StreamError::ForeignWire);
         match kind {
@@ -139,14 +142,13 @@ impl Stream {
     /// format. The formats differ only after the label header. memberlist writes this header separately, so it may have
     /// arrived before `data`.
     fn becomes_foreign(&self, envelope: &Envelope, data: &[u8]) -> bool {
-        self.role == Role::Accepted
-            && envelope
-                .config()
-                .second_label
-                .iter()
-                .chain([&envelope.config().label])
-                .any(|label| self.reader.buffered() <= label.header_len())
-            && self.reader.clone().push_frame(envelope, data) == Err(StreamError::ForeignWire)
+        if self.role != Role::Accepted {
+            return false;
+        }
+        let config = envelope.config();
+        let mut labels = config.second_label.iter().chain([&config.label]);
+        let has_only_label = labels.any(|label| self.reader.buffered() <= label.header_len());
+        has_only_label && self.reader.clone().push_frame(envelope, data) == Err(StreamError::ForeignWire)
     }
 }
 
@@ -235,8 +237,9 @@ impl Core {
         from: &FromCluster,
     ) {
         let state = if let StreamMessage::PushPull(state) = message { Some(state) } else { None };
-        let joins = state.is_some_and(|state| !state.entries.is_empty() && !from.automatic || has_changed_wire(from));
-        if joins && self.wire_choice == WireChoice::Open {
+        let joins = state.is_some_and(|state| !state.entries.is_empty() && !from.automatic);
+        let has_left_serfs_wire = state.is_some() && has_changed_wire(from);
+        if (joins || has_left_serfs_wire) && self.wire_choice == WireChoice::Open {
             self.first_contact = Some(FirstContact { codec, peer, kind: ContactKind::Joins(id, bytes.to_vec()) });
         } else {
             // After a restart, we may have met a forgotten Serf agent before our own cluster.
@@ -259,19 +262,25 @@ impl Core {
     /// If we have reached a seed, but it has not answered in our own format, asks it again in the other format. Returns
     /// whether it was asked again.
     pub(crate) fn try_other_wire(&mut self, now: Instant, dial: Dial, purpose: Purpose, error: ExchangeError) -> bool {
-        let is_there = !matches!(error, ExchangeError::TimedOut | ExchangeError::Busy | ExchangeError::Foreign)
+        let is_reached = !matches!(error, ExchangeError::TimedOut | ExchangeError::Busy | ExchangeError::Foreign)
             && !matches!(error, ExchangeError::Stream(failure) if failure != StreamFailure::Reset);
+        if !is_reached {
+            return false;
+        }
+
         let asked = self.swim.codec();
         let is_open = purpose == Purpose::DetectWire(asked) && self.wire_choice == WireChoice::Open;
+        // Our cluster may have left Serf's format without us.
         let may_be_behind =
             self.may_leave_serfs_wire() && dial.retries.is_none() && !matches!(purpose, Purpose::DetectWire(_));
-        let may = is_there
-            && (is_open || may_be_behind || purpose == Purpose::VerifyCluster && self.follows_wire_of(dial.peer, None));
-        if may {
-            let retries = dial.retries.or(Some(DialRetries::first(error)));
-            self.dial_for(now, Dial { retries, ..dial }, Purpose::DetectWire(other(asked)));
+        let may_have_guessed_wrong = || purpose == Purpose::VerifyCluster && self.follows_wire_of(dial.peer, None);
+        if !is_open && !may_be_behind && !may_have_guessed_wrong() {
+            return false;
         }
-        may
+
+        let retries = dial.retries.or(Some(DialRetries::first(error)));
+        self.dial_for(now, Dial { retries, ..dial }, Purpose::DetectWire(other(asked)));
+        true
     }
 
     /// Whether we have members, and would still change to Serf's format if this seed used it.
@@ -292,10 +301,10 @@ impl Core {
             return self.swim.member_at(&self.roster, from).is_some();
         }
         // The port of an incoming connection is not that of the member.
-        let is_there = |member| self.roster.address(member).ip().to_canonical() == from.ip().to_canonical();
+        let has_same_ip = |member| self.roster.address(member).ip().to_canonical() == from.ip().to_canonical();
         // Our own answer to the query about the change may still be on its way to us.
         let mut members = self.swim.others().chain([self.swim.local()]);
-        self.swim.cluster_id.ids().first().copied().is_some_and(is_of_changed_wire) && members.any(is_there)
+        self.swim.cluster_id.ids().first().copied().is_some_and(is_of_changed_wire) && members.any(has_same_ip)
     }
 }
 

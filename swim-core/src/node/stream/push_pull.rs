@@ -53,27 +53,12 @@ impl Core {
             }
             StreamMessage::PushPull(state) if options.newcomer && self.postpone(now, id, &state) => return,
             StreamMessage::PushPull(state) => {
-                if let Some(stream) = self.streams.open.get(&id) {
-                    self.note_detour(stream.peer, &state);
-                }
-                let merged = self.merge(now, &state, from, options);
-                if merged.is_ok() && !self.is_own_state(&state) {
-                    if let Some(stream) = self.streams.open.get(&id).filter(|it| !self.dials.reached.contains(&it.peer))
-                    {
-                        self.dials.reached.truncate(REACHED_MAX - 1);
-                        self.dials.reached.insert(0, stream.peer);
-                    }
-                    let (mut cx, swim, serf) = self.parts(now);
-                    let before = swim.cluster_id.get();
-                    swim.join_clusters(from);
-                    serf.follow_cluster(&mut cx, swim);
-                    self.spread_identity(now, before);
-                }
-                merged.map_err(ExchangeError::Merge)
+                self.merge_reply(now, id, &state, from, options).map_err(ExchangeError::Merge)
             }
             StreamMessage::Error(_) => Err(ExchangeError::Rejected),
             StreamMessage::Ping(_) | StreamMessage::Ack(_) | StreamMessage::User(_) => Err(ExchangeError::Unexpected),
         };
+
         match result {
             Ok(()) => {
                 if let Some(Stream { role: Role::PushPull { dial, .. }, .. }) = self.finish(id) {
@@ -82,6 +67,38 @@ impl Core {
             }
             Err(error) => self.abort(now, id, error),
         }
+    }
+
+    /// Merges the state in the answer on the stream `id`, and then the identities of the two clusters.
+    fn merge_reply(
+        &mut self,
+        now: Instant,
+        id: StreamId,
+        state: &PushPull<'_>,
+        from: &FromCluster,
+        options: MergeOptions,
+    ) -> Result<(), MergeError> {
+        if let Some(stream) = self.streams.open.get(&id) {
+            self.note_detour(stream.peer, state);
+        }
+        self.merge(now, state, from, options)?;
+        if self.is_own_state(state) {
+            return Ok(());
+        }
+
+        if let Some(stream) = self.streams.open.get(&id)
+            && !self.dials.reached.contains(&stream.peer)
+        {
+            self.dials.reached.truncate(REACHED_MAX - 1);
+            self.dials.reached.insert(0, stream.peer);
+        }
+
+        let (mut cx, swim, serf) = self.parts(now);
+        let before = swim.cluster_id.get();
+        swim.join_clusters(from);
+        serf.follow_cluster(&mut cx, swim);
+        self.spread_identity(now, before);
+        Ok(())
     }
 
     /// Remembers the sender of a state if it advertises another IP address than that of the `peer`.
@@ -119,6 +136,7 @@ impl Core {
         if !dial.initiator.awaits_result() {
             return false;
         }
+
         self.dials.awaiting_name_check.push(Dial { retries: None, ..dial });
         let (mut cx, swim, _) = self.parts(now);
         swim.seek_name_holder(&mut cx, address, incarnation);
@@ -132,7 +150,8 @@ impl Core {
         let entry = state.entries.iter().find(|entry| entry.name == own)?;
         let address = entry.address()?;
         let lives = matches!(entry.state, Some(State::Alive | State::Suspect));
-        (lives && address != self.roster.address(self.swim.local())).then_some((address, entry.incarnation))
+        let is_elsewhere = address != self.roster.address(self.swim.local());
+        (lives && is_elsewhere).then_some((address, entry.incarnation))
     }
 
     /// Whether `state` comes from a node that has our name and knows no other member. Such a node is trying to join, so
@@ -159,6 +178,7 @@ impl Core {
         if is_joining {
             self.serf.note_namesake(lives);
         }
+
         for dial in waiting {
             if lives || self.serf.life() != Life::Alive {
                 self.on_seed_result(now, dial, Err(ExchangeError::NameTaken(address)));
@@ -166,6 +186,7 @@ impl Core {
                 self.dial(now, dial);
             }
         }
+
         if lives && !is_joining {
             let (mut cx, swim, _) = self.parts(now);
             swim.report_conflict(&mut cx, swim.local(), address);
@@ -188,6 +209,7 @@ impl Core {
             self.stats.push_pulls_refused += 1;
             return merged;
         }
+
         // Members ignore the values of a process that they do not know, so this announcement must come first.
         if options.enters {
             swim.on_joined(&mut cx, state);
@@ -200,6 +222,7 @@ impl Core {
             }
             serf.merge_from(&mut cx, swim, (&state.entries, &from.generations), state.user_state, history);
         }
+
         if serf.healer.seeds.has_met_members() && !state.entries.is_empty() {
             let is_taken_back = is_first
                 && (from.automatic || options.automatic || is_remembered_in(cx.roster, swim, state.user_state));
@@ -208,6 +231,7 @@ impl Core {
         if options.enters {
             serf.publish_all(&mut cx, swim);
         }
+
         if self.swim.active() > 0 {
             self.wire_choice = WireChoice::Settled;
             self.serf.forget_refusal();

@@ -28,6 +28,7 @@ impl Serf {
         if let Change::Joined(id) | Change::Updated(id) | Change::Moved(id) | Change::Restarted(id) = change {
             self.records.touch(id);
         }
+
         // A process that starts without values must not show those of the one before. If it brings values, they replace
         // the old ones in one step, so that none seems to be removed in between.
         if let Change::Joined(id) | Change::Updated(id) | Change::Restarted(id) = change
@@ -37,6 +38,7 @@ impl Serf {
             self.handle_change(cx, swim, change);
             return self.events.push(cx.stats, || Event::Values { member: cx.roster.slot(id).name.clone(), changed });
         }
+
         self.user_events.on_change(cx.now, &change);
         match change {
             Change::Joined(id) => self.on_joined(cx, swim, id),
@@ -53,17 +55,20 @@ impl Serf {
                 self.hurry_leave(cx, swim);
             }
             Change::Conflict(id, other) => {
-                let (name, existing) = (cx.roster.slot(id).name.clone(), cx.roster.address(id));
+                let name = cx.roster.slot(id).name.clone();
+                let existing = cx.roster.address(id);
                 self.notice_conflict(cx, id, &name, existing, other);
                 self.events.push(cx.stats, || Event::Conflict { name, existing, other });
             }
             Change::Degraded(id) => {
-                let (member, degraded) = (cx.roster.slot(id).name.clone(), is_degraded(cx.roster, id));
-                match degraded {
-                    true => log!(cx, WARN, "member_degraded", member = member),
-                    false => log!(cx, INFO, "member_well", member = member),
+                let member = cx.roster.slot(id).name.clone();
+                let degraded = is_degraded(cx.roster, id);
+                if degraded {
+                    log!(cx, WARN, "member_degraded", member = member);
+                    cx.stats.members_degraded += 1;
+                } else {
+                    log!(cx, INFO, "member_well", member = member);
                 }
-                cx.stats.members_degraded += u64::from(degraded);
                 self.events.push(cx.stats, || Event::Condition { member, degraded });
             }
             Change::Isolated(since) => {
@@ -85,6 +90,7 @@ impl Serf {
         if was_away && self.user_events.has_logs() && cx.now - record.leave_time > EVENT_RETENTION_MAX / 2 {
             swim.exchange_instead(cx, id);
         }
+
         match record.status {
             None => {
                 cx.roster.hold(id, Holder::Serf);
@@ -104,6 +110,7 @@ impl Serf {
                 self.records.set_status(id, Status::Alive);
             }
         }
+
         cx.stats.member_joins += 1;
         self.healer.on_joined(cx, id);
         if id != self.local {
@@ -122,7 +129,8 @@ impl Serf {
     fn on_moved(&mut self, cx: &mut Cx<'_>, swim: &Swim, id: MemberId) {
         if self.records.get(id).status.is_some_and(Status::is_there) {
             // The snapshot takes addresses only from joins.
-            let (name, address) = (&cx.roster.slot(id).name, cx.roster.address(id));
+            let name = &cx.roster.slot(id).name;
+            let address = cx.roster.address(id);
             self.snapshot.on_member(cx.stats, cx.now, MemberEvent::Join, name, address, self.clock.time());
             self.healer.on_moved(cx, id);
         }
@@ -153,6 +161,7 @@ impl Serf {
             Some(Status::Alive | Status::Leaving) => (Status::Left, MemberEvent::Leave),
             Some(Status::Left | Status::Failed) | None => return,
         };
+
         match status {
             Status::Left => cx.stats.member_leaves += 1,
             Status::Failed | Status::Alive | Status::Leaving => cx.stats.member_failures += 1,
@@ -161,9 +170,11 @@ impl Serf {
         self.records.set_leave_time(id, cx.now);
         self.healer.on_departed(cx, id);
         self.stop_awaiting(id);
+
         if event == MemberEvent::Failed {
             self.user_events.note_failure();
-            let (member, ip) = (&cx.roster.slot(id).name, cx.roster.address(id).ip());
+            let member = &cx.roster.slot(id).name;
+            let ip = cx.roster.address(id).ip();
             log!(cx, INFO, "member_failed", member = member, ip = ip, accuser = accuser);
         }
         self.tell(cx, swim, event, id);
@@ -188,6 +199,7 @@ impl Serf {
         let slot = cx.roster.slot(id);
         // Update the snapshot before coalescing. It must contain every change, but coalescing drops some changes.
         snapshot.on_member(cx.stats, cx.now, kind, &slot.name, cx.roster.address(id), clock.time());
+
         let info = |roster: &Roster| Member { id, roster, swim, records }.to_info();
         if member_coalescer.is_on() {
             let member = info(cx.roster);
@@ -205,7 +217,8 @@ impl Serf {
 
 /// Logs a member event immediately, even if coalescing delays its report to the application.
 fn log_event(cx: &mut Cx<'_>, kind: MemberEvent, id: MemberId) {
-    let (name, ip) = (&cx.roster.slot(id).name, cx.roster.address(id).ip());
+    let name = &cx.roster.slot(id).name;
+    let ip = cx.roster.address(id).ip();
     match kind {
         MemberEvent::Join => log!(cx, INFO, "member_join", member = name, ip = ip),
         MemberEvent::Leave => log!(cx, INFO, "member_leave", member = name, ip = ip),
@@ -216,7 +229,8 @@ fn log_event(cx: &mut Cx<'_>, kind: MemberEvent, id: MemberId) {
 }
 
 fn log_forced_event(cx: &mut Cx<'_>, kind: MemberEvent, id: MemberId) {
-    let (name, ip) = (&cx.roster.slot(id).name, cx.roster.address(id).ip());
+    let name = &cx.roster.slot(id).name;
+    let ip = cx.roster.address(id).ip();
     match kind {
         MemberEvent::Leave => log!(cx, INFO, "member_leave_forced", member = name, ip = ip),
         MemberEvent::Reap => log!(cx, INFO, "member_reap_forced", member = name, ip = ip),

@@ -93,12 +93,14 @@ impl RecentIntents {
     ) -> bool {
         let heard = cx.now;
         if let Some(known) = self.by_name.get_mut(name) {
-            let newer = time > known.time || listed && time == known.time && intent != known.intent;
+            let wins_tie = listed && time == known.time && intent != known.intent;
+            let newer = time > known.time || wins_tie;
             if newer {
                 *known = RecentIntent { intent, time, heard, subject };
             }
             return newer;
         }
+
         // Names from a full state exchange may have any length, so limit the length here.
         if self.by_name.len() >= max || name.len() > INTENT_LEN_MAX {
             cx.stats.intents_over_limit += 1;
@@ -128,7 +130,10 @@ impl Serf {
 
     /// If the member with this name has left, returns the message that says so.
     pub(crate) fn encode_leave_of(&self, roster: &Roster, node: &[u8]) -> Option<Vec<u8>> {
-        let record = Some(self.records.get(roster.find(node)?)).filter(|record| record.status == Some(Status::Left))?;
+        let record = self.records.get(roster.find(node)?);
+        if record.status != Some(Status::Left) {
+            return None;
+        }
         let mut message = alloc::vec![kind::USER];
         self.codec.encode_serf_leave(&Leave { ltime: record.status_time, node, prune: false }, &mut message);
         Some(message)
@@ -168,9 +173,11 @@ impl Serf {
             }
             return is_new;
         };
+
         let record = self.records.get(id);
         let is_false = id == self.local && self.leaving == Leaving::No;
-        if leave.ltime < record.status_time || leave.ltime == record.status_time && !listed && !is_false {
+        let loses_tie = leave.ltime == record.status_time && !listed && !is_false;
+        if leave.ltime < record.status_time || loses_tie {
             return false;
         }
         if is_false {
@@ -182,6 +189,7 @@ impl Serf {
         if !subject.may_be(cx.roster.generation(id), record.status.is_some_and(Status::is_there)) {
             return false;
         }
+
         // Store the time even if the status does not change: otherwise two nodes would send the same intents back and
         // forth forever.
         self.records.set_status_time(id, leave.ltime);
@@ -240,6 +248,7 @@ impl Serf {
             let max = self.config.recent_intents_max;
             return self.recent_intents.upsert(cx, join.node, (Intent::Join, join.ltime, Subject::UNKNOWN), false, max);
         };
+
         let record = self.records.get(id);
         if join.ltime <= record.status_time {
             return false;
@@ -309,6 +318,7 @@ impl Serf {
         cx.roster.find(name).filter(|id| self.records.get(*id).status.is_some())
     }
 }
+
 /// Maximum duration of a leave. If a member is still in the cluster this long after we learned of its leave, we assume
 /// that it stays. See `note_stay`.
 const LEAVE_MAX: Duration = Duration::from_secs(60);

@@ -38,7 +38,9 @@ impl Serf {
     /// Starts the leave. Must be called only once, while the node [`is_serving`](Self::is_serving).
     pub(crate) fn leave(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) {
         self.snapshot.on_leave(cx.stats);
-        (self.leaving, self.healer.is_stopped) = (Leaving::Intent, true);
+        self.leaving = Leaving::Intent;
+        self.healer.is_stopped = true;
+
         let intent = self.own_leave_intent(cx, swim);
         if !self.another_is_alive(swim) {
             self.announce_leave(cx, swim);
@@ -51,7 +53,9 @@ impl Serf {
 
     /// Sends a leave intent, and again at intervals until [`leave`](Self::leave) is called.
     pub(crate) fn keep_draining(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) {
-        (self.leaving, self.healer.is_stopped) = (Leaving::Draining, true);
+        self.leaving = Leaving::Draining;
+        self.healer.is_stopped = true;
+
         let intent = self.own_leave_intent(cx, swim);
         if swim.active() > 0 {
             broadcast(cx, swim, &intent, Path::Local);

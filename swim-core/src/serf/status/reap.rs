@@ -40,7 +40,8 @@ impl Serf {
             let mut index = 0;
             while let Some(id) = self.departed(failed, index) {
                 if self.outlived(cx, id, timeout) {
-                    let (name, address) = (cx.roster.slot(id).name.clone(), cx.roster.address(id));
+                    let name = cx.roster.slot(id).name.clone();
+                    let address = cx.roster.address(id);
                     self.tell(cx, swim, MemberEvent::Reap, id);
                     self.erase(cx, id);
                     if failed {

@@ -90,9 +90,11 @@ impl Records {
         if before == Some(status) {
             return;
         }
+
         self.changes += 1;
         self.touch(id);
         self.values.on_status();
+
         self.delist(id);
         self.len += usize::from(before.is_none());
         self.records[id.index()].status = Some(status);
@@ -143,10 +145,11 @@ impl Records {
     pub(crate) fn next_failed(&mut self) -> [Option<MemberId>; 2] {
         let len = self.failed.len();
         [0, 1].map(|taken| {
-            (taken < len).then(|| {
-                self.turn = (self.turn + 1) % len;
-                self.failed[self.turn]
-            })
+            if taken >= len {
+                return None;
+            }
+            self.turn = (self.turn + 1) % len;
+            Some(self.failed[self.turn])
         })
     }
 

@@ -69,7 +69,8 @@ impl Bootstrap {
         if left > 0 {
             cx.timers.arm(Timer::Bootstrap, cx.now + ROUND_BACKOFF.pause(ROUNDS - left));
         }
-        Some(Round { except: self.seed.filter(|_| others > 1), with_values: left % 4 == 2 })
+        let except = if others > 1 { self.seed } else { None };
+        Some(Round { except, with_values: left % 4 == 2 })
     }
 }
 

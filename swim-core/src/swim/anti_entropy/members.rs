@@ -54,9 +54,11 @@ impl MemberFingerprints {
         if self.by_member.len() <= id.index() {
             self.by_member.resize(id.index() + 1, 0);
         }
+
         let fingerprint = if table.is_active(id) { fingerprint_of(roster.slot(id)).max(1) } else { 0 };
         let before = core::mem::replace(&mut self.by_member[id.index()], fingerprint);
         self.sum = self.sum.wrapping_sub(before).wrapping_add(fingerprint);
+
         let counted = |fingerprint| if fingerprint == 0 { 0 } else { fingerprint_of_generation(roster.generation(id)) };
         self.generations = self.generations.wrapping_sub(counted(before)).wrapping_add(counted(fingerprint));
     }
@@ -147,8 +149,11 @@ pub(in crate::swim) fn encode_announcement(
     id: MemberId,
     out: &mut Vec<u8>,
 ) {
-    let (slot, incarnation) = (roster.slot(id), table.record(id).incarnation);
-    let (node, meta, versions) = (slot.name.as_bytes(), Some(Bytes::from(&*slot.meta)), Some(roster.versions(id)));
+    let slot = roster.slot(id);
+    let incarnation = table.record(id).incarnation;
+    let node = slot.name.as_bytes();
+    let meta = Some(Bytes::from(&*slot.meta));
+    let versions = Some(roster.versions(id));
     codec.encode_alive(&Alive { incarnation, node, ip: slot.ip, port: slot.port, meta, versions }, out);
     generation::write(roster.generation(id), out);
 }

@@ -104,6 +104,7 @@ impl Reconciler {
             *next = (*next + 1) % TRIED_MAX;
             return Some(Repair::Compare);
         };
+
         let (repair, pause) = match known.times {
             ..TRIES_FREE => (Repair::Compare, Duration::ZERO),
             times => (Repair::Exchange, REPAIR_BACKOFF.pause(times - TRIES_FREE)),
@@ -111,7 +112,8 @@ impl Reconciler {
         if now - known.last < pause {
             return None;
         }
-        (known.times, known.last) = (known.times + 1, now);
+        known.times += 1;
+        known.last = now;
         Some(repair)
     }
 
@@ -120,7 +122,9 @@ impl Reconciler {
     pub(crate) fn may_answer(&mut self, cx: &mut Cx<'_>) -> bool {
         self.answers.begin(cx.now);
         let may = self.answers.take(cx.now);
-        cx.stats.compares_over_limit += u64::from(!may);
+        if !may {
+            cx.stats.compares_over_limit += 1;
+        }
         may
     }
 
@@ -145,12 +149,15 @@ impl Reconciler {
     ) -> Option<Exchange> {
         cx.timers.arm(Timer::PushPullTick, cx.now + push_pull_wait(config.push_pull_interval, table.len()));
         let peer = choose_one(table, cx.targets, |id| table.state(id) == Some(State::Alive))?;
+
         // If packets cannot reach some member, full exchanges are the only way in which it learns anything.
         let is_safeguard = protocol.is_native_with(cx.roster.capabilities(peer))
             && config.push_pull_interval >= PRESET_MIN
             && !cx.paths.iter().any(Search::is_beyond_packets);
-        (!is_safeguard || self.may_exchange(cx.now, EXCHANGE_INTERVAL))
-            .then(|| Exchange::PushPull { peer: cx.roster.address(peer), join: false })
+        if is_safeguard && !self.may_exchange(cx.now, EXCHANGE_INTERVAL) {
+            return None;
+        }
+        Some(Exchange::PushPull { peer: cx.roster.address(peer), join: false })
     }
 
     /// Whether the last push/pull was at least `pause` ago. If so, the next one counts as begun.

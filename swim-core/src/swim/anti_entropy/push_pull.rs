@@ -75,10 +75,8 @@ impl FullState<'_> {
     /// The same state for the node that has sent us `state`, in which it lists itself first.
     pub(crate) fn for_sender(self, state: &PushPull<'_>) -> Self {
         let sender = state.entries.first().and_then(|entry| self.roster.find(entry.name));
-        Self {
-            receiver: sender.filter(|id| !self.is_listed(*id) && self.table.record(*id).last_known().is_some()),
-            ..self
-        }
+        let receiver = sender.filter(|id| !self.is_listed(*id) && self.table.record(*id).last_known().is_some());
+        Self { receiver, ..self }
     }
 
     /// Upper bound for the length of a push/pull message with all members.
@@ -120,8 +118,10 @@ impl FullState<'_> {
         len_max: usize,
         out: &mut Vec<u8>,
     ) -> u64 {
-        let (start, all) = (out.len(), self.listed().count());
+        let start = out.len();
+        let all = self.listed().count();
         let entries_end = (start + len_max).saturating_sub(user_state.len());
+
         let mut count = all;
         let origin = self.our_cluster(automatic);
         loop {
@@ -136,6 +136,7 @@ impl FullState<'_> {
             out.truncate(start);
             count = fitting;
         }
+
         out.extend_from_slice(user_state);
         (all - count) as u64
     }
@@ -143,12 +144,17 @@ impl FullState<'_> {
     /// Appends a push/pull message that lists only us, a few random live members, and what we know about the `joiner`:
     /// see `bootstrap.rs`.
     pub(crate) fn encode_partial(&self, rng: &mut Rng, joiner: &[u8], user_state: &[u8], out: &mut Vec<u8>) {
-        let (table, mut chosen) = (self.table, Vec::new());
+        let table = self.table;
+        let mut chosen = Vec::new();
         choose(table, rng, PARTIAL_STATE_MEMBERS, false, &mut chosen, |id| {
             table.state(id) == Some(State::Alive) && self.is_listed(id)
         });
-        let is_new = |id: &MemberId| *id != table.local() && !chosen.contains(id);
-        chosen.extend(self.roster.find(joiner).filter(is_new));
+        if let Some(id) = self.roster.find(joiner)
+            && id != table.local()
+            && !chosen.contains(&id)
+        {
+            chosen.push(id);
+        }
         self.encode_some(true, &chosen, user_state, out);
     }
 
@@ -194,14 +200,16 @@ impl FullState<'_> {
     }
 
     fn push_entry(&self, id: MemberId, out: &mut Vec<u8>) {
-        let (slot, record) = (self.roster.slot(id), self.table.record(id));
+        let slot = self.roster.slot(id);
+        let record = self.table.record(id);
+        let state = if record.trust == Trust::Presumed { None } else { record.last_known().map(|(state, _)| state) };
         let entry = Entry {
             name: slot.name.as_bytes(),
             ip: slot.ip,
             port: slot.port,
             meta: Some(Bytes::from(&*slot.meta)),
             incarnation: record.incarnation,
-            state: record.last_known().map(|(state, _)| state).filter(|_| record.trust != Trust::Presumed),
+            state,
             versions: Some(self.roster.versions(id)),
         };
         self.codec.push_pull_entry_of(&entry, self.roster.generation(id), out);

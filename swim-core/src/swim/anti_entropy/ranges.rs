@@ -71,17 +71,20 @@ pub(crate) fn list(set: &impl ReconciledSet, theirs: Fingerprints<'_>, room: usi
     if !differs.contains(&true) {
         return None;
     }
+
     let mut lens = vec![0_usize; count];
     for (fingerprint, _) in set.present().chain(set.gone()) {
         lens[range_of(fingerprint, count)] += 1;
     }
-    let (mut ranges, mut left) = (vec![0_u8; count / 8], room);
+    let mut ranges = vec![0_u8; count / 8];
+    let mut left = room;
     for index in (start % count..count).chain(0..start % count).filter(|index| differs[*index]) {
         if let Some(rest) = left.checked_sub(lens[index]) {
             left = rest;
             ranges[index / 8] |= 1 << (index % 8);
         }
     }
+
     let listed = |(fingerprint, _): &(u32, _)| has(&ranges, range_of(*fingerprint, count));
     let present = set.present().filter(listed).map(|(fingerprint, _)| fingerprint).collect();
     let gone = set.gone().filter(listed).map(|(fingerprint, _)| fingerprint).collect();
@@ -96,10 +99,14 @@ pub(crate) fn differences<C: ReconciledSet>(set: &C, list: &List<'_>) -> Differe
         fingerprints.sort_unstable();
         fingerprints
     };
-    let (present, gone) = (sorted(list.present), sorted(list.gone));
+    let present = sorted(list.present);
+    let gone = sorted(list.gone);
     let is_in = |list: &[u32], fingerprint| list.binary_search(&fingerprint).is_ok();
     let listed = |(fingerprint, _): &(u32, _)| count > 0 && has(list.ranges, range_of(*fingerprint, count));
-    let (mut missing_at_peer, mut known, mut wanted) = (Vec::new(), Vec::new(), Vec::new());
+
+    let mut missing_at_peer = Vec::new();
+    let mut known = Vec::new();
+    let mut wanted = Vec::new();
     for (fingerprint, key) in set.present().filter(listed) {
         known.push(fingerprint);
         if is_in(&gone, fingerprint) {
@@ -108,12 +115,14 @@ pub(crate) fn differences<C: ReconciledSet>(set: &C, list: &List<'_>) -> Differe
             missing_at_peer.push(key);
         }
     }
+
     // We ask for these as well, because a later process with the same name and address has the same fingerprint.
     for (fingerprint, key) in set.gone().filter(listed) {
         if is_in(&present, fingerprint) {
             missing_at_peer.push(key);
         }
     }
+
     known.sort_unstable();
     wanted.extend(present.iter().filter(|fingerprint| !is_in(&known, **fingerprint)));
     Differences { missing_at_peer, wanted }

@@ -146,7 +146,9 @@ impl<'a> PushPullState<'a> {
         bounded(self.left.0.len(), max)?;
         self.statuses.0.check(read_status)?;
         self.left.0.check(read_text)?;
-        let (mut slots, mut count) = (self.events.0, 0_u64);
+
+        let mut slots = self.events.0;
+        let mut count = 0_u64;
         while let Some(EventSlot { events, .. }) = slots.skip_nils().next(read_slot).transpose()? {
             count = count.saturating_add(events.0.len().max(1));
             bounded(count, max)?;
