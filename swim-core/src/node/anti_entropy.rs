@@ -57,11 +57,11 @@ impl Core {
         }
     }
 
-    /// The digest at the end of our acks. It consists of our incarnation, our Lamport clocks, and checksums of the
+    /// The digest at the end of our acks. It consists of our incarnation, our Lamport clocks, and digests of the
     /// members, user events and values that we know. `None` if this node does not take part in comparisons, as with
     /// Serf's wire format.
     pub(super) fn digest(&mut self, now: Instant, with_generations: bool, with_logs: bool) -> Option<Digest> {
-        let members = self.members_sum()?;
+        let members = self.members_digest()?;
         Some(Digest {
             members,
             incarnation: self.swim.incarnation(self.swim.local()),
@@ -73,10 +73,10 @@ impl Core {
         })
     }
 
-    /// The checksum of our member list. It is the sum of the hashes of all live members, plus a hash of our cluster's
-    /// identity. For each leaving member, a second hash is added, so that the checksums of two nodes also differ if
+    /// The digest of our member list. It is the sum of the hashes of all live members, plus a hash of our cluster's
+    /// identity. For each leaving member, a second hash is added, so that the digests of two nodes also differ if
     /// only one of them believes that the member is leaving. `None` with Serf's wire format.
-    fn members_sum(&self) -> Option<u32> {
+    fn members_digest(&self) -> Option<u32> {
         let leaving = self.serf.records().leaving().iter().map(|id| ring_hash(self.roster.slot(*id).name.as_bytes()));
         let living = self.swim.fingerprint_sum()?.wrapping_add(self.swim.cluster_id.hash());
         Some(leaving.fold(living, u32::wrapping_add))
@@ -85,7 +85,7 @@ impl Core {
     /// Compares the digest at the end of a member's ack with ours. A difference starts no comparison yet, because what
     /// is missing may be on its way: see [`start_comparison`](Self::start_comparison).
     pub(super) fn read_digest(&mut self, now: Instant, member: MemberId, digest: &[u8]) {
-        let Some(members) = self.members_sum() else { return };
+        let Some(members) = self.members_digest() else { return };
         let digest = Digest::read(digest);
         let (mut cx, swim, _) = self.parts(now);
         swim.set_gossip_only(&mut cx, member, digest.is_none());
@@ -198,12 +198,12 @@ impl Core {
         }
         let known = self.roster.generation(member);
         let is_later = digest.generations.is_some_and(|(_, generation)| generation.count() > known.count());
-        !is_later || self.members_sum() != Some(digest.members)
+        !is_later || self.members_digest() != Some(digest.members)
     }
 
     /// Pairs the member's `digest` with our current digests. Draws our rank if a bottleneck leads to the member's zone.
     fn comparison_facts(&mut self, now: Instant, member: MemberId, digest: &Digest) -> ComparisonFacts {
-        let members = self.members_sum().map(|own| SetDigests { set: Set::Members, own, theirs: digest.members });
+        let members = self.members_digest().map(|own| SetDigests { set: Set::Members, own, theirs: digest.members });
         let generations = digest.generations.map(|(theirs, _)| {
             let own = self.swim.generations_sum();
             SetDigests { set: Set::Generations, own, theirs }

@@ -42,7 +42,7 @@ struct Waiting {
 /// What a request is, as far as a glance shows. The first goes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Class {
-    /// The state of a node that knows only itself, or a look that has a brief answer.
+    /// The state of a node that knows only itself, or an identity check that has a brief answer.
     Join,
     /// Any other short request, as for the member list, for values or for events.
     Short,
@@ -114,15 +114,15 @@ impl Budget {
     }
 
     /// How long it takes until the budget allows a request of this class.
-    fn pause(&self, now: Instant, class: Class) -> Duration {
-        let pause = |earned_at: Instant, saved_max| (earned_at.max(now) - now).saturating_sub(saved_max * ONE_IN);
-        let long = if class == Class::Long { pause(self.long_earned_at, LONG_SAVED_MAX) } else { Duration::ZERO };
-        pause(self.earned_at, SAVED_MAX).max(long)
+    fn delay(&self, now: Instant, class: Class) -> Duration {
+        let delay = |earned_at: Instant, saved_max| (earned_at.max(now) - now).saturating_sub(saved_max * ONE_IN);
+        let long = if class == Class::Long { delay(self.long_earned_at, LONG_SAVED_MAX) } else { Duration::ZERO };
+        delay(self.earned_at, SAVED_MAX).max(long)
     }
 
     /// How long it takes until the next turn. `None` if no request waits.
     fn next_turn(&self, now: Instant) -> Option<Duration> {
-        self.waiting.iter().map(|waiting| waiting.class).min().map(|class| self.pause(now, class))
+        self.waiting.iter().map(|waiting| waiting.class).min().map(|class| self.delay(now, class))
     }
 
     /// The waiting requests, each behind its rank. The lowest deserves most: its source has the fewest requests
@@ -134,7 +134,7 @@ impl Budget {
 
     /// The request whose turn it is, among those that the budget allows.
     fn next(&mut self, now: Instant) -> Option<StreamId> {
-        let allowed = self.ranked().filter(|((_, class, _), _)| self.pause(now, *class).is_zero());
+        let allowed = self.ranked().filter(|((_, class, _), _)| self.delay(now, *class).is_zero());
         let (_, id) = if self.is_turn_of_best { allowed.min() } else { allowed.min_by_key(|((.., place), _)| *place) }?;
         self.is_turn_of_best = !self.is_turn_of_best;
         Some(id)
@@ -172,7 +172,7 @@ impl Core {
         }
 
         let is_turn_due = budget.next_turn(now) == Some(Duration::ZERO);
-        let must_wait = |class| is_turn_due || !budget.pause(now, class).is_zero();
+        let must_wait = |class| is_turn_due || !budget.delay(now, class).is_zero();
         // As a rule not even a long request has to wait, and the glance can be saved.
         if !must_wait(Class::Long) {
             return Some(frame);
@@ -191,8 +191,8 @@ impl Core {
             None => self.note_limit(now, peer, Limit::Time),
         }
 
-        if let Some(pause) = self.streams.budget.next_turn(now) {
-            self.timers.arm(Timer::Budget, now + pause);
+        if let Some(delay) = self.streams.budget.next_turn(now) {
+            self.timers.arm(Timer::Budget, now + delay);
         }
         None
     }
@@ -215,9 +215,9 @@ impl Node {
         {
             self.in_wire_of(now, id, |core, envelope| core.handle_frame(envelope, now, id, &frame));
         }
-        if let Some(pause) = self.core.streams.budget.next_turn(now) {
+        if let Some(delay) = self.core.streams.budget.next_turn(now) {
             // Never at once, so that the driver reads datagrams between two requests.
-            self.core.timers.arm(Timer::Budget, now + pause.max(Duration::from_micros(1)));
+            self.core.timers.arm(Timer::Budget, now + delay.max(Duration::from_micros(1)));
         }
     }
 }

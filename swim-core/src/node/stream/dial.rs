@@ -1,6 +1,6 @@
 //! Dials for full state exchanges, dials again if the peer was busy, and reports each result to its [`Initiator`].
 //!
-//! | Initiator | Tries next | Pause |
+//! | Initiator | Tries next | Interval |
 //! |---|---|---|
 //! | `Join` | the application's next seed | none |
 //! | `Rejoin` | the next member of the snapshot | none |
@@ -146,7 +146,8 @@ impl Core {
 
         self.stats.push_pulls_failed += 1;
         if purpose == Purpose::Repair && error == ExchangeError::Foreign {
-            self.reconnect(now, dial.peer); // A look shows whether to unite with the node there, or to give the member up.
+            // An identity check shows whether to merge with the cluster at this address, or to give the member up.
+            self.reconnect(now, dial.peer);
         } else if purpose == Purpose::Repair {
             log!(self, WARN, "exchange_failed", peer = dial.peer, error = error);
         } else {
@@ -169,8 +170,8 @@ impl Core {
             return false;
         }
 
-        let pause = REDIAL.pause(times);
-        let at = now + pause + self.jitter.duration_below(pause);
+        let backoff = REDIAL.pause(times);
+        let at = now + backoff + self.jitter.duration_below(backoff);
         self.dial_at(at, Dial { retries: Some(DialRetries { times: times + 1, error }), ..dial });
         true
     }
@@ -180,7 +181,7 @@ impl Core {
         self.arm_dial();
     }
 
-    /// Dials a failed or restarted member, unless we are waiting to do so already, or are connected. On a narrow link,
+    /// Dials a failed or restarted member, unless we are waiting to do so already, or are connected. On a bottleneck,
     /// each further exchange would slow the others down, until none ends in time.
     pub(super) fn reconnect(&mut self, now: Instant, peer: SocketAddr) {
         let is_same = |dial: &Dial| dial.initiator == Initiator::Reconnect && dial.peer == peer;
@@ -225,7 +226,7 @@ impl Core {
         matches!(initiator, Initiator::Join(id) if self.commands.joins.get(&id).is_some_and(|join| join.is_again))
     }
 
-    /// Decides whether an exchange may unite two clusters without a look at the peer. It may if the application has
+    /// Decides whether an exchange may merge two clusters without an identity check. It may if the application has
     /// asked for this very join, or if the peer is the only seed of a new node. Any other address without a live member
     /// may belong to another cluster by now.
     fn purpose_of(&self, dial: Dial) -> Purpose {
@@ -308,6 +309,6 @@ impl Core {
 }
 
 const UNREADABLE_MAX: usize = 64;
-/// The pauses before we dial a busy seed again. Jitter makes each of them up to twice as long.
+/// The backoff before we dial a busy seed again. Jitter makes each interval up to twice as long.
 const REDIAL: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::MAX);
 const REDIALS_MAX: u32 = 4;

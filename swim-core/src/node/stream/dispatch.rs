@@ -61,8 +61,10 @@ impl Core {
                 self.timers.arm(Timer::Stream(id), now + self.streams.timeout);
                 let purpose = self.revise_purpose(id).unwrap_or(purpose);
                 match purpose {
-                    Purpose::VerifyCluster | Purpose::DetectWire(_) => self.encode_look(now, codec, &mut message),
-                    Purpose::Join | Purpose::Unite | Purpose::Rejoin | Purpose::Repair => {
+                    Purpose::VerifyCluster | Purpose::DetectWire(_) => {
+                        self.encode_identity_check(now, codec, &mut message)
+                    }
+                    Purpose::Join | Purpose::MergeClusters | Purpose::Rejoin | Purpose::Repair => {
                         self.encode_state(now, purpose, dial.peer, &mut message)
                     }
                 }
@@ -133,7 +135,7 @@ impl Core {
                     match purpose {
                         Purpose::DetectWire(codec) => self.handle_detect_reply(now, id, dial, codec, &decoded, &from),
                         Purpose::VerifyCluster => self.handle_verify_reply(now, id, dial, &decoded, &from),
-                        Purpose::Join | Purpose::Unite | Purpose::Rejoin | Purpose::Repair => {
+                        Purpose::Join | Purpose::MergeClusters | Purpose::Rejoin | Purpose::Repair => {
                             let newcomer = alone && purpose != Purpose::Repair;
                             let options = MergeOptions {
                                 ignore_old: self.ignores_old(dial.initiator),
@@ -141,7 +143,7 @@ impl Core {
                                 is_joined: false,
                                 newcomer,
                                 enters: newcomer,
-                                automatic: !purpose.unites(),
+                                automatic: !purpose.merges_clusters(),
                             };
                             self.handle_state_reply(now, id, decoded, &from, options);
                         }

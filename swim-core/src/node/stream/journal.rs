@@ -85,7 +85,7 @@ impl Node {
                 let ages = &Vec::from_iter(ages.iter().flat_map(|age| age.to_le_bytes()));
                 let from = core.roster.slot(core.swim.local()).name.as_bytes();
                 Request { to, from, about, ages }.write(&mut message);
-                core.start_request(core.roster.address(member), Role::Journal(id), now + PATIENCE, message);
+                core.start_request(core.roster.address(member), Role::Journal(id), now + REQUEST_TIMEOUT, message);
                 Ok(id)
             },
         )
@@ -118,7 +118,7 @@ impl Node {
 }
 
 /// `swim why` asks twice, and ends within five seconds.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const ASKED_MAX: usize = 64;
 /// In the long run, we give at most four answers and 125 kB a second. Unused time is saved up to a limit.
 const COST_MIN: Duration = Duration::from_millis(250);

@@ -9,7 +9,7 @@
 //! - `dispatch.rs` passes each complete message to the code for the stream's role.
 //! - `dialler.rs` classifies a node that sends us its full state.
 //! - `dial.rs` starts full state exchanges, and `push_pull.rs` encodes and merges the states.
-//! - `verify.rs` looks at a node first, if it may belong to another cluster.
+//! - `verify.rs` checks the identity of a node first, if it may belong to another cluster.
 //! - `negotiation.rs` finds the wire format of the cluster.
 //! - `request.rs` carries a request and its answer, such as those of `fetch.rs` for the values of other members.
 //! - `journal.rs` fetches parts of other members' journals, and shares ours.
@@ -274,8 +274,8 @@ impl Core {
         if checks.count() >= PORT_CHECKS_MAX {
             self.stats.streams_over_limit += 1;
         } else {
-            let patience = PORT_CHECK_PATIENCE + self.swim.dissemination.rto() * 2;
-            self.open_stream(peer, Role::PortCheck(seq), now + patience);
+            let timeout = PORT_CHECK_TIMEOUT + self.swim.dissemination.rto() * 2;
+            self.open_stream(peer, Role::PortCheck(seq), now + timeout);
         }
     }
 
@@ -457,7 +457,7 @@ impl Core {
         self.abort(now, id, ExchangeError::TimedOut);
     }
 
-    /// If a stream to a live member could not even be opened, lets a search find out whether the path is at fault.
+    /// If a stream to a live member could not even be opened, lets path discovery find out whether the path is at fault.
     fn note_dial_failure(&mut self, now: Instant, id: StreamId) {
         let Some(stream) = self.streams.open.get(&id).filter(|stream| !stream.opened) else { return };
         // A full exchange that fails has a warning of its own.
@@ -496,4 +496,4 @@ const MESSAGES_MAX: usize = 128;
 /// Maximum number of port checks at a time, since other members can request them.
 const PORT_CHECKS_MAX: usize = 64;
 /// How long a port check waits, in addition to a few round trips.
-const PORT_CHECK_PATIENCE: Duration = Duration::from_millis(500);
+const PORT_CHECK_TIMEOUT: Duration = Duration::from_millis(500);

@@ -112,7 +112,7 @@ impl Node {
                 self.core.dial(now, Dial::new(initiator, peer));
             }
             ContactKind::Leads(dial) if is_foreign => self.core.on_seed_result(now, dial, Err(error)),
-            ContactKind::Leads(dial) => self.core.dial_for(now, dial, Purpose::Unite),
+            ContactKind::Leads(dial) => self.core.dial_for(now, dial, Purpose::MergeClusters),
             ContactKind::Joins(id, _) if is_foreign => self.core.abort(now, id, error),
             ContactKind::Joins(id, message) => {
                 self.core.stream_message(&self.envelope, now, id, (peer, Role::Accepted), &message, usize::MAX);

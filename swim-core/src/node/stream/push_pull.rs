@@ -33,7 +33,7 @@ pub(crate) struct MergeOptions {
     pub(crate) newcomer: bool,
     /// Whether we enter a cluster with this exchange, whichever side has started it.
     pub(crate) enters: bool,
-    /// Whether we started the exchange on our own, with a purpose that does not unite two clusters.
+    /// Whether we started the exchange on our own, with a purpose that does not merge two clusters.
     pub(crate) automatic: bool,
 }
 
@@ -269,7 +269,7 @@ impl Core {
     /// know. What would make the message longer than receivers accept is left out.
     pub(crate) fn encode_state(&mut self, now: Instant, purpose: Purpose, peer: SocketAddr, out: &mut Vec<u8>) {
         let join = purpose != Purpose::Repair;
-        let automatic = !purpose.unites();
+        let automatic = !purpose.merges_clusters();
         let contact = automatic.then(|| self.swim.contact(now));
         let members = self.full_state(now).vouched(contact).for_peer(peer);
 
@@ -277,7 +277,7 @@ impl Core {
         let omits_events = match purpose {
             // The peer would take our recent events for those of a node that joins it, and deliver them, although they
             // may be older than the peer itself.
-            Purpose::Unite => events.cursor().has_met() && events.has_logs(),
+            Purpose::MergeClusters => events.cursor().has_met() && events.has_logs(),
             Purpose::Join => false,
             Purpose::Rejoin | Purpose::Repair | Purpose::VerifyCluster | Purpose::DetectWire(_) => {
                 self.leaves_events_to_fetching(now)

@@ -86,21 +86,22 @@ impl Initiator {
     }
 }
 
-/// The purpose of a full state exchange. It determines whether the exchange may unite our cluster with another one.
+/// The purpose of a full state exchange. It determines whether the exchange may merge our cluster with another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// To join a seed at the application's request. If the seed belongs to another cluster, the two clusters become
     /// one.
     Join,
-    /// The same after a look at the peer, which has shown that the two clusters are meant to be one.
-    Unite,
-    /// To find out whether a node belongs to our cluster, or is meant to: a *look*. We list no members, not even
-    /// ourselves. A full exchange with the purpose [`Rejoin`](Self::Rejoin) or [`Unite`](Self::Unite) may follow.
+    /// The same after an identity check, which has shown that the two clusters are meant to be one.
+    MergeClusters,
+    /// To find out whether a node belongs to our cluster, or is meant to: an *identity check*. We list no members, not
+    /// even ourselves. A full exchange with the purpose [`Rejoin`](Self::Rejoin) or
+    /// [`MergeClusters`](Self::MergeClusters) may follow.
     VerifyCluster,
     /// To find out which wire format a seed uses. We ask for its state in the given format and, as with
     /// [`VerifyCluster`](Self::VerifyCluster), send nothing about ourselves.
     DetectWire(Codec),
-    /// To reunite a split cluster, or to return to our cluster after a restart.
+    /// To heal a split cluster, or to return to our cluster after a restart.
     Rejoin,
     /// To bring two members of our cluster up to date: at regular intervals, and when comparisons have not removed the
     /// differences between them (docs/protocol/repair.md).
@@ -108,9 +109,9 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
-    /// Whether an exchange with this purpose unites two clusters.
-    pub(crate) const fn unites(self) -> bool {
-        matches!(self, Self::Join | Self::Unite)
+    /// Whether an exchange with this purpose merges two clusters.
+    pub(crate) const fn merges_clusters(self) -> bool {
+        matches!(self, Self::Join | Self::MergeClusters)
     }
 }
 

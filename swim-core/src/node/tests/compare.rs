@@ -64,7 +64,7 @@ fn comparisons_are_answered_within_bounds() {
 
 /// Another cluster may have members with the same names, so a comparison from an unknown address does not change the
 /// identity of our cluster. But the sender may also be our own member with a translated address, if two clusters have
-/// just been joined. So the node exchanges full states with its own member of this name.
+/// just been merged. So the node exchanges full states with its own member of this name.
 #[test]
 fn comparisons_of_another_cluster_are_ignored() {
     let mut net = Net::of(2, &wire::Config::native());

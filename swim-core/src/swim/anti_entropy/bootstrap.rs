@@ -79,5 +79,5 @@ impl Bootstrap {
 const GIVEN_MAX: u32 = 8;
 /// Number of rounds after a join.
 const ROUNDS: u32 = 12;
-/// The pauses before these rounds.
+/// The intervals before these rounds.
 const ROUND_BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(10), Duration::from_millis(160));

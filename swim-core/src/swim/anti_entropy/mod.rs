@@ -5,10 +5,10 @@
 //!
 //! The native protocol sends only the differences, by *reconciliation*; counters and log events call this "compare".
 //! Three sets are reconciled: the live members (`members.rs`), the recent user events, and the members' values. Each
-//! element has a *fingerprint*, a 32-bit hash that is the same on all members. The ack to a probe ends with a *digest*:
-//! the sum of the fingerprints of each set, and a few clocks. If two sums differ, `ranges.rs` finds the elements that
-//! only one side has. This file decides when to reconcile, and when to fall back to push/pull; `node/anti_entropy.rs`
-//! exchanges the messages.
+//! element has a *fingerprint*, a 32-bit hash that is the same on all members, and the *digest* of a set is the sum of
+//! its fingerprints. The ack to a probe ends with a [`Digest`], which has that of each set, and a few clocks. If two
+//! digests differ, `ranges.rs` finds the elements that only one side has. This file decides when to reconcile, and when
+//! to fall back to push/pull; `node/anti_entropy.rs` exchanges the messages.
 //!
 //! `bootstrap.rs` uses reconciliation to relieve a seed through which many nodes join at once.
 
@@ -60,8 +60,8 @@ pub(crate) enum Repair {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Tried {
-    /// Our sum of fingerprints, and that of the other member.
-    sums: (u32, u32),
+    /// Our digest of the set, and that of the other member.
+    digests: (u32, u32),
     times: u32,
     last: Instant,
 }
@@ -93,23 +93,23 @@ impl Reconciler {
         self.pending.take()
     }
 
-    /// Returns what to do about two sets whose sums differ. The first few calls with the same `sums` return
-    /// [`Repair::Compare`]. Later calls return [`Repair::Exchange`], with growing pauses in between. During a pause,
-    /// they return `None`.
-    pub(crate) fn repair(&mut self, now: Instant, sums: (u32, u32)) -> Option<Repair> {
+    /// Returns what to do about two sets whose digests differ. The first few calls with the same `digests` return
+    /// [`Repair::Compare`]. Later calls return [`Repair::Exchange`], with a growing backoff in between. During the
+    /// backoff, they return `None`.
+    pub(crate) fn repair(&mut self, now: Instant, digests: (u32, u32)) -> Option<Repair> {
         let Self { tried, next, .. } = self;
-        let known = tried.iter_mut().find(|tried| tried.times > 0 && tried.sums == sums);
+        let known = tried.iter_mut().find(|tried| tried.times > 0 && tried.digests == digests);
         let Some(known) = known else {
-            tried[*next] = Tried { sums, times: 1, last: now };
+            tried[*next] = Tried { digests, times: 1, last: now };
             *next = (*next + 1) % TRIED_MAX;
             return Some(Repair::Compare);
         };
 
-        let (repair, pause) = match known.times {
+        let (repair, backoff) = match known.times {
             ..TRIES_FREE => (Repair::Compare, Duration::ZERO),
             times => (Repair::Exchange, REPAIR_BACKOFF.pause(times - TRIES_FREE)),
         };
-        if now - known.last < pause {
+        if now - known.last < backoff {
             return None;
         }
         known.times += 1;
@@ -129,9 +129,9 @@ impl Reconciler {
     }
 
     /// Requests a push/pull, because there are too many differences to list, or because reconciliation has not removed
-    /// them. Returns `None` if the last one began less than [`EXCHANGE_PAUSE`] ago.
+    /// them. Returns `None` if the last one began less than [`FALLBACK_INTERVAL`] ago.
     pub(super) fn fall_back(&mut self, cx: &Cx<'_>, member: MemberId) -> Option<Exchange> {
-        if !self.may_exchange(cx.now, EXCHANGE_PAUSE) {
+        if !self.may_exchange(cx.now, FALLBACK_INTERVAL) {
             return None;
         }
         log!(DEBUG, "compare_exchange", member = cx.roster.slot(member).name);
@@ -160,9 +160,9 @@ impl Reconciler {
         Some(Exchange::PushPull { peer: cx.roster.address(peer), join: false })
     }
 
-    /// Whether the last push/pull was at least `pause` ago. If so, the next one counts as begun.
-    fn may_exchange(&mut self, now: Instant, pause: Duration) -> bool {
-        let is_due = now - self.exchanged >= pause;
+    /// Whether the last push/pull was at least `interval` ago. If so, the next one counts as begun.
+    fn may_exchange(&mut self, now: Instant, interval: Duration) -> bool {
+        let is_due = now - self.exchanged >= interval;
         if is_due {
             self.exchanged = now;
         }
@@ -177,7 +177,7 @@ const TRIES_FREE: u32 = 4;
 const REPAIR_BACKOFF: Backoff = Backoff::doubling(Duration::from_secs(2), Duration::from_secs(600));
 /// Maximum number of packets per second that answer other members' reconciliations.
 const ANSWERS_MAX: u32 = 256;
-const EXCHANGE_PAUSE: Duration = Duration::from_secs(1);
+const FALLBACK_INTERVAL: Duration = Duration::from_secs(1);
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(3600);
 /// The shortest `push_pull_interval` in a preset. If the configured interval is shorter, a node exchanges full
 /// states at every interval. If not, its periodic exchanges with members of the native protocol take place at most once

@@ -92,9 +92,9 @@ impl FullState<'_> {
     /// about us.
     pub(crate) fn encode_empty(&self, codec: Codec, wants_seeds_only: bool, out: &mut Vec<u8>) {
         let header = PushPullHeader { join: false, entries: 0, user_state_len: 0 };
-        let mut origin = self.our_cluster(true);
-        origin.seeding = origin.seeding.map(|seeding| Seeding { wants_seeds_only, ..seeding });
-        codec.begin_push_pull_from(&header, &origin, out);
+        let mut cluster = self.our_cluster(true);
+        cluster.seeding = cluster.seeding.map(|seeding| Seeding { wants_seeds_only, ..seeding });
+        codec.begin_push_pull_from(&header, &cluster, out);
     }
 
     /// Appends a push/pull message that lists only us, and the members that are or were at our seeds or at `theirs`.
@@ -123,10 +123,10 @@ impl FullState<'_> {
         let entries_end = (start + len_max).saturating_sub(user_state.len());
 
         let mut count = all;
-        let origin = self.our_cluster(automatic);
+        let cluster = self.our_cluster(automatic);
         loop {
             let header = PushPullHeader { join, entries: count as u32, user_state_len: user_state.len() as u32 };
-            self.codec.begin_push_pull_from(&header, &origin, out);
+            self.codec.begin_push_pull_from(&header, &cluster, out);
             let fitting = self.push_entries(count, entries_end, out);
             if fitting == count {
                 break;
