@@ -42,7 +42,8 @@ use crate::wire::message::{State, kind};
 use crate::wire::serf::event_log::Reading;
 
 impl Core {
-    /// Must be called after we have heard another member's identity, with the one that we had `before`.
+    /// Must be called after we have heard another member's cluster identity, with the one that we had `before`. If ours
+    /// has changed, tells some members, and handles the tree packets that were held because they named the new one.
     pub(super) fn spread_identity(&mut self, now: Instant, before: u64) {
         if before == 0 || before == self.swim.cluster_id.get() {
             return;
@@ -296,8 +297,8 @@ impl Core {
     /// sender's name.
     ///
     /// Another cluster may use the same names, so the step was probably meant for a node that had our address before.
-    /// But the sender may also be our own member, with a translated address: if two clusters have just been merged, only
-    /// one of us may know this yet. A full exchange with our own member settles this.
+    /// But the sender may also be our own member, with a translated address: if two clusters have just been merged,
+    /// only one of us may know this yet. A full exchange with our own member settles this.
     fn on_foreign_step(&mut self, now: Instant, from: SocketAddr, cluster: u64, known: Option<MemberId>) {
         self.note_stray(now, from, Ignored::Datagram(hash_of(cluster)));
         if let Some(member) = known
@@ -412,6 +413,7 @@ impl Core {
 
     /// What we send in answer to the step that we have `received`, or at the start of a comparison.
     fn turn(&mut self, now: Instant, member: MemberId, set: Set, received: Option<Step<'_>>) -> Turn {
+        // A list may not have room for all ranges that differ, so each one begins with a random range.
         let first_range = if let Some(Step::Sums(_)) = received { self.jitter.below(RANGES_MAX) } else { 0 };
         let input = TurnInput { received, room: self.room_for_fingerprints(), first_range };
 
@@ -445,7 +447,8 @@ impl Core {
         }
     }
 
-    /// Sends a member the messages that it lacks, as far as the limit on packets per second allows.
+    /// Sends a member the messages that it lacks, as far as the limit on packets per second allows. If they tell the
+    /// ages of events, each packet begins with our clock sample, for which [`OVERHEAD_MAX`] leaves room.
     fn send_items(&mut self, now: Instant, member: MemberId, set: Set, messages: &[Vec<u8>]) {
         let room = self.room_for_step();
         let clock_sample = if set.has_ages() { self.serf.user_events.reading(now).map(Reading::to_item) } else { None };

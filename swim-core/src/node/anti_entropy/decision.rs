@@ -45,7 +45,8 @@ impl ComparisonFacts {
         sets.into_iter().flatten().filter(SetDigests::differ)
     }
 
-    /// The set of events to compare with the zone fetcher instead, which is the member that fetches events for our zone.
+    /// The set of events to compare with the zone fetcher instead, which is the member that fetches events for our
+    /// zone.
     pub(super) fn set_for_zone_fetcher(self) -> Option<Set> {
         if self.is_comparer() || self.rank >= COMPARING_WITH_ZONE_FETCHER {
             return None;

@@ -21,8 +21,10 @@ use crate::wire::serf;
 
 #[derive(Debug, Default)]
 pub(crate) struct Budget {
-    /// When the work done so far will have been earned: all of it, and the reading of long requests alone.
+    /// When the work done so far will have been earned. Each piece of work moves this on by [`ONE_IN`] times its
+    /// estimated duration, and requests wait while it is too far in the future.
     earned_at: Instant,
+    /// The same, but only for reading long requests.
     long_earned_at: Instant,
     /// The requests that wait, the oldest first. Their frames are in their streams.
     waiting: VecDeque<Waiting>,
@@ -39,7 +41,7 @@ struct Waiting {
     class: Class,
 }
 
-/// What a request is, as far as a glance shows. The first goes first.
+/// The kind of a request, as far as it can be told cheaply. An earlier variant ranks before a later one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Class {
     /// The state of a node that knows only itself, or an identity check that has a brief answer.
@@ -125,8 +127,8 @@ impl Budget {
         self.waiting.iter().map(|waiting| waiting.class).min().map(|class| self.delay(now, class))
     }
 
-    /// The waiting requests, each behind its rank. The lowest deserves most: its source has the fewest requests
-    /// waiting, its class is the first, and it is the oldest.
+    /// The rank and the stream of each waiting request. The lowest rank goes first. Ranks compare the number of waiting
+    /// requests from the same source, then the class, and then the place in the queue.
     fn ranked(&self) -> impl Iterator<Item = ((usize, Class, usize), StreamId)> {
         let loads = Source::totals(self.waiting.iter().map(|waiting| (waiting.source, 1)));
         self.waiting.iter().enumerate().map(move |(place, it)| ((loads[&it.source], it.class, place), it.id))
@@ -173,7 +175,7 @@ impl Core {
 
         let is_turn_due = budget.next_turn(now) == Some(Duration::ZERO);
         let must_wait = |class| is_turn_due || !budget.delay(now, class).is_zero();
-        // As a rule not even a long request has to wait, and the glance can be saved.
+        // Usually not even a long request has to wait, and then we need not decompress this one to classify it.
         if !must_wait(Class::Long) {
             return Some(frame);
         }
@@ -222,7 +224,7 @@ impl Node {
     }
 }
 
-/// Requests get one part of the time in so many.
+/// Requests get at most `1 / ONE_IN` of the processor's time in the long run.
 const ONE_IN: u32 = 4;
 /// How much processor time can be saved up, for many nodes that join at once.
 const SAVED_MAX: Duration = Duration::from_secs(2);

@@ -17,7 +17,8 @@ use crate::node::stream::{Stream, Streams};
 use crate::time::Instant;
 
 impl Stream {
-    /// Counts `len` received bytes as progress. A peer that sends slowly falls behind, and none can get ahead.
+    /// Counts `len` received bytes as progress. They move `busy_until` on by their [`transfer_time`], but not beyond
+    /// `now`. So a peer that sends slowly becomes idle, and one that sends quickly cannot save up time.
     pub(super) fn note_received(&mut self, now: Instant, len: usize) {
         self.busy_until = (self.busy_until + transfer_time(len)).min(now).max(self.busy_until);
     }
@@ -34,8 +35,9 @@ impl Stream {
 }
 
 impl Streams {
-    /// The accepted streams of the source that holds the most, or of several with equal amounts, the least recently
-    /// busy first. What a stream holds counts once more for each second that it has been idle.
+    /// The accepted streams of the source that holds the most, or of all sources that share the maximum. The stream
+    /// that has been idle longest comes first. What a stream `holds` counts once more for each second that it has been
+    /// idle.
     fn of_greediest(&self, now: Instant, holds: impl Fn(StreamId, &Stream) -> usize) -> Vec<(StreamId, &Stream)> {
         let accepted = self.open.iter().filter(|(id, it)| it.role == Role::Accepted && holds(**id, it) > 0);
         let mut streams: Vec<_> = accepted.map(|(id, stream)| (*id, stream)).collect();
@@ -69,6 +71,7 @@ impl Streams {
         let streams = self.of_greediest(now, holds);
         let idle = streams.first().filter(|(_, stream)| stream.idle(now) > 0);
         let longest = streams.iter().max_by_key(|(other, stream)| holds(*other, stream));
+        // Among the streams of one IP address, another one gives way only if it is longer than this one would become.
         let longest = longest.filter(|(_, it)| it.peer.ip() != own.peer.ip() || held(it) > held(own) + len);
         idle.or(longest).map_or(id, |(other, _)| *other)
     }
@@ -88,7 +91,7 @@ impl Streams {
     }
 
     /// Whether another application message may be sent: half of `bytes_max` is reserved for the membership protocol.
-    /// Requests do not count, because outsiders can send them, and they give way.
+    /// Requests do not count, because outsiders can send them, and their streams are closed if room is needed.
     pub(super) fn has_room_for_message(&self) -> bool {
         self.bytes <= self.bytes_max / 2 || self.bytes - self.request_bytes() <= self.bytes_max / 2
     }
@@ -147,5 +150,5 @@ fn transfer_time(len: usize) -> Duration {
     Duration::from_micros((len as u64).saturating_mul(10))
 }
 
-/// A long round trip.
+/// The time that a peer gets to react to our message before its stream counts as idle: a long round trip.
 const REACTION: Duration = Duration::from_millis(500);

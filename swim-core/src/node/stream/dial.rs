@@ -49,10 +49,11 @@ impl Dials {
         self.rejoin.is_some()
     }
 
+    /// Updates the list of `unreadable` peers with the result of a dial.
     fn note_result(&mut self, peer: SocketAddr, result: Result<(), ExchangeError>) {
         use ExchangeError::{Closed, Frame, Rejected, Stream};
         self.unreadable.retain(|address| *address != peer);
-        // The failure is that of TLS, which the driver does.
+        // The driver reports a failure of TLS as `StreamFailure::Other`.
         if matches!(result, Err(Rejected | Frame(_) | Closed | Stream(StreamFailure::Other)))
             && self.unreadable.len() < UNREADABLE_MAX
         {
@@ -64,6 +65,7 @@ impl Dials {
 /// An attempt to rejoin the cluster of an earlier run through the members of its snapshot.
 #[derive(Debug)]
 struct Rejoin {
+    /// The member that is being dialled.
     asked: Option<(Name, SocketAddr)>,
     /// Members that did not answer.
     unreached: Vec<(Name, SocketAddr)>,
@@ -130,7 +132,8 @@ impl Core {
 
     /// Handles the failure of a stream for a full state exchange: tries again, or reports the error.
     pub(super) fn on_dial_failed(&mut self, now: Instant, dial: Dial, purpose: Purpose, error: ExchangeError) {
-        self.dials.note_result(dial.peer, Err(error)); // The further attempts may take seconds.
+        // Note the error now, because the further attempts may take seconds.
+        self.dials.note_result(dial.peer, Err(error));
         if self.try_other_wire(now, dial, purpose, error) || self.dial_later(now, dial, error) {
             return;
         }
@@ -159,9 +162,9 @@ impl Core {
     }
 
     /// If a seed has closed the stream without an answer, schedules another attempt and returns true. The seed has
-    /// probably reached its limit for open streams, because other nodes are joining at the same time. The same
-    /// holds for a stream that has stalled in an MTU black hole. Returns false
-    /// after any other error, after too many attempts, or if we are leaving.
+    /// probably reached its limit for open streams, because other nodes are joining at the same time. A stream that
+    /// has stalled in an MTU black hole gets another attempt, too. Returns false after any other error, after too many
+    /// attempts, if the initiator does not wait for the result, or if we are leaving.
     fn dial_later(&mut self, now: Instant, dial: Dial, error: ExchangeError) -> bool {
         let is_transient = matches!(error, ExchangeError::Closed | ExchangeError::Stream(StreamFailure::Reset))
             || (error == ExchangeError::TimedOut && self.paths.black_hole.explains_timeout(now));
@@ -195,6 +198,7 @@ impl Core {
         self.dial(now, Dial::new(Initiator::Reconnect, peer));
     }
 
+    /// Handles [`Timer::Dial`]: starts the attempts that are due.
     pub(crate) fn dial_again(&mut self, now: Instant) {
         let due = self.dials.redials.extract_if(.., |(at, _)| *at <= now);
         for (_, dial) in due.collect::<Vec<_>>() {
@@ -273,7 +277,8 @@ impl Core {
             return;
         }
         if address == self.roster.address(self.swim.local()) || self.swim.active() == 0 {
-            return self.continue_rejoin(now); // We have that member's address now, and have answered ourselves.
+            // We have that member's address now, and have answered ourselves.
+            return self.continue_rejoin(now);
         }
         log!(self, INFO, "rejoined", member = member, address = address);
         self.end_rejoin(now);
@@ -308,7 +313,9 @@ impl Core {
     }
 }
 
+/// Maximum length of [`Dials::unreadable`].
 const UNREADABLE_MAX: usize = 64;
 /// The backoff before we dial a busy seed again. Jitter makes each interval up to twice as long.
 const REDIAL: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::MAX);
+/// How often a busy seed is dialled again within one attempt.
 const REDIALS_MAX: u32 = 4;

@@ -1,5 +1,5 @@
-//! What is said on a stream: our request when it opens, what a complete message from the peer means, and who is told if
-//! the stream fails.
+//! Acts on a stream according to its role: sends our request when it opens, handles the peer's complete message, and
+//! reports a failure to the mechanism that has dialled.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -29,6 +29,7 @@ use crate::wire::serf::kind::{JOURNAL_FOUND, JOURNAL_WANTED};
 use crate::wire::serf::{self, PushPullState, SerfMessage};
 
 impl Core {
+    /// Sends our request on a stream that we have dialled.
     pub(super) fn stream_opened(&mut self, envelope: &Envelope, now: Instant, id: StreamId, role: Role) {
         let codec = envelope.config().codec;
         let mut message = Vec::new();
@@ -192,7 +193,7 @@ impl Core {
     }
 
     /// Decodes a message, and charges the budget for a full state that a dialler has sent. `None` if a state has more
-    /// than `items_max` items. No memory has been taken for them then.
+    /// than `items_max` items. The items are counted before memory is allocated for them.
     fn decode_within<'a>(
         &mut self,
         now: Instant,
@@ -352,6 +353,7 @@ impl Core {
         self.finish(id);
     }
 
+    /// Reports the failure of a stream, which has been removed already, to the mechanism that has dialled it.
     pub(super) fn on_stream_failed(&mut self, now: Instant, role: Role, error: ExchangeError) {
         let is_refused = error == ExchangeError::Stream(StreamFailure::Refused);
         match role {
@@ -385,6 +387,8 @@ impl Core {
         if !is_ours || !is_member || !self.roster.is_called(self.swim.local(), request.to) {
             self.send_journal(envelope, now, id, status::STRANGER, &[]);
         } else if self.streams.journal_requests.admit(now, id, request, |id| open.contains_key(id)) {
+            // The answer follows in `share_journal`. Until then, the stream ignores further data, and its peer may
+            // close its own half.
             if let Some(stream) = open.get_mut(&id) {
                 stream.closing = true;
             }
@@ -394,6 +398,7 @@ impl Core {
         true
     }
 
+    /// Answers a request for our journal, unless its stream has ended or is being answered already.
     pub(super) fn send_journal(&mut self, envelope: &Envelope, now: Instant, id: StreamId, status: u8, excerpt: &[u8]) {
         if self.streams.open.get(&id).is_some_and(|stream| stream.role == Role::Accepted && stream.sending == 0) {
             let mut answer = Vec::new();

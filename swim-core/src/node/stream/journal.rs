@@ -21,9 +21,9 @@ use crate::wire::serf::{Refusal, kind};
 /// The requests that we have admitted.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
-    /// Each with its `about` and its `ages`.
+    /// The stream of each request that waits for its answer, and the fields `about` and `ages` of the request.
     waiting: Vec<(StreamId, Vec<u8>, Vec<u64>)>,
-    /// When the answers so far will have been earned.
+    /// Each answer moves this on by its cost. Requests are refused while it is more than [`SAVED_MAX`] in the future.
     earned_at: Instant,
 }
 
@@ -59,7 +59,7 @@ pub(super) fn read_answer(answer: &StreamMessage<'_>) -> Result<Reply, CommandEr
 }
 
 impl Node {
-    /// The reply is a [`Reply::Response`] with the segments.
+    /// Asks the member `to` for a part of its journal. The reply is a [`Reply::Response`] with the segments.
     pub(in crate::node) fn fetch_journal(
         &mut self,
         now: Instant,
@@ -102,6 +102,7 @@ impl Node {
         }
     }
 
+    /// Sends an `excerpt` of our journal as a recorded input. An empty one tells the peer that we withhold the journal.
     pub(in crate::node) fn answer_journal(&mut self, now: Instant, id: StreamId, excerpt: &[u8]) {
         let input = Input::AnswerJournal { id, excerpt };
         self.enter_with(
@@ -119,6 +120,7 @@ impl Node {
 
 /// `swim why` asks twice, and ends within five seconds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of our own requests that are open at a time.
 const ASKED_MAX: usize = 64;
 /// In the long run, we give at most four answers and 125 kB a second. Unused time is saved up to a limit.
 const COST_MIN: Duration = Duration::from_millis(250);

@@ -13,11 +13,17 @@ pub(super) enum Source {
 /// Why a stream is closed, or has to wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Limit {
+    /// Too many accepted streams are open.
     Streams,
+    /// The streams hold too many bytes.
     Bytes,
+    /// The budget of processor time is spent, so the request waits.
     Time,
+    /// Too many requests wait for the budget.
     Requests,
+    /// A full state has too many items for its length.
     Items,
+    /// An encrypted request has come before.
     Replay,
 }
 

@@ -55,6 +55,7 @@ use crate::wire::tunnel::Greeting;
 #[derive(Debug)]
 pub(super) struct Streams {
     pub(super) open: BTreeMap<StreamId, Stream>,
+    /// Number of open streams that peers have dialled.
     accepted: usize,
     /// Number of open streams that we dialled for application messages.
     messages: usize,
@@ -90,7 +91,7 @@ pub(super) struct Stream {
     sending: usize,
     /// Whether the dial has succeeded and our message has been passed to the driver.
     opened: bool,
-    /// When a probe tick has first found it waiting for an answer.
+    /// When [`Streams::stalled`] has first found the stream waiting for an answer.
     noticed: Option<Instant>,
     /// Whether to close the stream as soon as the driver has written the current data, because we have nothing more to
     /// send.
@@ -98,8 +99,8 @@ pub(super) struct Stream {
 }
 
 impl Streams {
-    /// The streams that have waited for an answer for this long since the first call that found them waiting. A dial
-    /// that hangs counts only `with_dials`.
+    /// The [bulk](Role::is_bulk) streams that have waited for an answer for this `time`, counted from the first call
+    /// that found them waiting. Streams that have not opened yet count only `with_dials`.
     pub(super) fn stalled(&mut self, now: Instant, time: Duration, with_dials: bool) -> Vec<(StreamId, SocketAddr)> {
         let mut stalled = Vec::new();
         for (id, stream) in &mut self.open {
@@ -331,6 +332,7 @@ impl Core {
         None
     }
 
+    /// Buffers received bytes, and handles the message once it is complete. Returns the first bytes of a new tunnel.
     fn stream_data<'a>(&mut self, envelope: &Envelope, now: Instant, id: StreamId, data: &'a [u8]) -> Option<&'a [u8]> {
         let stream = self.streams.open.get(&id)?;
         self.stats.stream_bytes_received += data.len() as u64;
@@ -391,6 +393,7 @@ impl Core {
         {
             self.on_greeting(now, id, greeting, frame.tag().is_some());
         } else if challenge != 0 {
+            // After a challenge, the peer may only repeat its greeting.
             self.abort(now, id, ExchangeError::Unexpected);
         } else {
             let refused = self.stats.refusals();
@@ -399,6 +402,7 @@ impl Core {
         }
     }
 
+    /// Ends a stream whose bytes we cannot read. For some errors, a peer that has dialled us is told the reason first.
     fn on_bad_frame(&mut self, envelope: &Envelope, now: Instant, id: StreamId, error: StreamError) {
         let Some(&Stream { peer, role, challenge, .. }) = self.streams.open.get(&id) else { return };
         let (cx, ..) = self.parts(now);
@@ -457,7 +461,8 @@ impl Core {
         self.abort(now, id, ExchangeError::TimedOut);
     }
 
-    /// If a stream to a live member could not even be opened, lets path discovery find out whether the path is at fault.
+    /// If a stream to a live member could not even be opened, lets path discovery find out whether the path is at
+    /// fault.
     fn note_dial_failure(&mut self, now: Instant, id: StreamId) {
         let Some(stream) = self.streams.open.get(&id).filter(|stream| !stream.opened) else { return };
         // A full exchange that fails has a warning of its own.
@@ -482,6 +487,7 @@ impl Core {
         Some(stream)
     }
 
+    /// Ends a stream at once, and reports the `error` to the mechanism that has dialled it.
     pub(super) fn abort(&mut self, now: Instant, id: StreamId, error: ExchangeError) {
         self.timers.disarm(Timer::Stream(id));
         if let Some(stream) = self.streams.remove(id) {

@@ -5,8 +5,8 @@
 //! other format. If another node joins us, we take over the format in which it sends its state.
 //!
 //! Nodes that all take over formats have only guessed the native one. So if a seed then answers in Serf's format, they
-//! follow it, although they know each other already. A cluster that has left Serf's format on purpose does not, and
-//! a member that has missed that change follows as soon as it dials another.
+//! follow it, although they know each other already. A cluster that has left Serf's format on purpose does not go back.
+//! A member that has missed that change leaves Serf's format as soon as it dials another member.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -99,6 +99,7 @@ impl Node {
             }
         }
 
+        // The formats still differ if we may not switch, or if the other format does not allow our keys.
         let is_foreign = codec != self.config.wire.codec;
         let error = ExchangeError::Frame(StreamError::ForeignWire);
         match kind {
@@ -189,6 +190,7 @@ impl Core {
                 self.finish(id);
                 self.on_seed_result(now, dial, Ok(()));
             }
+            // Our cluster has left Serf's format without us. Request the same change, and dial again after it.
             StreamMessage::PushPull(state)
                 if self.wire_choice != WireChoice::Open
                     && self.may_leave_serfs_wire()
@@ -289,6 +291,7 @@ impl Core {
         is_guess && self.serf.life() == Life::Alive && self.serf.healer.follows_wire_of(&self.serf.records, seed, name)
     }
 
+    /// Whether we use Serf's format, and would follow our cluster to the native one.
     pub(in crate::node) fn may_leave_serfs_wire(&self) -> bool {
         self.swim.codec() == Codec::Serf
             && self.serf.wire_change.consent == Consent::Given
@@ -308,6 +311,7 @@ impl Core {
     }
 }
 
+/// Whether the identity of a node's cluster shows that the cluster has left Serf's format on purpose.
 fn has_changed_wire(from: &FromCluster) -> bool {
     from.ids.first().copied().is_some_and(is_of_changed_wire)
 }

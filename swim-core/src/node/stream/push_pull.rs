@@ -101,7 +101,7 @@ impl Core {
         Ok(())
     }
 
-    /// Remembers the sender of a state if it advertises another IP address than that of the `peer`.
+    /// Remembers the sender of a state, for diagnosis, if it advertises another IP address than that of the `peer`.
     pub(super) fn note_detour(&mut self, peer: SocketAddr, state: &PushPull<'_>) {
         let Some(sender) = state.entries.first() else { return };
         let is_detour = sender.address().is_some_and(|it| it.ip().to_canonical() != peer.ip().to_canonical());
@@ -172,7 +172,8 @@ impl Core {
     #[inline(never)] // see `Core::settle`
     pub(crate) fn on_name_checked(&mut self, now: Instant, Found { address, lives }: Found) {
         let waiting = core::mem::take(&mut self.dials.awaiting_name_check);
-        // An application that keeps trying its seeds can wait for the name. A vote would have nobody to ask.
+        // An application that keeps trying its seeds can wait until the name is free. So do not report a conflict then:
+        // that may start a vote, and we know no members to ask.
         let is_joining =
             waiting.iter().any(|dial| matches!(dial.initiator, Initiator::Join(_)) || self.serf.healer.is_paced);
         if is_joining {
@@ -224,6 +225,7 @@ impl Core {
         }
 
         if serf.healer.seeds.has_met_members() && !state.entries.is_empty() {
+            // Our first members come from a cluster that knows us from an earlier run.
             let is_taken_back = is_first
                 && (from.automatic || options.automatic || is_remembered_in(cx.roster, swim, state.user_state));
             serf.healer.seeds.inherit(from.seeding.as_ref(), is_taken_back);
@@ -349,5 +351,6 @@ fn room_for_user_state(members: &FullState<'_>) -> usize {
     MESSAGE_LEN_MAX.saturating_sub(members.len_max())
 }
 
-/// So many nodes are told if we move before anybody has reached us.
+/// Maximum length of the lists `reached` and `detoured`. If our address changes before any member has reached us, we
+/// tell the nodes in the first list.
 const REACHED_MAX: usize = 4;

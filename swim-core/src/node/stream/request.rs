@@ -19,7 +19,7 @@ pub(crate) fn read<'a>(kind: u8, swim: &Swim, message: &'a [u8]) -> Option<(bool
     Some((cluster == 0 || swim.cluster_id.is_foreign(&[cluster]) == Some(false), body))
 }
 
-/// The answer, which begins with this kind.
+/// The bytes of an answer, if it is a user message that begins with this kind. Any other message is an error.
 pub(crate) fn answer<'a>(kind: u8, message: &StreamMessage<'a>) -> Result<&'a [u8], ExchangeError> {
     match message {
         StreamMessage::User(bytes) if bytes.first() == Some(&kind) => Ok(bytes),

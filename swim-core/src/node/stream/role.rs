@@ -29,20 +29,21 @@ pub(crate) enum Role {
     Journal(CommandId),
 }
 
-/// Who wants a full state exchange, and with whom. Several streams may be opened for it, one after the other, each with
-/// its own [`Purpose`].
+/// An attempt at a full state exchange: its initiator and its peer. Several streams may be opened for it, one after the
+/// other, each with its own [`Purpose`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Dial {
     pub(crate) initiator: Initiator,
     pub(crate) peer: SocketAddr,
     /// Set if an earlier attempt has failed.
     pub(crate) retries: Option<DialRetries>,
-    /// How often we have put off the verdict about the peer.
+    /// How often an identity check has left the verdict about the peer to a later one.
     pub(crate) waits: u32,
 }
 
 impl Role {
-    /// Whether we have dialled for something that may fill a segment, and expect an answer.
+    /// Whether we have dialled for something that may fill a TCP segment, and expect an answer. If such a stream
+    /// stalls, the path may have an MTU black hole.
     pub(crate) const fn is_bulk(self) -> bool {
         match self {
             Self::PushPull { dial, .. } => !matches!(dial.initiator, Initiator::Reconnect),

@@ -35,6 +35,7 @@ impl Serf {
             && !may_bring_values(cx.roster.versions(id))
             && let Some(changed) = self.records.values.remove_outlived(id, cx.roster.generation(id))
         {
+            // The old values are gone now, so this call takes the path below. Its event precedes that of the values.
             self.handle_change(cx, swim, change);
             return self.events.push(cx.stats, || Event::Values { member: cx.roster.slot(id).name.clone(), changed });
         }
@@ -85,7 +86,8 @@ impl Serf {
 
     fn on_joined(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, id: MemberId) {
         let record = self.records.get(id);
-        // Only a full state shows the events that it has sent more than a day ago.
+        // Comparisons cover only the events of the last day, and only a full state shows earlier ones. So exchange full
+        // states with a member that has been away for more than half a day.
         let was_away = record.status == Some(Status::Failed) || self.healer.misses(&cx.roster.slot(id).name);
         if was_away && self.user_events.has_logs() && cx.now - record.leave_time > EVENT_RETENTION_MAX / 2 {
             swim.exchange_instead(cx, id);
@@ -180,6 +182,7 @@ impl Serf {
         self.tell(cx, swim, event, id);
     }
 
+    /// Logs a member event, and reports it to the snapshot and the application.
     pub(crate) fn tell(&mut self, cx: &mut Cx<'_>, swim: &Swim, kind: MemberEvent, id: MemberId) {
         log_event(cx, kind, id);
         self.announce(cx, swim, kind, id);
@@ -194,7 +197,8 @@ impl Serf {
 
     fn announce(&mut self, cx: &mut Cx<'_>, swim: &Swim, kind: MemberEvent, id: MemberId) {
         let Self { events, records, member_coalescer, snapshot, clock, .. } = self;
-        // The most so far, because many members may also be forgotten at once.
+        // Keep the highest number of members so far, because many members may also be forgotten at once, each with an
+        // event.
         events.members = events.members.max(records.len());
         let slot = cx.roster.slot(id);
         // Update the snapshot before coalescing. It must contain every change, but coalescing drops some changes.

@@ -48,7 +48,7 @@ pub(crate) enum Subject {
 impl Subject {
     pub(crate) const UNKNOWN: Self = Self::Process(Generation::NONE);
 
-    /// Whether this may be the `known` process.
+    /// Whether the leave may be about the process that we know, which has the generation `known`.
     fn may_be(self, known: Generation, is_alive: bool) -> bool {
         match self {
             Self::Process(named) => matches!(Succession::of(known, named), Succession::Same | Succession::Unknown),
@@ -175,12 +175,12 @@ impl Serf {
         };
 
         let record = self.records.get(id);
-        let is_false = id == self.local && self.leaving == Leaving::No;
-        let loses_tie = leave.ltime == record.status_time && !listed && !is_false;
+        let is_false_about_us = id == self.local && self.leaving == Leaving::No;
+        let loses_tie = leave.ltime == record.status_time && !listed && !is_false_about_us;
         if leave.ltime < record.status_time || loses_tie {
             return false;
         }
-        if is_false {
+        if is_false_about_us {
             // Another node believes that we want to leave, perhaps because we left in an earlier run. Refute this.
             log_some!(cx, DEBUG, "leave_intent_refuted", time = leave.ltime);
             self.refute_leave(cx, swim);
@@ -261,7 +261,7 @@ impl Serf {
     }
 
     /// Tells a member of a leave that has the same time as its join, so that it refutes the leave. Gossip may not take
-    /// the leave there, because all who have received the join first drop it.
+    /// the leave there, because each member that has received the join first drops the leave.
     pub(crate) fn report_tie(&self, cx: &mut Cx<'_>, &Join { ltime, node }: &Join<'_>) {
         let Some(id) = self.known(cx, node).filter(|id| *id != self.local) else { return };
         let record = self.records.get(id);
@@ -287,6 +287,7 @@ impl Serf {
         self.queue_intent(cx, swim, None, |buf| buf.extend_from_slice(&encoded));
     }
 
+    /// Applies a new join intent of ours to our own record, and returns its message.
     fn encode_join(&mut self, cx: &mut Cx<'_>) -> Vec<u8> {
         let ltime = self.clock.time();
         let name = cx.roster.slot(self.local).name.clone();

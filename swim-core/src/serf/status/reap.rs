@@ -37,6 +37,7 @@ impl Serf {
     pub(crate) fn on_reap(&mut self, cx: &mut Cx<'_>, swim: &Swim) {
         self.arm_reaper(cx);
         for (failed, timeout) in [(true, self.config.reconnect_timeout), (false, self.config.tombstone_timeout)] {
+            // `erase` moves the last member of the list to the place of the erased one, so `index` then stays.
             let mut index = 0;
             while let Some(id) = self.departed(failed, index) {
                 if self.outlived(cx, id, timeout) {

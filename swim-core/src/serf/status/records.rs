@@ -24,7 +24,8 @@ pub(crate) struct Records {
     /// How often a status has changed.
     pub(crate) changes: u64,
     pub(crate) values: Store,
-    /// For a recording: the members that may have changed since it has last looked. `None` stands for all.
+    /// For a recording: the members that may have changed since the last [`take_touched`](Self::take_touched).
+    /// `None` stands for all.
     touched: Option<BTreeMap<MemberId, Touched>>,
 }
 

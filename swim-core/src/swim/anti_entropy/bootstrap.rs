@@ -30,7 +30,7 @@ pub(crate) struct Bootstrap {
 /// One reconciliation after our own join.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Round {
-    /// A member to spare.
+    /// The member that must not be chosen for this round. It is the seed, unless we know no other member.
     pub(crate) except: Option<MemberId>,
     /// Whether the members' values are reconciled as well as the members.
     pub(crate) with_values: bool,
@@ -62,7 +62,7 @@ impl Bootstrap {
         cx.timers.arm(Timer::Bootstrap, cx.now + ROUND_BACKOFF.pause(0));
     }
 
-    /// Returns the round that is due, or `None` after the last one. We know so many `others` that are active.
+    /// Returns the round that is due, or `None` after the last one. `others` counts the other live members.
     pub(crate) fn next_round(&mut self, cx: &mut Cx<'_>, others: usize) -> Option<Round> {
         let left = self.rounds_left.checked_sub(1)?;
         self.rounds_left = left;
@@ -70,6 +70,7 @@ impl Bootstrap {
             cx.timers.arm(Timer::Bootstrap, cx.now + ROUND_BACKOFF.pause(ROUNDS - left));
         }
         let except = if others > 1 { self.seed } else { None };
+        // Values are compared in every fourth round, beginning with the second.
         Some(Round { except, with_values: left % 4 == 2 })
     }
 }

@@ -20,8 +20,8 @@ pub(crate) struct MemberFingerprints {
     /// The fingerprint of each member, indexed by the member's ID; 0 if the member is neither alive nor suspected.
     by_member: Vec<u32>,
     sum: u32,
-    /// The sum of the fingerprints of their generations. It is kept apart, because members of earlier versions compute
-    /// the other sum without knowing generations.
+    /// The sum of the fingerprints of their generations. It is kept apart, because members before 0.1.2 compute the
+    /// other sum without knowing generations.
     generations: u32,
 }
 
@@ -127,6 +127,7 @@ impl Members<'_> {
         let Some((state, incarnation)) = table.record(id).last_known() else { return };
         let node = roster.slot(id).name.as_bytes();
         match state {
+            // We do not vouch for a member that has yet to answer our check.
             State::Alive | State::Suspect if table.record(id).trust == Trust::Doubted => {}
             State::Alive | State::Suspect => encode_announcement(*codec, roster, table, id, out),
             State::Dead => {

@@ -43,6 +43,7 @@ pub(crate) struct Reconciler {
     /// The latest differences that we have tried to repair. Some differences cannot be repaired, for example if another
     /// node refuses a member that we accept. So the longer a difference remains, the less often we try to repair it.
     tried: [Tried; TRIED_MAX],
+    /// The entry of `tried` that the next new difference replaces.
     next: usize,
     /// Limits the packets that we send in answer to other members' reconciliations.
     answers: RateLimit<ANSWERS_MAX>,
@@ -58,6 +59,7 @@ pub(crate) enum Repair {
     Exchange,
 }
 
+/// Our attempts to repair one difference. An entry with 0 `times` is unused.
 #[derive(Clone, Copy, Debug, Default)]
 struct Tried {
     /// Our digest of the set, and that of the other member.
@@ -80,7 +82,7 @@ impl Reconciler {
         }
     }
 
-    /// Lets this difference take the place of the one that waits.
+    /// If a difference waits for its reconciliation, replaces it with this one. The timer keeps its deadline.
     pub(crate) const fn prefer(&mut self, member: MemberId, digest: Digest) {
         if self.pending.is_some() {
             self.pending = Some((member, digest));
@@ -170,14 +172,18 @@ impl Reconciler {
     }
 }
 
+/// Number of differences whose attempts are remembered.
 const TRIED_MAX: usize = 8;
 /// Maximum number of attempts to remove the same difference by reconciliation. If it remains, full states are exchanged
 /// instead. A single attempt is not enough, because packets may be lost.
 const TRIES_FREE: u32 = 4;
+/// The backoff between full state exchanges for the same difference.
 const REPAIR_BACKOFF: Backoff = Backoff::doubling(Duration::from_secs(2), Duration::from_secs(600));
 /// Maximum number of packets per second that answer other members' reconciliations.
 const ANSWERS_MAX: u32 = 256;
+/// Minimum time between the last push/pull and one that replaces a reconciliation.
 const FALLBACK_INTERVAL: Duration = Duration::from_secs(1);
+/// Minimum time between the last push/pull and a periodic one that is only a safeguard.
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(3600);
 /// The shortest `push_pull_interval` in a preset. If the configured interval is shorter, a node exchanges full
 /// states at every interval. If not, its periodic exchanges with members of the native protocol take place at most once

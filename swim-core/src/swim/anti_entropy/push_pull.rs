@@ -55,8 +55,10 @@ pub(crate) struct FullState<'a> {
     pub(in crate::swim) codec: Codec,
     pub(in crate::swim) roster: &'a Roster,
     pub(in crate::swim) seeding: Option<Seeding>,
-    /// The receiver, if it would not be listed otherwise. Its entry lets it outdo its earlier process.
+    /// The receiver, if it would not be listed otherwise. Its entry shows it the incarnation and the generation of its
+    /// earlier process, so that it can announce higher ones.
     pub(in crate::swim) receiver: Option<MemberId>,
+    /// Decides for which records we vouch. The others are not listed.
     pub(in crate::swim) contact: Contact,
 }
 

@@ -59,8 +59,8 @@ pub(crate) fn sums(set: &impl ReconciledSet, count: usize) -> Vec<u32> {
 }
 
 /// Lists our fingerprints in the ranges whose sums differ from `theirs`, the sums of another member. Lists at most
-/// `room` fingerprints; the next reconciliation finds the rest. It has to begin at another `start`, because a range may
-/// go on differing until a later one is repaired. Returns `None` if no sum differs.
+/// `room` fingerprints; the next reconciliation finds the rest. The list begins with the range `start`. The caller has
+/// to vary that, because a range may go on differing until a later one is repaired. Returns `None` if no sum differs.
 pub(crate) fn list(set: &impl ReconciledSet, theirs: Fingerprints<'_>, room: usize, start: usize) -> Option<Listed> {
     let count = theirs.len().min(RANGES_MAX) / 8 * 8;
     if count == 0 {
@@ -116,7 +116,8 @@ pub(crate) fn differences<C: ReconciledSet>(set: &C, list: &List<'_>) -> Differe
         }
     }
 
-    // We ask for these as well, because a later process with the same name and address has the same fingerprint.
+    // Tell the other member about elements that we have removed and it still has. They are not `known`, so we ask for
+    // them as well: a later process with the same name and address has the same fingerprint.
     for (fingerprint, key) in set.gone().filter(listed) {
         if is_in(&present, fingerprint) {
             missing_at_peer.push(key);
@@ -140,6 +141,7 @@ fn range_of(fingerprint: u32, count: usize) -> usize {
     ((u64::from(fingerprint) * count as u64) >> 32) as usize
 }
 
+/// Whether the bit of the range with this `index` is set.
 fn has(ranges: &[u8], index: usize) -> bool {
     ranges.get(index / 8).is_some_and(|byte| byte & 1 << (index % 8) != 0)
 }

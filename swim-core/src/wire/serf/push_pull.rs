@@ -95,6 +95,11 @@ impl<'a> PushPullState<'a> {
         Self::read_within(codec, reader, PUSH_PULL_ENTRIES_MAX.into()).map(|(state, _)| state)
     }
 
+    /// The bytes that follow the known fields of a state in the native wire format. This goes through all events.
+    pub(crate) fn rest(&self) -> &'a [u8] {
+        self.events.0.check(read_slot).map_or(&[], |reader| reader.rest())
+    }
+
     /// The number of items in all lists of an encoded state: 0 if it is malformed, and `None` if there are more than
     /// `max`. The empty slots of the ring buffer do not count.
     pub(crate) fn items(codec: Codec, bytes: &'a [u8], max: usize) -> Option<usize> {
@@ -162,13 +167,6 @@ impl<'a> PushPullState<'a> {
 /// are in no particular order.
 #[derive(Clone, Debug)]
 pub struct Statuses<'a>(List<'a>);
-
-impl<'a> PushPullState<'a> {
-    /// The bytes that follow the known fields of a state in the native wire format.
-    pub(crate) fn rest(&self) -> &'a [u8] {
-        self.events.0.check(read_slot).map_or(&[], |reader| reader.rest())
-    }
-}
 
 impl<'a> Iterator for Statuses<'a> {
     type Item = (&'a [u8], LamportTime);
