@@ -15,7 +15,7 @@ use core::time::Duration;
 use crate::ids::Name;
 use crate::serf::member::Status;
 use crate::time::Instant;
-use crate::wire::election::Terms;
+use crate::wire::election::{Message, Terms};
 
 /// A mistake in how an election is set up. See [`Leadership::problem`](crate::Leadership::problem).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,18 +70,66 @@ pub(super) struct Participants {
     greeted: BTreeSet<Name>,
     /// The position in `peers` at which the search for missing participants goes on.
     searched: usize,
+    /// When the next greetings or checks are due.
     seeks_at: Instant,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Participant {
-    /// `None` for a member of 0.1.1, and until the member has told us.
+    /// Its parameters. `None` for a member of 0.1.1, and until the member has told us.
     pub(super) terms: Option<Terms>,
     /// `run` and `number` of its last `Release`, unless it has asked for votes again.
     pub(super) released: Option<(u64, u64)>,
+    /// When its last message arrived.
     pub(super) heard: Option<Instant>,
     /// How often it has been asked since then whether it still takes part.
     unanswered: u32,
+}
+
+impl Participant {
+    /// Records what a message from this participant says about it.
+    pub(super) const fn note(&mut self, message: Message<'_>) {
+        match message {
+            Message::Ask { terms, .. } => {
+                self.terms = terms;
+                self.released = None;
+            }
+            Message::Vote { terms, .. } | Message::Seek(terms) | Message::Here(terms) => self.terms = terms,
+            Message::Release { run, number } => self.released = Some((run, number)),
+            Message::Refuse { .. } => {}
+        }
+    }
+
+    /// Whether its request with this `run` and `number` has been overtaken by the `Release` that follows it.
+    pub(super) fn has_released(&self, run: u64, number: u64) -> bool {
+        self.released.is_some_and(|(last_run, last_number)| last_run == run && number < last_number)
+    }
+}
+
+/// Limits the checks on *doubted* participants: on those with other settings, or on all if there are too many. If all
+/// checked on all in each round, the traffic would grow with the square of their number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct CheckLimits {
+    /// Maximum number of participants to check now.
+    count_max: usize,
+    /// A participant is checked only if it has been silent for this long.
+    silence_min: Duration,
+    /// The next checks follow after so many rounds, and an unanswered check counts as so many.
+    rounds: u32,
+}
+
+impl CheckLimits {
+    fn of(doubted: usize, known: usize, are_too_many: bool, lease: Duration) -> Self {
+        let half_leases = |count: usize| lease.saturating_mul(count as u32) / 2;
+        if are_too_many || known <= CHECKED_MAX {
+            let silence_min = half_leases(doubted.saturating_sub(CHECKED_MAX));
+            return Self { count_max: CHECKED_MAX, silence_min, rounds: 1 };
+        }
+        // The silence counts from a participant's last message, so it limits nothing if answers are lost. With many to
+        // check, also space the rounds out, and count each as several.
+        let rounds = (doubted / CHECKED_MAX).clamp(1, 12) as u32 * 2 - 1;
+        Self { count_max: 1, silence_min: half_leases(doubted), rounds }
+    }
 }
 
 impl Participants {
@@ -92,7 +140,9 @@ impl Participants {
     /// Changes our own settings, and greets the known participants again to tell them.
     pub(super) fn resize(&mut self, now: Instant, lease: Duration, size: usize) {
         if (self.lease, self.size) != (lease, size) {
-            (self.lease, self.size, self.seeks_at) = (lease, size, now);
+            self.lease = lease;
+            self.size = size;
+            self.seeks_at = now;
             self.greeted.retain(|name| !self.known.contains_key(name));
         }
     }
@@ -109,11 +159,13 @@ impl Participants {
     /// Records a message from a member. Only participants send messages.
     pub(super) fn hear(&mut self, now: Instant, from: &Name, peers: &[Name]) -> &mut Participant {
         if self.known.len() > peers.len() + FORMER_MAX {
+            // Of the participants that are not alive, keep only those with the strictest settings.
             let largest = self.terms().max_by_key(|(_, terms)| terms.size);
             let shortest = self.terms().min_by_key(|(_, terms)| terms.lease);
             let strictest: Vec<_> = largest.into_iter().chain(shortest).map(|(name, _)| name.clone()).collect();
             self.known.retain(|name, _| peers.binary_search(name).is_ok() || strictest.contains(name));
         }
+
         let participant = self.known.entry(from.clone()).or_default();
         if participant.heard.replace(now).is_none_or(|last| now >= last + self.lease) {
             self.met = now;
@@ -127,37 +179,51 @@ impl Participants {
         if now < self.seeks_at {
             return (Vec::new(), self.seeks_at);
         }
-        // Many participants must not all greet each other after a partition. One that has restarted greets us.
+
+        let mut asked = self.greet(peers);
+        let interval = if asked.len() == SEEK_MAX {
+            self.lease / SEEKS // More members may be waiting for their greeting.
+        } else {
+            let rounds = self.check_doubted(now, peers, &mut asked);
+            self.lease / CHECKS * rounds
+        };
+        self.seeks_at = now + interval;
+        (asked, self.seeks_at)
+    }
+
+    /// Returns up to [`SEEK_MAX`] live members that have not been greeted, and marks them as greeted.
+    fn greet(&mut self, peers: &[Name]) -> Vec<Name> {
+        // A member that has failed is greeted again when it returns. But many participants must not all greet each
+        // other after a partition, so they stay marked. One that has restarted greets us.
         let is_remembered = |name: &Name| self.known.len() > CHECKED_MAX && self.known.contains_key(name);
         self.greeted.retain(|name| peers.binary_search(name).is_ok() || is_remembered(name));
-        let mut asked: Vec<_> =
-            peers.iter().filter(|peer| !self.greeted.contains(*peer)).take(SEEK_MAX).cloned().collect();
-        self.greeted.extend(asked.iter().cloned());
-        let is_done = asked.len() < SEEK_MAX;
-        let mut rounds = 1;
-        if is_done {
-            // A member may have ceased to take part, or have restarted with other settings.
-            let (are_too_many, ours) = (self.live(peers).count() >= self.size.max(1), (self.size, self.lease));
-            let is_doubted =
-                |it: &Participant| are_too_many || it.terms.is_some_and(|terms| (terms.size, terms.lease) != ours);
-            // If all checked on all in each round, the traffic would grow with the square of their number.
-            let doubted = self.live(peers).filter(|(_, it)| is_doubted(it)).count();
-            let unpaused = if are_too_many || self.known.len() <= CHECKED_MAX { CHECKED_MAX } else { 0 };
-            let pause = self.lease.saturating_mul(doubted.saturating_sub(unpaused) as u32) / 2;
-            // Nor may it grow if answers are lost.
-            rounds = if unpaused == 0 { (doubted / CHECKED_MAX).clamp(1, 12) as u32 * 2 - 1 } else { 1 };
-            let full = asked.len() + unpaused.max(1);
-            self.known.retain(|name, participant| {
-                let is_due = asked.len() < full && participant.heard.is_none_or(|heard| now - heard >= pause);
-                if is_due && is_doubted(participant) && peers.binary_search(name).is_ok() {
-                    participant.unanswered += rounds;
-                    asked.push(name.clone());
-                }
-                participant.unanswered <= UNANSWERED_MAX
-            });
-        }
-        self.seeks_at = now + if is_done { self.lease / CHECKS * rounds } else { self.lease / SEEKS };
-        (asked, self.seeks_at)
+
+        let new: Vec<_> = peers.iter().filter(|peer| !self.greeted.contains(*peer)).take(SEEK_MAX).cloned().collect();
+        self.greeted.extend(new.iter().cloned());
+        new
+    }
+
+    /// Adds to `asked` the doubted participants whose check is due: they may have ceased to take part, or have
+    /// restarted with other settings. Forgets those that have long not answered. Returns the number of rounds until the
+    /// next checks.
+    fn check_doubted(&mut self, now: Instant, peers: &[Name], asked: &mut Vec<Name>) -> u32 {
+        let are_too_many = self.live(peers).count() >= self.size.max(1);
+        let ours = (self.size, self.lease);
+        let is_doubted =
+            |it: &Participant| are_too_many || it.terms.is_some_and(|terms| (terms.size, terms.lease) != ours);
+        let doubted = self.live(peers).filter(|(_, it)| is_doubted(it)).count();
+        let limits = CheckLimits::of(doubted, self.known.len(), are_too_many, self.lease);
+
+        let asked_max = asked.len() + limits.count_max;
+        self.known.retain(|name, participant| {
+            let is_silent = participant.heard.is_none_or(|heard| now - heard >= limits.silence_min);
+            if asked.len() < asked_max && is_silent && is_doubted(participant) && peers.binary_search(name).is_ok() {
+                participant.unanswered += limits.rounds;
+                asked.push(name.clone());
+            }
+            participant.unanswered <= UNANSWERED_MAX
+        });
+        limits.rounds
     }
 
     /// The next few members that are not known to take part, if participants are missing.
@@ -185,7 +251,8 @@ impl Participants {
     }
 
     pub(super) fn problem(&self, now: Instant) -> Option<ElectionProblem> {
-        let (participants, size) = (self.present(now), self.size);
+        let participants = self.present(now);
+        let size = self.size;
         if size == 0 {
             return Some(ElectionProblem::SizeZero);
         }
@@ -221,7 +288,7 @@ const STRANGERS: usize = 16;
 const SEEK_MAX: usize = 100;
 
 /// How many times during one lease to ask `SEEK_MAX` members whether they take part, until all have been asked. So a
-/// member can ask 20 000 others during its first lease, in which it cannot stand for election anyway.
+/// member can ask 20 000 others during its first lease, in which it cannot campaign anyway.
 const SEEKS: u32 = 200;
 
 /// How many times during one lease to look for new members, and to check on participants that are too many or disagree.
@@ -235,3 +302,27 @@ const UNANSWERED_MAX: u32 = 10 * CHECKS;
 
 /// Maximum number of participants to remember beyond the number of live members.
 const FORMER_MAX: usize = 100;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn checks_get_rarer_with_the_number_of_doubted_participants() {
+        #[rustfmt::skip]
+        let table = [
+            // doubted, known, too many; checked at a time, seconds of silence with a lease of 2 s, rounds
+            (8,   8,   false, 8, 0,   1),
+            (0,   9,   false, 1, 0,   1),
+            (15,  20,  false, 1, 15,  1),
+            (16,  20,  false, 1, 16,  3),
+            (200, 200, false, 1, 200, 23),
+            (20,  20,  true,  8, 12,  1),
+        ];
+        for (doubted, known, are_too_many, count_max, seconds, rounds) in table {
+            let limits = CheckLimits::of(doubted, known, are_too_many, Duration::from_secs(2));
+            let expected = CheckLimits { count_max, silence_min: Duration::from_secs(seconds), rounds };
+            assert_eq!(limits, expected, "{doubted} of {known}, too many: {are_too_many}");
+        }
+    }
+}

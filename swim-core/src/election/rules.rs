@@ -9,23 +9,31 @@
 //! - For the candidate, a lease begins when it asks for the vote; for the voter, when the request arrives. So the
 //!   candidate stops leading before the voter can vote for another one.
 //! - A member that has just started may have voted before a crash. So it does not vote until a full lease has passed.
-//! - Members stand in the order of their names, a moment apart. So the first usually has all votes before the next
+//! - Members campaign in the order of their names, a moment apart. So the first usually has all votes before the next
 //!   asks.
 //! - The votes may be split between several candidates. A candidate without a majority gives its votes back when it
-//!   learns of one whose name sorts before its own or that has a majority, or after a whole lease. It then rests for a
-//!   time that differs from member to member, so that the same candidates do not split the votes again.
+//!   learns of one whose name sorts before its own or that has a majority, or after a whole lease. It then backs off
+//!   for a time that differs from member to member, so that the same candidates do not split the votes again.
 //! - A member probably cannot hear the leader if it gives up again and again, if its candidate has lost, or if its vote
-//!   for a live member expires. Among many participants, it then rests longer, and asks only a few until it gets votes.
+//!   for a live member expires. Among many participants, it then backs off for longer, and asks only a few until it
+//!   gets votes.
 //! - A candidate that has gained a majority chooses its *fencing token*: higher than any that it or its voters know,
 //!   and at least the time of day, which helps if they have all forgotten. It then asks again, and leads only when a
 //!   majority has answered a request with the token. So the majority of the next leader includes a member that knows
 //!   it.
+//!
+//! Safety depends on this file and on `participants.rs`. Two others only save traffic: `rules/requests.rs` says whom to
+//! ask and when, and `rules/backoff.rs` how long to wait after a defeat.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+mod backoff;
+mod requests;
+
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use core::cmp::Reverse;
 use core::time::Duration;
 
+use self::backoff::CampaignBackoff;
+use self::requests::{CandidacyFacts, Requests};
 use crate::election::participants::Participants;
 use crate::ids::Name;
 use crate::time::Instant;
@@ -44,14 +52,12 @@ pub(crate) struct Election {
     /// The number of members that may vote.
     size: usize,
     vote: Option<Vote>,
+    /// This member does not vote before this time, because it may have voted before it started.
     abstains_until: Instant,
     candidacy: Option<Candidacy>,
     /// This member does not become a candidate before this time, because another member may hold its vote until then.
-    stands_at: Instant,
-    /// After giving up a candidacy, this member does not become a candidate again before this time.
-    rests_until: Instant,
-    /// When this member has last given up without a majority, and when before that. Other signs of a rival set both.
-    defeats: [Option<Instant>; 2],
+    campaigns_at: Instant,
+    backoff: CampaignBackoff,
     pub(super) participants: Participants,
     /// How many other members have to vote for this one. Changed only by [`review`](Self::review).
     votes_needed: usize,
@@ -78,17 +84,12 @@ impl Vote {
 /// The state of this member as a candidate or as the leader.
 #[derive(Debug)]
 struct Candidacy {
+    /// Answers to requests from before this time are ignored.
     began: Instant,
     /// When this member last led, or when the candidacy began if it has not led yet.
     last_led: Instant,
-    /// When to ask for votes again.
-    next: Instant,
-    /// When to repeat the request to the members that have not answered, unless this member leads by then.
-    retry: Instant,
-    /// How many times this member has asked for votes, without the repetitions.
-    rounds: u32,
     votes: BTreeMap<Name, Granted>,
-    asked: BTreeSet<Name>,
+    requests: Requests,
     /// The fencing token, and when it was chosen. `None` unless this member has had a majority ever since.
     token: Option<(u64, Instant)>,
 }
@@ -96,6 +97,7 @@ struct Candidacy {
 /// The vote of another member for this one.
 #[derive(Clone, Copy, Debug)]
 struct Granted {
+    /// When this member sent the latest request that the voter has answered.
     asked: Instant,
     /// Until when this member may rely on the vote.
     until: Instant,
@@ -106,7 +108,8 @@ pub(crate) type Send<'a> = dyn FnMut(&Name, Message<'_>) + 'a;
 
 impl Election {
     pub(crate) fn new(own: Name, random: u32, lease: Duration, size: usize, now: Instant) -> Self {
-        let (lease, size) = (round_lease(lease), size.min(SIZE_MAX));
+        let lease = round_lease(lease);
+        let size = size.min(SIZE_MAX);
         Self {
             own,
             run: RUN_MARK << 32 | u64::from(random),
@@ -116,30 +119,35 @@ impl Election {
             vote: None,
             abstains_until: now + lease,
             candidacy: None,
-            stands_at: now + lease,
-            rests_until: now,
-            defeats: [None; 2],
+            campaigns_at: now + lease,
+            backoff: CampaignBackoff::new(now),
             participants: Participants::new(size, lease, now),
             votes_needed: size / 2,
             token: 0,
         }
     }
 
-    /// Goes on with other settings. The votes and the token stay, and so does what we know of the others' settings.
+    /// Changes this member's settings. The votes and the token stay, and so do the known settings of the others.
     pub(super) fn resize(&mut self, now: Instant, lease: Duration, size: usize) {
-        (self.lease, self.size) = (round_lease(lease), size.min(SIZE_MAX));
+        self.lease = round_lease(lease);
+        self.size = size.min(SIZE_MAX);
         self.abstains_until = self.abstains_until.max(self.origin + self.lease);
         self.participants.resize(now, self.lease, self.size);
     }
 
-    /// The voters' clocks may have gone on for this long while ours stood still. Our own vote is left alone.
+    /// Handles a suspend: the voters' clocks may have advanced by `slept` while ours was paused. So their votes end
+    /// that much sooner. Our own vote is left alone.
     pub(super) fn shorten_lease(&mut self, now: Instant, slept: Duration) {
-        let Some(candidacy) = self.candidacy.as_mut().filter(|_| !slept.is_zero()) else { return };
+        if slept.is_zero() {
+            return;
+        }
+        let Some(candidacy) = &mut self.candidacy else { return };
         for vote in candidacy.votes.values_mut() {
             vote.until = now + (vote.until - now).saturating_sub(slept);
         }
-        // Answers that are on their way are just as old, so ask anew.
-        (candidacy.began, candidacy.next) = (now + TICK, now + TICK);
+        // Answers that are on their way are just as old, so ignore them and ask anew.
+        candidacy.began = now + TICK;
+        candidacy.requests.next_round = now + TICK;
     }
 
     /// This member's fencing token, and the time until which it leads. `None` if it does not lead.
@@ -153,43 +161,68 @@ impl Election {
         self.vote.as_ref().filter(|vote| now < vote.until).map(|vote| (&vote.holder, vote.until))
     }
 
-    /// The member that leads, as far as this one can tell. A member of 0.1.1 does not say whether it has a majority.
+    /// The member that leads, as far as this one can tell.
     pub(super) fn leader(&self, now: Instant) -> Option<&Name> {
-        self.choice(now).map(|(holder, _)| holder).filter(|holder| match self.participants.known.get(*holder) {
-            Some(other) => other.terms.is_none_or(|terms| terms.has_majority),
+        let (holder, _) = self.choice(now)?;
+        let leads = match self.participants.known.get(holder) {
+            Some(other) => may_have_majority(other.terms),
             None => self.leads(now).is_some(),
-        })
+        };
+        leads.then_some(holder)
     }
 
     /// Asks for votes, and searches for participants, if either is due. `time_of_day` is the lowest fencing token that
     /// this member may choose. Returns when to call again.
     pub(crate) fn tick(&mut self, now: Instant, time_of_day: u64, peers: &[Name], send: &mut Send<'_>) -> Instant {
         self.review(now);
-        let next = self.stand(now, time_of_day, peers, send);
+        let next = self.advance_candidacy(now, time_of_day, peers, send);
+
         let (sought, seeks_at) = self.participants.seek(now, peers);
         let terms = self.terms(now);
-        sought.iter().for_each(|peer| send(peer, Message::Seek(terms)));
+        for peer in &sought {
+            send(peer, Message::Seek(terms));
+        }
         next.min(seeks_at)
     }
 
-    /// Ends this member's candidacy and gives all votes back. After a pause, the member may become a candidate again.
+    /// Ends this member's candidacy and gives all votes back. After a backoff, the member may become a candidate again.
     pub(crate) fn give_up(&mut self, now: Instant, send: &mut Send<'_>) {
-        let Some(Candidacy { votes, asked, token, .. }) = self.candidacy.take() else { return };
-        let tells_all = token.is_some() || !self.keeps_losing(now);
-        self.defeats = if token.is_some() { [None; 2] } else { [Some(now), self.defeats[0]] };
+        let Some(Candidacy { votes, requests, token, .. }) = self.candidacy.take() else { return };
         self.vote.take_if(|vote| vote.holder == self.own);
-        let rest = self.lease / 3 + self.lease / 96 * (self.run % 64) as u32;
-        self.rests_until = now + rest * if tells_all { 1 } else { self.crowd() };
+
+        // The present defeat is noted afterwards, so it does not lengthen its own backoff.
+        let had_majority = token.is_some();
+        let keeps_losing = !had_majority && self.keeps_losing(now);
+        self.backoff.begin(now, self.lease, self.run, self.participants.known.len(), keeps_losing);
+        if had_majority {
+            self.backoff.forget_defeats();
+        } else {
+            self.backoff.note_defeat(now);
+        }
+
         // A request may have left at this very moment, and a `Release` gives back only earlier ones.
-        let (run, number) = (self.run, self.number(now + TICK * 2));
-        // Notify the voters first, because there may not be room for all messages. Also notify the other participants,
-        // because they may have voted without our knowledge: their answers may be lost or late.
-        let others = self.participants.known.keys().filter(|name| !votes.contains_key(*name));
-        let others = others.filter(|name| tells_all || asked.contains(*name));
-        let copies = (1..RELEASES).flat_map(|_| votes.keys().take(token.map_or(SPARE, |_| usize::MAX)));
-        votes.keys().chain(others).chain(copies).for_each(|peer| send(peer, Message::Release { run, number }));
+        let release = Message::Release { run: self.run, number: self.number(now + TICK * 2) };
+        // Notify the voters first, because there may not be room for all messages.
+        for voter in votes.keys() {
+            send(voter, release);
+        }
+        // The other participants may have voted without our knowledge: their answers may be lost or late. A member that
+        // keeps losing notifies only those that it has asked.
+        for other in self.participants.known.keys() {
+            if !votes.contains_key(other) && (!keeps_losing || requests.asked.contains(other)) {
+                send(other, release);
+            }
+        }
+        let repeated_max = if had_majority { usize::MAX } else { REPEATED_RELEASES_MAX };
+        for _ in 1..RELEASES {
+            for voter in votes.keys().take(repeated_max) {
+                send(voter, release);
+            }
+        }
     }
 
+    /// Handles a message from another participant. Call [`tick`](Self::tick) afterwards, because only that acts on a
+    /// new majority.
     pub(crate) fn handle(
         &mut self,
         now: Instant,
@@ -200,84 +233,117 @@ impl Election {
     ) {
         self.review(now);
         let sender = self.participants.hear(now, from, peers);
-        match message {
-            // The candidate does not know yet that we understand terms. Without them, its request may be unsafe.
-            Message::Ask { run, terms: None, .. } if run >> 32 == RUN_MARK => {
+        if let Message::Ask { run, number, terms } = message {
+            // Compat(<0.1.2): the candidate has left out its parameters, because it does not know yet that we
+            // understand them. Without them, its request may be unsafe. Our answer shows it that we do.
+            if terms.is_none() && run >> 32 == RUN_MARK {
                 return send(from, Message::Here(self.terms(now)));
             }
-            // The request has been overtaken by the `Release` that follows it.
-            Message::Ask { run, number, .. }
-                if sender.released.is_some_and(|last| last.0 == run && number < last.1) =>
-            {
+            if sender.has_released(run, number) {
                 return;
             }
-            Message::Ask { terms, .. } => (sender.terms, sender.released) = (terms, None),
-            Message::Vote { terms, .. } | Message::Seek(terms) | Message::Here(terms) => sender.terms = terms,
-            Message::Release { run, number } => sender.released = Some((run, number)),
-            Message::Refuse { .. } => {}
         }
-        let terms = sender.terms;
-        self.token = self.token.max(terms.map_or(0, |terms| terms.token));
-        // If the sender has a longer lease, we may have had the same before a restart, and have voted with it.
-        let abstains = now < self.abstains_until
-            || terms.is_some_and(|terms| terms.lease > self.lease && now < self.origin + terms.lease);
+
+        sender.note(message);
+        let theirs = sender.terms;
+        if let Some(theirs) = theirs {
+            self.token = self.token.max(theirs.token);
+        }
+
+        let abstains = self.abstains(now, theirs);
         match message {
             // Do not vote for a candidate that this member believes to be dead, because the vote could not be sent.
-            Message::Ask { run, number, terms } if !abstains && peers.binary_search(from).is_ok() => {
-                // A member of 0.1.1 does not say whether it has a majority, so it may have one.
-                if !self.has_majority(now) && (*from < self.own || terms.is_none_or(|terms| terms.has_majority)) {
-                    self.give_up(now, send);
-                }
-                let has_lost = terms.is_some_and(|terms| !terms.has_majority) && self.leads(now).is_some();
-                let terms = terms.and_then(|_| self.terms(now));
-                match self.vote.as_ref().filter(|vote| now < vote.until) {
-                    Some(vote) if !vote.is_for(from, run) => {
-                        let holder = vote.holder.clone();
-                        send(from, Message::Refuse { holder: holder.as_bytes() });
-                        // The holder may have given up, and its `Release` may be lost. Then it answers with another.
-                        if self.participants.known.get(&holder).is_some_and(|holder| holder.terms.is_some()) {
-                            let (run, number) = (vote.run, vote.number);
-                            send(&holder, Message::Vote { run, number, terms: self.terms(now) });
-                        }
-                        if has_lost {
-                            send(from, Message::Ask { run: self.run, number: self.number(now), terms });
-                        }
-                    }
-                    vote => {
-                        // Keep the highest number. If a delayed request lowered it, an old `Release` that arrives even
-                        // later would take back a vote on which the candidate still relies.
-                        let latest = vote.map_or(number, |vote| vote.number.max(number));
-                        self.vote = Some(Vote { holder: from.clone(), run, number: latest, until: now + self.lease });
-                        send(from, Message::Vote { run, number, terms });
-                    }
-                }
+            Message::Ask { run, number, .. } if !abstains && peers.binary_search(from).is_ok() => {
+                self.on_request(now, from, run, number, theirs, send);
             }
-            Message::Vote { run, number, .. } if run == self.run && !abstains => self.count(now, from, number, send),
-            Message::Refuse { holder } => {
-                // The holder takes part, too, even if its own messages have been lost.
-                let known = peers.iter().find(|peer| peer.as_bytes() == holder);
-                let known = known.map(|name| self.participants.known.entry(name.clone()).or_default());
-                // If it has given up, the voter is about to learn that as well. But if that was long ago, it has stood
-                // again, and its requests do not reach us.
-                let is_recent = |heard: Instant| now - heard < self.lease;
-                let is_rival = known.is_none_or(|it| it.released.is_none() || !it.heard.is_some_and(is_recent));
-                if is_rival && !self.has_majority(now) && holder < self.own.as_bytes() {
-                    self.give_up(now, send);
-                }
-            }
-            Message::Release { run, number } => {
-                let is_meant = |vote: &mut Vote| vote.is_for(from, run) && vote.number < number;
-                if self.vote.take_if(is_meant).is_some() {
-                    self.stands_at = now + TICK * 2;
-                    // A candidate that has lost has met a rival, and so would we.
-                    self.defeats = [terms.is_some_and(|terms| !terms.has_majority).then_some(now); 2];
-                    if !self.keeps_losing(now) {
-                        self.rests_until = now;
-                    }
-                }
-            }
+            Message::Vote { run, number, .. } if run == self.run && !abstains => self.on_vote(now, from, number, send),
+            Message::Refuse { holder } => self.on_refusal(now, holder, peers, send),
+            Message::Release { run, number } => self.on_release(now, from, run, number, theirs),
             Message::Seek(_) => send(from, Message::Here(self.terms(now))),
             Message::Ask { .. } | Message::Vote { .. } | Message::Here(_) => {}
+        }
+    }
+
+    /// Votes for the candidate `from`, unless another member or another run has our vote.
+    fn on_request(
+        &mut self,
+        now: Instant,
+        from: &Name,
+        run: u64,
+        number: u64,
+        theirs: Option<Terms>,
+        send: &mut Send<'_>,
+    ) {
+        let has_precedence = *from < self.own || may_have_majority(theirs);
+        if has_precedence && !self.has_majority(now) {
+            self.give_up(now, send);
+        }
+
+        // Compat(<0.1.2): such a candidate sends no parameters, and ignores a vote that has them.
+        let terms = if theirs.is_some() { self.terms(now) } else { None };
+        let current = self.vote.as_ref().filter(|vote| now < vote.until);
+        if let Some(vote) = current
+            && !vote.is_for(from, run)
+        {
+            self.refuse(now, from, vote, send);
+            // Our own request shows the candidate that we have a majority, so it gives up.
+            if !may_have_majority(theirs) && self.leads(now).is_some() {
+                send(from, Message::Ask { run: self.run, number: self.number(now), terms });
+            }
+            return;
+        }
+
+        // Keep the highest number. If a delayed request lowered it, an old `Release` that arrives even later would take
+        // back a vote on which the candidate still relies.
+        let latest = current.map_or(number, |vote| vote.number.max(number));
+        self.vote = Some(Vote { holder: from.clone(), run, number: latest, until: now + self.lease });
+        send(from, Message::Vote { run, number, terms });
+    }
+
+    /// Tells a candidate who has our `vote`, and repeats the vote to its holder. The holder may have given up, and its
+    /// `Release` may be lost. Then it answers with another.
+    fn refuse(&self, now: Instant, candidate: &Name, vote: &Vote, send: &mut Send<'_>) {
+        send(candidate, Message::Refuse { holder: vote.holder.as_bytes() });
+        // Compat(<0.1.2): such a holder has sent no parameters, and gets no repetition.
+        if self.participants.known.get(&vote.holder).is_some_and(|holder| holder.terms.is_some()) {
+            send(&vote.holder, Message::Vote { run: vote.run, number: vote.number, terms: self.terms(now) });
+        }
+    }
+
+    /// Handles a voter's answer that `holder` has its vote. Gives up if that is a rival whose name sorts before ours.
+    fn on_refusal(&mut self, now: Instant, holder: &[u8], peers: &[Name], send: &mut Send<'_>) {
+        let mut is_rival = true;
+        if let Some(name) = peers.iter().find(|peer| peer.as_bytes() == holder) {
+            // The holder takes part, too, even if its own messages have been lost.
+            let participant = self.participants.known.entry(name.clone()).or_default();
+            // If the holder has just given up, the voter is about to learn that as well. But if that was long ago, the
+            // holder campaigns again, and its requests do not reach us.
+            let is_recent = participant.heard.is_some_and(|heard| now - heard < self.lease);
+            let has_just_given_up = participant.released.is_some() && is_recent;
+            is_rival = !has_just_given_up;
+        }
+        if is_rival && !self.has_majority(now) && holder < self.own.as_bytes() {
+            self.give_up(now, send);
+        }
+    }
+
+    /// Takes our vote back, if `from` has it and has given it up after the latest request that we have answered.
+    fn on_release(&mut self, now: Instant, from: &Name, run: u64, number: u64, theirs: Option<Terms>) {
+        let is_released = self.vote.as_ref().is_some_and(|vote| vote.is_for(from, run) && vote.number < number);
+        if !is_released {
+            return;
+        }
+        self.vote = None;
+        self.campaigns_at = now + TICK * 2;
+
+        if may_have_majority(theirs) {
+            self.backoff.forget_defeats();
+        } else {
+            // A candidate that has lost has met a rival, and so would we.
+            self.backoff.note_rival(now);
+        }
+        if !self.keeps_losing(now) {
+            self.backoff.end(now);
         }
     }
 
@@ -285,8 +351,10 @@ impl Election {
     /// adapts the majority to the participants.
     fn review(&mut self, now: Instant) {
         let needed = self.participants.votes_needed(now);
+        // Check against the larger of the old and the new majority. Otherwise a smaller new one could hide that the old
+        // one was lost.
         self.votes_needed = self.votes_needed.max(needed);
-        // A higher token shows that another member has had a majority, perhaps while our clock stood still.
+        // A higher token shows that another member has had a majority, perhaps while our clock was paused.
         let is_outdated = self.candidacy.as_ref().and_then(|it| it.token).is_some_and(|(token, _)| token < self.token);
         if (is_outdated || !self.has_majority(now))
             && let Some(candidacy) = &mut self.candidacy
@@ -297,110 +365,86 @@ impl Election {
     }
 
     /// Becomes a candidate or remains one, unless another member has this member's vote. Returns when to call again.
-    fn stand(&mut self, now: Instant, time_of_day: u64, peers: &[Name], send: &mut Send<'_>) -> Instant {
+    fn advance_candidacy(&mut self, now: Instant, time_of_day: u64, peers: &[Name], send: &mut Send<'_>) -> Instant {
         if let Some(vote) = self.vote.as_ref().filter(|vote| vote.holder != self.own && now < vote.until) {
             // Wait until the vote expires. If the candidate still wants the vote, it asks again before that, which
             // extends the vote.
-            self.stands_at = vote.until;
+            self.campaigns_at = vote.until;
             self.give_up(now, send);
-            return self.stands_at;
+            return self.campaigns_at;
         }
+
         if self.candidacy.is_none() {
-            let rank = self.participants.live(peers).take_while(|(name, _)| **name < self.own).count() as u32;
-            // The first has often been the leader, and is leaving. So the second need not wait for it.
-            let rank = rank.saturating_sub(1);
-            let stands_at =
-                self.stands_at.max(self.abstains_until).max(self.rests_until) + self.lease / TURNS * rank.min(TURNS);
-            if now < stands_at {
-                return stands_at;
+            let turn = self.turn(peers);
+            if now < turn {
+                return turn;
             }
             // The last holder of our vote may still lead, and only we do not hear it.
             if self.vote.as_ref().is_some_and(|vote| peers.binary_search(&vote.holder).is_ok()) {
-                self.defeats = [Some(now); 2];
+                self.backoff.note_rival(now);
             }
         }
-        let (run, number) = (self.run, self.number(now));
-        self.vote = Some(Vote { holder: self.own.clone(), run, number, until: now + self.lease });
+
+        // Vote for ourselves first, because no majority counts without our own vote.
+        let number = self.number(now);
+        self.vote = Some(Vote { holder: self.own.clone(), run: self.run, number, until: now + self.lease });
         let has_majority = self.has_majority(now);
         let candidacy = self.candidacy.get_or_insert_with(|| Candidacy::new(now));
         if has_majority && candidacy.token.is_none() {
             self.token = self.token.saturating_add(1).max(time_of_day);
             // Only answers to later requests show that the voter knows the token.
-            (candidacy.token, candidacy.retry) = (Some((self.token, now + TICK)), now);
+            candidacy.token = Some((self.token, now + TICK));
+            candidacy.requests.next_retry = now;
             candidacy.last_led = now;
         }
-        self.ask(now, peers, send)
+        self.request_votes(now, peers, send)
     }
 
-    /// Asks for votes if that is due, or gives up. Returns when to call again.
-    fn ask(&mut self, now: Instant, peers: &[Name], send: &mut Send<'_>) -> Instant {
-        let (leads, terms, run) = (self.leads(now).is_some(), self.terms(now), self.run);
+    /// When this member may become a candidate. Members take turns in the order of their names.
+    fn turn(&self, peers: &[Name]) -> Instant {
+        let rank = self.participants.live(peers).take_while(|(name, _)| **name < self.own).count() as u32;
+        // The first has often been the leader, and is leaving. So the second need not wait for it.
+        let rank = rank.saturating_sub(1);
+        let earliest = self.campaigns_at.max(self.abstains_until).max(self.backoff.until());
+        earliest + self.lease / TURNS * rank.min(TURNS)
+    }
+
+    /// Asks for votes if that is due, or gives up after a whole lease without leading. Returns when to call again.
+    fn request_votes(&mut self, now: Instant, peers: &[Name], send: &mut Send<'_>) -> Instant {
+        let leads = self.leads(now).is_some();
+        let terms = self.terms(now);
         let keeps_losing = self.keeps_losing(now);
         let Some(candidacy) = &mut self.candidacy else { return now };
         if leads {
             candidacy.last_led = now;
         } else if now - candidacy.last_led > self.lease {
             self.give_up(now, send);
-            return self.rests_until;
+            return self.backoff.until();
         }
-        let lease = self.participants.lease_min();
-        let is_hopeful = !keeps_losing || !candidacy.votes.is_empty();
-        let is_hurried = !leads && is_hopeful && now - candidacy.last_led < lease / 3;
-        let is_round = now >= candidacy.next;
-        if is_round || is_hurried && now >= candidacy.retry {
-            if is_round {
-                (candidacy.next, candidacy.rounds) = (now + lease / ROUNDS, candidacy.rounds + 1);
-            }
-            let since = candidacy.token.map_or(candidacy.began, |(_, chosen)| chosen);
-            let number = (now.max(since) - self.origin).as_nanos() as u64;
-            // A leader rarely asks members that have never voted for it, because they may no longer take part.
-            let asks_all = !leads || candidacy.rounds.is_multiple_of(ROUNDS / 2);
-            let has_voted =
-                |name: &Name| candidacy.votes.get(name).is_some_and(|vote| vote.asked >= since && now < vote.until);
-            // The others probably vote for a rival, or are behind a link that more requests would only congest.
-            let missing = self.votes_needed.saturating_sub(candidacy.votes.keys().filter(|it| has_voted(it)).count());
-            let hoped_for = if keeps_losing { missing.min(candidacy.votes.len() * 2) } else { missing };
-            let mut quota = if leads { usize::MAX } else { hoped_for * 2 + SPARE };
-            let sought = if keeps_losing { 1 } else { SPARE * 2 };
-            let (mut all, mut asked) = (Vec::from_iter(self.participants.live(peers)), 0);
-            let first = candidacy.rounds.saturating_sub(1) as usize * SPARE * 2 % all.len().max(1);
-            all.rotate_left(first);
-            // Many voters take turns, unless an answer is missing. That cuts the traffic, and its bursts.
-            let shifts = if leads { (1 + all.len() / SPARE / 3).min(ROUNDS as usize / 2) } else { 1 };
-            let mut resting = all.len() - all.len() / shifts;
-            let rest = lease / ROUNDS * (shifts as u32 * 2 - 1) / 2;
-            if shifts > 1 {
-                all.sort_by_cached_key(|(name, _)| Reverse(candidacy.votes.get(*name).map(|vote| vote.asked)));
-            }
-            for (name, participant) in all {
-                let is_fresh = |vote: &Granted| vote.asked >= since && now - vote.asked < rest;
-                if resting > 0 && candidacy.votes.get(name).is_some_and(is_fresh) {
-                    resting -= 1;
-                    continue;
-                }
-                let is_courted = asks_all && !has_voted(name) && quota > 0;
-                quota -= usize::from(is_courted);
-                let is_voter = if shifts > 1 { has_voted(name) } else { candidacy.votes.contains_key(name) };
-                if is_round && is_voter || is_courted {
-                    send(name, Message::Ask { run, number, terms: participant.terms.and(terms) });
-                    candidacy.asked.extend((!leads).then(|| name.clone()));
-                    asked += 1;
-                }
-                if is_round && is_courted && !is_hurried && participant.terms.is_some() && asked <= sought {
-                    send(name, Message::Seek(terms)); // It may have restarted as 0.1.1, which ignores our requests.
-                }
-            }
-            candidacy.retry = now + (RETRY * (1 + asked / SPARE / 2) as u32).max((now - candidacy.last_led) / 4);
-            // A participant that the leader does not ask becomes a candidate, and finds the leader in this way.
-            if is_round && !leads {
-                self.participants.strangers(peers).iter().for_each(|name| send(name, Message::Seek(terms)));
-            }
+
+        let valid_since = candidacy.token.map_or(candidacy.began, |(_, chosen)| chosen);
+        let facts = CandidacyFacts {
+            now,
+            lease: self.participants.lease_min(),
+            votes: &candidacy.votes,
+            valid_since,
+            votes_needed: self.votes_needed,
+            time_without_lead: now - candidacy.last_led,
+            keeps_losing,
+            run: self.run,
+            // `valid_since` may be a `TICK` ahead of the clock, and the answers to this request have to count.
+            number: (now.max(valid_since) - self.origin).as_nanos() as u64,
+            terms,
+        };
+        if leads {
+            candidacy.requests.renew_lease(&facts, &self.participants, peers, send)
+        } else {
+            candidacy.requests.campaign(&facts, &mut self.participants, peers, send)
         }
-        if is_hurried { candidacy.next.min(candidacy.retry) } else { candidacy.next }
     }
 
     /// Counts the answer to our request with this `number`.
-    fn count(&mut self, now: Instant, voter: &Name, number: u64, send: &mut Send<'_>) {
+    fn on_vote(&mut self, now: Instant, voter: &Name, number: u64, send: &mut Send<'_>) {
         let Some(candidacy) = &mut self.candidacy else {
             // Give the vote back once more. A later request has a higher number, so this cannot affect it.
             return send(voter, Message::Release { run: self.run, number: self.number(now) });
@@ -410,6 +454,7 @@ impl Election {
         if !(candidacy.began..=now + TICK).contains(&asked) {
             return;
         }
+
         // A tenth of the lease is a safety margin for clocks that run at different speeds.
         let until = asked + self.participants.lease_min() * 9 / 10;
         let last = candidacy.votes.entry(voter.clone()).or_insert(Granted { asked, until });
@@ -418,14 +463,15 @@ impl Election {
         }
     }
 
-    fn keeps_losing(&self, now: Instant) -> bool {
-        self.participants.known.len() > SPARE
-            && self.defeats[1].is_some_and(|at| now - at < self.lease * 3 * self.crowd())
+    /// Whether this member neither votes for a participant with these parameters nor counts its vote, because it may
+    /// have given its own vote away before it started.
+    fn abstains(&self, now: Instant, theirs: Option<Terms>) -> bool {
+        // If the participant has a longer lease, we may have had the same before a restart, and have voted with it.
+        now < self.abstains_until || theirs.is_some_and(|it| it.lease > self.lease && now < self.origin + it.lease)
     }
 
-    /// How much longer a member rests if it keeps losing. Among many, another one is soon ready.
-    fn crowd(&self) -> u32 {
-        (self.participants.known.len() / SPARE / 2).clamp(1, 8) as u32
+    fn keeps_losing(&self, now: Instant) -> bool {
+        self.backoff.keeps_losing(now, self.lease, self.participants.known.len())
     }
 
     fn has_majority(&self, now: Instant) -> bool {
@@ -445,6 +491,7 @@ impl Election {
         (now < until).then_some(until)
     }
 
+    /// The parameters that this member sends. Never `None`: the type is that of the field in a message.
     fn terms(&self, now: Instant) -> Option<Terms> {
         Some(Terms { size: self.size, lease: self.lease, token: self.token, has_majority: self.has_majority(now) })
     }
@@ -456,30 +503,28 @@ impl Election {
 
 impl Candidacy {
     fn new(now: Instant) -> Self {
-        let (votes, asked) = (BTreeMap::new(), BTreeSet::new());
-        Self { began: now, last_led: now, next: now, retry: now, rounds: 0, votes, asked, token: None }
+        Self { began: now, last_led: now, votes: BTreeMap::new(), requests: Requests::new(now), token: None }
     }
 }
 
-/// How many times a candidate or leader asks for votes during one lease. It asks more than once because messages may be
-/// lost.
-const ROUNDS: u32 = 6;
+/// Whether a participant had a majority when it sent these parameters.
+///
+/// Compat(<0.1.2): such a member sends none, so it may have a majority.
+fn may_have_majority(terms: Option<Terms>) -> bool {
+    terms.is_none_or(|terms| terms.has_majority)
+}
 
-/// How many members get their turn to stand during one lease.
+/// How many members get their turn to campaign during one lease.
 const TURNS: u32 = 100;
-
-/// How soon a new candidate repeats a request that was not granted. It does so for a third of a lease, less and less
-/// often, and less often if it has asked many.
-const RETRY: Duration = Duration::from_millis(40);
-
-/// A candidate asks this many members, and two for each vote that it lacks.
-const SPARE: usize = 8;
 
 /// Orders two things that happen at the same reading of the clock.
 const TICK: Duration = Duration::from_nanos(1);
 
 /// How many copies of a `Release` each voter of a leader gets. A member that leaves cannot repeat it later.
 const RELEASES: u32 = 4;
+
+/// A candidate without a majority sends the further copies to only this many of its voters.
+const REPEATED_RELEASES_MAX: usize = 8;
 
 #[cfg(test)]
 mod tests;
