@@ -100,6 +100,46 @@ pub(crate) enum Verdict {
     Apart,
 }
 
+/// What decides whether there is an [`Objection`] to joining a seed that we have not met.
+#[derive(Clone, Copy, Debug, Default)]
+struct ObjectionFacts {
+    /// Whether reaching such a seed counts as a join on purpose.
+    may_join_unmet: bool,
+    has_members: bool,
+    /// Whether we have more than one seed, counting our own address and unresolved names.
+    has_several_seeds: bool,
+    /// Whether our own address is among our seeds.
+    is_own_seed: bool,
+    /// The time since this node has started.
+    age: Duration,
+    /// Whether both sides have a cluster identity, and the two differ.
+    is_foreign: bool,
+    /// Whether the peer's cluster is old, or has lost members.
+    has_history: bool,
+    /// As in [`Facts`].
+    lists_other_seed: bool,
+    seeds: TheirSeeds,
+}
+
+impl ObjectionFacts {
+    fn objection(self) -> Option<Objection> {
+        if !self.may_join_unmet {
+            return Some(Objection::HasCluster);
+        }
+        if self.has_members || !self.has_several_seeds || self.lists_other_seed {
+            return None;
+        }
+
+        // We are alone and have several seeds, and the peer knows no member at any of the others.
+        if self.is_foreign {
+            return Some(Objection::HasCluster);
+        }
+        // Seeds that list themselves usually all have the same list. So if we are one, a peer with other seeds is odd.
+        let is_odd = self.seeds == TheirSeeds::Elsewhere && (self.is_own_seed || self.has_history);
+        if is_odd && self.age < DOUBT { Some(Objection::Doubt) } else { None }
+    }
+}
+
 impl Facts {
     pub(crate) fn verdict(self) -> Verdict {
         use TheirSeeds::{AtUs, Elsewhere, Nowhere, Overlap, Unresolved, Untold};
@@ -161,18 +201,20 @@ impl Healer {
         let is_foreign = swim.cluster_id.is_foreign(&peer.from.ids);
         let seeds =
             seeding.map_or(TheirSeeds::Untold, |seeding| self.their_seeds(roster, records, peer, seeding, is_known));
-        let objection = if !self.seeds.may_join_unmet(now) {
-            Some(Objection::HasCluster)
-        } else if swim.active() > 0 || self.seeds.count() < 2 || other_seeds().next().is_some() {
-            None
-        } else if is_foreign == Some(true) {
-            Some(Objection::HasCluster)
-        } else {
-            // Seeds that list themselves usually all have the same list.
-            let is_odd = self.seeds.own.is_some()
-                || seeding.is_some_and(|theirs| theirs.history.is_old || theirs.history.has_lost_members);
-            (seeds == TheirSeeds::Elsewhere && is_odd && now - self.seeds.started < DOUBT).then_some(Objection::Doubt)
+        let lists_other_seed = other_seeds().next().is_some();
+
+        let objection_facts = ObjectionFacts {
+            may_join_unmet: self.seeds.may_join_unmet(now),
+            has_members: swim.active() > 0,
+            has_several_seeds: self.seeds.count() >= 2,
+            is_own_seed: self.seeds.own.is_some(),
+            age: now - self.seeds.started,
+            is_foreign: is_foreign == Some(true),
+            has_history: seeding.is_some_and(|theirs| theirs.history.is_old || theirs.history.has_lost_members),
+            lists_other_seed,
+            seeds,
         };
+
         Facts {
             is_foreign,
             has_our_label: false,
@@ -185,9 +227,9 @@ impl Healer {
             is_starting: seeding.is_some_and(|seeding| seeding.is_starting),
             seeds,
             place,
-            lists_other_seed: other_seeds().next().is_some(),
+            lists_other_seed,
             lists_unmet_seed: other_seeds().any(|(entry, seed)| is_live(entry) && !seed.is_met()),
-            objection,
+            objection: objection_facts.objection(),
         }
     }
 
@@ -295,6 +337,34 @@ const DOUBT: Duration = Duration::from_secs(55);
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn objections() {
+        use Objection::{Doubt, HasCluster};
+        let new = ObjectionFacts { may_join_unmet: true, has_several_seeds: true, ..ObjectionFacts::default() };
+        let foreign = ObjectionFacts { is_foreign: true, ..new };
+        let elsewhere = ObjectionFacts { seeds: TheirSeeds::Elsewhere, ..new };
+        let odd = ObjectionFacts { has_history: true, ..elsewhere };
+        #[rustfmt::skip]
+        let table = [
+            (new,                                                                 None),
+            (ObjectionFacts { may_join_unmet: false, has_members: true, ..new },  Some(HasCluster)),
+            (foreign,                                                             Some(HasCluster)),
+            (ObjectionFacts { has_members: true, ..foreign },                     None),
+            (ObjectionFacts { has_several_seeds: false, ..foreign },              None),
+            (ObjectionFacts { lists_other_seed: true, ..foreign },                None),
+            (elsewhere,                                                           None),
+            (ObjectionFacts { is_own_seed: true, ..elsewhere },                   Some(Doubt)),
+            (odd,                                                                 Some(Doubt)),
+            (ObjectionFacts { is_foreign: true, ..odd },                          Some(HasCluster)),
+            (ObjectionFacts { seeds: TheirSeeds::Nowhere, ..odd },                None),
+            (ObjectionFacts { age: Duration::from_secs(54), ..odd },              Some(Doubt)),
+            (ObjectionFacts { age: Duration::from_secs(55), ..odd },              None),
+        ];
+        for (facts, objection) in table {
+            assert_eq!(facts.objection(), objection, "{facts:?}");
+        }
+    }
 
     /// The table in docs/protocol/membership.md.
     #[test]
