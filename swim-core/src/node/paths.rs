@@ -13,7 +13,7 @@ use crate::node::{Core, Node};
 use crate::outbox::Outgoing;
 use crate::path::Carrier;
 use crate::path::black_hole::{Next, SMALL_SEGMENT, STALL};
-use crate::path::search::{Fault, PathReport, Question, Search, UNLIMITED};
+use crate::path::search::{Fault, NO_DATAGRAMS, PathReport, Question, Search, UNLIMITED};
 use crate::swim::dissemination::reliable::Departure;
 use crate::swim::trust::Contact;
 use crate::time::Instant;
@@ -174,7 +174,7 @@ impl Core {
     fn route_around(&mut self, now: Instant, outgoing: &Outgoing, to: SocketAddr, packet: &[u8]) -> bool {
         let record = match self.paths.len_max(now, to) {
             _ if !self.paths.has_datagrams() => Record::PacketByChoice,
-            0 => Record::PacketBlocked,
+            NO_DATAGRAMS => Record::PacketBlocked,
             _ => Record::Packet,
         };
         let borders = self.swim.dissemination.borders();
@@ -204,37 +204,62 @@ impl Core {
         (!is_tunnelled || takes_both) && self.paths.has_datagrams()
     }
 
-    /// Runs the rounds that are due.
+    /// Runs the rounds that are due, beginning with the one that has waited longest, as far as the rate limit allows.
     pub(super) fn search_paths(&mut self, now: Instant) {
         let is_paced = self.swim.dissemination.reliable().is_some_and(|reliable| reliable.is_paced());
         for to in self.paths.due(now) {
-            let known = self.paths.get(to).and_then(|search| search.member);
-            let member = known.filter(|member| self.has_path(*member) && self.roster.address(*member) == to);
-            let member = member.or_else(|| self.swim.member_at(&self.roster, to).filter(|id| self.has_path(*id)));
-            let (cx, swim, _) = self.parts(now);
-            let may_tunnel = may_tunnel(&cx, swim, member);
-            let is_over = self.paths.change(now, to, now, |search| {
-                (search.member, search.may_tunnel) = (member, may_tunnel);
-                search.is_over()
-            });
-            let Some(member) = member.filter(|_| is_over == Some(false)) else {
-                self.end_search(now, to, member);
-                continue;
-            };
-            // While datagrams are scarce, a path that works in a tunnel stays there.
-            if is_paced && self.paths.change(now, to, now, |search| search.postpone(now)) == Some(true) {
+            let Some(member) = self.review_discovery(now, to) else { continue };
+            if self.put_off_round(now, to, member, is_paced) {
                 continue;
             }
-            let is_asked_for = self.paths.get(to).is_some_and(|search| !search.commands.is_empty());
-            if !is_asked_for && self.spares_border(now, member, self.paths.iter().count()) {
-                self.paths.change(now, to, now, |search| search.due = now + SPARING_PAUSE);
-                continue;
-            }
-            if !self.paths.take_round(now, is_paced, if self.is_abroad(member) { self.swim.active() } else { 1 }) {
+
+            // The probes of all members may share the link to a remote zone.
+            let sharing = if self.is_abroad(member) { self.swim.active() } else { 1 };
+            if !self.paths.take_round(now, is_paced, sharing) {
                 break;
             }
             self.run_round(now, to, member);
         }
+    }
+
+    /// Tells a discovery which member is at its address, and returns that member. If there is none, or if all that was
+    /// in doubt has passed, ends the discovery and returns `None`.
+    fn review_discovery(&mut self, now: Instant, to: SocketAddr) -> Option<MemberId> {
+        let known = self.paths.get(to).and_then(|search| search.member);
+        let member = match known {
+            Some(member) if self.has_path(member) && self.roster.address(member) == to => Some(member),
+            Some(_) | None => self.swim.member_at(&self.roster, to).filter(|id| self.has_path(*id)),
+        };
+        let (cx, swim, _) = self.parts(now);
+        let may_tunnel = may_tunnel(&cx, swim, member);
+
+        // Whether a discovery is over depends on `may_tunnel`, so that is set first.
+        let is_over = self.paths.change(now, to, now, |search| {
+            search.member = member;
+            search.may_tunnel = may_tunnel;
+            search.is_over()
+        });
+        if member.is_some() && is_over == Some(false) {
+            return member;
+        }
+        self.end_search(now, to, member);
+        None
+    }
+
+    /// Gives a round a later time if its probes would add to congestion, and returns whether it has done so. A round
+    /// for which a command waits is never put off. `is_paced` says whether the pacer is on.
+    fn put_off_round(&mut self, now: Instant, to: SocketAddr, member: MemberId, is_paced: bool) -> bool {
+        // While datagrams are scarce, a path that works in a tunnel stays there.
+        if is_paced && self.paths.change(now, to, now, |search| search.postpone(now)) == Some(true) {
+            return true;
+        }
+
+        let has_commands = self.paths.get(to).is_some_and(|search| !search.commands.is_empty());
+        if !has_commands && self.spares_border(now, member, self.paths.iter().count()) {
+            self.paths.change(now, to, now, |search| search.due = now + SPARING_PAUSE);
+            return true;
+        }
+        false
     }
 
     /// Must be called when a search has changed.
@@ -312,7 +337,10 @@ impl Core {
             log_some!(cx, INFO, "path_restored", member = cx.roster.slot(member).name, peer = to);
             swim.set_gossip_only(&mut cx, member, false);
         }
-        debug_assert!(member.is_none() || matches!(search.len_max(), 0 | UNLIMITED), "a narrow path is still searched");
+        debug_assert!(
+            member.is_none() || matches!(search.len_max(), NO_DATAGRAMS | UNLIMITED),
+            "a narrow path is still searched"
+        );
     }
 
     fn answer_checks(&mut self, commands: Vec<CommandId>, mut report: PathReport) {

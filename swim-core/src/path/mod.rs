@@ -24,7 +24,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::SequenceNumber;
-use crate::path::search::{BASE_LEN, Question, Search, UNLIMITED};
+use crate::path::search::{BASE_LEN, NO_DATAGRAMS, Question, Search, UNLIMITED};
 use crate::time::Instant;
 
 /// How a node exchanges packets with other members. See [`Config::transport`](crate::Config::transport).
@@ -122,11 +122,12 @@ impl Paths {
         self.full
     }
 
-    /// The length of the longest datagram that passes to `to`: 0 if none does, and [`UNLIMITED`] on a good path.
+    /// The length of the longest datagram that passes to `to`: [`NO_DATAGRAMS`] if none does, and [`UNLIMITED`] on a
+    /// good path.
     #[inline]
     pub(crate) fn len_max(&self, now: Instant, to: SocketAddr) -> usize {
         if self.is_streams_only(to) {
-            0
+            NO_DATAGRAMS
         } else if self.blocked + self.narrow == 0 {
             UNLIMITED
         } else {
@@ -134,11 +135,17 @@ impl Paths {
         }
     }
 
+    /// Whether no datagram is expected to pass to `to`, so that all packets take a tunnel.
+    #[inline]
+    pub(crate) fn is_tunnelled(&self, now: Instant, to: SocketAddr) -> bool {
+        self.len_max(now, to) == NO_DATAGRAMS
+    }
+
     /// By how many bytes a packet for `to` has to be shorter than usual, so that it passes as a datagram.
     #[inline]
     pub(crate) fn shortfall(&self, now: Instant, to: SocketAddr) -> usize {
         match self.len_max(now, to) {
-            0 => 0,
+            NO_DATAGRAMS => 0,
             len_max => self.full.saturating_sub(len_max),
         }
     }
@@ -148,7 +155,7 @@ impl Paths {
     fn typical(&self, now: Instant) -> usize {
         if self.blocked >= self.chosen + 2 && self.last_datagram.is_none_or(|last| now - last >= DATAGRAMS_MISSED_AFTER)
         {
-            0
+            NO_DATAGRAMS
         } else if self.narrow >= 3 && self.last_full.is_none_or(|last| now - last >= FULL_FORGOTTEN_AFTER) {
             self.narrow_len_max
         } else {
@@ -238,7 +245,7 @@ impl Paths {
     /// Reports a packet whose sender has found that datagrams do not pass between us, or `is_chosen` to use none.
     pub(crate) fn on_peer_without_datagrams(&mut self, now: Instant, from: SocketAddr, is_chosen: bool) {
         // If we have just seen datagrams pass, the packet is late, or somebody replays it.
-        if self.len_max(now, from) > 0 && self.restored.get(&from).is_none_or(|at| now - *at >= RESTORED_FOR) {
+        if !self.is_tunnelled(now, from) && self.restored.get(&from).is_none_or(|at| now - *at >= RESTORED_FOR) {
             self.change(now, from, now, |search| search.follow(now));
         }
         if let Some(search) = self.searches.get_mut(&from).filter(|search| search.is_chosen != is_chosen) {
@@ -260,7 +267,7 @@ impl Paths {
 
     /// Reports a question that has come by datagram. If we thought that none pass, it is time to try again.
     pub(crate) fn on_question(&mut self, now: Instant, from: SocketAddr) {
-        if let Some(search) = self.searches.get_mut(&from).filter(|search| search.len_max() == 0) {
+        if let Some(search) = self.searches.get_mut(&from).filter(|search| search.is_tunnelled()) {
             search.due = search.due.min(now);
             self.is_changed = true;
         }
@@ -297,7 +304,7 @@ impl Paths {
             self.last_full = Some(now);
         }
         let Some(search) = self.searches.get(&to) else { return };
-        if search.len_max() == 0 && matches!(question, Question::Datagram(_)) {
+        if search.is_tunnelled() && matches!(question, Question::Datagram(_)) {
             self.restored.retain(|_, at| now - *at < RESTORED_FOR);
             self.restored.insert(to, now);
         }
@@ -342,7 +349,9 @@ impl Paths {
         (self.blocked, self.chosen, self.narrow, self.narrow_len_max) = (0, 0, 0, 0);
         for search in self.searches.values() {
             match search.len_max() {
-                0 => (self.blocked, self.chosen) = (self.blocked + 1, self.chosen + usize::from(search.is_chosen)),
+                NO_DATAGRAMS => {
+                    (self.blocked, self.chosen) = (self.blocked + 1, self.chosen + usize::from(search.is_chosen))
+                }
                 UNLIMITED => {}
                 len_max => (self.narrow, self.narrow_len_max) = (self.narrow + 1, self.narrow_len_max.max(len_max)),
             }

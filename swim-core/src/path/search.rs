@@ -99,7 +99,7 @@ impl Question {
 impl Search {
     /// A search that begins `at` that time, of a path that is assumed to pass `len_max` bytes.
     pub(super) fn new(now: Instant, at: Instant, len_max: usize, full: usize, has_datagrams: bool) -> Self {
-        let wanted = if matches!(len_max, 0 | UNLIMITED) { BASE_LEN } else { full };
+        let wanted = if matches!(len_max, NO_DATAGRAMS | UNLIMITED) { BASE_LEN } else { full };
         Self {
             len_max,
             wanted: if has_datagrams { wanted } else { 0 },
@@ -123,6 +123,11 @@ impl Search {
 
     pub(crate) const fn len_max(&self) -> usize {
         self.len_max
+    }
+
+    /// Whether no datagram is expected to pass, so that all packets take a tunnel.
+    pub(crate) const fn is_tunnelled(&self) -> bool {
+        self.len_max == NO_DATAGRAMS
     }
 
     /// Handles a packet of `len` bytes that has stayed unanswered. If it should have passed, the path has changed.
@@ -155,7 +160,7 @@ impl Search {
         self.want(len);
         self.held = copy;
         if !self.has_begun && self.wanted == len {
-            self.round = 0;
+            self.round = CHECK_ROUND;
         }
     }
 
@@ -163,7 +168,8 @@ impl Search {
     /// of its questions that arrives starts a round here. So there is no hurry.
     pub(super) fn follow(&mut self, now: Instant) {
         self.restart(now);
-        (self.len_max, self.has_stream) = (0, true);
+        self.len_max = NO_DATAGRAMS;
+        self.has_stream = true;
         (self.round, self.due) = (RESULT_ROUND, now + PAUSE_MAX);
     }
 
@@ -192,7 +198,7 @@ impl Search {
         match question {
             Question::Datagram(len) if len > self.passed => {
                 self.passed = len;
-                self.len_max = if len >= full || self.len_max == 0 { UNLIMITED } else { self.len_max.max(len) };
+                self.len_max = if len >= full || self.is_tunnelled() { UNLIMITED } else { self.len_max.max(len) };
                 (self.round, self.due) = (FIRST_ROUND, now);
             }
             Question::Datagram(_) => {}
@@ -203,8 +209,8 @@ impl Search {
                     (self.round, self.due) = (NARROW_ROUND, now);
                 }
                 (self.has_stream, self.stream_asked) = (true, None);
-                if self.needs_tunnel(self.round) {
-                    self.len_max = 0;
+                if self.needs_tunnel() {
+                    self.len_max = NO_DATAGRAMS;
                 }
                 if self.is_over() {
                     self.due = now;
@@ -218,7 +224,7 @@ impl Search {
         self.passed >= self.wanted && !self.lacks_stream()
     }
 
-    /// Begins a round, and returns its questions. A question is lost if it has no answer after the `timeout`, or after
+    /// Begins a round, and returns its probes. A probe is lost if it has no answer after the `timeout`, or after
     /// [`PAUSE_MAX`]: a tunnel that has stalled under loss leaves an estimate of many seconds, and late answers count.
     pub(crate) fn next_round(
         &mut self,
@@ -227,41 +233,80 @@ impl Search {
         full: usize,
         timeout: Duration,
     ) -> [Option<Question>; 3] {
-        let round = self.round;
-        let is_short = (1..self.wanted).contains(&self.passed);
-        if is_short && round >= NARROW_ROUND {
-            (self.len_max, self.wanted) = (self.passed, full);
-        } else if self.needs_tunnel(round) {
-            self.len_max = 0;
-        }
-        let pause = match round {
-            _ if self.is_chosen && self.is_blocked() && self.commands.is_empty() => PAUSE_NARROW,
-            ..REPORT_ROUND => Backoff::doubling(timeout.min(PAUSE_MAX), PAUSE_MAX).pause(round.saturating_sub(3)),
-            _ if self.passed == 0 => PAUSE_SILENT,
-            _ if self.lacks_stream() => PAUSE_NO_STREAMS,
-            _ => PAUSE_NARROW,
-        };
-        (self.round, self.due, self.has_begun) = (round.saturating_add(1), now + pause, true);
+        // This comes first, because it may raise the length that the probes ask for.
+        self.update_mtu(full);
+        let delay = self.round_delay(timeout);
+        let [first, second] = self.datagram_probes(to);
+        let probes_stream = self.probes_stream();
 
-        let [first, second] = match self.passed {
-            _ if self.passed >= self.wanted => [None; 2],
-            0 if round == 0 => [Some(Question::Datagram(self.wanted)), None],
-            0 => [Some(Question::Datagram(BASE_LEN)), Some(Question::Source)],
-            passed => [Some(self.wanted), next_plateau(to, passed).filter(|len| *len < self.wanted)]
-                .map(|len| len.map(Question::Datagram)),
-        };
+        self.round = self.round.saturating_add(1);
+        self.due = now + delay;
+        self.has_begun = true;
+        if probes_stream {
+            self.stream_asked.get_or_insert(now);
+        } else {
+            self.stream_asked = None;
+        }
+        [first, second, probes_stream.then_some(Question::Stream)]
+    }
+
+    /// Lowers `len_max` if the rounds so far suggest that long datagrams, or all, do not pass.
+    const fn update_mtu(&mut self, full: usize) {
+        if self.passes_only_short() && self.round >= NARROW_ROUND {
+            self.len_max = self.passed;
+            // The discovery of a narrow path goes on until a datagram of full length passes.
+            self.wanted = full;
+        } else if self.needs_tunnel() {
+            self.len_max = NO_DATAGRAMS;
+        }
+    }
+
+    /// The time from the round that begins now to the next.
+    fn round_delay(&self, timeout: Duration) -> Duration {
+        let is_blocked_by_choice = self.is_chosen && self.is_blocked();
+        if is_blocked_by_choice && self.commands.is_empty() {
+            PAUSE_NARROW
+        } else if self.round < REPORT_ROUND {
+            let doublings = self.round.saturating_sub(LAST_FAST_ROUND);
+            Backoff::doubling(timeout.min(PAUSE_MAX), PAUSE_MAX).pause(doublings)
+        } else if self.passed == 0 {
+            PAUSE_SILENT
+        } else if self.lacks_stream() {
+            PAUSE_NO_STREAMS
+        } else {
+            PAUSE_NARROW
+        }
+    }
+
+    /// The datagrams of the round that begins now.
+    fn datagram_probes(&self, to: SocketAddr) -> [Option<Question>; 2] {
+        if self.passed >= self.wanted {
+            [None, None]
+        } else if self.passed > 0 {
+            let plateau = next_plateau(to, self.passed).filter(|len| *len < self.wanted);
+            [Some(Question::Datagram(self.wanted)), plateau.map(Question::Datagram)]
+        } else if self.round == CHECK_ROUND {
+            [Some(Question::Datagram(self.wanted)), None]
+        } else {
+            [Some(Question::Datagram(BASE_LEN)), Some(Question::Source)]
+        }
+    }
+
+    /// Whether the round that begins now sends a probe in a tunnel.
+    const fn probes_stream(&self) -> bool {
+        if self.has_stream || !self.may_tunnel {
+            return false;
+        }
         // If only our advertised address is at fault, a tunnel of ours would hide that from some members, but not from
         // all. So leave it to the peer to open one.
-        let is_advertise = self.passed == 0 && self.source_answers > 0;
-        let needs_stream = self.wants_stream || round >= STREAM_ROUND && self.passed < self.wanted && !is_advertise;
-        let asks = needs_stream && self.may_tunnel && !self.has_stream;
-        self.stream_asked = asks.then(|| self.stream_asked.unwrap_or(now));
-        [first, second, asks.then_some(Question::Stream)]
+        let suspects_own_address = self.passed == 0 && self.source_answers > 0;
+        let lacks_datagrams = self.round >= STREAM_ROUND && self.passed < self.wanted;
+        self.wants_stream || (lacks_datagrams && !suspects_own_address)
     }
 
     /// If everything travels in a tunnel that works, and no command waits, puts off the next round and returns true.
     pub(crate) fn postpone(&mut self, now: Instant) -> bool {
-        let may_wait = self.len_max == 0 && self.has_stream && self.commands.is_empty();
+        let may_wait = self.is_tunnelled() && self.has_stream && self.commands.is_empty();
         if may_wait {
             self.due = now + PAUSE_MAX;
         }
@@ -285,7 +330,8 @@ impl Search {
 
     /// Whether we can open streams to the peer, but its packets reach us in no way.
     pub(crate) const fn is_beyond_packets(&self) -> bool {
-        self.passed == 0 && self.has_stream && !self.may_tunnel || self.is_advertise_unreachable() && self.len_max > 0
+        self.passed == 0 && self.has_stream && !self.may_tunnel
+            || self.is_advertise_unreachable() && !self.is_tunnelled()
     }
 
     /// Whether no datagram has passed, although enough were sent.
@@ -300,7 +346,7 @@ impl Search {
         let faults = [
             (Fault::Advertise, has_rounds && self.is_advertise_unreachable()),
             (Fault::Blocked, has_rounds && self.is_blocked() && !self.is_chosen && self.source_answers == 0),
-            (Fault::Narrow, has_rounds && (1..self.wanted).contains(&self.passed)),
+            (Fault::Narrow, has_rounds && self.passes_only_short()),
             (Fault::NoStreams, has_rounds && self.passed > 0 && self.has_tried_stream() && !self.has_stream),
             (Fault::Cut, has_rounds && self.is_cut() && now - self.since >= cut_after),
         ];
@@ -343,8 +389,12 @@ impl Search {
         self.passes_only_streams() && !self.is_advertise_unreachable()
     }
 
-    const fn needs_tunnel(&self, round: u32) -> bool {
-        self.passes_only_streams() && self.may_tunnel && round > STREAM_ROUND
+    const fn needs_tunnel(&self) -> bool {
+        self.passes_only_streams() && self.may_tunnel && self.round > STREAM_ROUND
+    }
+
+    const fn passes_only_short(&self) -> bool {
+        self.passed > 0 && self.passed < self.wanted
     }
 
     const fn passes_only_streams(&self) -> bool {
@@ -384,17 +434,22 @@ fn next_plateau(to: SocketAddr, passed: usize) -> Option<usize> {
 
 /// The `len_max` of a good path.
 pub(crate) const UNLIMITED: usize = usize::MAX;
+/// The `len_max` of a path that passes no datagrams. Every packet is longer, and so takes a tunnel.
+pub(crate) const NO_DATAGRAMS: usize = 0;
 /// If any datagram passes, one of this length does: 576 bytes (RFC 791), less the longest IP header and that of UDP.
 pub(crate) const BASE_LEN: usize = 508;
 /// Lengths of IP packets.
 const PLATEAUS: [usize; 4] = [1200, 1280, 1400, 1500];
 
-/// Round 0 asks only for the wanted length. It is skipped unless the path is probably good.
+/// This round probes only the wanted length. It is skipped unless the path is probably good.
+const CHECK_ROUND: u32 = 0;
 const FIRST_ROUND: u32 = 1;
 /// From this round on, a stream is tried.
 const STREAM_ROUND: u32 = 2;
 /// From this round on, longer packets than have passed travel in a tunnel.
 const NARROW_ROUND: u32 = 3;
+/// After this round, the interval between rounds begins to double.
+const LAST_FAST_ROUND: u32 = 3;
 /// After this round, we stop waiting for a tunnel.
 const NO_WAY_ROUND: u32 = 6;
 /// After this round, the application gets the result of its check.
@@ -413,3 +468,56 @@ const NARROW_TRUSTED_FOR: Duration = Duration::from_secs(40);
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum number of commands that wait for the same search.
 const COMMANDS_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::Question::{Datagram, Source, Stream};
+    use super::*;
+    use crate::testing::address;
+
+    const FULL: usize = 1400;
+
+    /// A path that is in doubt for 1300 bytes. This `round` is next, and a datagram of `passed` bytes has passed.
+    fn path(round: u32, passed: usize) -> Search {
+        Search { round, passed, wanted: 1300, ..Search::new(Instant::ZERO, Instant::ZERO, UNLIMITED, FULL, true) }
+    }
+
+    #[test]
+    fn what_a_round_concludes_and_sends() {
+        let with_stream = |round, passed| Search { has_stream: true, ..path(round, passed) };
+        let needs_stream = |round| Search { wants_stream: true, ..path(round, 1300) };
+        let no_tunnel = |path| Search { may_tunnel: false, ..path };
+        let chosen = |path| Search { is_chosen: true, ..path };
+        let short = [Datagram(BASE_LEN), Source];
+        let all = [Datagram(BASE_LEN), Source, Stream];
+        #[rustfmt::skip]
+        let table: [(Search, usize, u64, &[Question]); 18] = [
+            // the path; its new `len_max`, ms until the next round, the probes
+            (path(0, 0),                                 UNLIMITED,    50,      &[Datagram(1300)]),
+            (path(1, 0),                                 UNLIMITED,    50,      &short),
+            (path(2, 0),                                 UNLIMITED,    50,      &all),
+            (path(4, 0),                                 UNLIMITED,    100,     &all),
+            (path(13, 0),                                UNLIMITED,    1000,    &all),
+            (path(14, 0),                                UNLIMITED,    8000,    &all),
+            (Search { source_answers: 1, ..path(2, 0) }, UNLIMITED,    50,      &short),
+            (no_tunnel(path(2, 0)),                      UNLIMITED,    50,      &short),
+            (with_stream(2, 0),                          UNLIMITED,    50,      &short),
+            (with_stream(3, 0),                          NO_DATAGRAMS, 50,      &short),
+            (no_tunnel(with_stream(3, 0)),               UNLIMITED,    50,      &short),
+            (chosen(with_stream(3, 0)),                  NO_DATAGRAMS, 120_000, &short),
+            (path(1, 508),                               UNLIMITED,    50,      &[Datagram(1300), Datagram(1172)]),
+            (path(2, 1252),                              UNLIMITED,    50,      &[Datagram(1300), Stream]),
+            (with_stream(3, 1252),                       1252,         50,      &[Datagram(FULL), Datagram(1372)]),
+            (with_stream(14, 1372),                      1372,         120_000, &[Datagram(FULL)]),
+            (needs_stream(1),                            UNLIMITED,    50,      &[Stream]),
+            (needs_stream(14),                           UNLIMITED,    30_000,  &[Stream]),
+        ];
+        for (row, (mut path, len_max, millis, expected)) in table.into_iter().enumerate() {
+            let probes = path.next_round(Instant::ZERO, address(2), FULL, Duration::from_millis(50));
+            assert_eq!(Vec::from_iter(probes.into_iter().flatten()), expected, "row {row}");
+            assert_eq!(path.len_max, len_max, "row {row}");
+            assert_eq!(path.due - Instant::ZERO, Duration::from_millis(millis), "row {row}");
+            assert_eq!(path.stream_asked.is_some(), expected.contains(&Stream), "row {row}");
+        }
+    }
+}

@@ -67,7 +67,10 @@ impl Tunnels {
     /// notice a wrong address by itself, because all its packets pass in the tunnels that it has opened.
     pub(crate) fn keep_pair(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, is_fit: IsFit<'_>) {
         let own = self.usable.get(&(peer, true)).map(|id| self.open[id].state);
-        let Some(&id) = self.usable.get(&(peer, false)).filter(|_| cx.paths.len_max(cx.now, peer) == 0) else { return };
+        let Some(&id) = self.usable.get(&(peer, false)) else { return };
+        if !cx.paths.is_tunnelled(cx.now, peer) {
+            return;
+        }
         let Some(theirs) = self.open.get_mut(&id) else { return };
         if own == Some(State::Open) {
             theirs.unpaired = 0;
