@@ -146,7 +146,10 @@ impl Elections {
         if serf.life() != Life::Alive {
             return;
         }
-        let (now, own, lease) = (cx.now, &cx.roster.slot(swim.local()).name, swim.config().detection_min(size));
+
+        let now = cx.now;
+        let own = &cx.roster.slot(swim.local()).name;
+        let lease = swim.config().detection_min(size);
         self.by_name.entry(name.into()).or_insert_with(|| Participation {
             name: name.into(),
             election: Election::new(own.clone(), self.rng.next_u64() as u32, lease, size, now),
@@ -156,7 +159,9 @@ impl Elections {
             warned: None,
             has_complained: false,
         });
-        self.changed.iter_mut().for_each(|names| _ = names.insert(name.into()));
+        if let Some(names) = &mut self.changed {
+            names.insert(name.into());
+        }
         self.step(cx, layers, name, |election, _, _| election.resize(now, lease, size));
     }
 
@@ -185,11 +190,14 @@ impl Elections {
     pub(crate) fn handle(&mut self, cx: &mut Cx<'_>, layers: Layers<'_>, input: ElectionInput) {
         match input {
             ElectionInput::Message { from, payload } => {
-                let (now, Some((name, message))) = (cx.now, decode(&payload)) else { return };
+                let Some((name, message)) = decode(&payload) else { return };
+                let now = cx.now;
                 self.step(cx, layers, name, |election, peers, send| election.handle(now, &from, message, peers, send));
             }
             ElectionInput::Removed(member) => {
-                self.by_name.values_mut().for_each(|it| _ = it.election.participants.known.remove(&member));
+                for participation in self.by_name.values_mut() {
+                    participation.election.participants.known.remove(&member);
+                }
             }
         }
     }
@@ -200,7 +208,9 @@ impl Elections {
         for name in due.collect::<Vec<_>>() {
             self.step(cx, layers, &name, |_, _, _| {});
         }
-        self.by_due.first().into_iter().for_each(|(due, _)| wake_by(cx, *due));
+        if let Some((due, _)) = self.by_due.first() {
+            wake_by(cx, *due);
+        }
     }
 
     pub(crate) fn leadership(&self, name: &[u8]) -> Option<&Leadership> {
@@ -237,39 +247,52 @@ impl Elections {
         name: &[u8],
         act: impl FnOnce(&mut Election, &[Name], &mut Send<'_>),
     ) {
-        let (now, records) = (cx.now, serf.records());
+        let now = cx.now;
+        let records = serf.records();
         let token_min = self.time_of_day.map_or(0, |time| time.project(now).as_micros() as u64);
         let Some(it) = self.by_name.get_mut(name) else { return };
         self.by_due.remove(&(it.due, it.name.clone()));
+
         let (peers, seen) = &mut self.peers;
-        if core::mem::replace(seen, records.changes) != records.changes {
+        if *seen != records.changes {
+            *seen = records.changes;
             let live = records.iter().filter(|(id, it)| *id != swim.local() && it.status.is_some_and(Status::is_there));
             *peers = live.map(|(id, _)| cx.roster.slot(id).name.clone()).collect();
             peers.sort_unstable();
         }
         it.election.participants.forget_departed(|member| records.get(cx.roster.find(member.as_bytes())?).status);
+
         let mut send = |to: &Name, message: Message<'_>| {
             if let Err(error @ (SendError::SerfWire | SendError::TooLong { .. })) = send(cx, layers, to, name, message)
-                && !core::mem::replace(&mut it.has_complained, true)
+                && !it.has_complained
             {
+                it.has_complained = true;
                 log!(cx, ERROR, "election_impossible", election = Escaped(name), error = error);
             }
         };
         act(&mut it.election, peers, &mut send);
         it.due = it.election.tick(now, token_min, peers, &mut send);
+
         let leadership = Leadership {
             lease: it.election.leads(now),
             vote: it.election.choice(now).map(|(holder, until)| (holder.clone(), until)),
             problem: it.election.participants.problem(now),
             time_of_day: self.time_of_day,
         };
-        if let Some(problem) = leadership.problem().filter(|_| it.warned.is_none_or(|at| now >= at + QUIET)) {
+        if let Some(problem) = leadership.problem()
+            && it.warned.is_none_or(|at| now >= at + QUIET)
+        {
             it.warned = Some(now);
             log!(cx, WARN, "election_problem", election = Escaped(name), problem = problem);
         }
-        it.due = leadership.lease.map_or(it.due, |(_, until)| until.min(it.due));
+
+        if let Some((_, until)) = leadership.lease {
+            it.due = it.due.min(until);
+        }
         self.by_due.insert((it.due, it.name.clone()));
-        if let Some(names) = self.changed.as_mut().filter(|_| it.leadership != leadership) {
+        if let Some(names) = &mut self.changed
+            && it.leadership != leadership
+        {
             names.insert(it.name.clone());
         }
         it.leadership = leadership;

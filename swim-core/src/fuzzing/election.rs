@@ -82,10 +82,10 @@ struct Letter {
 
 impl Run {
     fn new() -> Self {
-        let (names, now) = (["a", "b", "c"].map(Name::from), Instant::ZERO);
+        let names = ["a", "b", "c"].map(Name::from);
+        let now = Instant::ZERO;
         let members = [0, 1, 2].map(|index| Election::new(names[index].clone(), index as u32, LEASE, 3, now));
-        let (letters, sides, restarts, has_forged, latest) = Default::default();
-        Self { names, members, now, letters, sides, restarts, has_forged, latest }
+        Self { names, members, now, letters: Vec::new(), sides: 0, restarts: 0, has_forged: false, latest: (0, 0) }
     }
 
     fn restart(&mut self, index: usize) {
@@ -127,8 +127,11 @@ impl Run {
             let payload = encode(b"job", message);
             assert_eq!(decode(&payload), Some((&b"job"[..], message)));
             let to = names.iter().position(|name| name == to).expect("it writes only to members");
-            letters.extend((letters.len() < LETTERS_MAX).then_some(Letter { from, to, payload }));
+            if letters.len() < LETTERS_MAX {
+                letters.push(Letter { from, to, payload });
+            }
         });
+
         let leaders = members.iter().enumerate().filter_map(|(index, member)| Some((member.leads(*now)?.0, index)));
         match leaders.collect::<Vec<_>>()[..] {
             _ if self.has_forged => {}

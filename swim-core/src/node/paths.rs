@@ -45,7 +45,8 @@ impl Node {
     pub fn check_path(&mut self, now: Instant, name: &[u8]) -> CommandId {
         let input = || Input::CheckPath { name };
         self.enter(now, input, |core| {
-            let (id, full) = (core.commands.start(), core.paths.full());
+            let id = core.commands.start();
+            let full = core.paths.full();
             let Some(member) = core.roster.find(name).filter(|member| core.has_path(*member)) else {
                 core.commands.done(id, Err(CommandError::NoMember));
                 return id;
@@ -96,15 +97,18 @@ impl Core {
                 self.follow_trials(now, Next::Trial { peer: self.roster.address(member), is_long: true });
             }
         }
+
         // Congestion explains a stall.
-        if self.swim.dissemination.reliable().is_none_or(|it| it.is_paced() || it.has_queued_lately(now))
-            || !self.paths.black_hole.is_due(now)
-        {
+        let may_be_congested =
+            self.swim.dissemination.reliable().is_none_or(|it| it.is_paced() || it.has_queued_lately(now));
+        if may_be_congested || !self.paths.black_hole.is_due(now) {
             return;
         }
+
         // A dial that hangs is no stall, unless it may include a handshake of TLS.
-        let stream = self.streams.stalled(now, STALL, !self.paths.has_datagrams()).pop().map(|(_, peer)| peer);
-        let tunnel = self.tunnels.stalled(now, STALL / 2, self.paths.black_hole.cleared, !self.paths.has_datagrams());
+        let with_dials = !self.paths.has_datagrams();
+        let stream = self.streams.stalled(now, STALL, with_dials).pop().map(|(_, peer)| peer);
+        let tunnel = self.tunnels.stalled(now, STALL / 2, self.paths.black_hole.cleared, with_dials);
         if let Some(peer) = tunnel.or(stream) {
             let first = self.paths.black_hole.on_stall(peer);
             self.follow_trials(now, first);
@@ -113,8 +117,12 @@ impl Core {
 
     pub(super) fn end_trial(&mut self, now: Instant, is_long: bool, result: Result<(), ExchangeError>) {
         if self.paths.black_hole.is_found() {
-            return result.map_or((), |()| self.paths.black_hole.close());
+            if result.is_ok() {
+                self.paths.black_hole.close();
+            }
+            return;
         }
+
         let fits = if is_long { result == Err(ExchangeError::TimedOut) } else { result.is_ok() };
         let is_spared = self.paths.black_hole.short_trial(now).is_some_and(|(peer, took)| {
             let member = self.serf.records().iter().map(|(id, _)| id).find(|id| self.roster.address(*id) == peer);
@@ -163,6 +171,7 @@ impl Core {
             }
             return true;
         };
+
         if carrier == Carrier::Stream {
             let record = if self.paths.has_datagrams() { Record::Packet } else { Record::PacketByChoice };
             self.tunnel(now, to, record, packet);
@@ -177,6 +186,7 @@ impl Core {
             NO_DATAGRAMS => Record::PacketBlocked,
             _ => Record::Packet,
         };
+
         let borders = self.swim.dissemination.borders();
         if let Outgoing::Probe { seq } | Outgoing::RelayPing { seq } | Outgoing::Ping { seq } = *outgoing
             && borders.has_zones()
@@ -185,19 +195,23 @@ impl Core {
         {
             return false;
         }
+
         let has_no_way = self.paths.get(to).is_some_and(Search::has_no_way);
         let is_tunnelled = !has_no_way && self.tunnel(now, to, record, packet);
         if is_tunnelled {
             self.note_tunnelled(now, outgoing);
         }
         let (mut cx, swim, _) = self.parts(now);
-        if let (Outgoing::Tree { number, .. }, Some(reliable)) = (outgoing, swim.dissemination.reliable()) {
+        if let Outgoing::Tree { number, .. } = outgoing
+            && let Some(reliable) = swim.dissemination.reliable()
+        {
             if is_tunnelled {
                 reliable.note_departure(&mut cx, *number, Departure::Tunnel);
             } else if has_no_way {
                 reliable.note_departure(&mut cx, *number, Departure::TooLong);
             }
         }
+
         // Either way may recover first, and the next round of the search may be seconds away.
         let takes_both =
             matches!(outgoing, Outgoing::Tree { .. }) && self.paths.get(to).is_some_and(Search::is_unknown);
@@ -289,10 +303,12 @@ impl Core {
     }
 
     fn run_round(&mut self, now: Instant, to: SocketAddr, member: MemberId) {
-        let (full, before) = (self.paths.full(), self.paths.len_max(now, to));
+        let full = self.paths.full();
+        let before = self.paths.len_max(now, to);
         let timeout = self.swim.dissemination.rto().max(ROUND_MIN);
         let is_excused = !matches!(self.swim.contact(now), Contact::InTouch | Contact::Unsure);
         let cut_after = CUT_AFTER_MIN.max(self.swim.stall_tolerance() * 3);
+
         let round = self.paths.change(now, to, now, |search| {
             if is_excused {
                 search.excuse(now);
@@ -303,6 +319,7 @@ impl Core {
             (questions, commands, faults, search.report(), search.take_too_long())
         });
         let Some((questions, commands, faults, report, too_long)) = round else { return };
+
         for question in questions.into_iter().flatten() {
             if question == Question::Stream {
                 let (mut cx, swim, tunnels) = self.tunnel_parts(now);
@@ -313,8 +330,11 @@ impl Core {
         if let Some(packet) = too_long {
             self.tunnel(now, to, Record::Packet, &packet);
         }
+
         self.answer_checks(commands, report);
-        faults.into_iter().for_each(|fault| self.report_fault(now, member, fault, report.datagram_len));
+        for fault in faults {
+            self.report_fault(now, member, fault, report.datagram_len);
+        }
         if self.paths.len_max(now, to) != before {
             self.on_path_changed(now, to);
         }
@@ -332,7 +352,9 @@ impl Core {
     fn end_search(&mut self, now: Instant, to: SocketAddr, member: Option<MemberId>) {
         let Some(mut search) = self.paths.remove(to) else { return };
         self.answer_checks(core::mem::take(&mut search.commands), search.report());
-        if let Some(member) = member.filter(|_| search.is_degraded()) {
+        if let Some(member) = member
+            && search.is_degraded()
+        {
             let (mut cx, swim, _) = self.parts(now);
             log_some!(cx, INFO, "path_restored", member = cx.roster.slot(member).name, peer = to);
             swim.set_gossip_only(&mut cx, member, false);
@@ -365,7 +387,8 @@ impl Core {
     fn report_fault(&mut self, now: Instant, member: MemberId, fault: Fault, len: usize) {
         let own = self.roster.address(self.swim.local());
         let (cx, ..) = self.parts(now);
-        let (peer, member) = (cx.roster.address(member), &cx.roster.slot(member).name);
+        let peer = cx.roster.address(member);
+        let member = &cx.roster.slot(member).name;
         match fault {
             Fault::Blocked => {
                 cx.stats.paths_blocked += 1;

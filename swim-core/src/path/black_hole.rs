@@ -42,20 +42,29 @@ impl BlackHole {
 
     /// The peer of a running short trial and, unless it is the first, how long it has taken.
     pub(crate) fn short_trial(&self, now: Instant) -> Option<(SocketAddr, Option<Duration>)> {
-        let (peer, ended) = self.series.filter(|(_, ended)| ended % 2 == 0)?;
+        let (peer, ended) = self.series.filter(|(_, ended)| !is_long(*ended))?;
         Some((peer, (ended > 0).then(|| now + PAUSE - self.next)))
     }
 
     /// Handles the end of a trial. It `fits` a black hole if a short one was answered, or a long one has timed out.
     pub(crate) fn on_trial(&mut self, now: Instant, fits: bool) -> Option<Next> {
         self.next = now + PAUSE;
-        if !fits && self.series.is_some_and(|(_, ended)| ended % 2 == 1) {
-            self.cleared = now;
+        let (peer, ended) = self.series.take()?;
+        if !fits {
+            if is_long(ended) {
+                self.cleared = now;
+            }
+            return None;
         }
-        let (peer, ended) = self.series.take().filter(|_| fits).map(|(peer, ended)| (peer, ended + 1))?;
-        self.found = (ended == TRIALS).then_some((peer, self.next));
-        self.series = (!self.is_found()).then_some((peer, ended));
-        Some(if self.is_found() { Next::Found(peer) } else { Next::Trial { peer, is_long: ended % 2 == 1 } })
+
+        let ended = ended + 1;
+        if ended == TRIALS {
+            self.found = Some((peer, self.next));
+            return Some(Next::Found(peer));
+        }
+        self.found = None;
+        self.series = Some((peer, ended));
+        Some(Next::Trial { peer, is_long: is_long(ended) })
     }
 
     /// The peer behind the black hole, if it is time for another long trial.
@@ -85,6 +94,11 @@ impl BlackHole {
     pub(crate) const fn is_found(&self) -> bool {
         self.found.is_some()
     }
+}
+
+/// Whether the trial that follows so many `ended` ones is a long one.
+const fn is_long(ended: u32) -> bool {
+    ended % 2 == 1
 }
 
 /// The segment that every path carries (RFC 9293, 3.7.1).

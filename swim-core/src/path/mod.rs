@@ -153,8 +153,8 @@ impl Paths {
     /// What passes a path that has not been searched. If several paths have the same fault and none is known to be
     /// good, the cause is probably near us, and the other paths need not find it one by one.
     fn typical(&self, now: Instant) -> usize {
-        if self.blocked >= self.chosen + 2 && self.last_datagram.is_none_or(|last| now - last >= DATAGRAMS_MISSED_AFTER)
-        {
+        let misses_datagrams = self.last_datagram.is_none_or(|last| now - last >= DATAGRAMS_MISSED_AFTER);
+        if self.blocked >= self.chosen + 2 && misses_datagrams {
             NO_DATAGRAMS
         } else if self.narrow >= 3 && self.last_full.is_none_or(|last| now - last >= FULL_FORGOTTEN_AFTER) {
             self.narrow_len_max
@@ -176,8 +176,11 @@ impl Paths {
     pub(crate) fn note_choice(&mut self, address: SocketAddr, is_streams_only: bool) {
         if !is_streams_only {
             self.streams_only.remove(&address);
-        } else if self.has_datagrams() && self.streams_only.insert(address) && self.streams_only.len() > SOURCES_MAX {
-            self.streams_only.clear(); // Searches find those that still exist.
+        } else if self.has_datagrams() {
+            self.streams_only.insert(address);
+            if self.streams_only.len() > SOURCES_MAX {
+                self.streams_only.clear(); // Searches find those that still exist.
+            }
         }
     }
 
@@ -230,7 +233,8 @@ impl Paths {
         if !self.searches.contains_key(&to) {
             self.next_check = now + if self.narrow == 0 { CHECK_INTERVAL } else { CHECK_INTERVAL_NARROW };
         }
-        let (len, copy) = (datagram.len().min(self.full), is_precious.then(|| datagram.to_vec()));
+        let len = datagram.len().min(self.full);
+        let copy = is_precious.then(|| datagram.to_vec());
         self.change(now, to, now + delay, |search| search.check(now, len, copy));
     }
 
@@ -261,7 +265,9 @@ impl Paths {
 
     /// Reports that datagrams reach our advertised address again, so that many paths may be good again.
     pub(crate) fn on_reachable(&mut self, now: Instant) {
-        self.searches.values_mut().for_each(|search| search.due = search.due.min(now));
+        for search in self.searches.values_mut() {
+            search.due = search.due.min(now);
+        }
         self.is_changed = true;
     }
 
@@ -323,10 +329,14 @@ impl Paths {
         if self.searches.len() >= SEARCHES_MAX && !self.searches.contains_key(&to) {
             return None;
         }
-        let (len_max, full, has_datagrams) = (self.len_max(now, to), self.full, !self.is_streams_only(to));
+
+        let len_max = self.len_max(now, to);
+        let full = self.full;
+        let has_datagrams = !self.is_streams_only(to);
         let before = self.searches.get(&to).map_or(UNLIMITED, Search::len_max);
         let search = self.searches.entry(to).or_insert_with(|| Search::new(now, at, len_max, full, has_datagrams));
         search.is_chosen |= self.streams_only.contains(&to);
+
         let result = act(search);
         self.is_changed = true;
         if search.len_max() != before {
@@ -346,16 +356,25 @@ impl Paths {
 
     fn count(&mut self, now: Instant) {
         let was_narrow = self.narrow > 0;
-        (self.blocked, self.chosen, self.narrow, self.narrow_len_max) = (0, 0, 0, 0);
+        self.blocked = 0;
+        self.chosen = 0;
+        self.narrow = 0;
+        self.narrow_len_max = 0;
+
         for search in self.searches.values() {
             match search.len_max() {
                 NO_DATAGRAMS => {
-                    (self.blocked, self.chosen) = (self.blocked + 1, self.chosen + usize::from(search.is_chosen))
+                    self.blocked += 1;
+                    self.chosen += usize::from(search.is_chosen);
                 }
                 UNLIMITED => {}
-                len_max => (self.narrow, self.narrow_len_max) = (self.narrow + 1, self.narrow_len_max.max(len_max)),
+                len_max => {
+                    self.narrow += 1;
+                    self.narrow_len_max = self.narrow_len_max.max(len_max);
+                }
             }
         }
+
         if self.narrow > 0 && !was_narrow {
             self.next_check = now;
         }

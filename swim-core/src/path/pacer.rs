@@ -80,7 +80,8 @@ impl Pacer {
         let gap = Duration::from_secs(1) / limit.rate;
         let burst = (gap * (BURST - 1)).max(TIMER_GRANULARITY);
         if limit.next > now + burst {
-            (self.epoch.has_waited, limit.needed) = (true, now);
+            self.epoch.has_waited = true;
+            limit.needed = now;
             return Err(now + (limit.next - (now + burst)));
         }
         limit.next = limit.next.max(now) + gap;
@@ -92,7 +93,8 @@ impl Pacer {
     pub(crate) fn on_ack(&mut self, now: Instant, len: usize, is_late: bool, has_backlog: bool) {
         self.begin(now);
         if len > self.epoch.passed.max(BASE_LEN) {
-            (self.epoch.passed, self.epoch.lost_longer) = (len, 0);
+            self.epoch.passed = len;
+            self.epoch.lost_longer = 0;
         }
         self.epoch.acked += 1;
         self.epoch.lost = self.epoch.lost.saturating_sub(is_late.into());
@@ -117,6 +119,7 @@ impl Pacer {
         if acked + lost < samples || span < EPOCH_MIN || span < rto() * rtos {
             return false;
         }
+
         let was_on = self.is_on();
         let epoch = core::mem::replace(&mut self.epoch, Epoch { since: now, last: now, ..Epoch::default() });
         // If nothing at all is acknowledged, we are cut off, and if only short packets are, the MTU is small. Neither
@@ -151,6 +154,7 @@ impl Pacer {
         }
         let passing = u128::from(acked) * 1_000_000 * 100 / span.as_micros() / u128::from(self.usual);
         let passing = u32::try_from(passing).unwrap_or(u32::MAX).clamp(RATE_MIN, RATE_MAX);
+
         let Some(limit) = &mut self.limit else {
             // A few messages are delayed whenever a member is busy for a moment.
             let has_backlog = delayed * 4 >= acked + lost || delayed > 0 && epoch.is_swamped();
@@ -161,17 +165,21 @@ impl Pacer {
             }
             return;
         };
+
         if share * 100 >= self.usual * CLEAN {
-            (limit.clean, limit.futile) = (limit.clean + 1, 0);
+            limit.clean += 1;
+            limit.futile = 0;
             if has_waited {
                 limit.rate += limit.rate * limit.clean.min(SLOW_EPOCHS) / SLOW_EPOCHS;
             }
         } else {
             // Leave some room, because pings and acks have to pass as well.
-            (limit.rate, limit.clean, limit.needed) =
-                ((passing - passing / 8).clamp((limit.rate / 2).max(RATE_MIN), limit.rate), 0, now);
+            limit.rate = (passing - passing / 8).clamp((limit.rate / 2).max(RATE_MIN), limit.rate);
+            limit.clean = 0;
+            limit.needed = now;
             limit.futile = if share > before + BETTER { 0 } else { limit.futile + 1 };
         }
+
         if limit.futile >= FUTILE_EPOCHS {
             self.usual = share.midpoint(before).max(1);
         }

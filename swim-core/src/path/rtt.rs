@@ -30,9 +30,12 @@ impl RttEstimator {
     fn note_over(&mut self, rtt: Duration, samples: u64) {
         let rtt = (rtt.min(RTO_MAX).as_nanos() as u64).max(1);
         if self.smoothed == 0 {
-            (self.smoothed, self.variation, self.base) = (rtt, rtt / 2, rtt);
+            self.smoothed = rtt;
+            self.variation = rtt / 2;
+            self.base = rtt;
             return;
         }
+
         // The mean and the variation rise quickly and fall slowly. So a packet that is only delayed in a queue is not
         // considered lost.
         let off = rtt.abs_diff(self.smoothed);

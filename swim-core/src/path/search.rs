@@ -170,7 +170,8 @@ impl Search {
         self.restart(now);
         self.len_max = NO_DATAGRAMS;
         self.has_stream = true;
-        (self.round, self.due) = (RESULT_ROUND, now + PAUSE_MAX);
+        self.round = RESULT_ROUND;
+        self.due = now + PAUSE_MAX;
     }
 
     /// Searches everything anew, for the application.
@@ -199,16 +200,19 @@ impl Search {
             Question::Datagram(len) if len > self.passed => {
                 self.passed = len;
                 self.len_max = if len >= full || self.is_tunnelled() { UNLIMITED } else { self.len_max.max(len) };
-                (self.round, self.due) = (FIRST_ROUND, now);
+                self.round = FIRST_ROUND;
+                self.due = now;
             }
             Question::Datagram(_) => {}
             Question::Source => self.source_answers += 1,
             Question::Stream => {
                 // The rounds in which nothing at all has passed say nothing about datagrams.
                 if self.is_cut() && self.round > NO_WAY_ROUND && self.commands.is_empty() {
-                    (self.round, self.due) = (NARROW_ROUND, now);
+                    self.round = NARROW_ROUND;
+                    self.due = now;
                 }
-                (self.has_stream, self.stream_asked) = (true, None);
+                self.has_stream = true;
+                self.stream_asked = None;
                 if self.needs_tunnel() {
                     self.len_max = NO_DATAGRAMS;
                 }
@@ -330,8 +334,8 @@ impl Search {
 
     /// Whether we can open streams to the peer, but its packets reach us in no way.
     pub(crate) const fn is_beyond_packets(&self) -> bool {
-        self.passed == 0 && self.has_stream && !self.may_tunnel
-            || self.is_advertise_unreachable() && !self.is_tunnelled()
+        let passes_only_plain_streams = self.passed == 0 && self.has_stream && !self.may_tunnel;
+        passes_only_plain_streams || (self.is_advertise_unreachable() && !self.is_tunnelled())
     }
 
     /// Whether no datagram has passed, although enough were sent.
@@ -421,8 +425,12 @@ impl Search {
     }
 
     fn restart(&mut self, now: Instant) {
-        (self.passed, self.has_stream, self.source_answers) = (0, false, 0);
-        (self.round, self.since, self.due) = (FIRST_ROUND, now, now);
+        self.passed = 0;
+        self.has_stream = false;
+        self.source_answers = 0;
+        self.round = FIRST_ROUND;
+        self.since = now;
+        self.due = now;
     }
 }
 

@@ -49,12 +49,14 @@ impl Window {
     #[inline]
     pub(crate) fn on_ack(&mut self, now: Instant, is_limiting: bool, rtt: Duration) {
         self.not_before = Instant::ZERO;
-        if self.packets >= if is_limiting { Self::widest(rtt).packets } else { PACKETS_INITIAL } {
+        let packets_max = if is_limiting { Self::widest(rtt).packets } else { PACKETS_INITIAL };
+        if self.packets >= packets_max {
             return;
         }
         self.acks += u8::from(is_limiting);
         if self.acks >= self.packets || now - self.reduced >= CAUTIOUS_FOR {
-            (self.packets, self.acks) = (self.packets + 1, 0);
+            self.packets += 1;
+            self.acks = 0;
         }
     }
 
@@ -69,14 +71,17 @@ impl Window {
 
     fn halve(&mut self, now: Instant, sent: Instant) {
         if sent >= self.reduced {
-            (self.packets, self.acks, self.reduced) = ((self.packets / 2).max(1), 0, now);
+            self.packets = (self.packets / 2).max(1);
+            self.acks = 0;
+            self.reduced = now;
         }
     }
 
     /// Handles the loss of a packet that was `sent` then. After a few `timeouts` in a row, the next packet waits.
     pub(crate) fn on_congestion(&mut self, now: Instant, sent: Instant, rto: Duration, timeouts: u32) {
         self.halve(now, sent);
-        self.not_before = now + (rto * ((1 << timeouts.saturating_sub(1).min(BACKOFFS_MAX)) - 1)).min(PAUSE_MAX);
+        let doublings = timeouts.saturating_sub(1).min(BACKOFFS_MAX);
+        self.not_before = now + (rto * ((1 << doublings) - 1)).min(PAUSE_MAX);
     }
 }
 

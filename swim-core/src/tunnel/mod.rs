@@ -152,8 +152,10 @@ impl Tunnels {
         let id = self.choose(peer).or_else(|| self.open_to(cx, peer, is_fit))?;
         let tunnel = self.open.get_mut(&id)?;
         cx.stats.tunnels_opened += u64::from(tunnel.is_ours && !tunnel.is_needed);
-        (tunnel.used, tunnel.is_needed) = (cx.now, true);
+        tunnel.used = cx.now;
+        tunnel.is_needed = true;
         tunnel.unanswered.get_or_insert(cx.now);
+
         let len = HEADER_LEN + packet.len();
         if tunnel.queue.len() + len > QUEUE_MAX || self.queued + len > QUEUED_MAX {
             cx.stats.tunnel_packets_dropped += 1;
@@ -167,13 +169,16 @@ impl Tunnels {
 
     /// Must be called before a ping is sent to `peer`. Returns whether it would only wait behind a copy of itself.
     pub(crate) fn repeats_ping(&mut self, peer: SocketAddr, seq: SequenceNumber) -> bool {
-        let tunnel = self.choose(peer).and_then(|id| self.open.get_mut(&id));
-        tunnel.is_some_and(|it| it.ping.replace(seq) == Some(seq) && it.unanswered.is_some())
+        let Some(tunnel) = self.choose(peer).and_then(|id| self.open.get_mut(&id)) else { return false };
+        let last = tunnel.ping.replace(seq);
+        last == Some(seq) && tunnel.unanswered.is_some()
     }
 
     /// Handles the driver's report that it has written all.
     pub(crate) fn on_sent(&mut self, cx: &mut Cx<'_>, id: StreamId) {
-        self.open.entry(id).and_modify(|tunnel| tunnel.is_writing = false);
+        if let Some(tunnel) = self.open.get_mut(&id) {
+            tunnel.is_writing = false;
+        }
         self.write(cx, id);
     }
 
@@ -181,7 +186,10 @@ impl Tunnels {
     /// [`keep_unread`](Self::keep_unread).
     pub(crate) fn on_data(&mut self, now: Instant, id: StreamId, data: &[u8]) -> Option<(SocketAddr, Via, Vec<u8>)> {
         let tunnel = self.open.get_mut(&id)?;
-        (tunnel.used, tunnel.asked, tunnel.unanswered, tunnel.is_heard) = (now, None, None, true);
+        tunnel.used = now;
+        tunnel.asked = None;
+        tunnel.unanswered = None;
+        tunnel.is_heard = true;
         tunnel.received.extend_from_slice(data);
         Some((tunnel.peer, Via::Tunnel { connected: tunnel.connected }, core::mem::take(&mut tunnel.received)))
     }
@@ -198,12 +206,16 @@ impl Tunnels {
     /// Must be called when `peer` has answered a ping. The answer may have come in another tunnel than the ping went.
     pub(crate) fn on_answer(&mut self, peer: SocketAddr) {
         if let Some(tunnel) = self.choose(peer).and_then(|id| self.open.get_mut(&id)) {
-            (tunnel.asked, tunnel.unanswered, tunnel.questioned) = (None, None, None);
+            tunnel.asked = None;
+            tunnel.unanswered = None;
+            tunnel.questioned = None;
         }
     }
 
     pub(crate) fn on_farewell(&mut self, id: StreamId) {
-        self.open.entry(id).and_modify(|tunnel| tunnel.process = Process::Stopping);
+        if let Some(tunnel) = self.open.get_mut(&id) {
+            tunnel.process = Process::Stopping;
+        }
     }
 
     pub(crate) fn on_closing(&mut self, cx: &mut Cx<'_>, id: StreamId) {
@@ -240,18 +252,25 @@ impl Tunnels {
     /// Must be called before a question is sent to `peer`. If earlier ones had no answer, replaces the tunnel, because
     /// the connection may be broken in a way that TCP would take minutes to notice.
     pub(crate) fn before_question(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, rto: Duration) {
-        // The peer's own packets do not show that ours arrive. Questions in other tunnels show nothing about this one.
-        let in_vain = cx.paths.get(peer).and_then(|search| search.stream_asked).unwrap_or(cx.now);
         if let Some(id) = self.choose(peer)
             && let Some(tunnel) = self.open.get_mut(&id)
-            && let in_vain = in_vain.max(tunnel.connected).max(*tunnel.questioned.get_or_insert(cx.now))
-            && cx.now - (*tunnel.asked.get_or_insert(cx.now)).min(in_vain)
-                >= patience(rto).max(self.dial_time * DIAL_MARGIN)
         {
-            if tunnel.state != State::Open && self.dial_time * DIAL_MARGIN > STALE_AFTER {
-                self.dial_time = (self.dial_time * 2).min(self.timeout / DIAL_MARGIN);
+            let asked = *tunnel.asked.get_or_insert(cx.now);
+            let questioned = *tunnel.questioned.get_or_insert(cx.now);
+            // Any bytes from the peer reset `asked`, but do not show that ours arrive. So also count from the path's
+            // first unanswered probe, but only for the time in which the probes have taken this tunnel.
+            let path_asked = cx.paths.get(peer).and_then(|search| search.stream_asked).unwrap_or(cx.now);
+            let probed_in_vain = path_asked.max(tunnel.connected).max(questioned);
+            let waited = cx.now - asked.min(probed_in_vain);
+
+            let dial_timeout = self.dial_time * DIAL_MARGIN;
+            if waited >= patience(rto).max(dial_timeout) {
+                // Dials are slow, and this one has not finished. Give the next one more time.
+                if tunnel.state != State::Open && dial_timeout > STALE_AFTER {
+                    self.dial_time = (self.dial_time * 2).min(self.timeout / DIAL_MARGIN);
+                }
+                self.end(cx, id, End::Aborted);
             }
-            self.end(cx, id, End::Aborted);
         }
         self.unavailable.remove(&peer);
     }
@@ -293,7 +312,9 @@ impl Tunnels {
         if !self.make_room(cx) {
             return false;
         }
-        let (mut tunnel, mut own) = (Tunnel { is_writing, ..Tunnel::new(cx.now, from, State::Open) }, Vec::new());
+
+        let mut tunnel = Tunnel { is_writing, ..Tunnel::new(cx.now, from, State::Open) };
+        let mut own = Vec::new();
         // A proxy has an address of its own, and its restart would look like the crash of the process behind it.
         if source.ip() == from.ip() || source.ip().is_loopback() && from.ip().is_loopback() {
             tunnel.process = Process::of(generation);
@@ -332,6 +353,7 @@ impl Tunnels {
         if !self.make_room(cx) {
             return None;
         }
+
         let id = cx.outbox.streams.next_id();
         self.add(cx, id, Tunnel::new(cx.now, peer, State::Dialling), cx.now);
         self.dial(cx, id);
@@ -364,7 +386,8 @@ impl Tunnels {
 
     fn dial(&mut self, cx: &mut Cx<'_>, id: StreamId) {
         let Some(tunnel) = self.open.get_mut(&id) else { return };
-        (tunnel.state, tunnel.connected) = (State::Dialling, cx.now);
+        tunnel.state = State::Dialling;
+        tunnel.connected = cx.now;
         cx.timers.arm(Timer::Stream(id), cx.now + self.timeout);
         cx.outbox.streams.push(StreamAction::Open { id, peer: tunnel.peer });
     }
@@ -381,15 +404,19 @@ impl Tunnels {
         if tunnel.state == State::Dialling {
             self.dial_time = (self.dial_time * 3 + (cx.now - tunnel.connected).min(STALE_AFTER * 3 / 4)) / 4;
         }
-        (tunnel.greeting, tunnel.connected) = (frame, cx.now);
+        tunnel.greeting = frame;
+        tunnel.connected = cx.now;
         tunnel.state = if is_last { State::Greeted } else { State::Knocked };
         self.write(cx, id);
     }
 
     pub(crate) fn on_accepted(&mut self, cx: &mut Cx<'_>, id: StreamId, generation: Generation) {
         if let Some(tunnel) = self.open.get_mut(&id).filter(|tunnel| tunnel.state == State::Greeted) {
-            (tunnel.state, tunnel.process) = (State::Open, Process::of(generation));
-            self.queued -= tunnel.queue.drain(..core::mem::take(&mut tunnel.written)).len();
+            tunnel.state = State::Open;
+            tunnel.process = Process::of(generation);
+            let written = core::mem::take(&mut tunnel.written);
+            tunnel.queue.drain(..written);
+            self.queued -= written;
             cx.timers.arm(Timer::Stream(id), cx.now + self.idle_max);
         }
     }
@@ -409,6 +436,7 @@ impl Tunnels {
                 core::mem::take(&mut tunnel.queue)
             }
         };
+
         if !data.is_empty() {
             tunnel.is_writing = true;
             cx.stats.stream_bytes_sent += data.len() as u64;
@@ -448,6 +476,7 @@ impl Tunnels {
         };
         let tunnel = self.remove(cx, id, action)?;
         let Tunnel { peer, state, process, is_needed, queue, redials, .. } = tunnel;
+
         let is_by_peer = matches!(end, End::Closed | End::Reset);
         if state == State::Open && is_by_peer {
             return match process {
@@ -456,11 +485,13 @@ impl Tunnels {
                 Process::Stopping => None,
             };
         }
+
         if !matches!(state, State::Dialling | State::Knocked | State::Greeted) || !is_needed {
             return None;
         }
         if is_by_peer && redials < REDIALS_MAX {
-            let (id, pause) = (cx.outbox.streams.next_id(), REDIAL.pause(redials));
+            let id = cx.outbox.streams.next_id();
+            let pause = REDIAL.pause(redials);
             let at = cx.now + pause + cx.jitter.duration_below(pause);
             let redials = redials + 1;
             self.add(cx, id, Tunnel { queue, redials, is_needed, ..Tunnel::new(cx.now, peer, State::Waiting) }, at);
@@ -476,7 +507,12 @@ impl Tunnels {
         cx.timers.disarm(Timer::Stream(id));
         let tunnel = self.open.remove(&id)?;
         self.queued -= tunnel.queue.len();
-        action.filter(|_| tunnel.state != State::Waiting).into_iter().for_each(|it| cx.outbox.streams.push(it));
+        // The driver has no stream yet for a tunnel that waits for its dial.
+        if let Some(action) = action
+            && tunnel.state != State::Waiting
+        {
+            cx.outbox.streams.push(action);
+        }
         Some(tunnel)
     }
 
@@ -536,29 +572,27 @@ impl Tunnels {
 
 impl Tunnel {
     fn new(now: Instant, peer: SocketAddr, state: State) -> Self {
-        let (queue, received) = (Vec::new(), Vec::new());
-        let (is_ours, written, is_writing, asked, redials) = (state != State::Open, 0, false, None, 0);
-        let (process, is_needed) = (Process::Unnamed, false);
+        let is_ours = state != State::Open;
         Self {
             peer,
             is_ours,
             state,
-            process,
-            is_needed,
+            process: Process::Unnamed,
+            is_needed: false,
             unpaired: 0,
             is_heard: false,
-            queue,
+            queue: Vec::new(),
             greeting: Vec::new(),
-            written,
-            is_writing,
-            received,
+            written: 0,
+            is_writing: false,
+            received: Vec::new(),
             connected: now,
             used: now,
-            asked,
+            asked: None,
             unanswered: None,
-            questioned: (state != State::Open).then_some(now),
+            questioned: is_ours.then_some(now),
             ping: None,
-            redials,
+            redials: 0,
         }
     }
 }

@@ -33,11 +33,16 @@ impl Tunnels {
         (interval, tolerance): (Duration, Duration),
         is_fit: IsFit<'_>,
     ) {
-        let (peer, generation) = (cx.roster.address(member), cx.roster.generation(member));
+        let peer = cx.roster.address(member);
+        let generation = cx.roster.generation(member);
         if self.watch.target != Some((peer, generation)) {
             self.watch = Watch { target: Some((peer, generation)), due: Some(cx.now), dials: 0 };
         }
-        let Some(due) = self.watch.due.filter(|_| generation != Generation::NONE) else { return };
+        let Some(due) = self.watch.due else { return };
+        if generation == Generation::NONE {
+            return;
+        }
+
         let tunnel = self.choose(peer).map(|id| &self.open[&id]);
         match tunnel.filter(|tunnel| tunnel.state == State::Open).map(|tunnel| tunnel.process) {
             Some(Process::Named(named)) if named.is_same_process(generation) => {
@@ -74,16 +79,22 @@ impl Tunnels {
         let Some(theirs) = self.open.get_mut(&id) else { return };
         if own == Some(State::Open) {
             theirs.unpaired = 0;
-        } else if core::mem::take(&mut theirs.is_heard) || theirs.unpaired == 0 {
-            theirs.unpaired = theirs.unpaired.wrapping_add(1);
-            match (theirs.unpaired, theirs.unpaired % PAIRING_PAUSE) {
-                (PAIRING_TIME, _) => {
-                    self.push(id, Record::Keepalive, &[CANNOT_DIAL]);
-                    self.write(cx, id);
-                }
-                (4 | 7, _) | (_, 1) if own.is_none() => _ = self.open_to(cx, peer, is_fit),
-                _ => {}
-            }
+            return;
+        }
+
+        // After the first interval, only those count in which the neighbour has used its tunnel.
+        let was_heard = core::mem::take(&mut theirs.is_heard);
+        if !was_heard && theirs.unpaired > 0 {
+            return;
+        }
+        theirs.unpaired = theirs.unpaired.wrapping_add(1);
+
+        let is_dial_due = matches!(theirs.unpaired, 4 | 7) || theirs.unpaired % PAIRING_PAUSE == 1;
+        if theirs.unpaired == PAIRING_TIME {
+            self.push(id, Record::Keepalive, &[CANNOT_DIAL]);
+            self.write(cx, id);
+        } else if is_dial_due && own.is_none() {
+            self.open_to(cx, peer, is_fit);
         }
     }
 
@@ -111,7 +122,8 @@ impl Tunnels {
             return false;
         }
         if cx.now + time - tunnel.used >= KEEPALIVE {
-            (tunnel.used, tunnel.unanswered) = (cx.now, None);
+            tunnel.used = cx.now;
+            tunnel.unanswered = None;
             self.send_keepalive(cx, id);
         }
         true

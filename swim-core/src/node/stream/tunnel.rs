@@ -38,6 +38,7 @@ impl Node {
             }
             StreamInput::Failed(_) => End::Failed,
         };
+
         match tunnels.end(cx, id, end) {
             Some(Ended::Process(peer, generation)) => swim.on_process_closed(cx, peer, generation),
             Some(Ended::Connection(peer)) => swim.on_connection_lost(cx, peer),
@@ -66,9 +67,12 @@ impl Node {
                     cx.stats.tunnel_packets_received += 1;
                     // A proxy that removes labels removes only the one at the beginning of the stream.
                     let wire = self.envelope.config();
-                    let label =
-                        wire.label.strip(packet, false).ok().flatten().filter(|_| wire.skip_inbound_label_check);
-                    if self.receive(now, peer, via, &mut packet[label.unwrap_or(0)..]).is_err() {
+                    let label_len = if wire.skip_inbound_label_check {
+                        wire.label.strip(packet, false).ok().flatten().unwrap_or(0)
+                    } else {
+                        0
+                    };
+                    if self.receive(now, peer, via, &mut packet[label_len..]).is_err() {
                         break;
                     }
                     if record != Record::Packet {
@@ -77,6 +81,7 @@ impl Node {
                 }
             }
         }
+
         let (mut cx, _, tunnels) = self.core.tunnel_parts(now);
         tunnels.end(&mut cx, id, End::Aborted);
     }
@@ -86,10 +91,13 @@ impl Node {
         let Self { core, envelope, .. } = self;
         let (cx, swim, tunnels) = core.tunnel_parts(now);
         let Some(to) = tunnels.awaits_greeting(id, challenge.is_some()) else { return };
-        let (from, generation, mut message) =
-            (cx.roster.address(swim.local()), generation_to_name(&cx, swim), Vec::new());
+
+        let from = cx.roster.address(swim.local());
+        let generation = generation_to_name(&cx, swim);
+        let mut message = Vec::new();
         Greeting { from, to, challenge: challenge.unwrap_or(0), generation }.write(&mut message);
         core.tap(true, to, || Content::Message(envelope.config().codec, message.clone()));
+
         let mut frame = frame(envelope, Side::Dialler, message, &mut core.stream_nonces);
         if challenge.is_some() {
             frame.drain(..envelope.config().label.header_len());
@@ -133,13 +141,16 @@ impl Core {
         let is_wanted = greeting.to == self.roster.address(self.swim.local())
             && self.swim.config().allows(greeting.from.ip())
             && self.swim.protocol.is_native();
-        let (source, is_writing) = (stream.peer, stream.sending > 0);
+        let source = stream.peer;
+        let is_writing = stream.sending > 0;
+
         if greeting.challenge != stream.challenge {
             self.turn_away(now, id, Limit::Replay);
         } else if is_wanted && is_sealed && stream.challenge == 0 {
             // A machine that is restored from a snapshot draws the same numbers again, but not at the same nanosecond.
             let challenge = self.stream_nonces.next_u64() ^ now.as_nanos();
-            (stream.challenge, stream.reader) = (challenge.max(1), FrameReader::second());
+            stream.challenge = challenge.max(1);
+            stream.reader = FrameReader::second();
             let mut record = Vec::new();
             Record::Challenge.write(&stream.challenge.to_le_bytes(), &mut record);
             self.write_stream(now, id, record, false);

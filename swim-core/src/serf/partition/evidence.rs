@@ -154,6 +154,7 @@ impl Facts {
         if is_same {
             return Verdict::Same;
         }
+
         match self.seeds {
             _ if self.has_our_label => Verdict::Unite,
             Overlap | AtUs if self.is_known => Verdict::Unite,
@@ -188,7 +189,8 @@ impl Healer {
                 .is_some_and(|address| self.knows(roster, entry.name, address) || is_in_snapshot(entry.name, address))
         };
         let (own, others) = peer.state.entries.split_first().unzip();
-        let (others, seeding) = (others.unwrap_or_default(), peer.from.seeding.as_ref());
+        let others = others.unwrap_or_default();
+        let seeding = peer.from.seeding.as_ref();
         let place = match self.seeds.at(peer.address) {
             Some(seed) if seed.is_met() => Place::MetSeed,
             Some(_) => Place::UnmetSeed,
@@ -198,6 +200,7 @@ impl Healer {
             let seeds = others.iter().filter_map(|entry| Some((entry, self.seeds.at(entry.address()?)?)));
             seeds.filter(|(_, seed)| seed.address != peer.address)
         };
+
         let is_foreign = swim.cluster_id.is_foreign(&peer.from.ids);
         let seeds =
             seeding.map_or(TheirSeeds::Untold, |seeding| self.their_seeds(roster, records, peer, seeding, is_known));
@@ -299,6 +302,7 @@ impl Healer {
         if seeds.flatten().filter(is_comparable).any(|seed| self.seeds.points_at(seed)) {
             return TheirSeeds::Overlap;
         }
+
         let is_at_us = |address: SocketAddr| {
             if let Some(entry) =
                 peer.state.entries.iter().find(|entry| is_live(entry) && entry.address() == Some(address))
@@ -310,12 +314,17 @@ impl Healer {
             let is_ours = |status: Status| status.is_there() || !seeding.is_starting;
             records.iter().any(|(id, record)| roster.address(id) == address && record.status.is_some_and(is_ours))
         };
+
         let mut others = seeding.seeds.iter().map(|(seed, _)| *seed).filter(|seed| Some(*seed) != announced).peekable();
-        match (others.peek().is_some(), others.all(is_at_us)) {
-            (_, false) => TheirSeeds::Elsewhere,
-            _ if seeding.has_unresolved => TheirSeeds::Unresolved,
-            (true, true) => TheirSeeds::AtUs,
-            (false, true) => TheirSeeds::Nowhere,
+        let has_others = others.peek().is_some();
+        if !others.all(is_at_us) {
+            TheirSeeds::Elsewhere
+        } else if seeding.has_unresolved {
+            TheirSeeds::Unresolved
+        } else if has_others {
+            TheirSeeds::AtUs
+        } else {
+            TheirSeeds::Nowhere
         }
     }
 }

@@ -39,16 +39,19 @@ impl Serf {
     /// attempt for each failed member. Unlike in HashiCorp's Serf, a leaving node makes no attempts.
     pub(crate) fn on_reconnect(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) {
         self.arm_reconnect(cx);
-        let (failed, left) = (self.records.failed(), self.records.left());
+        let failed = self.records.failed();
+        let left = self.records.left();
         if failed.is_empty() || self.life() != Life::Alive {
             return;
         }
+
         let others = self.records.len() - failed.len() - left.len();
         if cx.targets.below(others.max(1)) >= failed.len() {
             return;
         }
         let id = failed[cx.targets.below(failed.len())];
         reconnect(cx, swim, id);
+
         // The cluster cannot try them all in one round, and machines that are gone for good would hide the rest of it.
         if failed.len() > others.max(RECENT * 2) {
             let mut likely = failed.to_vec();
@@ -58,8 +61,10 @@ impl Serf {
                 likely.sort_by_key(|id| Reverse(self.records.get(*id).leave_time));
                 likely.truncate(others.max(RECENT));
             }
-            let second = Some(likely[cx.targets.below(likely.len())]).filter(|it| *it != id);
-            second.inspect(|id| reconnect(cx, swim, *id));
+            let second = likely[cx.targets.below(likely.len())];
+            if second != id {
+                reconnect(cx, swim, second);
+            }
         }
     }
 }
