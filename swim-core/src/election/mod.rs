@@ -1,7 +1,8 @@
 //! Elects one member as the leader. The messages travel as direct messages, which applications do not see.
 //!
-//! Read `rules.rs` first. `participants.rs` finds the other members that take part, and compares their settings with
-//! ours. This file holds the elections of one node, and connects them to its members, timers and outbox.
+//! Read `rules.rs` first. `rules/requests.rs` and `rules/backoff.rs` limit its traffic. `participants.rs` finds the
+//! other members that take part, and compares their settings with ours. This file holds the elections of one node, and
+//! connects them to its members, timers and outbox.
 
 pub(crate) mod participants;
 pub(crate) mod rules;
@@ -96,8 +97,9 @@ pub(crate) struct Elections {
     rng: Rng,
     /// The time since 1970 at some moment, if the driver has told it.
     pub(crate) time_of_day: Option<TimeOfDay>,
-    /// The elections whose [`Leadership`] has changed since the driver last asked, and those that it was told of then.
+    /// The elections whose [`Leadership`] has changed since the driver last asked.
     changed: Changed,
+    /// The elections that the driver was told of when it last found a change.
     pub(crate) polled: Changed,
 }
 
@@ -110,9 +112,11 @@ struct Participation {
     election: Election,
     due: Instant,
     leadership: Leadership,
-    /// What has been logged: the leader, when the last problem, and whether that no message can be sent.
+    /// The leader that was logged last, unless its loss has been logged since.
     leader: Option<Name>,
+    /// When a problem was last logged.
     warned: Option<Instant>,
+    /// Whether we have logged that no message can be sent.
     has_complained: bool,
 }
 
@@ -133,6 +137,7 @@ impl Elections {
         }
     }
 
+    /// Whether a [`Leadership`] may have changed since the last call. If so, `polled` says which.
     pub(crate) fn poll(&mut self) -> bool {
         let has_changed = self.changed.as_ref().is_none_or(|names| !names.is_empty());
         if has_changed {
@@ -231,7 +236,8 @@ impl Elections {
         })
     }
 
-    /// Takes a new reading of the system's clock, which says that we may have `slept`.
+    /// Takes a new sample of the system's clock. It shows that this machine may have been suspended for the time
+    /// `slept`.
     pub(crate) fn set_time_of_day(&mut self, cx: &mut Cx<'_>, layers: Layers<'_>, new: TimeOfDay, slept: Duration) {
         self.time_of_day = Some(new);
         for name in self.by_name.keys().cloned().collect::<Vec<_>>() {
@@ -280,12 +286,13 @@ impl Elections {
             time_of_day: self.time_of_day,
         };
         if let Some(problem) = leadership.problem()
-            && it.warned.is_none_or(|at| now >= at + QUIET)
+            && it.warned.is_none_or(|at| now >= at + WARNING_INTERVAL)
         {
             it.warned = Some(now);
             log!(cx, WARN, "election_problem", election = Escaped(name), problem = problem);
         }
 
+        // Wake when our lease ends at the latest, so that its end is reported.
         if let Some((_, until)) = leadership.lease {
             it.due = it.due.min(until);
         }
@@ -335,4 +342,4 @@ fn wake_by(cx: &mut Cx<'_>, due: Instant) {
 }
 
 /// Minimum time between two warnings about an election.
-const QUIET: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);

@@ -1,4 +1,4 @@
-//! Runs the searches of `path/`, reports what they find, and sends each packet in the way that passes.
+//! Runs the path discoveries of `path/`, reports what they find, and sends each packet in the way that passes.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -52,7 +52,7 @@ impl Node {
                 return id;
             };
             let to = core.roster.address(member);
-            if core.paths.change(now, to, now, |search| search.inspect(now, full, id)) != Some(true) {
+            if core.paths.change(now, to, now, |discovery| discovery.inspect(now, full, id)) != Some(true) {
                 core.commands.done(id, Err(CommandError::TimedOut));
             }
             id
@@ -88,7 +88,8 @@ impl Node {
 }
 
 impl Core {
-    /// Must be called at each probe tick.
+    /// Starts the trials for an MTU black hole if a stream has stalled, or repeats the long trial of a known one. Must
+    /// be called at each probe tick.
     pub(super) fn look_for_stalls(&mut self, now: Instant) {
         if let Some(peer) = self.paths.black_hole.take_retrial(now) {
             let (cx, swim, _) = self.parts(now);
@@ -115,6 +116,7 @@ impl Core {
         }
     }
 
+    /// Handles the result of a trial for a black hole.
     pub(super) fn end_trial(&mut self, now: Instant, is_long: bool, result: Result<(), ExchangeError>) {
         if self.paths.black_hole.is_found() {
             if result.is_ok() {
@@ -124,6 +126,7 @@ impl Core {
         }
 
         let fits = if is_long { result == Err(ExchangeError::TimedOut) } else { result.is_ok() };
+        // A short trial also ends the series if the link to the peer's zone is congested.
         let is_spared = self.paths.black_hole.short_trial(now).is_some_and(|(peer, took)| {
             let member = self.serf.records().iter().map(|(id, _)| id).find(|id| self.roster.address(*id) == peer);
             member.is_some_and(|member| match took {
@@ -212,7 +215,7 @@ impl Core {
             }
         }
 
-        // Either way may recover first, and the next round of the search may be seconds away.
+        // Either way may recover first, and the next round of the discovery may be seconds away.
         let takes_both =
             matches!(outgoing, Outgoing::Tree { .. }) && self.paths.get(to).is_some_and(Search::is_unknown);
         (!is_tunnelled || takes_both) && self.paths.has_datagrams()
@@ -239,7 +242,7 @@ impl Core {
     /// Tells a discovery which member is at its address, and returns that member. If there is none, or if all that was
     /// in doubt has passed, ends the discovery and returns `None`.
     fn review_discovery(&mut self, now: Instant, to: SocketAddr) -> Option<MemberId> {
-        let known = self.paths.get(to).and_then(|search| search.member);
+        let known = self.paths.get(to).and_then(|discovery| discovery.member);
         let member = match known {
             Some(member) if self.has_path(member) && self.roster.address(member) == to => Some(member),
             Some(_) | None => self.swim.member_at(&self.roster, to).filter(|id| self.has_path(*id)),
@@ -248,35 +251,35 @@ impl Core {
         let may_tunnel = may_tunnel(&cx, swim, member);
 
         // Whether a discovery is over depends on `may_tunnel`, so that is set first.
-        let is_over = self.paths.change(now, to, now, |search| {
-            search.member = member;
-            search.may_tunnel = may_tunnel;
-            search.is_over()
+        let is_over = self.paths.change(now, to, now, |discovery| {
+            discovery.member = member;
+            discovery.may_tunnel = may_tunnel;
+            discovery.is_over()
         });
         if member.is_some() && is_over == Some(false) {
             return member;
         }
-        self.end_search(now, to, member);
+        self.end_discovery(now, to, member);
         None
     }
 
-    /// Gives a round a later time if its probes would add to congestion, and returns whether it has done so. A round
-    /// for which a command waits is never put off. `is_paced` says whether the pacer is on.
+    /// Gives a round a later time if its probes would add to congestion, and returns whether it has done so. This
+    /// never puts off a round for which a command waits. `is_paced` says whether the pacer is on.
     fn put_off_round(&mut self, now: Instant, to: SocketAddr, member: MemberId, is_paced: bool) -> bool {
         // While datagrams are scarce, a path that works in a tunnel stays there.
-        if is_paced && self.paths.change(now, to, now, |search| search.postpone(now)) == Some(true) {
+        if is_paced && self.paths.change(now, to, now, |discovery| discovery.postpone(now)) == Some(true) {
             return true;
         }
 
-        let has_commands = self.paths.get(to).is_some_and(|search| !search.commands.is_empty());
+        let has_commands = self.paths.get(to).is_some_and(|discovery| !discovery.commands.is_empty());
         if !has_commands && self.spares_border(now, member, self.paths.iter().count()) {
-            self.paths.change(now, to, now, |search| search.due = now + SPARING_PAUSE);
+            self.paths.change(now, to, now, |discovery| discovery.due = now + SPARING_DELAY);
             return true;
         }
         false
     }
 
-    /// Must be called when a search has changed.
+    /// Must be called when a discovery has changed.
     pub(super) fn arm_paths(&mut self) {
         match self.paths.next_due() {
             Some(due) => self.timers.arm(Timer::Paths, due),
@@ -284,7 +287,8 @@ impl Core {
         }
     }
 
-    /// Whether to put off one of so many `tests`, which is of the path to this member.
+    /// Whether to put off a test of the path to this member, because the link to its zone is congested. `tests` is the
+    /// number of tests that we want to make. Draws random numbers.
     fn spares_border(&mut self, now: Instant, member: MemberId, tests: usize) -> bool {
         let zone = self.zone_of(member);
         self.swim.dissemination.borders().puts_off_test(now, zone, tests, &mut self.jitter)
@@ -302,6 +306,7 @@ impl Core {
         self.swim.protocol.is_native() && member != self.swim.local() && self.swim.is_active(member)
     }
 
+    /// Sends the path probes of one round, and reports what the earlier rounds have found.
     fn run_round(&mut self, now: Instant, to: SocketAddr, member: MemberId) {
         let full = self.paths.full();
         let before = self.paths.len_max(now, to);
@@ -309,21 +314,21 @@ impl Core {
         let is_excused = !matches!(self.swim.contact(now), Contact::InTouch | Contact::Unsure);
         let cut_after = CUT_AFTER_MIN.max(self.swim.stall_tolerance() * 3);
 
-        let round = self.paths.change(now, to, now, |search| {
+        let round = self.paths.change(now, to, now, |discovery| {
             if is_excused {
-                search.excuse(now);
+                discovery.excuse(now);
             }
-            let questions = search.next_round(now, to, full, timeout);
-            let commands = if search.has_result() { core::mem::take(&mut search.commands) } else { Vec::new() };
-            let faults: Vec<_> = core::iter::from_fn(|| search.take_fault(now, cut_after)).collect();
-            (questions, commands, faults, search.report(), search.take_too_long())
+            let probes = discovery.next_round(now, to, full, timeout);
+            let commands = if discovery.has_result() { core::mem::take(&mut discovery.commands) } else { Vec::new() };
+            let faults: Vec<_> = core::iter::from_fn(|| discovery.take_fault(now, cut_after)).collect();
+            (probes, commands, faults, discovery.report(), discovery.take_too_long())
         });
-        let Some((questions, commands, faults, report, too_long)) = round else { return };
+        let Some((probes, commands, faults, report, too_long)) = round else { return };
 
-        for question in questions.into_iter().flatten() {
+        for question in probes.into_iter().flatten() {
             if question == Question::Stream {
                 let (mut cx, swim, tunnels) = self.tunnel_parts(now);
-                tunnels.before_question(&mut cx, to, swim.dissemination.rto());
+                tunnels.before_path_probe(&mut cx, to, swim.dissemination.rto());
             }
             self.outbox.push_answer(Outgoing::Question { to, question });
         }
@@ -348,19 +353,19 @@ impl Core {
         }
     }
 
-    /// Ends a search, because the path is good or because no `member` is at its end.
-    fn end_search(&mut self, now: Instant, to: SocketAddr, member: Option<MemberId>) {
-        let Some(mut search) = self.paths.remove(to) else { return };
-        self.answer_checks(core::mem::take(&mut search.commands), search.report());
+    /// Ends a path discovery, because the path is good or because no `member` is at its end.
+    fn end_discovery(&mut self, now: Instant, to: SocketAddr, member: Option<MemberId>) {
+        let Some(mut discovery) = self.paths.remove(to) else { return };
+        self.answer_checks(core::mem::take(&mut discovery.commands), discovery.report());
         if let Some(member) = member
-            && search.is_degraded()
+            && discovery.is_degraded()
         {
             let (mut cx, swim, _) = self.parts(now);
             log_some!(cx, INFO, "path_restored", member = cx.roster.slot(member).name, peer = to);
             swim.set_gossip_only(&mut cx, member, false);
         }
         debug_assert!(
-            member.is_none() || matches!(search.len_max(), NO_DATAGRAMS | UNLIMITED),
+            member.is_none() || matches!(discovery.len_max(), NO_DATAGRAMS | UNLIMITED),
             "a narrow path is still searched"
         );
     }
@@ -374,7 +379,7 @@ impl Core {
         }
     }
 
-    /// Handles the word of the member at `peer` that it cannot dial us.
+    /// Handles a report from the member at `peer` that it cannot dial us.
     pub(super) fn on_undialled(&mut self, now: Instant, peer: SocketAddr) {
         if let Some(member) = self.swim.member_at(&self.roster, peer)
             && self.tunnels.on_undialled(self.roster.address(self.swim.local()))
@@ -414,8 +419,9 @@ impl Core {
     }
 }
 
-const SPARING_PAUSE: Duration = Duration::from_secs(3);
-/// The shortest time between two rounds of a search.
+/// By how much a round is put off to spare a congested link between zones.
+const SPARING_DELAY: Duration = Duration::from_secs(3);
+/// The shortest time between two rounds of a discovery.
 const ROUND_MIN: Duration = Duration::from_millis(50);
 /// A check begins after this time, or up to five times as much.
 const CHECK_DELAY: Duration = Duration::from_millis(50);

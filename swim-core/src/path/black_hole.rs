@@ -14,7 +14,7 @@ use crate::time::Instant;
 pub(crate) struct BlackHole {
     /// The peer of the running series, and how many of its trials have ended.
     series: Option<(SocketAddr, u32)>,
-    /// No series begins before this time.
+    /// No series begins before this time, which is [`SERIES_INTERVAL`] after the end of the last trial of a series.
     next: Instant,
     /// When a long trial has last spoken against a black hole. A stall that began before then has another cause.
     pub(crate) cleared: Instant,
@@ -43,12 +43,12 @@ impl BlackHole {
     /// The peer of a running short trial and, unless it is the first, how long it has taken.
     pub(crate) fn short_trial(&self, now: Instant) -> Option<(SocketAddr, Option<Duration>)> {
         let (peer, ended) = self.series.filter(|(_, ended)| !is_long(*ended))?;
-        Some((peer, (ended > 0).then(|| now + PAUSE - self.next)))
+        Some((peer, (ended > 0).then(|| now + SERIES_INTERVAL - self.next)))
     }
 
     /// Handles the end of a trial. It `fits` a black hole if a short one was answered, or a long one has timed out.
     pub(crate) fn on_trial(&mut self, now: Instant, fits: bool) -> Option<Next> {
-        self.next = now + PAUSE;
+        self.next = now + SERIES_INTERVAL;
         let (peer, ended) = self.series.take()?;
         if !fits {
             if is_long(ended) {
@@ -70,20 +70,21 @@ impl BlackHole {
     /// The peer behind the black hole, if it is time for another long trial.
     pub(crate) fn take_retrial(&mut self, now: Instant) -> Option<SocketAddr> {
         let (peer, due) = self.found.as_mut().filter(|(_, due)| now >= *due)?;
-        *due = now + (now - self.next + PAUSE * 2).min(RETRIAL_PAUSE_MAX); // So the pauses double.
+        *due = now + (now - self.next + SERIES_INTERVAL * 2).min(RETRIAL_INTERVAL_MAX); // So the intervals double.
         Some(*peer)
     }
 
-    /// Handles the answer to that trial.
+    /// Forgets the black hole, because a repeated long trial has been answered.
     pub(crate) const fn close(&mut self) {
         self.found = None;
     }
 
     /// The length of a long ping. It fills a usual frame, and a jumbo frame if that has passed but the stalls go on.
     pub(crate) fn long_ping(&self, now: Instant) -> usize {
-        // A black hole is tried again with the length that has found it.
-        let age = if self.is_found() { self.next - (self.cleared + PAUSE * 2) } else { now - self.cleared };
-        if self.cleared > Instant::ZERO && age < PAUSE * 6 { 9000 } else { 1500 }
+        // A black hole is tried again with the length that has found it. So once it is found, the age no longer depends
+        // on `now`.
+        let age = if self.is_found() { self.next - (self.cleared + SERIES_INTERVAL * 2) } else { now - self.cleared };
+        if self.cleared > Instant::ZERO && age < SERIES_INTERVAL * 6 { 9000 } else { 1500 }
     }
 
     /// Whether a stream that times out now may have stalled in a black hole that a new one will avoid.
@@ -105,9 +106,11 @@ const fn is_long(ended: u32) -> bool {
 pub(crate) const SMALL_SEGMENT: usize = 536;
 /// A stream without an answer for this long has stalled. A trial gets as long, and a few round trips.
 pub(crate) const STALL: Duration = Duration::from_secs(1);
+/// The length of a series: four short trials, and three long ones between them.
 const TRIALS: u32 = 7;
-const PAUSE: Duration = Duration::from_secs(10);
-const RETRIAL_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Minimum time from the end of one series to the next.
+const SERIES_INTERVAL: Duration = Duration::from_secs(10);
+const RETRIAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
@@ -115,18 +118,18 @@ mod tests {
 
     #[test]
     fn only_a_long_ping_that_passes_clears_a_stall() {
-        let now = Instant::ZERO + PAUSE;
+        let now = Instant::ZERO + SERIES_INTERVAL;
         for (trials, expected) in [(&[false][..], (Instant::ZERO, 1500)), (&[true, false], (now, 9000))] {
             let mut hole = BlackHole::default();
             hole.on_stall(crate::testing::address(2));
             trials.iter().for_each(|fits| _ = hole.on_trial(now, *fits));
-            assert_eq!((hole.cleared, hole.long_ping(now + PAUSE)), expected);
+            assert_eq!((hole.cleared, hole.long_ping(now + SERIES_INTERVAL)), expected);
         }
     }
 
     #[test]
     fn a_black_hole_is_tried_again_with_the_length_that_has_found_it() {
-        let (cleared, peer) = (Instant::ZERO + PAUSE, crate::testing::address(2));
+        let (cleared, peer) = (Instant::ZERO + SERIES_INTERVAL, crate::testing::address(2));
         for (seconds, length) in [(58, 9000), (75, 1500)] {
             let mut hole = BlackHole { cleared, ..BlackHole::default() };
             let now = cleared + Duration::from_secs(seconds);
@@ -134,7 +137,7 @@ mod tests {
             assert_eq!(hole.long_ping(now), length);
             (0..TRIALS).for_each(|_| _ = hole.on_trial(now, true));
             assert!(hole.is_found());
-            assert_eq!(hole.long_ping(now + RETRIAL_PAUSE_MAX), length);
+            assert_eq!(hole.long_ping(now + RETRIAL_INTERVAL_MAX), length);
         }
     }
 }

@@ -1,9 +1,10 @@
 //! The *path* to each peer: how fast we may send, how long a datagram may be, which address answers, and whether
 //! datagrams pass at all (docs/protocol/paths.md). Only the native protocol has paths.
 //!
-//! A path is assumed to be good, and then costs nothing. If packets stay unanswered, it is in *doubt*, and a *search*
-//! (`search.rs`) finds out what passes. [`Paths`] keeps the searches, and tells the sender of every packet what they
-//! have found. What does not pass as a datagram travels in a *tunnel* (`node/stream/tunnel.rs`).
+//! A path is assumed to be good, and then costs nothing. If packets stay unanswered, it is in *doubt*, and a *path
+//! discovery* (`search.rs`) finds out what passes, by sending *path probes*. [`Paths`] keeps the discoveries, and tells
+//! the sender of every packet what they have found. What does not pass as a datagram travels in a *tunnel*
+//! (`node/stream/tunnel.rs`).
 //!
 //! The tree broadcast is the only sender whose rate can congest a path. So it keeps a round-trip time (`rtt.rs`) and a
 //! congestion window (`window.rs`) for each of its peers, and a `pacer.rs` for what all paths share.
@@ -55,16 +56,16 @@ pub(crate) struct Paths {
     full: usize,
     /// False if the node is configured to send no pings on its own. It then doubts no path.
     is_probing: bool,
-    searches: BTreeMap<SocketAddr, Search>,
+    discoveries: BTreeMap<SocketAddr, Search>,
     /// The addresses of the members that announce that they take no datagrams.
     streams_only: BTreeSet<SocketAddr>,
-    /// The questions that were sent last, by the sequence numbers of their pings.
+    /// The latest path probes, with their peers and times, by the sequence numbers of their pings.
     asked: BTreeMap<SequenceNumber, (SocketAddr, Question, Instant)>,
     /// For members whose datagrams come from another address than the advertised one: the advertised one, by source.
     advertised: BTreeMap<SocketAddr, SocketAddr>,
     /// The peers that have lately answered a datagram after a time without any, and when.
     restored: BTreeMap<SocketAddr, Instant>,
-    /// Whether a search has changed since [`take_changed`](Self::take_changed).
+    /// Whether a discovery has changed since [`take_changed`](Self::take_changed).
     is_changed: bool,
     /// Number of paths that pass no datagrams, and of those that pass only short ones.
     blocked: usize,
@@ -76,7 +77,7 @@ pub(crate) struct Paths {
     /// When a datagram last arrived, and when one of full length last passed.
     last_datagram: Option<Instant>,
     last_full: Option<Instant>,
-    /// When a long datagram may next start a search.
+    /// When a long datagram may next start a discovery.
     next_check: Instant,
     /// When the next round would begin if rounds were evenly spaced, and until when rounds that are due have to wait.
     next_round: Instant,
@@ -90,7 +91,7 @@ impl Paths {
             black_hole: black_hole::BlackHole::default(),
             full,
             is_probing,
-            searches: BTreeMap::new(),
+            discoveries: BTreeMap::new(),
             streams_only: BTreeSet::new(),
             asked: BTreeMap::new(),
             advertised: BTreeMap::new(),
@@ -131,7 +132,7 @@ impl Paths {
         } else if self.blocked + self.narrow == 0 {
             UNLIMITED
         } else {
-            self.searches.get(&to).map_or_else(|| self.typical(now), Search::len_max)
+            self.discoveries.get(&to).map_or_else(|| self.typical(now), Search::len_max)
         }
     }
 
@@ -150,7 +151,7 @@ impl Paths {
         }
     }
 
-    /// What passes a path that has not been searched. If several paths have the same fault and none is known to be
+    /// What passes a path that has no discovery. If several paths have the same fault and none is known to be
     /// good, the cause is probably near us, and the other paths need not find it one by one.
     fn typical(&self, now: Instant) -> usize {
         let misses_datagrams = self.last_datagram.is_none_or(|last| now - last >= DATAGRAMS_MISSED_AFTER);
@@ -171,7 +172,7 @@ impl Paths {
         self.advertised.get(&source).copied().unwrap_or(source)
     }
 
-    /// Records what the member at an address announces.
+    /// Records whether the member at an address announces that it takes no datagrams.
     #[inline]
     pub(crate) fn note_choice(&mut self, address: SocketAddr, is_streams_only: bool) {
         if !is_streams_only {
@@ -179,7 +180,7 @@ impl Paths {
         } else if self.has_datagrams() {
             self.streams_only.insert(address);
             if self.streams_only.len() > SOURCES_MAX {
-                self.streams_only.clear(); // Searches find those that still exist.
+                self.streams_only.clear(); // Discoveries find those that still exist.
             }
         }
     }
@@ -197,24 +198,24 @@ impl Paths {
     }
 
     /// Reports that a packet of `len` bytes has stayed unanswered. Unless [`on_acked`](Self::on_acked) takes the doubt
-    /// back, the search begins `at` that time.
+    /// back, the discovery begins `at` that time.
     pub(crate) fn doubt(&mut self, now: Instant, to: SocketAddr, len: usize, at: Instant) {
         if self.is_probing {
             let len = len.clamp(BASE_LEN, self.full);
-            self.change(now, to, at, |search| search.doubt(now, len));
+            self.change(now, to, at, |discovery| discovery.doubt(now, len));
         }
     }
 
     /// Reports that a packet of `len` bytes has been acknowledged.
     pub(crate) fn on_acked(&mut self, to: SocketAddr, len: usize) {
-        if self.searches.get(&to).is_some_and(|search| search.is_needless(len.max(BASE_LEN))) {
+        if self.discoveries.get(&to).is_some_and(|discovery| discovery.is_needless(len.max(BASE_LEN))) {
             self.remove(to);
         }
     }
 
     /// Takes the permission for a round, if there is one. Loss puts many paths in doubt at once, and their
-    /// questions must not add much to it, least of all while we know that we `are_congested`. `sharing` is the
-    /// number of members whose questions may take the same link.
+    /// probes must not add much to it, least of all while we know that we `are_congested`. `sharing` is the
+    /// number of members whose probes may take the same link.
     pub(crate) fn take_round(&mut self, now: Instant, are_congested: bool, sharing: usize) -> bool {
         let (gap, burst) =
             if are_congested { (ROUND_GAP_CONGESTED, ROUND_BURST_CONGESTED) } else { (ROUND_GAP, ROUND_BURST) };
@@ -227,15 +228,15 @@ impl Paths {
         true
     }
 
-    /// Reports a long datagram whose loss nobody would notice. Now and then, a search checks that such datagrams pass.
-    /// It begins after the `delay`, and keeps a copy if it `is_precious`.
+    /// Reports a long datagram that gets no ack, so that we would not notice its loss. Now and then, a discovery checks
+    /// that such datagrams pass. It begins after the `delay`, and keeps a copy if it `is_precious`.
     pub(crate) fn check(&mut self, now: Instant, to: SocketAddr, datagram: &[u8], is_precious: bool, delay: Duration) {
-        if !self.searches.contains_key(&to) {
+        if !self.discoveries.contains_key(&to) {
             self.next_check = now + if self.narrow == 0 { CHECK_INTERVAL } else { CHECK_INTERVAL_NARROW };
         }
         let len = datagram.len().min(self.full);
         let copy = is_precious.then(|| datagram.to_vec());
-        self.change(now, to, now + delay, |search| search.check(now, len, copy));
+        self.change(now, to, now + delay, |discovery| discovery.check(now, len, copy));
     }
 
     /// Whether to call [`check`](Self::check) for a datagram of `len` bytes.
@@ -243,17 +244,17 @@ impl Paths {
     pub(crate) fn wants_check(&self, now: Instant, to: SocketAddr, len: usize) -> bool {
         len > BASE_LEN
             && self.is_probing
-            && self.searches.get(&to).map_or(now >= self.next_check, |search| search.is_open(now, len))
+            && self.discoveries.get(&to).map_or(now >= self.next_check, |discovery| discovery.is_open(now, len))
     }
 
     /// Reports a packet whose sender has found that datagrams do not pass between us, or `is_chosen` to use none.
     pub(crate) fn on_peer_without_datagrams(&mut self, now: Instant, from: SocketAddr, is_chosen: bool) {
         // If we have just seen datagrams pass, the packet is late, or somebody replays it.
         if !self.is_tunnelled(now, from) && self.restored.get(&from).is_none_or(|at| now - *at >= RESTORED_FOR) {
-            self.change(now, from, now, |search| search.follow(now));
+            self.change(now, from, now, |discovery| discovery.follow(now));
         }
-        if let Some(search) = self.searches.get_mut(&from).filter(|search| search.is_chosen != is_chosen) {
-            search.is_chosen = is_chosen;
+        if let Some(discovery) = self.discoveries.get_mut(&from).filter(|discovery| discovery.is_chosen != is_chosen) {
+            discovery.is_chosen = is_chosen;
             self.count(now);
         }
     }
@@ -265,16 +266,16 @@ impl Paths {
 
     /// Reports that datagrams reach our advertised address again, so that many paths may be good again.
     pub(crate) fn on_reachable(&mut self, now: Instant) {
-        for search in self.searches.values_mut() {
-            search.due = search.due.min(now);
+        for discovery in self.discoveries.values_mut() {
+            discovery.due = discovery.due.min(now);
         }
         self.is_changed = true;
     }
 
-    /// Reports a question that has come by datagram. If we thought that none pass, it is time to try again.
+    /// Reports a probe that has come by datagram. If we thought that none pass, it is time to try again.
     pub(crate) fn on_question(&mut self, now: Instant, from: SocketAddr) {
-        if let Some(search) = self.searches.get_mut(&from).filter(|search| search.is_tunnelled()) {
-            search.due = search.due.min(now);
+        if let Some(discovery) = self.discoveries.get_mut(&from).filter(|discovery| discovery.is_tunnelled()) {
+            discovery.due = discovery.due.min(now);
             self.is_changed = true;
         }
     }
@@ -282,43 +283,44 @@ impl Paths {
     /// Reports that a stream to `to` could not be opened.
     pub(crate) fn on_dial_failed(&mut self, now: Instant, to: SocketAddr) {
         if self.is_probing {
-            self.change(now, to, now, |search| search.on_dial_failed(now));
+            self.change(now, to, now, |discovery| discovery.on_dial_failed(now));
         }
     }
 
-    /// Records the sequence number of the ping that asks a question.
-    pub(crate) fn on_asked(&mut self, now: Instant, seq: SequenceNumber, to: SocketAddr, question: Question) {
+    /// Records the sequence number of the ping that serves as a probe.
+    pub(crate) fn on_asked(&mut self, now: Instant, seq: SequenceNumber, to: SocketAddr, probe: Question) {
         while self.asked.len() >= ASKED_MAX || self.asked.values().next().is_some_and(|old| now - old.2 > ASKED_FOR) {
             self.asked.pop_first();
         }
-        self.asked.insert(seq, (to, question, now));
+        self.asked.insert(seq, (to, probe, now));
     }
 
-    /// Handles an ack that has come by this `carrier`. Returns the peer if the ack answers a question.
+    /// Handles an ack that has come by this `carrier`. Returns the peer if the ack answers a probe.
     #[inline]
     pub(crate) fn on_ack(&mut self, now: Instant, seq: SequenceNumber, carrier: Carrier) -> Option<SocketAddr> {
-        let (to, question, _) = self.asked.remove(&seq)?;
-        if question.carrier() == carrier {
-            self.on_answer(now, to, question);
+        let (to, probe, _) = self.asked.remove(&seq)?;
+        if probe.carrier() == carrier {
+            self.on_answer(now, to, probe);
         }
         Some(to)
     }
 
-    /// Records the answer to a question.
-    pub(crate) fn on_answer(&mut self, now: Instant, to: SocketAddr, question: Question) {
-        if question == Question::Datagram(self.full) {
+    /// Records the answer to a probe.
+    pub(crate) fn on_answer(&mut self, now: Instant, to: SocketAddr, probe: Question) {
+        if probe == Question::Datagram(self.full) {
             self.last_full = Some(now);
         }
-        let Some(search) = self.searches.get(&to) else { return };
-        if search.is_tunnelled() && matches!(question, Question::Datagram(_)) {
+        let Some(discovery) = self.discoveries.get(&to) else { return };
+        if discovery.is_tunnelled() && matches!(probe, Question::Datagram(_)) {
             self.restored.retain(|_, at| now - *at < RESTORED_FOR);
             self.restored.insert(to, now);
         }
         let full = self.full;
-        self.change(now, to, now, |search| search.on_answer(now, question, full));
+        self.change(now, to, now, |discovery| discovery.on_answer(now, probe, full));
     }
 
-    /// Changes the search of the path to `to`. If there is none, it is added, and begins `at` that time.
+    /// Changes the discovery of the path to `to`. If there is none, it is added, and begins `at` that time. Returns
+    /// `None` if there is no room for it.
     pub(crate) fn change<T>(
         &mut self,
         now: Instant,
@@ -326,34 +328,37 @@ impl Paths {
         at: Instant,
         act: impl FnOnce(&mut Search) -> T,
     ) -> Option<T> {
-        if self.searches.len() >= SEARCHES_MAX && !self.searches.contains_key(&to) {
+        if self.discoveries.len() >= DISCOVERIES_MAX && !self.discoveries.contains_key(&to) {
             return None;
         }
 
         let len_max = self.len_max(now, to);
         let full = self.full;
         let has_datagrams = !self.is_streams_only(to);
-        let before = self.searches.get(&to).map_or(UNLIMITED, Search::len_max);
-        let search = self.searches.entry(to).or_insert_with(|| Search::new(now, at, len_max, full, has_datagrams));
-        search.is_chosen |= self.streams_only.contains(&to);
+        let before = self.discoveries.get(&to).map_or(UNLIMITED, Search::len_max);
+        let discovery =
+            self.discoveries.entry(to).or_insert_with(|| Search::new(now, at, len_max, full, has_datagrams));
+        discovery.is_chosen |= self.streams_only.contains(&to);
 
-        let result = act(search);
+        let result = act(discovery);
         self.is_changed = true;
-        if search.len_max() != before {
+        if discovery.len_max() != before {
             self.count(now);
         }
         Some(result)
     }
 
     pub(crate) fn remove(&mut self, to: SocketAddr) -> Option<Search> {
-        let search = self.searches.remove(&to)?;
+        let discovery = self.discoveries.remove(&to)?;
         self.is_changed = true;
-        if search.len_max() != UNLIMITED {
+        if discovery.len_max() != UNLIMITED {
             self.count(Instant::ZERO);
         }
-        Some(search)
+        Some(discovery)
     }
 
+    /// Counts the blocked and the narrow paths anew. Must be called when a `len_max` has changed. The first narrow path
+    /// lets the next check begin at once.
     fn count(&mut self, now: Instant) {
         let was_narrow = self.narrow > 0;
         self.blocked = 0;
@@ -361,11 +366,11 @@ impl Paths {
         self.narrow = 0;
         self.narrow_len_max = 0;
 
-        for search in self.searches.values() {
-            match search.len_max() {
+        for discovery in self.discoveries.values() {
+            match discovery.len_max() {
                 NO_DATAGRAMS => {
                     self.blocked += 1;
-                    self.chosen += usize::from(search.is_chosen);
+                    self.chosen += usize::from(discovery.is_chosen);
                 }
                 UNLIMITED => {}
                 len_max => {
@@ -382,29 +387,29 @@ impl Paths {
 
     /// Panics if one of the tables has outgrown its limit.
     pub(crate) fn check_bounds(&self) {
-        assert!(self.searches.len() <= SEARCHES_MAX, "{} searches", self.searches.len());
+        assert!(self.discoveries.len() <= DISCOVERIES_MAX, "{} searches", self.discoveries.len());
         assert!(self.asked.len() <= ASKED_MAX, "{} questions", self.asked.len());
         assert!(self.advertised.len() <= SOURCES_MAX, "{} sources", self.advertised.len());
     }
 
     pub(crate) fn get(&self, to: SocketAddr) -> Option<&Search> {
-        self.searches.get(&to)
+        self.discoveries.get(&to)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Search> {
-        self.searches.values()
+        self.discoveries.values()
     }
 
-    /// The peers whose searches have a round that is due, beginning with the one that has waited longest.
+    /// The peers whose discoveries have a round that is due, beginning with the one that has waited longest.
     pub(crate) fn due(&self, now: Instant) -> Vec<SocketAddr> {
-        let mut due: Vec<_> = self.searches.iter().filter(|(_, search)| search.due <= now).collect();
-        due.sort_by_key(|(_, search)| search.due);
+        let mut due: Vec<_> = self.discoveries.iter().filter(|(_, discovery)| discovery.due <= now).collect();
+        due.sort_by_key(|(_, discovery)| discovery.due);
         due.into_iter().map(|(to, _)| *to).collect()
     }
 
     /// When the next round is due and allowed.
     pub(crate) fn next_due(&self) -> Option<Instant> {
-        self.searches.values().map(|search| search.due).min().map(|due| due.max(self.held_until))
+        self.discoveries.values().map(|discovery| discovery.due).min().map(|due| due.max(self.held_until))
     }
 
     /// Whether the time of the next round may have changed since the last call.
@@ -418,8 +423,9 @@ impl Paths {
 const DATAGRAMS_MISSED_AFTER: Duration = Duration::from_millis(1500);
 /// For this long, one good path keeps us from assuming that unknown paths are narrow.
 const FULL_FORGOTTEN_AFTER: Duration = Duration::from_secs(300);
+/// After a datagram has passed a blocked path, we ignore for this long the peer's word that none do.
 const RESTORED_FOR: Duration = Duration::from_secs(5);
-/// Several rounds of a search without datagrams.
+/// How long a restored path counts as a sign of heavy loss. That is several rounds of a discovery without datagrams.
 const LOSSY_FOR: Duration = Duration::from_secs(60);
 /// Minimum time between two checks, while no path is narrow and while some are.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -430,8 +436,8 @@ const ROUND_BURST: u32 = 100;
 const ROUND_GAP_CONGESTED: Duration = Duration::from_millis(250);
 const ROUND_BURST_CONGESTED: u32 = 12;
 /// If more paths than this are in doubt, the others count as typical.
-const SEARCHES_MAX: usize = 1024;
+const DISCOVERIES_MAX: usize = 1024;
 const SOURCES_MAX: usize = 4096;
 const ASKED_MAX: usize = 4096;
-/// How long the answer to a question is awaited at least.
+/// How long the answer to a probe is awaited at least.
 const ASKED_FOR: Duration = Duration::from_secs(10);

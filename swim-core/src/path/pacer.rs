@@ -15,11 +15,11 @@ pub(crate) struct Pacer {
     limit: Option<Limit>,
     /// The percentage of packets that are acknowledged without congestion.
     usual: u32,
-    /// The percentage in the last epoch.
+    /// The percentage of packets that were acknowledged in the last epoch.
     share: u32,
 }
 
-/// A span of time in which the fate of packets is counted.
+/// A span of time in which acknowledged and lost packets are counted.
 #[derive(Clone, Copy, Debug, Default)]
 struct Epoch {
     since: Instant,
@@ -49,6 +49,7 @@ struct Limit {
 }
 
 impl Epoch {
+    /// Whether far more packets are lost than acknowledged.
     const fn is_swamped(&self) -> bool {
         self.lost >= SAMPLES / 2 + self.acked * 3
     }
@@ -123,7 +124,7 @@ impl Pacer {
         let was_on = self.is_on();
         let epoch = core::mem::replace(&mut self.epoch, Epoch { since: now, last: now, ..Epoch::default() });
         // If nothing at all is acknowledged, we are cut off, and if only short packets are, the MTU is small. Neither
-        // says anything about the rate, and the pacer would slow the searches that find a way around it.
+        // says anything about the rate, and the pacer would slow the discoveries that find a way around it.
         let is_narrow = !was_on && epoch.lost_longer > lost / 2;
         if acked > 0 && !is_narrow {
             self.set_rate(now, epoch, span);
@@ -152,6 +153,7 @@ impl Pacer {
         if share > self.usual {
             self.usual += (share - self.usual).div_ceil(4);
         }
+        // The packets a second that the path has carried, including those that are usually lost.
         let passing = u128::from(acked) * 1_000_000 * 100 / span.as_micros() / u128::from(self.usual);
         let passing = u32::try_from(passing).unwrap_or(u32::MAX).clamp(RATE_MIN, RATE_MAX);
 

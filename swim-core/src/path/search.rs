@@ -1,8 +1,9 @@
 //! Finds out what passes one path. This is the path MTU discovery of RFC 8899, extended to streams and to addresses.
 //!
-//! A search has *rounds*. In each, it sends a few *questions*: pings that travel in a given way, and whose acks come
-//! back in the same way. An answer proves that this way works. That a way does not work can only be assumed: soon for
-//! sending packets, where a mistake costs little, and after many rounds for telling the operator.
+//! A *path discovery* has *rounds*. In each, it sends a few *path probes*: pings that travel in a given way, and whose
+//! acks come back in the same way. They are not the probes of the failure detector. An answer proves that this way
+//! works. That a way does not work can only be assumed: soon for sending packets, where a mistake costs little, and
+//! after many rounds for telling the operator.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -30,6 +31,7 @@ pub struct PathReport {
     pub transport: Transport,
 }
 
+/// A path probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Question {
     /// A datagram that is padded to this length, unless it is [`BASE_LEN`]. The ack goes to our advertised address.
@@ -55,22 +57,27 @@ pub(crate) enum Fault {
     Advertise,
 }
 
+/// The discovery of one path, and what it has found so far.
 #[derive(Debug)]
 pub(crate) struct Search {
-    /// Longer packets travel in a tunnel.
+    /// Longer packets travel in a tunnel. May be [`NO_DATAGRAMS`] or [`UNLIMITED`].
     len_max: usize,
-    /// The longest datagram that has to pass for the search to end, and the longest that has passed since `since`.
+    /// The length of the datagram that has to pass for the discovery to end. 0 if either side has chosen to use none.
     wanted: usize,
+    /// The length of the longest datagram that has passed since `since`. 0 if none has.
     passed: usize,
-    /// Whether a stream has to pass for the search to end, and whether one has passed since `since`.
+    /// Whether a stream has to pass for the discovery to end, and whether one has passed since `since`.
     wants_stream: bool,
     has_stream: bool,
-    /// Since when questions in a tunnel have had no answer.
+    /// Since when probes in a tunnel have had no answer.
     pub(crate) stream_asked: Option<Instant>,
+    /// Number of answers to [`Question::Source`] since `since`.
     source_answers: u32,
     /// The number of the next round. It is set back whenever a longer datagram has passed.
     round: u32,
+    /// Whether a round has begun.
     has_begun: bool,
+    /// When the discovery was created or restarted, or when its silence was last excused.
     since: Instant,
     /// When the next round begins.
     pub(crate) due: Instant,
@@ -80,6 +87,7 @@ pub(crate) struct Search {
     pub(crate) may_tunnel: bool,
     /// Whether the member is configured to use no datagrams, so that their absence is no fault.
     pub(super) is_chosen: bool,
+    /// The faults that have been reported. Each is reported only once.
     reported: Vec<Fault>,
     /// A datagram to send again if it turns out to have been too long.
     held: Option<Vec<u8>>,
@@ -97,7 +105,7 @@ impl Question {
 }
 
 impl Search {
-    /// A search that begins `at` that time, of a path that is assumed to pass `len_max` bytes.
+    /// A discovery that begins `at` that time, of a path that is assumed to pass `len_max` bytes.
     pub(super) fn new(now: Instant, at: Instant, len_max: usize, full: usize, has_datagrams: bool) -> Self {
         let wanted = if matches!(len_max, NO_DATAGRAMS | UNLIMITED) { BASE_LEN } else { full };
         Self {
@@ -134,18 +142,20 @@ impl Search {
     pub(super) fn doubt(&mut self, now: Instant, len: usize) {
         self.want(len);
         let should_pass = if len <= self.len_max { len <= self.passed } else { self.has_stream };
-        if should_pass && now - self.since >= RESTART_PAUSE {
+        if should_pass && now - self.since >= RESTART_AFTER {
             self.restart(now);
         }
     }
 
-    /// Whether the search has changed nothing yet, and is about nothing but a datagram of at most `len` bytes.
+    /// Whether an ack for `len` bytes makes the discovery needless: it has changed nothing yet, and doubts only a
+    /// datagram of at most that length.
     pub(super) fn is_needless(&self, len: usize) -> bool {
         let is_watched = self.wants_stream || self.held.is_some() || self.is_degraded();
         !is_watched && self.len_max == UNLIMITED && self.wanted <= len
     }
 
-    /// Whether it is not known yet if a datagram of `len` bytes passes, or no longer: a narrow path may shrink again.
+    /// Whether a datagram of `len` bytes should be checked. On a path without a limit, that is so until one as long has
+    /// passed or a copy is held. On any other, it is so when the result is old, because the MTU may have fallen again.
     pub(super) fn is_open(&self, now: Instant, len: usize) -> bool {
         match self.len_max {
             UNLIMITED => self.passed < len && self.held.is_none(),
@@ -153,6 +163,7 @@ impl Search {
         }
     }
 
+    /// Checks that a datagram of `len` bytes passes. If it turns out to be too long, its `copy` is sent in a tunnel.
     pub(super) fn check(&mut self, now: Instant, len: usize, copy: Option<Vec<u8>>) {
         if self.len_max != UNLIMITED && self.has_begun {
             self.restart(now);
@@ -164,17 +175,18 @@ impl Search {
         }
     }
 
-    /// Sends everything by stream, as the peer does, until a datagram has passed. The peer searches as well, and each
-    /// of its questions that arrives starts a round here. So there is no hurry.
+    /// Sends everything by stream, as the peer does, until a datagram has passed. The peer probes the path as well, and
+    /// each of its probes that arrives starts a round here. So we skip the early, frequent rounds.
     pub(super) fn follow(&mut self, now: Instant) {
         self.restart(now);
         self.len_max = NO_DATAGRAMS;
         self.has_stream = true;
         self.round = RESULT_ROUND;
-        self.due = now + PAUSE_MAX;
+        self.due = now + INTERVAL_MAX;
     }
 
-    /// Searches everything anew, for the application.
+    /// Probes datagrams of full length and streams anew, for a `command` of the application. Returns false if too many
+    /// commands are waiting.
     pub(crate) fn inspect(&mut self, now: Instant, full: usize, command: CommandId) -> bool {
         if self.commands.len() >= COMMANDS_MAX {
             return false;
@@ -195,8 +207,8 @@ impl Search {
         self.wants_stream = true;
     }
 
-    pub(super) fn on_answer(&mut self, now: Instant, question: Question, full: usize) {
-        match question {
+    pub(super) fn on_answer(&mut self, now: Instant, probe: Question, full: usize) {
+        match probe {
             Question::Datagram(len) if len > self.passed => {
                 self.passed = len;
                 self.len_max = if len >= full || self.is_tunnelled() { UNLIMITED } else { self.len_max.max(len) };
@@ -229,7 +241,8 @@ impl Search {
     }
 
     /// Begins a round, and returns its probes. A probe is lost if it has no answer after the `timeout`, or after
-    /// [`PAUSE_MAX`]: a tunnel that has stalled under loss leaves an estimate of many seconds, and late answers count.
+    /// [`INTERVAL_MAX`]: a tunnel that has stalled under loss leaves an estimate of many seconds, and late answers
+    /// count.
     pub(crate) fn next_round(
         &mut self,
         now: Instant,
@@ -269,16 +282,16 @@ impl Search {
     fn round_delay(&self, timeout: Duration) -> Duration {
         let is_blocked_by_choice = self.is_chosen && self.is_blocked();
         if is_blocked_by_choice && self.commands.is_empty() {
-            PAUSE_NARROW
+            INTERVAL_NARROW
         } else if self.round < REPORT_ROUND {
             let doublings = self.round.saturating_sub(LAST_FAST_ROUND);
-            Backoff::doubling(timeout.min(PAUSE_MAX), PAUSE_MAX).pause(doublings)
+            Backoff::doubling(timeout.min(INTERVAL_MAX), INTERVAL_MAX).pause(doublings)
         } else if self.passed == 0 {
-            PAUSE_SILENT
+            INTERVAL_SILENT
         } else if self.lacks_stream() {
-            PAUSE_NO_STREAMS
+            INTERVAL_NO_STREAMS
         } else {
-            PAUSE_NARROW
+            INTERVAL_NARROW
         }
     }
 
@@ -312,7 +325,7 @@ impl Search {
     pub(crate) fn postpone(&mut self, now: Instant) -> bool {
         let may_wait = self.is_tunnelled() && self.has_stream && self.commands.is_empty();
         if may_wait {
-            self.due = now + PAUSE_MAX;
+            self.due = now + INTERVAL_MAX;
         }
         may_wait
     }
@@ -359,7 +372,7 @@ impl Search {
         Some(fault)
     }
 
-    /// The silence so far is not the fault of this path.
+    /// Keeps the silence so far from counting towards [`Fault::Cut`], because it is not the fault of this path.
     pub(crate) fn excuse(&mut self, now: Instant) {
         if self.is_cut() {
             self.since = now;
@@ -417,13 +430,14 @@ impl Search {
         self.wants_stream && self.may_tunnel && !self.has_stream
     }
 
-    /// A node without datagrams wants none to pass.
+    /// Raises the length that has to pass, unless either side has chosen to use no datagrams.
     fn want(&mut self, len: usize) {
         if self.wanted > 0 {
             self.wanted = self.wanted.max(len);
         }
     }
 
+    /// Forgets what has passed, and begins the rounds anew. `len_max` stays until the rounds change it.
     fn restart(&mut self, now: Instant) {
         self.passed = 0;
         self.has_stream = false;
@@ -463,18 +477,21 @@ const NO_WAY_ROUND: u32 = 6;
 /// After this round, the application gets the result of its check.
 const RESULT_ROUND: u32 = 8;
 /// After this round, a fault is reported, and the rounds become rare. With 30 % of random loss in each direction, all
-/// rounds until then fail in one search of 10 000.
+/// rounds until then fail in one discovery of 10 000.
 const REPORT_ROUND: u32 = 14;
+/// Our advertised address counts as unreachable if no ack has reached it, but so many the source of our datagrams.
 const SOURCE_ANSWERS_MIN: u32 = 4;
 
-/// The longest pause between the rounds before [`REPORT_ROUND`], and the pauses after it.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
-const PAUSE_SILENT: Duration = Duration::from_secs(8);
-const PAUSE_NO_STREAMS: Duration = Duration::from_secs(30);
-const PAUSE_NARROW: Duration = Duration::from_secs(120);
+/// The longest interval between the rounds before [`REPORT_ROUND`], and the intervals after it.
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
+const INTERVAL_SILENT: Duration = Duration::from_secs(8);
+const INTERVAL_NO_STREAMS: Duration = Duration::from_secs(30);
+const INTERVAL_NARROW: Duration = Duration::from_secs(120);
+/// A long datagram restarts the discovery of a narrow path only if the discovery is at least this old.
 const NARROW_TRUSTED_FOR: Duration = Duration::from_secs(40);
-const RESTART_PAUSE: Duration = Duration::from_secs(1);
-/// Maximum number of commands that wait for the same search.
+/// A lost packet restarts a discovery only if the discovery is at least this old.
+const RESTART_AFTER: Duration = Duration::from_secs(1);
+/// Maximum number of commands that wait for the same discovery.
 const COMMANDS_MAX: usize = 64;
 
 #[cfg(test)]

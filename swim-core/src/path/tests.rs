@@ -1,4 +1,4 @@
-//! Searches of paths that lose nothing at random, with a round timeout of 50 ms.
+//! Discoveries of paths that lose nothing at random, with a round timeout of 50 ms.
 
 use super::search::Fault;
 use super::*;
@@ -10,8 +10,8 @@ const FULL: usize = 1400;
 #[derive(Clone, Copy, Debug)]
 struct Network(usize, bool, bool);
 
-/// Runs the searches until `end` seconds, as `node/paths.rs` does. Returns the reported faults.
-fn search(paths: &mut Paths, Network(len_max, has_stream, is_advertised): Network, end: u64) -> Vec<Fault> {
+/// Runs the discoveries until `end` seconds, as `node/paths.rs` does. Returns the reported faults.
+fn discover(paths: &mut Paths, Network(len_max, has_stream, is_advertised): Network, end: u64) -> Vec<Fault> {
     let mut faults = Vec::new();
     while let Some(now) = paths.next_due().filter(|due| *due <= at(end * 1000)) {
         for to in paths.due(now) {
@@ -19,19 +19,19 @@ fn search(paths: &mut Paths, Network(len_max, has_stream, is_advertised): Networ
                 paths.remove(to);
                 continue;
             }
-            let round = |search: &mut Search| {
-                let questions = search.next_round(now, to, FULL, Duration::from_millis(50));
-                faults.extend(core::iter::from_fn(|| search.take_fault(now, Duration::from_secs(15))));
-                questions
+            let round = |discovery: &mut Search| {
+                let probes = discovery.next_round(now, to, FULL, Duration::from_millis(50));
+                faults.extend(core::iter::from_fn(|| discovery.take_fault(now, Duration::from_secs(15))));
+                probes
             };
-            for question in paths.change(now, to, now, round).unwrap().into_iter().flatten() {
-                let passes = match question {
+            for probe in paths.change(now, to, now, round).unwrap().into_iter().flatten() {
+                let passes = match probe {
                     Question::Datagram(len) => len <= len_max && is_advertised,
                     Question::Source => len_max > 0,
                     Question::Stream => has_stream,
                 };
                 if passes {
-                    paths.on_answer(now, to, question);
+                    paths.on_answer(now, to, probe);
                 }
             }
         }
@@ -67,12 +67,12 @@ fn each_fault_is_found_reported_once_and_forgotten_when_it_ends() {
     ];
     for (network, len_max, faults) in table {
         let mut paths = in_doubt(1);
-        assert_eq!(search(&mut paths, network, 1), [], "{network:?}");
+        assert_eq!(discover(&mut paths, network, 1), [], "{network:?}");
         assert_eq!(paths.len_max(at(1000), address(2)), len_max, "{network:?}");
-        assert_eq!(search(&mut paths, network, 1000), faults, "{network:?}");
+        assert_eq!(discover(&mut paths, network, 1000), faults, "{network:?}");
         let is_silent = paths.get(address(2)).is_some_and(Search::is_silent);
         assert_eq!(is_silent, matches!(faults, [Blocked | Cut | Advertise]), "{network:?}");
-        assert_eq!(search(&mut paths, Network(FULL, true, true), 1121), []);
+        assert_eq!(discover(&mut paths, Network(FULL, true, true), 1121), []);
         assert_eq!((paths.iter().count(), paths.len_max(at(1_121_000), address(2))), (0, UNLIMITED), "{network:?}");
     }
 }
@@ -81,7 +81,7 @@ fn each_fault_is_found_reported_once_and_forgotten_when_it_ends() {
 fn several_paths_with_one_fault_stand_for_the_others() {
     #[rustfmt::skip]
     let table = [
-        // the longest datagram, on so many searched paths; what is assumed of another path
+        // the longest datagram, on so many paths in doubt; what is assumed of another path
         (0,    1, UNLIMITED),
         (0,    2, 0),
         (1252, 2, UNLIMITED),
@@ -89,7 +89,7 @@ fn several_paths_with_one_fault_stand_for_the_others() {
     ];
     for (len, peers, assumed) in table {
         let mut paths = in_doubt(peers);
-        search(&mut paths, Network(len, true, true), 2);
+        discover(&mut paths, Network(len, true, true), 2);
         assert_eq!(paths.len_max(at(2000), address(99)), assumed, "{len} bytes on {peers} paths");
         paths.on_datagram(at(2000), address(98));
         paths.on_answer(at(2000), address(98), Question::Datagram(FULL));
@@ -111,7 +111,7 @@ fn a_peer_without_datagrams_is_not_followed_just_after_one_has_passed() {
     let mut paths = Paths::new(Transport::Udp, FULL, true);
     paths.on_peer_without_datagrams(at(0), address(2), false);
     assert_eq!(paths.len_max(at(0), address(2)), 0);
-    search(&mut paths, Network(FULL, true, true), 1);
+    discover(&mut paths, Network(FULL, true, true), 1);
     for (millis, len_max) in [(5999, UNLIMITED), (6000, 0)] {
         paths.on_peer_without_datagrams(at(millis), address(2), false);
         assert_eq!(paths.len_max(at(millis), address(2)), len_max, "at {millis} ms");
@@ -121,7 +121,7 @@ fn a_peer_without_datagrams_is_not_followed_just_after_one_has_passed() {
 #[test]
 fn a_peer_without_datagrams_is_followed_at_once_if_the_path_was_never_blocked() {
     let mut paths = in_doubt(1);
-    search(&mut paths, Network(FULL, true, true), 1);
+    discover(&mut paths, Network(FULL, true, true), 1);
     paths.on_peer_without_datagrams(at(1000), address(2), false);
     assert_eq!(paths.len_max(at(1000), address(2)), 0);
 }
@@ -130,23 +130,23 @@ fn a_peer_without_datagrams_is_followed_at_once_if_the_path_was_never_blocked() 
 fn a_node_without_datagrams_does_not_miss_them() {
     let mut paths = Paths::new(Transport::Tcp, FULL, true);
     paths.doubt(at(0), address(2), FULL, at(0));
-    assert_eq!(search(&mut paths, Network(0, true, true), 60), []);
+    assert_eq!(discover(&mut paths, Network(0, true, true), 60), []);
     assert_eq!(paths.iter().count(), 0);
 }
 
 #[test]
-fn checking_a_good_path_takes_one_question() {
+fn checking_a_good_path_takes_one_probe() {
     let mut paths = Paths::new(Transport::Udp, FULL, true);
     paths.check(at(0), address(2), &[0; 1000], false, Duration::ZERO);
-    let round = |search: &mut Search| search.next_round(at(0), address(2), FULL, Duration::from_millis(50));
+    let round = |discovery: &mut Search| discovery.next_round(at(0), address(2), FULL, Duration::from_millis(50));
     assert_eq!(paths.change(at(0), address(2), at(0), round), Some([Some(Question::Datagram(1000)), None, None]));
 }
 
 #[test]
-fn a_long_timeout_does_not_hold_up_a_search() {
+fn a_long_timeout_does_not_hold_up_a_discovery() {
     let mut paths = in_doubt(1);
     let to = paths.due(at(0))[0];
-    paths.change(at(0), to, at(0), |search| search.next_round(at(0), to, FULL, Duration::from_secs(15)));
+    paths.change(at(0), to, at(0), |discovery| discovery.next_round(at(0), to, FULL, Duration::from_secs(15)));
     assert_eq!(paths.next_due(), Some(at(1000)));
 }
 
@@ -156,7 +156,7 @@ fn only_the_first_narrow_path_brings_the_next_check_forward() {
     for (len, is_checked) in [(FULL, false), (0, false), (1252, true)] {
         let mut paths = Paths::new(Transport::Udp, FULL, true);
         paths.check(at(0), address(2), &[0; FULL], false, Duration::ZERO);
-        search(&mut paths, Network(len, true, true), 1);
+        discover(&mut paths, Network(len, true, true), 1);
         assert_eq!(paths.wants_check(at(1000), address(3), FULL), is_checked, "{len} bytes");
     }
 }
@@ -170,7 +170,7 @@ fn everything_is_bounded() {
         paths.note_source(peer, address(3));
         paths.on_asked(at(0), SequenceNumber(port.into()), peer, Question::Source);
     }
-    assert_eq!((paths.searches.len(), paths.asked.len()), (SEARCHES_MAX, ASKED_MAX));
+    assert_eq!((paths.discoveries.len(), paths.asked.len()), (DISCOVERIES_MAX, ASKED_MAX));
     assert!(paths.advertised.len() <= SOURCES_MAX);
     let rounds = |paths: &mut Paths, millis, is_congested| {
         (0..1000).filter(|_| paths.take_round(at(millis), is_congested, 1)).count()

@@ -64,11 +64,12 @@ impl Window {
     /// is still too much, because many senders share the bottleneck, the next one waits as long.
     pub(crate) fn on_delay(&mut self, now: Instant, sent: Instant, delay: Duration) {
         if self.packets <= 2 {
-            self.not_before = now + delay.min(PAUSE_MAX);
+            self.not_before = now + delay.min(WAIT_MAX);
         }
         self.halve(now, sent);
     }
 
+    /// Packets that were sent before the last reduction do not reduce the window again.
     fn halve(&mut self, now: Instant, sent: Instant) {
         if sent >= self.reduced {
             self.packets = (self.packets / 2).max(1);
@@ -80,8 +81,8 @@ impl Window {
     /// Handles the loss of a packet that was `sent` then. After a few `timeouts` in a row, the next packet waits.
     pub(crate) fn on_congestion(&mut self, now: Instant, sent: Instant, rto: Duration, timeouts: u32) {
         self.halve(now, sent);
-        let doublings = timeouts.saturating_sub(1).min(BACKOFFS_MAX);
-        self.not_before = now + (rto * ((1 << doublings) - 1)).min(PAUSE_MAX);
+        let doublings = timeouts.saturating_sub(1).min(DOUBLINGS_MAX);
+        self.not_before = now + (rto * ((1 << doublings) - 1)).min(WAIT_MAX);
     }
 }
 
@@ -90,11 +91,13 @@ const PACKETS_INITIAL: u8 = 16;
 const PACKETS_MAX: u8 = 160;
 /// Beyond the initial window, a path gets one packet for each such part of its round trip.
 const PACKET_GAP: Duration = Duration::from_micros(500);
+/// For this long after it has shrunk, the window grows by only one packet for each round trip.
 const CAUTIOUS_FOR: Duration = Duration::from_secs(10);
 /// How often the time between two attempts doubles.
-const BACKOFFS_MAX: u32 = 3;
-/// Only an ack ends a pause, and none comes while nothing is sent. So a longer one would outlast the congestion.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const DOUBLINGS_MAX: u32 = 3;
+/// The longest wait before the next packet. Only an ack ends it early, and none comes while nothing is sent. So a
+/// longer one would outlast the congestion.
+const WAIT_MAX: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

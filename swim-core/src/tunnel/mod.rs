@@ -29,7 +29,8 @@ pub(crate) type IsFit<'a> = &'a dyn Fn(&Cx<'_>, SocketAddr) -> bool;
 #[derive(Debug, Default)]
 pub(crate) struct Tunnels {
     open: BTreeMap<StreamId, Tunnel>,
-    /// The tunnels that take packets, by peer and by our side. If both members dial at once, they have two.
+    /// The tunnels that take packets, by peer and by whether we have dialled them. If both members dial at once, they
+    /// have two.
     usable: BTreeMap<(SocketAddr, bool), StreamId>,
     /// Peers that we do not dial before the given time.
     unavailable: BTreeMap<SocketAddr, Instant>,
@@ -54,6 +55,7 @@ pub(crate) struct Tunnels {
 struct Tunnel {
     /// The peer's advertised address.
     peer: SocketAddr,
+    /// Whether we have dialled it.
     is_ours: bool,
     state: State,
     process: Process,
@@ -75,12 +77,12 @@ struct Tunnel {
     /// When the connection was made, and when a packet was last sent or received.
     connected: Instant,
     used: Instant,
-    /// When we first sent a question or a keepalive after the last bytes from the peer.
+    /// When we first sent a path probe or a keepalive after the last bytes from the peer.
     asked: Option<Instant>,
-    /// The same for any packet.
+    /// When we first sent any packet after the last bytes from the peer.
     unanswered: Option<Instant>,
-    /// When we first sent a question after the peer's last answer. Its other packets do not count.
-    questioned: Option<Instant>,
+    /// When we first sent a path probe after the peer's last answer. Its other packets do not count.
+    probed: Option<Instant>,
     /// The last ping that we have put into it.
     ping: Option<SequenceNumber>,
     redials: u32,
@@ -122,7 +124,7 @@ enum State {
     Waiting,
     Dialling,
     /// We have sent an encrypted greeting, and wait for the peer's challenge.
-    Knocked,
+    AwaitingChallenge,
     /// We have sent the last greeting, and the first packets behind it.
     Greeted,
     Open,
@@ -134,7 +136,7 @@ enum State {
 
 impl Tunnels {
     pub(crate) fn new(timeout: Duration, probe_interval: Duration) -> Self {
-        // That is longer than a round of probes through the neighbours.
+        // Sixty probe intervals are longer than a round of probes through the neighbours.
         let idle_max = probe_interval.saturating_mul(60).clamp(IDLE_MIN, IDLE_MAX);
         Self { timeout, idle_max, ..Self::default() }
     }
@@ -208,7 +210,7 @@ impl Tunnels {
         if let Some(tunnel) = self.choose(peer).and_then(|id| self.open.get_mut(&id)) {
             tunnel.asked = None;
             tunnel.unanswered = None;
-            tunnel.questioned = None;
+            tunnel.probed = None;
         }
     }
 
@@ -222,7 +224,7 @@ impl Tunnels {
         self.close(cx, id, State::Draining);
     }
 
-    /// Ends the tunnels in which nothing has come from `peer` for this long since we sent something.
+    /// Ends the tunnels to `peer` in which a packet of ours has been followed by silence for the time `after`.
     pub(crate) fn give_up(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, after: Duration) {
         let after = after.max(self.dial_time * DIAL_MARGIN);
         for is_ours in [true, false] {
@@ -234,7 +236,7 @@ impl Tunnels {
         }
     }
 
-    /// A peer that has left a question in its tunnel unanswered for this long. Those before `since` do not count.
+    /// A peer that has left a path probe in its tunnel unanswered for this long. Those before `since` do not count.
     pub(crate) fn stalled(&self, now: Instant, time: Duration, since: Instant, with_dials: bool) -> Option<SocketAddr> {
         // A keepalive alone is too short to vanish in a black hole.
         let mut in_use =
@@ -242,29 +244,29 @@ impl Tunnels {
         in_use.find(|it| it.asked.is_some_and(|at| at >= since && now - at >= time)).map(|it| it.peer)
     }
 
-    /// Lets the next packets open new tunnels.
+    /// Closes all tunnels, so that the next packets open new ones.
     pub(crate) fn close_all(&mut self, cx: &mut Cx<'_>) {
         for id in self.usable.values().copied().collect::<Vec<_>>() {
             self.close(cx, id, State::Closing);
         }
     }
 
-    /// Must be called before a question is sent to `peer`. If earlier ones had no answer, replaces the tunnel, because
-    /// the connection may be broken in a way that TCP would take minutes to notice.
-    pub(crate) fn before_question(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, rto: Duration) {
+    /// Must be called before a path probe is sent to `peer`. If earlier ones had no answer, replaces the tunnel,
+    /// because the connection may be broken in a way that TCP would take minutes to notice.
+    pub(crate) fn before_path_probe(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, rto: Duration) {
         if let Some(id) = self.choose(peer)
             && let Some(tunnel) = self.open.get_mut(&id)
         {
             let asked = *tunnel.asked.get_or_insert(cx.now);
-            let questioned = *tunnel.questioned.get_or_insert(cx.now);
-            // Any bytes from the peer reset `asked`, but do not show that ours arrive. So also count from the path's
-            // first unanswered probe, but only for the time in which the probes have taken this tunnel.
-            let path_asked = cx.paths.get(peer).and_then(|search| search.stream_asked).unwrap_or(cx.now);
-            let probed_in_vain = path_asked.max(tunnel.connected).max(questioned);
+            let probed = *tunnel.probed.get_or_insert(cx.now);
+            // Any bytes from the peer reset `asked`, but do not show that ours arrive. So also count from the
+            // first unanswered path probe, but only for the time in which such probes have taken this tunnel.
+            let path_asked = cx.paths.get(peer).and_then(|discovery| discovery.stream_asked).unwrap_or(cx.now);
+            let probed_in_vain = path_asked.max(tunnel.connected).max(probed);
             let waited = cx.now - asked.min(probed_in_vain);
 
             let dial_timeout = self.dial_time * DIAL_MARGIN;
-            if waited >= patience(rto).max(dial_timeout) {
+            if waited >= answer_timeout(rto).max(dial_timeout) {
                 // Dials are slow, and this one has not finished. Give the next one more time.
                 if tunnel.state != State::Open && dial_timeout > STALE_AFTER {
                     self.dial_time = (self.dial_time * 2).min(self.timeout / DIAL_MARGIN);
@@ -281,7 +283,7 @@ impl Tunnels {
         let own = self.usable.get(&(peer, true)).copied();
         if let Some(id) = own.filter(|id| self.open[id].state == State::Open) {
             let asked = self.send_keepalive(cx, id);
-            cx.timers.arm(Timer::Stream(id), cx.now.max(asked + patience(rto)));
+            cx.timers.arm(Timer::Stream(id), cx.now.max(asked + answer_timeout(rto)));
         }
     }
 
@@ -335,12 +337,13 @@ impl Tunnels {
             State::Waiting => self.dial(cx, id),
             State::Open if cx.now < idle_at && !is_replaced => cx.timers.arm(Timer::Stream(id), idle_at),
             State::Open => self.close(cx, id, State::Closing),
-            State::Dialling | State::Knocked | State::Greeted | State::Closing | State::Draining => {
+            State::Dialling | State::AwaitingChallenge | State::Greeted | State::Closing | State::Draining => {
                 self.end(cx, id, End::Aborted);
             }
         }
     }
 
+    /// Dials a new tunnel, unless we avoid the peer, it cannot use one, or there is no room.
     fn open_to(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, is_fit: IsFit<'_>) -> Option<StreamId> {
         if self.unavailable.get(&peer).is_some_and(|until| cx.now < *until) {
             return None;
@@ -394,7 +397,7 @@ impl Tunnels {
 
     /// The peer, if the tunnel waits for our first greeting, or for the one that answers a challenge.
     pub(crate) fn awaits_greeting(&self, id: StreamId, is_challenged: bool) -> Option<SocketAddr> {
-        let expected = if is_challenged { State::Knocked } else { State::Dialling };
+        let expected = if is_challenged { State::AwaitingChallenge } else { State::Dialling };
         self.open.get(&id).filter(|tunnel| tunnel.state == expected).map(|tunnel| tunnel.peer)
     }
 
@@ -406,7 +409,7 @@ impl Tunnels {
         }
         tunnel.greeting = frame;
         tunnel.connected = cx.now;
-        tunnel.state = if is_last { State::Greeted } else { State::Knocked };
+        tunnel.state = if is_last { State::Greeted } else { State::AwaitingChallenge };
         self.write(cx, id);
     }
 
@@ -426,7 +429,7 @@ impl Tunnels {
         let Some(tunnel) = self.open.get_mut(&id).filter(|tunnel| !tunnel.is_writing) else { return };
         let data = match tunnel.state {
             State::Waiting | State::Dialling => return,
-            State::Knocked => core::mem::take(&mut tunnel.greeting),
+            State::AwaitingChallenge => core::mem::take(&mut tunnel.greeting),
             State::Greeted => {
                 let written = core::mem::replace(&mut tunnel.written, tunnel.queue.len());
                 [&core::mem::take(&mut tunnel.greeting), &tunnel.queue[written..]].concat()
@@ -452,7 +455,7 @@ impl Tunnels {
         let Some(tunnel) = self.open.get_mut(&id) else { return };
         match tunnel.state {
             State::Waiting => _ = self.remove(cx, id, None),
-            State::Dialling | State::Knocked | State::Greeted => {
+            State::Dialling | State::AwaitingChallenge | State::Greeted => {
                 _ = self.remove(cx, id, Some(StreamAction::Abort { id }))
             }
             State::Open | State::Closing | State::Draining => {
@@ -486,13 +489,13 @@ impl Tunnels {
             };
         }
 
-        if !matches!(state, State::Dialling | State::Knocked | State::Greeted) || !is_needed {
+        if !matches!(state, State::Dialling | State::AwaitingChallenge | State::Greeted) || !is_needed {
             return None;
         }
         if is_by_peer && redials < REDIALS_MAX {
             let id = cx.outbox.streams.next_id();
-            let pause = REDIAL.pause(redials);
-            let at = cx.now + pause + cx.jitter.duration_below(pause);
+            let backoff = REDIAL.pause(redials);
+            let at = cx.now + backoff + cx.jitter.duration_below(backoff);
             let redials = redials + 1;
             self.add(cx, id, Tunnel { queue, redials, is_needed, ..Tunnel::new(cx.now, peer, State::Waiting) }, at);
         } else {
@@ -539,6 +542,7 @@ impl Tunnels {
         self.open.values().all(|tunnel| tunnel.state != State::Open || !tunnel.is_writing)
     }
 
+    /// Stops putting packets into a tunnel.
     fn retire(&mut self, id: StreamId) {
         let Some(tunnel) = self.open.get(&id) else { return };
         let key = (tunnel.peer, tunnel.is_ours);
@@ -554,6 +558,7 @@ impl Tunnels {
         self.queued += queue.len();
     }
 
+    /// Keeps packets from making us dial `peer` for this `time`.
     fn avoid(&mut self, now: Instant, peer: SocketAddr, time: Duration) {
         if self.unavailable.len() >= UNAVAILABLE_MAX {
             self.unavailable.clear();
@@ -590,7 +595,7 @@ impl Tunnel {
             used: now,
             asked: None,
             unanswered: None,
-            questioned: is_ours.then_some(now),
+            probed: is_ours.then_some(now),
             ping: None,
             redials: 0,
         }
@@ -603,8 +608,8 @@ impl Process {
     }
 }
 
-/// How long a question may stay unanswered in a tunnel, if packets are repeated after `rto`.
-fn patience(rto: Duration) -> Duration {
+/// How long a path probe may stay unanswered in a tunnel, if packets are repeated after `rto`.
+fn answer_timeout(rto: Duration) -> Duration {
     STALE_AFTER + rto * 4
 }
 
@@ -621,10 +626,10 @@ const RECEIVED_MAX: usize = 4 << 20;
 const IDLE_MIN: Duration = Duration::from_secs(60);
 /// Some load balancers forget a connection after four minutes.
 const IDLE_MAX: Duration = Duration::from_secs(200);
-/// How long a question may stay unanswered, in addition to a few round trips, before its tunnel is replaced. TCP
+/// How long a path probe may stay unanswered, in addition to a few round trips, before its tunnel is replaced. TCP
 /// repeats a lost SYN after one second.
 const STALE_AFTER: Duration = Duration::from_secs(2);
-/// The pauses before a busy peer is dialled again. Jitter makes each of them up to twice as long.
+/// The waits before a busy peer is dialled again. Jitter makes each of them up to twice as long.
 const REDIAL: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::MAX);
 const REDIALS_MAX: u32 = 4;
 /// How long no packet makes us dial a peer after a dial has failed, or if the peer cannot use a tunnel.

@@ -96,7 +96,7 @@ fn a_full_pool_closes_the_tunnel_that_was_used_least_recently() {
 }
 
 #[test]
-fn a_stall_needs_a_packet_and_a_question_that_no_trial_has_explained() {
+fn a_stall_needs_a_packet_and_a_probe_that_no_trial_has_explained() {
     let (mut scene, peer, second) = (Scene::new(), address(2), Duration::from_secs(1));
     let (id, asked) = (scene.accept(peer, peer), scene.0.now);
     scene.1.send_keepalive(&mut scene.0.cx(), id);
@@ -107,17 +107,17 @@ fn a_stall_needs_a_packet_and_a_question_that_no_trial_has_explained() {
 }
 
 #[test]
-fn a_tunnel_is_replaced_only_for_its_own_unanswered_questions() {
+fn a_tunnel_is_replaced_only_for_its_own_unanswered_probes() {
     let (mut scene, peer) = (Scene::new(), address(2));
     let (id, start) = (scene.accept(peer, peer), scene.0.now);
-    scene.0.paths.change(start, peer, start, |search| search.stream_asked = Some(start));
+    scene.0.paths.change(start, peer, start, |discovery| discovery.stream_asked = Some(start));
     for (has_answered, stays) in [(false, true), (true, true), (false, false)] {
         scene.0.now += STALE_AFTER * 2;
         scene.1.on_data(scene.0.now, id, b"packet");
         if has_answered {
             scene.1.on_answer(peer);
         }
-        scene.1.before_question(&mut scene.0.cx(), peer, Duration::ZERO);
+        scene.1.before_path_probe(&mut scene.0.cx(), peer, Duration::ZERO);
         assert_eq!(scene.1.contains(id), stays);
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct Watch {
     target: Option<(SocketAddr, Generation)>,
     /// When we may dial it next. `None` if a connection to this process would be of no use.
     due: Option<Instant>,
-    /// Number of dials since a connection last stood.
+    /// Number of dials since a connection was last open.
     dials: u32,
 }
 
@@ -89,7 +89,7 @@ impl Tunnels {
         }
         theirs.unpaired = theirs.unpaired.wrapping_add(1);
 
-        let is_dial_due = matches!(theirs.unpaired, 4 | 7) || theirs.unpaired % PAIRING_PAUSE == 1;
+        let is_dial_due = matches!(theirs.unpaired, 4 | 7) || theirs.unpaired % PAIRING_INTERVAL == 1;
         if theirs.unpaired == PAIRING_TIME {
             self.push(id, Record::Keepalive, &[CANNOT_DIAL]);
             self.write(cx, id);
@@ -98,7 +98,8 @@ impl Tunnels {
         }
     }
 
-    /// Handles a neighbour's word that it cannot dial our `address`. Returns whether that is news, and holds for all.
+    /// Handles a neighbour's report that it cannot dial our `address`. Returns whether to warn: no open tunnel was
+    /// dialled by another node, and we have not warned of this address yet.
     pub(crate) fn on_undialled(&mut self, address: SocketAddr) -> bool {
         self.open.values().all(|tunnel| tunnel.is_ours) && self.undialled.replace(address) != Some(address)
     }
@@ -151,6 +152,7 @@ impl Tunnels {
 /// The longest silence in a tunnel that is to stay open. Firewalls and NATs forget idle connections after minutes.
 const KEEPALIVE: Duration = Duration::from_secs(45);
 const REDIAL: Backoff = Backoff::doubling(Duration::from_secs(1), Duration::from_secs(120));
-/// After so many probe intervals and three dials, a neighbour cannot be dialled. It is tried again after the pause.
+/// After so many probe intervals and three dials, a neighbour cannot be dialled.
 const PAIRING_TIME: u32 = 12;
-const PAIRING_PAUSE: u32 = 60;
+/// It is then dialled again once in so many probe intervals.
+const PAIRING_INTERVAL: u32 = 60;

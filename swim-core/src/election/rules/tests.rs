@@ -109,7 +109,7 @@ fn a_member_leads_when_a_majority_knows_its_token_and_for_less_than_a_lease() {
     let (run, number) = (b.election.run, b.number);
     for (run, number) in [(run, number - 1), (run, number + 1_000_000_000), (run, u64::MAX), (8, number)] {
         b.handle("a", Message::Vote { run, number, terms: terms(4) });
-        assert!(!b.election.has_majority(b.now), "not an answer to this question");
+        assert!(!b.election.has_majority(b.now), "not an answer to this request");
     }
     b.vote("a", terms(20));
     assert_eq!(b.tick(Duration::ZERO, 10), ["a: ask with 21", "c: ask with 21"]);

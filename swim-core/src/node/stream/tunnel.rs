@@ -82,6 +82,7 @@ impl Node {
             }
         }
 
+        // Only a malformed record or a rejected packet ends the loop in this way.
         let (mut cx, _, tunnels) = self.core.tunnel_parts(now);
         tunnels.end(&mut cx, id, End::Aborted);
     }
@@ -121,7 +122,8 @@ impl Core {
         is_queued.is_some()
     }
 
-    /// Must be called at each probe tick.
+    /// Maintains the watch connection, and our own tunnels to our neighbours on the ring. Must be called at each probe
+    /// tick.
     pub(crate) fn keep_watch(&mut self, now: Instant) {
         let (mut cx, swim, tunnels) = self.tunnel_parts(now);
         let Some(pair @ [watched, _]) = swim.watch_pair() else { return };
@@ -170,6 +172,7 @@ impl Core {
 /// Whether we may open a tunnel to a member, or to a node that we do not know.
 pub(crate) fn may_tunnel(cx: &Cx<'_>, swim: &Swim, member: Option<MemberId>) -> bool {
     let is_allowed = swim.config().stream_probes || !cx.paths.has_datagrams();
+    // Compat(<0.1.2): such a member knows no tunnels.
     let understands = member.is_none_or(|member| cx.roster.capabilities(member).generations);
     swim.protocol.is_native() && is_allowed && understands
 }

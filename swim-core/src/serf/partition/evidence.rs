@@ -36,7 +36,9 @@ pub(crate) struct Facts {
     pub(crate) lists_known: bool,
     /// Whether it remembers our name, which it does for a day.
     pub(crate) remembers_us: bool,
+    /// Whether it has no cluster identity, and lists no other live member.
     pub(crate) is_alone: bool,
+    /// Whether it says that it has only just started, and has met nobody.
     pub(crate) is_starting: bool,
     pub(crate) seeds: TheirSeeds,
     /// What its address is to us.
@@ -55,6 +57,7 @@ pub(crate) enum TheirSeeds {
     /// The peer does not say: it uses Serf's wire format, or an earlier version.
     #[default]
     Untold,
+    /// It has no seed but itself.
     Nowhere,
     /// One of them is a seed of ours as well.
     Overlap,
@@ -65,6 +68,7 @@ pub(crate) enum TheirSeeds {
     Elsewhere,
 }
 
+/// What the address of a peer is to us. `seeds.rs` says when a seed is *met*.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Place {
     #[default]
@@ -73,6 +77,7 @@ pub(crate) enum Place {
     UnmetSeed,
 }
 
+/// What speaks against joining a seed that we have not met.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Objection {
     /// We have a cluster, or our snapshot has one, and the address may have been reused.
@@ -83,13 +88,14 @@ pub(crate) enum Objection {
     OthersPending,
 }
 
+/// What to do about the cluster of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// The peer is in our cluster.
     Same,
     /// There is evidence that the two clusters are meant to be one.
     Unite,
-    /// The same, but the evidence is the current addresses of our seeds.
+    /// The two clusters are meant to be one, but the evidence is the current addresses of our seeds.
     UniteBySeeds,
     /// There is no evidence, but the peer is a seed that we have not met, and nothing speaks against it.
     Join,
@@ -97,6 +103,7 @@ pub(crate) enum Verdict {
     Wait,
     /// Not yet. Ask again at the next regular attempt.
     Doubt,
+    /// The peer is in another cluster, and the two stay apart.
     Apart,
 }
 
@@ -147,8 +154,9 @@ impl Facts {
         let is_back = self.is_known && (self.is_alone || is_seed);
         let is_same = match self.is_foreign {
             Some(is_foreign) => !is_foreign,
+            // The peer does not name its seeds, so go by the members that the two sides know.
             None if self.seeds == Untold => self.lists_known || is_back || self.is_known && self.remembers_us,
-            // If the peer has an identity, we have none: our snapshot is from Serf or from 0.1.0.
+            // Compat(<0.1.1): if the peer has an identity, we have none: our snapshot is from Serf or from 0.1.0.
             None => self.lists_known || self.is_known && !self.is_alone,
         };
         if is_same {
@@ -246,8 +254,8 @@ impl Healer {
             || peer.state.entries.iter().filter(|entry| is_live(entry)).any(is_ours)
     }
 
-    /// Whether nothing but a borrowed snapshot leads us to the peer, while our seeds lead elsewhere. If we went both
-    /// ways, we would unite two clusters.
+    /// Whether nothing but a borrowed snapshot (one written under another name) leads us to the peer, while our seeds
+    /// lead elsewhere. If we followed both, we would merge two clusters.
     pub(crate) fn is_lender(&self, roster: &Roster, peer: Peer<'_>, facts: Facts) -> bool {
         let is_unmet = peer.state.entries.first().is_some_and(|own| roster.find(own.name).is_none());
         let is_unrelated = facts.seeds != TheirSeeds::Untold && facts.place == Place::Other && !facts.lists_other_seed;
@@ -262,7 +270,8 @@ impl Healer {
         self.seeds.has_unresolved
     }
 
-    /// Whether we can join this address without a look at it first, because nothing that it might say would stop us.
+    /// Whether we can join this address without an identity check first, because nothing that it might say would stop
+    /// us.
     pub(crate) fn is_only_choice(&self, swim: &Swim, address: SocketAddr) -> bool {
         let is_new = !self.seeds.has_met_members() && swim.cluster_id.ids().is_empty();
         is_new && self.seeds.count() == 1 && self.seeds.contains(address)
@@ -283,6 +292,7 @@ impl Healer {
         roster.find(name).is_some_and(|id| roster.address(id) == address) || self.remembers(name, address)
     }
 
+    /// Where the seeds that the peer names in its `seeding` point.
     fn their_seeds(
         &self,
         roster: &Roster,

@@ -21,8 +21,9 @@ impl Serf {
         }
     }
 
-    /// Called at each probe tick. A node that was cut off does not wait for the next `reconnect_interval`. Nor does
-    /// one that lacks events of a failed member, because it would have given them up by then.
+    /// Lets SWIM look for failed members before the next `reconnect_interval`. A node that was cut off needs that. So
+    /// does one that lacks events of a failed member, because it would have given them up by then. Called at each probe
+    /// tick.
     pub(crate) fn seek_return(&self, cx: &mut Cx<'_>, swim: &mut Swim) {
         if !self.config.reconnect_interval.is_zero() && self.life() == Life::Alive {
             let senders = self.user_events.awaited_senders().filter_map(|name| cx.roster.find(name));
@@ -52,7 +53,8 @@ impl Serf {
         let id = failed[cx.targets.below(failed.len())];
         reconnect(cx, swim, id);
 
-        // The cluster cannot try them all in one round, and machines that are gone for good would hide the rest of it.
+        // With this many failed members, the cluster cannot try them all in one round, and machines that are gone for
+        // good would hide those that are only cut off. So also try a likely one: a seed, or one of the last to fail.
         if failed.len() > others.max(RECENT * 2) {
             let mut likely = failed.to_vec();
             likely.retain(|id| self.healer.seeds.contains(cx.roster.address(*id)));
@@ -82,7 +84,7 @@ fn reconnect(cx: &mut Cx<'_>, swim: &mut Swim, id: MemberId) {
     swim.exchange_as_joiner(peer);
 }
 
-/// A search among many members prefers so many of those that were seen last.
+/// Among many failed or former members, attempts prefer this many of those that were seen last.
 pub(super) const RECENT: usize = 5;
 
 #[cfg(test)]
