@@ -533,7 +533,7 @@ mod tests {
             (path(1, 508),                               UNLIMITED,    50,      &[Datagram(1300), Datagram(1172)]),
             (path(2, 1252),                              UNLIMITED,    50,      &[Datagram(1300), Stream]),
             (with_stream(3, 1252),                       1252,         50,      &[Datagram(FULL), Datagram(1372)]),
-            (with_stream(14, 1372),                      1372,         120_000, &[Datagram(FULL)]),
+            (with_stream(14, 1252),                      1252,         120_000, &[Datagram(FULL), Datagram(1372)]),
             (needs_stream(1),                            UNLIMITED,    50,      &[Stream]),
             (needs_stream(14),                           UNLIMITED,    30_000,  &[Stream]),
         ];
