@@ -6,7 +6,9 @@
 //! acknowledge the message, its subrange is *reassigned* to other members in it, and another member, a *relay*, is
 //! asked to deliver the message to the receiver itself.
 //!
-//! If members have zones, a range is divided by zone first (`zones.rs`).
+//! Read [`Tree::cover_range`] first, and then `forwarding.rs`, which takes these steps. `route.rs` decides on the
+//! fan-out and on relays, and `division.rs` divides a range. If members have zones, a range is divided by zone first
+//! (`zones.rs`). A node without datagrams divides it among a few neighbours (`neighbours.rs`).
 //!
 //! `load.rs` sets the number of subranges and the batching delay from the rate of messages. `seen.rs` suppresses
 //! duplicates, and `backlog.rs` keeps recent messages for members that are just joining. `origin.rs` lets
@@ -14,10 +16,13 @@
 
 mod backlog;
 mod collector;
+mod division;
+mod forwarding;
 mod hash_ring;
 mod load;
 mod neighbours;
 mod origin;
+mod route;
 mod seen;
 #[cfg(test)]
 mod tests;
@@ -32,13 +37,14 @@ use crate::cx::Cx;
 use crate::ids::MemberId;
 use crate::log::log;
 use crate::roster::Roster;
-use crate::swim::borders;
 use crate::swim::dissemination::reliable::Reliable;
 use crate::swim::dissemination::reliable::peer::{Delivery, Undelivered};
 use crate::swim::dissemination::tree::backlog::Backlog;
-use crate::swim::dissemination::tree::collector::{Changes, FANOUT_COLLECTED};
-use crate::swim::dissemination::tree::hash_ring::{Fanout, HashRing, Subrange, within};
+use crate::swim::dissemination::tree::collector::Changes;
+use crate::swim::dissemination::tree::division::Subrange;
+use crate::swim::dissemination::tree::hash_ring::{HashRing, within};
 use crate::swim::dissemination::tree::load::Load;
+use crate::swim::dissemination::tree::neighbours::divide_among_neighbours;
 use crate::swim::dissemination::tree::origin::OpenBatch;
 use crate::swim::dissemination::tree::seen::{Seen, Sighting};
 use crate::swim::dissemination::tree::zones::{Placement, Zones};
@@ -65,7 +71,7 @@ pub(super) struct Tree {
     backlog: Backlog,
     /// Members that announce the native protocol, but are kept off the ring: see [`exclude`](Self::exclude).
     gossip_only_peers: Vec<MemberId>,
-    /// Scratch space for [`divide`](Self::divide).
+    /// Scratch space for [`send_to_subranges`](Self::send_to_subranges).
     subranges: Vec<Subrange>,
 }
 
@@ -132,7 +138,7 @@ impl Tree {
             return self.backlog.add(cx.now, message, urgency, range);
         }
         let message = message.into();
-        if let Some(empty) = self.divide(cx, table, &message, urgency, range, None) {
+        if let Some(empty) = self.send_to_subranges(cx, table, &message, urgency, range, None) {
             self.backlog.add(cx.now, &message, urgency, empty);
             if range.contains(self.zones.of(self.ours.member), self.ours.hash) {
                 self.relay_to_excluded(cx, table, &message, urgency, empty);
@@ -153,7 +159,7 @@ impl Tree {
         for id in self.gossip_only_peers.clone() {
             let to = position(cx.roster, id);
             if cx.roster.capabilities(id).generations && range.contains(ZoneId::of(cx.roster.zone(id)), to.hash) {
-                self.send_via_relay(cx, table, Arc::clone(message), urgency, to, Range::place(to.hash));
+                self.send_via_relay(cx, table, message, urgency, to, Range::place(to.hash));
             }
         }
     }
@@ -291,7 +297,7 @@ impl Tree {
     /// The neighbour whose `turn` it is, if we keep to our neighbours.
     pub(super) fn neighbour(&mut self, cx: &Cx<'_>, turn: usize) -> Option<MemberId> {
         self.keeps_to_neighbours(cx).then_some(())?;
-        neighbours::divide(self.ring.sorted(), Range::ALL, self.ours, |_| true, &mut self.subranges);
+        divide_among_neighbours(self.ring.sorted(), Range::ALL, self.ours, |_| true, &mut self.subranges);
         let index = turn.checked_rem(self.subranges.len())?;
         self.subranges.drain(..).nth(index).map(|part| part.to.member)
     }
@@ -377,153 +383,17 @@ impl Tree {
         roster.capabilities(id).native && !self.gossip_only_peers.contains(&id)
     }
 
-    /// Divides a range into subranges, and sends the message to one member of each, but not to the one that has
-    /// `failed` to cover it. Returns the rest of the range, if any, in which we know no other member.
-    fn divide(
-        &mut self,
-        cx: &mut Cx<'_>,
-        table: &Table,
-        message: &Arc<[u8]>,
-        urgency: Urgency,
-        range: Range,
-        failed: Option<(MemberId, &Delivery)>,
-    ) -> Option<Range> {
-        let (except, moves) = failed.map_or((None, 0), |(member, it)| (Some(member), it.moves.saturating_add(1)));
-        let is_batched = urgency == Urgency::Batched;
-        let is_collected = self.is_collected(cx.now, urgency);
-        let batch_delay = match urgency {
-            Urgency::Batched => self.batch_delay(),
-            Urgency::Value if range == Range::ALL => self.collecting_time(cx, table),
-            Urgency::Value | Urgency::Immediate | Urgency::Event | Urgency::Query => Duration::ZERO,
-        };
-        let by_neighbours = self.keeps_to_neighbours(cx);
-        let Self { ours, ring, zones, load, reliable, subranges, .. } = self;
-        let (roster, has_zones) = (&*cx.roster, !zones.is_empty());
-        let zone = |id| if has_zones { ZoneId::of(roster.zone(id)) } else { ZoneId::NONE };
-        let good = |id| can_forward(roster, table, reliable, id, zone(id));
-        // If our packets are scarce, send to few members, and leave the rest to them.
-        let width = if reliable.is_paced() { FANOUT_PACED } else { load.fanout() };
-        let turn = load.turn().filter(|_| !is_batched && reliable.is_smooth(zones.of(ours.member)));
-        let fanout = if is_collected {
-            Fanout { width: width.min(FANOUT_COLLECTED), steady: false, turn: None, by_neighbours }
-        } else {
-            Fanout { width, steady: is_batched, turn, by_neighbours }
-        };
-        let empty = match zones.applies_to(range) {
-            true => zones.divide(range, *ours, except, fanout, good, subranges),
-            false => hash_ring::divide(ring.sorted(), range, *ours, except, fanout, good, subranges),
-        };
-        // A range without our own position means that we are a relay ourselves.
-        let may_relay = range.contains(zones.of(ours.member), ours.hash);
-        let mut subranges = core::mem::take(subranges);
-        for Subrange { to, range } in subranges.drain(..) {
-            let mut delivery = Delivery::new(cx.now, Arc::clone(message), urgency, range);
-            delivery.is_relayed = failed.map_or(!may_relay, |(_, it)| it.is_relayed);
-            let (is_detour, own) = (self.is_detour(to, range), Range::place(to.hash));
-            let is_out_of_reach = self.reliable.is_unresponsive(cx.roster.address(to.member))
-                || is_detour && self.reliable.is_dark(self.zones.of(to.member));
-            let has_relay = may_relay
-                && is_out_of_reach
-                && (is_detour || !self.has_others(range, to))
-                && self.send_via_relay(
-                    cx,
-                    table,
-                    Arc::clone(message),
-                    urgency,
-                    to,
-                    if is_detour { range } else { own },
-                );
-            delivery.range = if has_relay && is_detour { own } else { range };
-            self.enqueue(cx, to, Delivery { batch_delay, may_relay: may_relay && !has_relay, moves, ..delivery });
-        }
-        self.subranges = subranges;
-        empty
-    }
-
-    /// Whether a relay should cover the whole `range` of a silent `receiver`. If the range lies in another zone, the
-    /// route to that zone may be broken, so that none of its members is a better choice.
-    fn is_detour(&self, receiver: RingPosition, range: Range) -> bool {
-        range.is_limited() && self.is_abroad(receiver.member)
-    }
-
-    fn can_relay(&self, roster: &Roster, table: &Table, id: MemberId) -> bool {
-        can_forward(roster, table, &self.reliable, id, self.zones.of(id)) && self.belongs_on_ring(roster, id)
-    }
-
-    /// Asks another member to cover the `range` of a `receiver` that does not answer, because perhaps only our
-    /// connection to it is broken. Returns whether there is one to ask.
-    fn send_via_relay(
-        &mut self,
-        cx: &mut Cx<'_>,
-        table: &Table,
-        message: Arc<[u8]>,
-        urgency: Urgency,
-        receiver: RingPosition,
-        range: Range,
-    ) -> bool {
-        let roster = &*cx.roster;
-        let is_outside = |id| !range.contains(self.zones.of(id), position(roster, id).hash);
-        let is_fit = |id| self.can_relay(roster, table, id) && is_outside(id);
-        // Any other relay would send a second copy across the same border.
-        let may_be_any = match self.reliable.borders.state(cx.now, self.zones.of(receiver.member)) {
-            borders::State::Wide => true,
-            borders::State::Narrow => !urgency.is_bulk(),
-            borders::State::Strained => false,
-        };
-        // At home, stay at home. For another zone, a third one has the best chance of a working route.
-        let is_placed_well = |id| match self.is_abroad(receiver.member) {
-            true => self.is_abroad(id) && self.zones.of(id) != self.zones.of(receiver.member),
-            false => !self.is_abroad(id),
-        };
-        let relay = (!self.zones.is_empty())
-            .then(|| choose_one(table, cx.targets, |id| is_fit(id) && is_placed_well(id)))
-            .flatten()
-            .or_else(|| may_be_any.then(|| choose_one(table, cx.targets, is_fit))?);
-        let Some(relay) = relay else { return false };
-        cx.stats.news_taken_over += 1;
-        self.enqueue(cx, position(roster, relay), Delivery::new(cx.now, message, urgency, range));
-        true
-    }
-
-    /// Lets other members cover the ranges of a receiver that may not have got its messages.
-    fn reassign(&mut self, cx: &mut Cx<'_>, table: &Table, undelivered: Undelivered) {
-        let Undelivered { receiver, deliveries, is_abandoned } = undelivered;
-        let is_active = table.is_active(receiver.member);
-        for delivery in deliveries {
-            let Delivery { message, urgency, range, may_relay, .. } = delivery.clone();
-            if self.has_others(range, receiver) {
-                cx.stats.news_taken_over += 1;
-                self.divide(cx, table, &message, urgency, range, Some((receiver.member, &delivery)));
-                if may_relay && is_active && self.is_detour(receiver, range) {
-                    self.send_via_relay(cx, table, message, urgency, receiver, range);
-                    continue;
-                }
-            }
-            let is_out_of_reach = is_abandoned || self.reliable.is_unresponsive(cx.roster.address(receiver.member));
-            if may_relay && is_active && is_out_of_reach {
-                self.send_via_relay(cx, table, message, urgency, receiver, Range::place(receiver.hash));
-            }
-        }
-    }
-
     /// Sends a new member the recent messages that it has missed because we did not know it, or its zone, yet.
     fn catch_up(&mut self, cx: &mut Cx<'_>, table: &Table, position: RingPosition) {
         let mut backlog = core::mem::take(&mut self.backlog);
         for (message, entry) in backlog.missed(cx.now, self.zones.of(position.member), position.hash) {
-            let empty = self.divide(cx, table, &message, entry.urgency, entry.range, None);
+            let empty = self.send_to_subranges(cx, table, &message, entry.urgency, entry.range, None);
             entry.range = empty.unwrap_or(Range::NONE);
         }
         self.backlog = backlog;
     }
 }
 
-/// Maximum number of subranges while the pacer is on.
-const FANOUT_PACED: usize = 2;
-
 fn position(roster: &Roster, member: MemberId) -> RingPosition {
     RingPosition { hash: ring_hash(roster.slot(member).name.as_bytes()), member }
-}
-
-fn can_forward(roster: &Roster, table: &Table, reliable: &Reliable, member: MemberId, zone: ZoneId) -> bool {
-    table.state(member) == Some(State::Alive) && reliable.is_good(roster.address(member), zone)
 }

@@ -4,7 +4,8 @@ use alloc::vec::Vec;
 
 use crate::ids::MemberId;
 use crate::swim::dissemination::RingPosition;
-use crate::swim::dissemination::tree::hash_ring::{self, Fanout, Subrange, parts_of, within};
+use crate::swim::dissemination::tree::division::{Divider, Subrange, parts_of, rotated};
+use crate::swim::dissemination::tree::hash_ring::within;
 use crate::wire::message::tree::{Range, ZoneId, ZoneRange};
 
 /// Empty until the first member with a zone appears. From then on it has all members of the hash ring.
@@ -16,7 +17,8 @@ pub(super) struct Zones {
     placements: Vec<Option<Placement>>,
     /// Number of members that do not understand zones.
     unaware: usize,
-    /// Scratch space for [`divide`](Self::divide): indices into `zones`.
+    /// Scratch space for [`divide_by_zone`](Self::divide_by_zone): the indices of the zones that have members in its
+    /// range.
     occupied: Vec<usize>,
 }
 
@@ -32,6 +34,14 @@ pub(super) struct Placement {
     pub(super) zone: ZoneId,
     /// Whether the member understands ranges that are limited to some zones.
     pub(super) is_aware: bool,
+}
+
+/// A range, and the zones that have members in it.
+#[derive(Clone, Copy, Debug)]
+struct Group<'a> {
+    range: Range,
+    /// Indices into `Zones::zones`, in ascending order.
+    indices: &'a [usize],
 }
 
 impl Zones {
@@ -66,54 +76,42 @@ impl Zones {
         before
     }
 
-    /// Like [`hash_ring::divide`], but divides by zone first. Each other zone is left to one of its members.
-    pub(super) fn divide(
+    /// Like [`Divider::divide_by_hash`], but divides by zone first. Each remote zone is left to one of its members, and
+    /// only the local zone is divided by hash.
+    pub(super) fn divide_by_zone(
         &mut self,
-        mut range: Range,
-        ours: RingPosition,
-        except: Option<MemberId>,
-        fan: Fanout,
-        good: impl Fn(MemberId) -> bool,
-        parts: &mut Vec<Subrange>,
+        divider: &Divider<impl Fn(MemberId) -> bool>,
+        range: Range,
+        subranges: &mut Vec<Subrange>,
     ) -> Option<Range> {
-        let (home, indices) = (self.of(ours.member), self.indices(range.zones));
-        let Self { zones, occupied, .. } = self;
-        let is_wanted = |position: &&RingPosition| Some(position.member) != except;
-        occupied.clear();
-        occupied.extend(indices.filter(|zone| within(&zones[*zone].places, range).iter().any(|at| is_wanted(&at))));
-        let offset = if fan.steady { 0 } else { ours.hash as usize };
-        let hand_over = |group: &[usize], range| {
-            let members = |zone: &usize| {
-                // Our successor there stays the same while others come and go, and so does our connection.
-                let places = within(&zones[*zone].places, range);
-                rotated(places, places.partition_point(|place| (place.hash as usize) < offset))
-            };
-            let candidates = || rotated(group, offset).flat_map(members).filter(is_wanted);
-            let to = candidates().find(|position| good(position.member)).or_else(|| candidates().next());
-            to.map(|to| Subrange { to: *to, range })
-        };
-        let mut left = &occupied[..];
-        // If there are more zones than parts, a part has several. Its receiver divides it again, as we do with ours.
-        while left.len() > 1 {
-            let (count, mut rest) = (parts_of(left.len(), fan.width.max(DIRECT_MIN)), None);
-            for part in 0..count {
-                let (from, to) = (part * left.len() / count, (part + 1) * left.len() / count);
-                let first = if from == 0 { range.zones.first } else { zones[left[from]].id };
-                let last = left.get(to).map_or(range.zones.last, |next| ZoneId(zones[*next].id.0 - 1));
-                let (group, range) = (&left[from..to], Range { zones: ZoneRange { first, last }, ..range });
-                if group.iter().any(|zone| zones[*zone].id == home) {
-                    rest = Some((group, range));
-                    continue;
-                }
-                parts.extend(hand_over(group, range));
+        let local_zone = self.of(divider.ours.member);
+        self.occupied.clear();
+        for index in self.indices(range.zones) {
+            if within(&self.zones[index].places, range).iter().any(|other| Some(other.member) != divider.except) {
+                self.occupied.push(index);
             }
-            (left, range) = rest?;
         }
-        let Some(zone) = left.first().map(|zone| &zones[*zone]) else { return Some(range) };
-        if zone.id == home {
-            return hash_ring::divide(&zone.places, range, ours, except, fan, good, parts);
+
+        // If there are more zones than parts, a part has several. Its receiver divides it again, as we do with ours.
+        let mut rest = Group { range, indices: &self.occupied };
+        while rest.indices.len() > 1 {
+            let mut kept = None;
+            for group in self.split(rest, divider.fanout.width.max(DIRECT_MIN)) {
+                if group.indices.iter().any(|index| self.zones[*index].id == local_zone) {
+                    kept = Some(group);
+                } else {
+                    self.assign(divider, group, subranges);
+                }
+            }
+            rest = kept?;
         }
-        parts.extend(hand_over(left, range));
+
+        let Some(&index) = rest.indices.first() else { return Some(rest.range) };
+        let zone = &self.zones[index];
+        if zone.id == local_zone {
+            return divider.divide_by_hash(&zone.places, rest.range, subranges);
+        }
+        self.assign(divider, rest, subranges);
         None
     }
 
@@ -140,6 +138,34 @@ impl Zones {
         self.zones[self.indices(range.zones)].iter().flat_map(move |zone| within(&zone.places, range))
     }
 
+    /// Splits `whole` into groups with about the same number of zones. Each reaches up to the first zone of the next,
+    /// so a zone that we do not know is in one of them too.
+    fn split<'a>(&'a self, whole: Group<'a>, width: usize) -> impl Iterator<Item = Group<'a>> {
+        let Group { range, indices } = whole;
+        let count = parts_of(indices.len(), width);
+        (0..count).map(move |number| {
+            let start = number * indices.len() / count;
+            let end = (number + 1) * indices.len() / count;
+            let first = if start == 0 { range.zones.first } else { self.zones[indices[start]].id };
+            let last = indices.get(end).map_or(range.zones.last, |next| ZoneId(self.zones[*next].id.0 - 1));
+            Group { range: Range { zones: ZoneRange { first, last }, ..range }, indices: &indices[start..end] }
+        })
+    }
+
+    /// Assigns a group of remote zones to one of their members. Within a zone, the search begins at our successor
+    /// there, or at its first member if the routes are steady. That member stays the same while others come and go, and
+    /// so does our connection.
+    fn assign(&self, divider: &Divider<impl Fn(MemberId) -> bool>, group: Group<'_>, subranges: &mut Vec<Subrange>) {
+        let offset = if divider.fanout.steady { 0 } else { divider.ours.hash as usize };
+        let members = |index: &usize| {
+            let places = within(&self.zones[*index].places, group.range);
+            rotated(places, places.partition_point(|place| (place.hash as usize) < offset))
+        };
+        if let Some(to) = divider.choose(|| rotated(group.indices, offset).flat_map(members)) {
+            subranges.push(Subrange { to, range: group.range });
+        }
+    }
+
     fn find(&self, zone: ZoneId) -> Result<usize, usize> {
         self.zones.binary_search_by_key(&zone, |zone| zone.id)
     }
@@ -148,12 +174,6 @@ impl Zones {
         let start = self.zones.partition_point(|zone| zone.id < range.first);
         start..self.zones.partition_point(|zone| zone.id <= range.last).max(start)
     }
-}
-
-/// All `items`, which must not be empty, beginning with the one at `offset`.
-fn rotated<T>(items: &[T], offset: usize) -> impl Iterator<Item = &T> {
-    let (before, after) = items.split_at(offset % items.len());
-    after.iter().chain(before)
 }
 
 /// So many other zones get a message directly however small the fan-out is, because a detour between zones is slow.
@@ -167,6 +187,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::swim::dissemination::tree::division::Fanout;
+    use crate::swim::dissemination::tree::division::tests::divider;
 
     fn position(member: usize) -> RingPosition {
         RingPosition { hash: (member as u32).wrapping_mul(0x9e37_79b9), member: MemberId(member as u32) }
@@ -196,7 +218,7 @@ mod tests {
         zones.place(position(77), placement(1));
         for member in 0..50 {
             zones.place(position(member), placement(2));
-            zones.divide(Range::ALL, position(77), None, fan, |_| true, &mut parts);
+            zones.divide_by_zone(&divider(position(77), fan), Range::ALL, &mut parts);
         }
         parts.dedup_by_key(|part| part.to.member);
         assert!((1..10).contains(&parts.len()), "{}", parts.len());
@@ -225,7 +247,7 @@ mod tests {
                 heard[ours.member.index()] += 1;
                 prop_assert_eq!(heard[ours.member.index()], 1);
                 let mut parts = Vec::new();
-                let rest = zones.divide(range, ours, None, fan, |_| true, &mut parts);
+                let rest = zones.divide_by_zone(&divider(ours, fan), range, &mut parts);
                 kept += usize::from(rest.is_some_and(|rest| rest.contains(ZoneId(new_zone), new_hash)));
                 for part in parts {
                     let zone = of[part.to.member.index()];
@@ -245,7 +267,7 @@ mod tests {
             (0..40).for_each(|member| _ = zones.place(position(member), placement(member as u32 % 5)));
             let range = Range { low, high, zones: ZoneRange { first: ZoneId(first), last: ZoneId(last) } };
             let (fan, mut parts) = (Fanout { by_neighbours: false, width: 4, steady: false, turn: None }, Vec::new());
-            zones.divide(range, position(0), None, fan, |_| true, &mut parts);
+            zones.divide_by_zone(&divider(position(0), fan), range, &mut parts);
             let covered: usize = parts.iter().map(|part| zones.members(part.range).count()).sum();
             prop_assert_eq!(covered, zones.members(range).filter(|other| **other != position(0)).count());
             prop_assert!(parts.iter().all(|part| range.covers(part.range)));
