@@ -20,7 +20,7 @@ impl Reliable {
         if self.congestion.is_some() || self.queued_bytes <= WAITING_MAX / 2 {
             return self.congestion.is_some();
         }
-        let is_left_behind = |peer: &Peer| peer.is_slow && self.flow(peer.zone) == Flow::Open;
+        let is_left_behind = |peer: &Peer| peer.health.is_slow() && self.flow(peer.zone) == Flow::Open;
         let waiting =
             self.peers.iter().filter(|peer| !peer.is_unresponsive() && !is_left_behind(peer)).map(|peer| peer.len);
         let (most, all) = waiting.fold((0, 0), |(most, all), len| (len.max(most), all + len));

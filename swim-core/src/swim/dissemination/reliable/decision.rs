@@ -1,7 +1,10 @@
 //! What to do about messages that have no ack (docs/protocol/broadcast.md 4). These functions see only the facts that
 //! they are given. `recovery.rs` and `review.rs` gather the facts, and act.
 
-use super::Departure;
+use core::time::Duration;
+
+use super::peer::TRIED_FOR;
+use crate::swim::dissemination::Urgency;
 
 /// How our packets pass to a zone. The way to our own zone, or to all members if there are no zones, is our own link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +57,7 @@ impl Flow {
 }
 
 /// What is known about a message that waits for an ack.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Waiting {
     /// Whether it is an event or a value. Nothing would repair the loss of another message in time.
     pub(super) is_bulk: bool,
@@ -66,6 +69,55 @@ pub(super) struct Waiting {
     pub(super) is_lost: bool,
     /// Whether it has waited for as long as anything is kept for an unresponsive peer.
     pub(super) is_stale: bool,
+}
+
+/// What a review knows about the queue of one peer.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct QueueFacts {
+    pub(super) flow: Flow,
+    pub(super) condition: Condition,
+    /// Whether the peer is behind a narrow border.
+    pub(super) is_narrow: bool,
+    /// Whether that border is strained, and our zone has other members from which the peer can fetch.
+    pub(super) leaves_to_repair: bool,
+    /// Whether all members can fetch events and values.
+    pub(super) can_fetch: bool,
+    /// Whether members retain fewer events than a queue holds, so that a queue may have the last copy of one.
+    pub(super) is_retention_short: bool,
+}
+
+/// What a review knows about one message in a queue.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MessageFacts {
+    pub(super) urgency: Urgency,
+    /// How long ago it was queued.
+    pub(super) age: Duration,
+    /// Whether it is the last in its queue.
+    pub(super) is_last: bool,
+    /// Whether some peer has got the messages that were queued at the same time.
+    pub(super) is_confirmed: bool,
+}
+
+impl Waiting {
+    pub(super) fn of(queue: QueueFacts, message: MessageFacts) -> Self {
+        let is_bulk = message.urgency.is_bulk();
+        let is_lagging = queue.condition == Condition::Lagging;
+
+        // After a short outage, the tree is quicker than repair, which has to wait for a probe.
+        let tried_for = if queue.is_narrow || is_lagging { TRIED_FOR } else { OUTAGE_BRIDGED };
+        // Behind a cut, we may be the only member that has the message.
+        let is_fetchable = queue.can_fetch && (queue.flow != Flow::Cut || message.is_confirmed);
+        let is_expired = is_bulk && message.age > tried_for && is_fetchable;
+        let is_scarce = queue.is_retention_short && message.urgency == Urgency::Event && message.age < SCARCE_FOR;
+
+        Self {
+            is_bulk,
+            is_expired,
+            is_needed: message.is_last || is_scarce,
+            is_lost: is_expired && queue.leaves_to_repair && !is_lagging,
+            is_stale: message.age > HELD_FOR,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,37 +151,12 @@ pub(super) const fn action(flow: Flow, peer: Condition, message: Waiting) -> Act
     }
 }
 
-/// The likely reason why a packet has timed out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Loss {
-    Random,
-    Congestion,
-    /// It is longer than its path allows now, but its messages can go in several packets.
-    Length,
-    /// Its receiver is unresponsive, or its tunnel is stuck.
-    Outage,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Retry {
-    Resend,
-    /// TCP does the retransmission.
-    Wait,
-    /// Its messages go back to the front of the queue.
-    Requeue,
-    /// The same, with a smaller window and after a pause.
-    BackOff,
-}
-
-pub(super) const fn retry(departure: Departure, loss: Loss) -> Retry {
-    match (departure, loss) {
-        // A stuck tunnel may still deliver the first copy.
-        (Departure::Datagram, Loss::Congestion) | (Departure::Tunnel, Loss::Outage) => Retry::BackOff,
-        (_, Loss::Length | Loss::Outage) => Retry::Requeue,
-        (Departure::Tunnel | Departure::TooLong, _) => Retry::Wait,
-        (Departure::Datagram, Loss::Random) => Retry::Resend,
-    }
-}
+/// For how long events and values wait for a silent peer, unless a narrow border is between us.
+const OUTAGE_BRIDGED: Duration = Duration::from_secs(3);
+/// How long an event stays in the queue of a slow peer that could hardly fetch it.
+const SCARCE_FOR: Duration = Duration::from_secs(5);
+/// How long any message for an unresponsive peer is kept.
+pub(in crate::swim::dissemination) const HELD_FOR: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
@@ -156,6 +183,53 @@ mod tests {
             // The queue may be that of the peer that lags.
             let expected = if lagging == 0 && expected == Flow::Open { Flow::Congested } else { expected };
             assert_eq!(Flow::of(Census { is_strained: true, notices: 0, ..census }), expected, "{row:?}");
+        }
+    }
+
+    #[test]
+    fn what_expires_in_a_queue() {
+        let silent = QueueFacts {
+            flow: Flow::Open,
+            condition: Condition::Silent,
+            is_narrow: false,
+            leaves_to_repair: false,
+            can_fetch: true,
+            is_retention_short: false,
+        };
+        let lagging = QueueFacts { condition: Condition::Lagging, ..silent };
+        let cut = QueueFacts { flow: Flow::Cut, ..silent };
+        let short = QueueFacts { is_retention_short: true, ..silent };
+        let event = |millis| MessageFacts {
+            urgency: Urgency::Event,
+            age: Duration::from_millis(millis),
+            is_last: false,
+            is_confirmed: false,
+        };
+        let query = |millis| MessageFacts { urgency: Urgency::Query, ..event(millis) };
+        let bulk = Waiting { is_bulk: true, ..Waiting::default() };
+        let expired = Waiting { is_expired: true, ..bulk };
+        #[rustfmt::skip]
+        let table = [
+            (silent,                                           event(3000), bulk),
+            (silent,                                           event(3001), expired),
+            (lagging,                                          event(1000), bulk),
+            (lagging,                                          event(1001), expired),
+            (QueueFacts { is_narrow: true, ..silent },         event(1001), expired),
+            (QueueFacts { can_fetch: false, ..silent },        event(3001), bulk),
+            (QueueFacts { leaves_to_repair: true, ..silent },  event(3000), bulk),
+            (QueueFacts { leaves_to_repair: true, ..silent },  event(3001), Waiting { is_lost: true, ..expired }),
+            (QueueFacts { leaves_to_repair: true, ..lagging }, event(3001), expired),
+            (cut,    event(3001),                                             bulk),
+            (cut,    MessageFacts { is_confirmed: true, ..event(3001) },      expired),
+            (silent, MessageFacts { is_last: true, ..event(3001) },           Waiting { is_needed: true, ..expired }),
+            (short,  event(4999),                                             Waiting { is_needed: true, ..expired }),
+            (short,  event(5000),                                             expired),
+            (short,  MessageFacts { urgency: Urgency::Value, ..event(4999) }, expired),
+            (silent, query(30_000), Waiting::default()),
+            (silent, query(30_001), Waiting { is_stale: true, ..Waiting::default() }),
+        ];
+        for (queue, message, expected) in table {
+            assert_eq!(Waiting::of(queue, message), expected, "{queue:?}, {message:?}");
         }
     }
 

@@ -1,12 +1,20 @@
 //! Acknowledged datagrams to single members: the edges of the tree.
 //!
 //! A *peer* (`peer.rs`) is an address with a queue of *deliveries*: messages, each with the range that the peer has to
-//! cover. Deliveries for the same peer share a packet. A packet without an ack is retransmitted (`recovery.rs`), but
-//! more slowly under congestion (`congestion.rs`) and to an *unresponsive* peer (`unresponsive.rs`). `decision.rs` says
-//! which messages are kept, which are returned to the tree as [`Undelivered`], and which are left to repair.
+//! cover. Deliveries for the same peer share a packet. This file queues and sends them, and `acks.rs` handles the acks.
+//!
+//! Two things deal with messages that have no ack: the timeout of a packet (`recovery.rs`), and a periodic review of
+//! all queues (`review.rs`). Both gather facts and mark the peer (`health.rs`), and leave the decisions to pure
+//! functions. `loss.rs` says why a packet has timed out, and how to try again. `decision.rs` says which messages are
+//! kept, which are returned to the tree as [`Undelivered`], and which are left to repair.
+//!
+//! Packets leave more slowly under congestion (`congestion.rs`), and to an *unresponsive* peer (`unresponsive.rs`).
 
+mod acks;
 mod congestion;
 mod decision;
+mod health;
+mod loss;
 pub(super) mod peer;
 mod recovery;
 mod review;
@@ -23,7 +31,7 @@ use core::time::Duration;
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
 
-pub(super) use self::review::HELD_FOR;
+pub(super) use self::decision::HELD_FOR;
 use crate::cx::Cx;
 use crate::ids::MemberId;
 use crate::outbox::Outgoing;
@@ -32,9 +40,10 @@ use crate::path::rtt::RttEstimator;
 use crate::path::window::Window;
 use crate::rate::{Ewma, ONE};
 use crate::swim::borders::Borders;
+use crate::swim::dissemination::reliable::acks::{BUDGET_INITIAL, LATE_MAX};
 use crate::swim::dissemination::reliable::decision::{Census, Flow};
+use crate::swim::dissemination::reliable::health::UNHEALTHY_FOR;
 use crate::swim::dissemination::reliable::peer::{Delivery, Peer, Undelivered};
-use crate::swim::dissemination::reliable::recovery::BUDGET_INITIAL;
 use crate::swim::dissemination::reliable::slowest::Slowest;
 use crate::swim::dissemination::reliable::unresponsive::{RETRY_PAUSE_MIN, Unresponsive};
 use crate::swim::dissemination::{RingPosition, Urgency};
@@ -118,6 +127,14 @@ impl Sent {
         self.deliveries.len() > 1 || self.deliveries.iter().any(|delivery| batch::is_batch(&delivery.message))
     }
 
+    /// When the copy with this number was sent, if we know that. The first copy has the number 1.
+    fn time_of(&self, copy: u8) -> Option<Instant> {
+        if copy == 0 || copy > self.copies {
+            return None;
+        }
+        self.times.get(usize::from(copy) - 1).copied()
+    }
+
     /// The length of the messages, in bytes.
     fn len(&self) -> usize {
         self.deliveries.iter().map(Delivery::len).sum()
@@ -195,13 +212,13 @@ impl Reliable {
         peer.is_narrow = self.borders.is_narrow(zone);
         // An old measurement may be from an outage, or from another route. Pings keep that of a zone current.
         let is_far_too_short = |old: Duration| old.max(RTO_MIN) * 8 < self.borders.rto_to(zone);
-        if cx.now - peer.last_ack > review::TROUBLE_LASTS
+        if cx.now - peer.last_ack > UNHEALTHY_FOR
             && (zone != ZoneId::NONE || peer.rtt.rto().is_some_and(is_far_too_short))
         {
             peer.rtt = RttEstimator::default();
         }
         // A whole window for each new peer would bypass the queues whose age slows the sender down.
-        if cx.now - peer.last_ack > recovery::LATE_MAX && self.borders.is_strained(cx.now, zone) {
+        if cx.now - peer.last_ack > LATE_MAX && self.borders.is_strained(cx.now, zone) {
             peer.window.restart(cx.now);
         }
         let due = delivery.since + delivery.batch_delay;
@@ -397,7 +414,7 @@ impl Reliable {
         let (receiver, deliveries) = (peer.position?, peer.waiting.drain(..).collect());
         let mut undelivered = Undelivered { receiver, deliveries, is_abandoned: false };
         (peer.len, peer.in_flight, peer.window) = (0, 0, Window::new());
-        (peer.is_slow, peer.silent_since) = (false, None);
+        peer.health.note_queue_dropped();
         self.unresponsive.reset(cx.now, peer);
         // A member that has left may still be sending what it has accepted, and needs our acks.
         if peer.acks.is_empty() {
@@ -469,9 +486,9 @@ impl Reliable {
         let flow = self.flow(zone);
         let is_troubled = |peer: &Peer| {
             peer.is_unresponsive()
-                || peer.is_slow
-                || flow == Flow::Open && peer.notice.is_some()
-                || peer.is_abroad && peer.silent_since.is_some()
+                || peer.health.is_slow()
+                || flow == Flow::Open && peer.health.has_notice()
+                || peer.is_abroad && peer.health.is_silent()
         };
         !(flow == Flow::Cut && self.borders.is_foreign(zone))
             && self.by_address.get(&address).is_none_or(|id| !is_troubled(&self.peers[*id as usize]))

@@ -7,6 +7,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::decision::{Action, Condition};
+use super::health::PeerHealth;
 use crate::path::rtt::RttEstimator;
 use crate::path::window::Window;
 use crate::swim::dissemination::{RingPosition, Urgency};
@@ -112,14 +113,7 @@ pub(super) struct Peer {
     pub(super) is_abroad: bool,
     /// Whether its border was narrow when we last queued a message for it, or had an ack.
     pub(super) is_narrow: bool,
-    /// When the packet was sent whose timeouts have made the peer [`Condition::Silent`].
-    pub(super) silent_since: Option<Instant>,
-    /// Whether messages have expired although it answered.
-    pub(super) is_slow: bool,
-    /// When these two, and the notice, are forgotten.
-    pub(super) troubled_until: Option<Instant>,
-    /// How many more hops its last notice of congestion may travel, and when that came.
-    pub(super) notice: Option<(u8, Instant)>,
+    pub(super) health: PeerHealth,
     pub(super) waiting: VecDeque<Delivery>,
     /// Whether a query or a message about a member may be waiting behind user events.
     is_out_of_order: bool,
@@ -173,10 +167,7 @@ impl Peer {
             zone: ZoneId::NONE,
             is_abroad: false,
             is_narrow: false,
-            silent_since: None,
-            is_slow: false,
-            troubled_until: None,
-            notice: None,
+            health: PeerHealth::default(),
             waiting: VecDeque::new(),
             is_out_of_order: false,
             due: Instant::ZERO,
@@ -221,6 +212,28 @@ impl Peer {
         self.waiting.push_back(delivery);
     }
 
+    /// Removes the deliveries that were queued again when the packet with this `number` was given up. Returns their
+    /// length, in bytes.
+    pub(super) fn remove_requeued(&mut self, number: u32) -> usize {
+        // Deliveries that were queued again are at the front.
+        let requeued = self.waiting.iter().take_while(|delivery| delivery.attempts.packet != 0).count();
+        let mut removed_len = 0;
+        for index in (0..requeued).rev() {
+            if self.waiting[index].attempts.packet == number
+                && let Some(delivered) = self.waiting.remove(index)
+            {
+                removed_len += delivered.len();
+            }
+        }
+        self.len -= removed_len;
+        removed_len
+    }
+
+    pub(super) const fn note_ack(&mut self, now: Instant) {
+        self.last_ack = now;
+        self.health.note_ack();
+    }
+
     /// Records a round trip. Behind a wide border or in a tunnel, a very long one shows a pause or an outage. Only if it
     /// happens again has the path become slower.
     pub(super) fn note_rtt(&mut self, now: Instant, rtt: Duration, zone_rto: Duration, is_tunnelled: bool) {
@@ -246,16 +259,15 @@ impl Peer {
         first.map_or(Duration::ZERO, |it| self.delay(now, it).min(now - self.served))
     }
 
-    pub(super) fn notice_within(&self, now: Instant, time: Duration) -> Option<u8> {
-        self.notice.filter(|(_, at)| now - *at < time).map(|(hops, _)| hops)
-    }
-
     pub(super) fn condition(&self, now: Instant) -> Condition {
-        match self.silent_since {
-            _ if self.is_unresponsive() => Condition::Unresponsive,
-            _ if self.is_slow || self.lag(now) > TRIED_FOR / 2 => Condition::Lagging,
-            Some(_) => Condition::Silent,
-            None => Condition::Prompt,
+        if self.is_unresponsive() {
+            Condition::Unresponsive
+        } else if self.health.is_slow() || self.lag(now) > TRIED_FOR / 2 {
+            Condition::Lagging
+        } else if self.health.is_silent() {
+            Condition::Silent
+        } else {
+            Condition::Prompt
         }
     }
 
@@ -286,7 +298,7 @@ impl Peer {
 
     /// Whether messages wait, and another packet may be sent now. A peer that does not answer gets one at a time.
     pub(super) fn has_packet_to_send(&self) -> bool {
-        let is_doubtful = self.is_unresponsive() || self.is_narrow && self.silent_since.is_some();
+        let is_doubtful = self.is_unresponsive() || self.is_narrow && self.health.is_silent();
         !self.waiting.is_empty() && self.in_flight < if is_doubtful { 1 } else { self.window.packets() }
     }
 

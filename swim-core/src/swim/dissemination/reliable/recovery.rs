@@ -1,19 +1,20 @@
-//! What becomes of a packet that has been sent: its ack, or its timeout and retransmission.
+//! What happens if a packet has no ack in time. This file gathers the facts and acts. `loss.rs` decides what becomes of
+//! the packet, and `decision.rs` which of its messages other members have to forward.
 
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use super::acks::LATE_MAX;
+use super::decision::{Condition, Waiting, action};
+use super::loss::{Loss, Retry, Timeout, retry};
+use super::peer::{TRIED_FOR, Undelivered};
+use super::review::arm_review;
+use super::{Departure, PeerId, Reliable, Sent, WAITING_MAX};
 use crate::cx::Cx;
 use crate::outbox::Outgoing;
 use crate::rate::{Backoff, Rounding};
-use crate::swim::dissemination::reliable::congestion::HOPS_MAX;
-use crate::swim::dissemination::reliable::decision::{Condition, Flow, Loss, Retry, Waiting, action, retry};
-use crate::swim::dissemination::reliable::peer::{TRIED_FOR, UNRESPONSIVE_AFTER, Undelivered};
-use crate::swim::dissemination::reliable::review::{TROUBLE_LASTS, arm_review};
-use crate::swim::dissemination::reliable::{Departure, PeerId, Reliable, Sent, WAITING_MAX};
 use crate::time::Instant;
 use crate::timers::Timer;
-use crate::wire::message::tree::PacketId;
 
 impl Reliable {
     /// Records that the packet which was just written does not leave as a usual datagram.
@@ -43,107 +44,11 @@ impl Reliable {
         }
     }
 
-    /// Handles the ack for one of our packets.
-    pub(in crate::swim::dissemination) fn on_ack(&mut self, cx: &mut Cx<'_>, from: SocketAddr, packet_id: PacketId) {
-        let Some(sent) = self.sent.remove(&packet_id.number) else {
-            self.on_late_ack(cx, from, packet_id);
-            return;
-        };
-        cx.timers.disarm(Timer::Retransmit(packet_id.number));
-        self.unresponsive.on_ack(cx.now);
-        self.slowest.note(cx.now, cx.now - sent.times[0]);
-        let has_backlog = self.has_backlog(cx.now, &sent);
-        // An ack that seems to come much later than its timer was due has waited while our process stood still.
-        let rtt_max = (self.timeout_of(sent.to, sent.departure) * 4).max(LATE_MAX * sent.timeouts.min(1));
-        let (len, overhead) = (sent.len(), self.overhead(cx));
-        let peer = &mut self.peers[sent.to as usize];
-        let first = usize::from(packet_id.copy).checked_sub(1);
-        if let Some(at) = first.and_then(|copy| sent.times.get(copy)).filter(|_| packet_id.copy <= sent.copies) {
-            let rtt = (cx.now - *at).min(rtt_max);
-            self.borders.note_ack(cx.now, peer.zone, len, rtt);
-            peer.is_narrow = self.borders.is_narrow(peer.zone);
-            peer.note_rtt(cx.now, rtt, self.borders.rto_to(peer.zone), cx.paths.is_streams_only(peer.address));
-        }
-        let is_late = sent.timeouts > 0 && packet_id.copy == 1;
-        if sent.timeouts == 0 {
-            self.loss.note(false, Rounding::Up);
-        } else if is_late {
-            self.loss.retract();
-        }
-        self.retransmit_budget = (self.retransmit_budget + BUDGET_PER_ACK).min(BUDGET_MAX);
-        (peer.in_flight, peer.last_ack, peer.silent_since) = (peer.in_flight - 1, cx.now, None);
-        peer.window.on_ack(cx.now, !peer.waiting.is_empty(), peer.rtt.base());
-        let bulk = sent.deliveries.iter().find(|it| it.urgency.is_bulk());
-        peer.served = bulk.map_or(peer.served, |it| it.since.max(peer.served));
-        self.confirmed = self.confirmed.max(peer.waiting.front().map_or(cx.now, |next| next.since));
-        self.queued_bytes -= len;
-        if sent.departure == Departure::Datagram {
-            let wire_len = len + overhead;
-            if core::mem::take(&mut peer.is_doubted) {
-                cx.paths.on_acked(peer.address, wire_len);
-            }
-            self.pacer.on_ack(cx.now, wire_len, is_late, has_backlog);
-            self.review_pace(cx);
-        }
-        if packet_id.copy == 1 {
-            self.check_delay(cx.now, sent.to, sent.times[0], len);
-        }
-        self.mark_responsive(cx, sent.to);
-        self.schedule(cx, sent.to);
-    }
-
-    /// Handles an ack that arrives after we have stopped waiting for it. Such an ack means that the round trip has
-    /// become longer. We have to measure it here, because acks that arrive in time show only short round trips.
-    fn on_late_ack(&mut self, cx: &mut Cx<'_>, from: SocketAddr, packet_id: PacketId) {
-        let Some(id) = self.by_address.get(&from).copied() else { return };
-        let peer = &mut self.peers[id as usize];
-        if packet_id.number == 0 {
-            peer.notice = Some((packet_id.copy.min(HOPS_MAX), cx.now));
-            peer.troubled_until = Some(cx.now + TROUBLE_LASTS);
-            return arm_review(cx);
-        }
-        (peer.last_ack, peer.silent_since) = (cx.now, None);
-        self.pacer.on_ack(cx.now, 0, true, false);
-        let Some(index) = peer.given_up.iter().position(|(number, _)| *number == packet_id.number) else {
-            return self.schedule(cx, id);
-        };
-        let sent = peer.given_up[index].1;
-        self.slowest.note(cx.now, cx.now - sent);
-        if packet_id.copy == 1
-            && let (_, at) = peer.given_up.remove(index)
-            && cx.now - at <= LATE_MAX
-        {
-            // If it took longer, the member was probably stalled.
-            peer.note_rtt(cx.now, cx.now - at, self.borders.rto_to(peer.zone), cx.paths.is_streams_only(peer.address));
-            if peer.is_abroad {
-                self.borders.note_ack(cx.now, peer.zone, 0, cx.now - at);
-                peer.is_narrow = self.borders.is_narrow(peer.zone);
-            }
-            self.loss.retract();
-        }
-        // Messages that were queued again are at the front.
-        let again = peer.waiting.iter().take_while(|delivery| delivery.attempts.packet != 0).count();
-        for index in (0..again).rev() {
-            if peer.waiting[index].attempts.packet == packet_id.number
-                && let Some(delivered) = peer.waiting.remove(index)
-            {
-                peer.len -= delivered.len();
-                self.queued_bytes -= delivered.len();
-            }
-        }
-        peer.window.on_ack(cx.now, !peer.waiting.is_empty(), peer.rtt.base());
-        if packet_id.copy == 1 && cx.now - sent <= LATE_MAX {
-            self.check_delay(cx.now, id, sent, 0);
-        }
-        self.mark_responsive(cx, id);
-        self.schedule(cx, id);
-    }
-
     /// Handles a packet that has not been acknowledged in time. Returns the messages that other members have to forward
     /// in place of the receiver, which may not have received them.
     pub(in crate::swim::dissemination) fn on_timeout(&mut self, cx: &mut Cx<'_>, number: u32) -> Option<Undelivered> {
         let sent = self.sent.get(&number)?;
-        let (id, departure) = (sent.to, sent.departure);
+        let departure = sent.departure;
         if departure == Departure::TooLong && !sent.is_divisible() {
             return self.abandon(cx, number);
         }
@@ -152,34 +57,22 @@ impl Reliable {
             cx.timers.arm(Timer::Retransmit(number), until);
             return None;
         }
-        let timeout = self.timeout_of(id, departure);
-        let was_silent = self.peers[id as usize].silent_since.is_some();
-        let retry = retry(departure, self.count_timeout(cx, number, timeout)?);
-        // Reassign its queue together with its packets. Receivers release a backlog only at a limited rate.
-        let peer = &self.peers[id as usize];
-        if !was_silent && peer.silent_since.is_some() && peer.len > self.payload_len_max {
-            cx.timers.arm(Timer::Congestion, cx.now);
+
+        let rto = self.timeout_of(sent.to, departure);
+        let timeout = self.count_timeout(cx, number, rto)?;
+        let retry = retry(departure, Loss::of(&timeout));
+        if timeout.counts_for_link() {
+            self.count_loss(cx, number, timeout.has_backlog);
+        }
+        if timeout.shows_silence() {
+            self.mark_silent(cx, number);
         }
         self.doubt_path(cx, number);
-        let undelivered = self.act_on_timeout(cx.now, number, retry);
-        let (sent, peer) = (self.sent.get(&number)?, &mut self.peers[id as usize]);
-        match retry {
-            Retry::Requeue => self.requeue(cx, number),
-            Retry::BackOff => {
-                peer.window.on_congestion(cx.now, sent.times[0], timeout, peer.timeouts);
-                self.requeue(cx, number);
-            }
-            _ if sent.deliveries.is_empty() => self.requeue(cx, number),
-            Retry::Wait => cx.timers.arm(Timer::Retransmit(number), cx.now + timeout),
-            Retry::Resend if self.retransmit_budget > 0 => {
-                self.retransmit_budget -= 1;
-                self.queue_packet(cx, id, number, true);
-            }
-            Retry::Resend => {
-                let pause = Backoff::doubling(timeout, TRIED_FOR).pause(sent.timeouts);
-                cx.timers.arm(Timer::Retransmit(number), cx.now + pause);
-            }
-        }
+
+        // The action for each message depends on the peer's condition, which the steps above have updated. It may take
+        // messages out of the packet, so it comes before the packet is sent again.
+        let undelivered = self.act_on_messages(cx.now, number, retry);
+        self.retry_packet(cx, number, retry, rto);
         self.review_pace(cx);
         undelivered
     }
@@ -207,51 +100,68 @@ impl Reliable {
         (cx.now < until).then_some(until)
     }
 
-    /// Counts the timeout for the packet, its peer and the pacer, and returns its likely reason.
-    fn count_timeout(&mut self, cx: &Cx<'_>, number: u32, timeout: Duration) -> Option<Loss> {
-        let (sent, peers) = (self.sent.get(&number)?, self.peers.len());
-        let is_open = self.flow(self.peers[sent.to as usize].zone) == Flow::Open;
-        // Messages for a peer that answers nothing are late as well, but not because we send too much.
-        let is_answering = self.peers[sent.to as usize].last_ack > sent.deliveries.first()?.since;
-        let (has_backlog, wire_len) = (is_answering && self.has_backlog(cx.now, sent), sent.len() + self.overhead(cx));
+    /// Counts a timeout for the packet and for its peer, and returns the facts about it.
+    fn count_timeout(&mut self, cx: &Cx<'_>, number: u32, rto: Duration) -> Option<Timeout> {
+        let sent = self.sent.get(&number)?;
+        let peer = &self.peers[sent.to as usize];
+        let flow = self.flow(peer.zone);
+        // Messages for a peer that answers nothing are late as well, but not because we send too much. The backlog is
+        // judged before the count, which can lengthen the peer's retransmission timeout.
+        let is_answering = peer.last_ack > sent.deliveries.first()?.since;
+        let has_backlog = is_answering && self.has_backlog(cx.now, sent);
+
+        let peer_count = self.peers.len();
         let sent = self.sent.get_mut(&number)?;
-        let (peer, age) = (&mut self.peers[sent.to as usize], cx.now - sent.times[0]);
+        let peer = &mut self.peers[sent.to as usize];
         sent.timeouts += 1;
-        sent.deliveries.iter_mut().for_each(|it| it.attempts.losses = it.attempts.losses.saturating_add(1));
-        self.unresponsive.on_timeout(cx.now, peer, timeout, sent.times[0], peers);
-        let loss = if peer.is_unresponsive()
-            || age >= LATE_MAX * if sent.timeouts >= UNRESPONSIVE_AFTER { 1 } else { 2 }
-        {
-            Loss::Outage
-        } else if sent.len() + cx.paths.shortfall(cx.now, peer.address) > self.payload_len_max && sent.is_divisible() {
-            Loss::Length
-        } else if self.is_draining {
-            Loss::Random
-        } else if self.pacer.is_on()
-            || has_backlog && !self.pacer.is_loss_random()
-            || peer.is_slow
-            || peer.is_narrow && !is_open
-        {
-            Loss::Congestion
-        } else {
-            Loss::Random
-        };
-        // The losses of a peer that is slow by itself say nothing about our other paths.
-        if sent.departure == Departure::Datagram && !peer.is_unresponsive() && !(peer.is_slow && is_open) {
-            if sent.timeouts == 1 {
-                self.loss.note(true, Rounding::Down);
-            }
-            self.pacer.on_loss(cx.now, wire_len, (sent.copies - sent.copies_lost).into(), has_backlog);
-            sent.copies_lost = sent.copies;
+        for delivery in &mut sent.deliveries {
+            delivery.attempts.losses = delivery.attempts.losses.saturating_add(1);
         }
-        // Under congestion, a few losses in a row are normal.
-        if sent.timeouts.max(peer.timeouts / 2) >= 2 || age >= TRIED_FOR / 2 && peer.last_ack < sent.times[0] {
-            peer.silent_since.get_or_insert(sent.times[0]);
-            // After a jam at a narrow border, TCP may pause for a minute. A late ack ends the silence sooner.
-            let restraint = if sent.departure == Departure::Tunnel { self.borders.restraint(peer.zone) } else { 1 };
-            peer.troubled_until = Some(cx.now + TROUBLE_LASTS * restraint);
+        self.unresponsive.on_timeout(cx.now, peer, rto, sent.times[0], peer_count);
+
+        Some(Timeout {
+            departure: sent.departure,
+            age: cx.now - sent.times[0],
+            packet_timeouts: sent.timeouts,
+            is_too_long: sent.len() + cx.paths.shortfall(cx.now, peer.address) > self.payload_len_max,
+            is_divisible: sent.is_divisible(),
+            has_backlog,
+            peer_timeouts: peer.timeouts,
+            has_peer_answered: peer.last_ack >= sent.times[0],
+            is_peer_slow: peer.health.is_slow(),
+            is_narrow: peer.is_narrow,
+            flow,
+            is_draining: self.is_draining,
+            is_paced: self.pacer.is_on(),
+            is_loss_random: self.pacer.is_loss_random(),
+        })
+    }
+
+    /// Counts a packet as lost on our own link. The share of lost packets counts it once, and the pacer each copy.
+    fn count_loss(&mut self, cx: &Cx<'_>, number: u32, has_backlog: bool) {
+        let overhead = self.overhead(cx);
+        let Some(sent) = self.sent.get_mut(&number) else { return };
+        if sent.timeouts == 1 {
+            self.loss.note(true, Rounding::Down);
         }
-        Some(loss)
+        self.pacer.on_loss(cx.now, sent.len() + overhead, (sent.copies - sent.copies_lost).into(), has_backlog);
+        sent.copies_lost = sent.copies;
+    }
+
+    /// Marks the receiver of a packet as silent.
+    fn mark_silent(&mut self, cx: &mut Cx<'_>, number: u32) {
+        let sent = &self.sent[&number];
+        let peer = &mut self.peers[sent.to as usize];
+        let was_silent = peer.health.is_silent();
+        // After a jam at a narrow border, TCP may pause for a minute. A late ack ends the silence sooner.
+        let factor = if sent.departure == Departure::Tunnel { self.borders.restraint(peer.zone) } else { 1 };
+        peer.health.note_silence(cx.now, sent.times[0], factor);
+
+        // Review a long queue at once, so that it is reassigned together with the packets in flight. Receivers release
+        // a backlog only at a limited rate.
+        if !was_silent && peer.len > self.payload_len_max {
+            cx.timers.arm(Timer::Congestion, cx.now);
+        }
     }
 
     /// Has the path searched if a message is lost again and again.
@@ -266,7 +176,7 @@ impl Reliable {
     }
 
     /// Takes the [`action`] for each message of a packet that has timed out.
-    fn act_on_timeout(&mut self, now: Instant, number: u32, retry: Retry) -> Option<Undelivered> {
+    fn act_on_messages(&mut self, now: Instant, number: u32, retry: Retry) -> Option<Undelivered> {
         let id = self.sent.get(&number)?.to as usize;
         let (condition, zone) = (self.peers[id].condition(now), self.peers[id].zone);
         // The last events of a node that stops have no successor that would show the gap.
@@ -287,6 +197,31 @@ impl Reliable {
         });
         self.queued_bytes += sent.len();
         Some(undelivered)
+    }
+
+    /// Carries out the `retry` for a packet that has timed out after `rto`.
+    fn retry_packet(&mut self, cx: &mut Cx<'_>, number: u32, retry: Retry, rto: Duration) {
+        let sent = &self.sent[&number];
+        let id = sent.to;
+        match retry {
+            Retry::Requeue => self.requeue(cx, number),
+            Retry::BackOff => {
+                let peer = &mut self.peers[id as usize];
+                peer.window.on_congestion(cx.now, sent.times[0], rto, peer.timeouts);
+                self.requeue(cx, number);
+            }
+            // All its messages have gone to other members or to repair. This only removes the packet.
+            Retry::Wait | Retry::Resend if sent.deliveries.is_empty() => self.requeue(cx, number),
+            Retry::Wait => cx.timers.arm(Timer::Retransmit(number), cx.now + rto),
+            Retry::Resend if self.retransmit_budget > 0 => {
+                self.retransmit_budget -= 1;
+                self.queue_packet(cx, id, number, true);
+            }
+            Retry::Resend => {
+                let backoff = Backoff::doubling(rto, TRIED_FOR).pause(sent.timeouts);
+                cx.timers.arm(Timer::Retransmit(number), cx.now + backoff);
+            }
+        }
     }
 
     /// Puts the messages of a packet back at the front of the peer's queue. They leave with others when the peer
@@ -328,12 +263,12 @@ impl Reliable {
     }
 
     /// By how many bytes a datagram is longer than its messages.
-    fn overhead(&self, cx: &Cx<'_>) -> usize {
+    pub(super) fn overhead(&self, cx: &Cx<'_>) -> usize {
         cx.paths.full().saturating_sub(self.payload_len_max)
     }
 
     /// How long to wait for the ack of a packet.
-    fn timeout_of(&self, id: PeerId, departure: Departure) -> Duration {
+    pub(super) fn timeout_of(&self, id: PeerId, departure: Departure) -> Duration {
         match departure {
             Departure::Datagram | Departure::TooLong => self.rto_of(id),
             Departure::Tunnel => (self.rto_of(id) * 2).max(TUNNEL_TIMEOUT_MIN),
@@ -341,14 +276,8 @@ impl Reliable {
     }
 }
 
-/// An ack that arrives after we have stopped waiting for it still counts as a measurement of the round trip if its
-/// packet was first sent at most this long ago.
-pub(super) const LATE_MAX: Duration = Duration::from_secs(3);
 const FEW_IN_FLIGHT: usize = 3;
 const GIVEN_UP_MAX: usize = 32;
-pub(super) const BUDGET_INITIAL: u32 = 64;
-const BUDGET_PER_ACK: u32 = 2;
-const BUDGET_MAX: u32 = 256;
 /// The path is searched when a message has been lost so many times, and has waited for so long.
 const DOUBT_AFTER_LOSSES: u8 = 4;
 const DOUBT_AFTER: Duration = Duration::from_millis(150);

@@ -8,11 +8,12 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::congestion::HOPS_MAX;
-use super::decision::{Action, Census, Condition, Flow, Waiting, action};
+use super::decision::{Action, Census, Condition, Flow, MessageFacts, QueueFacts, Waiting, action};
+use super::health::UNHEALTHY_FOR;
 use super::peer::{Delivery, Peer, TRIED_FOR, Undelivered};
 use super::{PeerId, Reliable, WAITING_MAX};
 use crate::cx::Cx;
-use crate::swim::dissemination::{RingPosition, Urgency};
+use crate::swim::dissemination::RingPosition;
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::message::tree::ZoneId;
@@ -34,7 +35,7 @@ impl Reliable {
         }
         (self.congestion, self.can_fetch) = (None, can_fetch);
         let undelivered = (0..self.peers.len()).filter_map(|id| self.review_peer(cx, id, retention_bytes)).collect();
-        if self.is_draining || self.peers.iter().any(|peer| !peer.waiting.is_empty() || peer.troubled_until.is_some()) {
+        if self.is_draining || self.peers.iter().any(|peer| !peer.waiting.is_empty() || peer.health.awaits_expiry()) {
             arm_review(cx);
         } else {
             for (zone, census) in &mut self.censuses {
@@ -76,18 +77,18 @@ impl Reliable {
     /// Finds out how packets flow to a zone.
     pub(super) fn assess(&mut self, now: Instant, zone: ZoneId) -> Flow {
         let there = || self.peers.iter().filter(|peer| peer.position.is_some() && peer.zone == zone);
-        let outage = there().filter_map(|peer| peer.silent_since).min().unwrap_or(Instant::ZERO);
+        let outage = there().filter_map(|peer| peer.health.silent_since()).min().unwrap_or(Instant::ZERO);
         let members = self.borders.members(zone);
-        let is_strained = self.borders.is_strained(now, zone) && self.borders.silence(now, zone) < TROUBLE_LASTS / 2;
+        let is_strained = self.borders.is_strained(now, zone) && self.borders.silence(now, zone) < UNHEALTHY_FOR / 2;
         let mut census = Census { members, is_strained, ..Census::default() };
         // A slow peer with a queue always counts. Otherwise the border would be blamed for that queue.
         let has_caught_up = |peer: &Peer| {
-            peer.len == 0 && (now - peer.last_ack < TRIED_FOR / 2 || now - peer.last_data_sent >= TROUBLE_LASTS / 2)
+            peer.len == 0 && (now - peer.last_ack < TRIED_FOR / 2 || now - peer.last_data_sent >= UNHEALTHY_FOR / 2)
         };
         for peer in there() {
-            census.notices += usize::from(peer.notice_within(now, QUEUE_AGE_MAX * 2).is_some());
+            census.notices += usize::from(peer.health.notice_within(now, QUEUE_AGE_MAX * 2).is_some());
             match peer.condition(now) {
-                Condition::Prompt if peer.last_ack <= outage || now - peer.last_ack > TROUBLE_LASTS => {}
+                Condition::Prompt if peer.last_ack <= outage || now - peer.last_ack > UNHEALTHY_FOR => {}
                 Condition::Prompt => census.prompt += 1,
                 Condition::Lagging if has_caught_up(peer) => {}
                 Condition::Lagging => census.lagging += 1,
@@ -100,67 +101,86 @@ impl Reliable {
         flow
     }
 
+    /// Updates the health of a peer and our congestion, and takes the action for each message in the peer's queue.
     fn review_peer(&mut self, cx: &mut Cx<'_>, id: usize, retention_bytes: usize) -> Option<Undelivered> {
-        let (now, flow) = (cx.now, self.flow(self.peers[id].zone));
-        let peer = &mut self.peers[id];
-        let condition = peer.condition(now);
-        // Silence and notices count for as long as the state that they have shown matters.
-        if (flow == Flow::Open || peer.is_slow || self.queued_bytes == 0)
-            && peer.troubled_until.take_if(|at| *at <= now).is_some()
-        {
-            peer.is_slow = false;
-            peer.silent_since = None;
-            peer.notice = None;
-            if peer.waiting.is_empty() && peer.in_flight == 0 {
-                self.unresponsive.reset(now, peer);
-            }
-            // More packets may be in flight now.
-            self.schedule(cx, id as PeerId);
-        }
-        let peer = &mut self.peers[id];
-        if !peer.is_unresponsive() && (flow == Flow::Congested || !self.can_fetch) {
-            let notice = peer.notice_within(now, TRIED_FOR / 2);
-            self.congestion = self.congestion.max(notice).max((peer.lag(now) > QUEUE_AGE_MAX).then_some(HOPS_MAX));
-        }
+        let flow = self.flow(self.peers[id].zone);
+        // The queue is judged by the condition that the peer had before its marks expire.
+        let condition = self.peers[id].condition(cx.now);
+        self.expire_health(cx, id, flow);
+        self.note_congestion(cx.now, id, flow);
         if condition == Condition::Prompt {
             return None;
         }
+
+        let peer = &self.peers[id];
+        let queue = QueueFacts {
+            flow,
+            condition,
+            is_narrow: peer.is_narrow,
+            leaves_to_repair: self.borders.leaves_to_repair(cx.now, peer.zone),
+            can_fetch: self.can_fetch,
+            is_retention_short: retention_bytes < WAITING_MAX,
+        };
+        self.act_on_queue(cx, id, queue)
+    }
+
+    fn expire_health(&mut self, cx: &mut Cx<'_>, id: usize, flow: Flow) {
+        let peer = &mut self.peers[id];
+        let needed_as_evidence = flow != Flow::Open && self.queued_bytes > 0;
+        if !peer.health.expire(cx.now, needed_as_evidence) {
+            return;
+        }
+        if peer.waiting.is_empty() && peer.in_flight == 0 {
+            self.unresponsive.reset(cx.now, peer);
+        }
+        // A peer that is no longer silent may have more packets in flight.
+        self.schedule(cx, id as PeerId);
+    }
+
+    /// Sets `self.congestion` if the peer has just sent a notice, or if its queue is old. Behind an open border, a peer
+    /// can fetch what it misses, so it does not slow us down, unless members cannot fetch.
+    fn note_congestion(&mut self, now: Instant, id: usize, flow: Flow) {
+        let peer = &self.peers[id];
+        if peer.is_unresponsive() || flow != Flow::Congested && self.can_fetch {
+            return;
+        }
+        self.congestion = self.congestion.max(peer.health.notice_within(now, TRIED_FOR / 2));
+        if peer.lag(now) > QUEUE_AGE_MAX {
+            self.congestion = self.congestion.max(Some(HOPS_MAX));
+        }
+    }
+
+    /// Takes the [`action`] for each message in the queue of a peer. Returns what other members have to forward.
+    fn act_on_queue(&mut self, cx: &mut Cx<'_>, id: usize, queue: QueueFacts) -> Option<Undelivered> {
+        let peer = &mut self.peers[id];
         let mut undelivered = Undelivered::new(peer.position?);
-        let is_left_to_repair = condition != Condition::Lagging && self.borders.leaves_to_repair(now, peer.zone);
         let members = self.borders.members(peer.zone);
-        // After a short outage, the tree is quicker than repair, which has to wait for a probe.
-        let tried_for = if peer.is_narrow || condition == Condition::Lagging { TRIED_FOR } else { OUTAGE_BRIDGED };
+
         let mut waiting = core::mem::take(&mut peer.waiting);
         let mut left = waiting.len();
         waiting.retain_mut(|delivery| {
             left -= 1;
-            let age = now - delivery.since;
-            let is_bulk = delivery.urgency.is_bulk();
-            // Behind a cut, there may be nobody else from whom to fetch it.
-            let is_fetchable = self.can_fetch && (flow != Flow::Cut || delivery.since < self.confirmed);
-            let is_expired = is_bulk && age > tried_for && is_fetchable;
-            // If members retain less than a queue holds, this may be the last copy.
-            let is_scarce = retention_bytes < WAITING_MAX && delivery.urgency == Urgency::Event && age < SCARCE_FOR;
-            let message = Waiting {
-                is_bulk,
-                is_expired,
-                is_needed: left == 0 || is_scarce,
-                is_lost: is_expired && is_left_to_repair,
-                is_stale: age > HELD_FOR,
+            let message = MessageFacts {
+                urgency: delivery.urgency,
+                age: cx.now - delivery.since,
+                is_last: left == 0,
+                is_confirmed: delivery.since < self.confirmed,
             };
-            let action = action(flow, condition, message);
-            if condition == Condition::Lagging && matches!(action, Action::Reassign | Action::Bypass) {
-                peer.is_slow = true;
-                peer.troubled_until = Some(now + TROUBLE_LASTS);
+            let action = action(queue.flow, queue.condition, Waiting::of(queue, message));
+            if queue.condition == Condition::Lagging && matches!(action, Action::Reassign | Action::Bypass) {
+                peer.health.note_slow(cx.now);
             }
-            cx.stats.news_dropped += u64::from(matches!(action, Action::Bypass | Action::LeaveToRepair));
+            if matches!(action, Action::Bypass | Action::LeaveToRepair) {
+                cx.stats.news_dropped += 1;
+            }
             undelivered.take(delivery, action, peer, members)
         });
+
         let len = waiting.iter().map(Delivery::len).sum();
         self.queued_bytes -= peer.len - len;
         peer.waiting = waiting;
         peer.len = len;
-        (!undelivered.deliveries.is_empty()).then_some(undelivered)
+        if undelivered.deliveries.is_empty() { None } else { Some(undelivered) }
     }
 }
 
@@ -171,13 +191,5 @@ pub(super) fn arm_review(cx: &mut Cx<'_>) {
 }
 
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
-/// For how long events and values wait for a silent peer, unless a narrow border is between us.
-const OUTAGE_BRIDGED: Duration = Duration::from_secs(3);
-/// For how long a peer that was silent or slow is not asked to forward messages.
-pub(super) const TROUBLE_LASTS: Duration = Duration::from_secs(10);
 /// If a message has waited for this long at a congested border, new events are refused.
 const QUEUE_AGE_MAX: Duration = Duration::from_millis(1500);
-/// How long an event stays in the queue of a slow peer that could hardly fetch it.
-const SCARCE_FOR: Duration = Duration::from_secs(5);
-/// How long any message for an unresponsive peer is kept.
-pub(in crate::swim::dissemination) const HELD_FOR: Duration = Duration::from_secs(30);

@@ -444,12 +444,12 @@ fn a_node_that_stops_and_its_relay_repeat_what_is_lost_at_a_strained_border() {
 fn a_slow_peer_explains_a_strained_border_also_while_nothing_can_be_sent_to_it() {
     let (mut scene, far) = (Scene::new(), ZoneId(2));
     // No packet has gone to the peer in this time.
-    scene.parts.now += review::TROUBLE_LASTS;
+    scene.parts.now += UNHEALTHY_FOR;
     scene.strain(far);
     let (position, delivery) = (RingPosition { hash: 2, member: MemberId(2) }, scene.delivery(10));
     assert_eq!(scene.reliable.assess(scene.parts.now, far), Flow::Congested);
     scene.reliable.enqueue(&mut scene.parts.cx(), address(2), position, far, delivery);
-    scene.reliable.peers[0].is_slow = true;
+    scene.reliable.peers[0].health.note_slow(scene.parts.now);
     assert_eq!(scene.reliable.assess(scene.parts.now, far), Flow::Open);
 }
 
