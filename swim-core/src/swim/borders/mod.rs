@@ -118,6 +118,7 @@ impl Borders {
         let sharers = self.sharers();
         let has_room = self.by_zone.len() < ZONES_KEPT;
         let border = self.by_zone.entry(zone).or_default();
+
         // When a zone is found again, all its members and all of ours announce themselves at once.
         if border.members == 0 && border.heard > Instant::ZERO {
             border.strain(now, sharers);
@@ -125,20 +126,27 @@ impl Borders {
         if members > border.members && border.state(now) == State::Strained {
             border.hear(now);
         }
+
         border.members = members;
         if members == 0 && !has_room {
             self.by_zone.remove(&zone);
         }
-        self.home = self.home.or(is_home.then_some(zone));
+        if is_home && self.home.is_none() {
+            self.home = Some(zone);
+        }
     }
 
     /// Records that a member of this zone has sent us something.
     pub(crate) fn note_heard(&mut self, now: Instant, zone: ZoneId) {
-        self.by_zone.entry(zone).and_modify(|border| border.hear(now));
+        if let Some(border) = self.by_zone.get_mut(&zone) {
+            border.hear(now);
+        }
     }
 
     pub(in crate::swim) fn note_cut(&mut self, zone: ZoneId, is_cut: bool) {
-        self.by_zone.entry(zone).and_modify(|border| border.is_cut = is_cut);
+        if let Some(border) = self.by_zone.get_mut(&zone) {
+            border.is_cut = is_cut;
+        }
     }
 
     /// Records that so many `probes` of members of this zone have had no answer `since` then. If the whole zone is
@@ -159,7 +167,9 @@ impl Borders {
     pub(in crate::swim) fn note_ping(&mut self, now: Instant, zone: ZoneId, rtt: Duration) {
         if !self.is_outlier(zone, rtt) {
             let cap = self.rto_to(zone) * 2;
-            self.by_zone.entry(zone).and_modify(|border| border.rtt.note_ping(rtt.min(cap)));
+            if let Some(border) = self.by_zone.get_mut(&zone) {
+                border.rtt.note_ping(rtt.min(cap));
+            }
             self.typical.note_ping(rtt.min(self.rto() * 2));
         }
         self.note_queueing(now, zone, 0, rtt);
@@ -167,13 +177,17 @@ impl Borders {
 
     /// Records that the tree is about to send a message with `len` bytes to this zone.
     pub(in crate::swim) fn note_offer(&mut self, zone: ZoneId, len: usize) {
-        self.by_zone.entry(zone).and_modify(|border| border.queue.note_offer(len));
+        if let Some(border) = self.by_zone.get_mut(&zone) {
+            border.queue.note_offer(len);
+        }
     }
 
     /// Records the round-trip time of a packet of the tree with `len` bytes.
     pub(in crate::swim) fn note_ack(&mut self, now: Instant, zone: ZoneId, len: usize, rtt: Duration) {
         if !self.is_outlier(zone, rtt) {
-            self.by_zone.entry(zone).and_modify(|border| border.rtt.note(rtt));
+            if let Some(border) = self.by_zone.get_mut(&zone) {
+                border.rtt.note(rtt);
+            }
             // Nearly all packets stay at home, so their times are not typical of the members.
             if self.home != Some(zone) {
                 self.typical.note(rtt);
@@ -226,7 +240,8 @@ impl Borders {
     /// For how long a zone has been silent. The time counts less if its members hold back.
     pub(in crate::swim) fn silence(&self, now: Instant, zone: ZoneId) -> Duration {
         let Some(border) = self.border(zone) else { return Duration::ZERO };
-        (now - border.heard) / if border.was_strained_when_heard { self.sharers().div_ceil(2) } else { 1 }
+        let divisor = if border.was_strained_when_heard { self.sharers().div_ceil(2) } else { 1 };
+        (now - border.heard) / divisor
     }
 
     /// Whether such a round trip to another zone has been held up at the border.
@@ -252,12 +267,14 @@ impl Borders {
             }
             return;
         }
+
         let sharers = self.sharers();
         let jitter = self.home.and_then(|home| self.by_zone.get(&home)).map_or(Duration::ZERO, |it| it.rtt.jitter());
         let Some(border) = self.by_zone.get_mut(&zone) else { return };
         let delay = border.rtt.queueing(rtt);
         let queueing = if self.hosts.explain(delay) { Duration::ZERO } else { delay };
         border.queue.note(now, len, rtt, queueing, jitter);
+
         border.was_last_answer_slow = delay > QUEUEING_MAX;
         if queueing > QUEUEING_MAX {
             border.strain(now, sharers);

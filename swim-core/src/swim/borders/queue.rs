@@ -32,19 +32,25 @@ impl QueueDetector {
         if queueing <= jitter.clamp(LATE_MIN, LATE_MAX) {
             self.proven_len = self.proven_len.max(len);
             self.score = self.score.saturating_sub(1);
-            self.is_narrow &= self.score > 0;
+            if self.score == 0 {
+                self.is_narrow = false;
+            }
         } else if now - self.counted >= rtt {
             self.counted = now;
             let weight = if self.is_narrow || queueing < STALL_MIN { LATE_WEIGHT } else { 1 };
             self.score = (self.score + weight).min(SCORE_MAX);
-            self.is_narrow |= self.score >= NARROW_FROM;
+            if self.score >= NARROW_FROM {
+                self.is_narrow = true;
+            }
         }
     }
 
     /// Must be called before a message is sent. Short packets pass even a narrow link promptly, so a much longer one has
     /// to wait for its answer as at a narrow border. Otherwise its copies would fill the link before we have noticed.
     pub(super) const fn note_offer(&mut self, len: usize) {
-        self.is_narrow |= len > self.proven_len * 2;
+        if len > self.proven_len * 2 {
+            self.is_narrow = true;
+        }
     }
 
     pub(super) const fn is_narrow(&self) -> bool {

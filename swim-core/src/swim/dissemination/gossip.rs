@@ -61,7 +61,8 @@ impl Gossip {
 
     /// Lets the remaining ticks follow each other quickly, because the node is about to stop.
     pub(crate) fn drain(&mut self, cx: &mut Cx<'_>, table: &Table, config: &Config) {
-        (self.is_draining, self.armed) = (true, false);
+        self.is_draining = true;
+        self.armed = false;
         self.arm(cx, table, config);
     }
 

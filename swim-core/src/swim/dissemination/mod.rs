@@ -178,6 +178,7 @@ impl Dissemination {
         if let Update::OwnAlive(Some(_)) = update {
             self.last_own = cx.now;
         }
+
         let has_others = table.active() > 0;
         let (gossip, is_for_tree) = match update {
             Update::OwnAlive(notify) => (Some((table.local(), notify)), has_others),
@@ -192,11 +193,12 @@ impl Dissemination {
             Update::Alive(id) | Update::Accusation(id) => (Some((id, None)), false),
             Update::ConfirmedDeath => (None, true),
         };
+
         if let Some((id, notify)) = gossip {
             self.queue.insert(Some(id), notify, |buf| encode(cx.roster, buf));
             self.gossip.arm(cx, table, config);
         }
-        if let Some(tree) = self.tree.as_mut().filter(|_| is_for_tree) {
+        if is_for_tree && let Some(tree) = &mut self.tree {
             let mut message = Vec::new();
             encode(cx.roster, &mut message);
             tree.cover_range(cx, table, &message, Urgency::Batched, Range::ALL);
@@ -219,9 +221,11 @@ impl Dissemination {
         if path == Path::Local && urgency != Urgency::Immediate {
             self.last_own = cx.now;
         }
-        let Some(tree) = self.tree.as_mut().filter(|tree| body.len() < tree.message_len_max()) else {
+
+        let Some(tree) = &mut self.tree else { return Reach::Partial };
+        if body.len() >= tree.message_len_max() {
             return Reach::Partial;
-        };
+        }
         if table.active() > 0 {
             tree.originate(cx, table, body, urgency);
         }
@@ -239,13 +243,14 @@ impl Dissemination {
     /// Whether to ignore the messages in a packet, because this node is about to stop and would have to forward them.
     /// Without our ack, the sender chooses another member. If so, handles the acks in the packet.
     pub(super) fn refuses(&mut self, cx: &mut Cx<'_>, from: SocketAddr, packet: &TreePacket<'_>) -> bool {
-        let tree = self.tree.as_mut().filter(|_| self.gossip.is_draining);
-        let Some(tree) = tree else { return false };
-        let is_refused = tree.has_to_forward(packet);
-        if is_refused {
-            packet.acks().for_each(|id| tree.reliable.on_ack(cx, from, id));
+        let Some(tree) = &mut self.tree else { return false };
+        if !self.gossip.is_draining || !tree.has_to_forward(packet) {
+            return false;
         }
-        is_refused
+        for id in packet.acks() {
+            tree.reliable.on_ack(cx, from, id);
+        }
+        true
     }
 
     /// Handles the acks in a packet of the tree, and queues our ack for the packet itself. Returns false if this node
@@ -258,7 +263,9 @@ impl Dissemination {
         from: SocketAddr,
         packet: &TreePacket<'_>,
     ) -> bool {
-        self.tree.as_mut().map(|tree| tree.on_packet(cx, table, from, packet)).is_some()
+        let Some(tree) = &mut self.tree else { return false };
+        tree.on_packet(cx, table, from, packet);
+        true
     }
 
     /// Sends a message that came along the tree on to the other members in its `range`, if its `outcome` allows that.
@@ -341,7 +348,9 @@ impl Dissemination {
     }
 
     pub(super) fn send_batch(&mut self, cx: &mut Cx<'_>, table: &Table) {
-        self.tree.iter_mut().for_each(|tree| tree.send_batch(cx, table));
+        if let Some(tree) = &mut self.tree {
+            tree.send_batch(cx, table);
+        }
     }
 
     /// Handles a packet that has not been acknowledged in time.
@@ -374,7 +383,9 @@ impl Dissemination {
         let can_fetch = !config.probe_interval.is_zero() && table.iter_others(false).all(has_logs);
         // Events that expire sooner than a queue's are as scarce as if there were no room for them.
         let retention_bytes = if retention < reliable::HELD_FOR { 0 } else { retention_bytes };
-        self.tree.iter_mut().for_each(|tree| tree.on_review(cx, table, can_fetch, retention_bytes));
+        if let Some(tree) = &mut self.tree {
+            tree.on_review(cx, table, can_fetch, retention_bytes);
+        }
     }
 
     /// Whether some member has got what we have sent along the tree at this time.

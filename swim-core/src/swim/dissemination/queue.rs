@@ -84,18 +84,23 @@ impl BroadcastQueue {
             Some(index) => {
                 self.unlink(index);
                 self.len -= 1;
-                let displaced = self.entries[index as usize].notify.take();
-                self.finished.extend(displaced);
+                if let Some(displaced) = self.entries[index as usize].notify.take() {
+                    self.finished.push_back(displaced);
+                }
                 index
             }
             None => self.allocate(),
         };
+
         let entry = &mut self.entries[index as usize];
         entry.body.clear();
         entry.body.reserve_exact(body.len());
         entry.body.extend_from_slice(body);
         debug_assert!(!entry.body.is_empty(), "an empty message would end old peers");
-        (entry.member, entry.notify, entry.transmissions) = (member, notify, 0);
+        entry.member = member;
+        entry.notify = notify;
+        entry.transmissions = 0;
+
         if let Some(member) = member {
             while self.by_member.len() <= member.index() {
                 push_tight(&mut self.by_member, NONE);
@@ -121,6 +126,7 @@ impl BroadcastQueue {
                 taken.push(index);
             }
         }
+
         for index in taken.drain(..) {
             let entry = &mut self.entries[index as usize];
             entry.transmissions = entry.transmissions.saturating_add(1);
@@ -243,13 +249,16 @@ impl BroadcastQueue {
 
     fn link(&mut self, index: u32) {
         let entry = &mut self.entries[index as usize];
-        let (tier, class) = (usize::from(entry.transmissions), class_of(entry.body.len()));
+        let tier = usize::from(entry.transmissions);
+        let class = class_of(entry.body.len());
         if self.tiers.len() <= tier {
             self.tiers.resize(tier + 1, Tier { occupied: 0, heads: [NONE; CLASSES] });
         }
+
         let tier = &mut self.tiers[tier];
         let head = tier.heads[class];
-        (entry.before, entry.after) = (NONE, head);
+        entry.before = NONE;
+        entry.after = head;
         tier.heads[class] = index;
         tier.occupied |= 1 << class;
         if head != NONE {
@@ -259,8 +268,10 @@ impl BroadcastQueue {
 
     fn unlink(&mut self, index: u32) {
         let entry = &self.entries[index as usize];
-        let (before, after) = (entry.before, entry.after);
-        let (tier, class) = (usize::from(entry.transmissions), class_of(entry.body.len()));
+        let Entry { before, after, .. } = *entry;
+        let tier = usize::from(entry.transmissions);
+        let class = class_of(entry.body.len());
+
         if after != NONE {
             self.entries[after as usize].before = before;
         }
@@ -277,15 +288,20 @@ impl BroadcastQueue {
 
     fn drop_unlinked(&mut self, index: u32) {
         let entry = &mut self.entries[index as usize];
-        self.finished.extend(entry.notify.take());
+        if let Some(notify) = entry.notify.take() {
+            self.finished.push_back(notify);
+        }
         if let Some(member) = entry.member.take() {
             self.by_member[member.index()] = NONE;
         }
         self.len -= 1;
         self.free.push(index);
+
         // The queue has become empty after a burst of messages. Release the memory that the burst needed.
         if self.len == 0 && self.entries.len() > IDLE_ENTRIES_MAX {
-            (self.entries, self.free, self.taken) = (Vec::new(), Vec::new(), Vec::new());
+            self.entries = Vec::new();
+            self.free = Vec::new();
+            self.taken = Vec::new();
         }
     }
 }

@@ -7,7 +7,6 @@ use core::time::Duration;
 use crate::cx::Cx;
 use crate::log::log_some;
 use crate::swim::dissemination::reliable::decision::Flow;
-use crate::swim::dissemination::reliable::peer::Peer;
 use crate::swim::dissemination::reliable::{ACKS_MAX, LOSSY, PeerId, QUEUED_BYTES_MAX, Reliable, Sent, WAITING_MAX};
 use crate::time::Instant;
 use crate::timers::Timer;
@@ -17,14 +16,23 @@ impl Reliable {
     /// Whether a border is congested, or so many messages are queued that some would soon be dropped. Messages for
     /// unresponsive peers do not count, nor those for a peer that is slow by itself.
     pub(in crate::swim::dissemination) fn is_congested(&self) -> bool {
-        if self.congestion.is_some() || self.queued_bytes <= WAITING_MAX / 2 {
-            return self.congestion.is_some();
+        if self.congestion.is_some() {
+            return true;
         }
-        let is_left_behind = |peer: &Peer| peer.health.is_slow() && self.flow(peer.zone) == Flow::Open;
-        let waiting =
-            self.peers.iter().filter(|peer| !peer.is_unresponsive() && !is_left_behind(peer)).map(|peer| peer.len);
-        let (most, all) = waiting.fold((0, 0), |(most, all), len| (len.max(most), all + len));
-        most > WAITING_MAX / 2 || all > QUEUED_BYTES_MAX / 2
+        if self.queued_bytes <= WAITING_MAX / 2 {
+            return false;
+        }
+
+        let mut longest = 0;
+        let mut total = 0;
+        for peer in &self.peers {
+            let is_slow_by_itself = peer.health.is_slow() && self.flow(peer.zone) == Flow::Open;
+            if !peer.is_unresponsive() && !is_slow_by_itself {
+                longest = longest.max(peer.len);
+                total += peer.len;
+            }
+        }
+        longest > WAITING_MAX / 2 || total > QUEUED_BYTES_MAX / 2
     }
 
     /// Whether a packet has lately spent a long time in queues, on any path.
@@ -49,7 +57,8 @@ impl Reliable {
     /// Adds a congestion notice to the acks for a member that has sent us messages to forward. The notice looks like an
     /// ack for packet 0, which does not exist, so that earlier versions ignore it.
     pub(in crate::swim::dissemination) fn report_congestion(&mut self, to: SocketAddr) {
-        let (Some(id), Some(hops @ 1..)) = (self.peer(to), self.congestion) else { return };
+        let Some(id) = self.peer(to) else { return };
+        let Some(hops @ 1..) = self.congestion else { return };
         let acks = &mut self.peers[id as usize].acks;
         if acks.len() < ACKS_MAX / 2 && acks.iter().all(|ack| ack.number != 0) {
             acks.push(PacketId { number: 0, copy: hops - 1 });
@@ -91,10 +100,16 @@ impl Reliable {
         let peer = &mut self.peers[id as usize];
         // Unresponsive peers have a pace of their own, and so has TCP.
         let is_exempt = !self.pacer.is_on() || peer.is_unresponsive() || cx.paths.len_max(cx.now, peer.address) == 0;
-        if is_exempt || self.is_draining || core::mem::take(&mut peer.has_turn) {
+        if is_exempt || self.is_draining {
             return true;
         }
-        if !core::mem::replace(&mut peer.is_in_line, true) {
+        if peer.has_turn {
+            peer.has_turn = false;
+            return true;
+        }
+
+        if !peer.is_in_line {
+            peer.is_in_line = true;
             self.line.push_back(id);
             if self.line.len() == 1 {
                 cx.timers.arm(Timer::Pace, cx.now);
@@ -111,7 +126,8 @@ impl Reliable {
             }
             self.line.pop_front();
             let peer = &mut self.peers[id as usize];
-            (peer.is_in_line, peer.has_turn) = (false, true);
+            peer.is_in_line = false;
+            peer.has_turn = true;
             self.flush(cx, id);
             self.peers[id as usize].has_turn = false;
         }

@@ -199,28 +199,35 @@ impl Reliable {
         zone: ZoneId,
         delivery: Delivery,
     ) {
-        let Some(id) = self.peer(to).filter(|_| self.queued_bytes + delivery.len() <= QUEUED_BYTES_MAX) else {
+        let Some(id) = self.peer(to) else {
             cx.stats.news_dropped += 1;
             return;
         };
+        if self.queued_bytes + delivery.len() > QUEUED_BYTES_MAX {
+            cx.stats.news_dropped += 1;
+            return;
+        }
+
         let len_max = self.message_len_max().saturating_sub(tree::LIMIT_OVERHEAD);
         let peer = &mut self.peers[id as usize];
         peer.position = Some(position);
         peer.zone = zone;
         peer.is_abroad = self.borders.is_foreign(zone);
+        // A long message can make the border narrow, so it is reported first.
         self.borders.note_offer(zone, delivery.len());
         peer.is_narrow = self.borders.is_narrow(zone);
+
         // An old measurement may be from an outage, or from another route. Pings keep that of a zone current.
+        let since_ack = cx.now - peer.last_ack;
         let is_far_too_short = |old: Duration| old.max(RTO_MIN) * 8 < self.borders.rto_to(zone);
-        if cx.now - peer.last_ack > UNHEALTHY_FOR
-            && (zone != ZoneId::NONE || peer.rtt.rto().is_some_and(is_far_too_short))
-        {
+        if since_ack > UNHEALTHY_FOR && (zone != ZoneId::NONE || peer.rtt.rto().is_some_and(is_far_too_short)) {
             peer.rtt = RttEstimator::default();
         }
         // A whole window for each new peer would bypass the queues whose age slows the sender down.
-        if cx.now - peer.last_ack > LATE_MAX && self.borders.is_strained(cx.now, zone) {
+        if since_ack > LATE_MAX && self.borders.is_strained(cx.now, zone) {
             peer.window.restart(cx.now);
         }
+
         let due = delivery.since + delivery.batch_delay;
         peer.due = if peer.waiting.is_empty() { due } else { peer.due.min(due) };
         self.queued_bytes -= peer.len;
@@ -232,6 +239,8 @@ impl Reliable {
             cx.stats.news_dropped += 1;
         }
         self.queued_bytes += peer.len;
+
+        // A queue has begun to form, and may become late.
         if peer.waiting.len() == 2 {
             review::arm_review(cx);
         }
@@ -283,40 +292,14 @@ impl Reliable {
             if !peer.has_packet_to_send() || is_backing_off || !self.take_turn(cx, id) {
                 break;
             }
-            let peer = &mut self.peers[id as usize];
-            peer.prioritise(cx.now);
-            let (mut deliveries, mut queries) = (Vec::with_capacity(peer.waiting.len().min(8)), 0);
-            // Leave room for the acks that are sent in the same packet.
-            let shortfall = cx.paths.shortfall(cx.now, peer.address);
-            let reserved = peer.acks.len() * PACKET_ID_LEN + shortfall;
-            let mut room = self.payload_len_max.saturating_sub(reserved);
-            let batch_len_max = self.payload_len_max.saturating_sub(shortfall);
-            peer.unpack_front(batch_len_max, &mut self.queued_bytes);
-            while let Some(next) = peer.waiting.front()
-                && (next.len() <= room || deliveries.is_empty())
-                && deliveries.len() < ITEMS_MAX
-                && (queries < QUERIES_MAX || next.urgency != Urgency::Query)
-                && let Some(delivery) = peer.waiting.pop_front()
-            {
-                room = room.saturating_sub(delivery.len());
-                peer.len -= delivery.len();
-                queries += usize::from(delivery.urgency == Urgency::Query);
-                deliveries.push(delivery);
-            }
-            peer.in_flight += 1;
-            peer.last_data_sent = cx.now;
-            self.last = self.last.checked_add(1).unwrap_or(1);
-            let number = self.last;
-            let important = deliveries.iter().any(|delivery| delivery.range.low != delivery.range.high);
-            let (times, departure) = ([Instant::ZERO; TIMED_COPIES], Departure::Datagram);
-            let sent = Sent { to: id, deliveries, copies: 0, times, timeouts: 0, copies_lost: 0, departure };
-            self.sent.insert(number, sent);
-            self.queue_packet(cx, id, number, important);
+            self.send_packet(cx, id);
             has_data = true;
         }
+
         let peer = &mut self.peers[id as usize];
         peer.last_sent = cx.now;
-        if !has_data && !peer.acks.is_empty() && !core::mem::replace(&mut peer.is_ack_queued, true) {
+        if !has_data && !peer.acks.is_empty() && !peer.is_ack_queued {
+            peer.is_ack_queued = true;
             cx.outbox.push(Outgoing::Tree { peer: id, number: 0 });
         }
         // No timer is needed for the acks, because they are sent with the packet that has just been queued.
@@ -325,31 +308,77 @@ impl Reliable {
         }
     }
 
+    /// Moves as many deliveries as fit from the queue of a peer into a new packet, and queues that in the outbox. The
+    /// packet takes the first delivery even if that is too long.
+    fn send_packet(&mut self, cx: &mut Cx<'_>, id: PeerId) {
+        let peer = &mut self.peers[id as usize];
+        peer.prioritise(cx.now);
+        let mut deliveries = Vec::with_capacity(peer.waiting.len().min(8));
+        let len_max = self.payload_len_max.saturating_sub(cx.paths.shortfall(cx.now, peer.address));
+        peer.unpack_front(len_max, &mut self.queued_bytes);
+
+        // Leave room for the acks that are sent in the same packet.
+        let mut room = len_max.saturating_sub(peer.acks.len() * PACKET_ID_LEN);
+        let mut queries = 0;
+        while let Some(next) = peer.waiting.front()
+            && (next.len() <= room || deliveries.is_empty())
+            && deliveries.len() < ITEMS_MAX
+            && (queries < QUERIES_MAX || next.urgency != Urgency::Query)
+            && let Some(delivery) = peer.waiting.pop_front()
+        {
+            room = room.saturating_sub(delivery.len());
+            peer.len -= delivery.len();
+            queries += usize::from(delivery.urgency == Urgency::Query);
+            deliveries.push(delivery);
+        }
+        peer.in_flight += 1;
+        peer.last_data_sent = cx.now;
+
+        // The number 0 stands for a packet without messages.
+        self.last = self.last.checked_add(1).unwrap_or(1);
+        let number = self.last;
+        let is_to_be_forwarded = deliveries.iter().any(|delivery| delivery.range.low != delivery.range.high);
+        let sent = Sent {
+            to: id,
+            deliveries,
+            copies: 0,
+            times: [Instant::ZERO; TIMED_COPIES],
+            timeouts: 0,
+            copies_lost: 0,
+            departure: Departure::Datagram,
+        };
+        self.sent.insert(number, sent);
+        self.queue_packet(cx, id, number, is_to_be_forwarded);
+    }
+
     /// Queues a packet in the outbox. If the packet is `important` and many packets are being lost, queues it twice.
-    /// Retransmitted packets are important, and so are packets with messages that the receiver has to forward. A second
-    /// copy helps only against random loss, so there is none under congestion, at a narrow border or in a tunnel.
+    /// Retransmitted packets are important, and so are packets with messages that the receiver has to forward.
     fn queue_packet(&mut self, cx: &mut Cx<'_>, peer: PeerId, number: u32, important: bool) {
-        let is_doubled = important
-            && !self.peers[peer as usize].is_narrow
-            && self.loss.share() > LOSSY
-            && !self.pacer.is_overloaded()
-            && !self.peers[peer as usize].rtt.has_standing_queue()
-            && {
-                let (sent, address) = (&self.sent[&number], self.peers[peer as usize].address);
-                let is_datagram = cx.paths.len_max(cx.now, address) > sent.len();
-                is_datagram && (self.pacer.is_loss_random() || !self.has_backlog(cx.now, sent))
-            };
+        let is_doubled = important && self.loss.share() > LOSSY && self.does_second_copy_help(cx, peer, number);
         let copies = if is_doubled { 2 } else { 1 };
         for _ in 0..copies {
             cx.outbox.push(Outgoing::Tree { peer, number });
         }
     }
 
+    /// A second copy helps only against random loss, so not under congestion, at a narrow border or in a tunnel.
+    fn does_second_copy_help(&self, cx: &Cx<'_>, id: PeerId, number: u32) -> bool {
+        let peer = &self.peers[id as usize];
+        if peer.is_narrow || self.pacer.is_overloaded() || peer.rtt.has_standing_queue() {
+            return false;
+        }
+        let sent = &self.sent[&number];
+        let is_datagram = cx.paths.len_max(cx.now, peer.address) > sent.len();
+        is_datagram && (self.pacer.is_loss_random() || !self.has_backlog(cx.now, sent))
+    }
+
     /// The address to which to send a packet from the outbox, or `None` if there is no longer anything to send to this
     /// peer.
     pub(crate) fn destination(&mut self, id: PeerId, number: u32) -> Option<SocketAddr> {
         let peer = self.peers.get_mut(id as usize)?;
-        peer.is_ack_queued &= number != 0;
+        if number == 0 {
+            peer.is_ack_queued = false;
+        }
         let is_wanted = self.sent.get(&number).is_some_and(|sent| sent.to == id) || !peer.acks.is_empty();
         is_wanted.then_some(peer.address)
     }
@@ -376,13 +405,19 @@ impl Reliable {
             sent.copies = sent.copies.saturating_add(1);
             cx.timers.arm(Timer::Retransmit(number), cx.now + rto);
             sent.departure = Departure::Datagram;
+
             let is_new = sent.copies == 1 && sent.deliveries.first().is_some_and(|first| first.attempts.losses == 0);
-            *if is_new { &mut cx.stats.news_packets } else { &mut cx.stats.news_repeats } += 1;
+            if is_new {
+                cx.stats.news_packets += 1;
+            } else {
+                cx.stats.news_repeats += 1;
+            }
             packet_id = Some(PacketId { number, copy: sent.copies });
             deliveries = &sent.deliveries;
         } else {
             cx.stats.news_acks += 1;
         }
+
         let len = tree::HEADER_LEN + deliveries.iter().map(Delivery::len).sum::<usize>();
         let acks = peer.acks.len().min(room.saturating_sub(len) / PACKET_ID_LEN);
         let items = deliveries.iter().map(|delivery| Item { range: delivery.range, message: &delivery.message });
@@ -402,7 +437,9 @@ impl Reliable {
             let peer = &mut self.peers[self.shrunk];
             if peer.is_idle() {
                 peer.window.on_idle();
-                (peer.waiting, peer.acks, peer.given_up) = (VecDeque::new(), Vec::new(), Vec::new());
+                peer.waiting = VecDeque::new();
+                peer.acks = Vec::new();
+                peer.given_up = Vec::new();
             }
         }
     }
@@ -411,15 +448,20 @@ impl Reliable {
     pub(super) fn forget(&mut self, cx: &mut Cx<'_>, address: SocketAddr) -> Option<Undelivered> {
         let id = *self.by_address.get(&address)?;
         let peer = &mut self.peers[id as usize];
-        let (receiver, deliveries) = (peer.position?, peer.waiting.drain(..).collect());
+        let receiver = peer.position?;
+        let deliveries = peer.waiting.drain(..).collect();
         let mut undelivered = Undelivered { receiver, deliveries, is_abandoned: false };
-        (peer.len, peer.in_flight, peer.window) = (0, 0, Window::new());
+
+        peer.len = 0;
+        peer.in_flight = 0;
+        peer.window = Window::new();
         peer.health.note_queue_dropped();
         self.unresponsive.reset(cx.now, peer);
         // A member that has left may still be sending what it has accepted, and needs our acks.
         if peer.acks.is_empty() {
             cx.timers.disarm(Timer::TreeFlush(id));
         }
+
         self.sent.retain(|number, sent| {
             if sent.to == id {
                 cx.timers.disarm(Timer::Retransmit(*number));
@@ -451,7 +493,9 @@ impl Reliable {
 
     /// Drops all messages, because they are hours old but would pass for new.
     pub(in crate::swim) fn clear(&mut self, cx: &mut Cx<'_>) {
-        (0..self.peers.len()).for_each(|id| _ = self.forget(cx, self.peers[id].address));
+        for id in 0..self.peers.len() {
+            self.forget(cx, self.peers[id].address);
+        }
     }
 
     pub(in crate::swim) fn drain(&mut self, cx: &mut Cx<'_>) {
@@ -484,14 +528,14 @@ impl Reliable {
     /// first.
     pub(super) fn is_good(&self, address: SocketAddr, zone: ZoneId) -> bool {
         let flow = self.flow(zone);
-        let is_troubled = |peer: &Peer| {
-            peer.is_unresponsive()
-                || peer.health.is_slow()
-                || flow == Flow::Open && peer.health.has_notice()
-                || peer.is_abroad && peer.health.is_silent()
-        };
-        !(flow == Flow::Cut && self.borders.is_foreign(zone))
-            && self.by_address.get(&address).is_none_or(|id| !is_troubled(&self.peers[*id as usize]))
+        if flow == Flow::Cut && self.borders.is_foreign(zone) {
+            return false;
+        }
+        let Some(&id) = self.by_address.get(&address) else { return true };
+        let peer = &self.peers[id as usize];
+        let is_congested_by_itself = flow == Flow::Open && peer.health.has_notice();
+        let is_silent_and_remote = peer.is_abroad && peer.health.is_silent();
+        !(peer.is_unresponsive() || peer.health.is_slow() || is_congested_by_itself || is_silent_and_remote)
     }
 
     /// See [`Unresponsive::find_long`].
@@ -540,14 +584,17 @@ impl Reliable {
         self.unresponsive.arm(cx, &self.peers[id as usize]);
         let delivery = self.next_delivery(id);
         let peer = &mut self.peers[id as usize];
-        let ack = (!peer.acks.is_empty()).then(|| match peer.acks.len() {
-            ..ACKS_FULL => peer.last_sent + ACK_WINDOW,
-            _ => cx.now,
-        });
+        let ack = match peer.acks.len() {
+            0 => None,
+            1..ACKS_FULL => Some(peer.last_sent + ACK_WINDOW),
+            _ => Some(cx.now),
+        };
+
         let Some(due) = delivery.into_iter().chain(ack).min() else { return };
         if due > cx.now {
             self.arm(cx, id, due);
-        } else if !core::mem::replace(&mut peer.is_ready, true) {
+        } else if !peer.is_ready {
+            peer.is_ready = true;
             self.ready.push(id);
         }
     }
@@ -581,7 +628,11 @@ impl Reliable {
             let is_troubled = self.flow(peer.zone) != Flow::Open;
             return own.unwrap_or_default().max(self.borders.narrow_rto(peer.zone, peer.timeouts, is_troubled));
         }
-        own.map_or_else(|| self.borders.rto_to(peer.zone), |own| self.borders.wide_rto(peer.zone, own)).max(RTO_MIN)
+        let rto = match own {
+            Some(own) => self.borders.wide_rto(peer.zone, own),
+            None => self.borders.rto_to(peer.zone),
+        };
+        rto.max(RTO_MIN)
     }
 
     /// Returns the peer at an address, and adds it if it is new. If there are too many peers, the new one replaces an
@@ -590,6 +641,7 @@ impl Reliable {
         if let Some(id) = self.by_address.get(&address) {
             return Some(*id);
         }
+
         let peer = Peer::new(address);
         let id = if self.peers.len() < PEERS_MAX {
             self.peers.push(peer);

@@ -48,8 +48,17 @@ pub(in crate::swim::dissemination) struct Attempts {
 
 impl Delivery {
     pub(crate) fn new(since: Instant, message: Arc<[u8]>, urgency: Urgency, range: Range) -> Self {
-        let (batch_delay, attempts) = (Duration::ZERO, Attempts::default());
-        Self { message, urgency, range, since, batch_delay, may_relay: false, is_relayed: true, moves: 0, attempts }
+        Self {
+            message,
+            urgency,
+            range,
+            since,
+            batch_delay: Duration::ZERO,
+            may_relay: false,
+            is_relayed: true,
+            moves: 0,
+            attempts: Attempts::default(),
+        }
     }
 
     /// Whether we take it to another zone in place of a member that could not, and that may have stopped since.
@@ -87,19 +96,26 @@ impl Undelivered {
         if matches!(action, Action::Keep | Action::LeaveToRepair) {
             return stays;
         }
+
         let Range { low, high, zones } = delivery.range;
-        let is_zone = peer.is_abroad && members > 1 && (low, high) == (0, u32::MAX);
-        if is_zone && delivery.moves >= MOVES_MAX && !peer.is_unresponsive() {
+        let is_whole_zone = peer.is_abroad && members > 1 && low == 0 && high == u32::MAX;
+        if is_whole_zone && delivery.moves >= MOVES_MAX && !peer.is_unresponsive() {
             return stays;
         }
-        // The zones stay, so that the length of the delivery does.
+
+        // The delivery shrinks to the peer's own place. It keeps its zones, so that its length stays the same.
         let own = Range { zones, ..Range::place(self.receiver.hash) };
-        if delivery.range != own || delivery.may_relay && peer.is_unresponsive() {
+        let needs_relay = delivery.may_relay && peer.is_unresponsive();
+        if delivery.range != own || needs_relay {
             self.deliveries.push(Delivery { may_relay: delivery.may_relay && stays, ..delivery.clone() });
-            (delivery.range, delivery.may_relay) = (own, delivery.may_relay && !peer.is_unresponsive());
+            delivery.range = own;
+            if needs_relay {
+                delivery.may_relay = false;
+            }
         }
+
         // The next receiver in that zone passes it on to the peer, so no second copy crosses the border.
-        stays && !is_zone
+        stays && !is_whole_zone
     }
 }
 
@@ -202,12 +218,17 @@ impl Peer {
             for older in alike.filter(|it| it.urgency == urgency && it.range == range) {
                 if let Some(both) = batch::merge(&older.message, &delivery.message).filter(|it| it.len() <= len_max) {
                     self.len = self.len + both.len() - older.message.len();
-                    (older.message, older.attempts.packet) = (both.into(), 0);
+                    older.message = both.into();
+                    // A late ack of the older message must not remove the merged one.
+                    older.attempts.packet = 0;
                     return;
                 }
             }
         }
-        self.is_out_of_order |= !urgency.is_bulk() && self.waiting.back().is_some_and(|it| it.urgency.is_bulk());
+
+        if !urgency.is_bulk() && self.waiting.back().is_some_and(|it| it.urgency.is_bulk()) {
+            self.is_out_of_order = true;
+        }
         self.len += delivery.len();
         self.waiting.push_back(delivery);
     }
@@ -289,10 +310,12 @@ impl Peer {
         {
             for (index, message) in batch::unpack(&whole.message).enumerate() {
                 let part = Delivery { message: message.into(), ..whole };
-                (self.len, *queued_bytes) = (self.len + part.len(), *queued_bytes + part.len());
+                self.len += part.len();
+                *queued_bytes += part.len();
                 self.waiting.insert(index, part);
             }
-            (self.len, *queued_bytes) = (self.len - whole.len(), *queued_bytes - whole.len());
+            self.len -= whole.len();
+            *queued_bytes -= whole.len();
         }
     }
 

@@ -30,10 +30,13 @@ impl Reliable {
     /// many paths have changed together and the budget is used up.
     pub(crate) fn on_path_changed(&mut self, cx: &mut Cx<'_>, address: SocketAddr) {
         self.on_peer_activity(cx, address);
-        let Some(&id) = self.by_address.get(&address).filter(|id| self.peers[**id as usize].in_flight > 0) else {
+        let Some(&id) = self.by_address.get(&address) else { return };
+        if self.peers[id as usize].in_flight == 0 {
             return;
-        };
-        let (len_max, overhead) = (cx.paths.len_max(cx.now, address), self.overhead(cx));
+        }
+
+        let len_max = cx.paths.len_max(cx.now, address);
+        let overhead = self.overhead(cx);
         for (&number, sent) in self.sent.iter().filter(|(_, sent)| sent.to == id) {
             let passes = sent.len() + overhead <= len_max;
             let is_misrouted =
@@ -86,7 +89,9 @@ impl Reliable {
         // On other paths, the ack may be a datagram, and is more likely lost than late.
         let is_streams_only = cx.paths.is_streams_only(peer.address);
         let is_busy = self.has_queued_lately(cx.now) || peer.len > 0 || peer.in_flight > FEW_IN_FLIGHT;
-        let longest = sent.times[0] + TRIED_FOR * (sent.timeouts + 1) / if is_busy { 1 } else { 2 };
+        let time_per_try = if is_busy { TRIED_FOR } else { TRIED_FOR / 2 };
+        let longest = sent.times[0] + time_per_try * (sent.timeouts + 1);
+
         // The late ack of a member that has paused also looks like a queue.
         let has_queue = self.has_queued_lately(cx.now) && !self.borders.is_quick(peer.zone);
         let until = if peer.is_narrow || is_streams_only && has_queue {
@@ -166,10 +171,14 @@ impl Reliable {
 
     /// Has the path searched if a message is lost again and again.
     fn doubt_path(&mut self, cx: &mut Cx<'_>, number: u32) {
-        let (sent, overhead) = (&self.sent[&number], self.overhead(cx));
-        let (peer, first, len) = (&mut self.peers[sent.to as usize], &sent.deliveries[0], sent.len() + overhead);
-        let is_slow = cx.now - first.since >= DOUBT_SLOW && !self.pacer.is_on();
-        if peer.is_unresponsive() || first.attempts.losses >= if is_slow { 2 } else { DOUBT_AFTER_LOSSES } {
+        let sent = &self.sent[&number];
+        let len = sent.len() + self.overhead(cx);
+        let peer = &mut self.peers[sent.to as usize];
+        let first = &sent.deliveries[0];
+
+        let is_path_slow = cx.now - first.since >= DOUBT_SLOW && !self.pacer.is_on();
+        let losses_needed = if is_path_slow { 2 } else { DOUBT_AFTER_LOSSES };
+        if peer.is_unresponsive() || first.attempts.losses >= losses_needed {
             cx.paths.doubt(cx.now, peer.address, len, cx.now.max(first.since + DOUBT_AFTER));
             peer.is_doubted = true;
         }
@@ -178,16 +187,21 @@ impl Reliable {
     /// Takes the [`action`] for each message of a packet that has timed out.
     fn act_on_messages(&mut self, now: Instant, number: u32, retry: Retry) -> Option<Undelivered> {
         let id = self.sent.get(&number)?.to as usize;
-        let (condition, zone) = (self.peers[id].condition(now), self.peers[id].zone);
+        let condition = self.peers[id].condition(now);
+        let zone = self.peers[id].zone;
         // The last events of a node that stops have no successor that would show the gap.
         let is_repairable = self.can_fetch && !self.is_draining;
         let is_lost = retry != Retry::Wait && is_repairable && self.borders.leaves_to_repair(now, zone);
         if condition == Condition::Prompt && !is_lost {
             return None;
         }
+
         let flow = self.assess(now, zone);
-        let (sent, peer) = (self.sent.get_mut(&number)?, &self.peers[id]);
-        let (mut undelivered, members) = (Undelivered::new(peer.position?), self.borders.members(zone));
+        let sent = self.sent.get_mut(&number)?;
+        let peer = &self.peers[id];
+        let mut undelivered = Undelivered::new(peer.position?);
+        let members = self.borders.members(zone);
+
         self.queued_bytes -= sent.len();
         sent.deliveries.retain_mut(|it| {
             let is_bulk = it.urgency.is_bulk();
@@ -234,6 +248,7 @@ impl Reliable {
         if peer.given_up.len() < GIVEN_UP_MAX {
             peer.given_up.push((number, times[0]));
         }
+
         for mut delivery in deliveries.into_iter().rev() {
             delivery.attempts.packet = number;
             if peer.len + delivery.len() > WAITING_MAX {

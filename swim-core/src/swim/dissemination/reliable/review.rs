@@ -3,7 +3,6 @@
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use core::mem::replace;
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -33,9 +32,14 @@ impl Reliable {
             next = self.borders.zone_after(zone);
             self.assess(cx.now, zone);
         }
-        (self.congestion, self.can_fetch) = (None, can_fetch);
+
+        // Each review finds the congestion anew, from the peers.
+        self.congestion = None;
+        self.can_fetch = can_fetch;
         let undelivered = (0..self.peers.len()).filter_map(|id| self.review_peer(cx, id, retention_bytes)).collect();
-        if self.is_draining || self.peers.iter().any(|peer| !peer.waiting.is_empty() || peer.health.awaits_expiry()) {
+
+        let needs_review = |peer: &Peer| !peer.waiting.is_empty() || peer.health.awaits_expiry();
+        if self.is_draining || self.peers.iter().any(needs_review) {
             arm_review(cx);
         } else {
             for (zone, census) in &mut self.censuses {
@@ -48,11 +52,15 @@ impl Reliable {
 
     /// If this node is about to stop, the last event for each peer, if it has had no ack since the last review.
     pub(in crate::swim::dissemination) fn stranded(&self, now: Instant) -> BTreeMap<RingPosition, Delivery> {
+        if !self.is_draining {
+            return BTreeMap::new();
+        }
         let is_event = |it: &&Delivery| it.is_relayable_event();
         let sent = self.sent.values().map(|it| (&self.peers[it.to as usize], it.deliveries.iter().rfind(is_event)));
         let waiting = self.peers.iter().map(|peer| (peer, peer.waiting.iter().rfind(is_event)));
         let is_late = |it: &&Delivery| now - it.since >= REVIEW_INTERVAL;
-        let all = sent.chain(waiting).take_while(|_| self.is_draining);
+        // The map keeps the last entry for each peer, so an event that waits takes the place of one in flight.
+        let all = sent.chain(waiting);
         all.filter_map(|(peer, last)| Some((peer.position?, last.filter(is_late)?.clone()))).collect()
     }
 
@@ -62,7 +70,13 @@ impl Reliable {
         let Some(&id) = self.by_address.get(&to) else { return Vec::new() };
         let sent = self.sent.values_mut().filter(|it| it.to == id).flat_map(|it| &mut it.deliveries);
         let events = sent.chain(&mut self.peers[id as usize].waiting).filter(|it| it.is_relayable_event());
-        events.rev().filter_map(|it| (!replace(&mut it.attempts.is_handed_over, true)).then(|| it.clone())).collect()
+
+        let mut handed_over = Vec::new();
+        for event in events.rev().filter(|it| !it.attempts.is_handed_over) {
+            event.attempts.is_handed_over = true;
+            handed_over.push(event.clone());
+        }
+        handed_over
     }
 
     pub(super) fn flow(&self, zone: ZoneId) -> Flow {
@@ -81,6 +95,7 @@ impl Reliable {
         let members = self.borders.members(zone);
         let is_strained = self.borders.is_strained(now, zone) && self.borders.silence(now, zone) < UNHEALTHY_FOR / 2;
         let mut census = Census { members, is_strained, ..Census::default() };
+
         // A slow peer with a queue always counts. Otherwise the border would be blamed for that queue.
         let has_caught_up = |peer: &Peer| {
             peer.len == 0 && (now - peer.last_ack < TRIED_FOR / 2 || now - peer.last_data_sent >= UNHEALTHY_FOR / 2)
@@ -95,6 +110,7 @@ impl Reliable {
                 Condition::Silent | Condition::Unresponsive => census.silent += 1,
             }
         }
+
         let flow = Flow::of(census);
         self.censuses.insert(zone, census);
         self.borders.note_cut(zone, flow == Flow::Cut);

@@ -55,7 +55,9 @@ impl Unresponsive {
         if peer.timeouts == UNRESPONSIVE_AFTER {
             self.count += 1;
             peer.changed = now;
-            self.is_cut_off |= self.last_packet < sent && self.count * 2 > peers;
+            if self.last_packet < sent && self.count * 2 > peers {
+                self.is_cut_off = true;
+            }
         }
     }
 
@@ -69,13 +71,17 @@ impl Unresponsive {
         if !was_unresponsive && !was_cut_off {
             return false;
         }
+
         self.retries = 0;
         if cx.timers.disarm(Timer::RetryPeer) {
             cx.timers.arm(Timer::RetryPeer, cx.now + RETRY_BACKOFF.pause(self.retries));
         }
+
         let was_our_fault = was_cut_off || self.count * 2 > peers.len();
         if was_our_fault {
-            peers.iter_mut().for_each(|peer| self.reset(cx.now, peer));
+            for peer in peers {
+                self.reset(cx.now, peer);
+            }
         }
         was_our_fault
     }
@@ -83,9 +89,11 @@ impl Unresponsive {
     /// Forgets the timeouts of a peer.
     pub(super) fn reset(&mut self, now: Instant, peer: &mut Peer) {
         if peer.is_unresponsive() {
-            (self.count, peer.changed) = (self.count - 1, now);
+            self.count -= 1;
+            peer.changed = now;
         }
-        (peer.timeouts, peer.may_have_recovered) = (0, false);
+        peer.timeouts = 0;
+        peer.may_have_recovered = false;
     }
 
     /// The index of the peer whose turn it is to be tried. Only one is tried at a time, because if all of them are

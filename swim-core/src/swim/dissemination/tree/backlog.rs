@@ -58,7 +58,8 @@ impl Backlog {
         zone: ZoneId,
         hash: u32,
     ) -> impl Iterator<Item = (Arc<[u8]>, &mut BacklogEntry)> {
-        let (bytes, mut end) = (&self.bytes, 0);
+        let bytes = &self.bytes;
+        let mut end = 0;
         self.entries.iter_mut().filter_map(move |entry| {
             end += entry.len;
             let is_missed = entry.range.contains(zone, hash) && now - entry.since <= KEPT_FOR;

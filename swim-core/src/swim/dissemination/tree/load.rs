@@ -21,7 +21,8 @@ impl Load {
         if span >= SPAN {
             let rate = u64::from(self.counted) * 1_000_000_000 / (span.as_nanos() as u64).max(1);
             self.rate = u32::try_from(rate).unwrap_or(u32::MAX);
-            (self.since, self.counted) = (now, 0);
+            self.since = now;
+            self.counted = 0;
             self.spans = self.spans.wrapping_add(1);
         }
         self.counted += 1;

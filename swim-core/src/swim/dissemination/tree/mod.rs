@@ -128,20 +128,23 @@ impl Tree {
                 return;
             }
         }
+
         // Most members are leaves, and need no copy that they can share.
-        if self.zones.is_empty()
+        let is_leaf = self.zones.is_empty()
             && self.gossip_only_peers.is_empty()
             && !range.is_limited()
             && !self.keeps_to_neighbours(cx)
-            && within(self.ring.sorted(), range) == [self.ours]
-        {
-            return self.backlog.add(cx.now, message, urgency, range);
+            && within(self.ring.sorted(), range) == [self.ours];
+        if is_leaf {
+            self.backlog.add(cx.now, message, urgency, range);
+            return;
         }
+
         let message = message.into();
-        if let Some(empty) = self.send_to_subranges(cx, table, &message, urgency, range, None) {
-            self.backlog.add(cx.now, &message, urgency, empty);
+        if let Some(rest) = self.send_to_subranges(cx, table, &message, urgency, range, None) {
+            self.backlog.add(cx.now, &message, urgency, rest);
             if range.contains(self.zones.of(self.ours.member), self.ours.hash) {
-                self.relay_to_excluded(cx, table, &message, urgency, empty);
+                self.relay_to_excluded(cx, table, &message, urgency, rest);
             }
         }
     }
@@ -198,19 +201,30 @@ impl Tree {
         for undelivered in self.reliable.review(cx, can_fetch, retention_bytes) {
             self.reassign(cx, table, undelivered);
         }
-        // A backlog, a timeout or a lost SYN may outlast our shutdown. A member near us can go on trying.
         for (receiver, last) in self.reliable.stranded(cx.now) {
-            let is_fit = |id| id != receiver.member && self.can_relay(cx.roster, table, id);
-            let near = choose_one(table, cx.targets, |id| is_fit(id) && !self.is_abroad(id));
-            let Some(heir) = near.or_else(|| choose_one(table, cx.targets, is_fit)) else { continue };
-            // The receiver could fetch the events before the last, but across a border that takes seconds.
-            let is_whole = near.is_some() && self.is_abroad(receiver.member);
-            let backlog = is_whole.then(|| self.reliable.hand_over(cx.roster.address(receiver.member)));
-            let events = backlog.filter(|it| !it.is_empty()).unwrap_or_else(|| [last].into());
-            for Delivery { message, urgency, range, .. } in events {
-                cx.stats.news_taken_over += 1;
-                self.enqueue(cx, position(cx.roster, heir), Delivery::new(cx.now, message, urgency, range));
-            }
+            self.hand_over(cx, table, receiver.member, last);
+        }
+    }
+
+    /// Lets another member, if possible of the local zone, go on sending the `last` event for a `receiver`. We are
+    /// about to stop, and a backlog, a timeout or a lost SYN may outlast our shutdown.
+    fn hand_over(&mut self, cx: &mut Cx<'_>, table: &Table, receiver: MemberId, last: Delivery) {
+        let is_fit = |id| id != receiver && self.can_relay(cx.roster, table, id);
+        let local_relay = choose_one(table, cx.targets, |id| is_fit(id) && !self.is_abroad(id));
+        let Some(relay) = local_relay.or_else(|| choose_one(table, cx.targets, is_fit)) else { return };
+
+        // The receiver could fetch the events before the last, but across a border that takes seconds.
+        let mut events = Vec::new();
+        if local_relay.is_some() && self.is_abroad(receiver) {
+            events = self.reliable.hand_over(cx.roster.address(receiver));
+        }
+        if events.is_empty() {
+            events = alloc::vec![last];
+        }
+
+        for Delivery { message, urgency, range, .. } in events {
+            cx.stats.news_taken_over += 1;
+            self.enqueue(cx, position(cx.roster, relay), Delivery::new(cx.now, message, urgency, range));
         }
     }
 
@@ -223,10 +237,12 @@ impl Tree {
         if !is_active {
             self.gossip_only_peers.retain(|peer| *peer != id);
         }
+
         let position = position(cx.roster, id);
         if is_active && self.belongs_on_ring(cx.roster, id) {
             let is_new = self.ring.insert(position);
-            if self.update_zone(cx.now, cx.roster, position) || is_new {
+            let has_changed_zone = self.update_zone(cx.now, cx.roster, position);
+            if is_new || has_changed_zone {
                 self.catch_up(cx, table, position);
             }
         } else if self.ring.remove(position) {
@@ -260,9 +276,12 @@ impl Tree {
             return None;
         }
         // If the path is at fault, that has a warning of its own.
-        if !cx.paths.get(cx.roster.address(member)).is_some_and(|path| path.is_silent() || path.is_beyond_packets()) {
+        let path = cx.paths.get(cx.roster.address(member));
+        let is_path_at_fault = path.is_some_and(|path| path.is_silent() || path.is_beyond_packets());
+        if !is_path_at_fault {
             log!(cx, INFO, "news_not_understood", member = cx.roster.slot(member).name);
         }
+
         let undelivered = self.reliable.forget(cx, cx.roster.address(member));
         self.gossip_only_peers.push(member);
         self.update_member(cx, table, member);
@@ -296,7 +315,9 @@ impl Tree {
 
     /// The neighbour whose `turn` it is, if we keep to our neighbours.
     pub(super) fn neighbour(&mut self, cx: &Cx<'_>, turn: usize) -> Option<MemberId> {
-        self.keeps_to_neighbours(cx).then_some(())?;
+        if !self.keeps_to_neighbours(cx) {
+            return None;
+        }
         divide_among_neighbours(self.ring.sorted(), Range::ALL, self.ours, |_| true, &mut self.subranges);
         let index = turn.checked_rem(self.subranges.len())?;
         self.subranges.drain(..).nth(index).map(|part| part.to.member)
@@ -337,24 +358,30 @@ impl Tree {
 
     /// Updates the zones after a member has joined the ring, has left it, or has announced something. Returns whether
     /// the member is now in another zone.
-    fn update_zone(&mut self, at: Instant, roster: &Roster, position: RingPosition) -> bool {
+    fn update_zone(&mut self, now: Instant, roster: &Roster, position: RingPosition) -> bool {
         self.reliable.borders.others = self.ring.len() - 1;
-        let placement =
+        // Compat(<0.1.2): earlier members do not understand zones.
+        let placement_of =
             |id| Placement { zone: ZoneId::of(roster.zone(id)), is_aware: roster.capabilities(id).generations };
-        let now = self.ring.has(position.member).then(|| placement(position.member));
+        let placement = self.ring.has(position.member).then(|| placement_of(position.member));
+        let new_zone = placement.map(|it| it.zone);
+
+        // The zones stay empty until the first member with a zone appears. From then on they hold all members.
         if self.zones.is_empty() {
-            if now.is_none_or(|now| now.zone == ZoneId::NONE) {
+            if new_zone.is_none_or(|zone| zone == ZoneId::NONE) {
                 return false;
             }
             for other in self.ring.sorted().iter().filter(|other| **other != position) {
-                self.zones.place(*other, Some(placement(other.member)));
+                self.zones.place(*other, Some(placement_of(other.member)));
             }
         }
-        let [before, now] = [self.zones.place(position, now), now].map(|at| at.map(|placement| placement.zone));
-        for zone in [before, now].into_iter().flatten().filter(|zone| *zone != ZoneId::NONE) {
-            self.reliable.borders.track(at, zone, self.zones.len_of(zone), zone == self.zones.of(self.ours.member));
+
+        let old_zone = self.zones.place(position, placement).map(|it| it.zone);
+        for zone in [old_zone, new_zone].into_iter().flatten().filter(|zone| *zone != ZoneId::NONE) {
+            let is_local = zone == self.zones.of(self.ours.member);
+            self.reliable.borders.track(now, zone, self.zones.len_of(zone), is_local);
         }
-        before != now
+        old_zone != new_zone
     }
 
     /// Whether a range contains any member other than `one`.
@@ -370,7 +397,8 @@ impl Tree {
     }
 
     fn enqueue(&mut self, cx: &mut Cx<'_>, to: RingPosition, delivery: Delivery) {
-        let (address, zone) = (cx.roster.address(to.member), self.zones.of(to.member));
+        let address = cx.roster.address(to.member);
+        let zone = self.zones.of(to.member);
         if !batch::is_batch(&delivery.message) || cx.roster.capabilities(to.member).batches {
             return self.reliable.enqueue(cx, address, to, zone, delivery);
         }
@@ -387,8 +415,8 @@ impl Tree {
     fn catch_up(&mut self, cx: &mut Cx<'_>, table: &Table, position: RingPosition) {
         let mut backlog = core::mem::take(&mut self.backlog);
         for (message, entry) in backlog.missed(cx.now, self.zones.of(position.member), position.hash) {
-            let empty = self.send_to_subranges(cx, table, &message, entry.urgency, entry.range, None);
-            entry.range = empty.unwrap_or(Range::NONE);
+            let rest = self.send_to_subranges(cx, table, &message, entry.urgency, entry.range, None);
+            entry.range = rest.unwrap_or(Range::NONE);
         }
         self.backlog = backlog;
     }

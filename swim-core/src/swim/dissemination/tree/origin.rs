@@ -36,7 +36,9 @@ impl Tree {
             is_close = cx.now - self.batch.last < BATCH_FOR;
             self.batch.last = cx.now;
         }
-        let (len, len_max) = (batch::OVERHEAD + body.len(), self.message_len_max());
+
+        let len = batch::OVERHEAD + body.len();
+        let len_max = self.message_len_max();
         let is_batched = is_close && self.load.is_busy() && 2 * len < len_max;
         if !is_batched || self.batch.bytes.len() + len > len_max {
             self.send_batch(cx, table);
@@ -45,13 +47,16 @@ impl Tree {
             if cx.timers.deadline(Timer::Batch).is_none() {
                 cx.timers.arm(Timer::Batch, cx.now + BATCH_FOR);
             }
-            return batch::push(&mut self.batch.bytes, body);
+            batch::push(&mut self.batch.bytes, body);
+            return;
         }
+
         let message = [&[kind::USER], body].concat();
         if urgency == Urgency::Value {
-            return self.originate_change(cx, table, message.into());
+            self.originate_change(cx, table, message.into());
+        } else {
+            self.cover_range(cx, table, &message, urgency, Range::ALL);
         }
-        self.cover_range(cx, table, &message, urgency, Range::ALL);
     }
 
     pub(in crate::swim::dissemination) const fn has_batch(&self) -> bool {

@@ -71,6 +71,7 @@ impl Seen {
             self.more.entry(key).or_default().push(range);
             return Sighting::NewRange;
         }
+
         self.forget_old(now, REMEMBERED - 1);
         let Self { order, oldest, numbers, .. } = self;
         let number = oldest.wrapping_add(order.len() as u16);

@@ -55,6 +55,7 @@ impl Zones {
         if before == placement {
             return before;
         }
+
         if let Some(Placement { zone, is_aware }) = before
             && let Ok(index) = self.find(zone)
         {
@@ -64,6 +65,7 @@ impl Zones {
                 self.zones.remove(index);
             }
         }
+
         if let Some(Placement { zone, is_aware }) = placement {
             self.unaware += usize::from(!is_aware);
             let index = self.find(zone).unwrap_or_else(|index| {
