@@ -12,7 +12,7 @@ use crate::swim::Swim;
 use crate::swim::dissemination::{Path, Reach};
 use crate::time::Instant;
 
-/// How far the message has come, with all that we have sent before it.
+/// How far the message of the current step has come, together with all that we have sent before it, and since when.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Spread {
     Sent(Instant),
@@ -35,7 +35,7 @@ impl Spread {
                 }
                 false
             }
-            // An asker stops waiting for a member that has left.
+            // An asker stops waiting for a member that has left, so our answers to open queries have to arrive first.
             Self::Acknowledged(_) if serf.owes_answer() => false,
             Self::Acknowledged(at) => {
                 swim.dissemination.has_settled(now, at, paths.has_datagrams())

@@ -21,7 +21,7 @@ impl HostDelays {
         Self { millis: [0; SAMPLES], next: 0, counted: Instant::ZERO }
     }
 
-    /// Takes an answer from our own zone. All that one pause has delayed count as one.
+    /// Records the `delay` of an answer from the local zone. All answers that one pause has delayed count as one.
     pub(super) fn note(&mut self, now: Instant, delay: Duration) {
         if delay > LATE_MAX {
             if now - self.counted < delay {
@@ -38,9 +38,10 @@ impl HostDelays {
         if !(LATE_MAX..=EXCUSED_MAX).contains(&delay) {
             return false;
         }
-        let are_busy = self.delays().any(|at_home| at_home > LATE_MAX);
-        // Both the sender and the receiver may stand still, and we have few samples.
-        are_busy && self.delays().filter(|at_home| *at_home * 4 >= delay).count() >= COMPARABLE_MIN
+        let are_busy = self.delays().any(|local_delay| local_delay > LATE_MAX);
+        // A quarter of the delay is comparable, because both the sender and the receiver may be paused, and we have few
+        // samples.
+        are_busy && self.delays().filter(|local_delay| *local_delay * 4 >= delay).count() >= COMPARABLE_MIN
     }
 
     fn delays(&self) -> impl Iterator<Item = Duration> {
@@ -49,7 +50,7 @@ impl HostDelays {
 }
 
 const SAMPLES: usize = 32;
-/// A smaller share of late answers does not make a border narrow.
+/// So many of the samples must show a comparable delay. A smaller share of late answers does not make a border narrow.
 const COMPARABLE_MIN: usize = 3;
 /// A longer delay is a queue, however busy the hosts are.
 const EXCUSED_MAX: Duration = Duration::from_millis(500);

@@ -1,22 +1,28 @@
-//! The *border* to each other zone, and how much to hold back there (docs/protocol/paths.md 4).
+//! The *border* to each remote zone, and how much to throttle what we send there (docs/protocol/paths.md 4).
 //!
-//! From its first few answers on, a border is *wide* until it shows a queue (`queue.rs`), and a wide one is treated
-//! like the way to any member. All members of a zone share a *narrow* one, so each of them may take only its part of
-//! it. This file keeps what is known about each border. `restraint.rs` answers the questions of the detector, gossip,
-//! the tree and repair. `hosts.rs` finds the delays for which no border is to blame.
+//! A border is the link between the local zone and a remote one. It is in one of three states, whose names are also
+//! those of the metrics:
+//!
+//! - *Wide*: unconstrained. It has been measured, has shown no queue, and is treated like the way to any member.
+//! - *Narrow*: a bottleneck. It has shown a queue (`queue.rs`), or has not been measured yet. All members of a zone
+//!   share it, so each of them may take only its part. This has nothing to do with a narrow *path*, whose MTU is small.
+//! - *Strained*: a bottleneck that is congested now.
+//!
+//! This file keeps what is known about each border. `throttle.rs` answers the questions of the detector, gossip, the
+//! tree and repair. `hosts.rs` finds the delays for which no border is to blame.
 
 mod hosts;
 mod queue;
-mod restraint;
 #[cfg(test)]
 mod tests;
+mod throttle;
 
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use self::hosts::HostDelays;
 use self::queue::QueueDetector;
-pub(crate) use self::restraint::ProbeRestraint;
+pub(crate) use self::throttle::ProbeRestraint;
 use crate::ids::MemberId;
 use crate::path::rtt::RttEstimator;
 use crate::roster::Roster;
@@ -27,11 +33,12 @@ use crate::wire::message::tree::ZoneId;
 pub(crate) struct Borders {
     /// The round trip to a typical member.
     typical: RttEstimator,
+    /// Also has an entry for the local zone, for its size and its round trips. [`border`](Self::border) leaves it out.
     by_zone: BTreeMap<ZoneId, Border>,
     /// The number of other members on the ring.
     pub(in crate::swim) others: usize,
     /// Our own zone, if we have one.
-    home: Option<ZoneId>,
+    local_zone: Option<ZoneId>,
     hosts: HostDelays,
     /// How long to wait for an ack while no round trip has been measured yet.
     rto_initial: Duration,
@@ -49,7 +56,7 @@ pub(crate) enum State {
 #[derive(Debug, Default)]
 struct Border {
     members: usize,
-    /// It applies to peers whose own round trip has not been measured.
+    /// The round trip to the zone. It applies to peers whose own round trip has not been measured.
     rtt: RttEstimator,
     queue: QueueDetector,
     /// Whether the last answer has waited in a long queue, or has been held up in another way.
@@ -57,8 +64,9 @@ struct Border {
     strained_until: Instant,
     /// How many answers have to come without delay before the strain is over. Each member of a large zone sees few.
     answers_owed: u32,
+    /// When a member of the zone has last sent us something.
     heard: Instant,
-    /// Whether it was strained then, so that its members hold back too.
+    /// Whether the border was strained then, so that the members behind it are throttled too.
     was_strained_when_heard: bool,
     /// Whether our probes of its members have had no answer since then.
     is_unanswered: bool,
@@ -82,9 +90,9 @@ impl Border {
         if self.rtt.rto().is_some() { self.rtt.queueing(rtt) } else { Duration::ZERO }
     }
 
-    fn strain(&mut self, now: Instant, sharers: u32) {
+    fn strain(&mut self, now: Instant, throttle_factor: u32) {
         self.strained_until = now + STRAIN_LASTS;
-        self.answers_owed = sharers / 2;
+        self.answers_owed = throttle_factor / 2;
     }
 
     fn hear(&mut self, now: Instant) {
@@ -101,7 +109,7 @@ impl Borders {
             typical: RttEstimator::new(),
             by_zone: BTreeMap::new(),
             others: usize::MAX,
-            home: None,
+            local_zone: None,
             hosts: HostDelays::new(),
             rto_initial,
         }
@@ -114,14 +122,14 @@ impl Borders {
     }
 
     /// Records how many `members` a zone has.
-    pub(in crate::swim) fn track(&mut self, now: Instant, zone: ZoneId, members: usize, is_home: bool) {
-        let sharers = self.sharers();
+    pub(in crate::swim) fn track(&mut self, now: Instant, zone: ZoneId, members: usize, is_local: bool) {
+        let throttle_factor = self.throttle_factor();
         let has_room = self.by_zone.len() < ZONES_KEPT;
         let border = self.by_zone.entry(zone).or_default();
 
         // When a zone is found again, all its members and all of ours announce themselves at once.
         if border.members == 0 && border.heard > Instant::ZERO {
-            border.strain(now, sharers);
+            border.strain(now, throttle_factor);
         }
         if members > border.members && border.state(now) == State::Strained {
             border.hear(now);
@@ -131,8 +139,8 @@ impl Borders {
         if members == 0 && !has_room {
             self.by_zone.remove(&zone);
         }
-        if is_home && self.home.is_none() {
-            self.home = Some(zone);
+        if is_local && self.local_zone.is_none() {
+            self.local_zone = Some(zone);
         }
     }
 
@@ -152,13 +160,13 @@ impl Borders {
     /// Records that so many `probes` of members of this zone have had no answer `since` then. If the whole zone is
     /// silent, all that piles up meanwhile will strain a narrow border.
     pub(in crate::swim) fn note_silence(&mut self, now: Instant, zone: ZoneId, since: Instant, probes: usize) {
-        let sharers = self.sharers();
+        let throttle_factor = self.throttle_factor();
         if let Some(border) = self.by_zone.get_mut(&zone)
             && border.heard <= since
             && (probes >= 2 || border.is_cut)
         {
             border.is_unanswered = true;
-            border.strain(now, sharers);
+            border.strain(now, throttle_factor);
         }
     }
 
@@ -188,8 +196,8 @@ impl Borders {
             if let Some(border) = self.by_zone.get_mut(&zone) {
                 border.rtt.note(rtt);
             }
-            // Nearly all packets stay at home, so their times are not typical of the members.
-            if self.home != Some(zone) {
+            // Nearly all packets stay in the local zone, so their times are not typical of the members.
+            if self.local_zone != Some(zone) {
                 self.typical.note(rtt);
             }
         }
@@ -207,7 +215,7 @@ impl Borders {
 
     /// How many zones with live members are behind a border in this `state`.
     pub(crate) fn count(&self, now: Instant, state: State) -> usize {
-        let borders = self.by_zone.iter().filter(|(zone, border)| self.is_foreign(**zone) && border.members > 0);
+        let borders = self.by_zone.iter().filter(|(zone, border)| self.is_remote(**zone) && border.members > 0);
         borders.filter(|(_, border)| border.state(now) == state).count()
     }
 
@@ -220,31 +228,33 @@ impl Borders {
     }
 
     /// Whether there is a border between us and this zone.
-    pub(in crate::swim) fn is_foreign(&self, zone: ZoneId) -> bool {
-        zone != ZoneId::NONE && self.home != Some(zone)
+    pub(in crate::swim) fn is_remote(&self, zone: ZoneId) -> bool {
+        zone != ZoneId::NONE && self.local_zone != Some(zone)
     }
 
     pub(crate) fn has_zones(&self) -> bool {
         !self.by_zone.is_empty()
     }
 
+    /// The known zone with the next higher ID.
     pub(in crate::swim) fn zone_after(&self, zone: ZoneId) -> Option<ZoneId> {
         self.by_zone.range(zone..).map(|(next, _)| *next).find(|next| *next != zone)
     }
 
-    /// The number of members behind the border to a zone. All are behind our own link.
+    /// The number of members behind the border to a zone. For the local zone, or without zones, it is the number of all
+    /// other members, because our own link takes the place of the border.
     pub(in crate::swim) fn members(&self, zone: ZoneId) -> usize {
         self.border(zone).map_or(self.others, |border| border.members)
     }
 
-    /// For how long a zone has been silent. The time counts less if its members hold back.
+    /// For how long a zone has been silent. The time counts less if its members are throttled, because they send less.
     pub(in crate::swim) fn silence(&self, now: Instant, zone: ZoneId) -> Duration {
         let Some(border) = self.border(zone) else { return Duration::ZERO };
-        let divisor = if border.was_strained_when_heard { self.sharers().div_ceil(2) } else { 1 };
+        let divisor = if border.was_strained_when_heard { self.throttle_factor().div_ceil(2) } else { 1 };
         (now - border.heard) / divisor
     }
 
-    /// Whether such a round trip to another zone has been held up at the border.
+    /// Whether a round trip of this length to a remote zone has spent a long time in queues.
     pub(crate) fn has_queued(&self, zone: ZoneId, rtt: Duration) -> bool {
         self.border(zone).is_some_and(|border| border.queueing(rtt) > QUEUEING_MAX)
     }
@@ -256,20 +266,22 @@ impl Borders {
 
     /// How long to wait for the answer of a member of this zone.
     pub(in crate::swim) fn rto_to(&self, zone: ZoneId) -> Duration {
-        let guess = || if self.is_foreign(zone) { self.rto().max(RTO_UNMEASURED) } else { self.rto() };
+        let guess = || if self.is_remote(zone) { self.rto().max(RTO_UNMEASURED) } else { self.rto() };
         self.by_zone.get(&zone).and_then(|border| border.rtt.rto()).unwrap_or_else(guess)
     }
 
+    /// Takes a round trip as evidence: about busy hosts if it stayed in the local zone, and else about its border.
     fn note_queueing(&mut self, now: Instant, zone: ZoneId, len: usize, rtt: Duration) {
-        if !self.is_foreign(zone) {
-            if let Some(home) = self.by_zone.get(&zone) {
-                self.hosts.note(now, home.queueing(rtt));
+        if !self.is_remote(zone) {
+            if let Some(local) = self.by_zone.get(&zone) {
+                self.hosts.note(now, local.queueing(rtt));
             }
             return;
         }
 
-        let sharers = self.sharers();
-        let jitter = self.home.and_then(|home| self.by_zone.get(&home)).map_or(Duration::ZERO, |it| it.rtt.jitter());
+        let throttle_factor = self.throttle_factor();
+        let jitter =
+            self.local_zone.and_then(|local| self.by_zone.get(&local)).map_or(Duration::ZERO, |it| it.rtt.jitter());
         let Some(border) = self.by_zone.get_mut(&zone) else { return };
         let delay = border.rtt.queueing(rtt);
         let queueing = if self.hosts.explain(delay) { Duration::ZERO } else { delay };
@@ -277,7 +289,7 @@ impl Borders {
 
         border.was_last_answer_slow = delay > QUEUEING_MAX;
         if queueing > QUEUEING_MAX {
-            border.strain(now, sharers);
+            border.strain(now, throttle_factor);
         } else if border.answers_owed > 0 {
             border.answers_owed -= 1;
             border.strained_until = border.strained_until.max(now);
@@ -291,24 +303,25 @@ impl Borders {
     }
 
     fn border(&self, zone: ZoneId) -> Option<&Border> {
-        if self.is_foreign(zone) { self.by_zone.get(&zone) } else { None }
+        if self.is_remote(zone) { self.by_zone.get(&zone) } else { None }
     }
 
     /// The number of members in our zone.
-    fn home_len(&self) -> usize {
-        self.home.and_then(|home| self.by_zone.get(&home)).map_or(1, |home| home.members)
+    fn local_zone_len(&self) -> usize {
+        self.local_zone.and_then(|local| self.by_zone.get(&local)).map_or(1, |local| local.members)
     }
 
-    /// How many small zones ours amounts to. If each member holds back by this factor, all together send as much as a
+    /// How many small zones ours amounts to. If each member is throttled by this factor, all together send as much as a
     /// small zone would.
-    fn sharers(&self) -> u32 {
-        ((self.home_len() + SMALL_ZONE / 2) / SMALL_ZONE).clamp(1, 8) as u32
+    fn throttle_factor(&self) -> u32 {
+        ((self.local_zone_len() + SMALL_ZONE / 2) / SMALL_ZONE).clamp(1, 8) as u32
     }
 }
 
 /// If a round trip has spent this long in queues, a narrow border is strained for some time.
 const QUEUEING_MAX: Duration = Duration::from_millis(100);
 const STRAIN_LASTS: Duration = Duration::from_secs(8);
+/// The number of members of a small zone: see [`Borders::throttle_factor`].
 const SMALL_ZONE: usize = 8;
 /// Beyond this number of zones, those without members are forgotten.
 const ZONES_KEPT: usize = 64;

@@ -26,8 +26,8 @@ impl Default for QueueDetector {
 }
 
 impl QueueDetector {
-    /// Takes the round trip of a packet with `len` bytes, of which `queueing` was spent in queues. Busy hosts also delay
-    /// answers within our own zone, by up to `jitter`.
+    /// Records the round trip of a packet with `len` bytes, of which `queueing` was spent in queues. Busy hosts also
+    /// delay answers within our own zone, by up to `jitter`.
     pub(super) fn note(&mut self, now: Instant, len: usize, rtt: Duration, queueing: Duration, jitter: Duration) {
         if queueing <= jitter.clamp(LATE_MIN, LATE_MAX) {
             self.proven_len = self.proven_len.max(len);
@@ -45,8 +45,8 @@ impl QueueDetector {
         }
     }
 
-    /// Must be called before a message is sent. Short packets pass even a narrow link promptly, so a much longer one has
-    /// to wait for its answer as at a narrow border. Otherwise its copies would fill the link before we have noticed.
+    /// Must be called before a message is sent. Short packets pass even a narrow link promptly, so a much longer one
+    /// has to wait for its answer as at a narrow border. Otherwise its copies would fill the link before we notice.
     pub(super) const fn note_offer(&mut self, len: usize) {
         if len > self.proven_len * 2 {
             self.is_narrow = true;
@@ -64,14 +64,15 @@ pub(super) const LATE_MAX: Duration = Duration::from_millis(25);
 /// TCP waits at least so long before it repeats a segment. After an outage, its connections resume one after the other,
 /// so such a delay is weak evidence.
 const STALL_MIN: Duration = Duration::from_millis(200);
-/// The first answers may all have waited in a queue, so that the shortest round trip is unknown. If members held nothing
-/// back meanwhile, a forming cluster could jam a narrow border before anybody has measured it.
+/// A new border is narrow until it has given so many prompt answers. The first answers may all have waited in a queue,
+/// so that the shortest round trip is unknown. Without a throttle in that time, a forming cluster could jam a narrow
+/// border before any member has measured it.
 const PROMPT_AT_FIRST: u8 = 3;
 /// About the length of a ping.
 const PING_LEN: usize = 100;
 /// A late answer outweighs so many prompt ones.
 const LATE_WEIGHT: u8 = 4;
-/// It takes three late answers.
+/// The score at which a border becomes narrow. It takes three late answers of full weight.
 const NARROW_FROM: u8 = 2 * LATE_WEIGHT + 1;
 /// After at most so many prompt answers in a row, a border is wide again.
 const SCORE_MAX: u8 = 48;

@@ -180,6 +180,7 @@ impl Dissemination {
         }
 
         let has_others = table.active() > 0;
+        // `gossip` is the member that the queued message is about, and what the queue reports when it is finished.
         let (gossip, is_for_tree) = match update {
             Update::OwnAlive(notify) => (Some((table.local(), notify)), has_others),
             Update::Joined => (None, has_others),
@@ -370,6 +371,7 @@ impl Dissemination {
         }
     }
 
+    /// Reviews the queues of the tree. `retention` and `retention_bytes` are the limits of the logs of events.
     pub(super) fn on_review(
         &mut self,
         cx: &mut Cx<'_>,
@@ -378,10 +380,11 @@ impl Dissemination {
         retention: Duration,
         retention_bytes: usize,
     ) {
-        // Repair begins with the digest in the ack of a probe, and members before 0.1.2 have no logs of events.
+        // Repair begins with the digest in the ack of a probe. Compat(<0.1.2): earlier members have no logs of events.
         let has_logs = |id| cx.roster.capabilities(id).generations;
         let can_fetch = !config.probe_interval.is_zero() && table.iter_others(false).all(has_logs);
-        // Events that expire sooner than a queue's are as scarce as if there were no room for them.
+        // If members retain events for less time than a queue holds them, a queue may have the last copy, just as if
+        // they had no room for events.
         let retention_bytes = if retention < reliable::HELD_FOR { 0 } else { retention_bytes };
         if let Some(tree) = &mut self.tree {
             tree.on_review(cx, table, can_fetch, retention_bytes);
@@ -402,7 +405,7 @@ impl Dissemination {
         self.tree.as_mut().map(|tree| &mut tree.reliable.borders).filter(|it| it.has_zones())
     }
 
-    /// Gossip holds back at borders only while the tree reaches all members.
+    /// Gossip is throttled at borders only while the tree reaches all members.
     pub(super) fn gossip_and_borders(&mut self, table: &Table) -> (&mut Gossip, &Borders) {
         match &self.tree {
             Some(tree) if tree.spans(table) => (&mut self.gossip, &tree.reliable.borders),
@@ -462,8 +465,9 @@ impl Dissemination {
         self.tree.as_ref().is_some_and(|tree| tree.reliable.is_acknowledged_up_to(time))
     }
 
-    /// Whether all members should have what our receivers have `acknowledged` at that time. We do not see the acks further
-    /// down the tree, so the application's last message gets the time for four of the worst delays that we have met.
+    /// Whether all members should by now have the messages that our receivers had `acknowledged` at that time. We do
+    /// not see the acks further down the tree, so the application's last message gets four times as long as the slowest
+    /// answer that we have lately had.
     pub(crate) fn has_settled(&self, now: Instant, acknowledged: Instant, has_datagrams: bool) -> bool {
         let slowest = self.tree.as_ref().map_or(Duration::ZERO, |tree| tree.reliable.slowest.expected(has_datagrams));
         now - acknowledged >= self.settling_time() && now - self.last_own >= slowest * 4

@@ -26,6 +26,7 @@ pub(crate) struct BroadcastQueue {
     /// queued.
     by_member: Vec<u32>,
     finished: VecDeque<Notify>,
+    /// Scratch space for [`fill`](Self::fill) and [`prune`](Self::prune).
     taken: Vec<u32>,
     /// Each new message is first encoded into this buffer, because the list in which it is stored depends on its
     /// length.
@@ -127,6 +128,7 @@ impl BroadcastQueue {
             }
         }
 
+        // Link the entries again only now. Otherwise the next tier would offer them for the same packet.
         for index in taken.drain(..) {
             let entry = &mut self.entries[index as usize];
             entry.transmissions = entry.transmissions.saturating_add(1);

@@ -112,7 +112,7 @@ impl Reliable {
         let is_sample = packet_id.copy == 1 && rtt <= LATE_MAX;
         if is_sample {
             peer.note_rtt(cx.now, rtt, self.borders.rto_to(peer.zone), cx.paths.is_streams_only(peer.address));
-            if peer.is_abroad {
+            if peer.is_remote {
                 self.borders.note_ack(cx.now, peer.zone, 0, rtt);
                 peer.is_narrow = self.borders.is_narrow(peer.zone);
             }

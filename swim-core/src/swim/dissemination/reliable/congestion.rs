@@ -98,7 +98,7 @@ impl Reliable {
     #[inline]
     pub(super) fn take_turn(&mut self, cx: &mut Cx<'_>, id: PeerId) -> bool {
         let peer = &mut self.peers[id as usize];
-        // Unresponsive peers have a pace of their own, and so has TCP.
+        // Unresponsive peers have a backoff of their own, and TCP has its own congestion control.
         let is_exempt = !self.pacer.is_on() || peer.is_unresponsive() || cx.paths.len_max(cx.now, peer.address) == 0;
         if is_exempt || self.is_draining {
             return true;
@@ -134,9 +134,10 @@ impl Reliable {
     }
 }
 
-/// More time in queues is congestion. At a narrow border, half of it is. The time for which TCP repairs a loss counts too,
-/// because a full link with a short queue shows itself in no other way.
+/// A packet that spends longer than this in queues shows congestion. At a narrow border, the limit is half as long. The
+/// time for which TCP repairs a loss counts too, because a full link with a short queue shows itself in no other way.
 const DELAY_MAX: Duration = Duration::from_millis(250);
+/// For how long [`Reliable::has_queued_lately`] holds after such a packet.
 const QUEUE_REMEMBERED: Duration = Duration::from_secs(3);
 /// Messages are a backlog after this time and two retransmission timeouts.
 const BACKLOG_AFTER: Duration = Duration::from_millis(50);

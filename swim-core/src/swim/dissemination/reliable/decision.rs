@@ -9,7 +9,7 @@ use crate::swim::dissemination::Urgency;
 /// How our packets pass to a zone. The way to our own zone, or to all members if there are no zones, is our own link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flow {
-    /// A peer's trouble is its own.
+    /// Packets pass. If a peer is unhealthy, the cause lies with that peer.
     Open,
     /// Several peers fall behind, or the queue is long, so more is sent than passes.
     Congested,
@@ -23,7 +23,7 @@ pub(super) enum Condition {
     Prompt,
     /// It answers, but its messages wait.
     Lagging,
-    /// A packet has timed out twice since its last ack.
+    /// Our packets have timed out repeatedly, or for long, since its last ack: see `Timeout::shows_silence`.
     Silent,
     /// It has been silent for so long that it is tried only now and then.
     Unresponsive,
@@ -45,11 +45,16 @@ pub(super) struct Census {
 impl Flow {
     pub(super) const fn of(Census { members, prompt, lagging, silent, notices, is_strained }: Census) -> Self {
         // Members stop more often than they become slow, so it takes four silent ones, or two that lag.
-        let is_shared = (lagging * 2 + silent >= 4 || lagging + silent >= members) && (lagging + silent) * 4 > prompt;
+        let unhealthy = lagging + silent;
+        let are_several = lagging * 2 + silent >= 4 || unhealthy >= members;
+        // They must also be more than a fifth of the peers that were counted.
+        let is_shared = are_several && unhealthy * 4 > prompt;
+
         match (is_shared, lagging, prompt) {
             _ if notices >= 2 => Self::Congested,
             (true, 1.., _) => Self::Congested,
             (true, 0, 0) => Self::Cut,
+            // A peer that lags or sends notices may explain the strain by itself.
             (_, 0, _) if is_strained && notices == 0 => Self::Congested,
             (true, 0, 1..) | (false, ..) => Self::Open,
         }
@@ -125,7 +130,7 @@ pub(super) enum Action {
     Keep,
     /// Another member forwards it in place of the peer.
     Reassign,
-    /// The same, and the peer has to fetch it.
+    /// The same, but we stop sending it to the peer, which has to fetch it.
     Bypass,
     /// All members in its range have to fetch it.
     LeaveToRepair,
@@ -163,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn trouble_is_the_borders_if_several_peers_share_it() {
+    fn the_border_is_at_fault_if_several_peers_are_unhealthy() {
         #[rustfmt::skip]
         let table = [
             // members, and how many are prompt, lagging and silent

@@ -97,7 +97,7 @@ pub(super) enum Retry {
     Wait,
     /// Its messages go back to the front of the queue.
     Requeue,
-    /// The same, with a smaller window and after a pause.
+    /// The same, with a smaller window and after a backoff.
     BackOff,
 }
 

@@ -45,7 +45,7 @@ use crate::swim::dissemination::reliable::decision::{Census, Flow};
 use crate::swim::dissemination::reliable::health::UNHEALTHY_FOR;
 use crate::swim::dissemination::reliable::peer::{Delivery, Peer, Undelivered};
 use crate::swim::dissemination::reliable::slowest::Slowest;
-use crate::swim::dissemination::reliable::unresponsive::{RETRY_PAUSE_MIN, Unresponsive};
+use crate::swim::dissemination::reliable::unresponsive::{RETRY_INTERVAL_MIN, Unresponsive};
 use crate::swim::dissemination::{RingPosition, Urgency};
 use crate::time::Instant;
 use crate::timers::{Timer, Timers};
@@ -61,6 +61,7 @@ pub(crate) struct Reliable {
     by_address: HashMap<SocketAddr, PeerId, FixedState>, // never iterated, so that its order cannot affect the node
     /// Packets that have been sent but not acknowledged, by packet number.
     sent: BTreeMap<u32, Sent>,
+    /// The number of the last packet.
     last: u32,
     /// Peers that get a packet as soon as the current input has been handled.
     ready: Vec<PeerId>,
@@ -81,7 +82,7 @@ pub(crate) struct Reliable {
     can_fetch: bool,
     pub(super) borders: Borders,
     pub(super) slowest: Slowest,
-    /// How the peers in each zone were doing at our last look.
+    /// How the peers in each zone were doing when the zone was last assessed.
     censuses: BTreeMap<ZoneId, Census>,
     /// How many more packets may be retransmitted as soon as they time out. Each ack increases this number. When it is
     /// 0, retransmissions are delayed, which prevents a flood of them during an outage.
@@ -212,7 +213,7 @@ impl Reliable {
         let peer = &mut self.peers[id as usize];
         peer.position = Some(position);
         peer.zone = zone;
-        peer.is_abroad = self.borders.is_foreign(zone);
+        peer.is_remote = self.borders.is_remote(zone);
         // A long message can make the border narrow, so it is reported first.
         self.borders.note_offer(zone, delivery.len());
         peer.is_narrow = self.borders.is_narrow(zone);
@@ -498,6 +499,7 @@ impl Reliable {
         }
     }
 
+    /// Ignores congestion from now on, and opens all windows, because this node is about to stop.
     pub(in crate::swim) fn drain(&mut self, cx: &mut Cx<'_>) {
         self.is_draining = true;
         review::arm_review(cx);
@@ -524,17 +526,17 @@ impl Reliable {
             && self.by_address.get(&address).is_some_and(|id| self.peers[*id as usize].is_unresponsive())
     }
 
-    /// Whether the member at this address is a good choice to forward messages. Behind a cut, none is better than the
-    /// first.
+    /// Whether the member at this address is a good choice to forward messages. Behind a cut border no member is, so
+    /// the sender stays with its first candidate there.
     pub(super) fn is_good(&self, address: SocketAddr, zone: ZoneId) -> bool {
         let flow = self.flow(zone);
-        if flow == Flow::Cut && self.borders.is_foreign(zone) {
+        if flow == Flow::Cut && self.borders.is_remote(zone) {
             return false;
         }
         let Some(&id) = self.by_address.get(&address) else { return true };
         let peer = &self.peers[id as usize];
         let is_congested_by_itself = flow == Flow::Open && peer.health.has_notice();
-        let is_silent_and_remote = peer.is_abroad && peer.health.is_silent();
+        let is_silent_and_remote = peer.is_remote && peer.health.is_silent();
         !(peer.is_unresponsive() || peer.health.is_slow() || is_congested_by_itself || is_silent_and_remote)
     }
 
@@ -599,6 +601,7 @@ impl Reliable {
         }
     }
 
+    /// Makes sure that the peer is flushed at `due` or earlier.
     fn arm(&self, cx: &mut Cx<'_>, id: PeerId, due: Instant) {
         if cx.timers.deadline(Timer::TreeFlush(id)).is_none_or(|armed| due < armed) {
             cx.timers.arm(Timer::TreeFlush(id), due.max(cx.now));
@@ -613,7 +616,7 @@ impl Reliable {
             return None;
         }
         if peer.is_unresponsive() {
-            return peer.may_have_recovered.then_some(peer.last_data_sent + RETRY_PAUSE_MIN);
+            return peer.may_have_recovered.then_some(peer.last_data_sent + RETRY_INTERVAL_MIN);
         }
         let is_full = peer.len >= self.payload_len_max;
         let due = if is_full { peer.last_data_sent } else { peer.due.max(peer.last_data_sent + WINDOW) };
@@ -625,8 +628,8 @@ impl Reliable {
         let peer = &self.peers[id as usize];
         let own = peer.rtt.rto();
         if peer.is_narrow {
-            let is_troubled = self.flow(peer.zone) != Flow::Open;
-            return own.unwrap_or_default().max(self.borders.narrow_rto(peer.zone, peer.timeouts, is_troubled));
+            let is_unhealthy = self.flow(peer.zone) != Flow::Open;
+            return own.unwrap_or_default().max(self.borders.narrow_rto(peer.zone, peer.timeouts, is_unhealthy));
         }
         let rto = match own {
             Some(own) => self.borders.wide_rto(peer.zone, own),

@@ -38,9 +38,9 @@ pub(in crate::swim::dissemination) struct Delivery {
 /// What has become of the packets with a delivery.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::swim::dissemination) struct Attempts {
-    /// How often one has timed out.
+    /// How often a packet with it has timed out.
     pub(super) losses: u8,
-    /// The number of the last one that was given up, or 0.
+    /// The number of the last packet with it that was given up, or 0.
     pub(super) packet: u32,
     /// Whether a member of our zone tries as well, because we are about to stop.
     pub(super) is_handed_over: bool,
@@ -89,8 +89,9 @@ impl Undelivered {
         Self { receiver, deliveries: Vec::new(), is_abandoned: false }
     }
 
-    /// Takes over as much of a delivery as its `action` says. Returns whether it still has to be sent to the `peer`,
-    /// which is one of so many `members` behind its border.
+    /// Carries out the `action` for a delivery: adds a copy to this list if other members have to cover its range or to
+    /// relay it. Returns whether the delivery still has to be sent to the `peer`, which is one of so many `members`
+    /// behind its border.
     pub(super) fn take(&mut self, delivery: &mut Delivery, action: Action, peer: &Peer, members: usize) -> bool {
         let stays = matches!(action, Action::Keep | Action::Reassign);
         if matches!(action, Action::Keep | Action::LeaveToRepair) {
@@ -98,7 +99,7 @@ impl Undelivered {
         }
 
         let Range { low, high, zones } = delivery.range;
-        let is_whole_zone = peer.is_abroad && members > 1 && low == 0 && high == u32::MAX;
+        let is_whole_zone = peer.is_remote && members > 1 && low == 0 && high == u32::MAX;
         if is_whole_zone && delivery.moves >= MOVES_MAX && !peer.is_unresponsive() {
             return stays;
         }
@@ -126,7 +127,8 @@ pub(super) struct Peer {
     /// The member at this address; `None` until we first have a message for it.
     pub(super) position: Option<RingPosition>,
     pub(super) zone: ZoneId,
-    pub(super) is_abroad: bool,
+    /// Whether its zone is a remote one.
+    pub(super) is_remote: bool,
     /// Whether its border was narrow when we last queued a message for it, or had an ack.
     pub(super) is_narrow: bool,
     pub(super) health: PeerHealth,
@@ -181,7 +183,7 @@ impl Peer {
             address,
             position: None,
             zone: ZoneId::NONE,
-            is_abroad: false,
+            is_remote: false,
             is_narrow: false,
             health: PeerHealth::default(),
             waiting: VecDeque::new(),
@@ -255,13 +257,14 @@ impl Peer {
         self.health.note_ack();
     }
 
-    /// Records a round trip. Behind a wide border or in a tunnel, a very long one shows a pause or an outage. Only if it
-    /// happens again has the path become slower.
+    /// Records a round trip. Behind a wide border or in a tunnel, a very long one shows a pause or an outage, and is
+    /// ignored. It counts only if it follows another long one, because then the path has become slower.
     pub(super) fn note_rtt(&mut self, now: Instant, rtt: Duration, zone_rto: Duration, is_tunnelled: bool) {
         let usual = self.rtt.rto().unwrap_or(zone_rto).max(super::RTO_MIN) * 2;
-        if (self.is_abroad || is_tunnelled) && !self.is_narrow && rtt > usual {
-            // After a pause, all acks come at once. Acks that trickle show a queue, which abroad is the border's concern.
-            let gap_min = if self.is_abroad { rtt } else { usual };
+        if (self.is_remote || is_tunnelled) && !self.is_narrow && rtt > usual {
+            // After a pause, all acks come at once, so those within `gap_min` belong to the same stall. Acks that
+            // trickle show a queue. A queue to a remote zone is left to its border, so there the gap has to be longer.
+            let gap_min = if self.is_remote { rtt } else { usual };
             let follows_stall = (gap_min..rtt + TRIED_FOR).contains(&(now - self.last_stall));
             if now - self.last_stall >= rtt {
                 self.last_stall = now;
@@ -292,7 +295,7 @@ impl Peer {
         }
     }
 
-    /// Once the queue is long, lets other messages overtake the bulk data: queries and verdicts have deadlines.
+    /// Once the queue is late, lets other messages overtake events and values: queries and verdicts have deadlines.
     pub(super) fn prioritise(&mut self, now: Instant) {
         if self.is_out_of_order && self.waiting.front().is_some_and(|first| self.delay(now, first) > OVERTAKE_AFTER) {
             self.is_out_of_order = false;
@@ -346,9 +349,9 @@ impl Peer {
 
 /// For how long the tree tries to deliver an event or a value to a peer that lags, or across a narrow border.
 pub(super) const TRIED_FOR: Duration = Duration::from_secs(1);
-/// If a message fails with so many members of another zone, the fault is in the path, and a search has to find it.
+/// If a message fails with so many members of a remote zone, the fault is in the path, and path discovery must find it.
 const MOVES_MAX: u8 = 3;
 /// After this many timeouts in a row, a peer is unresponsive.
 pub(super) const UNRESPONSIVE_AFTER: u32 = 6;
-/// In a queue that is shorter than this, all messages keep their order.
+/// While the first message of a queue has waited no longer than this, all messages keep their order.
 const OVERTAKE_AFTER: Duration = Duration::from_millis(250);

@@ -25,7 +25,7 @@ impl Reliable {
         cx.timers.arm(Timer::Retransmit(number), cx.now + self.timeout_of(to, departure));
     }
 
-    /// Handles news about the path to `address`. Packets that took a way which they would not take now are sent again
+    /// Handles a change of the path to `address`. Packets that took a way which they would not take now are sent again
     /// at once, because their timeouts may be long: those in a tunnel that has stalled, and those of lost datagrams if
     /// many paths have changed together and the budget is used up.
     pub(crate) fn on_path_changed(&mut self, cx: &mut Cx<'_>, address: SocketAddr) {
@@ -80,7 +80,7 @@ impl Reliable {
         undelivered
     }
 
-    /// Until when a packet in a busy tunnel may just be waiting behind others.
+    /// If a packet in a tunnel may just be waiting behind others, returns until when to put off its timeout.
     fn waits_until(&self, cx: &Cx<'_>, sent: &Sent) -> Option<Instant> {
         if sent.departure != Departure::Tunnel {
             return None;
@@ -97,7 +97,7 @@ impl Reliable {
         let until = if peer.is_narrow || is_streams_only && has_queue {
             longest
         } else if is_streams_only && is_busy {
-            // Each ack restarts the timer (RFC 6298, 5.3). So a peer that stands still is noticed soon.
+            // Each ack restarts the timer (RFC 6298, 5.3). So a peer that is paused is noticed soon.
             longest.min(peer.last_ack + self.timeout_of(sent.to, sent.departure))
         } else {
             return None;
@@ -159,7 +159,7 @@ impl Reliable {
         let peer = &mut self.peers[sent.to as usize];
         let was_silent = peer.health.is_silent();
         // After a jam at a narrow border, TCP may pause for a minute. A late ack ends the silence sooner.
-        let factor = if sent.departure == Departure::Tunnel { self.borders.restraint(peer.zone) } else { 1 };
+        let factor = if sent.departure == Departure::Tunnel { self.borders.throttle(peer.zone) } else { 1 };
         peer.health.note_silence(cx.now, sent.times[0], factor);
 
         // Review a long queue at once, so that it is reassigned together with the packets in flight. Receivers release
@@ -169,7 +169,7 @@ impl Reliable {
         }
     }
 
-    /// Has the path searched if a message is lost again and again.
+    /// Starts path discovery if a message is lost again and again. The packet must have messages.
     fn doubt_path(&mut self, cx: &mut Cx<'_>, number: u32) {
         let sent = &self.sent[&number];
         let len = sent.len() + self.overhead(cx);
@@ -291,9 +291,11 @@ impl Reliable {
     }
 }
 
+/// With more packets in flight than this, a tunnel is busy.
 const FEW_IN_FLIGHT: usize = 3;
+/// Maximum length of `Peer::given_up`.
 const GIVEN_UP_MAX: usize = 32;
-/// The path is searched when a message has been lost so many times, and has waited for so long.
+/// Path discovery starts when a message has been lost so many times, and has waited for so long.
 const DOUBT_AFTER_LOSSES: u8 = 4;
 const DOUBT_AFTER: Duration = Duration::from_millis(150);
 /// On a slow path, two losses are enough after this time.

@@ -1,5 +1,5 @@
-//! While messages wait, looks at all queues a few times a second: finds out how packets flow to each zone, and takes the
-//! action for each late message.
+//! While messages wait, reviews all queues a few times a second: finds out how packets flow to each zone, and takes
+//! the action for each late message. This file gathers the facts and acts, and `decision.rs` decides.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -83,15 +83,16 @@ impl Reliable {
         self.censuses.get(&zone).map_or(Flow::Open, |census| Flow::of(*census))
     }
 
-    /// Whether all that we have lately tried in a zone are silent, so that the route to it may be broken.
-    pub(in crate::swim::dissemination) fn is_dark(&self, zone: ZoneId) -> bool {
+    /// Whether all peers that we have lately tried in a zone are silent, so that the route to it may be broken.
+    pub(in crate::swim::dissemination) fn is_unreachable(&self, zone: ZoneId) -> bool {
         matches!(self.censuses.get(&zone), Some(Census { prompt: 0, lagging: 0, silent: 1.., .. }))
     }
 
-    /// Finds out how packets flow to a zone.
+    /// Counts the peers of a zone by their condition, stores that census, and returns how packets flow there.
     pub(super) fn assess(&mut self, now: Instant, zone: ZoneId) -> Flow {
-        let there = || self.peers.iter().filter(|peer| peer.position.is_some() && peer.zone == zone);
-        let outage = there().filter_map(|peer| peer.health.silent_since()).min().unwrap_or(Instant::ZERO);
+        let peers_in_zone = || self.peers.iter().filter(|peer| peer.position.is_some() && peer.zone == zone);
+        let first_silence =
+            peers_in_zone().filter_map(|peer| peer.health.silent_since()).min().unwrap_or(Instant::ZERO);
         let members = self.borders.members(zone);
         let is_strained = self.borders.is_strained(now, zone) && self.borders.silence(now, zone) < UNHEALTHY_FOR / 2;
         let mut census = Census { members, is_strained, ..Census::default() };
@@ -100,10 +101,11 @@ impl Reliable {
         let has_caught_up = |peer: &Peer| {
             peer.len == 0 && (now - peer.last_ack < TRIED_FOR / 2 || now - peer.last_data_sent >= UNHEALTHY_FOR / 2)
         };
-        for peer in there() {
+        for peer in peers_in_zone() {
             census.notices += usize::from(peer.health.notice_within(now, QUEUE_AGE_MAX * 2).is_some());
             match peer.condition(now) {
-                Condition::Prompt if peer.last_ack <= outage || now - peer.last_ack > UNHEALTHY_FOR => {}
+                // An ack from before the silence of the others, or from long ago, does not show that packets pass now.
+                Condition::Prompt if peer.last_ack <= first_silence || now - peer.last_ack > UNHEALTHY_FOR => {}
                 Condition::Prompt => census.prompt += 1,
                 Condition::Lagging if has_caught_up(peer) => {}
                 Condition::Lagging => census.lagging += 1,

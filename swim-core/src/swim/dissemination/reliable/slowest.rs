@@ -15,7 +15,7 @@ pub(crate) struct Slowest {
 }
 
 impl Slowest {
-    /// `time` includes retransmissions.
+    /// Records how long an answer has taken, including retransmissions.
     pub(crate) fn note(&mut self, now: Instant, time: Duration) {
         if now >= self.period_end && self.answers >= ANSWERS_MIN {
             self.before = Some(core::mem::take(&mut self.current));
@@ -26,7 +26,8 @@ impl Slowest {
         self.answers += 1;
     }
 
-    /// Until we have had many answers, we may have missed a rare loss, which TCP is slow to repair.
+    /// The longest time to expect for an answer. In the first period we may not yet have seen a rare loss, which TCP is
+    /// slow to repair. So without datagrams, the result is then at least TCP's shortest retransmission timeout.
     pub(crate) fn expected(&self, has_datagrams: bool) -> Duration {
         let unseen = if has_datagrams { Duration::ZERO } else { TCP_RTO_MIN };
         self.current.max(self.before.unwrap_or(unseen))

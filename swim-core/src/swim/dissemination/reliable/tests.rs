@@ -159,7 +159,7 @@ fn packet_is_retransmitted_until_it_is_acknowledged() {
         (5,   &[0],                                            false),
         (25,  &[0, 10, 20],                                    false),
         (55,  &[0, 10, 20, 30, 40, 50],                        false),
-        (385, &[0, 10, 20, 30, 40, 50, 80, 100, 140, 220, 380], true), // the pauses double
+        (385, &[0, 10, 20, 30, 40, 50, 80, 100, 140, 220, 380], true), // the intervals double
     ];
     for (acked, expected, is_unresponsive) in table {
         let mut scene = Scene::new();
@@ -371,12 +371,12 @@ fn a_busy_tunnel_times_out_soon_unless_it_answers() {
 #[test]
 fn behind_a_wide_border_or_in_a_tunnel_only_a_repeated_stall_lengthens_the_timeout() {
     let millis = Duration::from_millis;
-    for is_abroad in [true, false] {
+    for is_remote in [true, false] {
         let mut peer = Peer::new(address(2));
-        peer.is_abroad = is_abroad;
+        peer.is_remote = is_remote;
         // When each ack comes, and its round trip; whether the timeout is long then.
         for (at, rtt, is_long) in [(1, 1, false), (9000, 2000, false), (9001, 900, false), (9400, 300, true)] {
-            peer.note_rtt(Instant::ZERO + millis(at), millis(rtt), millis(3), !is_abroad);
+            peer.note_rtt(Instant::ZERO + millis(at), millis(rtt), millis(3), !is_remote);
             assert_eq!(peer.rtt.rto() > Some(millis(50)), is_long, "{at}");
         }
     }

@@ -21,7 +21,7 @@ pub(super) struct Unresponsive {
     /// Whether more than half of the peers have become unresponsive, and no packet has arrived from any peer since
     /// then. Our own connection is probably broken.
     is_cut_off: bool,
-    /// Number of attempts to reach unresponsive peers since the pause between them was set back to the shortest.
+    /// Number of attempts to reach unresponsive peers since the interval between them was set back to the shortest.
     retries: u32,
     /// The index of the peer that was tried last.
     retried: usize,
@@ -104,7 +104,7 @@ impl Unresponsive {
         Some(self.retried)
     }
 
-    /// Arms the timer after a peer has been tried, and doubles the next pause.
+    /// Arms the timer after a peer has been tried, and doubles the next interval.
     pub(super) fn back_off(&mut self, cx: &mut Cx<'_>) {
         cx.timers.arm(Timer::RetryPeer, cx.now + RETRY_BACKOFF.pause(self.retries));
         self.retries = self.retries.saturating_add(1);
@@ -124,7 +124,7 @@ impl Unresponsive {
     /// A member that has been unresponsive for [`GOSSIP_ONLY_AFTER`] while others have sent acks, or whose acks cannot
     /// reach us.
     pub(super) fn find_long(&self, cx: &Cx<'_>, peers: &[Peer]) -> Option<MemberId> {
-        // A member with a generation does not run a version without the tree.
+        // Compat(<0.1.2): only a member without a generation may run a version without the tree.
         let is_long = |peer: &Peer| {
             let is_old = peer.position.is_some_and(|it| cx.roster.generation(it.member) == Generation::NONE);
             is_old && self.last_ack > peer.changed && cx.now - peer.changed >= GOSSIP_ONLY_AFTER
@@ -139,9 +139,9 @@ impl Unresponsive {
     }
 }
 
-/// Shortest pause between two attempts to reach an unresponsive peer.
-pub(super) const RETRY_PAUSE_MIN: Duration = Duration::from_millis(20);
-const RETRY_BACKOFF: Backoff = Backoff::doubling(RETRY_PAUSE_MIN, Duration::from_millis(200));
+/// Shortest interval between two attempts to reach an unresponsive peer.
+pub(super) const RETRY_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Backoff = Backoff::doubling(RETRY_INTERVAL_MIN, Duration::from_millis(200));
 /// This is longer than it takes to declare a failed member dead. So a member that has been unresponsive for this long,
 /// and is still alive, answers the pings of some members but does not understand our packets. Our own pings do not show
 /// this, because in a large cluster we rarely ping it ourselves.

@@ -22,7 +22,7 @@ use crate::wire::message::tree::Range;
 pub(super) struct Changes {
     /// A leaky bucket, which each change fills: when it will be empty.
     empty_at: Instant,
-    /// Our own that may still wait at the collector, and when we have sent them.
+    /// Our own changes that may still wait at the collector, and when we have sent them.
     waiting: VecDeque<(Instant, Arc<[u8]>)>,
 }
 
@@ -31,7 +31,7 @@ impl Changes {
         self.empty_at = (self.empty_at.max(now) + SPACING).min(now + BUCKET);
     }
 
-    /// Whether they have come less than [`SPACING`] apart for a while. A few that meet by chance do not count.
+    /// Whether changes have come less than [`SPACING`] apart for a while. A few that meet by chance do not count.
     fn are_many(&self, now: Instant) -> bool {
         self.empty_at > now + BUCKET / 2
     }
@@ -78,16 +78,17 @@ impl Tree {
         if self.collector(cx, table) == Some(self.ours) { self.batch_delay().min(WAIT_MAX) } else { Duration::ZERO }
     }
 
-    /// Without datagrams there is none, because all members would have to keep a connection to it.
+    /// The first member on the ring that is in the local zone and can forward, while changes are collected. A member
+    /// without datagrams is skipped, because all members would have to keep a connection to it.
     fn collector(&mut self, cx: &Cx<'_>, table: &Table) -> Option<RingPosition> {
         if !self.is_collected(cx.now, Urgency::Value) {
             return None;
         }
         for index in 0..self.ring.len() {
             let position = self.ring.sorted()[index];
-            let is_near = !self.is_abroad(position.member);
+            let is_local = !self.is_remote(position.member);
             let has_datagrams = !cx.paths.is_streams_only(cx.roster.address(position.member));
-            if is_near && has_datagrams && self.can_relay(cx.roster, table, position.member) {
+            if is_local && has_datagrams && self.can_relay(cx.roster, table, position.member) {
                 return Some(position);
             }
         }
@@ -97,6 +98,7 @@ impl Tree {
 
 /// Changes are collected above 20 a second.
 const SPACING: Duration = Duration::from_millis(50);
+/// The size of the leaky bucket. Changes are many while it is more than half full.
 const BUCKET: Duration = Duration::from_secs(1);
 /// How long a change waits at the collector, at most.
 const WAIT_MAX: Duration = Duration::from_millis(80);

@@ -149,7 +149,7 @@ impl Tree {
         let is_unresponsive = self.reliable.is_unresponsive(cx.roster.address(receiver.member));
         let destination = if !self.is_remote_range(receiver, range) {
             Destination::Members
-        } else if self.reliable.is_dark(self.zones.of(receiver.member)) {
+        } else if self.reliable.is_unreachable(self.zones.of(receiver.member)) {
             Destination::UnreachableZone
         } else {
             Destination::RemoteZone
@@ -182,9 +182,9 @@ impl Tree {
 
         // A message for the local zone stays in it. For a remote zone, a third one has the best chance of a working
         // route.
-        let is_placed_well = |id| match self.is_abroad(receiver) {
-            true => self.is_abroad(id) && self.zones.of(id) != self.zones.of(receiver),
-            false => !self.is_abroad(id),
+        let is_placed_well = |id| match self.is_remote(receiver) {
+            true => self.is_remote(id) && self.zones.of(id) != self.zones.of(receiver),
+            false => !self.is_remote(id),
         };
         if !self.zones.is_empty()
             && let Some(relay) = choose_one(table, cx.targets, |id| is_fit(id) && is_placed_well(id))
@@ -203,7 +203,7 @@ impl Tree {
 
     /// Whether `range` results from a division by zone, and its `receiver` is in a remote zone.
     fn is_remote_range(&self, receiver: RingPosition, range: Range) -> bool {
-        range.is_limited() && self.is_abroad(receiver.member)
+        range.is_limited() && self.is_remote(receiver.member)
     }
 }
 

@@ -110,8 +110,9 @@ impl Tree {
         let sighting = if range.zones.contains(self.zones.of(self.ours.member)) {
             self.seen.insert(cx.now, message, range)
         } else {
-            // The sender may believe that we are in that zone. Then this can be a part of a range that we have handed
-            // on ourselves, and that nobody else covers. So only the very same range is a duplicate.
+            // The range leaves out our zone, but the sender may believe that we are in one of its zones. Then this can
+            // be a part of a range that we have handed on ourselves, and that no other member covers. So the bounds
+            // become part of the key, and only the very same range is a duplicate.
             let bounds = [range.low, range.high, range.zones.first.0, range.zones.last.0].map(u32::to_le_bytes);
             self.seen.insert(cx.now, &[bounds.as_flattened(), message].concat(), range)
         };
@@ -129,7 +130,7 @@ impl Tree {
             }
         }
 
-        // Most members are leaves, and need no copy that they can share.
+        // Most members are leaves of the tree. They send nothing, so they need not allocate a shared copy.
         let is_leaf = self.zones.is_empty()
             && self.gossip_only_peers.is_empty()
             && !range.is_limited()
@@ -161,6 +162,7 @@ impl Tree {
     ) {
         for id in self.gossip_only_peers.clone() {
             let to = position(cx.roster, id);
+            // Compat(<0.1.2): a member without a generation may be off the ring because it runs an earlier version.
             if cx.roster.capabilities(id).generations && range.contains(ZoneId::of(cx.roster.zone(id)), to.hash) {
                 self.send_via_relay(cx, table, message, urgency, to, Range::place(to.hash));
             }
@@ -197,6 +199,7 @@ impl Tree {
         }
     }
 
+    /// Reassigns the late messages in all queues. If we are about to stop, also hands over our last events.
     pub(super) fn on_review(&mut self, cx: &mut Cx<'_>, table: &Table, can_fetch: bool, retention_bytes: usize) {
         for undelivered in self.reliable.review(cx, can_fetch, retention_bytes) {
             self.reassign(cx, table, undelivered);
@@ -210,12 +213,12 @@ impl Tree {
     /// about to stop, and a backlog, a timeout or a lost SYN may outlast our shutdown.
     fn hand_over(&mut self, cx: &mut Cx<'_>, table: &Table, receiver: MemberId, last: Delivery) {
         let is_fit = |id| id != receiver && self.can_relay(cx.roster, table, id);
-        let local_relay = choose_one(table, cx.targets, |id| is_fit(id) && !self.is_abroad(id));
+        let local_relay = choose_one(table, cx.targets, |id| is_fit(id) && !self.is_remote(id));
         let Some(relay) = local_relay.or_else(|| choose_one(table, cx.targets, is_fit)) else { return };
 
         // The receiver could fetch the events before the last, but across a border that takes seconds.
         let mut events = Vec::new();
-        if local_relay.is_some() && self.is_abroad(receiver) {
+        if local_relay.is_some() && self.is_remote(receiver) {
             events = self.reliable.hand_over(cx.roster.address(receiver));
         }
         if events.is_empty() {
@@ -275,7 +278,7 @@ impl Tree {
         if !self.belongs_on_ring(cx.roster, member) {
             return None;
         }
-        // If the path is at fault, that has a warning of its own.
+        // A fault of the path has a warning of its own.
         let path = cx.paths.get(cx.roster.address(member));
         let is_path_at_fault = path.is_some_and(|path| path.is_silent() || path.is_beyond_packets());
         if !is_path_at_fault {
@@ -309,6 +312,7 @@ impl Tree {
         self.ring.successors(self.ours)
     }
 
+    /// Whether we send only to our neighbours, so that we need no connection to each member (`neighbours.rs`).
     fn keeps_to_neighbours(&self, cx: &Cx<'_>) -> bool {
         !cx.paths.has_datagrams() && self.ring.len() > FULL_MESH_MAX
     }
@@ -392,13 +396,15 @@ impl Tree {
         }
     }
 
-    fn is_abroad(&self, member: MemberId) -> bool {
+    /// Whether a member is in another zone than ours.
+    fn is_remote(&self, member: MemberId) -> bool {
         self.zones.of(member) != self.zones.of(self.ours.member)
     }
 
     fn enqueue(&mut self, cx: &mut Cx<'_>, to: RingPosition, delivery: Delivery) {
         let address = cx.roster.address(to.member);
         let zone = self.zones.of(to.member);
+        // Compat(<0.1.3): earlier members do not understand batches, and get the messages one by one.
         if !batch::is_batch(&delivery.message) || cx.roster.capabilities(to.member).batches {
             return self.reliable.enqueue(cx, address, to, zone, delivery);
         }

@@ -32,7 +32,8 @@ impl Tree {
         let mut is_close = false;
         if urgency == Urgency::Event {
             self.hurry_changes(cx, table);
-            // Such an event would wait anyway, because packets that are not full keep a distance.
+            // An event that follows another so closely would wait anyway, because there is a minimum time between two
+            // packets that are not full.
             is_close = cx.now - self.batch.last < BATCH_FOR;
             self.batch.last = cx.now;
         }
@@ -40,6 +41,7 @@ impl Tree {
         let len = batch::OVERHEAD + body.len();
         let len_max = self.message_len_max();
         let is_batched = is_close && self.load.is_busy() && 2 * len < len_max;
+        // The open batch leaves before any message that does not join it, so that the messages keep their order.
         if !is_batched || self.batch.bytes.len() + len > len_max {
             self.send_batch(cx, table);
         }

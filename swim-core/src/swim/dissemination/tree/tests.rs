@@ -168,8 +168,8 @@ fn a_node_that_stops_hands_its_backlog_for_another_zone_to_its_own_zone_once() {
 #[test]
 fn a_relay_stays_one_when_it_turns_to_another_receiver() {
     let zone = ZoneId::of(Some("a"));
-    let abroad = Range { zones: ZoneRange { first: zone, last: zone }, ..Range::ALL };
-    for (range, expected) in [(Range::ALL, false), (abroad, true)] {
+    let remote = Range { zones: ZoneRange { first: zone, last: zone }, ..Range::ALL };
+    for (range, expected) in [(Range::ALL, false), (remote, true)] {
         let mut scene = with_zones(&[Some(b'a'); 2]);
         scene.swim.forward(&mut scene.parts.cx(), b"hello", Urgency::Immediate, range, Outcome::New);
         for moves in 0..2 {

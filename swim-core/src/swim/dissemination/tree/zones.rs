@@ -124,6 +124,7 @@ impl Zones {
     /// Whether to divide `range` by zone. A member that does not understand zones would cover its part in all of them,
     /// so none are used while there is such a member, unless the sender of the range has done so already.
     pub(super) fn applies_to(&self, range: Range) -> bool {
+        // Compat(<0.1.2): only earlier members count as `unaware`.
         !self.is_empty() && (self.unaware == 0 || range.is_limited())
     }
 

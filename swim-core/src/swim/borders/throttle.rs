@@ -1,4 +1,6 @@
-//! How much each mechanism holds back at a border. At a wide one whose answers are prompt, it does not.
+//! How much each mechanism is throttled at a border. Nothing is throttled at a wide one whose answers are prompt.
+//!
+//! The functions that take an `rng` may draw from it, so each call can change the node's later random choices.
 
 use core::time::Duration;
 
@@ -8,12 +10,12 @@ use crate::rng::Rng;
 use crate::time::Instant;
 use crate::wire::message::tree::ZoneId;
 
-/// By which factors a probe holds back.
+/// By which factors a probe is throttled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ProbeRestraint {
-    /// Its pauses are so much longer, and it asks so many times fewer relays.
+    /// The intervals between its pings are longer by this factor, and it asks fewer relays by the same factor.
     pub(crate) pace: u32,
-    /// Its target gets so much more time. A zone that is heard can judge its members better than we can.
+    /// Its target gets more time by this factor. A zone that we still hear can judge its members better than we can.
     pub(crate) tolerance: u32,
 }
 
@@ -27,17 +29,17 @@ impl Borders {
         stall_tolerance: Duration,
         is_tunnelled: bool,
     ) -> ProbeRestraint {
-        let pace = self.sharers();
+        let factor = self.throttle_factor();
         let state = self.state(now, zone);
         // A sudden load makes members fail sooner than it makes a border narrow, so here one slow answer is enough.
         let is_slow = state == State::Strained || self.border(zone).is_some_and(|it| it.was_last_answer_slow);
         match state {
             _ if is_slow && self.silence(now, zone) < stall_tolerance => {
-                ProbeRestraint { pace, tolerance: pace.min(4) }
+                ProbeRestraint { pace: factor, tolerance: factor.min(4) }
             }
-            State::Strained => ProbeRestraint { pace, tolerance: 1 },
+            State::Strained => ProbeRestraint { pace: factor, tolerance: 1 },
             // All pings would pile up behind the first, and cross together when the border is back.
-            State::Narrow if is_tunnelled => ProbeRestraint { pace, tolerance: 1 },
+            State::Narrow if is_tunnelled => ProbeRestraint { pace: factor, tolerance: 1 },
             State::Narrow | State::Wide => ProbeRestraint { pace: 1, tolerance: 1 },
         }
     }
@@ -48,27 +50,27 @@ impl Borders {
         if !self.is_strained(now, zone) || self.silence(now, zone) >= tolerance {
             return false;
         }
-        let pace = (self.sharers() as usize).min(self.members(zone) / SMALL_ZONE);
-        pace > 1 && rng.below(pace * 2) > 0
+        let factor = (self.throttle_factor() as usize).min(self.members(zone) / SMALL_ZONE);
+        factor > 1 && rng.below(factor * 2) > 0
     }
 
-    /// Whether the members of our zone take each other's word for failures in that one, because our own probes have
-    /// had no answer from there for this `time`, and all our checks would cross the border.
+    /// Whether to apply the verdicts of local members about members of a remote `zone` without a check of our own. This
+    /// is so if our probes have had no answer from there for this `time`, and all our checks would cross the border.
     pub(in crate::swim) fn shares_verdicts(&self, now: Instant, zone: ZoneId, time: Duration) -> bool {
         let is_unanswered = self.border(zone).is_some_and(|border| border.is_unanswered);
-        self.restraint(zone) > 1 && is_unanswered && self.silence(now, zone) >= time
+        self.throttle(zone) > 1 && is_unanswered && self.silence(now, zone) >= time
     }
 
-    /// Whether it is our turn to ping a member of a zone that has failed as a whole; `None` if it has not. Together, the
-    /// members of our zone send two pings in each probe interval, or one in two at a narrow border.
+    /// Whether it is our turn to ping a member of a zone that has failed as a whole; `None` if it has not. Together,
+    /// the members of our zone send two pings in each probe interval, or one in two intervals at a narrow border.
     pub(in crate::swim) fn seeks_lost_zone(&self, zone: ZoneId, rng: &mut Rng) -> Option<bool> {
-        let odds = if self.restraint(zone) > 1 { self.home_len() * 2 } else { self.home_len() / 2 };
+        let odds = if self.throttle(zone) > 1 { self.local_zone_len() * 2 } else { self.local_zone_len() / 2 };
         (self.members(zone) == 0).then(|| is_one_in(odds, rng))
     }
 
     /// Whether to leave out the copies of a ping in a tunnel, which would cross together after an outage.
     pub(crate) fn skips_repeated_pings(&self, zone: ZoneId) -> bool {
-        self.restraint(zone) > 1
+        self.throttle(zone) > 1
     }
 
     /// Whether a member of that zone gets the coordinates of others from its neighbours there, and not from us.
@@ -81,7 +83,7 @@ impl Borders {
 impl Borders {
     /// Whether to gossip to a member of that zone, although the tree reaches it too.
     pub(in crate::swim) fn gossips_to(&self, zone: ZoneId, rng: &mut Rng) -> bool {
-        is_one_in(self.restraint(zone).pow(2) as usize, rng)
+        is_one_in(self.throttle(zone).pow(2) as usize, rng)
     }
 
     /// Whether a zone answers so quickly that no long queue can be on the way there.
@@ -92,7 +94,7 @@ impl Borders {
     /// The retransmission timeout at a wide border, for a receiver whose round trips suggest `measured`. Its whole zone
     /// waits for it, so if hosts are busy, we soon try another one.
     pub(in crate::swim) fn wide_rto(&self, zone: ZoneId, measured: Duration) -> Duration {
-        if measured > BUSY_RTO && self.is_foreign(zone) && self.hosts.explain(QUEUEING_MAX) {
+        if measured > BUSY_RTO && self.is_remote(zone) && self.hosts.explain(QUEUEING_MAX) {
             measured.min(self.rto_to(zone).max(BUSY_RTO))
         } else {
             measured
@@ -101,27 +103,28 @@ impl Borders {
 
     /// The shortest retransmission timeout after so many `timeouts`, at a narrow border. A single packet may take long
     /// to pass, and all members fill its queue, so each backs off as TCP does.
-    pub(in crate::swim) fn narrow_rto(&self, zone: ZoneId, timeouts: u32, is_troubled: bool) -> Duration {
-        let restraint = if is_troubled { self.sharers() } else { 1 };
-        self.rto_to(zone).max(NARROW_RTO.pause(timeouts) * restraint)
+    pub(in crate::swim) fn narrow_rto(&self, zone: ZoneId, timeouts: u32, is_unhealthy: bool) -> Duration {
+        let factor = if is_unhealthy { self.throttle_factor() } else { 1 };
+        self.rto_to(zone).max(NARROW_RTO.pause(timeouts) * factor)
     }
 
-    /// Whether a zone had better fetch the messages that we have lost on the way there. It can do so even if we stop.
+    /// Whether to let a zone fetch the messages that are lost on the way there, in place of sending them again. The
+    /// local zone must have other members, so that the messages can be fetched even if we stop.
     pub(in crate::swim) fn leaves_to_repair(&self, now: Instant, zone: ZoneId) -> bool {
-        self.is_strained(now, zone) && self.home_len() > 1
+        self.is_strained(now, zone) && self.local_zone_len() > 1
     }
 }
 
-/// For repair and for the search of paths, which one member can do for its whole zone.
+/// For repair and for path discovery, which one member can do for its whole zone.
 impl Borders {
-    /// By which factor each member of our zone holds back what all of them send to that one.
-    pub(crate) fn restraint(&self, zone: ZoneId) -> u32 {
-        if self.is_narrow(zone) { self.sharers() } else { 1 }
+    /// By which factor each local member throttles the traffic that all of them send to a remote `zone`.
+    pub(crate) fn throttle(&self, zone: ZoneId) -> u32 {
+        if self.is_narrow(zone) { self.throttle_factor() } else { 1 }
     }
 
-    /// The same for what is held back only under strain.
+    /// The same for traffic that is throttled only while the border is strained.
     pub(crate) fn restraint_under_strain(&self, now: Instant, zone: ZoneId) -> u32 {
-        if self.is_strained(now, zone) { self.sharers() } else { 1 }
+        if self.is_strained(now, zone) { self.throttle_factor() } else { 1 }
     }
 
     /// Whether to try a state exchange with a failed member there. One exchange brings back a whole zone.
@@ -129,18 +132,18 @@ impl Borders {
         is_one_in(self.restraint_under_strain(now, zone) as usize, rng)
     }
 
-    /// Our rank among those that might compare events and values with a member there, and how many of them do. What
-    /// one member brings across spreads in its zone.
+    /// Draws our rank among the local members, and returns it with the number of ranks that compare events and values
+    /// with a member of this `zone`. Few are enough, because what one member fetches spreads in its zone.
     pub(crate) fn comparers(&self, now: Instant, zone: ZoneId, rng: &mut Rng) -> (usize, usize) {
         match self.state(now, zone) {
             State::Wide => (0, 1),
-            State::Narrow => (rng.below(self.home_len()), COMPARERS),
-            State::Strained => (rng.below(self.home_len()), 1),
+            State::Narrow => (rng.below(self.local_zone_len()), COMPARERS),
+            State::Strained => (rng.below(self.local_zone_len()), 1),
         }
     }
 
-    /// Whether to go on waiting for importers that have declined. If congestion holds them up, it would not help if the
-    /// whole zone joined them.
+    /// Whether to go on waiting for the zone fetchers, although they have declined. If congestion holds them up, it
+    /// would not help if the whole zone fetched across the border too.
     pub(crate) fn waits_for_importers(&self, now: Instant, zone: ZoneId, rng: &mut Rng) -> bool {
         self.leaves_to_neighbours(now, zone, 2, rng)
     }
@@ -148,15 +151,17 @@ impl Borders {
     /// Whether to put off one of so many `tests` of paths. All members of our zone have the same doubts, and their
     /// tests would keep the border strained. A large zone takes them up again gradually.
     pub(crate) fn puts_off_test(&self, now: Instant, zone: ZoneId, tests: usize, rng: &mut Rng) -> bool {
-        let fade = TESTS_FADE_IN * (self.restraint(zone) - 1);
+        // Judge the strain as of a random earlier time, so that it ends at a different moment for each member.
+        let fade = TESTS_FADE_IN * (self.throttle(zone) - 1);
         let ago = if fade.is_zero() { fade } else { rng.duration_below(fade) };
         let then = Instant::ZERO + (now - Instant::ZERO).saturating_sub(ago);
         self.leaves_to_neighbours(then, zone, tests, rng)
     }
 
-    /// Under strain, our whole zone takes one of so many `chances` that each of its members has.
+    /// Whether to leave a task to the other local members. Each member has so many `chances` to do it. While the border
+    /// is strained, the whole zone takes one of them on average.
     fn leaves_to_neighbours(&self, now: Instant, zone: ZoneId, chances: usize, rng: &mut Rng) -> bool {
-        self.is_strained(now, zone) && !is_one_in(self.home_len() * chances, rng)
+        self.is_strained(now, zone) && !is_one_in(self.local_zone_len() * chances, rng)
     }
 }
 
