@@ -127,7 +127,7 @@ pub(super) struct Peer {
     /// The member at this address; `None` until we first have a message for it.
     pub(super) position: Option<RingPosition>,
     pub(super) zone: ZoneId,
-    /// Whether its zone is a remote one.
+    /// Whether there is a border between us and its zone.
     pub(super) is_remote: bool,
     /// Whether its border was narrow when we last queued a message for it, or had an ack.
     pub(super) is_narrow: bool,

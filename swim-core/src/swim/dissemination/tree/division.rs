@@ -240,7 +240,9 @@ pub(super) fn parts_of(len: usize, fan: usize) -> usize {
     if len <= fan + 1 {
         return len;
     }
-    let (mut steps, mut reach) = (1, fan);
+
+    let mut steps = 1;
+    let mut reach = fan;
     while reach < len {
         reach = reach.saturating_mul(fan);
         steps += 1;
@@ -360,7 +362,7 @@ pub(super) mod tests {
         let ours = ring.sorted()[0];
         let mut parts = Vec::new();
         let fanout = Fanout { by_neighbours: false, width: 4, steady: false, turn: None };
-        let divider = Divider { ours, except: None, fanout, is_good: |member: MemberId| member.0 % 2 == 0 };
+        let divider = Divider { ours, except: None, fanout, is_good: |member: MemberId| member.0.is_multiple_of(2) };
         divider.divide_by_hash(ring.sorted(), Range::ALL, &mut parts);
         assert!(
             parts.iter().all(|part| part.to.member.0 % 2 == 0 || within(ring.sorted(), part.range).len() == 1),

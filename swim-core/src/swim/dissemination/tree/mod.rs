@@ -396,7 +396,8 @@ impl Tree {
         }
     }
 
-    /// Whether a member is in another zone than ours.
+    /// Whether a member is in another zone than ours. If we have a zone, this includes the members without one,
+    /// although there is no border to them.
     fn is_remote(&self, member: MemberId) -> bool {
         self.zones.of(member) != self.zones.of(self.ours.member)
     }
