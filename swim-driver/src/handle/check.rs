@@ -5,7 +5,7 @@ use std::io;
 
 use crate::files::snapshot::recognition;
 use crate::files::trace;
-use crate::handle::start::choose_address;
+use crate::handle::start::{advertise_error, choose_address};
 use crate::net::address::Wanted;
 use crate::net::{bind, seed};
 use crate::options::{Options, PORT, StartError, settings};
@@ -20,9 +20,11 @@ impl Options {
         if let Some(tls) = self.tls.clone() {
             crate::net::tls::Endpoint::new(tls, &mut config).map_err(StartError::Tls)?;
         }
+
         config.advertise = with_port(self.advertise.unwrap_or_else(|| (Ipv4Addr::LOCALHOST, PORT).into()));
         config.validate()?;
         settings::check_usable(&config)?;
+
         if let Some(path) = &self.snapshot
             && let Err(error) = recognition::check(path)
             && error.kind() != io::ErrorKind::NotFound
@@ -42,6 +44,7 @@ impl Options {
         if let Err(error) = config.validate().and_then(|()| settings::check(&config)) {
             obstacles.push(error.into());
         }
+
         if let Some(options) = &self.trace
             && options.path.exists()
             && let Err(error) = trace::check_movable(&options.path)
@@ -63,10 +66,9 @@ impl Options {
         let hint = self.advertise.map_or_else(|| wanted.clone(), Wanted::Exactly);
         let host = if self.bind.ip().is_loopback() { Vec::new() } else { runtime.host_addresses() };
         let bound = bind::widened(self.bind, &hint, || host.clone()).unwrap_or(self.bind);
-        match (choose_address(runtime, wanted, with_port(bound), &self.config, &host).await, &self.advertise_host) {
-            (Ok(choice), _) => Ok(choice.address),
-            (Err(error), Some(name)) => Err(StartError::AdvertiseHost(name.clone(), error)),
-            (Err(_), None) => Err(StartError::Advertise),
+        match choose_address(runtime, wanted, with_port(bound), &self.config, &host).await {
+            Ok(choice) => Ok(choice.address),
+            Err(error) => Err(advertise_error(self, error)),
         }
     }
 }

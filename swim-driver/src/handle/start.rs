@@ -1,18 +1,21 @@
-//! Starts a member: binds the sockets, opens the files, creates the node, and then starts the tasks.
+//! Starts a member: binds the sockets, opens the files, creates the node, and then starts the tasks (`spawn.rs`).
 
+mod spawn;
+
+use core::mem;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use swim_core::node::trace::Traced;
 use swim_core::serf::snapshot::Record;
 use swim_core::{Codec, Config};
 
-use crate::files::backlog::{Backlog, SUBSCRIBED_WITHIN, Unread};
-use crate::files::snapshot::{Opened, SnapshotFile};
+use crate::files::backlog::{Backlog, Unread};
+use crate::files::snapshot::{Opened, SnapshotFile, Writer};
 use crate::files::trace::{Files, Trace, TraceSink};
 use crate::files::{Claim, Predecessor, keyring};
 use crate::handle::cluster::Cluster;
@@ -26,13 +29,10 @@ use crate::runtime::Runtime;
 use crate::state::address::{Address, facts};
 use crate::state::clock::{Clock, since_epoch};
 use crate::state::shared::{FOREVER, Shared};
-use crate::sync::cancel::unless;
 use crate::tasks::address;
-use crate::tasks::drive::drive;
 use crate::tasks::join::Seeds;
 use crate::tasks::overflow;
 use crate::tasks::refresh;
-use crate::tasks::streams::accept;
 use crate::tasks::{StopGuard, TaskGuard};
 
 impl<R: Runtime> Cluster<R> {
@@ -42,13 +42,14 @@ impl<R: Runtime> Cluster<R> {
         start(runtime, options, Some(predecessor), None).await
     }
 
-    /// For the agent: why the member has its address, unless it is bound to it, and whether it is known
-    /// that nobody reaches the member there.
+    /// For the agent: why the member advertises its address (`None` if that is simply the bound one), and whether the
+    /// address is known to be unreachable.
     #[doc(hidden)]
     pub fn address_report(&self) -> (Option<&'static str>, bool) {
         let address = &self.shared().address;
-        let reason = Some(address.with(|choice| choice.reason)).filter(|reason| *reason != Reason::Bound);
-        (reason.map(Reason::as_str), address.is_unreachable())
+        let reason = address.with(|choice| choice.reason);
+        let reason_text = if reason == Reason::Bound { None } else { Some(reason.as_str()) };
+        (reason_text, address.is_unreachable())
     }
 
     /// For the agent, before a reload replaces its seeds: the added ones count only when they are members, or when none
@@ -66,138 +67,70 @@ impl<R: Runtime> Cluster<R> {
 }
 
 /// See [`Cluster::start`].
+///
+/// The order of the steps decides which error a program gets if several things are wrong. After an error, the locals
+/// are dropped in reverse: the member stops, then its files are released, and then its ports.
 pub(crate) async fn start<R: Runtime>(
     runtime: R,
-    options: Options,
+    mut options: Options,
     predecessor: Option<Predecessor>,
     own_dial: Option<OwnDial>,
 ) -> Result<Cluster<R>, StartError> {
-    let Options {
-        mut config,
-        bind,
-        advertise,
-        advertise_host,
-        seeds,
-        seed,
-        trace,
-        snapshot,
-        keyring_file,
-        rejoin_after_leave,
-        ..
-    } = options;
+    // TLS comes first, because it may change the transport, and so which sockets are needed.
     #[cfg(feature = "tls-no-provider")]
-    let tls =
-        options.tls.map(|tls| crate::net::tls::Endpoint::new(tls, &mut config)).transpose().map_err(StartError::Tls)?;
-    // With port 0, this member gets any free port, but its seeds probably listen on the usual one.
-    let default_port = if bind.port() == 0 { PORT } else { bind.port() };
-    let wanted = Wanted::of(advertise, advertise_host.as_deref());
-    // With a name, `advertise` may tell which version of IP it has.
-    let hint = advertise.map_or_else(|| wanted.clone(), Wanted::Exactly);
-    let wide = bind::widened(bind, &hint, || runtime.host_addresses());
-    // Unless a claim on one of our files shows a predecessor, the program may be looking for a free port. Look before
-    // binding, because the predecessor may release both in between.
-    let mut files = snapshot.iter().chain(trace.iter().map(|trace| &trace.path));
-    let is_agent = predecessor.is_some();
-    let may_follow = is_agent || files.any(|path| Claim::is_taken(path));
-    let predecessor = predecessor.unwrap_or_else(|| Predecessor::new(&runtime));
-    let (socket, listener, address) = if own_dial.is_some() {
-        (None, None, bind)
-    } else {
-        let bound = loop {
-            if let Some(wide) = wide
-                && let Ok(bound) = bind::bind(&runtime, wide, config.transport).await
-            {
-                let address = bound.address;
-                tracing::warn!(
-                    target: "swim_driver::start", %address, "listening on IPv6 too, for the advertised address"
-                );
-                break Ok(bound);
-            }
-            match bind::bind(&runtime, bind, config.transport).await {
-                Err(error) if may_follow && predecessor.may_release(&runtime, &error.source).await => {}
-                bound => break bound,
-            }
-        };
-        let Bound { udp, tcp, address } = bound
-            .map_err(|BindError { transport, address, source }| StartError::Bind { transport, address, source })?;
-        (udp, Some(tcp), address)
+    let tls = match options.tls.take() {
+        Some(tls) => Some(crate::net::tls::Endpoint::new(tls, &mut options.config).map_err(StartError::Tls)?),
+        None => None,
     };
-    let host = if address.ip().is_loopback() { Vec::new() } else { runtime.host_addresses() };
-    let mut choice = choose_address(&runtime, wanted, address, &config, &host)
+
+    let wanted = Wanted::of(options.advertise, options.advertise_host.as_deref());
+    // If a host name is advertised, `advertise` may still tell which version of IP it has.
+    let hint = options.advertise.map_or_else(|| wanted.clone(), Wanted::Exactly);
+    let dual_stack = bind::widened(options.bind, &hint, || runtime.host_addresses());
+
+    // Wait for a port that is in use only if there may be a predecessor. Otherwise the program may be looking for a
+    // free port. Check the files before binding, because the predecessor may release both in between.
+    let is_agent = predecessor.is_some();
+    let waits_for_port = is_agent || has_claimed_file(&options);
+    let predecessor = predecessor.unwrap_or_else(|| Predecessor::new(&runtime));
+    let sockets = if own_dial.is_some() {
+        Sockets { listener: None, udp: None, bound: options.bind }
+    } else {
+        bind_sockets(&runtime, &options, dual_stack, predecessor, waits_for_port).await?
+    };
+
+    let host = if sockets.bound.ip().is_loopback() { Vec::new() } else { runtime.host_addresses() };
+    let mut choice = choose_address(&runtime, wanted, sockets.bound, &options.config, &host)
         .await
-        .map_err(|error| advertise_host.map_or(StartError::Advertise, |name| StartError::AdvertiseHost(name, error)))?;
-    let literal = Vec::from_iter(seeds.iter().flat_map(|it| literal_addresses(it, default_port)).map(|it| it.ip()));
-    config.advertise = choice.address;
-    config.serf.snapshot = snapshot.is_some();
-    config.serf.rejoin_after_leave = rejoin_after_leave;
-    config.validate()?;
-    settings::check(&config)?;
-    if let Some(path) = &keyring_file {
-        take_keyring_file(&mut config, path, snapshot.as_deref())
-            .map_err(|error| StartError::KeyringFile(path.clone(), error))?;
-    }
-    let seed = match seed {
+        .map_err(|error| advertise_error(&options, error))?;
+    complete_config(&mut options, choice.address)?;
+    let random_seed = match options.seed {
         Some(seed) => seed,
         None => fresh_seed(&runtime)?,
     };
-    let (snapshot, writer, records, unread) = match snapshot {
-        Some(path) => {
-            let opened = predecessor
-                .outwait(&runtime, || SnapshotFile::open(&path))
-                .await
-                .map_err(|error| StartError::Snapshot(path.clone(), error))?;
-            let Opened { file, writer, records, unread } = opened;
-            (Some(file), Some((path, writer)), records, unread)
-        }
-        None => (None, None, Vec::new(), Unread::new()),
-    };
-    let (trace, files) = match trace {
-        Some(options) => {
-            let path = options.path.clone();
-            let files = predecessor
-                .outwait(&runtime, || Files::create(options.clone()))
-                .await
-                .map_err(|error| StartError::Trace(path.clone(), error))?;
-            (Some(Arc::new(Trace::default())), Some((path, files)))
-        }
-        None => (None, None),
-    };
 
-    let (previous, former) = former_members(&config, &records);
+    let mut files = open_files(&runtime, &options, predecessor).await?;
+
+    // The snapshot may change the advertised address and the wire format, so the node is created after it is read.
+    let former = FormerAddresses::of(&options.config, &files.records);
     if choice.is_free() {
-        let mut facts = facts(host.clone(), choice.address.ip(), literal.into_iter().chain(former.clone()));
-        // An earlier process has made the trial for us.
-        if previous.is_some_and(|ip| facts.routes.contains(&ip)) {
-            facts.trial = Trial::Over;
-        }
-        choice.revise(&facts);
-        config.advertise = choice.address;
+        revise_address(&mut choice, &options, &host, &former);
+        options.config.advertise = choice.address;
     }
-    let may_change = !address.ip().is_loopback() || matches!(choice.wanted, Wanted::Name(_));
-    let address = (address, Address::new(choice, &host, former));
-    if config.adopt_wire || config.allow_wire_change && config.wire.codec == Codec::Serf {
-        take_remembered_wire(&mut config, &records);
+    let may_change_address = !sockets.bound.ip().is_loopback() || matches!(choice.wanted, Wanted::Name(_));
+    let address = Address::new(choice, &host, former.others);
+    if may_change_wire(&options.config) {
+        take_remembered_wire(&mut options.config, &files.records);
     }
-    Seeds::warn_of_malformed(&seeds, default_port);
-    let started = runtime.now();
-    let clock = Clock::start(started);
-    let mut node = Traced::new(config, seed, clock.at(started), trace.clone().map(TraceSink))?;
-    if options.journal_bytes_max > 0 || trace.is_some() {
-        node.keep_journal(clock.at(started), options.journal_bytes_max.max(JOURNAL_BYTES_MIN));
-    }
-    node.note_time_of_day(clock.at(runtime.now()), since_epoch(&runtime));
-    let is_restart = !records.is_empty();
-    if is_restart {
-        node.restore(clock.at(runtime.now()), &records);
-        drop(records);
-    }
-    let backlog = snapshot.clone().zip(writer.as_ref().map(|(_, writer)| writer.claim.clone())).map(|file| {
-        Backlog::new(file, unread, is_restart, |member, generation, first| {
-            node.rewind_events(clock.at(runtime.now()), member, generation, first)
-        })
-    });
-    let has_seeds = !seeds.is_empty();
-    let mut shared = Shared::new(runtime, clock, node, trace, snapshot, address, (seeds, default_port));
+
+    let default_port = default_seed_port(options.bind);
+    Seeds::warn_of_malformed(&options.seeds, default_port);
+    let BuiltNode { clock, node, backlog } =
+        build_node(&runtime, options.config, random_seed, options.journal_bytes_max, &mut files)?;
+
+    let has_seeds = !options.seeds.is_empty();
+    let seeds = (options.seeds, default_port);
+    let mut shared = Shared::new(runtime, clock, node, files.trace, files.snapshot, (sockets.bound, address), seeds);
     shared.own_dial = own_dial;
     shared.shares_journal = !options.disable_journal_sharing;
     #[cfg(feature = "tls-no-provider")]
@@ -206,70 +139,43 @@ pub(crate) async fn start<R: Runtime>(
     if has_seeds {
         refresh::publish(&shared, None); // Before any other node can ask for them.
     }
+
     // If an error follows, this handle is dropped, which stops everything that has been started.
     let cluster = Cluster::new(shared.clone());
     let guard = StopGuard(shared.clone());
     // On a full disk, a writer thread may end before the tasks below have started. Count this function as a task, so
     // that the member does not seem to have ended in that case.
     let _starting = TaskGuard::new(shared.clone());
-    if let (Some(trace), Some((path, files))) = (shared.trace.clone(), files) {
-        if shared.runtime.has_threads() {
-            let spawned = shared.spawn_thread("swim-trace", move || trace.write_to(files));
-            spawned.map_err(|error| StartError::Trace(path, error))?;
-        } else {
-            shared.spawn(|shared| async move { trace.write_as_task(&shared.runtime, files).await });
-        }
+
+    if let Some((path, trace_files)) = files.trace_files {
+        spawn::trace_writer(&shared, trace_files).map_err(|error| StartError::Trace(path, error))?;
     }
-    if let Some((path, writer)) = writer {
-        if shared.runtime.has_threads() {
-            let spawned = shared.spawn_thread("swim-snapshot", move || writer.run());
-            spawned.map_err(|error| StartError::Snapshot(path, error))?;
-        } else {
-            shared.spawn(|_| writer.run_as_task());
-        }
+    if let Some((path, writer)) = files.snapshot_writer {
+        spawn::snapshot_writer(&shared, writer).map_err(|error| StartError::Snapshot(path, error))?;
     }
+
+    // Nothing can fail from here on.
     if let Some(backlog) = backlog {
         shared.consumers.resume(backlog);
-        shared.spawn(|shared| async move {
-            let waited = shared.runtime.sleep_until(shared.after(SUBSCRIBED_WITHIN));
-            if unless(shared.stopping.wait(), waited).await.is_some() {
-                shared.consumers.end_start();
-            }
-        });
+        spawn::subscription_deadline(&shared);
     }
-    if socket.is_some() {
+    if sockets.udp.is_some() {
         overflow::start(&shared);
     }
-    if let Some(path) = keyring_file {
-        cluster.keep_keys(&path, keyring::store);
+    if let Some(path) = &options.keyring_file {
+        cluster.keep_keys(path, keyring::store);
     }
-    // Until the program waits, it may be about to subscribe, and must not miss the joins. The agent joins by itself.
+    // The agent joins by itself.
     if !is_agent {
-        let started = shared.now();
-        shared.spawn(|shared| async move {
-            if unless(shared.stopping.wait(), shared.consumers.awaited.wait()).await.is_some() {
-                if shared.names.are_configured() {
-                    shared.consumers.keep_first_join(started);
-                }
-                shared.call(|node, now| node.hurry_seeds(now));
-            }
-        });
+        spawn::first_join(&shared);
     }
-    if may_change {
+    if may_change_address {
         shared.spawn(address::follow);
     }
-    shared.spawn(|shared| async move {
-        let _guard = guard;
-        drive(shared, socket).await;
-    });
-    if let Some(listener) = listener {
-        shared.spawn(|shared| {
-            let guard = StopGuard(shared.clone());
-            async move {
-                let _guard = guard;
-                accept(shared, listener).await;
-            }
-        });
+
+    spawn::main_loop(&shared, guard, sockets.udp);
+    if let Some(listener) = sockets.listener {
+        spawn::acceptor(&shared, listener);
     }
     #[cfg(feature = "tls-no-provider")]
     if shared.tls.is_some() {
@@ -280,6 +186,53 @@ pub(crate) async fn start<R: Runtime>(
     Ok(cluster)
 }
 
+/// The sockets of a member. One that runs on the program's own streams has none.
+struct Sockets<R: Runtime> {
+    listener: Option<R::Listener>,
+    udp: Option<R::Udp>,
+    bound: SocketAddr,
+}
+
+/// Whether another process has claimed the snapshot file or the recording.
+fn has_claimed_file(options: &Options) -> bool {
+    options.snapshot.as_deref().is_some_and(Claim::is_taken)
+        || options.trace.as_ref().is_some_and(|trace| Claim::is_taken(&trace.path))
+}
+
+/// Binds to the `dual_stack` address if there is one and that works, and otherwise to `options.bind`. With
+/// `waits_for_port`, tries both again for as long as the predecessor may still release the port.
+async fn bind_sockets<R: Runtime>(
+    runtime: &R,
+    options: &Options,
+    dual_stack: Option<SocketAddr>,
+    predecessor: Predecessor,
+    waits_for_port: bool,
+) -> Result<Sockets<R>, StartError> {
+    let Bound { udp, tcp, address } = loop {
+        if let Some(dual_stack) = dual_stack
+            && let Ok(bound) = bind::bind(runtime, dual_stack, options.config.transport).await
+        {
+            let address = bound.address;
+            tracing::warn!(
+                target: "swim_driver::start", %address, "listening on IPv6 too, for the advertised address"
+            );
+            break bound;
+        }
+
+        match bind::bind(runtime, options.bind, options.config.transport).await {
+            Ok(bound) => break bound,
+            Err(BindError { transport, address, source }) => {
+                let tries_again = waits_for_port && predecessor.may_release(runtime, &source).await;
+                if !tries_again {
+                    return Err(StartError::Bind { transport, address, source });
+                }
+            }
+        }
+    };
+    Ok(Sockets { listener: Some(tcp), udp, bound: address })
+}
+
+/// Chooses the address to advertise, without regard to routes. `host` has the addresses of this host.
 pub(super) async fn choose_address<R: Runtime>(
     runtime: &R,
     wanted: Wanted,
@@ -288,28 +241,168 @@ pub(super) async fn choose_address<R: Runtime>(
     host: &[IpAddr],
 ) -> io::Result<Choice> {
     // A timeout of zero is refused later, with a better message.
-    let patience = config.swim.stream_timeout.clamp(Duration::from_secs(1), FOREVER);
-    let named = address::resolve(runtime, &wanted, bound.port(), patience).await?;
-    let lack = match matches!(wanted, Wanted::Name(_)) {
-        true => format!("the name has no address of the same IP version as {}", bound.ip()),
-        false => "this member listens on no address in that network".to_owned(),
+    let timeout = config.swim.stream_timeout.clamp(Duration::from_secs(1), FOREVER);
+    let named = address::resolve(runtime, &wanted, bound.port(), timeout).await?;
+
+    let error_text = if matches!(wanted, Wanted::Name(_)) {
+        format!("the name has no address of the same IP version as {}", bound.ip())
+    } else {
+        "this member listens on no address in that network".to_owned()
     };
     let facts = Facts { host: host.to_vec(), named, ..Facts::default() };
     let allowed = config.swim.allowed_networks.clone().unwrap_or_default();
-    Choice::new(wanted, bound, allowed, &facts).ok_or_else(|| io::Error::other(lack))
+    Choice::new(wanted, bound, allowed, &facts).ok_or_else(|| io::Error::other(error_text))
 }
 
-/// Our own address, and those of the other members that were alive, when the snapshot was last written.
-fn former_members(config: &Config, records: &[Record<'_>]) -> (Option<IpAddr>, Vec<IpAddr>) {
-    let mut members = BTreeMap::new();
-    for record in records {
-        if let Record::Alive { name, address } = record {
-            members.insert(&**name, address.ip());
-        } else if let Record::NotAlive { name } = record {
-            members.remove(&**name);
-        }
+/// What the program is told if [`choose_address`] fails.
+pub(super) fn advertise_error(options: &Options, error: io::Error) -> StartError {
+    match &options.advertise_host {
+        Some(name) => StartError::AdvertiseHost(name.clone(), error),
+        None => StartError::Advertise,
     }
-    (members.remove(config.name.as_bytes()), members.into_values().collect())
+}
+
+/// Copies into `options.config` what the other options decide, checks it, and then applies the keyring file.
+fn complete_config(options: &mut Options, advertised: SocketAddr) -> Result<(), StartError> {
+    let config = &mut options.config;
+    config.advertise = advertised;
+    config.serf.snapshot = options.snapshot.is_some();
+    config.serf.rejoin_after_leave = options.rejoin_after_leave;
+    config.validate()?;
+    settings::check(config)?;
+
+    if let Some(path) = &options.keyring_file {
+        take_keyring_file(config, path, options.snapshot.as_deref())
+            .map_err(|error| StartError::KeyringFile(path.clone(), error))?;
+    }
+    Ok(())
+}
+
+/// The recording and the snapshot, as far as the options ask for them. The fields are dropped in the reverse order of
+/// their opening.
+#[derive(Default)]
+struct OpenFiles {
+    trace_files: Option<(PathBuf, Files)>,
+    trace: Option<Arc<Trace>>,
+    /// The user events that the consumers of the earlier process had not taken.
+    unread: Unread,
+    /// What the snapshot contained. Empty unless this is a restart.
+    records: Vec<Record<'static>>,
+    snapshot_writer: Option<(PathBuf, Writer)>,
+    snapshot: Option<Arc<SnapshotFile>>,
+}
+
+/// Opens the snapshot, and then creates the recording. Waits for each while the predecessor may still hold it.
+async fn open_files(
+    runtime: &impl Runtime,
+    options: &Options,
+    predecessor: Predecessor,
+) -> Result<OpenFiles, StartError> {
+    let mut files = OpenFiles::default();
+    if let Some(path) = &options.snapshot {
+        let Opened { file, writer, records, unread } = predecessor
+            .outwait(runtime, || SnapshotFile::open(path))
+            .await
+            .map_err(|error| StartError::Snapshot(path.clone(), error))?;
+        files.snapshot = Some(file);
+        files.snapshot_writer = Some((path.clone(), writer));
+        files.records = records;
+        files.unread = unread;
+    }
+
+    if let Some(trace) = &options.trace {
+        let trace_files = predecessor
+            .outwait(runtime, || Files::create(trace.clone()))
+            .await
+            .map_err(|error| StartError::Trace(trace.path.clone(), error))?;
+        files.trace = Some(Arc::new(Trace::default()));
+        files.trace_files = Some((trace.path.clone(), trace_files));
+    }
+    Ok(files)
+}
+
+/// Chooses the advertised address again, now by the routes to the seeds and to the members in the snapshot.
+fn revise_address(choice: &mut Choice, options: &Options, host: &[IpAddr], former: &FormerAddresses) {
+    let default_port = default_seed_port(options.bind);
+    let seeds = options.seeds.iter().flat_map(|seed| literal_addresses(seed, default_port));
+    let peers = seeds.map(|address| address.ip()).chain(former.others.iter().copied());
+    let mut facts = facts(host.to_vec(), choice.address.ip(), peers);
+
+    // If the earlier process advertised an address that one of these routes uses, it has made the trial for us.
+    if former.own.is_some_and(|ip| facts.routes.contains(&ip)) {
+        facts.trial = Trial::Over;
+    }
+    choice.revise(&facts);
+}
+
+/// The port of a seed whose text names none.
+const fn default_seed_port(bind: SocketAddr) -> u16 {
+    // With port 0, this member gets any free port, but its seeds probably listen on the usual one.
+    if bind.port() == 0 { PORT } else { bind.port() }
+}
+
+struct BuiltNode {
+    clock: Clock,
+    node: Traced<Option<TraceSink>>,
+    /// `None` without a snapshot file.
+    backlog: Option<Backlog>,
+}
+
+/// Starts the clock, creates the node, and restores its state. Takes `records` and `unread` out of `files`.
+fn build_node(
+    runtime: &impl Runtime,
+    config: Config,
+    random_seed: [u8; 32],
+    journal_bytes_max: usize,
+    files: &mut OpenFiles,
+) -> Result<BuiltNode, StartError> {
+    let started = runtime.now();
+    let clock = Clock::start(started);
+    let mut node = Traced::new(config, random_seed, clock.at(started), files.trace.clone().map(TraceSink))?;
+    if journal_bytes_max > 0 || files.trace.is_some() {
+        node.keep_journal(clock.at(started), journal_bytes_max.max(JOURNAL_BYTES_MIN));
+    }
+    node.note_time_of_day(clock.at(runtime.now()), since_epoch(runtime));
+
+    let is_restart = !files.records.is_empty();
+    if is_restart {
+        let records = mem::take(&mut files.records);
+        node.restore(clock.at(runtime.now()), &records);
+    }
+
+    let mut backlog = None;
+    if let Some(snapshot) = &files.snapshot
+        && let Some((_, writer)) = &files.snapshot_writer
+    {
+        let claimed_file = (snapshot.clone(), writer.claim.clone());
+        let unread = mem::take(&mut files.unread);
+        backlog = Some(Backlog::new(claimed_file, unread, is_restart, |member, generation, first| {
+            node.rewind_events(clock.at(runtime.now()), member, generation, first)
+        }));
+    }
+    Ok(BuiltNode { clock, node, backlog })
+}
+
+/// The addresses of the members that were alive when the snapshot was last written.
+struct FormerAddresses {
+    own: Option<IpAddr>,
+    others: Vec<IpAddr>,
+}
+
+impl FormerAddresses {
+    fn of(config: &Config, records: &[Record<'_>]) -> Self {
+        let mut members = BTreeMap::new();
+        for record in records {
+            if let Record::Alive { name, address } = record {
+                members.insert(&**name, address.ip());
+            } else if let Record::NotAlive { name } = record {
+                members.remove(&**name);
+            }
+        }
+
+        let own = members.remove(config.name.as_bytes());
+        Self { own, others: members.into_values().collect() }
+    }
 }
 
 /// Takes the keys from the file, or creates it with those of `config`.
@@ -318,11 +411,18 @@ fn take_keyring_file(config: &mut Config, path: &Path, snapshot: Option<&Path>) 
         Some(keyring) => config.wire.keyring = keyring,
         None => keyring::write(path, &config.wire.keyring)?,
     }
+
     if snapshot.and_then(|snapshot| snapshot.canonicalize().ok()) == Some(path.canonicalize()?) {
         return Err(io::Error::other("it is also the snapshot file"));
     }
+
     config.serf.keyring_stored = true;
     config.validate().map_err(io::Error::other)
+}
+
+/// Whether the member may have ended its last run with another wire format than the configured one.
+fn may_change_wire(config: &Config) -> bool {
+    config.adopt_wire || (config.allow_wire_change && config.wire.codec == Codec::Serf)
 }
 
 /// Uses the last wire format that the snapshot names, if there is one, and turns `adopt_wire` off. Without this, if all
@@ -333,6 +433,7 @@ fn take_remembered_wire(config: &mut Config, records: &[Record<'_>]) {
     let named =
         records.iter().rev().find_map(|record| if let Record::Wire(codec) = record { Some(*codec) } else { None });
     let Some(codec) = named else { return };
+
     let mut remembered = Config { adopt_wire: false, allow_wire_change: true, ..config.clone() };
     remembered.wire.codec = codec;
     if remembered.validate().is_ok() {
@@ -358,6 +459,27 @@ mod tests {
     use swim_core::wire::keyring::Key;
 
     use super::*;
+
+    #[test]
+    fn when_the_remembered_wire_format_counts() {
+        for (adopt_wire, allow_wire_change, codec, counts) in [
+            (true, false, Native, true),
+            (true, false, Serf, true),
+            (false, true, Serf, true),
+            (false, true, Native, false),
+            (false, false, Serf, false),
+        ] {
+            let lan = Config::lan("a", SocketAddr::from(([127, 0, 0, 1], 7946)));
+            let mut config = Config { adopt_wire, allow_wire_change, ..lan };
+            config.wire.codec = codec;
+            assert_eq!(may_change_wire(&config), counts, "{adopt_wire}, {allow_wire_change}, {codec:?}");
+        }
+    }
+
+    /// Compiles only if a program can start a member in a spawned task, whatever its runtime is.
+    fn _the_future_is_send<R: Runtime>(runtime: R, options: Options) -> impl Send {
+        start(runtime, options, None, None)
+    }
 
     #[test]
     fn the_wire_format_of_the_last_run() {
