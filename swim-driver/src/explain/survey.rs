@@ -18,7 +18,7 @@ pub struct Survey {
     pub lanes: Vec<Summary>,
     /// What to add to the times of each lane.
     pub shifts: Vec<Time>,
-    /// For each lane, the fates of its packets in their order. Empty if there is only one lane.
+    /// For each lane, the delivery status of its packets in their order. Empty if there is only one lane.
     pub fates: Vec<Vec<Fate>>,
     pub clock: Clock,
     /// What the reader should know about the times.
@@ -37,6 +37,7 @@ struct End {
     index: usize,
     is_sent: bool,
     peer: Option<Name>,
+    /// Whether a journal notes such a packet. Other packets are only in a recording of all inputs.
     is_for_journals: bool,
 }
 
@@ -47,6 +48,20 @@ impl End {
         lane.covers(self.time - lead, until) && (self.is_for_journals || lane.inputs_end >= Some(until))
     }
 }
+
+/// A sent packet that is not yet matched with a received one. The order of the fields lets a range select the packets
+/// from one lane to one peer, by time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Unmatched<'a> {
+    lane: usize,
+    to: Option<&'a str>,
+    time: Time,
+    /// Its place among the ends with the same hash.
+    position: usize,
+}
+
+/// The sorted delays of the packets from one lane to another, by the uncorrected clocks of both.
+type Delays = BTreeMap<(usize, usize), Vec<Time>>;
 
 impl Survey {
     pub fn of(sources: &[impl Source]) -> Result<Self, Failure> {
@@ -63,48 +78,63 @@ impl Survey {
             remarks: Vec::new(),
             addresses: lanes.iter().map(|lane| (lane.summary.address, lane.summary.member.clone())).collect(),
         };
+
         let mut ends = Vec::new();
-        for mut lane in lanes {
-            let first = ends.len();
-            for mut entry in &mut lane {
-                survey.name_peer(&mut entry);
-                if let What::Packet(packet) = entry.what
-                    && let Some(hash) = packet.hash.filter(|_| sources.len() > 1)
-                {
-                    let (time, lane, index) = (entry.time, entry.lane, ends.len() - first);
-                    let is_for_journals = packet.carrier != "stream" && is_kept(&packet.messages);
-                    ends.push(End {
-                        hash,
-                        time,
-                        lane,
-                        index,
-                        is_sent: packet.is_sent,
-                        peer: packet.peer,
-                        is_for_journals,
-                    });
-                }
-            }
-            survey.fates.push(vec![Fate::Unknown; ends.len() - first]);
-            if let Some(same) = survey.lanes.iter().position(|known| known.is_same_run(&lane.summary)) {
-                let same = sources[same].name();
-                return Err(sources[survey.lanes.len()].at(&format!("{same} is the same recording; give one of them")));
-            }
-            survey.lanes.push(lane.summary);
+        for lane in lanes {
+            survey.read_lane(lane, sources, &mut ends)?;
         }
         ends.sort_unstable_by_key(|end| (end.hash, end.lane, end.index));
+
         let is_placed = survey.align(&ends, sources);
         for (lane, shift) in survey.lanes.iter_mut().zip(&survey.shifts) {
             lane.shift(*shift);
         }
-        ends.iter_mut().for_each(|end| end.time += survey.shifts[end.lane]);
+        for end in &mut ends {
+            end.time += survey.shifts[end.lane];
+        }
         survey.clock.start = survey.lanes.iter().map(|lane| lane.start).min().unwrap_or(0);
-        ends.chunk_by(|a, b| a.hash == b.hash).for_each(|alike| survey.pair(alike, &is_placed));
-        survey.find_strangers(&ends, sources);
+
+        for alike in ends.chunk_by(|a, b| a.hash == b.hash) {
+            survey.pair(alike, &is_placed);
+        }
+        survey.find_foreign_recordings(&ends, sources);
         Ok(survey)
     }
 
-    /// Packets get lost, but none arrives that was not sent. So if most do, the recordings do not belong together.
-    fn find_strangers(&mut self, ends: &[End], sources: &[impl Source]) {
+    /// Adds the next lane, and appends its packets to `ends`. Fails if the same recording was given before.
+    fn read_lane(&mut self, mut lane: Lane<'_>, sources: &[impl Source], ends: &mut Vec<End>) -> Result<(), Failure> {
+        let first = ends.len();
+        // A single lane has nothing to compare, but is read too: its summary is complete only at its end.
+        for mut entry in &mut lane {
+            self.name_peer(&mut entry);
+            if sources.len() > 1
+                && let What::Packet(packet) = entry.what
+                && let Some(hash) = packet.hash
+            {
+                ends.push(End {
+                    hash,
+                    time: entry.time,
+                    lane: entry.lane,
+                    index: ends.len() - first,
+                    is_sent: packet.is_sent,
+                    peer: packet.peer,
+                    is_for_journals: packet.carrier != "stream" && is_kept(&packet.messages),
+                });
+            }
+        }
+        self.fates.push(vec![Fate::Unknown; ends.len() - first]);
+
+        if let Some(same) = self.lanes.iter().position(|known| known.is_same_run(&lane.summary)) {
+            let same = sources[same].name();
+            return Err(sources[self.lanes.len()].at(&format!("{same} is the same recording; give one of them")));
+        }
+        self.lanes.push(lane.summary);
+        Ok(())
+    }
+
+    /// Packets get lost, but none arrives that was not sent. So if most packets from a member are missing in its
+    /// recording, the two recordings do not belong together, and the receiver's lane gets a fault.
+    fn find_foreign_recordings(&mut self, ends: &[End], sources: &[impl Source]) {
         let mut counts: BTreeMap<(usize, usize), (usize, usize)> = BTreeMap::new();
         for end in ends.iter().filter(|end| !end.is_sent && self.lanes[end.lane].is_exact) {
             let is_sender = |lane: &Summary| {
@@ -112,10 +142,13 @@ impl Survey {
             };
             if let Some(sender) = self.lanes.iter().position(is_sender) {
                 let (unsent, all) = counts.entry((end.lane, sender)).or_default();
-                *unsent += usize::from(self.fates[end.lane][end.index] == Fate::Unknown);
+                if self.fates[end.lane][end.index] == Fate::Unknown {
+                    *unsent += 1;
+                }
                 *all += 1;
             }
         }
+
         for ((lane, sender), (unsent, all)) in counts {
             if unsent >= UNSENT_MIN && unsent * 2 > all {
                 let other = sources[sender].name();
@@ -135,11 +168,53 @@ impl Survey {
         }
     }
 
-    /// Finds the `shifts`, and returns for each lane whether its times can be trusted. Like NTP, assumes that packets
-    /// take equally long in both directions. As that is not certain, corrects a clock only if packets would otherwise
-    /// arrive before they are sent.
+    /// Finds the `shifts`, and returns for each lane whether its times can be trusted.
+    ///
+    /// Lanes that have exchanged packets in both directions, directly or through others, form a group. The first lane
+    /// of each group is its root, and the clocks of the others are corrected towards it.
     fn align(&mut self, ends: &[End], sources: &[impl Source]) -> Vec<bool> {
-        let mut samples: BTreeMap<(usize, usize), Vec<Time>> = BTreeMap::new();
+        let delays = self.delays(ends);
+        let count = self.lanes.len();
+        // Lanes with the time of day come first, so that a group has such a root if it can.
+        let mut roots: Vec<_> = (0..count).collect();
+        roots.sort_by_key(|lane| !self.lanes[*lane].has_time_of_day);
+
+        let mut is_seen = vec![false; count];
+        let mut is_placed = vec![true; count];
+        for &root in &roots {
+            if is_seen[root] {
+                continue;
+            }
+            is_seen[root] = true;
+            if root != roots[0] && !self.lanes[root].has_time_of_day {
+                is_placed[root] = false;
+                self.shifts[root] = self.lanes[roots[0]].start;
+                let remark = "it lacks the time of day and shares no packet with the others, so its times are a guess";
+                self.remarks.push(sources[root].at(remark));
+            }
+
+            let mut aligned = vec![root];
+            while let Some(known) = aligned.pop() {
+                for lane in 0..count {
+                    if !is_seen[lane]
+                        && let Some(there) = delays.get(&(known, lane))
+                        && let Some(back) = delays.get(&(lane, known))
+                    {
+                        let shift = clock_shift(there, back, self.shifts[known], self.lanes[lane].has_time_of_day);
+                        self.set_shift(lane, shift, root, &sources[lane]);
+                        is_seen[lane] = true;
+                        is_placed[lane] = is_placed[root];
+                        aligned.push(lane);
+                    }
+                }
+            }
+        }
+        is_placed
+    }
+
+    /// Measures only packets whose hash occurs once at a sender and once at a receiver, so that the match is certain.
+    fn delays(&self, ends: &[End]) -> Delays {
+        let mut delays = Delays::new();
         let fits = |end: &End, other: &End| end.peer.as_ref().is_none_or(|peer| *peer == self.lanes[other.lane].member);
         for alike in ends.chunk_by(|a, b| a.hash == b.hash) {
             if let [a, b] = alike
@@ -148,94 +223,130 @@ impl Survey {
                 && fits(b, a)
             {
                 let (sent, received) = if a.is_sent { (a, b) } else { (b, a) };
-                samples.entry((sent.lane, received.lane)).or_default().push(received.time - sent.time);
+                delays.entry((sent.lane, received.lane)).or_default().push(received.time - sent.time);
             }
         }
-        samples.values_mut().for_each(|delays| delays.sort_unstable());
-        let mut order: Vec<_> = (0..self.lanes.len()).collect();
-        order.sort_by_key(|lane| !self.lanes[*lane].has_time_of_day);
-        let (mut is_seen, mut is_placed) = (vec![false; order.len()], vec![true; order.len()]);
-        for (n, root) in order.iter().copied().enumerate() {
-            if core::mem::replace(&mut is_seen[root], true) {
-                continue;
-            }
-            if n > 0 && !self.lanes[root].has_time_of_day {
-                (is_placed[root], self.shifts[root]) = (false, self.lanes[order[0]].start);
-                let remark = "it lacks the time of day and shares no packet with the others, so its times are a guess";
-                self.remarks.push(sources[root].at(remark));
-            }
-            let mut aligned = vec![root];
-            while let Some(known) = aligned.pop() {
-                for lane in 0..order.len() {
-                    let Some((there, back)) = samples.get(&(known, lane)).zip(samples.get(&(lane, known))) else {
-                        continue;
-                    };
-                    if core::mem::replace(&mut is_seen[lane], true) {
-                        continue;
-                    }
-                    let (there, back) = symmetric_delays(there, back);
-                    let (there, back) = (there - self.shifts[known], back + self.shifts[known]);
-                    let ahead = (there - back) / 2;
-                    if !self.lanes[lane].has_time_of_day || there.min(back) < 0 {
-                        self.shifts[lane] = -ahead;
-                    }
-                    if self.lanes[lane].has_time_of_day && self.shifts[lane].abs() > SKEW_MENTIONED {
-                        let (by, side) = (length(ahead.abs()), if ahead > 0 { "ahead of" } else { "behind" });
-                        let remark = format!("its clock is {by} {side} {}'s; corrected", self.lanes[root].member);
-                        self.remarks.push(sources[lane].at(&remark));
-                    }
-                    is_placed[lane] = is_placed[root];
-                    aligned.push(lane);
-                }
-            }
+
+        for samples in delays.values_mut() {
+            samples.sort_unstable();
         }
-        is_placed
+        delays
     }
 
-    /// Decides the fates of packets that have the same bytes. Each received one belongs to the last that was sent
-    /// before it. A later one counts only for lack of that, because the clocks may still differ a little.
-    fn pair(&mut self, alike: &[End], is_placed: &[bool]) {
-        let lead_max = if alike.len() == 2 { 3600 * SECOND } else { SECOND };
-        let numbered = alike.iter().enumerate();
-        let sent = numbered.filter(|(_, end)| end.is_sent).map(|(n, end)| (end.lane, end.peer.as_deref(), end.time, n));
-        let mut waiting: BTreeSet<_> = sent.collect();
-        for received in alike.iter().filter(|end| !end.is_sent) {
-            let mut candidates = Vec::new();
-            for (from, sender) in self.lanes.iter().enumerate() {
-                if received.peer.as_ref().is_some_and(|peer| *peer != sender.member) {
-                    continue;
-                }
-                for to in [Some(&*self.lanes[received.lane].member), None] {
-                    let at = |time| (from, to, time, usize::MAX);
-                    candidates.extend(waiting.range(at(Time::MIN)..=at(received.time)).next_back().copied());
-                    candidates.extend(waiting.range(at(received.time)..=at(received.time + lead_max)).next().copied());
-                }
-            }
-            let nearest = candidates.into_iter().min_by_key(|(_, _, time, _)| match received.time - time {
-                delay @ 0.. => delay,
-                lead if -lead < SKEW_MENTIONED => SECOND - lead,
-                lead => Time::MAX / 2 - lead,
-            });
-            if let Some(key @ (.., n)) = nearest {
-                waiting.remove(&key);
-                let (sent, delay) = (&alike[n], received.time - alike[n].time);
-                self.fates[sent.lane][sent.index] = Fate::Arrived { lane: received.lane, delay };
-                self.fates[received.lane][received.index] = Fate::Arrived { lane: sent.lane, delay };
-            }
-        }
-        for (from, to, _, n) in waiting {
-            let is_sure = |lane: usize| self.lanes[lane].is_exact && is_placed[lane];
-            let fate = (0..self.lanes.len())
-                .filter(|lane| to == Some(&self.lanes[*lane].member) && is_sure(*lane) && is_sure(from))
-                .map(|lane| alike[n].is_due_in(&self.lanes[lane], 0))
-                .max();
-            self.fates[from][alike[n].index] = match fate {
-                Some(true) => Fate::Lost,
-                Some(false) => Fate::Unrecorded,
-                None => Fate::Unknown,
-            };
+    /// Sets the shift of `lane`, and tells the reader if its time of day differs noticeably from that of `root`.
+    fn set_shift(&mut self, lane: usize, shift: Time, root: usize, source: &impl Source) {
+        self.shifts[lane] = shift;
+        if self.lanes[lane].has_time_of_day && shift.abs() > SKEW_MENTIONED {
+            let by = length(shift.abs());
+            let side = if shift < 0 { "ahead of" } else { "behind" };
+            let remark = format!("its clock is {by} {side} {}'s; corrected", self.lanes[root].member);
+            self.remarks.push(source.at(&remark));
         }
     }
+
+    /// Decides the delivery status of packets that have the same hash. Their times must be corrected already.
+    fn pair(&mut self, alike: &[End], is_placed: &[bool]) {
+        // How long before its sending a packet may seem to arrive. With only two ends, no other match competes.
+        let lead_max = if alike.len() == 2 { 3600 * SECOND } else { SECOND };
+        let mut unmatched = BTreeSet::new();
+        for (position, end) in alike.iter().enumerate() {
+            if end.is_sent {
+                unmatched.insert(Unmatched { lane: end.lane, to: end.peer.as_deref(), time: end.time, position });
+            }
+        }
+
+        for received in alike.iter().filter(|end| !end.is_sent) {
+            let Some(position) = self.best_match(received, &unmatched, lead_max) else { continue };
+            let sent = &alike[position];
+            unmatched.remove(&Unmatched { lane: sent.lane, to: sent.peer.as_deref(), time: sent.time, position });
+            let delay = received.time - sent.time;
+            self.fates[sent.lane][sent.index] = Fate::Arrived { lane: received.lane, delay };
+            self.fates[received.lane][received.index] = Fate::Arrived { lane: sent.lane, delay };
+        }
+
+        for Unmatched { position, .. } in unmatched {
+            let sent = &alike[position];
+            self.fates[sent.lane][sent.index] = self.fate_of_unmatched(sent, is_placed);
+        }
+    }
+
+    /// The position of the sent packet that best explains `received`, by [`match_rank`].
+    fn best_match(&self, received: &End, unmatched: &BTreeSet<Unmatched<'_>>, lead_max: Time) -> Option<usize> {
+        let receiver = &*self.lanes[received.lane].member;
+        let mut candidates = Vec::new();
+        for (lane, sender) in self.lanes.iter().enumerate() {
+            if received.peer.as_ref().is_some_and(|peer| *peer != sender.member) {
+                continue;
+            }
+            // The sender may not have known the name of the receiver.
+            for to in [Some(receiver), None] {
+                let at = |time| Unmatched { lane, to, time, position: usize::MAX };
+                if let Some(last_before) = unmatched.range(at(Time::MIN)..=at(received.time)).next_back() {
+                    candidates.push(last_before);
+                }
+                if let Some(first_after) = unmatched.range(at(received.time)..=at(received.time + lead_max)).next() {
+                    candidates.push(first_after);
+                }
+            }
+        }
+        let best = candidates.into_iter().min_by_key(|sent| match_rank(received.time - sent.time))?;
+        Some(best.position)
+    }
+
+    /// A packet that no recording has received is lost only if a recording of its receiver would have it. Both that
+    /// and the sender's recording must be exact, and have trusted times.
+    fn fate_of_unmatched(&self, sent: &End, is_placed: &[bool]) -> Fate {
+        let is_trusted = |lane: usize| self.lanes[lane].is_exact && is_placed[lane];
+        if !is_trusted(sent.lane) {
+            return Fate::Unknown;
+        }
+
+        let mut fate = Fate::Unknown;
+        for (lane, receiver) in self.lanes.iter().enumerate() {
+            if sent.peer.as_ref() == Some(&receiver.member) && is_trusted(lane) {
+                if sent.is_due_in(receiver, 0) {
+                    return Fate::Lost;
+                }
+                fate = Fate::Unrecorded;
+            }
+        }
+        fate
+    }
+}
+
+/// How badly a sent packet fits one that was received `delay` later. The lowest rank wins.
+///
+/// A received packet belongs to the last one that was sent before it. One that was sent after it counts only for lack
+/// of that, because the clocks may still differ a little.
+const fn match_rank(delay: Time) -> Time {
+    /// An arrival that is slightly early ranks behind delays of up to a second, and before much longer ones.
+    const SLIGHTLY_EARLY: Time = SECOND;
+    /// Any other early arrival ranks behind all delays.
+    const EARLY: Time = Time::MAX / 2;
+
+    if delay >= 0 {
+        return delay;
+    }
+    let lead = -delay;
+    if lead < SKEW_MENTIONED { SLIGHTLY_EARLY + lead } else { EARLY + lead }
+}
+
+/// What to add to the times of a lane. `there` has the sorted delays of the packets to it from a lane whose shift is
+/// `known_shift`, and `back` those of the other direction.
+///
+/// Like NTP, assumes that packets take equally long in both directions. As that is not certain, corrects a time of day
+/// only if packets would otherwise arrive before they are sent.
+fn clock_shift(there: &[Time], back: &[Time], known_shift: Time, has_time_of_day: bool) -> Time {
+    let (delay_there, delay_back) = symmetric_delays(there, back);
+    let delay_there = delay_there - known_shift;
+    let delay_back = delay_back + known_shift;
+
+    let arrives_early = delay_there.min(delay_back) < 0;
+    if has_time_of_day && !arrives_early {
+        return 0;
+    }
+    let ahead = (delay_there - delay_back) / 2;
+    -ahead
 }
 
 /// From the sorted delays of both directions, picks two that differ only because the clocks do. The medians may include
@@ -259,6 +370,27 @@ const UNSENT_MIN: usize = 3;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_of_day_is_corrected_only_if_packets_arrive_early() {
+        for (there, back, known_shift, has_time_of_day, shift) in [
+            (30, 10, 0, true, 0),
+            (30, 0, 0, true, 0),
+            (30, 10, 0, false, -10),
+            (101, -99, 0, true, -100),
+            (-99, 101, 0, true, 100),
+            (101, -99, 100, true, 0),
+            (1, 1, 100, true, 100),
+        ] {
+            assert_eq!(clock_shift(&[there], &[back], known_shift, has_time_of_day), shift, "{there}, {back}");
+        }
+    }
+
+    #[test]
+    fn delays_from_the_best_match_to_the_worst() {
+        let delays = [0, 1, SECOND, -1, 1 - SKEW_MENTIONED, 2 * SECOND, 3600 * SECOND, -SKEW_MENTIONED, -SECOND];
+        assert!(delays.map(match_rank).is_sorted_by(|a, b| a < b));
+    }
 
     #[test]
     fn neither_queues_nor_outliers_count_as_an_offset() {

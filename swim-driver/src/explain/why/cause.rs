@@ -1,9 +1,7 @@
 //! Finds out what has happened to a member that was declared failed, above all from its own recording.
 
-use std::collections::BTreeSet;
-
 use super::evidence::Evidence;
-use super::{list, stalled};
+use super::traffic;
 use crate::explain::clock::{SECOND, Time, length};
 use crate::explain::entry::{Entry, Fate, Fields as _};
 use crate::explain::lane::Summary;
@@ -82,32 +80,42 @@ impl Cause {
 /// The cause, and what the member's own recording shows.
 pub(super) fn find(evidence: &Evidence<'_>) -> (Cause, String) {
     let Evidence { survey, since, until, .. } = *evidence;
-    let own = || survey.lanes.iter().enumerate().filter(|(_, lane)| *lane.member == *evidence.member);
     let outside = from_outside(evidence);
-    let Some((lane, summary)) = own().filter(|(_, lane)| lane.start <= since).max_by_key(|(_, lane)| lane.start) else {
-        let text = match own().next() {
+
+    // The process that was declared failed is the last one that started before the silence.
+    let own_lanes = || survey.lanes.iter().enumerate().filter(|(_, lane)| *lane.member == *evidence.member);
+    let started_before = own_lanes().filter(|(_, lane)| lane.start <= since);
+    let Some((lane, summary)) = started_before.max_by_key(|(_, lane)| lane.start) else {
+        let text = match own_lanes().next() {
             Some(_) => "begins later; only that of the process before, such as FILE.old, would tell",
             None => "was not given; it would tell what has happened",
         };
         return (outside, text.to_owned());
     };
-    if summary.end < since.midpoint(until).min(since + SECOND)
-        || evidence.port_refused().is_some() && summary.end <= until
-    {
+
+    let ends_early = summary.end < since.midpoint(until).min(since + SECOND);
+    if ends_early || (evidence.port_refused().is_some() && summary.end <= until) {
         return after_the_end(evidence, summary, outside);
     }
     if !summary.covers(since, until.min(summary.end)) {
         return (outside, "has a gap at this time".to_owned());
     }
-    let found = paused(evidence, lane).or_else(|| Some((outside, clock_conflict(evidence, lane)?)));
-    match found.unwrap_or_else(|| from_traffic(evidence, lane)) {
-        // A lost packet may have begun the doubt, but a member that went on running would have ended it.
-        (Cause::Loss, _) if summary.end < until => after_the_end(evidence, summary, outside),
-        found => found,
+    if let Some(text) = paused(evidence, lane) {
+        return (Cause::Paused, text);
     }
+    if let Some(text) = clock_conflict(evidence, lane) {
+        return (outside, text);
+    }
+
+    let (cause, text) = traffic::find(evidence, lane);
+    // A lost packet may have begun the suspicion, but a member that went on running would have ended it.
+    if cause == Cause::Loss && summary.end < until {
+        return after_the_end(evidence, summary, outside);
+    }
+    (cause, text)
 }
 
-/// What the others have seen, without the member's own recording.
+/// The cause that follows from what the others have seen, without the member's own recording.
 fn from_outside(evidence: &Evidence<'_>) -> Cause {
     if evidence.has_ended() {
         Cause::Ended
@@ -124,14 +132,19 @@ pub(super) fn if_restarted(evidence: &Evidence<'_>) -> Option<Cause> {
     let has_run =
         survey.lanes.iter().any(|lane| *lane.member == *member && lane.start <= since && since + SECOND < lane.end);
     let is_silent = evidence.last_heard().is_none_or(|heard| heard.time < since + SECOND);
-    (is_silent && !has_run).then(|| if evidence.is_host_silent() { Cause::Rebooted } else { Cause::Ended })
+    if has_run || !is_silent {
+        return None;
+    }
+    Some(if evidence.is_host_silent() { Cause::Rebooted } else { Cause::Ended })
 }
 
+/// The cause and its text if the member's recording ends before the failure. `outside` is from [`from_outside`].
 fn after_the_end(evidence: &Evidence<'_>, summary: &Summary, outside: Cause) -> (Cause, String) {
-    let (end, ago) = (evidence.survey.clock.show(summary.end), length(evidence.until - summary.end));
     let heard = evidence.last_heard().map(|heard| heard.time);
-    let has_gone_on = heard
-        .is_some_and(|heard| heard > summary.end + UNWRITTEN_MAX || heard > evidence.since && outside != Cause::Ended);
+    let has_gone_on = heard.is_some_and(|heard| {
+        heard > summary.end + UNWRITTEN_MAX || (heard > evidence.since && outside != Cause::Ended)
+    });
+
     let (cause, how) = if evidence.since - summary.end > UNNOTICED_MAX {
         (outside, "too early to tell")
     } else if summary.has_stopped && heard.is_none_or(|heard| heard < summary.end + SECOND) {
@@ -145,159 +158,72 @@ fn after_the_end(evidence: &Evidence<'_>, summary: &Summary, outside: Cause) -> 
     } else {
         (outside, "without a shutdown; the accuser's recording would tell whether its host still answered")
     };
+
+    let end = evidence.survey.clock.show(summary.end);
+    let ago = length(evidence.until - summary.end);
     (cause, format!("ends at {end}, {ago} before, {how}"))
 }
 
-/// Says so if the member has stood still for at least half of the time in which it did not answer.
-fn paused(evidence: &Evidence<'_>, lane: usize) -> Option<(Cause, String)> {
-    let Evidence { since, until, .. } = *evidence;
-    let stall = |entry: &Entry| {
-        let stall = entry.find("stall").and_then(|stall| stall.number("min_us").zip(stall.number("max_us")));
-        let (min, max) = stall.or_else(|| entry.find("clock_jump")?.number("us").map(|jump| (jump, jump)))?;
-        (entry.time + max > since && max > 0).then_some((entry.time, min, max))
-    };
-    let stalls: Vec<_> = evidence.before.iter().filter(|entry| entry.lane == lane).filter_map(stall).collect();
-    let overlap: Time = stalls.iter().map(|(start, _, max)| until.min(start + max) - since.max(*start)).sum();
-    let (min, max) = stalls.iter().fold((0, 0), |sums, (_, min, max)| (sums.0 + min, sums.1 + max));
-    let (start, ..) = stalls.first().filter(|_| overlap * 2 >= until - since)?;
-    let times = if stalls.len() > 1 { format!(" in {} stalls", stalls.len()) } else { String::new() };
-    let start = evidence.survey.clock.show(*start);
-    Some((
-        Cause::Paused,
-        format!("shows that it stood still for {} to {}{times}, after {start}", length(min), length(max)),
-    ))
+/// A time in which a process did not run. Only bounds of its length are known.
+struct Stall {
+    start: Time,
+    length_min: Time,
+    length_max: Time,
 }
 
-/// Says so if the member's packets seem to arrive long before they are sent. Its entries are then from another time.
+impl Stall {
+    /// A jump of the clock counts too, because the machine may have been suspended.
+    fn of(entry: &Entry) -> Option<Self> {
+        if let Some(stall) = entry.find("stall")
+            && let Some(length_min) = stall.number("min_us")
+            && let Some(length_max) = stall.number("max_us")
+        {
+            return Some(Self { start: entry.time, length_min, length_max });
+        }
+        let jump = entry.find("clock_jump")?.number("us")?;
+        Some(Self { start: entry.time, length_min: jump, length_max: jump })
+    }
+
+    const fn latest_end(&self) -> Time {
+        self.start + self.length_max
+    }
+}
+
+/// Describes the member's stalls, if they may fill at least half of the time in which it did not answer.
+fn paused(evidence: &Evidence<'_>, lane: usize) -> Option<String> {
+    let Evidence { since, until, .. } = *evidence;
+    let own = evidence.before.iter().filter(|entry| entry.lane == lane);
+    let stalls: Vec<_> =
+        own.filter_map(Stall::of).filter(|stall| stall.latest_end() > since && stall.length_max > 0).collect();
+    let first = stalls.first()?;
+    let overlap: Time = stalls.iter().map(|stall| until.min(stall.latest_end()) - since.max(stall.start)).sum();
+    if overlap * 2 < until - since {
+        return None;
+    }
+
+    let min = length(stalls.iter().map(|stall| stall.length_min).sum());
+    let max = length(stalls.iter().map(|stall| stall.length_max).sum());
+    let times = if stalls.len() > 1 { format!(" in {} stalls", stalls.len()) } else { String::new() };
+    let start = evidence.survey.clock.show(first.start);
+    Some(format!("shows that it stood still for {min} to {max}{times}, after {start}"))
+}
+
+/// Describes the error of the member's clock, if one of its packets seems to arrive more than a second before it is
+/// sent. Its entries are then from another time than that of the failure.
 fn clock_conflict(evidence: &Evidence<'_>, lane: usize) -> Option<String> {
-    let lead = |entry: &Entry| match entry.packet()?.fate {
+    let lead_of = |entry: &Entry| match entry.packet()?.fate {
         Fate::Arrived { delay, .. } => Some(-delay),
         Fate::Unknown | Fate::Unrecorded | Fate::Lost => None,
     };
-    let lead = evidence.during.iter().filter(|entry| entry.lane == lane).filter_map(lead).max()?;
-    (lead > SECOND).then(|| {
-        format!("is off by {} here: its clocks are wrong, or stood still, as in a paused virtual machine", length(lead))
-    })
+    let lead = evidence.during.iter().filter(|entry| entry.lane == lane).filter_map(lead_of).max()?;
+    if lead <= SECOND {
+        return None;
+    }
+    let lead = length(lead);
+    Some(format!("is off by {lead} here: its clocks are wrong, or stood still, as in a paused virtual machine"))
 }
 
-/// How many packets in one direction have arrived within a second, of those whose fate is known.
-#[derive(Clone, Copy, Debug, Default)]
-struct Tally {
-    arrived: usize,
-    all: usize,
-    /// Whether these are the packets of the chosen peers.
-    only_peers: bool,
-}
-
-impl Tally {
-    /// Counts the packets from or to the member whose other end is one of `peers`, or anybody if there are none such.
-    /// Counts only datagrams if there are any, because TCP stalls in both directions if one is cut.
-    fn of(evidence: &Evidence<'_>, is_outgoing: bool, peers: &BTreeSet<&str>) -> Self {
-        let count = |only_peers: bool, only_datagrams: bool| {
-            let mut tally = Self { only_peers, ..Self::default() };
-            for entry in evidence.during {
-                let Some((packet, (from, to))) = entry.packet().zip(entry.ends()) else { continue };
-                let (member, peer) = if is_outgoing { (from, to) } else { (to, from) };
-                let is_chosen =
-                    (!only_peers || peers.contains(peer)) && (!only_datagrams || packet.carrier == "datagram");
-                if packet.is_sent && member == evidence.member && is_chosen {
-                    tally.arrived += usize::from(is_timely(packet.fate));
-                    tally.all += usize::from(matches!(packet.fate, Fate::Arrived { .. } | Fate::Lost));
-                }
-            }
-            Some(tally).filter(|tally| tally.all > 0)
-        };
-        let choices = [(true, true), (true, false), (false, true), (false, false)];
-        choices
-            .into_iter()
-            .find_map(|(only_peers, only_datagrams)| count(only_peers, only_datagrams))
-            .unwrap_or_default()
-    }
-
-    /// Whether this direction works. A member that gets a fifth of its packets through is not declared failed.
-    fn works(self) -> Option<bool> {
-        (self.all > 0).then_some(self.arrived * 5 > self.all)
-    }
-}
-
-/// TCP delivers what has waited when the fault ends, so a late arrival does not count.
-pub(super) const fn is_timely(fate: Fate) -> bool {
-    matches!(fate, Fate::Arrived { delay, .. } if delay < SECOND)
-}
-
-/// The member was running, so its packets tell.
-fn from_traffic(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
-    let ((asked, confirmed), judges) = (evidence.witnesses(), evidence.judges());
-    let has_witness = !confirmed.is_empty();
-    let own = evidence.during.iter().filter(|entry| entry.lane == lane && entry.ends().is_some());
-    let (sent, received): (Vec<_>, Vec<_>) = own.partition(|entry| entry.packet().is_some_and(|packet| packet.is_sent));
-    // A packet that was on its way when the fault began proves nothing.
-    let is_later = |time: Time| (time - evidence.since) * 4 > evidence.until - evidence.since;
-    let later = || received.iter().filter(|it| is_later(it.time));
-    let sent_later = || sent.iter().filter(|it| is_later(it.time));
-    let pings = sent_later().filter(|entry| entry.find("ping").is_some());
-    let pinged: BTreeSet<_> = pings.filter_map(|entry| Some(entry.ends()?.1)).collect();
-    // Silence after a packet that needs no answer does not show that the packet was lost.
-    let may_reach_other = sent_later().filter_map(|it| it.packet().zip(it.ends())).any(|(packet, (_, to))| {
-        let is_open = matches!(packet.fate, Fate::Unknown | Fate::Unrecorded) && !pinged.contains(to);
-        !judges.contains(to) && (is_open || is_timely(packet.fate))
-    });
-    let acks = later().filter(|entry| entry.find("ack").is_some());
-    let answering: BTreeSet<_> = acks.filter_map(|entry| Some(entry.ends()?.0)).collect();
-    let is_answered = !answering.is_empty();
-    let mut peers = received.iter().chain(&sent).filter_map(|entry| entry.packet()?.peer.as_deref());
-    let is_pair =
-        evidence.has_accuser && asked.is_empty() && judges.len() == 1 && peers.all(|peer| peer == evidence.accuser);
-    let heard: BTreeSet<_> = later().filter_map(|entry| Some(entry.ends()?.0)).collect();
-    let hears_judge = !heard.is_disjoint(&judges);
-    let is_split = !heard.is_empty() && !hears_judge;
-    let (incoming, outgoing) = (Tally::of(evidence, false, &judges), Tally::of(evidence, true, &judges));
-    let mut text = format!("shows that it ran, sent {} packets and received {}", sent.len(), received.len());
-    for (tally, direction) in [(incoming, "to"), (outgoing, "from")] {
-        if tally.all > 0 {
-            text += &format!("; {} of {} {direction} it were lost or late", tally.all - tally.arrived, tally.all);
-        }
-    }
-    let receives = incoming.works().unwrap_or(!received.is_empty());
-    // Missing answers mean something only if it has asked, and would have heard them.
-    let expects_answer = !heard.is_empty() && sent.iter().any(|entry| entry.find("ping").is_some());
-    let sends = outgoing.works().or((is_answered || expects_answer).then_some(is_answered));
-    let has_datagrams = sent.iter().filter_map(|entry| entry.packet()).any(|packet| packet.carrier == "datagram");
-    let cause = match (receives, sends) {
-        _ if is_answered && !has_witness && evidence.is_accuser_isolated => Cause::AccuserCutOff,
-        _ if evidence.port_refused().is_some() => Cause::Rejected,
-        (true, Some(true)) => Cause::Loss,
-        _ if !is_answered && !is_pair && !has_datagrams => stalled::find(evidence, may_reach_other),
-        (false, _) if is_split => Cause::Partition,
-        _ if is_pair || is_answered && answering.is_disjoint(&judges) => Cause::Partition,
-        _ if is_answered => Cause::Loss,
-        // In a partition, it also hears and reaches some members, but not its judges.
-        (true, Some(false)) if hears_judge => Cause::NotSending,
-        (false, Some(true)) if outgoing.only_peers => Cause::NotReceiving,
-        (false, Some(false)) if may_reach_other => Cause::Unknown,
-        (false, Some(false)) if evidence.has_accuser || sent.len() >= ATTEMPTS_MIN => Cause::CutOff,
-        _ => Cause::Unknown,
-    };
-    // Without the accuser's recording, a partition can look the same.
-    let is_loss_shown = evidence.has_accuser && incoming.arrived + outgoing.arrived < incoming.all + outgoing.all;
-    let is_doubtful = cause == Cause::Loss && !is_loss_shown || cause == Cause::CutOff && evidence.has_kept_contact();
-    let cause = if is_doubtful { Cause::Unknown } else { cause };
-    if cause == Cause::Partition && is_pair {
-        text += "; without a third member, the fault may be at either end";
-    } else if cause == Cause::Partition {
-        text += &format!("; it still heard {}", list(heard.difference(&judges).copied()));
-    }
-    if cause == Cause::Unknown && !has_datagrams && !is_answered {
-        text += "; its connections stalled, which TCP does if the network fails in either direction";
-    } else if sends.is_none() {
-        text += "; only the others' recordings would tell whether it could send";
-    }
-    (cause, text)
-}
-
-/// A member that has sent fewer packets may not have tried those that it can still reach.
-const ATTEMPTS_MIN: usize = 12;
-/// A recording is written every five seconds.
+/// How much may be missing at the end of a recording, which is written every five seconds.
 const UNWRITTEN_MAX: Time = 7 * SECOND;
 /// A member that has ended is probed within this time.
 const UNNOTICED_MAX: Time = 60 * SECOND;

@@ -1,11 +1,13 @@
 //! Explains why a member was declared failed. This file finds the failures in a timeline. `evidence.rs` collects what
-//! the others have seen before one of them, and `cause.rs` what the member's own recording adds. `refusal.rs` looks
-//! for keys and certificates that did not match, and `stalled.rs` for the direction in which TCP has failed.
+//! the others have seen before one of them, and `cause.rs` what the member's own recording adds. If the member was
+//! running, `traffic.rs` examines its packets, and `stalled.rs` finds the direction in which TCP has failed.
+//! `refusal.rs` looks for keys and certificates that did not match.
 
 mod cause;
 mod evidence;
 mod refusal;
 mod stalled;
+mod traffic;
 
 use core::fmt::Write as _;
 use core::net::SocketAddr;
@@ -23,7 +25,7 @@ use super::survey::Survey;
 pub struct Inquiry<'a> {
     name: &'a str,
     survey: &'a Survey,
-    /// The entries of the last minutes that can matter.
+    /// The latest entries that can matter, at most [`RECENT_MAX`].
     recent: VecDeque<Entry>,
     /// For each lane, when it last received an ack from anybody.
     answered: Vec<Time>,
@@ -44,8 +46,9 @@ pub struct Explanation {
     /// Whether the accuser has found too few witnesses, and so has told nobody.
     is_unconfirmed: bool,
     other_accusers: BTreeSet<String>,
-    /// By lane.
+    /// The first report in each lane.
     reports: BTreeMap<usize, Report>,
+    /// When one of the reporting members first saw the member join again.
     returned: Option<Time>,
     /// Whether it has returned as a new process, and the cause that would follow from that.
     has_restarted: bool,
@@ -73,98 +76,139 @@ impl<'a> Inquiry<'a> {
         Self { name, survey, recent: VecDeque::new(), answered, addresses, failures: Vec::new(), examined: 0 }
     }
 
+    /// Takes the next entry of the timeline. Entries must come in the order of their times.
     pub fn observe(&mut self, entry: &Entry) {
-        // Wait a little, because the accuser's own entries may come a moment after the first report.
+        // Wait a second, because the accuser's own entries may come a moment after the first report.
         self.examine(entry.time - SECOND);
+
         let about = |kind| entry.find(kind).filter(|item| item.is_about(self.name));
         if let Some(failed) = about("member_failed") {
             self.note_report(entry, failed.text("accuser").unwrap_or_default());
         } else if about("member_join").is_some() {
-            let reported = self.failures.iter_mut().rev().find(|failure| failure.reports.contains_key(&entry.lane));
-            reported.into_iter().for_each(|failure| _ = failure.returned.get_or_insert(entry.time));
+            self.note_return(entry);
         } else if about("member_restart").is_some() {
-            let is_return = |failure: &&mut Explanation| failure.returned.is_none_or(|at| entry.time - at < SECOND);
-            self.failures.last_mut().filter(is_return).into_iter().for_each(|failure| failure.has_restarted = true);
+            self.note_restart(entry);
         }
+
         if entry.packet().is_some_and(|packet| !packet.is_sent) && entry.find("ack").is_some() {
             self.answered[entry.lane] = entry.time;
         }
-        let matters = match &entry.what {
-            What::Packet(_) => entry.concerns(self.name) || entry.find("nack").is_some(),
-            What::Note(note) => note.about.is_about(self.name) || GENERAL.contains(&note.about.kind),
-        };
         if let Some(Packet { peer: Some(peer), address, is_sent: true, carrier: "datagram" | "tunnel", .. }) =
             entry.packet()
         {
             self.addresses.insert(peer.clone(), *address);
         }
-        if matters {
-            let mut entry = entry.clone();
-            // A journal of a large cluster knows some witnesses only by their addresses.
-            if let What::Packet(packet @ Packet { carrier: "datagram" | "tunnel", .. }) = &mut entry.what {
-                packet.peer.get_or_insert_with(|| packet.address.to_string().into());
-            }
-            self.recent.push_back(entry);
-        }
-        while self.recent.len() > RECENT_MAX {
-            self.recent.pop_front();
-        }
+        self.remember(entry);
     }
 
     pub fn finish(mut self) -> Vec<Explanation> {
         self.examine(Time::MAX);
-        let starts =
-            Vec::from_iter(self.survey.lanes.iter().filter(|lane| *lane.member == *self.name).map(|lane| lane.start));
+
+        // A restart shows in a log event, or in a recording that begins between the silence and the return.
+        let own_lanes = self.survey.lanes.iter().filter(|lane| *lane.member == *self.name);
+        let starts: Vec<_> = own_lanes.map(|lane| lane.start).collect();
         for failure in &mut self.failures {
             let is_between = |start: &Time| failure.returned.is_some_and(|at| (failure.since..=at).contains(start));
-            if let Some(cause) = failure.if_restarted.filter(|_| failure.has_restarted || starts.iter().any(is_between))
-            {
+            let has_restarted = failure.has_restarted || starts.iter().any(is_between);
+            if has_restarted && let Some(cause) = failure.if_restarted {
                 failure.cause = cause;
             }
         }
         self.failures
     }
 
+    /// Keeps `entry` in `recent` if it can matter for a failure.
+    fn remember(&mut self, entry: &Entry) {
+        let matters = match &entry.what {
+            What::Packet(_) => entry.concerns(self.name) || entry.find("nack").is_some(),
+            What::Note(note) => note.about.is_about(self.name) || GENERAL.contains(&note.about.kind),
+        };
+        if !matters {
+            return;
+        }
+
+        let mut entry = entry.clone();
+        // A journal of a large cluster knows some witnesses only by their addresses.
+        if let What::Packet(packet @ Packet { carrier: "datagram" | "tunnel", .. }) = &mut entry.what {
+            packet.peer.get_or_insert_with(|| packet.address.to_string().into());
+        }
+        self.recent.push_back(entry);
+        while self.recent.len() > RECENT_MAX {
+            self.recent.pop_front();
+        }
+    }
+
+    /// Adds a report to the latest failure of its kind, confirmed or not, or begins a new failure with it.
     fn note_report(&mut self, entry: &Entry, accuser: &str) {
         let mut at_once = self.recent.iter().rev().take_while(|earlier| earlier.time == entry.time);
         let is_unconfirmed = at_once.any(|it| it.lane == entry.lane && it.find("silence_unconfirmed").is_some());
         let report = Report { by: entry.member.clone(), time: entry.time, answered: self.answered[entry.lane] };
-        match self.failures.iter_mut().rev().find(|failure| failure.is_unconfirmed == is_unconfirmed) {
-            Some(failure)
-                if entry.time - failure.time < SPREAD_MAX
-                    && failure.returned.is_none_or(|at| entry.time - at < 2 * SECOND)
-                    && !failure.reports.contains_key(&entry.lane) =>
-            {
-                failure.reports.insert(entry.lane, report);
-                failure.other_accusers.extend((accuser != failure.accuser).then(|| accuser.to_owned()));
+
+        let latest = self.failures.iter_mut().rev().find(|failure| failure.is_unconfirmed == is_unconfirmed);
+        if let Some(failure) = latest
+            && failure.accepts_report(entry)
+        {
+            failure.reports.insert(entry.lane, report);
+            if accuser != failure.accuser {
+                failure.other_accusers.insert(accuser.to_owned());
             }
-            Some(_) | None => self.failures.push(Explanation {
-                member: self.name.to_owned(),
-                time: entry.time,
-                accuser: accuser.to_owned(),
-                is_unconfirmed,
-                other_accusers: BTreeSet::new(),
-                reports: BTreeMap::from([(entry.lane, report)]),
-                returned: None,
-                has_restarted: false,
-                if_restarted: None,
-                was_heard: false,
-                since: entry.time,
-                cause: Cause::Unknown,
-                lines: Vec::new(),
-            }),
+            return;
+        }
+
+        self.failures.push(Explanation {
+            member: self.name.to_owned(),
+            time: entry.time,
+            accuser: accuser.to_owned(),
+            is_unconfirmed,
+            other_accusers: BTreeSet::new(),
+            reports: BTreeMap::from([(entry.lane, report)]),
+            returned: None,
+            has_restarted: false,
+            if_restarted: None,
+            was_heard: false,
+            since: entry.time,
+            cause: Cause::Unknown,
+            lines: Vec::new(),
+        });
+    }
+
+    /// A join ends the latest failure that the same lane has reported.
+    fn note_return(&mut self, entry: &Entry) {
+        let reported = self.failures.iter_mut().rev().find(|failure| failure.reports.contains_key(&entry.lane));
+        if let Some(failure) = reported {
+            failure.returned.get_or_insert(entry.time);
         }
     }
 
+    /// A restart belongs to the latest failure, unless the member had returned from that a second or more before.
+    fn note_restart(&mut self, entry: &Entry) {
+        if let Some(failure) = self.failures.last_mut()
+            && failure.returned.is_none_or(|at| entry.time - at < SECOND)
+        {
+            failure.has_restarted = true;
+        }
+    }
+
+    /// Finds the cause of each failure that was first reported before the time `before`, and has none yet.
     fn examine(&mut self, before: Time) {
-        while let Some(failure) = self.failures.get_mut(self.examined).filter(|failure| failure.time < before) {
+        while let Some(failure) = self.failures.get_mut(self.examined)
+            && failure.time < before
+        {
             let evidence = Evidence::of(failure, self.recent.make_contiguous(), self.survey);
-            let ((cause, own), refusal) = (cause::find(&evidence), refusal::find(&evidence, &self.addresses));
+            let (mut cause, own_recording) = cause::find(&evidence);
             let mut lines = evidence.lines();
-            let cause = refusal.as_ref().map_or(cause, |(cause, _)| *cause);
-            lines.extend(refusal.map(|(_, text)| ("refused", text)).into_iter().chain([("its recording", own)]));
-            let if_restarted = cause::if_restarted(&evidence).filter(|_| cause == Cause::Unknown);
-            (failure.since, failure.was_heard) = (evidence.since, evidence.is_heard_late());
+            // A refusal takes precedence over what the member's own recording suggests.
+            if let Some((refusal, text)) = refusal::find(&evidence, &self.addresses) {
+                cause = refusal;
+                lines.push(("refused", text));
+            }
+            lines.push(("its recording", own_recording));
+            let if_restarted = if cause == Cause::Unknown { cause::if_restarted(&evidence) } else { None };
+            let since = evidence.since;
+            let was_heard = evidence.is_heard_late();
+
+            failure.since = since;
+            failure.was_heard = was_heard;
             failure.cause = cause;
             failure.lines = lines;
             failure.if_restarted = if_restarted;
@@ -182,7 +226,15 @@ pub enum Dialled {
 }
 
 impl Explanation {
-    /// Adds what an agent finds while the member is still down: the result of a dial, and who has failed with it.
+    /// Whether the report in `entry` is about this failure, and not about a later one.
+    fn accepts_report(&self, entry: &Entry) -> bool {
+        entry.time - self.time < SPREAD_MAX
+            && self.returned.is_none_or(|at| entry.time - at < 2 * SECOND)
+            && !self.reports.contains_key(&entry.lane)
+    }
+
+    /// Adds what an agent finds while the member is still down: the result of a dial, and which members have failed
+    /// `together` with it.
     pub fn note_still_down(&mut self, dialled: Dialled, together: &[String]) {
         let (cause, text) = match dialled {
             Dialled::Accepted => (Cause::Hung, "accepts connections"),
@@ -193,6 +245,7 @@ impl Explanation {
         if self.cause == Cause::Unknown && !(dialled == Dialled::Accepted && self.was_heard) {
             self.cause = cause;
         }
+
         self.lines.push(("its port now", text.to_owned()));
         if !together.is_empty() {
             let names = list(together.iter().map(String::as_str));
@@ -206,7 +259,7 @@ impl Explanation {
         !self.is_unconfirmed || self.reports.contains_key(&lane)
     }
 
-    /// The time that a page shows first.
+    /// The span of time that an HTML page about this failure shows first.
     pub const fn surroundings(&self) -> (Time, Time) {
         (self.since - SECOND, self.time + SECOND)
     }
@@ -222,8 +275,10 @@ impl Explanation {
             let _ = write!(reported, "; also accused by {}", list(self.other_accusers.iter().map(String::as_str)));
         }
         lines.push(("reported by", reported));
-        let returned = |time| format!("{}, {} later", clock.show(time), length(time - self.time));
-        lines.extend(self.returned.map(|time| ("alive again", returned(time))));
+
+        if let Some(time) = self.returned {
+            lines.push(("alive again", format!("{}, {} later", clock.show(time), length(time - self.time))));
+        }
         lines
     }
 

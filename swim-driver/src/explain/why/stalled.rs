@@ -6,33 +6,40 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swim_core::node::trace::journal::SAMPLE_INTERVAL;
 
-use super::cause::{Cause, is_timely};
+use super::cause::Cause;
 use super::evidence::{DELAY_MAX, Evidence};
+use super::traffic::{Direction, is_timely};
 use crate::explain::clock::Time;
 use crate::explain::entry::{Entry, Fate};
 
-/// What has become of the packets in one direction, by the member's peer.
+/// What has become of the tunnelled packets in one direction, by the member's peer.
 #[derive(Default)]
-struct Direction<'a> {
-    /// When the last one that has arrived was sent, at the earliest.
+struct Deliveries<'a> {
+    /// When the last packet that has arrived was sent, at the earliest.
     arrived: BTreeMap<&'a str, Time>,
-    /// When the first one was sent that was lost after the last round trip.
+    /// When the first packet was sent that was lost after the last round trip.
     lost: BTreeMap<&'a str, Time>,
 }
 
+/// `may_reach_other` says whether a packet of the member may have reached a member that is not one of its judges.
 pub(super) fn find(evidence: &Evidence<'_>, may_reach_other: bool) -> Cause {
     let is_answer = |entry: &&Entry| {
         let is_received = entry.packet().is_some_and(|packet| !packet.is_sent) && entry.find("ack").is_some();
         is_received && entry.ends().is_some_and(|(from, to)| [from, to].contains(&evidence.member))
     };
-    // The fault has begun between these two times.
-    let worked = evidence.before.iter().rev().find(is_answer).map_or(evidence.since, |entry| entry.time);
-    let (incoming, outgoing) = (Direction::of(evidence, false, worked), Direction::of(evidence, true, worked));
-    let failed =
-        incoming.lost.values().chain(outgoing.lost.values()).fold(evidence.since, |a, b| a.min(*b)).max(worked);
 
-    let (heard, reached, judges) = (incoming.arrived_after(failed), outgoing.arrived_after(failed), evidence.judges());
-    let is_one_way = |passed: &BTreeSet<&str>, back: &Direction<'_>| {
+    // The fault has begun between `worked`, the last round trip, and `failed`.
+    let worked = evidence.before.iter().rev().find(is_answer).map_or(evidence.since, |entry| entry.time);
+    let incoming = Deliveries::of(evidence, Direction::Incoming, worked);
+    let outgoing = Deliveries::of(evidence, Direction::Outgoing, worked);
+    let losses = incoming.lost.values().chain(outgoing.lost.values());
+    let failed = losses.copied().fold(evidence.since, Time::min).max(worked);
+
+    let heard = incoming.arrived_after(failed);
+    let reached = outgoing.arrived_after(failed);
+    let judges = evidence.judges();
+    // One direction works with a peer for which the other one has failed: the peer is a judge, or a packet was lost.
+    let is_one_way = |passed: &BTreeSet<&str>, back: &Deliveries<'_>| {
         passed.iter().any(|peer| judges.contains(peer) || back.lost.contains_key(peer))
     };
     match (heard.is_empty(), reached.is_empty()) {
@@ -44,25 +51,30 @@ pub(super) fn find(evidence: &Evidence<'_>, may_reach_other: bool) -> Cause {
     }
 }
 
-impl<'a> Direction<'a> {
-    fn of(evidence: &Evidence<'a>, is_outgoing: bool, worked: Time) -> Self {
-        let mut direction = Self::default();
+impl<'a> Deliveries<'a> {
+    fn of(evidence: &Evidence<'a>, direction: Direction, worked: Time) -> Self {
+        let mut deliveries = Self::default();
         for entry in evidence.before {
-            let Some((packet, (from, to))) = entry.packet().zip(entry.ends()) else { continue };
-            let (member, peer) = if is_outgoing { (from, to) } else { (to, from) };
-            match (packet.is_sent, packet.fate) {
-                _ if member != evidence.member || packet.carrier != "tunnel" => {}
-                (false, fate) => {
-                    let sent = entry.time - if let Fate::Arrived { delay, .. } = fate { delay } else { DELAY_MAX };
-                    direction.arrived.entry(peer).and_modify(|last| *last = sent.max(*last)).or_insert(sent);
+            let Some(packet) = entry.packet() else { continue };
+            let Some(peer) = direction.peer_of(evidence.member, entry) else { continue };
+            if packet.carrier != "tunnel" {
+                continue;
+            }
+
+            // The receiver's entry shows an arrival, and the sender's entry a loss.
+            if packet.is_sent {
+                let is_known = matches!(packet.fate, Fate::Lost | Fate::Arrived { .. });
+                if is_known && !is_timely(packet.fate) && entry.time > worked {
+                    deliveries.lost.entry(peer).or_insert(entry.time);
                 }
-                (true, fate @ (Fate::Lost | Fate::Arrived { .. })) if !is_timely(fate) && entry.time > worked => {
-                    direction.lost.entry(peer).or_insert(entry.time);
-                }
-                (true, _) => {}
+            } else {
+                let delay = if let Fate::Arrived { delay, .. } = packet.fate { delay } else { DELAY_MAX };
+                let sent = entry.time - delay;
+                let last = deliveries.arrived.entry(peer).or_insert(sent);
+                *last = sent.max(*last);
             }
         }
-        direction
+        deliveries
     }
 
     fn arrived_after(&self, time: Time) -> BTreeSet<&'a str> {
