@@ -10,9 +10,11 @@
 //! Numbers are little-endian. The length and the checksum of a segment cover what follows them. Later versions may add
 //! kinds of entries, and fields at the end of the head. Readers skip both.
 //!
-//! `carried.rs` keeps the events about members from the segments that are dropped.
+//! `carried.rs` keeps the events about members from the segments that are dropped. `excerpt.rs` selects the segments
+//! that explain a failure.
 
 pub(crate) mod carried;
+mod excerpt;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -337,39 +339,6 @@ impl Journal {
         self.add(kind::SAVED, |_| {});
         self.close();
         encode(&self.closed, &self.carried)
-    }
-
-    /// At most `len_max` bytes: the present, and the segments nearest to the failures that were `ages` ago. Without
-    /// ages, the latest segments that report the failure of the member `about`, or of any if that is empty.
-    pub(crate) fn excerpt(&mut self, about: &[u8], ages: &[u64], len_max: usize) -> Vec<u8> {
-        self.add(kind::SAVED, |_| {});
-        self.close();
-        let report = [&b"\0member_failed\0member\0"[..], about, if about.is_empty() { b"" } else { b"\0" }].concat();
-        // By the time of day, which goes on during a suspend.
-        let now = self.head.span.1.saturating_add_signed(self.head.origin.unwrap_or(0));
-        let age_of = |it: &Closed<_>| now.saturating_sub(it.end.saturating_add_signed(it.origin));
-        let (mut ranked, mut searched) = (Vec::new(), 0);
-        for (index, it) in self.closed.iter().enumerate().rev() {
-            let (begin, end) = (self.closed[..index].last().map_or(u64::MAX, age_of), age_of(it));
-            let near = ages.iter().filter(|age| age.saturating_sub(begin) <= AFTERMATH);
-            let distance = near.map(|age| end.saturating_sub(*age)).min().filter(|time| *time <= self.prelude);
-            // The node stands still meanwhile, so a long journal is searched only in part.
-            let is_searched = ages.is_empty() && it.incident.is_some() && searched < len_max * 8;
-            searched += if is_searched { it.bytes.len() } else { 0 };
-            let has_report =
-                is_searched && it.bytes.windows(report.len()).any(|part| part[1] == b'm' && part == report);
-            ranked.extend((has_report || ranked.is_empty()).then_some(0).or(distance).map(|rank| (rank, it)));
-        }
-        ranked.sort_by_key(|(rank, _)| *rank);
-        let mut len = 0;
-        ranked.retain(|(_, it)| {
-            len += it.bytes.len();
-            len <= len_max
-        });
-        ranked.sort_by_key(|(_, it)| it.number);
-        let mut out = Vec::new();
-        ranked.iter().for_each(|(_, it)| write_segment(&it.bytes, &mut out));
-        out
     }
 }
 
