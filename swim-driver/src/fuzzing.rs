@@ -52,7 +52,9 @@ pub fn seed(text: &str) {
 pub fn snapshot(bytes: &[u8]) {
     assert!(is_snapshot(bytes, true) || !is_snapshot(bytes, false), "a snapshot only if more follows");
     let mut written = Vec::new();
-    snapshot::parse(bytes).iter().for_each(|record| record.write_line(&mut written));
+    for record in snapshot::parse(bytes) {
+        record.write_line(&mut written);
+    }
     if written.contains(&0) || written.windows(2).any(|pair| pair[0].is_ascii_whitespace() && pair[1] == b'\n') {
         return; // Lines with such names count as damage.
     }

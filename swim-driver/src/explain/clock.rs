@@ -40,7 +40,7 @@ impl Clock {
 
     /// `None` if the time of day is unknown.
     pub fn timestamp(self, time: Time) -> Option<Timestamp> {
-        Timestamp::from_microsecond(time).ok().filter(|_| self.has_time_of_day)
+        if self.has_time_of_day { Timestamp::from_microsecond(time).ok() } else { None }
     }
 
     /// The time of day in UTC, or the seconds since the start.
@@ -86,7 +86,10 @@ impl FromStr for Moment {
         // The parser would also take a date or an offset, and ignore them.
         let is_plain = text.contains(':') && text.bytes().all(|byte| byte.is_ascii_digit() || b":.".contains(&byte));
         let of_day = || {
-            let time: jiff::civil::Time = text.parse().ok().filter(|_| is_plain)?;
+            if !is_plain {
+                return None;
+            }
+            let time: jiff::civil::Time = text.parse().ok()?;
             Some(Self::OfDay(time.duration_since(jiff::civil::Time::MIN).as_micros() as Time))
         };
         (since().or_else(at).or_else(of_day))

@@ -148,7 +148,8 @@ impl Entry {
     /// The sender and the receiver of a packet, if both are known.
     pub fn ends(&self) -> Option<(&str, &str)> {
         let packet = self.packet().filter(|packet| packet.hash.is_some())?;
-        let (member, peer) = (&*self.member, packet.peer.as_deref()?);
+        let member = &*self.member;
+        let peer = packet.peer.as_deref()?;
         Some(if packet.is_sent { (member, peer) } else { (peer, member) })
     }
 
@@ -164,7 +165,7 @@ impl Entry {
 
     pub fn has_kind(&self, kind: &str) -> bool {
         let is_lost = self.packet().is_some_and(|packet| packet.fate == Fate::Lost);
-        kind == self.class() || kind == "lost" && is_lost || self.find(kind).is_some()
+        kind == self.class() || (kind == "lost" && is_lost) || self.find(kind).is_some()
     }
 
     /// Whether the member has recorded this entry, is at the other end, or is what it is about.
@@ -197,6 +198,7 @@ impl Entry {
                 json!({ "kind": note.about.kind, "level": level, "text": note.text, "fields": fields(&note.about) })
             }
         };
+
         json["time"] = clock.timestamp(self.time).map(|time| format!("{time:.6}")).into();
         json["seconds"] = clock.seconds(self.time).into();
         json["member"] = (*self.member).into();

@@ -44,6 +44,7 @@ impl<'a> Merged<'a> {
                 packet.peer = Some(self.survey.lanes[lane].member.clone());
             }
         }
+
         self.order.push(Reverse((entry.time, entry.packet().is_some_and(|packet| !packet.is_sent), number)));
         next.replace(entry)
     }

@@ -75,7 +75,8 @@ impl Backlog {
         is_restart: bool,
         mut rewind: impl FnMut(&[u8], u64, u64) -> Option<u64>,
     ) -> Self {
-        let (mut repeats, mut lost) = (BTreeMap::<_, Repeat>::new(), BTreeMap::<_, u64>::new());
+        let mut repeats = BTreeMap::<_, Repeat>::new();
+        let mut lost = BTreeMap::<_, u64>::new();
         for (consumer, runs) in unread {
             let lost = lost.entry(consumer).or_default();
             for Run { from, count } in runs {
@@ -88,12 +89,17 @@ impl Backlog {
                 repeat.wanted.entry(consumer).or_default().push_back(first..first.saturating_add(count));
             }
         }
+
         repeats.retain(|(member, _), repeat| {
             // Coalescing changes the order.
-            repeat.wanted.values_mut().for_each(|runs| runs.make_contiguous().sort_by_key(|run| run.start));
+            for runs in repeat.wanted.values_mut() {
+                runs.make_contiguous().sort_by_key(|run| run.start);
+            }
             let first = repeat.wanted.values().filter_map(|runs| Some(runs.front()?.start)).min();
             let head = first.and_then(|first| rewind(member.as_bytes(), repeat.generation, first));
-            head.map(|head| repeat.new_from = head + 1).is_some()
+            let Some(head) = head else { return false };
+            repeat.new_from = head + 1;
+            true
         });
         Self { file, claim: Some(claim), repeats, lost, is_restart }
     }
@@ -106,14 +112,23 @@ impl Backlog {
     /// Divides `count` delivered or missed events among the consumers, where `None` stands for all. Returns `None` if
     /// all the events are new.
     pub fn share(&mut self, origin: &EventOrigin, count: u64) -> Option<Vec<(Option<Consumer>, EventOrigin, u64)>> {
-        let sender = (!self.repeats.is_empty()).then(|| (origin.member.clone(), origin.generation.0 as u32))?;
-        let (repeat, end, mut shares) = (self.repeats.get_mut(&sender)?, origin.number + count, Vec::new());
+        if self.repeats.is_empty() {
+            return None;
+        }
+        let sender = (origin.member.clone(), origin.generation.0 as u32);
+        let repeat = self.repeats.get_mut(&sender)?;
+        let end = origin.number + count;
+
+        let mut shares = Vec::new();
         let mut give = |consumer, part: Range<u64>| {
             let mut first = origin.clone();
             first.number = part.start.max(origin.number);
             let count = part.end.saturating_sub(first.number);
-            shares.extend((count > 0).then_some((consumer, first, count)));
+            if count > 0 {
+                shares.push((consumer, first, count));
+            }
         };
+
         for (consumer, runs) in &mut repeat.wanted {
             while let Some(run) = runs.front_mut().filter(|run| run.start < end) {
                 give(Some(*consumer), run.start..run.end.min(end).min(repeat.new_from));
@@ -123,6 +138,7 @@ impl Backlog {
                 }
             }
         }
+
         give(None, repeat.new_from..end);
         if end >= repeat.new_from {
             self.repeats.remove(&sender);
@@ -138,6 +154,7 @@ impl Backlog {
     /// Ends the snapshot with what waits for the consumers, and with what has not come again yet.
     pub fn save(&mut self, mut unread: Unread) {
         let Some(_claim) = self.claim.take() else { return };
+
         for ((member, _), Repeat { generation, wanted, .. }) in &self.repeats {
             for (consumer, runs) in wanted {
                 let run = |it: &Range<u64>| Run {
@@ -147,6 +164,7 @@ impl Backlog {
                 unread.entry(*consumer).or_default().extend(runs.iter().map(run));
             }
         }
+
         for (consumer, count) in self.take_lost() {
             unread.entry(consumer).or_default().push_back(Run::new(None, count));
         }
@@ -176,10 +194,13 @@ fn text(unread: &Unread) -> String {
             while let Some(next) = runs.next_if(|next| next.from == after(count)) {
                 count = count.saturating_add(next.count);
             }
+
             _ = write!(text, "# unread: {consumer} {count}");
             if let Some((member, generation, first)) = from {
                 _ = write!(text, " {generation} {first} ");
-                member.as_bytes().iter().for_each(|byte| _ = write!(text, "{byte:02x}"));
+                for byte in member.as_bytes() {
+                    _ = write!(text, "{byte:02x}");
+                }
             }
             text.push('\n');
         }
@@ -197,10 +218,16 @@ pub(crate) fn parse(snapshot: &[u8]) -> Unread {
             runs.push_back(run);
             continue;
         }
-        while let Some(front) = runs.front_mut().filter(|_| run.count > 0) {
+
+        while run.count > 0
+            && let Some(front) = runs.front_mut()
+        {
             let taken = run.count.min(front.count);
-            (run.count, front.count) = (run.count - taken, front.count - taken);
-            front.from.iter_mut().for_each(|(_, _, first)| *first = first.saturating_add(taken));
+            run.count -= taken;
+            front.count -= taken;
+            if let Some((_, _, first)) = &mut front.from {
+                *first = first.saturating_add(taken);
+            }
             if front.count == 0 {
                 runs.pop_front();
             }

@@ -17,7 +17,8 @@ pub fn path_of(path: &Path) -> PathBuf {
 
 /// Whether `path` is a regular file that begins like a journal, or is empty.
 pub fn is_journal(path: &Path) -> bool {
-    let (mut start, unversioned) = (Vec::new(), &MAGIC[..MAGIC.len() - 1]);
+    let mut start = Vec::new();
+    let unversioned = &MAGIC[..MAGIC.len() - 1];
     path.is_file()
         && File::open(path).and_then(|file| file.take(unversioned.len() as u64).read_to_end(&mut start)).is_ok()
         && unversioned.starts_with(&start)
@@ -25,9 +26,16 @@ pub fn is_journal(path: &Path) -> bool {
 
 /// How long the process of the recording at `path` had run, if it has ended without a shutdown.
 pub(super) fn crashed_after(path: &Path) -> Option<Duration> {
-    let bytes = fs::read(Some(path_of(path)).filter(|path| is_journal(path))?).ok()?;
+    let path = path_of(path);
+    if !is_journal(&path) {
+        return None;
+    }
+    let bytes = fs::read(path).ok()?;
     let last = segments(&bytes).last()?.head;
-    (!last.has_stopped).then(|| Duration::from_micros(last.span.1 - last.born))
+    if last.has_stopped {
+        return None;
+    }
+    Some(Duration::from_micros(last.span.1 - last.born))
 }
 
 #[derive(Debug)]
@@ -42,23 +50,27 @@ pub(super) struct JournalFile {
 impl JournalFile {
     /// Creates the journal of a recording that may take `bytes_max` in all.
     pub(super) fn create(recording: &Path, bytes_max: u64) -> io::Result<Self> {
-        let (path, len_max) = (path_of(recording), (bytes_max / SHARE).min(LEN_MAX) as usize);
+        let path = path_of(recording);
+        let len_max = (bytes_max / SHARE).min(LEN_MAX) as usize;
         Ok(Self { file: Some(create_private(&path)?), path, len: 0, len_max })
     }
 
     /// Appends whole segments. If they do not fit, drops old ones.
     pub(super) fn append(&mut self, segments: &[u8]) -> io::Result<()> {
         self.len += segments.len();
-        if let Some(file) = self.file.as_mut().filter(|_| self.len <= self.len_max || segments.is_empty()) {
+        let fits = self.len <= self.len_max || segments.is_empty();
+        if fits && let Some(file) = &mut self.file {
             return file.write_all(segments);
         }
+
         self.file = None;
         // Somebody may have taken the file away.
         let mut all = fs::read(&self.path).unwrap_or_default();
         all.extend_from_slice(segments);
         let kept = compact(&all, self.len_max / 4 * 3);
         replace(&self.path, &kept, Readers::Owner)?;
-        (self.file, self.len) = (Some(File::options().append(true).open(&self.path)?), kept.len());
+        self.file = Some(File::options().append(true).open(&self.path)?);
+        self.len = kept.len();
         Ok(())
     }
 }

@@ -59,11 +59,13 @@ pub(crate) fn read(path: &Path) -> io::Result<Option<Keyring>> {
         Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => return Ok(None),
         Err(error) => return Err(error),
     }
+
     // With enough capacity, the buffer does not move, which would leave a copy of the keys behind.
     let mut bytes = Zeroizing::new(Vec::with_capacity(2 * LEN_MAX));
     if open_shared(path)?.take(LEN_MAX as u64 + 1).read_to_end(&mut bytes)? > LEN_MAX {
         return Err(invalid(format!("not a keyring: longer than {LEN_MAX} bytes")));
     }
+
     parse(&bytes).map(Some).map_err(|fault| {
         invalid(match fault {
             Fault::NoList(error) => {
@@ -91,7 +93,8 @@ pub(crate) fn write(path: &Path, keyring: &Keyring) -> io::Result<()> {
 
 /// Like [`write`], and logs the result.
 pub(crate) fn store(path: &Path, keyring: &Keyring, earlier_failure: Option<&str>) -> Result<(), String> {
-    let (written, path) = (write(path, keyring), path.display());
+    let written = write(path, keyring);
+    let path = path.display();
     if written.is_ok() && earlier_failure.is_some() {
         info!(target: "swim_driver::keyring_file", %path, "the keyring file is up to date again");
     }

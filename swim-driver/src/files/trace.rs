@@ -154,16 +154,19 @@ fn rename(options: &TraceOptions, path: &Path, old: &Path) {
     if clear_journal(old).is_ok() && journal::is_journal(&journal::path_of(path)) {
         let _ = std::fs::rename(journal::path_of(path), journal::path_of(old));
     }
+
     // Size of the previous file of the older trace, as long as all its files have been recognised.
     let mut previous = Some(options.file_bytes_max);
     for n in 0.. {
-        let (from, to) = (nth(path, n), nth(old, n));
+        let from = nth(path, n);
+        let to = nth(old, n);
         let found = std::fs::symlink_metadata(&to).ok();
         // Only the first file has a signature. But another one is begun only for bytes that do not fit into the last.
         previous = found.as_ref().filter(|found| found.is_file()).map(Metadata::len).filter(|len| {
             let follows = |previous: u64| *len == 0 || previous.saturating_add(*len) > options.file_bytes_max;
             previous.is_some_and(follows) && File::open(&to).is_ok()
         });
+
         let cleared = match (previous, &found) {
             (Some(_), _) => std::fs::remove_file(&to),
             (None, Some(_)) => set_aside(&to),
@@ -379,7 +382,8 @@ impl Trace {
                 warn!(target: "swim_driver::trace", bytes_max = files.options.bytes_max, "the trace ends here: its files have reached their limit; only the journal goes on");
                 count(&self.full);
                 let mut waiting = lock(&self.waiting);
-                (waiting.is_full, waiting.batch.inputs) = (true, Vec::new());
+                waiting.is_full = true;
+                waiting.batch.inputs = Vec::new();
                 return true;
             }
             Err(error) => {

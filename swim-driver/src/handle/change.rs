@@ -53,7 +53,9 @@ pub(crate) fn of_values(old: &[MemberInfo], new: &[MemberInfo], prefix: &str) ->
         for (key, (old, new)) in paired(old, new).into_iter().filter(|(_, (old, new))| old != new) {
             let owned =
                 |value: &[u8]| MemberValue { member: member.name.clone(), key: key.into(), value: value.into() };
-            changes.extend(change(old.map(owned), new.map(owned)));
+            if let Some(change) = change(old.map(owned), new.map(owned)) {
+                changes.push(change);
+            }
         }
     }
     changes
@@ -69,7 +71,9 @@ fn differing<'a>(old: &'a [MemberInfo], new: &'a [MemberInfo]) -> impl Iterator<
 
 fn paired<K: Ord, T, I: Iterator<Item = (K, T)>>(old: I, new: I) -> BTreeMap<K, Pair<T>> {
     let mut pairs: BTreeMap<_, _> = old.map(|(key, old)| (key, (Some(old), None))).collect();
-    new.for_each(|(key, new)| pairs.entry(key).or_insert((None, None)).1 = Some(new));
+    for (key, value) in new {
+        pairs.entry(key).or_insert((None, None)).1 = Some(value);
+    }
     pairs
 }
 

@@ -16,6 +16,7 @@ impl<R: Runtime> Cluster<R> {
         if shared.read(|node| node.local().name().as_bytes() == member) {
             return shared.with(|node, now| node.journal_excerpt(now, about, ages)).ok_or_else(|| WITHHELD.into());
         }
+
         let mut outcome = match shared.run(|node, now| node.fetch_journal(now, member, about, ages)).await {
             Ok(outcome) => outcome,
             Err(CommandFailure::Refused(SendError::SerfWire)) => {
@@ -25,6 +26,7 @@ impl<R: Runtime> Cluster<R> {
             Err(CommandFailure::Refused(_)) => return Err("too many requests are under way".into()),
             Err(CommandFailure::Stopped) => return Err("this member has stopped".into()),
         };
+
         match (outcome.replies.pop(), outcome.done) {
             (Some(Reply::Response { payload, .. }), _) => Ok(payload.into()),
             (_, Ok(()) | Err(CommandError::Refused(Refusal::Other))) => Err(WITHHELD.into()),

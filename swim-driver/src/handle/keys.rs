@@ -293,7 +293,10 @@ impl<'a, R: Runtime> Keys<'a, R> {
             let node = traced.node();
             // Every member would refuse a key of this length, so do not send it.
             let fitting = fitting_lens(node.config().wire.codec);
-            if let Some(len) = key.map(<[u8]>::len).filter(|len| self.checked && !fitting.contains(len)) {
+            if self.checked
+                && let Some(len) = key.map(<[u8]>::len)
+                && !fitting.contains(&len)
+            {
                 return Err(KeysError::Length { len, fitting });
             }
             // An unencrypted cluster has no keys to change, and sending a new key in plain text would disclose it.
@@ -302,6 +305,7 @@ impl<'a, R: Runtime> Keys<'a, R> {
             }
             call(traced, now).map_err(KeysError::Query)
         });
+
         let outcome = outcome.await.map_err(|failure| match failure {
             CommandFailure::Refused(error) => error,
             CommandFailure::Stopped => KeysError::Stopped,
@@ -375,13 +379,16 @@ impl KeyReport {
 
     /// Adds up the members' answers. `None` if the members were not asked.
     fn gather(replies: Vec<Reply>) -> Option<Self> {
-        let (mut asked, mut report) = (None, Self::default());
+        let mut asked = None;
+        let mut report = Self::default();
         for reply in replies {
             match reply {
                 Reply::Members(nodes) => asked = Some(nodes),
                 Reply::Key { from, result, message, keys, primary } => {
                     report.responses += 1;
-                    report.errors += usize::from(!result);
+                    if !result {
+                        report.errors += 1;
+                    }
                     if !result || !message.is_empty() {
                         report.messages.insert(from, message);
                     }
@@ -396,6 +403,7 @@ impl KeyReport {
                 Reply::Done(_) | _ => {}
             }
         }
+
         report.nodes = asked?;
         Some(report)
     }

@@ -151,8 +151,8 @@ impl<R: Runtime> Leader<R> {
         // Read the clock under the lock: this member may cease to lead while it waits for that.
         let found = self.shared.leaderships.read(&self.election, |leadership| {
             look(leadership, leadership.with_sleep(self.shared.now(), since_epoch(&self.shared.runtime)))
-        });
-        found.filter(|_| !self.shared.closed.is_raised())
+        })?;
+        if self.shared.closed.is_raised() { None } else { Some(found) }
     }
 
     /// Waits until `is_reached` accepts this member's token. Returns false if the member leaves or stops first.

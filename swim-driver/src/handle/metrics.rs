@@ -46,6 +46,7 @@ macro_rules! define_record {
                 let own = label.split_once('=').map(|(key, value)| Label::new(key, value.trim_matches('"')));
                 Vec::from_iter([node.clone()].into_iter().chain(own))
             };
+
             for family in COUNTERS {
                 describe_counter!(family.name, family.help);
                 for counter in family.counters.iter().filter(|counter| (counter.exists)(known)) {
@@ -59,6 +60,7 @@ macro_rules! define_record {
                     counter!(by_field, labels("")).increment(added);
                 }
             }
+
             for gauge in GAUGES {
                 let Some(value) = (gauge.read)(known) else { continue };
                 if !gauge.help.is_empty() {
@@ -70,6 +72,7 @@ macro_rules! define_record {
                     gauge!(format!("swim_{}", gauge.field), labels("")).set(value as f64);
                 }
             }
+
             gauge!("swim_members", labels("")).set(known.summary.members as f64);
         }
     };

@@ -46,8 +46,10 @@ impl<R: Runtime> Cluster<R> {
             let reason = "a member without sockets needs the port on which its service listens, not 0";
             return Err(ConfigError::Unusable { field: "bind", reason }.into());
         }
+
         options.config.transport = Transport::Tcp;
         let cluster = Box::pin(start(runtime, options, None, Some(OwnDial::new(dial)))).await?;
+
         // The keys may have come from the keyring file.
         if cluster.config().wire.keyring.is_empty() && cluster.shared().tls_stats().is_none() {
             warn!(

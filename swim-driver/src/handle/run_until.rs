@@ -59,6 +59,7 @@ impl<R: Runtime> Cluster<R> {
             self.shared().name_lost.wait().await;
             Err(RunError::NameLost)
         };
+
         let mut outcome = or(signalled, or(name_lost, stopped)).await;
         if outcome.is_ok() {
             outcome = self.leave().await.map_err(|error| match error {

@@ -44,12 +44,14 @@ impl<R: Runtime> Cluster<R> {
                 self.note_join_seen();
                 return is_synced;
             }
+
             let pause = |pause| or(shared.closed.wait(), shared.runtime.sleep_until(shared.after(pause)));
             let Some(peer) = peer else {
                 shared.consumers.awaited.raise();
                 or(changed, pause(PAUSE_ALONE)).await;
                 continue;
             };
+
             // The node reads the digest in the ack. Without an ack, it has to wait for the acks to its probes.
             if self.ping(peer.as_bytes()).await.is_err() || !shared.read(Node::is_synced) {
                 pause(PAUSES.pause(pings)).await;

@@ -318,21 +318,30 @@ impl<R: Runtime> Watch<R> {
         if started < self.next && !stopping.is_raised() {
             return Refreshed::NotBefore(self.next);
         }
+
         let mut members = self.source.members(self.with_leaving);
         if self.seen.is_some_and(|(list, _)| list == version.0) {
             // After an outage of our own, the first silence that ends would reveal all others, just before they end too.
-            members.iter_mut().for_each(|member| member.is_silent &= self.silent.contains(&member.name));
+            for member in &mut members {
+                member.is_silent &= self.silent.contains(&member.name);
+            }
         }
         self.silent = members.iter().filter(|member| member.is_silent).map(|member| member.name.clone()).collect();
         members.retain(|member| self.filters.iter().all(|is_wanted| is_wanted(member)));
+
         let is_first = self.seen.replace(version).is_none();
         let is_new = is_first
             || members.len() != self.members.len()
             || !self.members.iter().zip(&members).all(|(old, new)| is_same(old, new));
-        let old = is_new.then(|| core::mem::replace(&mut self.members, members));
+        let refreshed = if is_new {
+            Refreshed::New { old: core::mem::replace(&mut self.members, members) }
+        } else {
+            Refreshed::Same
+        };
+
         let took = runtime.now() - started;
         self.next = runtime.now() + (took * 10).min(PAUSE_MAX);
-        old.map_or(Refreshed::Same, |old| Refreshed::New { old })
+        refreshed
     }
 
     /// The live members, including this one, as of the last call to [`changed`](Self::changed). Empty before the first

@@ -22,7 +22,10 @@ pub struct WireError {
 impl fmt::Display for WireError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the wire format cannot change")?;
-        self.obstacles.iter().try_for_each(|(member, text)| write!(f, "; {member}: {text}"))
+        for (member, text) in &self.obstacles {
+            write!(f, "; {member}: {text}")?;
+        }
+        Ok(())
     }
 }
 
@@ -55,21 +58,24 @@ impl<R: Runtime> Cluster<R> {
     /// # }
     /// ```
     pub async fn use_native_wire(&self) -> Result<(), WireError> {
-        let (shared, obstacles) = (self.shared(), self.wire_obstacles().await);
+        let shared = self.shared();
+        let obstacles = self.wire_obstacles().await;
         if self.is_native() {
             return Ok(());
         }
         if !obstacles.is_empty() {
             return Err(WireError { obstacles });
         }
+
         shared.call(|node, now| node.leave_serfs_wire(now));
         if !self.is_native() {
             return Err(WireError {
                 obstacles: vec![(self.local().name, "it is stopping. Ask another member".into())],
             });
         }
-        let (deadline, is_awaited) =
-            (shared.after(SPREAD_MAX), |it: crate::Member| it.status == Status::Alive && it.generation.is_none());
+
+        let deadline = shared.after(SPREAD_MAX);
+        let is_awaited = |it: crate::Member| it.status == Status::Alive && it.generation.is_none();
         while shared.runtime.now() < deadline && self.members().into_iter().any(is_awaited) {
             shared.runtime.sleep_until(shared.after(SPREAD_MAX / 50)).await;
         }
@@ -93,12 +99,14 @@ impl<R: Runtime> Cluster<R> {
             if open.is_empty() || self.is_native() {
                 break;
             }
+
             let filter_nodes =
                 if open.iter().map(|name| name.len() + 2).sum::<usize>() <= FILTER_LEN_MAX { &open[..] } else { &[] };
             let mut answers = match self.query(Query { filter_nodes, request_ack: true, ..self.wire_query() }) {
                 Ok(answers) => answers.until_all_answered(),
                 Err(error) => return vec![(self.local().name, format!("it cannot ask the others: {error}"))],
             };
+
             while let Some(answer) = answers.next().await {
                 match answer {
                     QueryAnswer::Ack { from } => heard.entry(from).or_default().acks += 1,
@@ -111,9 +119,11 @@ impl<R: Runtime> Cluster<R> {
                 }
             }
         }
+
         if self.is_native() {
             return Vec::new();
         }
+
         let mut statuses = BTreeMap::from_iter(failed.into_iter().map(|name| (name, Status::Failed)));
         statuses.extend(self.members().into_iter().map(|member| (member.name, member.status)));
         let with_text = |(name, status): (Name, Status)| {

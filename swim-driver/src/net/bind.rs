@@ -37,6 +37,7 @@ pub(crate) async fn bind<R: Runtime>(
         if transport == Transport::Tcp {
             return Ok(Bound { udp: None, tcp, address: bound });
         }
+
         match runtime.bind_udp(bound).await {
             Ok((udp, _)) => return Ok(Bound { udp: Some(udp), tcp, address: bound }),
             // Windows denies access to ports that it has reserved, and reserves different ones for TCP and UDP.
@@ -60,7 +61,7 @@ pub(crate) fn widened(bind: SocketAddr, wanted: &Wanted, host: impl FnOnce() -> 
         let choice = [bind, both].into_iter().find_map(|it| Choice::new(wanted.clone(), it, Vec::new(), &facts));
         choice.is_some_and(|choice| choice.address.ip().to_canonical().is_ipv6())
     };
-    (bind.is_ipv4() && bind.ip().is_unspecified() && needs_ipv6()).then_some(both)
+    if bind.is_ipv4() && bind.ip().is_unspecified() && needs_ipv6() { Some(both) } else { None }
 }
 
 /// The addresses at which this member itself can be reached.

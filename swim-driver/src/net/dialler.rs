@@ -47,14 +47,19 @@ impl Dialler {
         if !is_usable || peer.ip().is_loopback() {
             return Ok((runtime.dial(Dial { peer, segment_len_max, source: Source::Any }).await?, Source::Any));
         }
+
         let dial = |source| async move {
             let stream = runtime.dial(Dial { peer, segment_len_max, source }).await?;
             *lock(&self.last) = source;
             io::Result::Ok((stream, source))
         };
-        let (began, last) = (runtime.now(), *lock(&self.last));
+
+        let began = runtime.now();
+        let last = *lock(&self.last);
         let needs_other = matches!(last, Source::OtherThan(_));
-        let (bound_failed, other_failed) = (Latch::default(), Latch::default());
+        let bound_failed = Latch::default();
+        let other_failed = Latch::default();
+
         let from_bound = async {
             let result = dial(Source::Bound(own)).await;
             // If the host has lost the address, the result stands at once.
@@ -67,6 +72,7 @@ impl Dialler {
             }
             result
         };
+
         let from_other = async {
             or(bound_failed.wait(), runtime.sleep_until(began + if needs_other { MOMENT } else { HEAD_START })).await;
             match dial(Source::OtherThan(own)).await {
@@ -76,6 +82,7 @@ impl Dialler {
             other_failed.raise();
             pending().await
         };
+
         Box::pin(or(from_bound, from_other)).await
     }
 }

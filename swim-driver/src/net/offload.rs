@@ -66,15 +66,18 @@ mod system {
         pub(crate) fn send(self, batch: &[IoSlice<'_>], to: SocketAddr) -> io::Result<()> {
             let stride = batch.first().and_then(|first| u16::try_from(first.len()).ok());
             let stride = stride.ok_or(ErrorKind::InvalidInput)?;
-            let (control, to) = ([ControlMessage::UdpGsoSegments(&stride)], SockaddrStorage::from(to));
+            let control = [ControlMessage::UdpGsoSegments(&stride)];
+            let to = SockaddrStorage::from(to);
             sendmsg(self.0.as_raw_fd(), batch, &control, MsgFlags::empty(), Some(&to))?;
             Ok(())
         }
 
         pub(crate) fn receive(self, buffer: &mut [u8]) -> io::Result<Received> {
-            let (mut control, mut buffers) = (Control([0; 64]), [IoSliceMut::new(buffer)]);
+            let mut control = Control([0; 64]);
+            let mut buffers = [IoSliceMut::new(buffer)];
             let message =
                 recvmsg::<SockaddrStorage>(self.0.as_raw_fd(), &mut buffers, Some(&mut control.0), MsgFlags::empty())?;
+
             let from = message.address.and_then(|from| match from.as_sockaddr_in() {
                 Some(from) => Some(SocketAddr::V4((*from).into())),
                 None => from.as_sockaddr_in6().map(|from| SocketAddr::V6((*from).into())),

@@ -129,12 +129,18 @@ impl Recent {
         if refusal.is_doubtful && !is_repeated {
             return false;
         }
+
         self.count += 1;
-        self.count_at_seeds += u64::from(is_seed);
+        if is_seed {
+            self.count_at_seeds += 1;
+        }
+
         logged.retain(|(at, ..)| now - *at < QUIET);
         let is_news =
             logged.len() < LINES_MAX && !logged.iter().any(|(_, at, text)| (*at, text) == (key, &refusal.text));
-        logged.extend(is_news.then(|| (now, key, refusal.text.clone())));
+        if is_news {
+            logged.push_back((now, key, refusal.text.clone()));
+        }
         is_news
     }
 }

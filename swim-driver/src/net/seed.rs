@@ -23,6 +23,7 @@ pub(crate) fn parse(text: &str, default_port: u16) -> Result<(&str, u16), &'stat
         Some((_, rest)) => rest,
         None => text,
     };
+
     let (host, port) = if let Some(bracketed) = rest.strip_prefix('[') {
         let (host, after) = bracketed.split_once(']').ok_or("missing ']' in address")?;
         match after.strip_prefix(':') {
@@ -37,12 +38,14 @@ pub(crate) fn parse(text: &str, default_port: u16) -> Result<(&str, u16), &'stat
             Some(_) | None => (rest, None),
         }
     };
+
     if host.is_empty() {
         return Err("no host in address");
     }
     if host.contains(['[', ']', '/']) || host.contains(char::is_whitespace) || host.contains('\0') {
         return Err("not a host name or address");
     }
+
     let port = match port {
         None => default_port,
         Some(port) if port.bytes().all(|byte| byte.is_ascii_digit()) => {

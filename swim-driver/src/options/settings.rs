@@ -9,8 +9,9 @@ use tracing::warn;
 /// Refuses settings with which the member can be in no cluster. Warns of those that only disable one function.
 pub(crate) fn check(config: &Config) -> Result<(), ConfigError> {
     check_usable(config)?;
-    harmful(config)
-        .for_each(|(setting, effect)| warn!(target: "swim_driver::settings", %setting, "check this setting: {effect}"));
+    for (setting, effect) in harmful(config) {
+        warn!(target: "swim_driver::settings", %setting, "check this setting: {effect}");
+    }
     Ok(())
 }
 
@@ -23,7 +24,8 @@ pub(crate) fn check_usable(config: &Config) -> Result<(), ConfigError> {
 }
 
 fn fatal(config: &Config) -> impl Iterator<Item = (&'static str, &'static str)> {
-    let (swim, ip) = (&config.swim, config.advertise.ip().to_canonical());
+    let swim = &config.swim;
+    let ip = config.advertise.ip().to_canonical();
     let versions = swim.protocol;
     found([
         (

@@ -96,7 +96,8 @@ pub(crate) fn host_addresses() -> Vec<IpAddr> {
 fn fleeting(table: &str) -> Vec<IpAddr> {
     let read = |line: &str| {
         let mut fields = line.split_whitespace().map(|field| u128::from_str_radix(field, 16).ok());
-        let (address, flags) = (fields.next()??, fields.nth(3)??);
+        let address = fields.next()??;
+        let flags = fields.nth(3)??;
         (flags & (0x01 | 0x20) != 0).then(|| IpAddr::V6(address.into()))
     };
     table.lines().filter_map(read).collect()

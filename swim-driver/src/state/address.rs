@@ -54,11 +54,15 @@ pub(crate) fn facts(host: Vec<IpAddr>, present: IpAddr, peers: impl IntoIterator
     if host.iter().all(|ip| *ip == present || !is_reachable(*ip)) {
         return Facts { host, ..Facts::default() };
     }
-    let route = |peer| match host.contains(&peer) {
-        // We are that seed. Its address counts if it is on a network, unlike one that floats between hosts.
-        true => source(neighbour(peer)).filter(|it| *it == peer || it.is_ipv6()),
-        false => source(peer),
+    let route = |peer| {
+        if host.contains(&peer) {
+            // We are that seed. Its address counts if it is on a network, unlike one that floats between hosts.
+            source(neighbour(peer)).filter(|it| *it == peer || it.is_ipv6())
+        } else {
+            source(peer)
+        }
     };
+
     let routes = Vec::from_iter(peers.into_iter().take(PEERS_MAX * 3).filter_map(route));
     let (bridges, down) = bridges_and_down();
     Facts { routes, default_route: default_route(), bridges, down, host, ..Facts::default() }
@@ -70,11 +74,11 @@ impl Address {
             log(&choice);
         }
         former.truncate(PEERS_MAX);
-        let (is_open, contacts, seeds) = (choice.is_free() && has_several(host), VecDeque::new(), Vec::new());
+        let is_open = choice.is_free() && has_several(host);
         let state = State {
             choice,
-            contacts,
-            seeds,
+            contacts: VecDeque::new(),
+            seeds: Vec::new(),
             former,
             first_check: None,
             trial_end: None,
@@ -106,8 +110,15 @@ impl Address {
     /// Takes the addresses that the member is about to join. Returns whether they may change the choice.
     pub(crate) fn note_seeds(&self, seeds: &[SocketAddr]) -> bool {
         let usable = seeds.iter().filter(|seed| seed.port() != 0 && is_reachable(seed.ip()));
-        let (state, seeds) = (&mut *lock(&self.state), Vec::from_iter(usable.map(SocketAddr::ip).take(PEERS_MAX)));
-        !seeds.is_empty() && core::mem::replace(&mut state.seeds, seeds) != state.seeds && state.is_open
+        let state = &mut *lock(&self.state);
+        let seeds = Vec::from_iter(usable.map(SocketAddr::ip).take(PEERS_MAX));
+        if seeds.is_empty() {
+            return false;
+        }
+
+        let has_changed = state.seeds != seeds;
+        state.seeds = seeds;
+        has_changed && state.is_open
     }
 
     /// Records a connection that we have dialled.
@@ -121,9 +132,15 @@ impl Address {
     /// Records a connection, whose end on this host is `local`. Returns whether it matters for the choice.
     pub(crate) fn note_connection(&self, peer: IpAddr, local: impl FnOnce() -> Option<IpAddr>) -> bool {
         let mut state = lock(&self.state);
-        let route = (state.is_open && is_reachable(peer)).then(|| source(peer));
+        if !state.is_open || !is_reachable(peer) {
+            return false;
+        }
+        let route = source(peer);
         // A connection within this host proves nothing.
-        let Some(route) = route.filter(|route| *route != Some(peer)) else { return false };
+        if route == Some(peer) {
+            return false;
+        }
+
         let mut is_news = false;
         for local in [route, local()].into_iter().flatten().filter(|local| *local != peer) {
             // The peer may be a member by now.
@@ -137,6 +154,7 @@ impl Address {
                 }
             }
         }
+
         drop(state);
         self.questioned.notify(usize::from(is_news));
         true
@@ -147,11 +165,16 @@ impl Address {
         let state = lock(&self.state);
         let mut strangers = BTreeSet::from_iter(state.contacts.iter().map(|(peer, _)| *peer));
         if !strangers.is_empty() {
-            node.members().for_each(|member| _ = strangers.remove(&member.address().ip()));
+            for member in node.members() {
+                strangers.remove(&member.address().ip());
+            }
         }
+
         let (mut peers, contacts): (Vec<_>, _) =
             state.contacts.iter().copied().filter(|(peer, _)| !strangers.contains(peer)).unzip();
-        peers.extend(state.seeds.iter().chain(&state.former).filter(|_| state.choice.is_free()));
+        if state.choice.is_free() {
+            peers.extend(state.seeds.iter().chain(&state.former));
+        }
         (peers, contacts)
     }
 
@@ -162,19 +185,24 @@ impl Address {
         if facts.is_masqueraded(state.choice.address.ip()) {
             state.masqueraded = Some(state.choice.address.ip());
         }
-        facts.bridges.extend(state.masqueraded);
+        if let Some(ip) = state.masqueraded {
+            facts.bridges.push(ip);
+        }
+
         let choice = &mut state.choice;
         let former = choice.address;
         choice.revise(&facts);
         if choice.address != former {
             log(choice);
         }
+
         let problem = choice.problem(&facts);
         if let (None, Some(problem)) = (state.problem, problem) {
             warn_of(problem, choice.address);
         }
         state.problem = problem;
         state.is_open = choice.is_free() && has_several(&facts.host);
+
         if problem.is_none() {
             state.warn_of_ipv6_seeds(&facts);
             state.warn_of_other_network(node, &facts);
@@ -182,7 +210,8 @@ impl Address {
         if facts.is_late {
             state.former.clear();
         }
-        (!is_same(state.choice.address, node.local().address())).then_some(state.choice.address)
+
+        if is_same(state.choice.address, node.local().address()) { None } else { Some(state.choice.address) }
     }
 }
 
@@ -231,12 +260,14 @@ impl State {
             Some(end) if now < end || trial_time.is_zero() => Trial::Running,
             Some(_) => Trial::Over,
         };
+
         let is_on_serfs_wire = node.config().wire.codec == Codec::Serf;
         let stats = node.stats();
         // On Serf's wire, an answer on a stream shows only that we reach the member.
         let by_stream = if is_on_serfs_wire { 0 } else { stats.probes_acked_by_stream };
         let acks = stats.probes_acked_directly + stats.probes_acked_late + by_stream;
         let earlier_acks = core::mem::replace(&mut self.acks, acks);
+
         Facts {
             now,
             has_new_acks: self.acks > earlier_acks,

@@ -165,7 +165,7 @@ impl Waiting {
     fn push(&mut self, event: Event, origin: Option<EventOrigin>) {
         // Leave room for `Event::Missed`, which must take the place of the dropped events. If it came before older
         // events, a consumer would read the member list first and then apply outdated events to it.
-        let needed = 1 + usize::from(self.missed > 0);
+        let needed = if self.missed > 0 { 2 } else { 1 };
         let len = message_len(&event);
         let long = self.message_bytes > 0 && self.message_bytes.saturating_add(len) > MESSAGE_BYTES_MAX;
         if self.events.len() + needed > queue_limit(EVENTS_MAX, self.members) || (len > 0 && long) {
@@ -175,6 +175,7 @@ impl Waiting {
             });
             return;
         }
+
         if self.missed > 0 {
             let count = core::mem::take(&mut self.missed);
             self.events.push_back((Event::Missed { count }, None));
@@ -216,6 +217,7 @@ impl Queue {
             }
             return Poll::Ready(Some(event));
         }
+
         if waiting.closed {
             return Poll::Ready(None);
         }

@@ -47,7 +47,10 @@ impl Leaderships {
         let mut names = Vec::new();
         if self.has_abandoned.load(Ordering::Acquire) && self.has_abandoned.swap(false, Ordering::AcqRel) {
             lock(&self.by_name).retain(|name, held| {
-                names.extend(core::mem::take(&mut held.is_abandoned).then(|| name.clone()));
+                if held.is_abandoned {
+                    held.is_abandoned = false;
+                    names.push(name.clone());
+                }
                 held.handles > 0
             });
         }

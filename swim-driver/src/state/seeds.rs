@@ -211,7 +211,8 @@ impl Names {
         if text != named.text {
             named.addresses = literal_addresses(&text, self.default_port);
         }
-        (named.text, named.found) = (text.clone(), Some(now));
+        named.text = text.clone();
+        named.found = Some(now);
         Some(text)
     }
 
@@ -221,21 +222,36 @@ impl Names {
         let news = BTreeMap::from_iter(news);
         let State { sources, given, kept, former, .. } = &mut *lock(&self.state);
         let answers = sources.iter_mut().flatten().map(|(_, named)| (named, true));
-        let (mut current, mut outdated, mut is_unresolved) = (former.clone(), vec![OUTDATED], false);
+
+        let mut current = former.clone();
+        let mut outdated = vec![OUTDATED];
+        let mut is_unresolved = false;
         for (named, is_answer) in given.iter_mut().chain(kept).map(|named| (named, false)).chain(answers) {
             if let Some(addresses) = news.get(&named.text) {
                 named.addresses.clone_from(addresses);
-                named.found = if is_answer { named.found } else { Some(now) };
+                if !is_answer {
+                    named.found = Some(now);
+                }
             }
             if !former.is_empty() && named.standing != Standing::Ours {
                 continue;
             }
-            let is_current = named.found.is_some_and(|at| now < at + CURRENT_FOR) || !is_answer && named.is_literal();
-            if is_current { &mut current } else { &mut outdated }.extend_from_slice(&named.addresses);
+
+            let is_current = named.found.is_some_and(|at| now < at + CURRENT_FOR) || (!is_answer && named.is_literal());
+            if is_current {
+                current.extend_from_slice(&named.addresses);
+            } else {
+                outdated.extend_from_slice(&named.addresses);
+            }
             is_unresolved |= named.addresses.is_empty();
         }
-        current.extend(Some(outdated).filter(|outdated| outdated.len() > 1).into_iter().flatten());
-        current.extend(is_unresolved.then_some(UNRESOLVED));
+
+        if outdated.len() > 1 {
+            current.extend(outdated);
+        }
+        if is_unresolved {
+            current.push(UNRESOLVED);
+        }
         current
     }
 }

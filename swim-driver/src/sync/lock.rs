@@ -18,7 +18,8 @@ pub(crate) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 ///
 /// If that code calls the same member, or another member that stays locked, because that one may be waiting for ours.
 pub(crate) fn lock_node<T>(mutex: &Mutex<T>) -> NodeGuard<'_, T> {
-    let (outer, address) = (HELD.get(), core::ptr::from_ref(mutex).addr());
+    let outer = HELD.get();
+    let address = core::ptr::from_ref(mutex).addr();
     assert!(outer != address, "{REENTERED}");
     let guard = if outer == 0 { lock(mutex) } else { lock_in_time(mutex) };
     HELD.set(address);

@@ -15,13 +15,17 @@ pub(crate) async fn on_thread<T: Send + Sync + 'static>(
             self.0.raise();
         }
     }
-    let (done, output) = (Arc::new(Latch::default()), Arc::new(OnceLock::new()));
-    let (guard, slot) = (RaiseOnDrop(done.clone()), output.clone());
+
+    let done = Arc::new(Latch::default());
+    let output = Arc::new(OnceLock::new());
+    let guard = RaiseOnDrop(done.clone());
+    let slot = output.clone();
     let thread = std::thread::Builder::new().name(name.into()).spawn(move || {
         let _ = slot.set(work());
         drop((slot, guard));
     });
     thread.ok()?;
+
     done.wait().await;
     Arc::into_inner(output)?.into_inner()
 }

@@ -41,6 +41,7 @@ pub(crate) async fn drive<R: Runtime>(shared: Arc<Shared<R>>, socket: Option<R::
             error!(target: "swim_driver::drive", "the node has panicked, the cluster stops");
             return;
         }
+
         match &socket {
             Some(socket) => sender.drain(&shared, socket, offload),
             None => drain_into_tunnels(&shared),
@@ -97,12 +98,17 @@ fn may_stop<R: Runtime>(shared: &Shared<R>, sender: &Sender, deadline: StdInstan
 /// Takes all output except datagrams from the node. Passes on the instructions for streams, the events, and the replies
 /// for pending calls, and resolves the names of the seeds if the node requests it.
 fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
-    let (mut dials, mut events, mut wakers) = (Vec::new(), EVENTS.take(), Vec::new());
+    let mut dials = Vec::new();
+    let mut events = EVENTS.take();
+    let mut wakers = Vec::new();
     let (resolve, members, counted, silences_ended, has_lost_name) = shared.with_all(|guarded, now| {
         guarded.node.share_journal(now, shared.shares_journal);
         while let Some(action) = guarded.node.poll_stream() {
-            dials.extend(guarded.mailboxes.dispatch(action));
+            if let Some(dial) = guarded.mailboxes.dispatch(action) {
+                dials.push(dial);
+            }
         }
+
         if let Some(snapshot) = &shared.snapshot {
             snapshot.follow(&mut guarded.node);
             shared.consumers.tidy(now, guarded.stops_at.is_some() || guarded.node.node().life() != Life::Alive);
@@ -118,32 +124,40 @@ fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
             let has_reported = events.iter().any(|(event, _)| matches!(event, Event::Member { .. }));
             trace.follow(&mut guarded.node, now, has_reported);
         }
+
         while let Some((id, reply)) = guarded.node.poll_reply() {
-            wakers.extend(guarded.waiters.receive(id, reply));
+            if let Some(waker) = guarded.waiters.receive(id, reply) {
+                wakers.push(waker);
+            }
         }
+
         let resolve = guarded.node.poll_resolve();
         let node = guarded.node.node();
         let members = if events.is_empty() { 0 } else { node.summary().members };
         let counted = Changes::count(node.stats()) + node.status_changes();
         (resolve, members, counted, node.silences_ended(), node.has_lost_name())
     });
+
     if resolve {
         refresh::resolve(shared);
     }
     for dial in dials {
         streams::dial(shared, dial);
     }
+
     let is_change = events.iter().any(|(event, _)| Changes::is_change(event));
     let has_condition = events.iter().any(|(event, _)| matches!(event, Event::Condition { .. }));
     let is_name_lost = is_name_lost(events.iter().map(|(event, _)| event), has_lost_name);
     if events.iter().any(|(event, _)| matches!(event, Event::KeyringChanged { .. } | Event::Missed { .. })) {
         shared.keyring_changed.notify(1);
     }
+
     // Publish events before waking the calls that wait for replies: when a join returns, the events that it has caused
     // must already be in the event queues.
     shared.consumers.publish(&mut events, members);
     events.shrink_to(EVENTS_KEPT);
     EVENTS.set(events);
+
     shared.changes.note(counted, is_change);
     shared.changes.note_health(silences_ended, has_condition);
     if is_name_lost {
@@ -210,7 +224,8 @@ impl Receiver<'_> {
 
     fn receive_into<R: Runtime>(&mut self, buffer: &mut [u8], shared: &Shared<R>, socket: &R::Udp) -> bool {
         // Stop early if another batch like the last would exceed the limit.
-        let (mut done, mut last) = (0, 1);
+        let mut done = 0;
+        let mut last = 1;
         while done + last <= DATAGRAMS_PER_WAKE {
             let received = match self.offload {
                 Some(offload) => socket.try_read(|| offload.receive(buffer)),
@@ -219,7 +234,8 @@ impl Receiver<'_> {
             match received {
                 Ok(received) => {
                     self.backoff.reset();
-                    let (from, datagrams) = (from_socket(received.from), received.datagrams(buffer));
+                    let from = from_socket(received.from);
+                    let datagrams = received.datagrams(buffer);
                     last = 0;
                     shared.with(|node, now| {
                         for bytes in datagrams {

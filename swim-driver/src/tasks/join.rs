@@ -327,6 +327,7 @@ impl Seeds {
             if targets.iter().any(Target::is_reached) {
                 continue;
             }
+
             failed.extend(targets.into_iter().filter(is_listed).map(|target| SeedFailure {
                 seed: text.clone(),
                 address: Some(target.address),
@@ -355,7 +356,8 @@ type Found<'a> = BTreeMap<&'a str, Result<Vec<SocketAddr>, SeedError>>;
 /// The addresses of all parts of a seed. A part that could not be resolved causes an error only if no other part has an
 /// address.
 fn targets(found: &Found<'_>, is_own: impl Fn(SocketAddr) -> bool, seed: &str) -> Result<Vec<Target>, SeedError> {
-    let (mut targets, mut failure): (Vec<Target>, _) = (Vec::new(), None);
+    let mut targets: Vec<Target> = Vec::new();
+    let mut failure = None;
     let mut seen = BTreeSet::new();
     for part in parts(seed) {
         let addresses = match &found[part] {
@@ -365,18 +367,20 @@ fn targets(found: &Found<'_>, is_own: impl Fn(SocketAddr) -> bool, seed: &str) -
                 continue;
             }
         };
+
         let own = Vec::from_iter(addresses.iter().copied().map(from_socket).filter(|address| is_own(*address)));
         for address in addresses {
             let address = from_socket(*address);
             // Skip duplicates: some resolvers return each address several times, once per socket type.
             if seen.insert(address) {
-                let result = is_own(address).then_some(Err(SeedError::Itself));
+                let result = if is_own(address) { Some(Err(SeedError::Itself)) } else { None };
                 // An address of the other family may be that of our own host.
                 let shares_our_name = own.iter().any(|own| own.is_ipv4() == address.is_ipv4());
                 targets.push(Target { address, tried: false, shares_our_name, result });
             }
         }
     }
+
     match failure {
         _ if !targets.is_empty() => Ok(targets),
         Some(error) => Err(error),
@@ -411,6 +415,7 @@ pub(super) async fn all<F: Future>(futures: impl Iterator<Item = F>, max: usize)
         Done(F::Output),
     }
     impl<F: Future> Unpin for Slot<F> {}
+
     let mut slots: Vec<_> = futures.map(|future| Slot::Running(Box::pin(future))).collect();
     core::future::poll_fn(|cx| {
         let mut running = 0;
@@ -430,6 +435,7 @@ pub(super) async fn all<F: Future>(futures: impl Iterator<Item = F>, max: usize)
         if running > 0 { Poll::Pending } else { Poll::Ready(()) }
     })
     .await;
+
     let done = slots.into_iter().filter_map(|slot| match slot {
         Slot::Done(output) => Some(output),
         Slot::Running(_) => None,

@@ -43,11 +43,16 @@ pub(crate) fn set_sources<R: Runtime>(shared: &Arc<Shared<R>>, sources: &[SeedSo
         shared.spawn(move |shared| async move {
             let pause = || shared.runtime.sleep_until(shared.after(interval.clamp(PAUSE_MIN, FOREVER)));
             while unless(shared.stopping.wait(), pause()).await.is_some() {
-                shared.names.has_sources().then(|| resolve(&shared));
+                if shared.names.has_sources() {
+                    resolve(&shared);
+                }
             }
         });
     }
-    sources.iter().for_each(|source| _ = shared.names.take_answer(shared.now(), source));
+
+    for source in sources {
+        shared.names.take_answer(shared.now(), source);
+    }
     publish(shared, None);
     resolve_new(shared);
 }
@@ -57,22 +62,33 @@ async fn resolve_now<R: Runtime>(shared: &Shared<R>, lookups: Vec<Lookup>) {
     let quick = &Mutex::new(Some(Vec::new()));
     let publish_quick = || {
         let news = lock(quick).take();
-        news.into_iter().for_each(|news| publish_as_of(shared, shared.now(), news));
+        if let Some(news) = news {
+            publish_as_of(shared, shared.now(), news);
+        }
     };
+
     let run = |lookup: Lookup| async move {
         let mut text = lookup.text.clone();
         if let Some(source) = &lookup.source {
             or(source.ask(), shared.runtime.sleep_until(shared.after(SOURCE_LIMIT))).await;
             text = shared.names.take_answer(shared.now(), source).unwrap_or(text);
         }
+
         let asked = shared.now();
         let mut news = news(&Seeds::look_up(shared, &[text], |_| false).await);
-        let is_late = lock(quick).as_mut().map(|quick| quick.append(&mut news)).is_none();
+        let is_late = match &mut *lock(quick) {
+            Some(quick) => {
+                quick.append(&mut news);
+                false
+            }
+            None => true,
+        };
         drop(lookup);
         if is_late {
             publish_as_of(shared, asked, news);
         }
     };
+
     let slow = async {
         shared.runtime.sleep_until(shared.after(SLOW)).await;
         publish_quick();

@@ -18,7 +18,8 @@ pub(crate) type Store = fn(&Path, &Keyring, Option<&str>) -> Result<(), String>;
 /// Writes the keys after each change, and reports the result to the node, which then answers the request for the
 /// change. Retries after a failure, and a last time when the member stops.
 pub(crate) async fn keep<R: Runtime>(shared: Arc<Shared<R>>, path: PathBuf, store: Store) {
-    let (mut handled, mut failure) = (KeyringChange(0), None::<String>);
+    let mut handled = KeyringChange(0);
+    let mut failure: Option<String> = None;
     loop {
         listener!(shared.keyring_changed => changed);
         let is_last = shared.stopping.is_raised();
@@ -27,16 +28,19 @@ pub(crate) async fn keep<R: Runtime>(shared: Arc<Shared<R>>, path: PathBuf, stor
             let path = path.clone();
             let write = move || store(&path, &keyring, failure.as_deref()).err();
             // A slow disk must not delay probes.
-            failure = match shared.runtime.has_threads() {
-                true => on_thread("swim-keyring", write).await.unwrap_or(Some("no thread can write the keys".into())),
-                false => write(),
+            failure = if shared.runtime.has_threads() {
+                on_thread("swim-keyring", write).await.unwrap_or(Some("no thread can write the keys".into()))
+            } else {
+                write()
             };
             shared.call(|node, now| node.keyring_stored(now, change, failure.as_deref().map_or(Ok(()), Err)));
             handled = change;
         }
+
         if is_last {
             return;
         }
+
         let again = async {
             if failure.is_some() { shared.runtime.sleep_until(shared.after(AGAIN)).await } else { pending().await }
         };

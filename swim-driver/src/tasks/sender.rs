@@ -48,6 +48,7 @@ impl Sender {
             if offload.is_some_and(|offload| self.send_batch(offload, shared.bound)) {
                 continue;
             }
+
             let Some(&Datagram { to, ref bytes, .. }) = self.queue.front() else { return };
             match socket.try_send_to(bytes, for_socket(to, shared.bound)) {
                 Ok(_) => {}
@@ -95,7 +96,8 @@ impl Sender {
     fn take<R: Runtime>(&mut self, shared: &Shared<R>, max: usize) {
         shared.with(|node, now| {
             while self.queue.len() < max && self.queue.front().is_none_or(|first| first.may_batch) {
-                let (mut bytes, repeats) = (take_buffer(), node.node().stats().news_repeats);
+                let mut bytes = take_buffer();
+                let repeats = node.node().stats().news_repeats;
                 let Some(transmit) = node.poll_transmit(now, &mut bytes) else { return give_back(bytes) };
                 // A faulty network driver, or a firewall that looks at lengths, may drop batches without an error. So
                 // retransmissions leave alone.
@@ -108,21 +110,29 @@ impl Sender {
     /// Sends the first datagram together with the next ones for its destination. Returns false if it has to go alone.
     fn send_batch(&mut self, offload: Offload<'_>, bound: SocketAddr) -> bool {
         let Some(first) = self.queue.front().filter(|first| first.may_batch) else { return false };
-        let (to, stride) = (first.to, first.bytes.len());
-        let (mut places, mut batch, mut len) = ([0; BATCH_MAX], [IoSlice::new(&[]); BATCH_MAX], 0);
+        let to = first.to;
+        let stride = first.bytes.len();
+
+        let mut places = [0; BATCH_MAX];
+        let mut batch = [IoSlice::new(&[]); BATCH_MAX];
+        let mut len = 0;
         let fitting = self.queue.iter().enumerate().filter(|(_, next)| next.to == to);
         let fitting = fitting.take_while(|(_, next)| next.may_batch && next.bytes.len() <= stride);
         for (place, next) in fitting.take(BATCH_MAX.min(BATCH_LEN_MAX / stride.max(1))) {
-            (places[len], batch[len], len) = (place, IoSlice::new(&next.bytes), len + 1);
+            places[len] = place;
+            batch[len] = IoSlice::new(&next.bytes);
+            len += 1;
             if next.bytes.len() < stride {
                 break;
             }
         }
+
         // A virtual link passes or drops a batch as a whole. A search for the path MTU sends a long datagram and a
         // shorter one, and the second must not be lost with the first.
         if len < 2 || batch[1].len() < stride {
             return false;
         }
+
         let is_sent = offload.send(&batch[..len], for_socket(to, bound)).is_ok();
         for &place in places[..len].iter().rev() {
             if is_sent {
@@ -155,7 +165,11 @@ fn take_buffer() -> Vec<u8> {
 }
 
 fn give_back(bytes: Vec<u8>) {
-    SPARE.with_borrow_mut(|spare| spare.extend((spare.len() < QUEUE_MAX).then_some(bytes)));
+    SPARE.with_borrow_mut(|spare| {
+        if spare.len() < QUEUE_MAX {
+            spare.push(bytes);
+        }
+    });
 }
 
 /// Maximum number of datagrams among which batches are formed.

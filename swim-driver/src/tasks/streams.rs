@@ -125,6 +125,7 @@ async fn connect<R: Runtime>(shared: &Arc<Shared<R>>, id: StreamId, peer: Socket
         shared.address.note_dial(peer.ip(), source);
         Connection::new(stream)
     };
+
     #[cfg(feature = "tls-no-provider")]
     if let Some(endpoint) = &shared.tls {
         return Box::pin(crate::tasks::tls_stream::connect(shared, endpoint, stream, peer)).await;
@@ -143,11 +144,14 @@ async fn carry<R: Runtime>(shared: &Shared<R>, id: StreamId, mailbox: &Mailbox, 
             fail(shared, id, peer, &error);
         }
     };
+
     let read = async {
-        let (mut chunk, mut is_first) = (vec![0; CHUNK_MIN], true);
+        let mut chunk = vec![0; CHUNK_MIN];
+        let mut is_first = true;
         loop {
             let read = reader.read(&mut chunk).await.map_err(fail)?;
-            if core::mem::take(&mut is_first) {
+            if is_first {
+                is_first = false;
                 Refusal::check_plain(&chunk[..read]).map_err(fail)?;
             }
             // Go on reading even after the node has finished the stream. Closing a connection with unread bytes resets
@@ -161,6 +165,7 @@ async fn carry<R: Runtime>(shared: &Shared<R>, id: StreamId, mailbox: &Mailbox, 
             }
         }
     };
+
     let write = async {
         while let Some(data) = mailbox.next_write().await {
             writer.write_all(&data).await.map_err(fail)?;
@@ -169,6 +174,7 @@ async fn carry<R: Runtime>(shared: &Shared<R>, id: StreamId, mailbox: &Mailbox, 
         }
         writer.close().await.map_err(fail)
     };
+
     let given_up = mailbox.aborted();
     let overdue = async {
         mailbox.ended().await;

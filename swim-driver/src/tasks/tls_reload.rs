@@ -28,7 +28,8 @@ pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>) {
         let mut warned = None;
         while endpoint.credentials().loaded.is_some() {
             pause().await;
-            let (error, now) = (reload(&shared.runtime, endpoint).await.err(), shared.runtime.now());
+            let error = reload(&shared.runtime, endpoint).await.err();
+            let now = shared.runtime.now();
             match error {
                 Some(error) if warned.as_ref().is_none_or(|(same, at)| *same != error || now - *at >= REMINDER) => {
                     warn!(name: "tls_reload_failed", target: TARGET, %error,
@@ -44,6 +45,7 @@ pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>) {
         }
         core::future::pending().await
     };
+
     // Apart from the files, because a disk that hangs must not keep expired connections open.
     let time = async {
         let mut checked = None;
@@ -65,6 +67,7 @@ pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>) {
             pause().await;
         }
     };
+
     unless(shared.stopping.wait(), or::<(), _, _>(files, time)).await;
 }
 
@@ -94,6 +97,7 @@ pub(crate) async fn reload<R: Runtime>(runtime: &R, endpoint: &Arc<Endpoint>) ->
     } else {
         read(endpoint, Duration::ZERO)
     };
+
     if let Some(new) = new {
         if let Some(loaded) = &new.loaded {
             let expires = date(loaded.validity.not_after);
@@ -119,6 +123,7 @@ fn read(endpoint: &Endpoint, settle: Duration) -> (Option<Credentials>, Result<(
     if new == *old {
         return (None, Ok(()));
     }
+
     // Files are written in pieces, and one after the other.
     for _ in 0..SETTLE_TRIES {
         std::thread::sleep(settle);
@@ -127,6 +132,7 @@ fn read(endpoint: &Endpoint, settle: Duration) -> (Option<Credentials>, Result<(
             _ => break,
         }
     }
+
     let mut result = Ok(());
     // The bits say which parts keep their old content: the identity, the revocation lists, the CAs.
     for kept in [0b000, 0b001, 0b010, 0b100, 0b011, 0b101, 0b110] {

@@ -30,7 +30,8 @@ use crate::tasks::streams::take_in;
 
 /// Starts the task that passes an accepted connection to the node, if its peer proves to be a member.
 pub(crate) fn accept<R: Runtime>(shared: &Arc<Shared<R>>, endpoint: &Arc<Endpoint>, raw: Connection, from: SocketAddr) {
-    let (endpoint, ticket) = (endpoint.clone(), endpoint.pending.enter(from.ip()));
+    let endpoint = endpoint.clone();
+    let ticket = endpoint.pending.enter(from.ip());
     let deadline = shared.after(shared.finish_timeout);
     shared.spawn(|shared| async move {
         let given_up = async {
@@ -46,6 +47,7 @@ pub(crate) fn accept<R: Runtime>(shared: &Arc<Shared<R>>, endpoint: &Arc<Endpoin
                 }
             }
         };
+
         // The work comes before the deadline, so that after a pause of this process, finished handshakes count.
         unless(shared.stopping.wait(), or(work, given_up)).await;
         endpoint.pending.leave(&ticket);
@@ -67,6 +69,7 @@ async fn handshake(
         raw.write_all(&UNEXPECTED_MESSAGE).await?;
         return Err(Refusal::new("we refused a peer without TLS").into());
     }
+
     let hello = LazyConfigAcceptor::new(Acceptor::default(), raw).await?;
     let credentials = endpoint.credentials();
     // The server signs as soon as the stream is made, so that must happen inside the budget.
@@ -96,6 +99,7 @@ pub(crate) async fn connect<R: Runtime>(
         count(&endpoint.plain_connections);
         return Ok(raw);
     }
+
     let credentials = endpoint.credentials();
     match TlsConnector::from(credentials.client.clone()).connect(endpoint.names.indicated.clone(), raw.clone()).await {
         Ok(stream) => secure(endpoint, credentials, stream.into(), peer),
@@ -140,6 +144,7 @@ async fn invalidated(
             // A peer that has renewed its certificate in time is simply dialled again.
             return io::Error::other(format!("the certificate of this connection expired at {}", date(expiry)));
         }
+
         let current = endpoint.credentials();
         if !Arc::ptr_eq(&current, &credentials) {
             // This is no refusal yet: the peer may have a new certificate by now, and the next handshake will tell.

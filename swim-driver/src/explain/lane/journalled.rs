@@ -28,6 +28,7 @@ impl Journalled {
         let unread = bytes.len() - segments.iter().map(|segment| segment.bytes.len()).sum::<usize>();
         segments.sort_by_key(|segment| segment.head.number);
         segments.dedup_by_key(|segment| segment.head.number);
+
         let mut names = BTreeMap::new();
         for (address, name) in segments.iter().flat_map(Segment::entries).flat_map(|(_, entry)| named(&entry)) {
             names.entry(address).or_insert(name);
@@ -37,9 +38,11 @@ impl Journalled {
     }
 
     fn read(&mut self, segment: Segment<'static>) {
-        let (head, lane) = (&segment.head, self.lane);
+        let head = &segment.head;
+        let lane = self.lane;
         let member = Name::from(printable(head.member.clone()));
         let entry = |time, what| Entry { time, lane, member: member.clone(), what };
+
         let start = time_of(head, head.span.0);
         let (time, note) = match &self.previous {
             Some(previous) if previous.number + 1 == head.number => {
@@ -52,11 +55,15 @@ impl Journalled {
             }
             Some(_) | None => (start, Some(Note::new(Class::Process, "gap", "the journal goes on after a gap"))),
         };
-        self.ready.extend(note.map(|note| entry(time, What::Note(note))));
+        if let Some(note) = note {
+            self.ready.push_back(entry(time, What::Note(note)));
+        }
+
         for (time, kept) in segment.entries() {
             self.names.extend(named(&kept));
-            let what = self.convert(kept);
-            self.ready.extend(what.map(|what| entry(time_of(head, time), what)));
+            if let Some(what) = self.convert(kept) {
+                self.ready.push_back(entry(time_of(head, time), what));
+            }
         }
         self.previous = Some(segment.head);
     }
@@ -106,12 +113,18 @@ impl Iterator for Journalled {
 }
 
 fn summarise(segments: &[Segment<'_>], unread: usize) -> Option<Summary> {
-    let (first, last) = (&segments.first()?.head, segments.last()?);
+    let first = &segments.first()?.head;
+    let last = segments.last()?;
     let spans = segments.chunk_by(|a, b| a.head.number + 1 == b.head.number).map(|run| {
-        let (first, last) = (&run[0].head, &run[run.len() - 1].head);
+        let first = &run[0].head;
+        let last = &run[run.len() - 1].head;
         (time_of(first, first.span.0), time_of(last, last.span.1))
     });
-    let fault = || format!("{unread} bytes of the journal are damaged or of another process; all others were read");
+    let mut faults = Vec::new();
+    if unread > 0 {
+        faults.push(format!("{unread} bytes of the journal are damaged or of another process; all others were read"));
+    }
+
     Some(Summary {
         member: printable(first.member.clone()).into(),
         address: first.address,
@@ -123,7 +136,7 @@ fn summarise(segments: &[Segment<'_>], unread: usize) -> Option<Summary> {
         has_stopped: last.head.has_stopped,
         is_copy: matches!(last.entries().last(), Some((_, Kept::Saved))),
         is_exact: true,
-        faults: (unread > 0).then(fault).into_iter().collect(),
+        faults,
     })
 }
 

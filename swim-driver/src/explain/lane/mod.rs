@@ -66,7 +66,9 @@ impl Summary {
 
     pub fn shift(&mut self, by: Time) {
         let spans = self.spans.iter_mut().flat_map(|(start, end)| [start, end]);
-        spans.chain([&mut self.start, &mut self.end]).chain(&mut self.inputs_end).for_each(|time| *time += by);
+        for time in spans.chain([&mut self.start, &mut self.end]).chain(&mut self.inputs_end) {
+            *time += by;
+        }
     }
 }
 
@@ -92,22 +94,28 @@ impl<'a> Lane<'a> {
         let replayed = self.replayed.as_mut()?;
         self.held = self.held.take().or_else(|| replayed.next());
         let time = self.held.as_ref().map_or(replayed.summary().end, |entry| entry.time);
+
         // The replay has all that the journal has, except what only the driver knows.
         while let Some(entry) = self.journalled.next_if(|entry| entry.time <= time) {
             if entry.find("tls_refused").is_some() {
                 return Some(entry);
             }
         }
+
         if self.held.is_none() {
             let summary = &mut self.summary;
             *summary = self.replayed.take()?.summary().clone();
             summary.spans.push((summary.start, summary.end));
             if let Some(journal) = self.of_journal.take().filter(|journal| journal.end > summary.end) {
-                let later = journal.spans.into_iter().filter(|(_, end)| *end > summary.end);
-                summary
-                    .spans
-                    .extend(later.map(|(start, end)| (if start <= summary.end { summary.start } else { start }, end)));
-                (summary.end, summary.has_stopped) = (journal.end, journal.has_stopped);
+                for (start, end) in journal.spans {
+                    if end > summary.end {
+                        // A span that begins before the end of the replay continues it.
+                        let start = if start <= summary.end { summary.start } else { start };
+                        summary.spans.push((start, end));
+                    }
+                }
+                summary.end = journal.end;
+                summary.has_stopped = journal.has_stopped;
                 summary.faults.extend(journal.faults);
             }
         }
@@ -115,6 +123,11 @@ impl<'a> Lane<'a> {
     }
 
     fn end(&mut self) -> Option<Entry> {
+        if self.is_over {
+            return None;
+        }
+        self.is_over = true;
+
         let Summary { member, end, has_stopped, is_copy, .. } = &self.summary;
         let text = match (has_stopped, is_copy) {
             (true, _) => "has shut down",
@@ -122,8 +135,7 @@ impl<'a> Lane<'a> {
             (false, false) => "the recording ends, without a shutdown",
         };
         let what = What::Note(Note::new(Class::Process, "end", text));
-        let entry = Entry { time: *end, lane: self.number, member: member.clone(), what };
-        (!core::mem::replace(&mut self.is_over, true)).then_some(entry)
+        Some(Entry { time: *end, lane: self.number, member: member.clone(), what })
     }
 }
 
@@ -149,8 +161,11 @@ pub fn stall(min: Time, max: Time) -> Note {
 }
 
 pub fn clock_jump(jump: Time) -> Option<Note> {
-    let text = || format!("the clock jumps by {}: it was set, or the machine suspended", length(jump));
-    (jump.unsigned_abs() > STALL_MIN).then(|| Note::new(Class::Process, "clock_jump", text()).with("us", jump))
+    if jump.unsigned_abs() <= STALL_MIN {
+        return None;
+    }
+    let text = format!("the clock jumps by {}: it was set, or the machine suspended", length(jump));
+    Some(Note::new(Class::Process, "clock_jump", text).with("us", jump))
 }
 
 /// The length of a packet, and the hash by which its two ends are matched.

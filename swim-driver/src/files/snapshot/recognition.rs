@@ -20,6 +20,7 @@ pub(crate) fn check(path: &Path) -> io::Result<()> {
     if found.len() > FILE_LEN_MAX {
         return Err(io::Error::new(ErrorKind::FileTooLarge, format!("larger than {} MiB", FILE_LEN_MAX >> 20)));
     }
+
     let mut start = Vec::new();
     File::open(path)?.take(START_LEN).read_to_end(&mut start)?;
     if is_snapshot(&start, found.len() <= START_LEN) {
@@ -34,7 +35,11 @@ pub(crate) fn check(path: &Path) -> io::Result<()> {
 
 /// Whether a file that begins with `start` is a snapshot. `is_whole` says that nothing follows.
 pub(crate) fn is_snapshot(start: &[u8], is_whole: bool) -> bool {
-    let (mut good, mut bad, mut has_comments, mut has_signs) = (0_usize, 0_usize, false, false);
+    let mut good = 0_usize;
+    let mut bad = 0_usize;
+    let mut has_comments = false;
+    let mut has_signs = false;
+
     // After a power failure, zeros may stand where the file had not reached the disk.
     let lines = start.split_inclusive(|byte| matches!(byte, b'\n' | 0));
     for line in lines {
@@ -45,7 +50,8 @@ pub(crate) fn is_snapshot(start: &[u8], is_whole: bool) -> bool {
                 if good + bad == 0 {
                     return true;
                 }
-                (good, has_signs) = (good + 1, true);
+                good += 1;
+                has_signs = true;
             }
             Ok(Some(_)) => good += 1,
             _ if text.is_empty() => {}
@@ -54,6 +60,7 @@ pub(crate) fn is_snapshot(start: &[u8], is_whole: bool) -> bool {
             Err(_) => bad += 1,
         }
     }
+
     match good {
         0 => bad == 0 && !has_comments && is_whole,
         _ => bad <= good + if has_signs { DAMAGED_LINES_MAX } else { 0 },

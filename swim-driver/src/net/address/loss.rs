@@ -60,7 +60,8 @@ impl Loss {
     /// Whether the host has had this address all along, and ours may still come back. A host that has lost its main
     /// network, as an undocked laptop has, goes on in its next private one at once.
     pub(super) fn is_too_early_for(&self, ip: IpAddr, facts: &Facts) -> bool {
-        let (Some(since), Some(new_until)) = (self.missing_since, self.new_until.get(&ip)) else { return false };
+        let Some(since) = self.missing_since else { return false };
+        let Some(new_until) = self.new_until.get(&ip) else { return false };
         let is_in_doubt = (self.was_secondary || !is_private(ip)) && *new_until <= since;
         is_in_doubt && self.is_recent(facts.now) && !self.are_members_reached_from(ip, facts)
     }
@@ -84,7 +85,8 @@ impl Loss {
     /// The lost address, if its replacement has turned out to be useless.
     pub(super) fn stranded_from(&self, facts: &Facts) -> Option<IpAddr> {
         let (lost, at) = self.moved?;
-        (self.had_members && facts.misses_members && facts.now - at >= ANSWERED_WITHIN).then_some(lost)
+        let is_stranded = self.had_members && facts.misses_members && facts.now - at >= ANSWERED_WITHIN;
+        if is_stranded { Some(lost) } else { None }
     }
 }
 

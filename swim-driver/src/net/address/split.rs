@@ -42,6 +42,7 @@ impl Split {
         if self.trial.is_none() && self.source.is_none() {
             return None;
         }
+
         let Census { others, unreached, has_partner, stall_tolerance } = census();
         self.trial.take_if(|trial| now - trial.began > stall_tolerance.saturating_add(TRIAL));
         if self.trial.is_none() {
@@ -52,7 +53,8 @@ impl Split {
         let failed = unreached.saturating_sub(trial.unreached);
         // A site has at least two members: one that nobody reaches moves to another address. And in a large cluster,
         // most members have not been probed by us yet when they crash.
-        (has_partner && failed >= 2 && failed * 4 >= others).then_some(trial.source)
+        let is_split = has_partner && failed >= 2 && failed * 4 >= others;
+        if is_split { Some(trial.source) } else { None }
     }
 }
 

@@ -65,10 +65,12 @@ impl Credentials {
     /// expired or been revoked since: the other files must still be able to change.
     pub(crate) fn build(settings: &Tls, names: &Names, files: Files, old: Option<&Files>) -> Result<Self, TlsError> {
         let provider = provider(settings)?;
-        let (mut roots, cas) = (RootCertStore::empty(), files.ca.certificates()?);
+        let mut roots = RootCertStore::empty();
+        let cas = files.ca.certificates()?;
         for (number, ca) in (1..).zip(&cas) {
             roots.add(ca.clone()).map_err(|error| files.ca.error(format!("certificate {number} {}", fault(&error))))?;
         }
+
         let algorithms = provider.signature_verification_algorithms.all;
         let chain = files.cert.certificates()?;
         let above_us = chain.iter().skip(1).filter_map(|cert| Some(key_of(&*EndEntityCert::try_from(cert).ok()?)));
@@ -76,6 +78,7 @@ impl Credentials {
             roots.roots.iter().map(|root| root.subject_public_key_info.to_vec()).chain(above_us).collect();
         let lists =
             files.crl.as_ref().map(|file| Lists::read(file, algorithms, &keys)).transpose()?.unwrap_or_default();
+
         // A bundle may contain intermediate CAs. As anchors, they would be trusted although they are revoked.
         let anchors = roots.roots.into_iter().zip(lists.spare(&cas, &keys, algorithms));
         let roots =
@@ -114,11 +117,13 @@ impl Credentials {
     /// Logs what may be wrong with the revocation lists, which replace those of the `old` credentials.
     pub(crate) fn warn_of_lists(&self, old: Option<&Loaded>) {
         let Some(new @ Loaded { files: Files { crl: Some(file), .. }, .. }) = &self.loaded else { return };
-        let (path, lists) = (file.path.display(), &new.verifier.lists);
+        let path = file.path.display();
+        let lists = &new.verifier.lists;
         if new.has_foreign_list {
             let text = file.error("a list is from none of our CAs, and may have no effect");
             warn!(name: "tls_list_foreign", target: TARGET, %path, "TLS {text}");
         }
+
         let Some(old) = old else { return };
         // A list may go together with its CA.
         let stays = |list: &&List| old.files.ca == new.files.ca || lists.of(&list.issuer).next().is_some();
@@ -182,7 +187,8 @@ impl Validity {
 
     /// Rustls reveals the dates only in its errors, so this verifies at the beginning and at the end of time.
     fn of(cert: &CertificateDer<'_>) -> Option<Self> {
-        let (cert, roots) = (ParsedCertificate::try_from(cert).ok()?, RootCertStore::empty());
+        let cert = ParsedCertificate::try_from(cert).ok()?;
+        let roots = RootCertStore::empty();
         let date = |seconds| {
             let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
             match verify_server_cert_signed_by_trust_anchor(&cert, &roots, &[], time, &[]) {

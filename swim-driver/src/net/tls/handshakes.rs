@@ -65,8 +65,10 @@ impl Handshakes {
             let worst = pool.places.iter().max_by_key(rank).map(|(number, _)| *number);
             worst.and_then(|number| pool.remove(number)).inspect(|place| place.evicted.raise());
         }
+
         let is_stranger = !pool.proven.iter().any(|proven| proven.contains(&ip));
-        let (source, evicted) = (source(ip), Arc::<Latch>::default());
+        let source = source(ip);
+        let evicted = Arc::<Latch>::default();
         pool.last += 1;
         *pool.per_source.entry(source).or_default() += 1;
         pool.places.insert(pool.last, Place { source, is_stranger, is_silent: true, evicted: evicted.clone() });
@@ -98,7 +100,9 @@ impl Handshakes {
         if let Some(free) = budget.free_at(runtime.now()) {
             runtime.sleep_until(free).await;
         }
-        let (mut handshake, mut charged) = (pin!(handshake), Duration::ZERO);
+
+        let mut handshake = pin!(handshake);
+        let mut charged = Duration::ZERO;
         let result = poll_fn(|cx| {
             let began = runtime.now();
             let poll = handshake.as_mut().poll(cx);
@@ -113,8 +117,11 @@ impl Handshakes {
 impl Pool {
     fn remove(&mut self, number: u64) -> Option<Place> {
         let place = self.places.remove(&number)?;
-        let left = self.per_source.remove(&place.source).filter(|count| *count > 1);
-        self.per_source.extend(left.map(|count| (place.source, count - 1)));
+        if let Some(count) = self.per_source.remove(&place.source)
+            && count > 1
+        {
+            self.per_source.insert(place.source, count - 1);
+        }
         Some(place)
     }
 }

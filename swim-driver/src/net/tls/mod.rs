@@ -69,6 +69,7 @@ impl Endpoint {
         if config.wire.codec != Codec::Native {
             return Err(TlsError("it needs the native wire format".into()));
         }
+
         config.adopt_wire = false;
         if settings.mode != TlsMode::Accept {
             config.transport = Transport::Tcp;
@@ -78,6 +79,7 @@ impl Endpoint {
             warn!(name: "tls_not_enforced", target: "swim_driver::tls", %mode,
                 "TLS is not enforced yet: this member also accepts traffic without it");
         }
+
         let names = Names::parse(&settings.name)?;
         Ok(Self {
             credentials: Mutex::new(Arc::new(Credentials::first(&settings, &names)?)),

@@ -108,8 +108,10 @@ impl List {
         let serials = list.into_iter().map(|entry| entry.map(|entry| entry.serial_number.into()));
         let mut serials: Vec<Box<[u8]>> = serials.collect::<Result<_, _>>()?;
         serials.sort_unstable();
+
         let list = CertRevocationList::from(list);
-        let (issuer, part) = (list.issuer().to_vec(), list.issuing_distribution_point().map(<[u8]>::to_vec));
+        let issuer = list.issuer().to_vec();
+        let part = list.issuing_distribution_point().map(<[u8]>::to_vec);
         let list = Self { der, issuer, part, serials, algorithms, is_verified: false, signers: Mutex::default() };
         Ok(Self { is_verified: keys.iter().any(|key| list.is_signed_by(key)), ..list })
     }
@@ -143,9 +145,11 @@ impl List {
 /// Whether `key` has signed a list or a certificate.
 fn verify(der: &[u8], key: &[u8], algorithms: Algorithms) -> Option<bool> {
     let [whole] = fields(der)?;
-    let ([signed, kind, signature], [key_kind, key]) = (fields(whole.content)?, fields(key)?);
+    let [signed, kind, signature] = fields(whole.content)?;
+    let [key_kind, key] = fields(key)?;
     // A bit string begins with the number of unused bits.
-    let (key, signature) = (key.content.strip_prefix(&[0])?, signature.content.strip_prefix(&[0])?);
+    let key = key.content.strip_prefix(&[0])?;
+    let signature = signature.content.strip_prefix(&[0])?;
     Some(algorithms.iter().any(|algorithm| {
         (&*algorithm.signature_alg_id(), &*algorithm.public_key_alg_id()) == (kind.content, key_kind.content)
             && algorithm.verify_signature(key, signed.whole, signature).is_ok()

@@ -43,6 +43,7 @@ impl Verifier {
             self.clients.verify_client_cert(first, rest, now)?;
             KeyUsage::client_auth()
         };
+
         let is_suspect = |cert| EndEntityCert::try_from(cert).map_or(true, |cert| self.lists.mention(&cert));
         // A chain may carry certificates that no path needs, so look for a path without a revoked one.
         if is_suspect(first) || rest.iter().any(is_suspect) {

@@ -121,7 +121,11 @@ impl Consumers {
     pub(crate) fn end_start(&self) {
         if let Some(lasting) = &mut lock(&self.state).lasting {
             lasting.early = None;
-            lasting.places().iter_mut().filter(|place| place.reader == Reader::Expected).for_each(Place::vacate);
+            for place in lasting.places() {
+                if place.reader == Reader::Expected {
+                    place.vacate();
+                }
+            }
         }
     }
 
@@ -144,6 +148,7 @@ impl Consumers {
         if events.is_empty() {
             return;
         }
+
         let mut wakers = Vec::new();
         let mut state = lock(&self.state);
         if let Some(first_join) = &mut state.first_join {
@@ -152,22 +157,29 @@ impl Consumers {
         if let Some(lasting) = &mut state.lasting {
             lasting.publish(events, members, &mut wakers);
         }
+
         let mut left = state.plain.len();
         state.plain.retain(|queue| {
             left -= 1;
             let Some(queue) = queue.upgrade() else { return false };
-            wakers.extend(if left == 0 {
+            let waker = if left == 0 {
                 queue.push(events.drain(..), members)
             } else {
                 queue.push(events.iter().cloned(), members)
-            });
+            };
+            if let Some(waker) = waker {
+                wakers.push(waker);
+            }
             true
         });
+
         drop(state);
         events.clear();
         // Wake the tasks only after releasing the lock. Waking may drop a task and, with it, the last handle of the
         // member. Dropping the last handle closes the queues, which takes the same lock.
-        wakers.into_iter().for_each(Waker::wake);
+        for waker in wakers {
+            waker.wake();
+        }
     }
 
     /// Saves what is unread, and closes the queues. The saved ones stay open until the member `has_ended`, because
@@ -181,7 +193,9 @@ impl Consumers {
         let queues = core::mem::take(&mut state.plain).into_iter().filter_map(|queue| queue.upgrade()).chain(saved);
         drop(state);
         let wakers: Vec<_> = queues.filter_map(|queue| queue.close()).collect();
-        wakers.into_iter().for_each(Waker::wake);
+        for waker in wakers {
+            waker.wake();
+        }
     }
 }
 
@@ -242,6 +256,7 @@ impl Lasting {
         // A program that is ending drops its readers one by one, and none takes over from another.
         let may_be_replaced = !*is_ending && !places.iter().all(Place::is_free);
         *early = early.map(|count| events.iter().map(|(event, _)| user_events(event)).fold(count, u64::saturating_add));
+
         // All repeats of a sender come before its new events, so they may go first.
         events.retain_mut(|item| {
             let Some(shares) = item.1.as_ref().and_then(|it| backlog.share(it, user_events(&item.0))) else {
@@ -255,11 +270,14 @@ impl Lasting {
                 };
                 if let Some(place) = usize::try_from(consumer).ok().and_then(|index| places.get_mut(index)) {
                     place.has_repeats = true;
-                    wakers.extend(place.push(&[(event, Some(origin))], members, may_be_replaced));
+                    if let Some(waker) = place.push(&[(event, Some(origin))], members, may_be_replaced) {
+                        wakers.push(waker);
+                    }
                 }
             }
             false
         });
+
         wakers.extend(places.iter().filter_map(|place| place.push(events, members, may_be_replaced)));
     }
 
@@ -267,23 +285,28 @@ impl Lasting {
     fn save(mut self) -> Vec<Arc<Queue>> {
         self.review();
         let Self { mut backlog, places, early, .. } = self;
+
         // No reader may take an event until it has to note that.
         let mut locked: Vec<_> = places.iter().map(|place| lock(&place.queue.0)).collect();
         let mut unread = Unread::new();
         for ((consumer, place), waiting) in (0..).zip(&places).zip(&locked) {
             // A reader that never reads must not have the same events fetched at each start.
             let is_idle = place.has_repeats && !waiting.has_read && early.is_none();
-            let run = |(event, origin): &Item| Run::new(origin.as_ref().filter(|_| !is_idle), user_events(event));
+            let run =
+                |(event, origin): &Item| Run::new(if is_idle { None } else { origin.as_ref() }, user_events(event));
             let mut runs: VecDeque<_> = waiting.events.iter().filter(|it| user_events(&it.0) > 0).map(run).collect();
             // Even an empty run tells the next process to expect a further reader.
-            if waiting.missed > 0 || consumer > 0 && place.reader != Reader::Gone {
+            if waiting.missed > 0 || (consumer > 0 && place.reader != Reader::Gone) {
                 runs.push_back(Run::new(None, waiting.missed));
             }
             unread.insert(consumer, runs);
         }
+
         backlog.save(unread);
         let backlog = Arc::new(backlog);
-        (0..).zip(&mut locked).for_each(|(consumer, waiting)| waiting.saved = Some((backlog.clone(), consumer)));
+        for (consumer, waiting) in (0..).zip(&mut locked) {
+            waiting.saved = Some((backlog.clone(), consumer));
+        }
         places.iter().map(|place| place.queue.clone()).collect()
     }
 }
