@@ -82,10 +82,12 @@ pub fn segments(mut journal: &[u8]) -> impl Iterator<Item = Segment<'_>> {
 pub(crate) fn compact(journal: &[u8], len_max: usize, read: ReadEffect) -> Vec<u8> {
     let mut all = Vec::from_iter(segments(journal));
     let mut carried = Carried::read(&all);
+
     // The last segment stays, whatever it is.
     let last = all.pop();
     all.retain(|it| !it.is_carrier());
     all.extend(last);
+
     let mut all = Vec::from_iter(all.iter().map(|it| Closed::new(&it.head, it.bytes)));
     evict(&mut all, &mut carried, len_max, read);
     encode(&all, &carried)
@@ -100,14 +102,24 @@ impl<'a> Segment<'a> {
     fn read(bytes: &'a [u8]) -> Option<Self> {
         let (len, rest) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
         let (checksum, rest) = rest.split_first_chunk()?;
-        let body = rest.get(..u32::from_le_bytes(*len) as usize).filter(|body| body.len() <= BODY_LEN_MAX)?;
-        let (head, entries) = split_short(body).filter(|_| crc32fast::hash(body).to_le_bytes() == *checksum)?;
+        let body = rest.get(..u32::from_le_bytes(*len) as usize)?;
+        if body.len() > BODY_LEN_MAX {
+            return None;
+        }
+        let (head, entries) = split_short(body)?;
+        if crc32fast::hash(body).to_le_bytes() != *checksum {
+            return None;
+        }
+
         let config = bincode::config::standard().with_limit::<BODY_LEN_MAX>();
         let (head, _): (Head, _) = bincode::serde::decode_from_slice(head, config).ok()?;
         let is_sane = head.born <= head.span.0
             && head.span.0 <= head.span.1
             && head.span.1.max(head.origin.unwrap_or(0).unsigned_abs()) <= u64::MAX / 1000;
-        is_sane.then(|| Self { head, bytes: &bytes[..BODY_AT + body.len()], entries })
+        if !is_sane {
+            return None;
+        }
+        Some(Self { head, bytes: &bytes[..BODY_AT + body.len()], entries })
     }
 }
 
@@ -183,7 +195,8 @@ fn evict<B: AsRef<[u8]>>(all: &mut Vec<Closed<B>>, carried: &mut Carried, len_ma
 /// Marks as kept the last segment, the latest incidents in up to three quarters of `len_max`, and the newest
 /// segments in the rest. Returns the length of all these.
 fn choose<B: AsRef<[u8]>>(all: &mut [Closed<B>], len_max: usize) -> usize {
-    let (mut len, mut needed_from) = (0, u64::MAX);
+    let mut len = 0;
+    let mut needed_from = u64::MAX;
     for (limit, takes_all) in [(len_max / 4 * 3, false), (len_max, true)] {
         for it in all.iter_mut().rev().filter(|it| !it.is_kept) {
             needed_from = needed_from.min(it.incident.unwrap_or(u64::MAX));
@@ -191,7 +204,9 @@ fn choose<B: AsRef<[u8]>>(all: &mut [Closed<B>], len_max: usize) -> usize {
                 break;
             }
             it.is_kept = len == 0 || takes_all || it.end >= needed_from;
-            len += if it.is_kept { it.bytes.as_ref().len() } else { 0 };
+            if it.is_kept {
+                len += it.bytes.as_ref().len();
+            }
         }
     }
     len
@@ -203,39 +218,44 @@ fn encode<B: AsRef<[u8]>>(all: &[Closed<B>], carried: &Carried) -> Vec<u8> {
     if let [first, others @ ..] = all {
         write_segment(first.bytes.as_ref(), &mut out);
         out.extend(carried.encode(all));
-        others.iter().for_each(|it| write_segment(it.bytes.as_ref(), &mut out));
+        for it in others {
+            write_segment(it.bytes.as_ref(), &mut out);
+        }
     }
     out
 }
 
 impl Journal {
     pub(crate) fn new(head: Head, len_max: usize, prelude: u64, read_effect: ReadEffect) -> Self {
-        let (entries, closed, carried, messages, sampled) = Default::default();
-        // What a process meets first may explain why the one before it has failed.
-        let (aftermath_until, head) = (head.born + prelude, Head { incident: Some(head.born), ..head });
+        let aftermath_until = head.born + prelude;
         Self {
-            head,
-            entries,
-            closed,
-            carried,
+            // The start counts as an incident: what a process meets first may explain why the one before it has failed.
+            head: Head { incident: Some(head.born), ..head },
+            entries: Vec::new(),
+            closed: Vec::new(),
+            carried: Carried::default(),
             read_effect,
             len: 0,
             len_max,
             prelude,
             aftermath_until,
-            messages,
-            sampled,
+            messages: Vec::new(),
+            sampled: (BTreeSet::new(), 0),
         }
     }
 
     /// Sets the time of the following entries. Notes a stall if a timer was `due` long before.
     #[inline]
     pub(crate) fn advance(&mut self, now: Instant, due: impl FnOnce() -> Option<Instant>) {
-        let (before, now) = (self.head.span.1, micros(now).max(self.head.span.1));
+        let before = self.head.span.1;
+        let now = micros(now).max(self.head.span.1);
         if now - before > STALL_MIN {
             let late = due().map_or(0, |due| now.saturating_sub(micros(due).max(before)));
             if late > STALL_MIN && !self.head.has_stopped {
-                self.add(kind::STALL, |out| [late, now - before].iter().for_each(|it| out.extend(it.to_le_bytes())));
+                self.add(kind::STALL, |out| {
+                    out.extend(late.to_le_bytes());
+                    out.extend((now - before).to_le_bytes());
+                });
                 if late > STALL_INCIDENT {
                     self.note_incident();
                 }
@@ -258,11 +278,13 @@ impl Journal {
         if name == "datagram_refused" {
             return; // The entry of the packet says the same.
         }
+
         let mut text = alloc::format!("{level}\0{name}");
         for (field, value) in fields {
             let _never = write!(text, "\0{field}\0{}", alloc::format!("{value}").replace('\0', "\\0"));
         }
         self.add(kind::LOG, |out| out.extend_from_slice(text.as_bytes()));
+
         if INCIDENTS.contains(&name) {
             self.note_incident();
         }
@@ -280,7 +302,9 @@ impl Journal {
         if self.entries.len() >= ENTRIES_LEN || self.head.span.1 - self.head.span.0 > u32::MAX.into() {
             self.close();
         }
-        let (start, [a, b, c, d]) = (self.entries.len(), ((self.head.span.1 - self.head.span.0) as u32).to_le_bytes());
+
+        let start = self.entries.len();
+        let [a, b, c, d] = ((self.head.span.1 - self.head.span.0) as u32).to_le_bytes();
         self.entries.extend_from_slice(&[kind, 0, 0, a, b, c, d]);
         write(&mut self.entries);
         match self.entries.len() - start - 3 {
@@ -317,9 +341,12 @@ impl Journal {
         self.len += bytes.len();
         self.closed.push(Closed::new(&self.head, bytes.into()));
         self.entries.clear();
+
         let now = self.head.span.1;
-        (self.head.number, self.head.span.0) = (self.head.number + 1, now);
-        self.head.incident = (now < self.aftermath_until).then_some(now);
+        self.head.number += 1;
+        self.head.span.0 = now;
+        self.head.incident = if now < self.aftermath_until { Some(now) } else { None };
+
         if self.len > self.len_max {
             self.len = evict(&mut self.closed, &mut self.carried, self.len_max - self.len_max / 16, self.read_effect);
         }
@@ -328,9 +355,10 @@ impl Journal {
     /// Closes the open segment, and appends all from number `first` on. Returns the number of the next one.
     pub(crate) fn export(&mut self, first: u64, out: &mut Vec<u8>) -> u64 {
         self.close();
-        self.closed[self.closed.partition_point(|it| it.number < first)..]
-            .iter()
-            .for_each(|it| write_segment(&it.bytes, out));
+        let start = self.closed.partition_point(|it| it.number < first);
+        for it in &self.closed[start..] {
+            write_segment(&it.bytes, out);
+        }
         self.head.number
     }
 

@@ -47,7 +47,8 @@ struct Candidate<'a> {
 impl Carried {
     /// If copies of a journal were concatenated, the last one counts.
     pub(crate) fn read(all: &[Segment<'_>]) -> Self {
-        let (mut carried, mut announced) = (Self::default(), 0);
+        let mut carried = Self::default();
+        let mut announced = 0;
         for (kind, _, body) in all.iter().flat_map(|segment| split_entries(segment.entries)) {
             match (kind, body.as_chunks().0) {
                 (kind::DROPPED, [segments, events, ..]) => {
@@ -58,6 +59,7 @@ impl Carried {
                 _ => {}
             }
         }
+
         if carried.events.len() as u64 != announced {
             carried.segments = 0;
         }
@@ -77,10 +79,12 @@ impl Carried {
         if all.is_empty() {
             return;
         }
+
         all.extend(self.events.iter().filter_map(|(time, body)| Candidate::new(*time, body, read)));
         all.sort_by_key(|it| it.number);
         keep_last(&mut all, |number| kept.partition_point(|segment| segment.events <= number));
         drop_unlisted(&mut all, candidates(kept, read));
+
         if count_fitting(&all, len_max) < all.len() {
             // The latest lists matter most.
             self.segments = 0;
@@ -96,6 +100,7 @@ impl Carried {
         if self.segments == 0 && self.events.is_empty() {
             return Vec::new();
         }
+
         let (head, _) = first.parts();
         let mut out = Vec::new();
         let mut entries = entry(kind::DROPPED, self.segments, &(self.events.len() as u64).to_le_bytes());
@@ -150,6 +155,7 @@ fn drop_unlisted<'a>(all: &mut Vec<Candidate<'_>>, kept: impl Iterator<Item = Ca
         Effect::Gone(name) => listed.remove(name),
         Effect::Condition(_) | Effect::Unknown => true,
     };
+
     let mut kept = kept.peekable();
     all.retain(|it| {
         while let Some(earlier) = kept.next_if(|earlier| earlier.number < it.number) {
