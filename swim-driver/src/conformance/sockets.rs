@@ -55,7 +55,7 @@ pub(super) async fn a_socket_that_fails_to_receive<H: Harness>() {
         let before = a.io_stats().receive_errors;
         eventually("the error is counted repeatedly", || a.io_stats().receive_errors >= before + 5).await;
         pings_without_datagrams(&a, codec).await;
-        assert!(a.io_stats().receive_errors < before + 200, "the pauses grow");
+        assert!(a.io_stats().receive_errors < before + 200, "the backoff grows");
         as_before::<H>(&a, &b, codec).await;
     }
 }
@@ -94,7 +94,7 @@ pub(super) async fn a_listener_that_dies<H: Harness>() {
     }
     eventually("the error is counted repeatedly", || a.io_stats().accept_errors >= 5).await;
     let now = a.io_stats().accept_errors;
-    assert!(now < 200, "the pauses grow: {now}");
+    assert!(now < 200, "the backoff grows: {now}");
     for _ in 0..10 {
         reaches(&a, b"b").await;
         reaches(&b, b"a").await;

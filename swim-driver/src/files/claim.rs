@@ -84,17 +84,17 @@ impl Predecessor {
         Self { deadline: runtime.now() + ENDING_MAX }
     }
 
-    /// Whether there is time left to try again. If so, pauses first.
+    /// Whether there is time left to try again. If so, first waits for a moment.
     pub async fn pause(self, runtime: &impl Runtime) -> bool {
         let now = runtime.now();
         if now >= self.deadline {
             return false;
         }
-        runtime.sleep_until(now + PAUSE).await;
+        runtime.sleep_until(now + RETRY_INTERVAL).await;
         true
     }
 
-    /// Whether to try again after this error. If so, pauses first.
+    /// Whether to try again after this error. If so, first waits for a moment.
     pub(crate) async fn may_release(self, runtime: &impl Runtime, error: &io::Error) -> bool {
         matches!(error.kind(), ErrorKind::ResourceBusy | ErrorKind::AddrInUse) && self.pause(runtime).await
     }
@@ -112,4 +112,4 @@ impl Predecessor {
 
 /// An agent takes up to 3 s to leave, and 2 s to shut down.
 const ENDING_MAX: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);

@@ -147,10 +147,10 @@ impl<R: Runtime> Leader<R> {
     }
 
     /// `None` if this member has left or stopped.
-    fn read<T>(&self, look: impl FnOnce(&Leadership, Instant) -> T) -> Option<T> {
+    fn read<T>(&self, read: impl FnOnce(&Leadership, Instant) -> T) -> Option<T> {
         // Read the clock under the lock: this member may cease to lead while it waits for that.
         let found = self.shared.leaderships.read(&self.election, |leadership| {
-            look(leadership, leadership.with_sleep(self.shared.now(), since_epoch(&self.shared.runtime)))
+            read(leadership, leadership.with_sleep(self.shared.now(), since_epoch(&self.shared.runtime)))
         })?;
         if self.shared.closed.is_raised() { None } else { Some(found) }
     }

@@ -45,23 +45,23 @@ impl<R: Runtime> Cluster<R> {
                 return is_synced;
             }
 
-            let pause = |pause| or(shared.closed.wait(), shared.runtime.sleep_until(shared.after(pause)));
+            let sleep = |interval| or(shared.closed.wait(), shared.runtime.sleep_until(shared.after(interval)));
             let Some(peer) = peer else {
                 shared.consumers.awaited.raise();
-                or(changed, pause(PAUSE_ALONE)).await;
+                or(changed, sleep(INTERVAL_ALONE)).await;
                 continue;
             };
 
             // The node reads the digest in the ack. Without an ack, it has to wait for the acks to its probes.
             if self.ping(peer.as_bytes()).await.is_err() || !shared.read(Node::is_synced) {
-                pause(PAUSES.pause(pings)).await;
+                sleep(PING_BACKOFF.pause(pings)).await;
                 pings = pings.saturating_add(1);
             }
         }
     }
 }
 
-/// The pauses between pings. Many members may be joining through the same seed.
-const PAUSES: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::from_millis(160));
+/// The intervals between pings. Many members may be joining through the same seed.
+const PING_BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::from_millis(160));
 /// On Serf's wire, the full state that completes a join may bring no new member, and so wake no task.
-const PAUSE_ALONE: Duration = Duration::from_secs(1);
+const INTERVAL_ALONE: Duration = Duration::from_secs(1);

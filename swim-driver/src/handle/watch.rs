@@ -340,7 +340,7 @@ impl<R: Runtime> Watch<R> {
         };
 
         let took = runtime.now() - started;
-        self.next = runtime.now() + (took * 10).min(PAUSE_MAX);
+        self.next = runtime.now() + (took * 10).min(REFRESH_INTERVAL_MAX);
         refreshed
     }
 
@@ -382,7 +382,7 @@ impl<R: Runtime> fmt::Debug for Watch<R> {
 
 /// The longest time for which a list is kept although the members have changed. Without this limit, a member that was
 /// suspended while it copied the list would keep it for a very long time.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

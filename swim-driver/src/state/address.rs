@@ -19,7 +19,7 @@ pub(crate) struct Address {
     /// Taken after the lock of the node, if both are needed.
     state: Mutex<State>,
     /// Notified when a connection speaks for another address.
-    pub(crate) questioned: Signal,
+    pub(crate) recheck: Signal,
 }
 
 #[derive(Debug)]
@@ -28,7 +28,7 @@ struct State {
     /// The peers of the latest connections, each with an address of ours that it has dialled or is reached from.
     contacts: VecDeque<(IpAddr, IpAddr)>,
     seeds: Vec<IpAddr>,
-    /// The members in the snapshot. They count like seeds during the first [`PATIENCE`].
+    /// The members in the snapshot. They count like seeds until [`ANSWER_TIMEOUT`] has passed.
     former: Vec<IpAddr>,
     first_check: Option<Instant>,
     /// By when the members reach us at our first address if they can. `None` until we have met one.
@@ -91,7 +91,7 @@ impl Address {
             has_warned_of_ipv6: false,
             has_warned_of_network: false,
         };
-        Self { state: Mutex::new(state), questioned: Signal::new() }
+        Self { state: Mutex::new(state), recheck: Signal::new() }
     }
 
     pub(crate) fn with<T>(&self, look: impl FnOnce(&Choice) -> T) -> T {
@@ -156,7 +156,7 @@ impl Address {
         }
 
         drop(state);
-        self.questioned.notify(usize::from(is_news));
+        self.recheck.notify(usize::from(is_news));
         true
     }
 
@@ -235,7 +235,7 @@ impl State {
         if self.has_warned_of_network || self.choice.wanted != Wanted::Any || !node.config().serf.coordinates {
             return;
         }
-        let Some(source) = self.split.look(facts.now, || census(node)) else { return };
+        let Some(source) = self.split.check(facts.now, || census(node)) else { return };
         // A member that reaches nobody may be cut off. If its address is the cause, it moves by itself.
         if !facts.is_alone && source != self.choice.address.ip() && !facts.bridges.contains(&source) {
             self.has_warned_of_network = true;
@@ -278,7 +278,7 @@ impl State {
             trial,
             was_reached: node.was_reached(),
             is_alone,
-            is_late: now - *self.first_check.get_or_insert(now) >= PATIENCE,
+            is_late: now - *self.first_check.get_or_insert(now) >= ANSWER_TIMEOUT,
             is_on_serfs_wire,
             ..facts
         }
@@ -358,7 +358,7 @@ fn neighbour(ip: IpAddr) -> IpAddr {
 /// Maximum number of contacts, of seeds and of former members whose routes are looked up.
 const PEERS_MAX: usize = 32;
 /// By this time after the start, members have answered if they can.
-const PATIENCE: Duration = Duration::from_secs(8);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
 /// In so many probe intervals, an ack comes to our address, or a neighbour dials it.
 const TRIAL_PROBES: u32 = 2;
 

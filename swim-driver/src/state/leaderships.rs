@@ -71,7 +71,7 @@ impl Leaderships {
         }
     }
 
-    pub(crate) fn read<T>(&self, name: &str, look: impl FnOnce(&Leadership) -> T) -> Option<T> {
-        lock(&self.by_name).get(name)?.leadership.as_ref().map(look)
+    pub(crate) fn read<T>(&self, name: &str, read: impl FnOnce(&Leadership) -> T) -> Option<T> {
+        lock(&self.by_name).get(name)?.leadership.as_ref().map(read)
     }
 }

@@ -141,8 +141,8 @@ impl Mailbox {
         self.changed.notify(usize::MAX);
     }
 
-    fn peek<T>(&self, look: impl FnOnce(&mut Mail) -> T) -> T {
-        look(&mut lock(&self.mail))
+    fn peek<T>(&self, inspect: impl FnOnce(&mut Mail) -> T) -> T {
+        inspect(&mut lock(&self.mail))
     }
 
     pub(crate) fn set_connection(&self, connection: Connection) {
@@ -168,10 +168,10 @@ impl Mailbox {
         self.wait_for(|mail| matches!(mail.end, Some(End::Abort)).then_some(()))
     }
 
-    async fn wait_for<T>(&self, mut look: impl FnMut(&mut Mail) -> Option<T>) -> T {
+    async fn wait_for<T>(&self, mut inspect: impl FnMut(&mut Mail) -> Option<T>) -> T {
         loop {
             listener!(self.changed => changed);
-            if let Some(found) = self.peek(&mut look) {
+            if let Some(found) = self.peek(&mut inspect) {
                 return found;
             }
             changed.await;

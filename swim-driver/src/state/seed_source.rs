@@ -28,7 +28,7 @@ struct Answer {
 
 impl SeedSource {
     /// `find` returns names or addresses as in [`Options::seeds`](crate::Options::seeds), or `None` if it has failed.
-    /// After a failure, the last seeds are still tried, but they unite no clusters. A panic counts as a failure, and a
+    /// After a failure, the last seeds are still tried, but they merge no clusters. A panic counts as a failure, and a
     /// slow source holds no other one up.
     pub fn new<F>(find: impl Fn() -> F + Send + Sync + 'static) -> Self
     where

@@ -1,22 +1,22 @@
-//! Computes how long to pause after a socket error.
+//! Computes how long to back off after a socket error.
 
 use core::time::Duration;
 
-/// Computes the pauses after consecutive failures. They double from [`PAUSE_MIN`] to [`PAUSE_MAX`].
+/// Computes the delays after consecutive failures. They double from [`DELAY_MIN`] to [`DELAY_MAX`].
 #[derive(Debug, Default)]
 pub(crate) struct Backoff {
     failures: u32,
 }
 
 impl Backoff {
-    /// Counts a failure, and returns how long to pause after it.
-    pub(crate) fn pause(&mut self) -> Duration {
-        let pause = swim_core::Backoff::doubling(PAUSE_MIN, PAUSE_MAX).pause(self.failures);
+    /// Counts a failure, and returns how long to wait after it.
+    pub(crate) fn next_delay(&mut self) -> Duration {
+        let delay = swim_core::Backoff::doubling(DELAY_MIN, DELAY_MAX).pause(self.failures);
         self.failures = self.failures.saturating_add(1);
-        pause
+        delay
     }
 
-    /// Forgets all failures, so that the next pause is the shortest one again. Call this after a success.
+    /// Forgets all failures, so that the next delay is the shortest one again. Call this after a success.
     pub(crate) fn reset(&mut self) {
         self.failures = 0;
     }
@@ -28,8 +28,8 @@ impl Backoff {
     }
 }
 
-const PAUSE_MIN: Duration = Duration::from_millis(1);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const DELAY_MIN: Duration = Duration::from_millis(1);
+const DELAY_MAX: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
@@ -39,12 +39,12 @@ mod tests {
     fn doubles_up_to_a_second_and_starts_again() {
         let mut backoff = Backoff::default();
         assert!(backoff.is_fresh());
-        let pauses: Vec<_> = (0..12).map(|_| backoff.pause().as_millis()).collect();
-        assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1000, 1000]);
+        let delays: Vec<_> = (0..12).map(|_| backoff.next_delay().as_millis()).collect();
+        assert_eq!(delays, [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1000, 1000]);
         assert!(!backoff.is_fresh());
         backoff.failures = u32::MAX;
-        assert_eq!(backoff.pause(), PAUSE_MAX);
+        assert_eq!(backoff.next_delay(), DELAY_MAX);
         backoff.reset();
-        assert_eq!(backoff.pause(), PAUSE_MIN);
+        assert_eq!(backoff.next_delay(), DELAY_MIN);
     }
 }

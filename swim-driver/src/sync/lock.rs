@@ -26,14 +26,14 @@ pub(crate) fn lock_node<T>(mutex: &Mutex<T>) -> NodeGuard<'_, T> {
     NodeGuard { guard, outer }
 }
 
-/// Counts pauses and not time, so that a process that was suspended does not give up at once.
+/// Counts attempts and not time, so that a process that was suspended does not give up at once.
 #[cold]
 fn lock_in_time<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    for _ in 0..PAUSES_MAX {
+    for _ in 0..ATTEMPTS_MAX {
         match mutex.try_lock() {
             Ok(guard) => return guard,
             Err(TryLockError::Poisoned(poisoned)) => return poisoned.into_inner(),
-            Err(TryLockError::WouldBlock) => std::thread::sleep(PAUSE),
+            Err(TryLockError::WouldBlock) => std::thread::sleep(RETRY_INTERVAL),
         }
     }
     panic!("{REENTERED}")
@@ -72,8 +72,8 @@ thread_local! {
 
 const REENTERED: &str = "deadlock: an admission function or a tracing subscriber has called a method of swim's \
                          Cluster, but the member is locked while they run; let a task make the call instead";
-const PAUSE: Duration = Duration::from_millis(1);
-const PAUSES_MAX: u32 = if cfg!(test) { 200 } else { 5000 };
+const RETRY_INTERVAL: Duration = Duration::from_millis(1);
+const ATTEMPTS_MAX: u32 = if cfg!(test) { 200 } else { 5000 };
 
 #[cfg(test)]
 mod tests {

@@ -54,7 +54,7 @@ pub(crate) async fn drive<R: Runtime>(shared: Arc<Shared<R>>, socket: Option<R::
         }
         let due = due.and_then(|at| shared.clock.when(at));
         let check = stops_at.map(|at| at.min(shared.after(DRAIN_CHECK)));
-        let deadline = [due, check, sender.patience(), receiver.pause].into_iter().flatten().min();
+        let deadline = [due, check, sender.send_deadline(), receiver.retry_at].into_iter().flatten().min();
         or(
             or(called, async {
                 match deadline {
@@ -87,7 +87,7 @@ pub(crate) async fn drive<R: Runtime>(shared: Arc<Shared<R>>, socket: Option<R::
 
 /// Whether a shutdown has sent everything, or has reached its `deadline`.
 fn may_stop<R: Runtime>(shared: &Shared<R>, sender: &Sender, deadline: StdInstant) -> bool {
-    let is_drained = sender.patience().is_none() && shared.with(|node, now| node.node().is_drained(now));
+    let is_drained = sender.send_deadline().is_none() && shared.with(|node, now| node.node().is_drained(now));
     let is_late = !is_drained && shared.runtime.now() >= deadline;
     if is_late {
         info!(target: "swim_driver::drive", "shutting down although some messages are unsent or unacknowledged");
@@ -184,7 +184,7 @@ struct Receiver<'a> {
     offload: Option<Offload<'a>>,
     backoff: Backoff,
     /// When to read from the socket again, if the last attempt has failed.
-    pause: Option<StdInstant>,
+    retry_at: Option<StdInstant>,
 }
 
 thread_local! {
@@ -197,7 +197,7 @@ thread_local! {
 
 impl Receiver<'_> {
     async fn readable<R: Runtime>(&mut self, shared: &Shared<R>, socket: &R::Udp) {
-        if self.pause.is_some() {
+        if self.retry_at.is_some() {
             pending().await
         } else if let Err(error) = socket.readable().await {
             self.failed(shared, &error);
@@ -206,10 +206,10 @@ impl Receiver<'_> {
 
     /// Reads the datagrams that have arrived and passes them to the node. Returns whether there may be more.
     fn receive<R: Runtime>(&mut self, shared: &Shared<R>, socket: &R::Udp) -> bool {
-        if self.pause.is_some_and(|at| shared.runtime.now() < at) {
+        if self.retry_at.is_some_and(|at| shared.runtime.now() < at) {
             return false;
         }
-        self.pause = None;
+        self.retry_at = None;
         let mut datagram = DATAGRAM.take();
         if datagram.is_empty() {
             // Allocate a new zeroed buffer instead of resizing the empty one, which would write to all of its pages.
@@ -268,7 +268,7 @@ impl Receiver<'_> {
         if self.backoff.is_fresh() {
             warn!(target: "swim_driver::drive", %error, "cannot receive");
         }
-        self.pause = Some(shared.after(self.backoff.pause()));
+        self.retry_at = Some(shared.after(self.backoff.next_delay()));
     }
 }
 
@@ -301,21 +301,21 @@ mod tests {
     }
 
     #[test]
-    fn receive_errors_pause_and_never_end_it() {
+    fn receive_errors_back_off_and_never_end_it() {
         let (shared, socket) = (shared(), ScriptedUdp::default());
         let mut receiver = Receiver::default();
         for round in 1..=5 {
             lock(&socket.received).push_back(Err(ErrorKind::Other.into()));
             assert!(!receiver.receive(&shared, &socket));
             assert_eq!(shared.io.read().receive_errors, round);
-            let pause = receiver.pause.expect("receiving pauses");
+            let retry_at = receiver.retry_at.expect("the receiver backs off");
             lock(&socket.received).push_back(Ok((vec![0xff; 4], peer(2))));
-            // The first pause lasts only a millisecond and could end before the next call, so replace it with a long
+            // The first delay lasts only a millisecond and could end before the next call, so replace it with a long
             // one for that call.
-            receiver.pause = Some(soon());
+            receiver.retry_at = Some(soon());
             assert!(!receiver.receive(&shared, &socket) && !lock(&socket.received).is_empty());
-            receiver.pause = Some(pause);
-            std::thread::sleep(pause.saturating_duration_since(StdInstant::now()));
+            receiver.retry_at = Some(retry_at);
+            std::thread::sleep(retry_at.saturating_duration_since(StdInstant::now()));
             receiver.receive(&shared, &socket);
             assert!(lock(&socket.received).is_empty() && receiver.backoff.is_fresh());
         }

@@ -393,7 +393,7 @@ pub(crate) async fn look_up<R: Runtime>(
     runtime: &R,
     text: &str,
     default_port: u16,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Vec<SocketAddr>, SeedError> {
     let (host, port) = parse(text, default_port).map_err(SeedError::Syntax)?;
     if let Ok(ip) = host.parse::<IpAddr>() {
@@ -402,8 +402,8 @@ pub(crate) async fn look_up<R: Runtime>(
     let resolving = async { runtime.resolve(host, port).await.map_err(|error: io::Error| error.to_string()) };
     // A resolver may take minutes to give up on its name servers, so limit the time.
     let overdue = async {
-        runtime.sleep_until(runtime.now() + patience).await;
-        Err(format!("no answer within {patience:?}"))
+        runtime.sleep_until(runtime.now() + timeout).await;
+        Err(format!("no answer within {timeout:?}"))
     };
     or(resolving, overdue).await.map_err(SeedError::Resolve)
 }

@@ -31,8 +31,8 @@ async fn watch<R: Runtime>(shared: &Shared<R>) {
     let mut drops = Drops::default();
     let mut backlog = shared.backlog.listen();
     loop {
-        or(backlog, shared.runtime.sleep_until(shared.after(PAUSE_IDLE))).await;
-        // Listen before reading, so that a backlog during the pause below causes another reading.
+        or(backlog, shared.runtime.sleep_until(shared.after(INTERVAL_IDLE))).await;
+        // Listen before reading, so that a backlog during the wait below causes another reading.
         backlog = shared.backlog.listen();
         if let Some(total) = open_table(shared.bound).and_then(|table| find_drops(table, shared.bound)) {
             let untold = drops.note(shared.runtime.now(), total);
@@ -45,7 +45,7 @@ async fn watch<R: Runtime>(shared: &Shared<R>) {
                 );
             }
         }
-        shared.runtime.sleep_until(shared.after(PAUSE_BUSY)).await;
+        shared.runtime.sleep_until(shared.after(INTERVAL_BUSY)).await;
     }
 }
 
@@ -96,9 +96,9 @@ fn as_in_table(address: SocketAddr) -> String {
 
 const DROPS_COLUMN: usize = 12;
 /// Minimum time between two readings.
-const PAUSE_BUSY: Duration = Duration::from_secs(1);
+const INTERVAL_BUSY: Duration = Duration::from_secs(1);
 /// Time between two readings without a backlog. A small buffer, or long datagrams, can overflow without one.
-const PAUSE_IDLE: Duration = Duration::from_secs(300);
+const INTERVAL_IDLE: Duration = Duration::from_secs(300);
 /// Minimum time between two warnings.
 const QUIET: Duration = Duration::from_secs(60);
 

@@ -41,8 +41,8 @@ pub(crate) fn set_sources<R: Runtime>(shared: &Arc<Shared<R>>, sources: &[SeedSo
     if shared.names.replace_sources(sources) && !interval.is_zero() && !shared.closed.is_raised() {
         // A list may have been incomplete at first, so that the cluster has formed in several parts.
         shared.spawn(move |shared| async move {
-            let pause = || shared.runtime.sleep_until(shared.after(interval.clamp(PAUSE_MIN, FOREVER)));
-            while unless(shared.stopping.wait(), pause()).await.is_some() {
+            let sleep = || shared.runtime.sleep_until(shared.after(interval.clamp(INTERVAL_MIN, FOREVER)));
+            while unless(shared.stopping.wait(), sleep()).await.is_some() {
                 if shared.names.has_sources() {
                     resolve(&shared);
                 }
@@ -145,7 +145,7 @@ fn live_addresses(node: &Node) -> BTreeSet<SocketAddr> {
 /// The node waits a second for fresh addresses. After this time, it is told to wait longer.
 const SLOW: Duration = Duration::from_millis(500);
 const SOURCE_LIMIT: Duration = Duration::from_secs(31);
-const PAUSE_MIN: Duration = Duration::from_secs(1);
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

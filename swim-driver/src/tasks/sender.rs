@@ -54,7 +54,7 @@ impl Sender {
                 Ok(_) => {}
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
                     let now = shared.runtime.now();
-                    if now < *self.blocked_until.get_or_insert(now + SEND_PATIENCE) {
+                    if now < *self.blocked_until.get_or_insert(now + SEND_TIMEOUT) {
                         return;
                     }
                     count(&shared.io.sends_blocked);
@@ -79,7 +79,7 @@ impl Sender {
 
     /// When to try to send the blocked datagram for the last time, even if the socket has not become writable. `None`
     /// if all datagrams have left.
-    pub(crate) const fn patience(&self) -> Option<StdInstant> {
+    pub(crate) const fn send_deadline(&self) -> Option<StdInstant> {
         self.blocked_until
     }
 
@@ -87,7 +87,7 @@ impl Sender {
         match self.blocked_until {
             Some(_) if socket.writable().await.is_ok() => {}
             // Either no datagram is blocked, or waiting for the socket has failed. In both cases, do not wake the main
-            // loop. At the time given by `patience`, it tries to send a blocked datagram again anyway.
+            // loop. At the time given by `send_deadline`, it tries to send a blocked datagram again anyway.
             Some(_) | None => pending().await,
         }
     }
@@ -184,7 +184,7 @@ const BATCHED_LEN_MIN: usize = 400;
 const QUIET: Duration = Duration::from_secs(60);
 /// How long to keep a datagram for which the socket has no room. The value is close to the timeout of a probe, after
 /// which most datagrams are useless.
-const SEND_PATIENCE: Duration = Duration::from_millis(500);
+const SEND_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 mod tests {
@@ -217,11 +217,11 @@ mod tests {
         lock(&socket.failures).extend([ErrorKind::WouldBlock, ErrorKind::WouldBlock]);
         for _ in 0..2 {
             sender.drain(&shared, &socket, None);
-            assert_eq!(sender.patience(), Some(until), "waiting again does not extend the wait");
+            assert_eq!(sender.send_deadline(), Some(until), "waiting again does not extend the wait");
         }
         sender.drain(&shared, &socket, None);
         assert_eq!(*lock(&socket.sent), [peer(2)]);
-        assert_eq!(sender.patience(), None);
+        assert_eq!(sender.send_deadline(), None);
         sender.drain(&shared, &socket, None);
         assert_eq!(lock(&socket.sent).len(), 1);
     }

@@ -19,7 +19,7 @@ impl Stalls {
     /// Must be called when the loop wakes, which it wanted to do by the `deadline`. Returns whether it has warned.
     pub(super) fn note_wake(&mut self, deadline: Option<Instant>, now: Instant) -> bool {
         let stall = deadline.map_or(Duration::ZERO, |deadline| now.saturating_duration_since(deadline));
-        let is_news = stall > self.limit && self.warned.is_none_or(|at| now - at >= PAUSE);
+        let is_news = stall > self.limit && self.warned.is_none_or(|at| now - at >= WARNING_INTERVAL);
         if is_news {
             self.warned = Some(now);
             warn!(
@@ -33,7 +33,7 @@ impl Stalls {
 
 const CAUSES: &str =
     "the process was paused or had no processor, or a task blocks its runtime: see `Tokio::own_thread`";
-const PAUSE: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {

@@ -41,17 +41,17 @@ pub(crate) async fn accept<R: Runtime>(shared: Arc<Shared<R>>, mut listener: R::
                 // yields, so on smol the other tasks would never run.
                 yield_now().await;
             }
-            // The peer has already closed the connection. Accept the next one without a pause.
+            // The peer has already closed the connection. Accept the next one at once.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => count(&shared.io.accept_errors),
-            // The process has probably run out of file descriptors. Pause, because trying again immediately would only
+            // The process has probably run out of file descriptors. Back off, because trying again at once would only
             // waste processor time.
             Err(error) => {
                 count(&shared.io.accept_errors);
                 if backoff.is_fresh() {
                     warn!(target: "swim_driver::streams", %error, "cannot accept streams");
                 }
-                let pause = shared.after(backoff.pause());
-                unless(shared.stopping.wait(), shared.runtime.sleep_until(pause)).await;
+                let retry_at = shared.after(backoff.next_delay());
+                unless(shared.stopping.wait(), shared.runtime.sleep_until(retry_at)).await;
             }
         }
     }
@@ -263,10 +263,10 @@ mod tests {
     use super::*;
     use crate::testing::{OWN, ScriptedListener, shared};
 
-    /// Checks that the driver pauses when it cannot accept a connection, for example because no file descriptors are
+    /// Checks that the driver backs off when it cannot accept a connection, for example if no file descriptors are
     /// free, and that it accepts connections again afterwards.
     #[test]
-    fn accept_errors_pause_and_never_end_it() {
+    fn accept_errors_back_off_and_never_end_it() {
         let shared = shared();
         let emfile = || Err(io::ErrorKind::Other.into());
         let script = [emfile(), emfile(), Err(io::ErrorKind::ConnectionAborted.into()), Ok(OWN), emfile(), Ok(OWN)];

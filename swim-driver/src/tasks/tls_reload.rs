@@ -23,11 +23,11 @@ use crate::sync::thread::on_thread;
 /// Runs until the member stops.
 pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>) {
     let Some(endpoint) = &shared.tls else { return };
-    let pause = || shared.runtime.sleep_until(shared.after(INTERVAL));
+    let sleep = || shared.runtime.sleep_until(shared.after(INTERVAL));
     let files = async {
         let mut warned = None;
         while endpoint.credentials().loaded.is_some() {
-            pause().await;
+            sleep().await;
             let error = reload(&shared.runtime, endpoint).await.err();
             let now = shared.runtime.now();
             match error {
@@ -64,7 +64,7 @@ pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>) {
                     check_own(loaded, is_near);
                 }
             }
-            pause().await;
+            sleep().await;
         }
     };
 
@@ -150,7 +150,7 @@ fn read(endpoint: &Endpoint, settle: Duration) -> (Option<Credentials>, Result<(
 }
 
 const TARGET: &str = "swim_driver::tls::reload";
-/// Time between two looks at the files and the clock.
+/// Time between two checks of the files and the clock.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Time after which a lasting fault is logged again.
 const REMINDER: Duration = Duration::from_secs(3600);

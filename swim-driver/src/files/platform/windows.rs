@@ -24,7 +24,7 @@ pub(crate) struct Access(LocalBox<SecurityDescriptor>);
 
 impl Access {
     pub(crate) fn of(path: &Path) -> Option<Self> {
-        Self::of_open(&patiently(|| OpenOptions::new().access_mode(READ_CONTROL).open(path)).ok()?).ok()
+        Self::of_open(&with_retries(|| OpenOptions::new().access_mode(READ_CONTROL).open(path)).ok()?).ok()
     }
 
     fn of_open(file: &File) -> io::Result<Self> {
@@ -48,13 +48,13 @@ pub struct NewVersion {
 impl NewVersion {
     /// Creates a file that only the owner can read. Removes what a crash has left at `path`.
     pub fn create(path: &Path) -> io::Result<Self> {
-        let lock = patiently(|| create_lock(&path.with_extension("new-lock")))?;
+        let lock = with_retries(|| create_lock(&path.with_extension("new-lock")))?;
         if let Ok(found) = fs::symlink_metadata(path) {
             if found.is_dir() {
                 return Err(io::Error::new(ErrorKind::AlreadyExists, "file exists"));
             }
             // A file that another member has removed stays until its last reader closes it, which may be just now.
-            match patiently(|| fs::remove_file(path)) {
+            match with_retries(|| fs::remove_file(path)) {
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 removed => removed?,
             }
@@ -62,7 +62,7 @@ impl NewVersion {
         // The file starts with the access rights of its directory, but nobody else can open it before it is closed.
         let mut alone = OpenOptions::new();
         alone.write(true).share_mode(0).create_new(true).access_mode(GENERIC_WRITE | READ_CONTROL | WRITE_DAC);
-        let mut file = patiently(|| alone.open(path))?;
+        let mut file = with_retries(|| alone.open(path))?;
         set_access(&mut file, &private()?)?;
         Ok(Self { file: Some(file), path: path.to_owned(), _lock: lock })
     }
@@ -92,7 +92,7 @@ impl NewVersion {
     pub fn rename(&mut self, to: &Path) -> io::Result<()> {
         self.file = None;
         // Report a file that stays open in another program as busy, so that the caller overwrites it in place.
-        patiently(|| fs::rename(&self.path, to)).map_err(|error| match error.raw_os_error() {
+        with_retries(|| fs::rename(&self.path, to)).map_err(|error| match error.raw_os_error() {
             Some(ERROR_SHARING_VIOLATION) => io::Error::new(ErrorKind::ResourceBusy, error),
             _ => error,
         })
@@ -101,7 +101,7 @@ impl NewVersion {
     /// Discards the file.
     pub fn remove(&mut self) -> io::Result<()> {
         self.file = None;
-        patiently(|| fs::remove_file(&self.path))
+        with_retries(|| fs::remove_file(&self.path))
     }
 
     fn file(&mut self) -> io::Result<&mut File> {
@@ -168,26 +168,26 @@ pub(crate) fn sync(file: &File, how: fn(&File) -> io::Result<()>) -> io::Result<
 
 /// Opens a file for writing, and waits until no other member writes to it.
 pub(crate) fn open_locked(path: &Path) -> io::Result<File> {
-    patiently(|| OpenOptions::new().write(true).share_mode(FILE_SHARE_READ).open(path))
+    with_retries(|| OpenOptions::new().write(true).share_mode(FILE_SHARE_READ).open(path))
 }
 
 /// Opens a file for reading that another member may be replacing.
 pub fn open_shared(path: &Path) -> io::Result<File> {
-    patiently(|| File::open(path))
+    with_retries(|| File::open(path))
 }
 
 /// Repeats `operation` while it fails in a way that may mean that another program has the file open.
-fn patiently<T>(operation: impl Fn() -> io::Result<T>) -> io::Result<T> {
+fn with_retries<T>(operation: impl Fn() -> io::Result<T>) -> io::Result<T> {
     let start = Instant::now();
     loop {
         let result = operation();
-        let patience = match result.as_ref().err().and_then(io::Error::raw_os_error) {
+        let timeout = match result.as_ref().err().and_then(io::Error::raw_os_error) {
             Some(ERROR_SHARING_VIOLATION) => Duration::from_secs(10),
             // A file that is being deleted or replaced causes these errors too, but usually they are meant literally.
             Some(ERROR_ACCESS_DENIED | ERROR_FILE_EXISTS) => Duration::from_millis(500),
             _ => return result,
         };
-        if start.elapsed() >= patience {
+        if start.elapsed() >= timeout {
             return result;
         }
         sleep(Duration::from_millis(2));

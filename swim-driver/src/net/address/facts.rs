@@ -58,7 +58,7 @@ impl Facts {
     }
 
     /// Whether our first address is to be given up. On Serf's wire, a member that knows it would take our next one for
-    /// that of a namesake.
+    /// that of another member with the same name.
     pub(super) fn has_failed_trial(&self) -> bool {
         self.is_unreached() && (!self.is_on_serfs_wire || self.trial == Trial::NotBegun)
     }

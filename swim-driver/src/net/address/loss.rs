@@ -28,9 +28,9 @@ pub(super) struct Loss {
 
 impl Loss {
     /// Must be called before each choice.
-    pub(super) fn look(&mut self, present: IpAddr, facts: &Facts) {
+    pub(super) fn observe(&mut self, present: IpAddr, facts: &Facts) {
         if !facts.host.contains(&present) || facts.is_down(present) {
-            // At the look that finds the loss, the acks may be from before it.
+            // At the check that finds the loss, the acks may be from before it.
             self.is_answered |= self.missing_since.is_some() && facts.has_new_acks;
             self.missing_since.get_or_insert(facts.now);
             return;

@@ -38,7 +38,7 @@ impl Split {
     }
 
     /// Returns our end of the join whose members have failed. The `census` is taken only during a trial.
-    pub(crate) fn look(&mut self, now: Instant, census: impl FnOnce() -> Census) -> Option<IpAddr> {
+    pub(crate) fn check(&mut self, now: Instant, census: impl FnOnce() -> Census) -> Option<IpAddr> {
         if self.trial.is_none() && self.source.is_none() {
             return None;
         }
@@ -68,7 +68,7 @@ mod tests {
     fn only_many_members_that_fail_right_after_a_join_show_a_split() {
         #[rustfmt::skip]
         let table = [
-            // other members, the unreached ones at the join, the time of the next look, the unreached ones then, and
+            // other members, the unreached ones at the join, the time of the next check, the unreached ones then, and
             // whether the other party of the join is among them
             ("two sites",                  3,  0, 6,  2, true,  true),
             ("the seed crashes",           3,  0, 6,  1, true,  false),
@@ -82,9 +82,9 @@ mod tests {
             let census = |unreached| move || Census { others, unreached, has_partner, stall_tolerance: Duration::ZERO };
             let mut split = Split::default();
             split.note_new_peer(source);
-            assert_eq!(split.look(at(0), census(before)), None, "{story}");
-            assert_eq!(split.look(at(seconds), census(after)), expected.then_some(source), "{story}");
+            assert_eq!(split.check(at(0), census(before)), None, "{story}");
+            assert_eq!(split.check(at(seconds), census(after)), expected.then_some(source), "{story}");
         }
-        assert_eq!(Split::default().look(at(0), || unreachable!("no join has used another address")), None);
+        assert_eq!(Split::default().check(at(0), || unreachable!("no join has used another address")), None);
     }
 }

@@ -133,7 +133,7 @@ impl Budget {
     }
 
     fn charge(&self, now: Instant, busy: Duration) -> Duration {
-        // The process may have stood still meanwhile.
+        // The process may have been paused meanwhile.
         let price = busy.min(STEP_MAX) * SHARE;
         let mut paid = lock(&self.paid);
         *paid = Some(paid.map_or(now, |paid| paid.max(now)) + price);
