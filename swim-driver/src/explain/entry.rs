@@ -42,19 +42,17 @@ pub struct Packet {
     pub fate: Fate,
 }
 
-/// What the recording at the other end says about a packet.
+/// The delivery status of a packet: what the recording at its other end says about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// There is none.
+    /// No recording of the other end tells.
     Unknown,
-    /// It does not cover this time.
+    /// The recording of the receiver does not cover this packet.
     Unrecorded,
+    /// The recording of the receiver would have the packet, but does not.
     Lost,
-    /// The other end is in `lane`.
-    Arrived {
-        lane: usize,
-        delay: Time,
-    },
+    /// The other end is in `lane`. The `delay` may be negative if the clocks differ.
+    Arrived { lane: usize, delay: Time },
 }
 
 #[derive(Clone, Debug)]

@@ -9,12 +9,13 @@ use super::lane::Lane;
 use super::survey::Survey;
 use super::{Failure, Source};
 
-/// The entries of all lanes in the order of their corrected times, and with the fates of their packets.
+/// The entries of all lanes in the order of their corrected times, and with the delivery status of each packet.
 pub struct Merged<'a> {
     survey: &'a Survey,
-    /// Each with its next entry, and the fates of its further packets.
+    /// Each lane, its next entry, and the delivery status of the packets after that entry.
     lanes: Vec<(Lane<'a>, Option<Entry>, &'a [Fate])>,
-    /// If the clock of a simulation gives both ends of a packet the same time, the sender comes first.
+    /// For the next entry of each lane: its time, whether it is a received packet, and the lane. So if the clock of a
+    /// simulation gives both ends of a packet the same time, the sender comes first.
     order: BinaryHeap<Reverse<(Time, bool, usize)>>,
 }
 

@@ -1,9 +1,11 @@
 //! Makes one timeline of several members' journals, and explains their failures. It serves `swim why` and
 //! `swim-sim replay`, and is not covered by semantic versioning.
 //!
-//! `lane/` turns one [`Source`] into the entries of `entry.rs`. `survey.rs` reads all once, to align their clocks and
-//! to find out which packets have arrived. `merged.rs` reads them again, in the order of time, for `why/`. `clock.rs`
-//! writes and reads times.
+//! A *lane* is the recording of one member's process. The *fate* of a packet is its delivery status.
+//!
+//! `lane/` turns one [`Source`] into the entries of `entry.rs`. `survey.rs` reads all lanes once, to align their clocks
+//! and to find out which packets have arrived. `merged.rs` reads them again, in the order of time, for `why/`.
+//! `clock.rs` writes and reads times.
 #![allow(missing_debug_implementations, reason = "no program gets these types")]
 
 pub mod clock;
@@ -21,10 +23,10 @@ pub type Failure = String;
 
 /// What one process has recorded.
 pub trait Source {
-    /// What messages call it.
+    /// The name by which errors and remarks refer to it.
     fn name(&self) -> String;
 
-    /// Entries borrow the names of log events from it.
+    /// The bytes of its journal, which may be empty. They are static because entries borrow names from them.
     fn journal(&self) -> &'static [u8];
 
     /// The replay of its inputs, if it has any. The arguments are those of [`Lane::new`](lane::Lane::new).
@@ -37,6 +39,7 @@ pub trait Source {
         Ok(None)
     }
 
+    /// Puts the name of this source before the text of a `fault`.
     fn at(&self, fault: &str) -> Failure {
         format!("{}: {fault}", self.name())
     }

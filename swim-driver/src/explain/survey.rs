@@ -14,7 +14,7 @@ use crate::explain::Failure;
 
 #[derive(Debug)]
 pub struct Survey {
-    /// With corrected times.
+    /// The summary of each lane, with corrected times.
     pub lanes: Vec<Summary>,
     /// What to add to the times of each lane.
     pub shifts: Vec<Time>,
@@ -42,7 +42,7 @@ struct End {
 }
 
 impl End {
-    /// Whether `lane` would have the other end, if that was between `lead` before this one and a second after it.
+    /// Whether `lane` would have recorded the other end, at any time from `lead` before this end to a second after it.
     fn is_due_in(&self, lane: &Summary, lead: Time) -> bool {
         let until = self.time + SECOND;
         lane.covers(self.time - lead, until) && (self.is_for_journals || lane.inputs_end >= Some(until))
@@ -160,6 +160,7 @@ impl Survey {
         }
     }
 
+    /// Gives a packet whose peer is unknown the name of the recorded member at its address, if there is one.
     pub fn name_peer(&self, entry: &mut Entry) {
         if let What::Packet(packet) = &mut entry.what
             && packet.peer.is_none()
@@ -362,7 +363,7 @@ fn symmetric_delays(there: &[Time], back: &[Time]) -> (Time, Time) {
     quantiles.into_iter().min_by_key(too_early).expect("there are five")
 }
 
-/// Smaller corrections are not worth a remark.
+/// Smaller corrections are not worth a remark. [`match_rank`] takes smaller leads for the remaining error of a clock.
 const SKEW_MENTIONED: Time = SECOND / 100;
 /// Fewer packets without a sender may be accidents.
 const UNSENT_MIN: usize = 3;

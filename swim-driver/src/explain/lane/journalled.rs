@@ -14,7 +14,7 @@ pub(super) struct Journalled {
     segments: std::vec::IntoIter<Segment<'static>>,
     lane: usize,
     previous: Option<Head>,
-    /// The latest name at each address or, until an entry tells one, the first.
+    /// The latest name at each address. Before the first entry that names an address, it is the name in that entry.
     names: BTreeMap<SocketAddr, Name>,
     ready: VecDeque<Entry>,
 }
@@ -37,6 +37,7 @@ impl Journalled {
         (Self { segments: segments.into_iter(), lane, previous: None, names, ready: VecDeque::new() }, summary)
     }
 
+    /// Queues the entries of a segment, after a note if it is the first, or follows a gap or a jump of the clock.
     fn read(&mut self, segment: Segment<'static>) {
         let head = &segment.head;
         let lane = self.lane;
@@ -140,6 +141,7 @@ fn summarise(segments: &[Segment<'_>], unread: usize) -> Option<Summary> {
     })
 }
 
+/// Converts a time of the node's clock to the time of day or, if that is unknown, to the time since the start.
 fn time_of(head: &Head, time: u64) -> Time {
     head.origin.unwrap_or(-(head.born as Time)) + time as Time
 }

@@ -42,14 +42,15 @@ pub struct Summary {
     pub end: Time,
     /// The times that it covers. A journal may have gaps.
     pub spans: Vec<(Time, Time)>,
-    /// Up to here, it has all packets, and not only those about liveness.
+    /// Up to this time, the recording has all packets. A journal alone has only those about liveness.
     pub inputs_end: Option<Time>,
     pub has_time_of_day: bool,
     /// Whether the member has begun to shut down.
     pub has_stopped: bool,
     /// Whether it was taken from a process that went on running.
     pub is_copy: bool,
-    /// Whether this build does what the member did. Otherwise only the inputs are facts.
+    /// Whether a replay by this build does what the member did. Otherwise only its inputs are facts. Always true for a
+    /// journal alone.
     pub is_exact: bool,
     pub faults: Vec<Failure>,
 }
@@ -90,6 +91,7 @@ impl<'a> Lane<'a> {
         })
     }
 
+    /// The next entry while the replay lasts. When it ends, completes the `summary` from the replay and the journal.
     fn next_replayed(&mut self) -> Option<Entry> {
         let replayed = self.replayed.as_mut()?;
         self.held = self.held.take().or_else(|| replayed.next());
@@ -122,6 +124,7 @@ impl<'a> Lane<'a> {
         self.held.take()
     }
 
+    /// The note that ends the lane. `None` from the second call on.
     fn end(&mut self) -> Option<Entry> {
         if self.is_over {
             return None;
@@ -160,6 +163,7 @@ pub fn stall(min: Time, max: Time) -> Note {
     Note::new(Class::Process, "stall", text).with("min_us", min).with("max_us", max)
 }
 
+/// The note about a jump of the clock, unless the jump is too short to matter.
 pub fn clock_jump(jump: Time) -> Option<Note> {
     if jump.unsigned_abs() <= STALL_MIN {
         return None;
