@@ -126,24 +126,28 @@ impl<'a> Segment<'a> {
 /// A node's newest segments, and those around its latest incidents.
 #[derive(Debug)]
 pub(crate) struct Journal {
-    /// The open segment. The end of its span is the present.
+    /// The head of the open segment. The end of its span is the present.
     pub(crate) head: Head,
+    /// The entries of the open segment.
     entries: Vec<u8>,
-    /// These still lack their checksums, because most are never read.
+    /// The earlier segments, the oldest first. They still lack their checksums, because most are never read.
     closed: Vec<Closed<Box<[u8]>>>,
     carried: Carried,
     read_effect: ReadEffect,
+    /// The length of the closed segments and of the carried events, in bytes.
     len: usize,
     len_max: usize,
-    /// For how long before an incident the journal matters, and until when it does after the last one.
+    /// For how many microseconds before an incident the journal is needed to explain it.
     prelude: u64,
+    /// Segments that begin before this time count as part of the last incident.
     aftermath_until: u64,
     /// The chosen messages of the packet that is being sent or received.
     pub(crate) messages: Vec<u8>,
-    /// The peers of which a packet has been sampled since this time.
+    /// The peers of which a packet has been sampled in the current [`SAMPLE_INTERVAL`], and when that began.
     sampled: (BTreeSet<SocketAddr>, u64),
 }
 
+/// A closed segment, with the parts of its [`Head`] that eviction and excerpts need.
 #[derive(Debug)]
 struct Closed<B> {
     number: u64,
@@ -153,6 +157,7 @@ struct Closed<B> {
     events: u64,
     origin: i64,
     incident: Option<u64>,
+    /// Set by [`choose`], and cleared again by [`evict`].
     is_kept: bool,
     bytes: B,
 }
@@ -181,6 +186,7 @@ impl<B: AsRef<[u8]>> Closed<B> {
 
 /// Drops segments until they fit into `len_max`, together with what is `carried` from them. Returns the length of both.
 fn evict<B: AsRef<[u8]>>(all: &mut Vec<Closed<B>>, carried: &mut Carried, len_max: usize, read: ReadEffect) -> usize {
+    // The events of dropped segments take room too, which may force out further segments.
     loop {
         let carried_len = carried.encode(all).len();
         let len = choose(all, len_max.saturating_sub(carried_len));
@@ -196,6 +202,7 @@ fn evict<B: AsRef<[u8]>>(all: &mut Vec<Closed<B>>, carried: &mut Carried, len_ma
 /// segments in the rest. Returns the length of all these.
 fn choose<B: AsRef<[u8]>>(all: &mut [Closed<B>], len_max: usize) -> usize {
     let mut len = 0;
+    // A segment that ends at this time or later is needed to explain an incident that the loop has passed.
     let mut needed_from = u64::MAX;
     for (limit, takes_all) in [(len_max / 4 * 3, false), (len_max, true)] {
         for it in all.iter_mut().rev().filter(|it| !it.is_kept) {
@@ -212,7 +219,7 @@ fn choose<B: AsRef<[u8]>>(all: &mut [Closed<B>], len_max: usize) -> usize {
     len
 }
 
-/// A whole journal.
+/// Encodes a whole journal. The `carried` events follow the first segment.
 fn encode<B: AsRef<[u8]>>(all: &[Closed<B>], carried: &Carried) -> Vec<u8> {
     let mut out = Vec::new();
     if let [first, others @ ..] = all {
@@ -264,6 +271,7 @@ impl Journal {
         self.head.span.1 = now;
     }
 
+    /// Sets [`Head::origin`]. A later call means that the clock has jumped: that ends the segment, and is an incident.
     pub(crate) fn set_origin(&mut self, origin: i64) {
         if self.head.origin.is_some() {
             self.close();
@@ -290,6 +298,7 @@ impl Journal {
         }
     }
 
+    /// Marks the journal from `prelude` before the present to [`AFTERMATH`] after it, so that it is kept longer.
     fn note_incident(&mut self) {
         let from = self.head.span.1.saturating_sub(self.prelude);
         self.head.incident = Some(self.head.incident.map_or(from, |earlier| earlier.min(from)));
@@ -307,6 +316,7 @@ impl Journal {
         let [a, b, c, d] = ((self.head.span.1 - self.head.span.0) as u32).to_le_bytes();
         self.entries.extend_from_slice(&[kind, 0, 0, a, b, c, d]);
         write(&mut self.entries);
+        // The length counts what follows the three bytes of the kind and the length.
         match self.entries.len() - start - 3 {
             len @ ..=ENTRIES_LEN => self.entries[start + 1..][..2].copy_from_slice(&(len as u16).to_le_bytes()),
             _ => self.entries.truncate(start),
@@ -334,6 +344,7 @@ impl Journal {
         }
     }
 
+    /// Ends the open segment and begins the next. If the journal is then too long, shrinks it to 15/16 of its limit.
     #[cold]
     fn close(&mut self) {
         let head = bincode::serde::encode_to_vec(&self.head, bincode::config::standard()).unwrap_or_default();
@@ -406,7 +417,7 @@ pub(crate) fn split_short(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 
 pub(crate) mod kind {
     pub(crate) const LOG: u8 = 0;
-    /// Its shortest and its longest possible length, each a `u64`.
+    /// The shortest and the longest possible length of the stall, in microseconds, each a `u64`.
     pub(crate) const STALL: u8 = 1;
     pub(crate) const PACKET: u8 = 2;
     pub(crate) const CONNECTION_END: u8 = 3;
@@ -424,12 +435,15 @@ pub const MAGIC: &[u8; 8] = b"swimjrn1";
 pub const STALL_MIN: u64 = 200_000;
 /// In this many microseconds, one packet from each tunnel is noted even if it is not about liveness.
 pub const SAMPLE_INTERVAL: u64 = 250_000;
+/// A stall of more than this many microseconds is an incident.
 const STALL_INCIDENT: u64 = 2_000_000;
+/// For how many microseconds after an incident the journal is needed to explain it.
 const AFTERMATH: u64 = 5_000_000;
 /// Log events that come with the failure of another member, or of this one.
 const INCIDENTS: &[&str] = &["member_failed", "isolated", "refuted"];
 /// The events from dropped segments get at most the room of a journal, divided by this.
 const CARRIED_SHARE: usize = 8;
+/// The length of what precedes the body of a segment: the magic, the length and the checksum.
 const BODY_AT: usize = 16;
 /// A segment is closed when its entries have this many bytes. No single entry has more.
 const ENTRIES_LEN: usize = 4096;

@@ -45,7 +45,7 @@ struct Candidate<'a> {
 }
 
 impl Carried {
-    /// If copies of a journal were concatenated, the last one counts.
+    /// Reads the carried events of a journal. If several copies were concatenated, those of the last one count.
     pub(crate) fn read(all: &[Segment<'_>]) -> Self {
         let mut carried = Self::default();
         let mut announced = 0;
@@ -82,11 +82,13 @@ impl Carried {
 
         all.extend(self.events.iter().filter_map(|(time, body)| Candidate::new(*time, body, read)));
         all.sort_by_key(|it| it.number);
+        // A stretch of dropped segments is identified by how many kept segments precede it.
         keep_last(&mut all, |number| kept.partition_point(|segment| segment.events <= number));
         drop_unlisted(&mut all, candidates(kept, read));
 
         if count_fitting(&all, len_max) < all.len() {
-            // The latest lists matter most.
+            // The latest lists of members matter most. So keep only each member's last event, and drop the oldest of
+            // those. The rest no longer stands for the dropped segments.
             self.segments = 0;
             keep_last(&mut all, |_| 0);
             all.drain(..all.len() - count_fitting(&all, len_max));
