@@ -57,8 +57,8 @@ pub(crate) struct Packet {
     /// The address at which the sender of the packet answers.
     pub(crate) from: Option<SocketAddr>,
     pub(crate) via: Via,
-    /// Whether the packet asks what passes its path. Any node may ask that, so it is no sign of our cluster.
-    pub(crate) is_question: bool,
+    /// Whether the packet is a path probe. Any node may send one, so it is no sign of our cluster.
+    pub(crate) is_path_probe: bool,
 }
 
 /// How a packet has come.

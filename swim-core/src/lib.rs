@@ -62,7 +62,7 @@ pub use crate::node::config::{Config, ConfigError};
 pub use crate::node::input::{CommandError, ExchangeError, Reply, StreamAction, StreamFailure, StreamInput, Transmit};
 pub use crate::node::{Node, Summary};
 pub use crate::path::Transport;
-pub use crate::path::search::PathReport;
+pub use crate::path::discovery::PathReport;
 pub use crate::ring::{Ring, WEIGHT_MAX};
 // For the driver and the agent only, and not covered by semantic versioning.
 #[doc(hidden)]

@@ -8,7 +8,7 @@ use core::net::SocketAddr;
 
 use crate::ids::{CommandId, MemberId, SequenceNumber};
 use crate::path::Carrier;
-use crate::path::search::Question;
+use crate::path::discovery::PathProbe;
 
 /// A datagram that is waiting to be sent. It is encoded, filled up with gossip and encrypted only at the last moment.
 /// So it carries the latest updates, and takes up little memory while the socket is blocked. Details that may change
@@ -58,8 +58,8 @@ pub(crate) enum Outgoing {
     Events { to: SocketAddr, checksum: bool },
     /// A packet of the tree broadcast for one peer. A packet with number 0 contains only acks.
     Tree { peer: u32, number: u32 },
-    /// A ping that finds out what passes a path (`path/search.rs`).
-    Question { to: SocketAddr, question: Question },
+    /// A ping that finds out what passes a path (`path/discovery.rs`).
+    PathProbe { to: SocketAddr, probe: PathProbe },
     /// The ack to such a ping. It travels as the ping did.
     Answer { to: SocketAddr, seq: SequenceNumber, carrier: Carrier },
     /// Tells a member, in Serf's wire format, that the cluster has left that format.
@@ -223,7 +223,7 @@ impl Outbox {
             | Outgoing::Direct { .. }
             | Outgoing::Compare { .. }
             | Outgoing::Notice { .. }
-            | Outgoing::Question { .. }
+            | Outgoing::PathProbe { .. }
             | Outgoing::Answer { .. }
             | Outgoing::WireNotice { .. }
             | Outgoing::Tree { .. } => None,

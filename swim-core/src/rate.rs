@@ -36,7 +36,7 @@ impl Backoff {
 }
 
 /// Allows something `MAX` times in a window of one second. The first window begins at the origin of time, and each
-/// further one with the first question after the end of the last.
+/// further one with the first call after the end of the last.
 #[derive(Debug, Default)]
 pub(crate) struct RateLimit<const MAX: u32> {
     since: Instant,

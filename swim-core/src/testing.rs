@@ -14,7 +14,7 @@ use crate::roster::Roster;
 use crate::stats::Stats;
 use crate::swim::config::Config;
 use crate::swim::dissemination::reliable::Reliable;
-use crate::swim::members::updates::Origin;
+use crate::swim::members::updates::ClaimOrigin;
 use crate::swim::protocol::Protocol;
 use crate::swim::{Introduction, Swim};
 use crate::time::Instant;
@@ -168,6 +168,6 @@ pub(crate) fn accusation<'a>(node: &'a str, incarnation: u32, from: &'a str) -> 
 }
 
 /// The origin of a message about a member, as if we had received it in a datagram from 127.0.0.99.
-pub(crate) fn heard() -> Origin {
-    Origin::Datagram(address(99))
+pub(crate) fn heard() -> ClaimOrigin {
+    ClaimOrigin::Datagram(address(99))
 }

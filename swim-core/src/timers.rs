@@ -17,7 +17,7 @@ pub(crate) enum Timer {
     ProbeDirect,
     /// The whole probe is over.
     ProbeEnd,
-    /// Members that were pinged have not answered yet: ping them again (`swim/detector/witness/mod.rs`).
+    /// Members that were pinged have not answered yet: ping them again (`swim/detector/witness/retry.rs`).
     ProbeRetry,
     /// A member pinged on behalf of another one has not answered yet: ping it again, or send a nack.
     Relay(SequenceNumber),
@@ -70,7 +70,7 @@ pub(crate) enum Timer {
     Congestion,
     /// Our batch of user events leaves, although it is not full.
     Batch,
-    /// The search of a path has its next round.
+    /// The discovery of a path has its next round.
     Paths,
     /// Reconcile with a member whose digest differed from ours.
     Compare,

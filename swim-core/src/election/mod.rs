@@ -227,7 +227,7 @@ impl Elections {
         let others = election.participants.known.iter().map(|(name, participant)| Voter {
             name: name.clone(),
             is_alive: is_alive(name),
-            size: participant.terms.map(|terms| terms.size),
+            size: participant.parameters.map(|parameters| parameters.size),
         });
         Some(Electorate {
             others: others.collect(),

@@ -15,7 +15,7 @@ use core::time::Duration;
 use crate::ids::Name;
 use crate::serf::member::Status;
 use crate::time::Instant;
-use crate::wire::election::{Message, Terms};
+use crate::wire::election::{Message, Parameters};
 
 /// A mistake in how an election is set up. See [`Leadership::problem`](crate::Leadership::problem).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +77,7 @@ pub(super) struct Participants {
 #[derive(Debug, Default)]
 pub(super) struct Participant {
     /// Its parameters. `None` for a member of 0.1.1, and until the member has told us.
-    pub(super) terms: Option<Terms>,
+    pub(super) parameters: Option<Parameters>,
     /// `run` and `number` of its last `Release`, unless it has asked for votes again.
     pub(super) released: Option<(u64, u64)>,
     /// When its last message arrived.
@@ -90,11 +90,13 @@ impl Participant {
     /// Records what a message from this participant says about it.
     pub(super) const fn note(&mut self, message: Message<'_>) {
         match message {
-            Message::Ask { terms, .. } => {
-                self.terms = terms;
+            Message::Ask { parameters, .. } => {
+                self.parameters = parameters;
                 self.released = None;
             }
-            Message::Vote { terms, .. } | Message::Seek(terms) | Message::Here(terms) => self.terms = terms,
+            Message::Vote { parameters, .. } | Message::Seek(parameters) | Message::Here(parameters) => {
+                self.parameters = parameters
+            }
             Message::Release { run, number } => self.released = Some((run, number)),
             Message::Refuse { .. } => {}
         }
@@ -152,7 +154,9 @@ impl Participants {
     pub(super) fn forget_departed(&mut self, status: impl Fn(&Name) -> Option<Status>) {
         self.known.retain(|name, participant| match status(name) {
             Some(status) => status != Status::Left,
-            None => participant.terms.is_some_and(|terms| terms.size > self.size || terms.lease < self.lease),
+            None => participant
+                .parameters
+                .is_some_and(|parameters| parameters.size > self.size || parameters.lease < self.lease),
         });
     }
 
@@ -160,8 +164,8 @@ impl Participants {
     pub(super) fn hear(&mut self, now: Instant, from: &Name, peers: &[Name]) -> &mut Participant {
         if self.known.len() > peers.len() + FORMER_MAX {
             // Of the participants that are not alive, keep only those with the strictest settings.
-            let largest = self.terms().max_by_key(|(_, terms)| terms.size);
-            let shortest = self.terms().min_by_key(|(_, terms)| terms.lease);
+            let largest = self.parameters().max_by_key(|(_, parameters)| parameters.size);
+            let shortest = self.parameters().min_by_key(|(_, parameters)| parameters.lease);
             let strictest: Vec<_> = largest.into_iter().chain(shortest).map(|(name, _)| name.clone()).collect();
             self.known.retain(|name, _| peers.binary_search(name).is_ok() || strictest.contains(name));
         }
@@ -209,8 +213,9 @@ impl Participants {
     fn check_doubted(&mut self, now: Instant, peers: &[Name], asked: &mut Vec<Name>) -> u32 {
         let are_too_many = self.live(peers).count() >= self.size.max(1);
         let ours = (self.size, self.lease);
-        let is_doubted =
-            |it: &Participant| are_too_many || it.terms.is_some_and(|terms| (terms.size, terms.lease) != ours);
+        let is_doubted = |it: &Participant| {
+            are_too_many || it.parameters.is_some_and(|parameters| (parameters.size, parameters.lease) != ours)
+        };
         let doubted = self.live(peers).filter(|(_, it)| is_doubted(it)).count();
         let limits = CheckLimits::of(doubted, self.known.len(), are_too_many, self.lease);
 
@@ -247,7 +252,7 @@ impl Participants {
 
     /// For how long a candidate may rely on a vote.
     pub(super) fn lease_min(&self) -> Duration {
-        self.terms().map(|(_, terms)| terms.lease).fold(self.lease, Duration::min)
+        self.parameters().map(|(_, parameters)| parameters.lease).fold(self.lease, Duration::min)
     }
 
     pub(super) fn problem(&self, now: Instant) -> Option<ElectionProblem> {
@@ -260,8 +265,9 @@ impl Participants {
     }
 
     fn disagreement(&self) -> Option<ElectionProblem> {
-        let (member, terms) = self.terms().find(|(_, terms)| (terms.size, terms.lease) != (self.size, self.lease))?;
-        Some(ElectionProblem::Disagreement { member: member.clone(), size: terms.size, lease: terms.lease })
+        let (member, parameters) =
+            self.parameters().find(|(_, parameters)| (parameters.size, parameters.lease) != (self.size, self.lease))?;
+        Some(ElectionProblem::Disagreement { member: member.clone(), size: parameters.size, lease: parameters.lease })
     }
 
     /// The number of members that take part at the same time, including this one. A member that has been silent since
@@ -272,11 +278,11 @@ impl Participants {
     }
 
     fn size_max(&self) -> usize {
-        self.terms().map(|(_, terms)| terms.size).fold(self.size, usize::max)
+        self.parameters().map(|(_, parameters)| parameters.size).fold(self.size, usize::max)
     }
 
-    fn terms(&self) -> impl Iterator<Item = (&Name, Terms)> {
-        self.known.iter().filter_map(|(name, participant)| Some((name, participant.terms?)))
+    fn parameters(&self) -> impl Iterator<Item = (&Name, Parameters)> {
+        self.known.iter().filter_map(|(name, participant)| Some((name, participant.parameters?)))
     }
 }
 

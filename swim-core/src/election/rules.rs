@@ -37,7 +37,7 @@ use self::requests::{CandidacyFacts, Requests};
 use crate::election::participants::Participants;
 use crate::ids::Name;
 use crate::time::Instant;
-use crate::wire::election::{Message, RUN_MARK, SIZE_MAX, Terms, round_lease};
+use crate::wire::election::{Message, Parameters, RUN_MARK, SIZE_MAX, round_lease};
 
 /// One member's part in an election. In all methods, `peers` are the other live members, in the order of their names.
 #[derive(Debug)]
@@ -165,7 +165,7 @@ impl Election {
     pub(super) fn leader(&self, now: Instant) -> Option<&Name> {
         let (holder, _) = self.choice(now)?;
         let leads = match self.participants.known.get(holder) {
-            Some(other) => may_have_majority(other.terms),
+            Some(other) => may_have_majority(other.parameters),
             None => self.leads(now).is_some(),
         };
         leads.then_some(holder)
@@ -178,9 +178,9 @@ impl Election {
         let next = self.advance_candidacy(now, time_of_day, peers, send);
 
         let (sought, seeks_at) = self.participants.seek(now, peers);
-        let terms = self.terms(now);
+        let parameters = self.parameters(now);
         for peer in &sought {
-            send(peer, Message::Seek(terms));
+            send(peer, Message::Seek(parameters));
         }
         next.min(seeks_at)
     }
@@ -233,11 +233,11 @@ impl Election {
     ) {
         self.review(now);
         let sender = self.participants.hear(now, from, peers);
-        if let Message::Ask { run, number, terms } = message {
+        if let Message::Ask { run, number, parameters } = message {
             // Compat(<0.1.2): the candidate has left out its parameters, because it does not know yet that we
             // understand them. Without them, its request may be unsafe. Our answer shows it that we do.
-            if terms.is_none() && run >> 32 == RUN_MARK {
-                return send(from, Message::Here(self.terms(now)));
+            if parameters.is_none() && run >> 32 == RUN_MARK {
+                return send(from, Message::Here(self.parameters(now)));
             }
             if sender.has_released(run, number) {
                 return;
@@ -245,7 +245,7 @@ impl Election {
         }
 
         sender.note(message);
-        let theirs = sender.terms;
+        let theirs = sender.parameters;
         if let Some(theirs) = theirs {
             self.token = self.token.max(theirs.token);
         }
@@ -259,7 +259,7 @@ impl Election {
             Message::Vote { run, number, .. } if run == self.run && !abstains => self.on_vote(now, from, number, send),
             Message::Refuse { holder } => self.on_refusal(now, holder, peers, send),
             Message::Release { run, number } => self.on_release(now, from, run, number, theirs),
-            Message::Seek(_) => send(from, Message::Here(self.terms(now))),
+            Message::Seek(_) => send(from, Message::Here(self.parameters(now))),
             Message::Ask { .. } | Message::Vote { .. } | Message::Here(_) => {}
         }
     }
@@ -271,7 +271,7 @@ impl Election {
         from: &Name,
         run: u64,
         number: u64,
-        theirs: Option<Terms>,
+        theirs: Option<Parameters>,
         send: &mut Send<'_>,
     ) {
         let has_precedence = *from < self.own || may_have_majority(theirs);
@@ -280,7 +280,7 @@ impl Election {
         }
 
         // Compat(<0.1.2): such a candidate sends no parameters, and ignores a vote that has them.
-        let terms = if theirs.is_some() { self.terms(now) } else { None };
+        let parameters = if theirs.is_some() { self.parameters(now) } else { None };
         let current = self.vote.as_ref().filter(|vote| now < vote.until);
         if let Some(vote) = current
             && !vote.is_for(from, run)
@@ -288,7 +288,7 @@ impl Election {
             self.refuse(now, from, vote, send);
             // Our own request shows the candidate that we have a majority, so it gives up.
             if !may_have_majority(theirs) && self.leads(now).is_some() {
-                send(from, Message::Ask { run: self.run, number: self.number(now), terms });
+                send(from, Message::Ask { run: self.run, number: self.number(now), parameters });
             }
             return;
         }
@@ -297,7 +297,7 @@ impl Election {
         // back a vote on which the candidate still relies.
         let latest = current.map_or(number, |vote| vote.number.max(number));
         self.vote = Some(Vote { holder: from.clone(), run, number: latest, until: now + self.lease });
-        send(from, Message::Vote { run, number, terms });
+        send(from, Message::Vote { run, number, parameters });
     }
 
     /// Tells a candidate who has our `vote`, and repeats the vote to its holder. The holder may have given up, and its
@@ -305,8 +305,8 @@ impl Election {
     fn refuse(&self, now: Instant, candidate: &Name, vote: &Vote, send: &mut Send<'_>) {
         send(candidate, Message::Refuse { holder: vote.holder.as_bytes() });
         // Compat(<0.1.2): such a holder has sent no parameters, and gets no repetition.
-        if self.participants.known.get(&vote.holder).is_some_and(|holder| holder.terms.is_some()) {
-            send(&vote.holder, Message::Vote { run: vote.run, number: vote.number, terms: self.terms(now) });
+        if self.participants.known.get(&vote.holder).is_some_and(|holder| holder.parameters.is_some()) {
+            send(&vote.holder, Message::Vote { run: vote.run, number: vote.number, parameters: self.parameters(now) });
         }
     }
 
@@ -328,7 +328,7 @@ impl Election {
     }
 
     /// Takes our vote back, if `from` has it and has given it up after the latest request that we have answered.
-    fn on_release(&mut self, now: Instant, from: &Name, run: u64, number: u64, theirs: Option<Terms>) {
+    fn on_release(&mut self, now: Instant, from: &Name, run: u64, number: u64, theirs: Option<Parameters>) {
         let is_released = self.vote.as_ref().is_some_and(|vote| vote.is_for(from, run) && vote.number < number);
         if !is_released {
             return;
@@ -412,7 +412,7 @@ impl Election {
     /// Asks for votes if that is due, or gives up after a whole lease without leading. Returns when to call again.
     fn request_votes(&mut self, now: Instant, peers: &[Name], send: &mut Send<'_>) -> Instant {
         let leads = self.leads(now).is_some();
-        let terms = self.terms(now);
+        let parameters = self.parameters(now);
         let keeps_losing = self.keeps_losing(now);
         let Some(candidacy) = &mut self.candidacy else { return now };
         if leads {
@@ -434,7 +434,7 @@ impl Election {
             run: self.run,
             // `valid_since` may be a `TICK` ahead of the clock, and the answers to this request have to count.
             number: (now.max(valid_since) - self.origin).as_nanos() as u64,
-            terms,
+            parameters,
         };
         if leads {
             candidacy.requests.renew_lease(&facts, &self.participants, peers, send)
@@ -465,7 +465,7 @@ impl Election {
 
     /// Whether this member neither votes for a participant with these parameters nor counts its vote, because it may
     /// have given its own vote away before it started.
-    fn abstains(&self, now: Instant, theirs: Option<Terms>) -> bool {
+    fn abstains(&self, now: Instant, theirs: Option<Parameters>) -> bool {
         // If the participant has a longer lease, we may have had the same before a restart, and have voted with it.
         now < self.abstains_until || theirs.is_some_and(|it| it.lease > self.lease && now < self.origin + it.lease)
     }
@@ -492,8 +492,8 @@ impl Election {
     }
 
     /// The parameters that this member sends. Never `None`: the type is that of the field in a message.
-    fn terms(&self, now: Instant) -> Option<Terms> {
-        Some(Terms { size: self.size, lease: self.lease, token: self.token, has_majority: self.has_majority(now) })
+    fn parameters(&self, now: Instant) -> Option<Parameters> {
+        Some(Parameters { size: self.size, lease: self.lease, token: self.token, has_majority: self.has_majority(now) })
     }
 
     fn number(&self, now: Instant) -> u64 {
@@ -510,8 +510,8 @@ impl Candidacy {
 /// Whether a participant had a majority when it sent these parameters.
 ///
 /// Compat(<0.1.2): such a member sends none, so it may have a majority.
-fn may_have_majority(terms: Option<Terms>) -> bool {
-    terms.is_none_or(|terms| terms.has_majority)
+fn may_have_majority(parameters: Option<Parameters>) -> bool {
+    parameters.is_none_or(|parameters| parameters.has_majority)
 }
 
 /// How many members get their turn to campaign during one lease.

@@ -1,7 +1,7 @@
 use alloc::{format, vec};
 
 use super::*;
-use crate::wire::election::Terms;
+use crate::wire::election::Parameters;
 
 const LEASE: Duration = Duration::from_secs(3);
 
@@ -112,8 +112,8 @@ fn the_largest_size_outlasts_many_former_participants() {
     let now = Instant::ZERO;
     let mut election = Election::new("a".into(), 1, LEASE, 3, now);
     for n in 0..500 {
-        let terms = Terms { size: if n == 0 { 5 } else { 3 }, lease: LEASE, token: 0, has_majority: false };
-        election.handle(now, &format!("m{n}").into(), Message::Here(Some(terms)), &[], &mut |_, _| {});
+        let parameters = Parameters { size: if n == 0 { 5 } else { 3 }, lease: LEASE, token: 0, has_majority: false };
+        election.handle(now, &format!("m{n}").into(), Message::Here(Some(parameters)), &[], &mut |_, _| {});
     }
     assert!(election.participants.known.len() < 200);
     assert_eq!(election.participants.votes_needed(now + LEASE), 2);

@@ -37,19 +37,19 @@ pub fn run(bytes: &[u8]) {
     let (here, there) = if first & 0x80 == 0 { (Codec::Native, Codec::Serf) } else { (Codec::Serf, Codec::Native) };
     let heard = input.0;
     let Some(said) = form.restate(here, here, heard) else { return };
-    let Some(abroad) = form.restate(here, there, heard) else {
+    let Some(restated) = form.restate(here, there, heard) else {
         assert!(here == Codec::Native && form == Form::Serf, "{form:?} of {here:?} alone: {heard:02x?}");
         return; // Only the native format has direct messages.
     };
 
-    let back = form.restate(there, here, &abroad);
+    let back = form.restate(there, here, &restated);
     // Only messages in Serf's format must come back unchanged. Native messages may lose data in Serf's format, which
     // has no feature flags and encodes every unknown member state as 255.
     if here == Codec::Serf {
-        assert_eq!(back.as_ref(), Some(&said), "{form:?}, by way of {abroad:02x?}");
+        assert_eq!(back.as_ref(), Some(&said), "{form:?}, by way of {restated:02x?}");
     }
 
-    let abroad_again = back.as_deref().and_then(|back| form.restate(here, there, back));
-    assert_eq!(abroad_again.as_ref(), Some(&abroad), "{form:?} of {here:?}, there again: {heard:02x?}");
+    let restated_again = back.as_deref().and_then(|back| form.restate(here, there, back));
+    assert_eq!(restated_again.as_ref(), Some(&restated), "{form:?} of {here:?}, there again: {heard:02x?}");
     assert_eq!(form.restate(here, here, &said), Some(said), "{form:?} of {here:?}, said twice: {heard:02x?}");
 }

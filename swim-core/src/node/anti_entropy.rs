@@ -25,7 +25,7 @@ use crate::ids::{Incarnation, MemberId};
 use crate::log::log;
 use crate::node::Core;
 use crate::node::datagram::receive::is_for_all;
-use crate::node::event_fetch::importers;
+use crate::node::event_fetch::zone_fetchers;
 use crate::node::strays::Ignored;
 use crate::serf::values::store::AllValues;
 use crate::swim::anti_entropy::Repair;
@@ -39,7 +39,7 @@ use crate::wire::codec::Codec;
 use crate::wire::message::anti_entropy::{self, Compare, Digest, FINGERPRINT_LEN, ITEM_OVERHEAD, Items, Set, Step};
 use crate::wire::message::tree::ring_hash;
 use crate::wire::message::{State, kind};
-use crate::wire::serf::event_log::Reading;
+use crate::wire::serf::event_log::ClockSample;
 
 impl Core {
     /// Must be called after we have heard another member's cluster identity, with the one that we had `before`. If ours
@@ -68,9 +68,9 @@ impl Core {
             incarnation: self.swim.incarnation(self.swim.local()),
             clocks: self.serf.clocks(),
             events: self.serf.user_events.event_digest(now, self.swim.dissemination.settling_time(), with_logs),
-            values: self.serf.values_sum(&self.roster),
+            values: self.serf.values_digest(&self.roster),
             generations: with_generations
-                .then(|| (self.swim.generations_sum(), self.roster.generation(self.swim.local()))),
+                .then(|| (self.swim.generations_digest(), self.roster.generation(self.swim.local()))),
         })
     }
 
@@ -79,7 +79,7 @@ impl Core {
     /// only one of them believes that the member is leaving. `None` with Serf's wire format.
     fn members_digest(&self) -> Option<u32> {
         let leaving = self.serf.records().leaving().iter().map(|id| ring_hash(self.roster.slot(*id).name.as_bytes()));
-        let living = self.swim.fingerprint_sum()?.wrapping_add(self.swim.cluster_id.hash());
+        let living = self.swim.live_members_digest()?.wrapping_add(self.swim.cluster_id.hash());
         Some(leaving.fold(living, u32::wrapping_add))
     }
 
@@ -113,7 +113,7 @@ impl Core {
 
         let members_differ = digest.members != members;
         let events_differ = events.is_some_and(|events| events.differ());
-        let values_differ = self.serf.values_sum(&self.roster) != digest.values;
+        let values_differ = self.serf.values_digest(&self.roster) != digest.values;
         // An ack has generations only if their digest in our ping differed from the member's.
         let generations_differed = digest.generations.is_some();
         self.catch_up_by_digest(now, member, !members_differ, !values_differ);
@@ -128,11 +128,11 @@ impl Core {
         let (span, theirs) = digest.events?;
         // A span that begins with 0 stands for the logs.
         // Compat(<0.1.2): such a member has no logs, so its span always selects events.
-        if span.from.0 == 0 && self.roster.capabilities(member).generations {
-            let own = self.serf.user_events.log_sum(now, span.to)?;
+        if span.from.0 == 0 && self.roster.capabilities(member).event_logs() {
+            let own = self.serf.user_events.log_digest(now, span.to)?;
             return Some(SetDigests { set: Set::Logs(span.to), own, theirs });
         }
-        let own = self.serf.user_events.event_sum(now, span)?;
+        let own = self.serf.user_events.span_digest(now, span)?;
         Some(SetDigests { set: Set::Events(span), own, theirs })
     }
 
@@ -181,7 +181,7 @@ impl Core {
 
         let facts = self.comparison_facts(now, member, &digest);
         if let Some(set) = facts.set_for_zone_fetcher()
-            && let Some(&zone_fetcher) = importers(&self.roster, &self.swim).first()
+            && let Some(&zone_fetcher) = zone_fetchers(&self.roster, &self.swim).first()
         {
             self.stats.compares_started += 1;
             self.send_sums(now, zone_fetcher, set);
@@ -206,11 +206,11 @@ impl Core {
     fn comparison_facts(&mut self, now: Instant, member: MemberId, digest: &Digest) -> ComparisonFacts {
         let members = self.members_digest().map(|own| SetDigests { set: Set::Members, own, theirs: digest.members });
         let generations = digest.generations.map(|(theirs, _)| {
-            let own = self.swim.generations_sum();
+            let own = self.swim.generations_digest();
             SetDigests { set: Set::Generations, own, theirs }
         });
         let events = self.event_digests(now, member, digest);
-        let values = SetDigests { set: Set::Values, own: self.serf.values_sum(&self.roster), theirs: digest.values };
+        let values = SetDigests { set: Set::Values, own: self.serf.values_digest(&self.roster), theirs: digest.values };
 
         let zone = self.zone_of(member);
         let (rank, comparers) = self.swim.dissemination.borders().comparers(now, zone, &mut self.jitter);
@@ -268,7 +268,7 @@ impl Core {
         }
 
         // Compat(<0.1.2): such a member has neither event logs nor clock samples.
-        let with_logs = known.filter(|id| self.roster.capabilities(*id).generations);
+        let with_logs = known.filter(|id| self.roster.capabilities(*id).event_logs());
         let (clock_sample, step) = if set.has_ages() { split_clock_sample(step) } else { (None, step) };
         // The clocks must be compared before the ages of events in the step are judged.
         if let Some(member) = with_logs {
@@ -397,11 +397,11 @@ impl Core {
     }
 
     /// Handles the clock sample with which a member's items begin, and answers with ours if the member needs that.
-    fn compare_clocks(&mut self, now: Instant, member: MemberId, clock_sample: Option<Reading>) {
+    fn compare_clocks(&mut self, now: Instant, member: MemberId, clock_sample: Option<ClockSample>) {
         let (mut cx, swim, serf) = self.parts(now);
         serf.user_events.compare_clocks(&mut cx, member, clock_sample);
         if serf.user_events.needs_our_time(now, clock_sample)
-            && let Some(ours) = serf.user_events.reading(now)
+            && let Some(ours) = serf.user_events.clock_sample(now)
             && swim.reconciler.may_answer(&mut cx)
         {
             self.send_step(member, Set::NO_LOGS, |out| {
@@ -439,7 +439,7 @@ impl Core {
                 // Of the two versions of an owner's values that differ, one is outdated. So over a congested link, send
                 // only short values, and announce the others. The member then fetches those that it needs.
                 let throttle_factor =
-                    self.swim.dissemination.borders().restraint_under_strain(now, self.zone_of(member));
+                    self.swim.dissemination.borders().throttle_under_strain(now, self.zone_of(member));
                 let len_max = if throttle_factor > 1 { self.room_for_item() / 8 } else { self.room_for_item() };
                 let encode = |id, out: &mut _| values.encode(id, len_max, out);
                 Turn::new(&values, || values.present().count(), encode, input)
@@ -451,7 +451,8 @@ impl Core {
     /// ages of events, each packet begins with our clock sample, for which [`OVERHEAD_MAX`] leaves room.
     fn send_items(&mut self, now: Instant, member: MemberId, set: Set, messages: &[Vec<u8>]) {
         let room = self.room_for_step();
-        let clock_sample = if set.has_ages() { self.serf.user_events.reading(now).map(Reading::to_item) } else { None };
+        let clock_sample =
+            if set.has_ages() { self.serf.user_events.clock_sample(now).map(ClockSample::to_item) } else { None };
 
         let mut rest = messages;
         while !rest.is_empty() {
@@ -515,9 +516,9 @@ impl Core {
 }
 
 /// Takes out the clock sample with which items may begin.
-fn split_clock_sample(step: Step<'_>) -> (Option<Reading>, Step<'_>) {
+fn split_clock_sample(step: Step<'_>) -> (Option<ClockSample>, Step<'_>) {
     if let Step::Items(mut items) = step
-        && let Some(sample) = items.next().and_then(Reading::from_item)
+        && let Some(sample) = items.next().and_then(ClockSample::from_item)
     {
         return (Some(sample), Step::Items(items));
     }

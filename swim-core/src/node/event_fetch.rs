@@ -7,19 +7,19 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use self::sources::SourcePicker;
-pub(super) use self::sources::importers;
+pub(super) use self::sources::zone_fetchers;
 use crate::ids::MemberId;
 use crate::node::Core;
 use crate::node::input::ExchangeError;
 use crate::node::stream::request;
 use crate::node::stream::role::Role;
-use crate::path::search::Search;
+use crate::path::discovery::Discovery;
 use crate::rate::Backoff;
 use crate::serf::user_event::logs::{FetchRequest, Micros};
 use crate::time::Instant;
 use crate::wire::message::StreamMessage;
 use crate::wire::message::anti_entropy::{self, Set};
-use crate::wire::serf::event_log::{REQUEST_LEN_MAX, Reading, WANTED_LEN_MAX};
+use crate::wire::serf::event_log::{ClockSample, REQUEST_LEN_MAX, WANTED_LEN_MAX};
 use crate::wire::serf::kind;
 
 #[derive(Debug)]
@@ -96,8 +96,8 @@ impl Core {
     }
 
     fn send_fetch_request(&mut self, now: Instant, request: FetchRequest) {
-        let is_remote = self.is_abroad(request.member);
-        let is_beyond_packets = self.paths.iter().any(Search::is_beyond_packets);
+        let is_remote = self.is_in_remote_zone(request.member);
+        let is_beyond_packets = self.paths.iter().any(Discovery::is_beyond_packets);
         let prefers_stream = self.event_fetch.was_cut_short || is_beyond_packets || request.count() > FEW;
 
         let until = if prefers_stream && now >= self.event_fetch.next_stream {
@@ -212,7 +212,7 @@ impl Core {
     fn take_answer(&mut self, now: Instant, member: MemberId, answer: &[u8], running: Option<Running>) {
         let (mut cx, _, serf) = self.parts(now);
         let (events, serf) = &mut serf.lend();
-        events.compare_clocks(&mut cx, member, Reading::from_answer(answer));
+        events.compare_clocks(&mut cx, member, ClockSample::from_answer(answer));
 
         // If we have learnt of a pause since the request, perhaps just now, its age limit was too low. The answer then
         // does not show what the member lacks.

@@ -55,7 +55,7 @@ use crate::log::{Lines, emit};
 use crate::node::catch_up::CatchUp;
 use crate::node::commands::Commands;
 use crate::node::config::{Config, ConfigError};
-use crate::node::datagram::receive::Reading;
+use crate::node::datagram::receive::DatagramReceiver;
 use crate::node::datagram::report_limit::{self, Reported};
 use crate::node::drain::Drain;
 use crate::node::event_fetch::EventFetch;
@@ -377,7 +377,7 @@ impl Node {
 
         let refused = core.stats.refusals();
         let arrival = core.lines.journal.as_ref().map(|journal| journal.arrival(packet));
-        let opened = envelope.open_for(packet, &mut Reading::new(core, codec, now, from));
+        let opened = envelope.open_for(packet, &mut DatagramReceiver::new(core, codec, now, from));
         if let Some(journal) = &mut core.lines.journal
             && let Some(arrival) = arrival
         {
@@ -478,7 +478,7 @@ impl Node {
                         }
                     }
                     Timer::Batch => swim.send_batch(cx),
-                    Timer::Paths => core.search_paths(now),
+                    Timer::Paths => core.discover_paths(now),
                     Timer::RetryPeer => swim.on_retry_peer(cx),
                     Timer::Congestion => {
                         swim.on_review(cx, serf.config().event_retention, serf.config().event_retention_bytes)
@@ -690,7 +690,7 @@ impl Core {
                 let (mut cx, layers, elections) = self.election_parts(now);
                 elections.handle(&mut cx, layers, input);
             } else if let Some(step) = serf.user_events.poll_fork() {
-                serf.mend_fork(cx, swim, step);
+                serf.repair_fork(cx, swim, step);
             } else if serf.has_new_wants() {
                 self.fetch_values(now);
             } else if !serf.resolve_conflict(cx, swim) {

@@ -13,7 +13,7 @@ use crate::node::{Core, Node};
 use crate::outbox::Outgoing;
 use crate::path::Carrier;
 use crate::path::black_hole::{Next, SMALL_SEGMENT, STALL};
-use crate::path::search::{Fault, NO_DATAGRAMS, PathReport, Question, Search, UNLIMITED};
+use crate::path::discovery::{Discovery, Fault, NO_DATAGRAMS, PathProbe, PathReport, UNLIMITED};
 use crate::swim::dissemination::reliable::Departure;
 use crate::swim::trust::Contact;
 use crate::time::Instant;
@@ -159,8 +159,8 @@ impl Core {
     /// Decides how a finished packet travels. Returns true if it is to be sent as a datagram.
     #[inline]
     pub(super) fn route(&mut self, now: Instant, outgoing: &Outgoing, to: SocketAddr, packet: &[u8]) -> bool {
-        let carrier = if let Outgoing::Question { question, .. } = *outgoing {
-            question.carrier()
+        let carrier = if let Outgoing::PathProbe { probe, .. } = *outgoing {
+            probe.carrier()
         } else if let Outgoing::Answer { carrier, .. } = *outgoing {
             carrier
         } else if packet.len() > self.paths.len_max(now, to) {
@@ -199,7 +199,7 @@ impl Core {
             return false;
         }
 
-        let has_no_way = self.paths.get(to).is_some_and(Search::has_no_way);
+        let has_no_way = self.paths.get(to).is_some_and(Discovery::has_no_way);
         let is_tunnelled = !has_no_way && self.tunnel(now, to, record, packet);
         if is_tunnelled {
             self.note_tunnelled(now, outgoing);
@@ -217,12 +217,12 @@ impl Core {
 
         // Either way may recover first, and the next round of the discovery may be seconds away.
         let takes_both =
-            matches!(outgoing, Outgoing::Tree { .. }) && self.paths.get(to).is_some_and(Search::is_unknown);
+            matches!(outgoing, Outgoing::Tree { .. }) && self.paths.get(to).is_some_and(Discovery::is_unknown);
         (!is_tunnelled || takes_both) && self.paths.has_datagrams()
     }
 
     /// Runs the rounds that are due, beginning with the one that has waited longest, as far as the rate limit allows.
-    pub(super) fn search_paths(&mut self, now: Instant) {
+    pub(super) fn discover_paths(&mut self, now: Instant) {
         let is_paced = self.swim.dissemination.reliable().is_some_and(|reliable| reliable.is_paced());
         for to in self.paths.due(now) {
             let Some(member) = self.review_discovery(now, to) else { continue };
@@ -231,7 +231,7 @@ impl Core {
             }
 
             // The probes of all members may share the link to a remote zone.
-            let sharing = if self.is_abroad(member) { self.swim.active() } else { 1 };
+            let sharing = if self.is_in_remote_zone(member) { self.swim.active() } else { 1 };
             if !self.paths.take_round(now, is_paced, sharing) {
                 break;
             }
@@ -298,7 +298,7 @@ impl Core {
         self.swim.dissemination.borders().zone_of(&self.roster, member)
     }
 
-    pub(super) fn is_abroad(&self, member: MemberId) -> bool {
+    pub(super) fn is_in_remote_zone(&self, member: MemberId) -> bool {
         self.roster.zone(member) != self.roster.zone(self.swim.local())
     }
 
@@ -325,12 +325,12 @@ impl Core {
         });
         let Some((probes, commands, faults, report, too_long)) = round else { return };
 
-        for question in probes.into_iter().flatten() {
-            if question == Question::Stream {
+        for probe in probes.into_iter().flatten() {
+            if probe == PathProbe::Stream {
                 let (mut cx, swim, tunnels) = self.tunnel_parts(now);
                 tunnels.before_path_probe(&mut cx, to, swim.dissemination.rto());
             }
-            self.outbox.push_answer(Outgoing::Question { to, question });
+            self.outbox.push_answer(Outgoing::PathProbe { to, probe });
         }
         if let Some(packet) = too_long {
             self.tunnel(now, to, Record::Packet, &packet);
@@ -366,7 +366,7 @@ impl Core {
         }
         debug_assert!(
             member.is_none() || matches!(discovery.len_max(), NO_DATAGRAMS | UNLIMITED),
-            "a narrow path is still searched"
+            "a narrow path is still probed"
         );
     }
 

@@ -2,7 +2,7 @@
 //! datagrams pass at all (docs/protocol/paths.md). Only the native protocol has paths.
 //!
 //! A path is assumed to be good, and then costs nothing. If packets stay unanswered, it is in *doubt*, and a *path
-//! discovery* (`search.rs`) finds out what passes, by sending *path probes*. [`Paths`] keeps the discoveries, and tells
+//! discovery* (`discovery.rs`) finds out what passes, by sending *path probes*. [`Paths`] keeps the discoveries, and tells
 //! the sender of every packet what they have found. What does not pass as a datagram travels in a *tunnel*
 //! (`node/stream/tunnel.rs`).
 //!
@@ -10,9 +10,9 @@
 //! congestion window (`window.rs`) for each of its peers, and a `pacer.rs` for what all paths share.
 
 pub(crate) mod black_hole;
+pub(crate) mod discovery;
 pub(crate) mod pacer;
 pub(crate) mod rtt;
-pub(crate) mod search;
 #[cfg(test)]
 mod tests;
 pub(crate) mod window;
@@ -25,7 +25,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::SequenceNumber;
-use crate::path::search::{BASE_LEN, NO_DATAGRAMS, Question, Search, UNLIMITED};
+use crate::path::discovery::{BASE_LEN, Discovery, NO_DATAGRAMS, PathProbe, UNLIMITED};
 use crate::time::Instant;
 
 /// How a node exchanges packets with other members. See [`Config::transport`](crate::Config::transport).
@@ -56,11 +56,11 @@ pub(crate) struct Paths {
     full: usize,
     /// False if the node is configured to send no pings on its own. It then doubts no path.
     is_probing: bool,
-    discoveries: BTreeMap<SocketAddr, Search>,
+    discoveries: BTreeMap<SocketAddr, Discovery>,
     /// The addresses of the members that announce that they take no datagrams.
     streams_only: BTreeSet<SocketAddr>,
     /// The latest path probes, with their peers and times, by the sequence numbers of their pings.
-    asked: BTreeMap<SequenceNumber, (SocketAddr, Question, Instant)>,
+    asked: BTreeMap<SequenceNumber, (SocketAddr, PathProbe, Instant)>,
     /// For members whose datagrams come from another address than the advertised one: the advertised one, by source.
     advertised: BTreeMap<SocketAddr, SocketAddr>,
     /// The peers that have lately answered a datagram after a time without any, and when.
@@ -132,7 +132,7 @@ impl Paths {
         } else if self.blocked + self.narrow == 0 {
             UNLIMITED
         } else {
-            self.discoveries.get(&to).map_or_else(|| self.typical(now), Search::len_max)
+            self.discoveries.get(&to).map_or_else(|| self.typical(now), Discovery::len_max)
         }
     }
 
@@ -273,7 +273,7 @@ impl Paths {
     }
 
     /// Reports a probe that has come by datagram. If we thought that none pass, it is time to try again.
-    pub(crate) fn on_question(&mut self, now: Instant, from: SocketAddr) {
+    pub(crate) fn on_peer_probe(&mut self, now: Instant, from: SocketAddr) {
         if let Some(discovery) = self.discoveries.get_mut(&from).filter(|discovery| discovery.is_tunnelled()) {
             discovery.due = discovery.due.min(now);
             self.is_changed = true;
@@ -288,7 +288,7 @@ impl Paths {
     }
 
     /// Records the sequence number of the ping that serves as a probe.
-    pub(crate) fn on_asked(&mut self, now: Instant, seq: SequenceNumber, to: SocketAddr, probe: Question) {
+    pub(crate) fn on_asked(&mut self, now: Instant, seq: SequenceNumber, to: SocketAddr, probe: PathProbe) {
         while self.asked.len() >= ASKED_MAX || self.asked.values().next().is_some_and(|old| now - old.2 > ASKED_FOR) {
             self.asked.pop_first();
         }
@@ -306,12 +306,12 @@ impl Paths {
     }
 
     /// Records the answer to a probe.
-    pub(crate) fn on_answer(&mut self, now: Instant, to: SocketAddr, probe: Question) {
-        if probe == Question::Datagram(self.full) {
+    pub(crate) fn on_answer(&mut self, now: Instant, to: SocketAddr, probe: PathProbe) {
+        if probe == PathProbe::Datagram(self.full) {
             self.last_full = Some(now);
         }
         let Some(discovery) = self.discoveries.get(&to) else { return };
-        if discovery.is_tunnelled() && matches!(probe, Question::Datagram(_)) {
+        if discovery.is_tunnelled() && matches!(probe, PathProbe::Datagram(_)) {
             self.restored.retain(|_, at| now - *at < RESTORED_FOR);
             self.restored.insert(to, now);
         }
@@ -326,7 +326,7 @@ impl Paths {
         now: Instant,
         to: SocketAddr,
         at: Instant,
-        act: impl FnOnce(&mut Search) -> T,
+        act: impl FnOnce(&mut Discovery) -> T,
     ) -> Option<T> {
         if self.discoveries.len() >= DISCOVERIES_MAX && !self.discoveries.contains_key(&to) {
             return None;
@@ -335,9 +335,9 @@ impl Paths {
         let len_max = self.len_max(now, to);
         let full = self.full;
         let has_datagrams = !self.is_streams_only(to);
-        let before = self.discoveries.get(&to).map_or(UNLIMITED, Search::len_max);
+        let before = self.discoveries.get(&to).map_or(UNLIMITED, Discovery::len_max);
         let discovery =
-            self.discoveries.entry(to).or_insert_with(|| Search::new(now, at, len_max, full, has_datagrams));
+            self.discoveries.entry(to).or_insert_with(|| Discovery::new(now, at, len_max, full, has_datagrams));
         discovery.is_chosen |= self.streams_only.contains(&to);
 
         let result = act(discovery);
@@ -348,7 +348,7 @@ impl Paths {
         Some(result)
     }
 
-    pub(crate) fn remove(&mut self, to: SocketAddr) -> Option<Search> {
+    pub(crate) fn remove(&mut self, to: SocketAddr) -> Option<Discovery> {
         let discovery = self.discoveries.remove(&to)?;
         self.is_changed = true;
         if discovery.len_max() != UNLIMITED {
@@ -387,16 +387,16 @@ impl Paths {
 
     /// Panics if one of the tables has outgrown its limit.
     pub(crate) fn check_bounds(&self) {
-        assert!(self.discoveries.len() <= DISCOVERIES_MAX, "{} searches", self.discoveries.len());
-        assert!(self.asked.len() <= ASKED_MAX, "{} questions", self.asked.len());
+        assert!(self.discoveries.len() <= DISCOVERIES_MAX, "{} discoveries", self.discoveries.len());
+        assert!(self.asked.len() <= ASKED_MAX, "{} path probes", self.asked.len());
         assert!(self.advertised.len() <= SOURCES_MAX, "{} sources", self.advertised.len());
     }
 
-    pub(crate) fn get(&self, to: SocketAddr) -> Option<&Search> {
+    pub(crate) fn get(&self, to: SocketAddr) -> Option<&Discovery> {
         self.discoveries.get(&to)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Search> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Discovery> {
         self.discoveries.values()
     }
 

@@ -6,7 +6,7 @@
 
 use core::time::Duration;
 
-use crate::path::search::BASE_LEN;
+use crate::path::discovery::BASE_LEN;
 use crate::time::Instant;
 
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! Discoveries of paths that lose nothing at random, with a round timeout of 50 ms.
 
-use super::search::Fault;
+use super::discovery::Fault;
 use super::*;
 use crate::testing::address;
 
@@ -19,16 +19,16 @@ fn discover(paths: &mut Paths, Network(len_max, has_stream, is_advertised): Netw
                 paths.remove(to);
                 continue;
             }
-            let round = |discovery: &mut Search| {
+            let round = |discovery: &mut Discovery| {
                 let probes = discovery.next_round(now, to, FULL, Duration::from_millis(50));
                 faults.extend(core::iter::from_fn(|| discovery.take_fault(now, Duration::from_secs(15))));
                 probes
             };
             for probe in paths.change(now, to, now, round).unwrap().into_iter().flatten() {
                 let passes = match probe {
-                    Question::Datagram(len) => len <= len_max && is_advertised,
-                    Question::Source => len_max > 0,
-                    Question::Stream => has_stream,
+                    PathProbe::Datagram(len) => len <= len_max && is_advertised,
+                    PathProbe::Source => len_max > 0,
+                    PathProbe::Stream => has_stream,
                 };
                 if passes {
                     paths.on_answer(now, to, probe);
@@ -70,7 +70,7 @@ fn each_fault_is_found_reported_once_and_forgotten_when_it_ends() {
         assert_eq!(discover(&mut paths, network, 1), [], "{network:?}");
         assert_eq!(paths.len_max(at(1000), address(2)), len_max, "{network:?}");
         assert_eq!(discover(&mut paths, network, 1000), faults, "{network:?}");
-        let is_silent = paths.get(address(2)).is_some_and(Search::is_silent);
+        let is_silent = paths.get(address(2)).is_some_and(Discovery::is_silent);
         assert_eq!(is_silent, matches!(faults, [Blocked | Cut | Advertise]), "{network:?}");
         assert_eq!(discover(&mut paths, Network(FULL, true, true), 1121), []);
         assert_eq!((paths.iter().count(), paths.len_max(at(1_121_000), address(2))), (0, UNLIMITED), "{network:?}");
@@ -92,7 +92,7 @@ fn several_paths_with_one_fault_stand_for_the_others() {
         discover(&mut paths, Network(len, true, true), 2);
         assert_eq!(paths.len_max(at(2000), address(99)), assumed, "{len} bytes on {peers} paths");
         paths.on_datagram(at(2000), address(98));
-        paths.on_answer(at(2000), address(98), Question::Datagram(FULL));
+        paths.on_answer(at(2000), address(98), PathProbe::Datagram(FULL));
         assert_eq!(paths.len_max(at(2000), address(99)), UNLIMITED, "after a good path was seen");
     }
 }
@@ -138,8 +138,8 @@ fn a_node_without_datagrams_does_not_miss_them() {
 fn checking_a_good_path_takes_one_probe() {
     let mut paths = Paths::new(Transport::Udp, FULL, true);
     paths.check(at(0), address(2), &[0; 1000], false, Duration::ZERO);
-    let round = |discovery: &mut Search| discovery.next_round(at(0), address(2), FULL, Duration::from_millis(50));
-    assert_eq!(paths.change(at(0), address(2), at(0), round), Some([Some(Question::Datagram(1000)), None, None]));
+    let round = |discovery: &mut Discovery| discovery.next_round(at(0), address(2), FULL, Duration::from_millis(50));
+    assert_eq!(paths.change(at(0), address(2), at(0), round), Some([Some(PathProbe::Datagram(1000)), None, None]));
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn everything_is_bounded() {
         let peer = SocketAddr::new(address(2).ip(), port);
         paths.doubt(at(0), peer, 0, at(0));
         paths.note_source(peer, address(3));
-        paths.on_asked(at(0), SequenceNumber(port.into()), peer, Question::Source);
+        paths.on_asked(at(0), SequenceNumber(port.into()), peer, PathProbe::Source);
     }
     assert_eq!((paths.discoveries.len(), paths.asked.len()), (DISCOVERIES_MAX, ASKED_MAX));
     assert!(paths.advertised.len() <= SOURCES_MAX);

@@ -68,7 +68,7 @@ impl Serf {
         }
         // Compat(<0.1.2): these members have no event logs to compare, so gossip goes on while one is active.
         let all_have_logs =
-            self.records.iter().all(|(id, _)| !swim.is_active(id) || roster.capabilities(id).generations);
+            self.records.iter().all(|(id, _)| !swim.is_active(id) || roster.capabilities(id).event_logs());
         if all_have_logs {
             self.event_gossip.prune(0);
         }

@@ -10,7 +10,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::Name;
-use crate::path::search::PathReport;
+use crate::path::discovery::PathReport;
 use crate::swim::anti_entropy::push_pull::MergeError;
 use crate::wire::framing::StreamError;
 use crate::wire::key_text::KeyText;

@@ -12,7 +12,7 @@ use crate::serf::snapshot::{Record, Restored};
 use crate::swim::Change;
 use crate::swim::config::Config as SwimConfig;
 use crate::swim::dissemination::Path;
-use crate::swim::members::updates::Origin;
+use crate::swim::members::updates::ClaimOrigin;
 use crate::testing::{Parts, accusation, address, alive};
 use crate::timers::Timer;
 use crate::wire::serf::{Clocks, Join, Leave, UserEvent};
@@ -75,7 +75,7 @@ impl Scene {
 
     pub(super) fn alive(&mut self, incarnation: u32, meta: &[u8]) {
         let claim = alive("b", incarnation, address(2), meta);
-        self.swim.handle_alive(&mut self.parts.cx(), &claim, Origin::Exchange);
+        self.swim.handle_alive(&mut self.parts.cx(), &claim, ClaimOrigin::Exchange);
         self.settle();
     }
 
@@ -511,7 +511,7 @@ fn floods_do_not_fill_the_log() {
     });
     let claim = |scene: &mut Scene, name: &str, n: u32| {
         let claim = alive(name, n + 9, address(9), b"");
-        scene.swim.handle_alive(&mut scene.parts.cx(), &claim, Origin::Exchange);
+        scene.swim.handle_alive(&mut scene.parts.cx(), &claim, ClaimOrigin::Exchange);
         scene.settle();
     };
     flood(&mut scene, &["conflict", "name_disputed"], &|scene, n| claim(scene, "b", n));

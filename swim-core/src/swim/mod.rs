@@ -642,12 +642,12 @@ impl Swim {
     }
 
     /// The sum of the fingerprints of the live members, or `None` if this node does not reconcile.
-    pub(crate) fn fingerprint_sum(&self) -> Option<u32> {
+    pub(crate) fn live_members_digest(&self) -> Option<u32> {
         self.protocol.is_native().then(|| self.fingerprints.sum())
     }
 
     /// The sum of the fingerprints of the live members' generations.
-    pub(crate) const fn generations_sum(&self) -> u32 {
+    pub(crate) const fn generations_digest(&self) -> u32 {
         self.fingerprints.generations()
     }
 

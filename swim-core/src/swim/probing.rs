@@ -7,14 +7,14 @@ use core::time::Duration;
 use crate::cx::Cx;
 use crate::ids::{CommandId, Generation, Incarnation, MemberId, SequenceNumber};
 use crate::roster::Roster;
-use crate::swim::detector::check::{CheckTiming, Hearsay};
+use crate::swim::detector::check::{CheckTiming, RemoteVerdict};
 use crate::swim::detector::ping::{Ping, PingPurpose};
 use crate::swim::detector::relay::Relay;
 use crate::swim::detector::witness::degraded::{self, ReceivedPing};
 use crate::swim::detector::{Death, Detector, Env, ProbeVerdict, Tick};
 use crate::swim::dissemination::{Path, Update};
 use crate::swim::members::accusations::accusation_by;
-use crate::swim::members::address_change::{AddressChanges, Search};
+use crate::swim::members::address_change::{AddressChanges, NameCheckEnv};
 use crate::swim::members::generation::Succession;
 use crate::swim::members::updates::name_len_max;
 use crate::swim::trust::{Contact, Trust, Weight};
@@ -125,7 +125,7 @@ impl Swim {
     }
 
     /// Begins a check, during which the member is doubted. Returns false if the member is being checked already.
-    pub(super) fn begin_check(&mut self, cx: &mut Cx<'_>, id: MemberId, remote_verdict: Option<Hearsay>) -> bool {
+    pub(super) fn begin_check(&mut self, cx: &mut Cx<'_>, id: MemberId, remote_verdict: Option<RemoteVerdict>) -> bool {
         let is_new = self.checks.begin(id, self.observer.sequence.next(), remote_verdict);
         if is_new {
             self.table.set_trust(id, Trust::Doubted);
@@ -134,7 +134,7 @@ impl Swim {
         is_new
     }
 
-    pub(super) fn end_check(&mut self, cx: &mut Cx<'_>, id: MemberId) -> Option<Hearsay> {
+    pub(super) fn end_check(&mut self, cx: &mut Cx<'_>, id: MemberId) -> Option<RemoteVerdict> {
         self.table.settle(id, Trust::Doubted);
         self.checks.end(cx, &mut self.pings, id)
     }
@@ -163,7 +163,7 @@ impl Swim {
     fn on_check_failed(&mut self, cx: &mut Cx<'_>, member: MemberId) {
         self.exchanges.push_back(Exchange::GiveUp { peer: cx.roster.address(member), after: Duration::ZERO });
         if let Some(remote_verdict) = self.end_check(cx, member) {
-            self.believe(cx, member, &remote_verdict);
+            self.apply_verdict(cx, member, &remote_verdict);
         } else if self.contact(cx.now) == Contact::Outnumbered {
             let death = self.detect(|detector, env| {
                 detector.witness()?.declare_dead(cx, env, member, env.table.record(member).incarnation, false)
@@ -448,7 +448,7 @@ impl Swim {
 
     /// See [`AddressChanges::seek`].
     pub(crate) fn seek_name_holder(&mut self, cx: &mut Cx<'_>, address: SocketAddr, incarnation: Incarnation) {
-        self.search(|changes, search| changes.seek(cx, search, address, incarnation));
+        self.with_name_check(|changes, env| changes.seek(cx, env, address, incarnation));
     }
 
     /// Must be called for each ping with our name. If it is the ping by which we look for another holder of our name,
@@ -474,7 +474,7 @@ impl Swim {
         let Some(after) = self.observer.isolation.on_answer(cx.now) else { return };
         self.changes.push_back(Change::IsolationOver(after));
         // TCP has backed off meanwhile, so our refutation would wait for seconds.
-        let is_tunnelled = |id: &MemberId| cx.paths.len_max(cx.now, cx.roster.address(*id)) == 0;
+        let is_tunnelled = |id: &MemberId| cx.paths.is_tunnelled(cx.now, cx.roster.address(*id));
         let tunnelled: Vec<_> = self.table.iter_others(false).filter(is_tunnelled).collect();
         for member in tunnelled {
             self.drop_stalled_tunnels(cx.roster, member);
@@ -640,18 +640,18 @@ impl Swim {
     }
 
     fn on_name_check(&mut self, cx: &mut Cx<'_>, answered: bool) {
-        if let Some(incarnation) = self.search(|changes, search| changes.on_ping_over(cx, search, answered)) {
+        if let Some(incarnation) = self.with_name_check(|changes, env| changes.on_ping_over(cx, env, answered)) {
             // The other members accept our new address only with a higher incarnation.
             let name = cx.roster.slot(self.local).name.clone();
             self.refute(cx, "alive", name.as_bytes(), incarnation);
         }
     }
 
-    fn search<T>(&mut self, act: impl FnOnce(&mut AddressChanges, &mut Search<'_>) -> T) -> T {
+    fn with_name_check<T>(&mut self, act: impl FnOnce(&mut AddressChanges, &mut NameCheckEnv<'_>) -> T) -> T {
         let local = self.local;
         let tolerance = self.stall_tolerance();
         let Self { address_changes, pings, observer, .. } = self;
-        act(address_changes, &mut Search { local, pings, sequence: &mut observer.sequence, tolerance })
+        act(address_changes, &mut NameCheckEnv { local, pings, sequence: &mut observer.sequence, tolerance })
     }
 }
 

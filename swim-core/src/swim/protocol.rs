@@ -77,7 +77,7 @@ pub(crate) struct Capabilities {
     pub(crate) checksum: bool,
     /// The messages of [`Protocol::Native`].
     pub(crate) native: bool,
-    /// Generations, and the other additions of 0.1.2.
+    /// Generations. They came with 0.1.2, whose other additions have no bit of their own: the methods below name them.
     pub(crate) generations: bool,
     /// Batches of messages on the tree, which came with 0.1.3.
     pub(crate) batches: bool,
@@ -95,6 +95,36 @@ impl Capabilities {
             generations: versions.features & generation::FEATURE != 0,
             batches: versions.features & batch::FEATURE != 0,
         }
+    }
+
+    /// Whether it keeps logs of numbered events, which it compares with ours and from which we can fetch.
+    pub(crate) const fn event_logs(self) -> bool {
+        self.generations
+    }
+
+    /// Whether it appends a digest to the first ping of each probe, and reads ours.
+    pub(crate) const fn probe_digests(self) -> bool {
+        self.generations
+    }
+
+    /// Whether it accepts packets in a stream, where datagrams do not pass.
+    pub(crate) const fn tunnels(self) -> bool {
+        self.generations
+    }
+
+    /// Whether it checks a silent member's port when it is asked to.
+    pub(crate) const fn port_checks(self) -> bool {
+        self.generations
+    }
+
+    /// Whether it confirms the responses to its queries.
+    pub(crate) const fn confirmations(self) -> bool {
+        self.generations
+    }
+
+    /// Whether it divides a broadcast by zones.
+    pub(crate) const fn zones(self) -> bool {
+        self.generations
     }
 }
 

@@ -4,7 +4,7 @@
 
 use core::time::Duration;
 
-use super::members::updates::Origin;
+use super::members::updates::ClaimOrigin;
 use super::*;
 use crate::outbox::Outgoing;
 use crate::stats::Stats;
@@ -178,7 +178,7 @@ fn invalid_members_are_refused() {
         (unversioned, |stats| stats.refused_versions, "its version range is empty"),
         (alive("b", 0, address(2), b""), |stats| stats.refused_incarnations, "nobody begins at 0"),
     ] {
-        for origin in [heard(), Origin::Exchange] {
+        for origin in [heard(), ClaimOrigin::Exchange] {
             let mut parts = Parts::new();
             let mut swim = parts.swim(config.clone());
             swim.handle_alive(&mut parts.cx(), &claim, origin);
@@ -187,10 +187,10 @@ fn invalid_members_are_refused() {
     }
     let mut parts = Parts::new();
     let mut swim = parts.swim(config);
-    let from_outside = Origin::Datagram(([10, 0, 0, 1], 7946).into());
+    let from_outside = ClaimOrigin::Datagram(([10, 0, 0, 1], 7946).into());
     swim.handle_alive(&mut parts.cx(), &alive("b", 1, address(2), b""), from_outside);
     assert_eq!(parts.roster.find(b"b"), None, "its messenger's network is not allowed");
-    swim.handle_alive(&mut parts.cx(), &alive("b", 1, address(2), b""), Origin::Exchange);
+    swim.handle_alive(&mut parts.cx(), &alive("b", 1, address(2), b""), ClaimOrigin::Exchange);
     assert!(parts.roster.find(b"b").is_some(), "streams are not asked where they come from");
 }
 
@@ -200,7 +200,7 @@ fn nobody_moves_out_of_the_allowed_networks() {
     let config = Config { allowed_networks: Some(alloc::vec!["127.0.0.0/24".parse().unwrap()]), ..Config::lan() };
     let mut outside = alive("b", 9, address(7), b"");
     outside.ip = Some([10, 0, 0, 1].into());
-    for origin in [heard(), Origin::Exchange] {
+    for origin in [heard(), ClaimOrigin::Exchange] {
         let mut parts = Parts::new();
         let (mut swim, b) = knowing_b(&mut parts, config.clone(), L);
         swim.handle_alive(&mut parts.cx(), &outside, origin);
@@ -312,7 +312,7 @@ fn restarted_member_is_accused_again() {
     drain(&mut swim);
     swim.handle_alive(&mut parts.cx(), &alive("b", 1, address(2), b""), heard());
     assert_eq!(swim.dissemination.queue.len(), 0, "not on the word of another member");
-    let itself = Origin::Datagram(address(2));
+    let itself = ClaimOrigin::Datagram(address(2));
     swim.handle_alive(&mut parts.cx(), &alive("b", 1, address(2), b""), itself);
     swim.handle_alive(&mut parts.cx(), &alive("b", 1, address(2), b""), itself);
     let mut expected = Vec::new();
@@ -540,7 +540,7 @@ fn stale_claims_may_be_ignored() {
         swim.handle_suspect(&mut parts.cx(), &accusation("me", 1, "y"), Path::Gossip);
         assert_eq!(swim.dissemination.queue.len(), usize::from(!ignore_stale), "what was refuted long ago");
         drain(&mut swim);
-        swim.handle_alive(&mut parts.cx(), &alive("b", 2, address(2), b""), Origin::Datagram(address(2)));
+        swim.handle_alive(&mut parts.cx(), &alive("b", 2, address(2), b""), ClaimOrigin::Datagram(address(2)));
         assert_eq!(swim.dissemination.queue.len(), usize::from(!ignore_stale), "a restarted member");
         assert_eq!(swim.state(b), Some(D));
     }
@@ -722,7 +722,7 @@ fn a_full_state_is_as_long_as_it_may_be() {
 fn the_empty_name_is_refused() {
     let mut parts = Parts::new();
     let mut swim = parts.swim(Config::lan());
-    for origin in [heard(), Origin::Exchange] {
+    for origin in [heard(), ClaimOrigin::Exchange] {
         swim.handle_alive(&mut parts.cx(), &alive("", 1, address(2), b""), origin);
     }
     assert_eq!((swim.active(), parts.stats.refused_names), (0, 2));

@@ -44,7 +44,7 @@ pub(crate) enum Seen {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Weight {
     Ignore,
-    Believe,
+    Apply,
     ShortCheck,
     LongCheck,
 }
@@ -55,10 +55,10 @@ pub(crate) const fn weigh(succession: Succession, cause: Cause, contact: Contact
     match (succession, cause, contact, seen) {
         (NotLater, ..) => Weight::Ignore,
         // That a process has ended stays true. That it was silent was true for one time and place.
-        (Same | Unknown, Cause::Ended, ..) => Weight::Believe,
+        (Same | Unknown, Cause::Ended, ..) => Weight::Apply,
         // Our own probes prove nothing here: if the accused was silent for us too, the isolation may be the cause.
         (_, _, Contact::Isolated | Contact::Returning, _) => Weight::LongCheck,
-        (Same | Unknown, _, _, Seen::AccusedSilent) => Weight::Believe,
+        (Same | Unknown, _, _, Seen::AccusedSilent) => Weight::Apply,
         (_, _, Contact::Unsure | Contact::Outnumbered, _) | (.., Seen::AccuserDoubted) => Weight::LongCheck,
         // The process that we know may be the later one after all, and not have heard of its predecessor yet.
         (Same | Unknown | Later, _, Contact::InTouch, _) => Weight::ShortCheck,
@@ -80,13 +80,13 @@ mod tests {
 
     #[test]
     fn the_table_of_the_manual() {
-        use Weight::{Believe, Ignore, LongCheck, ShortCheck};
+        use Weight::{Apply, Ignore, LongCheck, ShortCheck};
         #[rustfmt::skip]
         let table = [
             //                     nothing seen  accused silent  accuser doubted  vouches for the living
-            (Contact::InTouch,     [ShortCheck,  Believe,        LongCheck],      true),
-            (Contact::Unsure,      [LongCheck,   Believe,        LongCheck],      true),
-            (Contact::Outnumbered, [LongCheck,   Believe,        LongCheck],      true),
+            (Contact::InTouch,     [ShortCheck,  Apply,        LongCheck],      true),
+            (Contact::Unsure,      [LongCheck,   Apply,        LongCheck],      true),
+            (Contact::Outnumbered, [LongCheck,   Apply,        LongCheck],      true),
             (Contact::Isolated,    [LongCheck,   LongCheck,      LongCheck],      false),
             (Contact::Returning,   [LongCheck,   LongCheck,      LongCheck],      false),
         ];
@@ -94,9 +94,9 @@ mod tests {
             let all = [Seen::Nothing, Seen::AccusedSilent, Seen::AccuserDoubted];
             let weights = |succession, cause| all.map(|seen| weigh(succession, cause, contact, seen));
             assert_eq!(weights(Succession::Same, Cause::Silent), silent, "{contact:?}");
-            assert_eq!(weights(Succession::Same, Cause::Ended), [Believe; 3]);
+            assert_eq!(weights(Succession::Same, Cause::Ended), [Apply; 3]);
             assert_eq!(weights(Succession::NotLater, Cause::Ended), [Ignore; 3]);
-            assert!(!weights(Succession::Later, Cause::Ended).contains(&Believe));
+            assert!(!weights(Succession::Later, Cause::Ended).contains(&Apply));
             let vouched = [Trust::Firm, Trust::Doubted, Trust::Presumed].map(|trust| vouches(contact, trust, true));
             assert_eq!(vouched, [is_vouched, false, false], "{contact:?}");
         }

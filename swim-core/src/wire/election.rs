@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 /// A message of the election. `run` identifies the candidate's `Election`. `number` is the time at which the candidate
-/// asked for the vote or, in a `Release`, gave it back. Members of 0.1.1 send no [`Terms`], and ignore an `Ask` or a
+/// asked for the vote or, in a `Release`, gave it back. Members of 0.1.1 send no [`Parameters`], and ignore an `Ask` or a
 /// `Vote` that has them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Message<'a> {
@@ -12,12 +12,12 @@ pub(crate) enum Message<'a> {
     Ask {
         run: u64,
         number: u64,
-        terms: Option<Terms>,
+        parameters: Option<Parameters>,
     },
     Vote {
         run: u64,
         number: u64,
-        terms: Option<Terms>,
+        parameters: Option<Parameters>,
     },
     /// Refuses to vote, because the vote belongs to the candidate `holder`.
     Refuse {
@@ -29,14 +29,14 @@ pub(crate) enum Message<'a> {
         number: u64,
     },
     /// Asks whether the receiver takes part in the election, as the sender does.
-    Seek(Option<Terms>),
+    Seek(Option<Parameters>),
     /// Answers `Seek`: the sender takes part.
-    Here(Option<Terms>),
+    Here(Option<Parameters>),
 }
 
 /// The settings and the state of the sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Terms {
+pub(crate) struct Parameters {
     /// At most [`SIZE_MAX`].
     pub(crate) size: usize,
     /// Whole milliseconds: see [`round_lease`].
@@ -49,7 +49,7 @@ pub(crate) struct Terms {
 
 pub(crate) const SIZE_MAX: usize = u32::MAX as usize;
 
-/// The upper half of `run` for all members that understand [`Terms`]. Drawn at random.
+/// The upper half of `run` for all members that understand [`Parameters`]. Drawn at random.
 pub(crate) const RUN_MARK: u64 = 0x9d3b_61c5;
 
 /// The shortest stall tolerance that a node can have.
@@ -64,18 +64,18 @@ pub(crate) fn round_lease(lease: Duration) -> Duration {
 pub(crate) const MARK: [u8; 16] = *b"\x00\xf1\x8e\x52\xb4\x0d\xc7\x39\x6a\x95\x1b\xe0\x7d\x2c\xa8\x43";
 
 /// Encodes a message: [`MARK`], the kind, the length of the election's name, and the name. After that come `run` and
-/// `number` and the terms if the message has them, or, in a refusal, the name of the member that holds the vote.
+/// `number` and the parameters if the message has them, or, in a refusal, the name of the member that holds the vote.
 pub(crate) fn encode(election: &[u8], message: Message<'_>) -> Vec<u8> {
     let numbers = |run: u64, number: u64| [run.to_be_bytes(), number.to_be_bytes()].concat();
-    let (kind, mut rest, terms) = match message {
-        Message::Ask { run, number, terms } => (0, numbers(run, number), terms),
-        Message::Vote { run, number, terms } => (1, numbers(run, number), terms),
+    let (kind, mut rest, parameters) = match message {
+        Message::Ask { run, number, parameters } => (0, numbers(run, number), parameters),
+        Message::Vote { run, number, parameters } => (1, numbers(run, number), parameters),
         Message::Refuse { holder } => (2, holder.to_vec(), None),
         Message::Release { run, number } => (3, numbers(run, number), None),
-        Message::Seek(terms) => (4, Vec::new(), terms),
-        Message::Here(terms) => (5, Vec::new(), terms),
+        Message::Seek(parameters) => (4, Vec::new(), parameters),
+        Message::Here(parameters) => (5, Vec::new(), parameters),
     };
-    if let Some(Terms { size, lease, token, has_majority }) = terms {
+    if let Some(Parameters { size, lease, token, has_majority }) = parameters {
         rest.extend((size as u32).to_be_bytes());
         rest.extend((lease.as_millis() as u32).to_be_bytes());
         rest.extend(token.to_be_bytes());
@@ -100,21 +100,21 @@ pub(crate) fn decode(payload: &[u8]) -> Option<(&[u8], Message<'_>)> {
     let (number, rest) = rest.split_first_chunk()?;
     let run = u64::from_be_bytes(*run);
     let number = u64::from_be_bytes(*number);
-    let terms = if rest.is_empty() { None } else { Some(decode_terms(rest)?) };
+    let parameters = if rest.is_empty() { None } else { Some(decode_terms(rest)?) };
     let message = match kind {
-        0 => Message::Ask { run, number, terms },
-        1 => Message::Vote { run, number, terms },
+        0 => Message::Ask { run, number, parameters },
+        1 => Message::Vote { run, number, parameters },
         3 => Message::Release { run, number },
         _ => return None,
     };
     Some((election, message))
 }
 
-fn decode_terms(bytes: &[u8]) -> Option<Terms> {
+fn decode_terms(bytes: &[u8]) -> Option<Parameters> {
     let (size, rest) = bytes.split_first_chunk()?;
     let (lease, rest) = rest.split_first_chunk()?;
     let (token, rest) = rest.split_first_chunk()?;
-    Some(Terms {
+    Some(Parameters {
         size: u32::from_be_bytes(*size) as usize,
         lease: round_lease(Duration::from_millis(u32::from_be_bytes(*lease).into())),
         token: u64::from_be_bytes(*token),
@@ -128,13 +128,14 @@ mod tests {
 
     use super::*;
 
-    const TERMS: Option<Terms> = Some(Terms { size: 3, lease: Duration::from_secs(3), token: 9, has_majority: true });
+    const TERMS: Option<Parameters> =
+        Some(Parameters { size: 3, lease: Duration::from_secs(3), token: 9, has_majority: true });
 
     #[test]
     fn examples_of_the_manual() {
         let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/wire-format.md")).unwrap();
         let examples = [
-            ("ask", Message::Ask { run: 7, number: 300, terms: None }),
+            ("ask", Message::Ask { run: 7, number: 300, parameters: None }),
             ("here", Message::Here(TERMS)),
             ("refuse", Message::Refuse { holder: b"b" }),
         ];
@@ -148,10 +149,10 @@ mod tests {
     #[test]
     fn messages_come_as_they_were_sent() {
         let messages = [
-            Message::Ask { run: 7, number: 1, terms: None },
-            Message::Ask { run: 7, number: 1, terms: TERMS },
-            Message::Vote { run: 7, number: u64::MAX, terms: None },
-            Message::Vote { run: 7, number: u64::MAX, terms: TERMS },
+            Message::Ask { run: 7, number: 1, parameters: None },
+            Message::Ask { run: 7, number: 1, parameters: TERMS },
+            Message::Vote { run: 7, number: u64::MAX, parameters: None },
+            Message::Vote { run: 7, number: u64::MAX, parameters: TERMS },
             Message::Refuse { holder: b"web-1" },
             Message::Release { run: u64::MAX, number: 4 },
             Message::Seek(None),

@@ -15,7 +15,7 @@ use super::{Granted, Send};
 use crate::election::participants::{Participant, Participants};
 use crate::ids::Name;
 use crate::time::Instant;
-use crate::wire::election::{Message, Terms};
+use crate::wire::election::{Message, Parameters};
 
 /// The schedule of the requests of one candidacy.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub(super) struct CandidacyFacts<'a> {
     pub(super) keeps_losing: bool,
     pub(super) run: u64,
     pub(super) number: u64,
-    pub(super) terms: Option<Terms>,
+    pub(super) parameters: Option<Parameters>,
 }
 
 /// What we hold of a participant's vote.
@@ -120,7 +120,7 @@ impl Requests {
                 sent += 1;
             }
             if step == Step::Request && facts.checks_version(participant, sent) {
-                send(name, Message::Seek(facts.terms));
+                send(name, Message::Seek(facts.parameters));
             }
         }
 
@@ -157,7 +157,7 @@ impl Requests {
                 if step == Step::Request {
                     quota -= 1;
                     if !is_retrying && facts.checks_version(participant, sent) {
-                        send(name, Message::Seek(facts.terms));
+                        send(name, Message::Seek(facts.parameters));
                     }
                 }
             }
@@ -166,7 +166,7 @@ impl Requests {
 
         if is_round {
             for name in participants.strangers(peers) {
-                send(&name, Message::Seek(facts.terms));
+                send(&name, Message::Seek(facts.parameters));
             }
         }
         if is_retrying { self.next_round.min(self.next_retry) } else { self.next_round }
@@ -217,8 +217,8 @@ impl CandidacyFacts<'_> {
 
     fn request(&self, to: &Participant) -> Message<'static> {
         // Compat(<0.1.2): such a member ignores a request with parameters, and sends none itself.
-        let terms = if to.terms.is_some() { self.terms } else { None };
-        Message::Ask { run: self.run, number: self.number, terms }
+        let parameters = if to.parameters.is_some() { self.parameters } else { None };
+        Message::Ask { run: self.run, number: self.number, parameters }
     }
 
     /// Whether a `Seek` follows the request to a participant whose vote we lack. `sent` is the number of requests and
@@ -227,7 +227,7 @@ impl CandidacyFacts<'_> {
     /// Compat(<0.1.2): the participant may have restarted as 0.1.1, which ignores our requests but answers a `Seek`.
     fn checks_version(&self, participant: &Participant, sent: usize) -> bool {
         let checks_max = if self.keeps_losing { 1 } else { VERSION_CHECKS_MAX };
-        participant.terms.is_some() && sent <= checks_max
+        participant.parameters.is_some() && sent <= checks_max
     }
 }
 

@@ -10,8 +10,8 @@ fn names<const N: usize>(names: [&str; N]) -> [Name; N] {
     names.map(|name| Name::from(name.as_bytes()))
 }
 
-fn terms(token: u64) -> Option<Terms> {
-    Some(Terms { size: 3, lease: LEASE, token, has_majority: false })
+fn parameters(token: u64) -> Option<Parameters> {
+    Some(Parameters { size: 3, lease: LEASE, token, has_majority: false })
 }
 
 /// Runs `call` and returns the messages that it sends, as strings.
@@ -19,10 +19,10 @@ fn sent(call: impl FnOnce(&mut Send<'_>)) -> Vec<String> {
     let mut sent = Vec::new();
     call(&mut |to, message| {
         let what = match message {
-            Message::Ask { terms: None, .. } => "ask".into(),
-            Message::Ask { terms: Some(terms), .. } => format!("ask with {}", terms.token),
-            Message::Vote { terms: None, .. } => "vote".into(),
-            Message::Vote { terms: Some(terms), .. } => format!("vote with {}", terms.token),
+            Message::Ask { parameters: None, .. } => "ask".into(),
+            Message::Ask { parameters: Some(parameters), .. } => format!("ask with {}", parameters.token),
+            Message::Vote { parameters: None, .. } => "vote".into(),
+            Message::Vote { parameters: Some(parameters), .. } => format!("vote with {}", parameters.token),
             Message::Refuse { holder } => format!("refuse for {}", String::from_utf8_lossy(holder)),
             Message::Release { .. } => "release".into(),
             Message::Seek(_) => "seek".into(),
@@ -42,7 +42,7 @@ struct Candidate {
 }
 
 impl Candidate {
-    fn new(others: Option<Terms>) -> Self {
+    fn new(others: Option<Parameters>) -> Self {
         let now = Instant::ZERO;
         let mut this = Self { election: Election::new("b".into(), 7, LEASE, 3, now), now, number: 0 };
         assert_eq!(this.tick(Duration::ZERO, 0), ["a: seek", "c: seek"]);
@@ -68,8 +68,8 @@ impl Candidate {
         sent(|send| self.election.handle(self.now, &from.into(), message, &names(["a", "c"]), send))
     }
 
-    fn vote(&mut self, from: &str, terms: Option<Terms>) {
-        self.handle(from, Message::Vote { run: self.election.run, number: self.number, terms });
+    fn vote(&mut self, from: &str, parameters: Option<Parameters>) {
+        self.handle(from, Message::Vote { run: self.election.run, number: self.number, parameters });
     }
 
     fn token(&self) -> Option<u64> {
@@ -86,7 +86,7 @@ fn one_vote_a_lease() {
     let mut after = |leases: f64, from: &Name, message| {
         sent(|send| voter.handle(start + LEASE.mul_f64(leases), from, message, &peers, send))
     };
-    let ask = |number| Message::Ask { run: 7, number, terms: None };
+    let ask = |number| Message::Ask { run: 7, number, parameters: None };
     assert_eq!(after(0.5, &a, ask(5)), NOTHING, "it may have voted before a crash");
     assert_eq!(after(1.0, &c, ask(5)), NOTHING, "no live member");
     assert_eq!(after(1.0, &a, ask(5)), ["a: vote"]);
@@ -96,7 +96,11 @@ fn one_vote_a_lease() {
     assert_eq!(after(2.5, &a, Message::Release { run: 7, number: 8 }), NOTHING);
     assert_eq!(after(2.5, &a, Message::Release { run: 6, number: 10 }), NOTHING);
     assert_eq!(after(2.5, &b, ask(5)), ["b: refuse for a"], "neither message gave the vote back");
-    assert_eq!(after(2.5, &a, Message::Ask { run: 8, number: 5, terms: None }), ["a: refuse for a"], "another run");
+    assert_eq!(
+        after(2.5, &a, Message::Ask { run: 8, number: 5, parameters: None }),
+        ["a: refuse for a"],
+        "another run"
+    );
     assert_eq!(after(2.5, &a, Message::Release { run: 7, number: 10 }), NOTHING);
     assert_eq!(after(2.5, &a, ask(9)), NOTHING, "it was overtaken by the release");
     assert_eq!(after(2.5, &b, ask(5)), ["b: vote"]);
@@ -105,28 +109,28 @@ fn one_vote_a_lease() {
 
 #[test]
 fn a_member_leads_when_a_majority_knows_its_token_and_for_less_than_a_lease() {
-    let mut b = Candidate::new(terms(4));
+    let mut b = Candidate::new(parameters(4));
     let (run, number) = (b.election.run, b.number);
     for (run, number) in [(run, number - 1), (run, number + 1_000_000_000), (run, u64::MAX), (8, number)] {
-        b.handle("a", Message::Vote { run, number, terms: terms(4) });
+        b.handle("a", Message::Vote { run, number, parameters: parameters(4) });
         assert!(!b.election.has_majority(b.now), "not an answer to this request");
     }
-    b.vote("a", terms(20));
+    b.vote("a", parameters(20));
     assert_eq!(b.tick(Duration::ZERO, 10), ["a: ask with 21", "c: ask with 21"]);
-    b.handle("c", Message::Vote { run, number, terms: terms(4) });
+    b.handle("c", Message::Vote { run, number, parameters: parameters(4) });
     assert_eq!(b.token(), None, "c has answered a request without the token");
-    b.vote("c", terms(21));
+    b.vote("c", parameters(21));
     assert_eq!(b.election.leads(b.now), Some((21, b.now + TICK + LEASE * 9 / 10)));
 
     b.tick(LEASE / 2, 10);
     b.now += LEASE / 2;
     assert_eq!(b.token(), None);
-    b.vote("c", terms(21));
+    b.vote("c", parameters(21));
     assert_eq!(b.token(), None, "another member may have led in between");
     b.tick(Duration::ZERO, 10);
-    b.vote("c", terms(22));
+    b.vote("c", parameters(22));
     assert_eq!(b.token(), Some(22));
-    let late = b.handle("a", Message::Ask { run: 1, number: 1, terms: terms(0) });
+    let late = b.handle("a", Message::Ask { run: 1, number: 1, parameters: parameters(0) });
     assert_eq!(late, ["a: refuse for b", "a: ask with 22"], "the loser learns that it has lost");
 }
 
@@ -141,28 +145,28 @@ fn voters_of_0_1_1_elect_a_leader_whose_token_is_the_time_of_day() {
 
 #[test]
 fn a_member_that_changes_its_version_is_asked_in_its_own_way() {
-    let mut b = Candidate::new(terms(0));
+    let mut b = Candidate::new(parameters(0));
     assert_eq!(b.tick(LEASE / 2, 0), ["a: ask with 0", "a: seek", "c: ask with 0", "c: seek"]);
     b.handle("a", Message::Here(None));
     assert_eq!(b.tick(LEASE / 6, 0)[0], "a: ask");
-    assert_eq!(b.handle("c", Message::Ask { run: RUN_MARK << 32, number: 1, terms: None }), ["c: here"]);
+    assert_eq!(b.handle("c", Message::Ask { run: RUN_MARK << 32, number: 1, parameters: None }), ["c: here"]);
 }
 
 #[test]
 fn a_candidate_yields_to_an_earlier_name_and_to_a_majority() {
-    let ask = |terms| Message::Ask { run: 1, number: 1, terms };
-    let leading = terms(5).map(|terms| Terms { has_majority: true, ..terms });
+    let ask = |parameters| Message::Ask { run: 1, number: 1, parameters };
+    let leading = parameters(5).map(|parameters| Parameters { has_majority: true, ..parameters });
     #[rustfmt::skip]
     let table = [
-        ("c", ask(terms(0)),                     Some("b")),
-        ("a", ask(terms(0)),                     Some("a")),
+        ("c", ask(parameters(0)),                     Some("b")),
+        ("a", ask(parameters(0)),                     Some("a")),
         ("c", ask(leading),                      Some("c")),
         ("c", ask(None),                         Some("c")),
         ("a", Message::Refuse { holder: b"c" },  Some("b")),
         ("c", Message::Refuse { holder: b"a" },  None),
     ];
     for (from, message, choice) in table {
-        let mut b = Candidate::new(terms(0));
+        let mut b = Candidate::new(parameters(0));
         b.handle(from, message);
         assert_eq!(b.election.choice(b.now).unzip().0, choice.map(Name::from).as_ref(), "{from}: {message:?}");
     }
@@ -170,19 +174,19 @@ fn a_candidate_yields_to_an_earlier_name_and_to_a_majority() {
 
 #[test]
 fn voters_are_released_first_and_several_times() {
-    let mut b = Candidate::new(terms(0));
-    b.vote("c", terms(0));
+    let mut b = Candidate::new(parameters(0));
+    b.vote("c", parameters(0));
     let released = sent(|send| b.election.give_up(b.now, send));
     assert_eq!(released, ["c: release", "a: release", "c: release", "c: release", "c: release"]);
 }
 
 #[test]
 fn a_member_abstains_for_the_longer_lease_of_another() {
-    let mut b = Candidate::new(terms(0));
-    let long = terms(0).map(|terms| Terms { lease: LEASE * 2, ..terms });
+    let mut b = Candidate::new(parameters(0));
+    let long = parameters(0).map(|parameters| Parameters { lease: LEASE * 2, ..parameters });
     b.vote("a", long);
     assert!(!b.election.has_majority(b.now));
-    assert_eq!(b.handle("a", Message::Ask { run: 1, number: 1, terms: long }), NOTHING);
+    assert_eq!(b.handle("a", Message::Ask { run: 1, number: 1, parameters: long }), NOTHING);
     b.now += LEASE;
-    assert_eq!(b.handle("a", Message::Ask { run: 1, number: 2, terms: long }).pop().unwrap(), "a: vote with 0");
+    assert_eq!(b.handle("a", Message::Ask { run: 1, number: 2, parameters: long }).pop().unwrap(), "a: vote with 0");
 }

@@ -171,7 +171,7 @@ impl Network {
                 self.hosts.iter().filter(|host| host.is_running).filter_map(|host| host.node.poll_timeout());
             let Some(deadline) = deadlines.min().filter(|deadline| *deadline <= end) else { break };
             self.now = self.now.max(deadline);
-            self.wakes_left = self.wakes_left - 1;
+            self.wakes_left -= 1;
             self.wake();
             self.drain(answering);
         }

@@ -152,7 +152,7 @@ impl Node {
             let name_hash = Origin::of(name).bytes();
             let may_be_ours = restored.marks.writer.is_none_or(|writer| writer.member == name_hash);
             let has_left = records.contains(&Record::Leave) && may_be_ours;
-            core.serf.healer.seeds.is_borrowed = !lists_us && !has_left && !restored.alive.is_empty();
+            core.serf.healer.set_snapshot_borrowed(!lists_us && !has_left && !restored.alive.is_empty());
 
             // Members that we cannot reach stay in the snapshot file. Without this limit, the file could grow with
             // every restart.

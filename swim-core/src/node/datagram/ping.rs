@@ -37,8 +37,10 @@ pub(super) struct NamedSender {
     pub(super) is_at_reply_address: bool,
     /// Whether it announces the native protocol.
     pub(super) is_native: bool,
-    /// Whether it runs 0.1.2 or later. It then keeps logs of user events, and begins each probe with a digest.
-    pub(super) is_recent: bool,
+    /// Whether it keeps logs of user events.
+    pub(super) keeps_logs: bool,
+    /// Whether it begins each probe with a digest.
+    pub(super) sends_digests: bool,
     /// Whether it probes only its neighbours, and so gets the coordinates of other members from us.
     pub(super) needs_coordinates: bool,
 }
@@ -112,7 +114,7 @@ impl PingKind {
             form,
             with_generations: trailer.generations.is_some_and(|theirs| theirs != own_generations),
             // Compat(<0.1.2): such a member keeps no logs of user events. A sender of a digest is not that old.
-            with_logs: trailer.generations.is_some() || self.is_from_recent_member(),
+            with_logs: trailer.generations.is_some() || matches!(self, Self::Member(sender) if sender.keeps_logs),
             with_gossip: self.is_from_our_cluster(),
         }
     }
@@ -129,7 +131,7 @@ impl PingKind {
         // Only probes repeat their pings, so other pings show no loss.
         // Compat(<0.1.2): the probes of such a member have no digest, so all its pings count.
         let has_digest = trailer.generations.is_some();
-        let is_outside_probe = self.is_from_recent_member() && !has_digest;
+        let is_outside_probe = matches!(self, Self::Member(sender) if sender.sends_digests) && !has_digest;
         if is_outside_probe || is_loss_hidden {
             return None;
         }
@@ -142,10 +144,6 @@ impl PingKind {
             Carrier::Datagram => (false, None),
         };
         Some(ReceivedPing { from: addresses.remembered, seq, is_repeat, earlier })
-    }
-
-    const fn is_from_recent_member(self) -> bool {
-        matches!(self, Self::Member(sender) if sender.is_recent)
     }
 }
 
@@ -192,12 +190,13 @@ mod tests {
         id: MemberId(2),
         is_at_reply_address: true,
         is_native: true,
-        is_recent: true,
+        keeps_logs: true,
+        sends_digests: true,
         needs_coordinates: false,
     };
     const ELSEWHERE: NamedSender = NamedSender { is_at_reply_address: false, ..RECENT };
     const NEIGHBOUR: NamedSender = NamedSender { needs_coordinates: true, ..RECENT };
-    const V0_1_1: NamedSender = NamedSender { is_recent: false, ..RECENT };
+    const V0_1_1: NamedSender = NamedSender { keeps_logs: false, sends_digests: false, ..RECENT };
     const V0_1_0: NamedSender = NamedSender { is_native: false, ..V0_1_1 };
     const TUNNEL: Via = Via::Tunnel { connected: Instant::ZERO };
     const SEQ: SequenceNumber = SequenceNumber(7);

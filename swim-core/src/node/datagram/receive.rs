@@ -15,7 +15,7 @@ use crate::serf;
 use crate::stats::Refusals;
 use crate::swim::dissemination::{Outcome, Path, Urgency};
 use crate::swim::handoff::{Handoff, Held};
-use crate::swim::members::updates::{Announcement, Origin};
+use crate::swim::members::updates::{Announcement, ClaimOrigin};
 use crate::swim::probing::Answered;
 use crate::time::Instant;
 use crate::wire::codec::{Codec, MessageError};
@@ -31,7 +31,7 @@ use crate::wire::serf::kind;
 use crate::wire::unpack::{PARTS_AHEAD, Receiver};
 
 /// Processes the messages of one datagram.
-pub(crate) struct Reading<'a> {
+pub(crate) struct DatagramReceiver<'a> {
     core: &'a mut Core,
     codec: Codec,
     now: Instant,
@@ -48,13 +48,13 @@ pub(crate) struct Reading<'a> {
     distrust: Option<Outcome>,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> DatagramReceiver<'a> {
     pub(crate) fn new(core: &'a mut Core, codec: Codec, now: Instant, from: SocketAddr) -> Self {
         Self { core, codec, now, from, guesses: [None; PARTS_AHEAD], taken: 0, is_first: true, distrust: None }
     }
 }
 
-impl Receiver for Reading<'_> {
+impl Receiver for DatagramReceiver<'_> {
     fn ahead(&mut self, parts: Take<Parts<'_>>) {
         if let Some(guesses) = self.core.look_ahead(self.codec, parts) {
             self.guesses = guesses;
@@ -83,7 +83,7 @@ impl Receiver for Reading<'_> {
                 // back to us if a dead member had our address.
                 if core::mem::take(is_first)
                     && outcome != Outcome::Foreign
-                    && !core.packet.is_question
+                    && !core.packet.is_path_probe
                     && !core.roster.is_at(core.swim.local(), from.ip(), from.port())
                 {
                     core.swim.on_any_message(*now);
@@ -318,7 +318,7 @@ impl Core {
             Message::Alive(alive) => {
                 // If the member has just died, that must be reported with its old address.
                 serf.handle_changes(cx, swim);
-                let origin = if path == Path::Repair { Origin::Repair(from) } else { Origin::Datagram(from) };
+                let origin = if path == Path::Repair { ClaimOrigin::Repair(from) } else { ClaimOrigin::Datagram(from) };
                 let generation = generation::read(&mut Reader::new(more));
                 return swim.handle_alive(cx, Announcement { alive, generation }, origin);
             }
@@ -393,11 +393,13 @@ impl Core {
     }
 
     fn named_sender(&self, id: MemberId, zone: ZoneId, reply: SocketAddr) -> NamedSender {
+        let capabilities = self.roster.capabilities(id);
         NamedSender {
             id,
             is_at_reply_address: self.roster.is_at(id, reply.ip(), reply.port()),
-            is_native: self.roster.capabilities(id).native,
-            is_recent: self.roster.capabilities(id).generations,
+            is_native: capabilities.native,
+            keeps_logs: capabilities.event_logs(),
+            sends_digests: capabilities.probe_digests(),
             needs_coordinates: self.roster.keeps_to_neighbours(id)
                 && !self.swim.dissemination.borders().skips_coordinates(zone),
         }
@@ -405,10 +407,10 @@ impl Core {
 
     /// The ack to a path probe travels as the probe did: in a datagram or in a tunnel.
     fn answer_path_probe(&mut self, now: Instant, seq: SequenceNumber, addresses: &PingAddresses) {
-        self.packet.is_question = true;
+        self.packet.is_path_probe = true;
         let to = addresses.path_probe_reply();
         if addresses.is_datagram() {
-            self.paths.on_question(now, to);
+            self.paths.on_peer_probe(now, to);
         }
         self.queue_ack(Outgoing::Answer { to, seq, carrier: addresses.carrier });
     }
@@ -425,9 +427,9 @@ impl Core {
         let digest = if kind == PingKind::Memberlist { None } else { ProbeDigest::read(more) };
         let trailer = PingTrailer { generations: digest.map(|it| it.generations), earlier: EarlierPings::read(more) };
         let AckOptions { form, with_generations, with_logs, with_gossip } =
-            kind.ack_options(trailer, self.swim.generations_sum());
+            kind.ack_options(trailer, self.swim.generations_digest());
 
-        let is_tunnelled = !addresses.is_datagram() || self.paths.len_max(now, addresses.reply()) == 0;
+        let is_tunnelled = !addresses.is_datagram() || self.paths.is_tunnelled(now, addresses.reply());
         let is_loss_hidden = is_tunnelled && self.paths.has_just_restored(now);
         if let Some(sample) = kind.loss_sample(seq, addresses, trailer, is_loss_hidden) {
             let (mut cx, swim, _) = self.parts(now);

@@ -8,7 +8,7 @@ use crate::ids::MemberId;
 use crate::node::Core;
 use crate::node::input::Transmit;
 use crate::outbox::{AckForm, Outgoing};
-use crate::path::search::{BASE_LEN, Question};
+use crate::path::discovery::{BASE_LEN, PathProbe};
 use crate::serf::wire_change::WireChange;
 use crate::swim::detector::ping::PingPurpose;
 use crate::time::Instant;
@@ -86,9 +86,9 @@ impl Core {
                 let source = if is_repeat { BARE } else { self.swim.source(&self.roster) };
                 // Compat(<0.1.2): such a member does not read the digest.
                 let has_digest =
-                    !is_repeat && self.swim.protocol.is_native() && self.roster.capabilities(target).generations;
+                    !is_repeat && self.swim.protocol.is_native() && self.roster.capabilities(target).probe_digests();
                 let digest = has_digest.then(|| ProbeDigest {
-                    generations: self.swim.generations_sum(),
+                    generations: self.swim.generations_digest(),
                     failed: self.serf.next_failed(&self.roster),
                     values: self.serf.values_fingerprints(&self.roster, target),
                     fork: self.serf.user_events.fork_of(now, &self.roster, target),
@@ -149,7 +149,7 @@ impl Core {
             }
             Outgoing::Ping { seq } => {
                 let source = self.swim.source(&self.roster);
-                let generations = self.swim.generations_sum();
+                let generations = self.swim.generations_digest();
                 let ping = self.swim.pings.send(now, seq)?;
                 let fork =
                     self.roster.find(&ping.node).and_then(|id| self.serf.user_events.fork_of(now, &self.roster, id));
@@ -226,8 +226,8 @@ impl Core {
                 packet.push(|buf| reliable.write(&mut cx, peer, number, room, cluster, buf));
                 Some((to, false))
             }
-            Outgoing::Question { to, question } => {
-                self.push_path_probe(codec, now, to, question, packet);
+            Outgoing::PathProbe { to, probe } => {
+                self.push_path_probe(codec, now, to, probe, packet);
                 Some((to, false))
             }
             Outgoing::Answer { to, seq, .. } => {
@@ -268,16 +268,16 @@ impl Core {
         codec: Codec,
         now: Instant,
         to: SocketAddr,
-        question: Question,
+        probe: PathProbe,
         packet: &mut Packet<'_>,
     ) {
         let seq = self.swim.next_sequence();
-        self.paths.on_asked(now, seq, to, question);
+        self.paths.on_asked(now, seq, to, probe);
         let source =
-            if question == Question::Source { BARE } else { Source { node: b"", ..self.swim.source(&self.roster) } };
-        let len = match question {
-            Question::Datagram(len) if len > BASE_LEN => packet.room().saturating_sub(self.paths.full() - len),
-            Question::Datagram(_) | Question::Source | Question::Stream => 0,
+            if probe == PathProbe::Source { BARE } else { Source { node: b"", ..self.swim.source(&self.roster) } };
+        let len = match probe {
+            PathProbe::Datagram(len) if len > BASE_LEN => packet.room().saturating_sub(self.paths.full() - len),
+            PathProbe::Datagram(_) | PathProbe::Source | PathProbe::Stream => 0,
         };
 
         packet.push(|buf| {
@@ -324,7 +324,7 @@ impl Core {
             | Outgoing::DeadNotice { .. }
             | Outgoing::Notice { .. }
             | Outgoing::Events { .. }
-            | Outgoing::Question { .. }
+            | Outgoing::PathProbe { .. }
             | Outgoing::Answer { .. }
             | Outgoing::WireNotice { .. }
             | Outgoing::Tree { .. } => false,
@@ -375,7 +375,7 @@ impl Core {
             // These messages exist only in the native wire format, which needs no checksum header.
             | Outgoing::Compare { .. }
             | Outgoing::Notice { .. }
-            | Outgoing::Question { .. }
+            | Outgoing::PathProbe { .. }
             | Outgoing::Answer { .. } | Outgoing::WireNotice { .. }
             | Outgoing::Tree { .. } => false,
         }

@@ -20,7 +20,7 @@ pub(super) struct SourcePicker<'a> {
     swim: &'a Swim,
     coordinates: Option<&'a Coordinates>,
     rng: &'a mut Rng,
-    /// The result of [`importers`], once it has been needed.
+    /// The result of [`zone_fetchers`], once it has been needed.
     fetchers: Option<Vec<MemberId>>,
 }
 
@@ -39,7 +39,7 @@ impl<'a> SourcePicker<'a> {
     /// may be among them: see [`zone_fetcher`](Self::zone_fetcher).
     pub(super) fn pick(&mut self, source: Source<'_>, except: &[MemberId]) -> Option<MemberId> {
         let roster = self.roster;
-        let is_fit = |id: MemberId| roster.capabilities(id).generations && !except.contains(&id);
+        let is_fit = |id: MemberId| roster.capabilities(id).event_logs() && !except.contains(&id);
         let member = match source {
             Source::ZoneFetcher(from) => return self.zone_fetcher(from, except),
             Source::KnownHolder(id) => id,
@@ -79,7 +79,7 @@ impl<'a> SourcePicker<'a> {
         }
         let borders = self.swim.dissemination.borders();
         let keeps_waiting =
-            !self.is_zone_fetcher() && borders.waits_for_importers(self.now, self.zone_of(from), self.rng);
+            !self.is_zone_fetcher() && borders.waits_for_zone_fetchers(self.now, self.zone_of(from), self.rng);
 
         let fetchers = self.fetchers();
         match fetchers.iter().find(|id| !declined.contains(id)) {
@@ -91,7 +91,7 @@ impl<'a> SourcePicker<'a> {
 
     /// A member of our zone to ask in place of `of`, if that is behind a strained border. Zone fetchers ask across it.
     fn stand_in(&mut self, of: MemberId, is_fit: impl Fn(MemberId) -> bool) -> Option<MemberId> {
-        let is_throttled = self.swim.dissemination.borders().restraint_under_strain(self.now, self.zone_of(of)) > 1;
+        let is_throttled = self.swim.dissemination.borders().throttle_under_strain(self.now, self.zone_of(of)) > 1;
         if !is_throttled || self.is_zone_fetcher() {
             return None;
         }
@@ -105,7 +105,7 @@ impl<'a> SourcePicker<'a> {
     }
 
     fn fetchers(&mut self) -> &[MemberId] {
-        self.fetchers.get_or_insert_with(|| importers(self.roster, self.swim))
+        self.fetchers.get_or_insert_with(|| zone_fetchers(self.roster, self.swim))
     }
 
     fn is_remote(&self, member: MemberId) -> bool {
@@ -119,12 +119,12 @@ impl<'a> SourcePicker<'a> {
 
 /// A backlog should cross a border only once. So the members with the lowest names, the *zone fetchers*, fetch it for
 /// their zone: each one if those before it cannot. Returns those that come before us, in that order.
-pub(in crate::node) fn importers(roster: &Roster, swim: &Swim) -> Vec<MemberId> {
+pub(in crate::node) fn zone_fetchers(roster: &Roster, swim: &Swim) -> Vec<MemberId> {
     let own = swim.local();
     let name = |id: &MemberId| &roster.slot(*id).name;
     let mut all =
         Vec::from_iter(swim.others().filter(|id| roster.zone(*id) == roster.zone(own) && name(id) < name(&own)));
-    all.retain(|id| roster.capabilities(*id).generations);
+    all.retain(|id| roster.capabilities(*id).event_logs());
     all.sort_unstable_by_key(name);
     all.truncate(ZONE_FETCHERS);
     all

@@ -15,7 +15,7 @@ use crate::serf::evidence::is_remembered_in;
 use crate::serf::status::push_pull::history::HistoryFacts;
 use crate::serf::user_event::History;
 use crate::swim::anti_entropy::push_pull::{FullState, MergeError};
-use crate::swim::members::address_change::Found;
+use crate::swim::members::address_change::NameCheckResult;
 use crate::time::Instant;
 use crate::wire::framing::MESSAGE_LEN_MAX;
 use crate::wire::message::{Entry, FromCluster, PushPull, State, StreamMessage};
@@ -170,7 +170,7 @@ impl Core {
 
     /// Handles the result of the check whether another live node has our name.
     #[inline(never)] // see `Core::settle`
-    pub(crate) fn on_name_checked(&mut self, now: Instant, Found { address, lives }: Found) {
+    pub(crate) fn on_name_checked(&mut self, now: Instant, NameCheckResult { address, lives }: NameCheckResult) {
         let waiting = core::mem::take(&mut self.dials.awaiting_name_check);
         // An application that keeps trying its seeds can wait until the name is free. So do not report a conflict then:
         // that may start a vote, and we know no members to ask.

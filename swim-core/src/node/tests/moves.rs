@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::ids::{Generation, Incarnation};
-use crate::swim::members::updates::{Announcement, Origin};
+use crate::swim::members::updates::{Announcement, ClaimOrigin};
 use crate::wire::message::Alive;
 
 /// Three members that have met, and have no events or snapshot records left to report.
@@ -43,7 +43,7 @@ fn tell(node: &mut Node, now: Instant, at: u8, incarnation: Incarnation, generat
     let (mut cx, swim, _) = node.core.parts(now);
     let versions = Some(cx.roster.versions(swim.local()));
     let alive = Alive { incarnation, node: b"n3", ip: Some(address(at).ip()), port: 7946, meta: None, versions };
-    swim.handle_alive(&mut cx, Announcement { alive: &alive, generation }, Origin::Datagram(address(2)));
+    swim.handle_alive(&mut cx, Announcement { alive: &alive, generation }, ClaimOrigin::Datagram(address(2)));
     node.settle(now);
 }
 

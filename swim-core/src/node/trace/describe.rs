@@ -177,17 +177,20 @@ impl List {
     }
 
     fn election(&mut self, name: &[u8], message: election::Message<'_>) -> &mut Description {
-        let (kind, terms, holder): (_, _, &[u8]) = match message {
-            election::Message::Ask { terms, .. } => ("vote_request", terms, b""),
-            election::Message::Vote { terms, .. } => ("vote", terms, b""),
+        let (kind, parameters, holder): (_, _, &[u8]) = match message {
+            election::Message::Ask { parameters, .. } => ("vote_request", parameters, b""),
+            election::Message::Vote { parameters, .. } => ("vote", parameters, b""),
             election::Message::Refuse { holder } => ("vote_refusal", None, holder),
             election::Message::Release { .. } => ("vote_release", None, b""),
-            election::Message::Seek(terms) => ("participant_query", terms, b""),
-            election::Message::Here(terms) => ("participant", terms, b""),
+            election::Message::Seek(parameters) => ("participant_query", parameters, b""),
+            election::Message::Here(parameters) => ("participant", parameters, b""),
         };
         let described = self.add(kind).text("election", name).text("member", holder);
-        let Some(terms) = terms else { return described };
-        described.number("size", terms.size).number("token", terms.token).flag("majority", terms.has_majority)
+        let Some(parameters) = parameters else { return described };
+        described
+            .number("size", parameters.size)
+            .number("token", parameters.token)
+            .flag("majority", parameters.has_majority)
     }
 
     fn add_unreadable(&mut self, error: impl Display) {

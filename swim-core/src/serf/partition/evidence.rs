@@ -90,7 +90,7 @@ pub(crate) enum Objection {
 
 /// What to do about the cluster of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum ClusterVerdict {
     /// The peer is in our cluster.
     Same,
     /// There is evidence that the two clusters are meant to be one.
@@ -148,7 +148,7 @@ impl ObjectionFacts {
 }
 
 impl Facts {
-    pub(crate) fn verdict(self) -> Verdict {
+    pub(crate) fn verdict(self) -> ClusterVerdict {
         use TheirSeeds::{AtUs, Elsewhere, Nowhere, Overlap, Unresolved, Untold};
         let is_seed = self.place != Place::Other;
         let is_back = self.is_known && (self.is_alone || is_seed);
@@ -160,22 +160,22 @@ impl Facts {
             None => self.lists_known || self.is_known && !self.is_alone,
         };
         if is_same {
-            return Verdict::Same;
+            return ClusterVerdict::Same;
         }
 
         match self.seeds {
-            _ if self.has_our_label => Verdict::Unite,
-            Overlap | AtUs if self.is_known => Verdict::Unite,
+            _ if self.has_our_label => ClusterVerdict::Unite,
+            Overlap | AtUs if self.is_known => ClusterVerdict::Unite,
             // A node without seeds that has just started may be about to be told to join another cluster.
-            Nowhere if is_back && !self.is_starting => Verdict::Unite,
-            Overlap => Verdict::UniteBySeeds,
-            Untold if self.place == Place::UnmetSeed && self.lists_unmet_seed => Verdict::UniteBySeeds,
+            Nowhere if is_back && !self.is_starting => ClusterVerdict::Unite,
+            Overlap => ClusterVerdict::UniteBySeeds,
+            Untold if self.place == Place::UnmetSeed && self.lists_unmet_seed => ClusterVerdict::UniteBySeeds,
             Untold | Nowhere | AtUs | Unresolved | Elsewhere => match (self.place, self.objection) {
-                (Place::UnmetSeed, None) => Verdict::Join,
-                (Place::UnmetSeed, Some(Objection::OthersPending)) => Verdict::Wait,
-                (Place::UnmetSeed, Some(Objection::Doubt)) => Verdict::Doubt,
-                _ if self.is_starting => Verdict::Wait,
-                _ => Verdict::Apart,
+                (Place::UnmetSeed, None) => ClusterVerdict::Join,
+                (Place::UnmetSeed, Some(Objection::OthersPending)) => ClusterVerdict::Wait,
+                (Place::UnmetSeed, Some(Objection::Doubt)) => ClusterVerdict::Doubt,
+                _ if self.is_starting => ClusterVerdict::Wait,
+                _ => ClusterVerdict::Apart,
             },
         }
     }
@@ -388,9 +388,9 @@ mod tests {
     /// The table in docs/protocol/membership.md.
     #[test]
     fn verdicts() {
+        use ClusterVerdict::{Apart, Doubt, Join, Same, Unite, UniteBySeeds, Wait};
         use Place::{MetSeed, Other, UnmetSeed};
         use TheirSeeds::{AtUs, Elsewhere, Nowhere, Overlap, Unresolved, Untold};
-        use Verdict::{Apart, Doubt, Join, Same, Unite, UniteBySeeds, Wait};
         let stranger = Facts { is_foreign: Some(true), objection: Some(Objection::HasCluster), ..Facts::default() };
         let known = Facts { is_known: true, ..stranger };
         let alone = Facts { is_foreign: None, is_alone: true, ..known };

@@ -180,7 +180,7 @@ impl Response {
         // Repeats in a tunnel wait behind the lost segment or dial. So a late repeat also goes through a relay, even if
         // the query requests none. A length of 0 means that no datagram passes to the asker.
         let is_late_repeat = self.is_sent && self.wait >= STUCK_AFTER.min(self.wait_max);
-        let is_stuck = is_late_repeat && cx.paths.len_max(cx.now, to.address) == 0;
+        let is_stuck = is_late_repeat && cx.paths.is_tunnelled(cx.now, to.address);
         let relay_factor = if is_stuck { 1 } else { to.relay_factor };
         let wrapped = relay::wrap(serf, to, relay_factor, &message);
 
@@ -244,7 +244,7 @@ fn confirming_asker(cx: &Cx<'_>, serf: &QueryParts<'_>, swim: &Swim, to: &Return
     cx.roster.find(to.name.as_bytes()).filter(|id| {
         *id != serf.local
             && swim.protocol.is_native()
-            && cx.roster.capabilities(*id).generations
+            && cx.roster.capabilities(*id).confirmations()
             && cx.roster.is_at(*id, to.address.ip(), to.address.port())
     })
 }

@@ -39,7 +39,7 @@ impl Serf {
     pub(crate) fn leave(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) {
         self.snapshot.on_leave(cx.stats);
         self.leaving = Leaving::Intent;
-        self.healer.is_stopped = true;
+        self.healer.stop();
 
         let intent = self.own_leave_intent(cx, swim);
         if !self.another_is_alive(swim) {
@@ -54,7 +54,7 @@ impl Serf {
     /// Sends a leave intent, and again at intervals until [`leave`](Self::leave) is called.
     pub(crate) fn keep_draining(&mut self, cx: &mut Cx<'_>, swim: &mut Swim) {
         self.leaving = Leaving::Draining;
-        self.healer.is_stopped = true;
+        self.healer.stop();
 
         let intent = self.own_leave_intent(cx, swim);
         if swim.active() > 0 {

@@ -289,7 +289,7 @@ impl Serf {
         let is_live =
             |name| roster.find(name).is_some_and(|id| self.records.get(id).status.is_some_and(Status::is_there));
         if !state.statuses.clone().all(|(name, _)| name == own || is_live(name)) {
-            self.healer.seeds.history.has_lost_members = true;
+            self.healer.on_member_missing();
         }
     }
 
@@ -399,7 +399,7 @@ mod tests {
     use super::*;
     use crate::serf::config::Config;
     use crate::serf::tests::Scene;
-    use crate::swim::members::updates::Origin;
+    use crate::swim::members::updates::ClaimOrigin;
     use crate::testing::{accusation, address, alive};
     use crate::wire::codec::Codec;
     use crate::wire::message::Bytes;
@@ -414,7 +414,7 @@ mod tests {
             let names = ["there", "leaving", "failed", "left", "left, too"].map(|name| format!("{name:x<128}"));
             for (name, n) in names.iter().zip(2..) {
                 let claim = alive(name, 5, address(n), b"");
-                scene.swim.handle_alive(&mut scene.parts.cx(), &claim, Origin::Exchange);
+                scene.swim.handle_alive(&mut scene.parts.cx(), &claim, ClaimOrigin::Exchange);
                 scene.settle();
             }
             let intends = [(1, false, 1 << 20), (3, false, 1 << 25), (4, false, 1 << 30)];

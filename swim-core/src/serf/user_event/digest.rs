@@ -17,7 +17,7 @@ use crate::wire::codec::Codec;
 use crate::wire::message::anti_entropy::Span;
 use crate::wire::message::kind;
 use crate::wire::reader::Reader;
-use crate::wire::serf::event_log::{Header, Reading};
+use crate::wire::serf::event_log::{ClockSample, Header};
 use crate::wire::serf::write_origin;
 
 /// The last two readings of the event clock. Events with a Lamport time lower than `before` are so old that all members
@@ -105,14 +105,14 @@ impl UserEvents {
 
     /// Adds up the fingerprints of our user events whose Lamport times are in `span`. `None` if we may have forgotten
     /// or ignored some of them.
-    pub(crate) fn event_sum(&mut self, now: Instant, span: Span) -> Option<u32> {
+    pub(crate) fn span_digest(&mut self, now: Instant, span: Span) -> Option<u32> {
         let first = self.buffer.first(&self.config, now, self.clock.time());
         let is_comparable = first.max(self.buffer.min_time) <= span.from && span.from <= span.to;
         is_comparable.then(|| self.buffer.digest_of(span))
     }
 
     /// The digest of the [`log_heads`](Self::log_heads).
-    pub(crate) fn log_sum(&mut self, now: Instant, cut: LamportTime) -> Option<u32> {
+    pub(crate) fn log_digest(&mut self, now: Instant, cut: LamportTime) -> Option<u32> {
         Some(self.logs.as_mut()?.digest(now, cut))
     }
 
@@ -135,10 +135,10 @@ impl UserEvents {
         serf: &mut SerfParts<'_>,
         member: MemberId,
         items: impl Iterator<Item = &'a [u8]>,
-        sample: Option<Reading>,
+        sample: Option<ClockSample>,
     ) {
         for header in items.filter_map(|item| Header::read(&mut Reader::new(item))) {
-            if let Some(header) = self.vetted(cx.now, header, sample) {
+            if let Some(header) = self.validated(cx.now, header, sample) {
                 self.handle_header(cx, serf, &header, Some(member));
             }
         }

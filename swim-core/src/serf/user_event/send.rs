@@ -57,7 +57,7 @@ impl Serf {
 
     /// Acts on the news that a process was restored from a snapshot of its memory.
     #[cold]
-    pub(crate) fn mend_fork(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, step: ForkStep) {
+    pub(crate) fn repair_fork(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, step: ForkStep) {
         match step {
             ForkStep::Tell(name) => {
                 if let Some(member) = cx.roster.find(name.as_bytes()) {

@@ -313,7 +313,7 @@ impl Serf {
     }
 
     /// The digest of all live members' values, which is the sum of their fingerprints; 0 if there are none.
-    pub(crate) fn values_sum(&mut self, roster: &Roster) -> u32 {
+    pub(crate) fn values_digest(&mut self, roster: &Roster) -> u32 {
         if let Some(digest) = self.records.values.digest {
             return digest;
         }

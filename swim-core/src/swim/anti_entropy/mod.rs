@@ -22,7 +22,7 @@ use core::time::Duration;
 use crate::cx::Cx;
 use crate::ids::MemberId;
 use crate::log::log;
-use crate::path::search::Search;
+use crate::path::discovery::Discovery;
 use crate::rate::{Backoff, RateLimit};
 use crate::swim::Exchange;
 use crate::swim::anti_entropy::push_pull::push_pull_wait;
@@ -155,7 +155,7 @@ impl Reconciler {
         // If packets cannot reach some member, full exchanges are the only way in which it learns anything.
         let is_safeguard = protocol.is_native_with(cx.roster.capabilities(peer))
             && config.push_pull_interval >= PRESET_MIN
-            && !cx.paths.iter().any(Search::is_beyond_packets);
+            && !cx.paths.iter().any(Discovery::is_beyond_packets);
         if is_safeguard && !self.may_exchange(cx.now, EXCHANGE_INTERVAL) {
             return None;
         }

@@ -22,7 +22,7 @@ use core::time::Duration;
 
 use self::hosts::HostDelays;
 use self::queue::QueueDetector;
-pub(crate) use self::throttle::ProbeRestraint;
+pub(crate) use self::throttle::ProbeThrottle;
 use crate::ids::MemberId;
 use crate::path::rtt::RttEstimator;
 use crate::roster::Roster;

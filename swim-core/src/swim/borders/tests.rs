@@ -140,15 +140,15 @@ fn nothing_is_throttled_at_a_wide_border_even_in_an_outage() {
     borders.note_silence(now, REMOTE, at(2000), 5);
     for _ in 0..50 {
         assert_eq!(
-            borders.probe_restraint(now, REMOTE, millis(60_000), true),
-            ProbeRestraint { pace: 1, tolerance: 1 }
+            borders.probe_throttle(now, REMOTE, millis(60_000), true),
+            ProbeThrottle { interval: 1, tolerance: 1 }
         );
         assert!(
             !borders.skips_probe(now, REMOTE, millis(60_000), rng) && !borders.shares_verdicts(now, REMOTE, millis(1))
         );
         assert!(!borders.skips_repeated_pings(REMOTE) && !borders.skips_coordinates(REMOTE));
         assert!(borders.gossips_to(REMOTE, rng) && borders.reconnects(now, REMOTE, rng));
-        assert!(!borders.leaves_to_repair(now, REMOTE) && !borders.waits_for_importers(now, REMOTE, rng));
+        assert!(!borders.leaves_to_repair(now, REMOTE) && !borders.waits_for_zone_fetchers(now, REMOTE, rng));
         assert!(!borders.puts_off_test(now, REMOTE, 9, rng));
         assert_eq!(borders.comparers(now, REMOTE, rng), (0, 1));
     }
@@ -157,11 +157,11 @@ fn nothing_is_throttled_at_a_wide_border_even_in_an_outage() {
 #[test]
 fn after_a_slow_answer_probes_are_throttled_until_the_next_prompt_one() {
     let mut borders = zones(64);
-    for (now, rtt, pace, tolerance) in [(1000, 600, 8, 4), (2000, 20, 1, 1)] {
+    for (now, rtt, interval, tolerance) in [(1000, 600, 8, 4), (2000, 20, 1, 1)] {
         borders.note_ack(at(now), REMOTE, 50, millis(rtt));
         borders.note_heard(at(now), REMOTE);
         assert!(!borders.is_narrow(REMOTE));
-        assert_eq!(borders.probe_restraint(at(now), REMOTE, millis(5000), true), ProbeRestraint { pace, tolerance });
+        assert_eq!(borders.probe_throttle(at(now), REMOTE, millis(5000), true), ProbeThrottle { interval, tolerance });
     }
 }
 

@@ -12,9 +12,9 @@ use crate::wire::message::tree::ZoneId;
 
 /// By which factors a probe is throttled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ProbeRestraint {
+pub(crate) struct ProbeThrottle {
     /// The intervals between its pings are longer by this factor, and it asks fewer relays by the same factor.
-    pub(crate) pace: u32,
+    pub(crate) interval: u32,
     /// Its target gets more time by this factor. A zone that we still hear can judge its members better than we can.
     pub(crate) tolerance: u32,
 }
@@ -22,25 +22,25 @@ pub(crate) struct ProbeRestraint {
 /// For the failure detector. If all members of a zone answered their losses with more pings, relays and witnesses,
 /// these would fill a narrow link, and make healthy members fail.
 impl Borders {
-    pub(in crate::swim) fn probe_restraint(
+    pub(in crate::swim) fn probe_throttle(
         &self,
         now: Instant,
         zone: ZoneId,
         stall_tolerance: Duration,
         is_tunnelled: bool,
-    ) -> ProbeRestraint {
+    ) -> ProbeThrottle {
         let factor = self.throttle_factor();
         let state = self.state(now, zone);
         // A sudden load makes members fail sooner than it makes a border narrow, so here one slow answer is enough.
         let is_slow = state == State::Strained || self.border(zone).is_some_and(|it| it.was_last_answer_slow);
         match state {
             _ if is_slow && self.silence(now, zone) < stall_tolerance => {
-                ProbeRestraint { pace: factor, tolerance: factor.min(4) }
+                ProbeThrottle { interval: factor, tolerance: factor.min(4) }
             }
-            State::Strained => ProbeRestraint { pace: factor, tolerance: 1 },
+            State::Strained => ProbeThrottle { interval: factor, tolerance: 1 },
             // All pings would pile up behind the first, and cross together when the border is back.
-            State::Narrow if is_tunnelled => ProbeRestraint { pace: factor, tolerance: 1 },
-            State::Narrow | State::Wide => ProbeRestraint { pace: 1, tolerance: 1 },
+            State::Narrow if is_tunnelled => ProbeThrottle { interval: factor, tolerance: 1 },
+            State::Narrow | State::Wide => ProbeThrottle { interval: 1, tolerance: 1 },
         }
     }
 
@@ -123,13 +123,13 @@ impl Borders {
     }
 
     /// The same for traffic that is throttled only while the border is strained.
-    pub(crate) fn restraint_under_strain(&self, now: Instant, zone: ZoneId) -> u32 {
+    pub(crate) fn throttle_under_strain(&self, now: Instant, zone: ZoneId) -> u32 {
         if self.is_strained(now, zone) { self.throttle_factor() } else { 1 }
     }
 
     /// Whether to try a state exchange with a failed member there. One exchange brings back a whole zone.
     pub(crate) fn reconnects(&self, now: Instant, zone: ZoneId, rng: &mut Rng) -> bool {
-        is_one_in(self.restraint_under_strain(now, zone) as usize, rng)
+        is_one_in(self.throttle_under_strain(now, zone) as usize, rng)
     }
 
     /// Draws our rank among the local members, and returns it with the number of ranks that compare events and values
@@ -144,7 +144,7 @@ impl Borders {
 
     /// Whether to go on waiting for the zone fetchers, although they have declined. If congestion holds them up, it
     /// would not help if the whole zone fetched across the border too.
-    pub(crate) fn waits_for_importers(&self, now: Instant, zone: ZoneId, rng: &mut Rng) -> bool {
+    pub(crate) fn waits_for_zone_fetchers(&self, now: Instant, zone: ZoneId, rng: &mut Rng) -> bool {
         self.leaves_to_neighbours(now, zone, 2, rng)
     }
 

@@ -27,7 +27,7 @@ pub(crate) struct Checks {
 struct Check {
     seq: SequenceNumber,
     /// `None` if the doubt is our own.
-    remote_verdict: Option<Hearsay>,
+    remote_verdict: Option<RemoteVerdict>,
     /// The sum of the intervals after its pings. We count these and not the clock, so a stall of our own adds nothing.
     waited: Duration,
     /// Whether the check has one of the [`TUNNELLED_MAX`] places for checks through a tunnel.
@@ -40,7 +40,7 @@ struct Check {
 
 /// The verdict of another member.
 #[derive(Debug)]
-pub(crate) struct Hearsay {
+pub(crate) struct RemoteVerdict {
     pub(crate) accuser: Name,
     pub(crate) incarnation: Incarnation,
     pub(crate) grounds: Grounds,
@@ -73,7 +73,12 @@ impl CheckTiming {
 impl Checks {
     /// Begins a check and returns true, unless the member has one already. That check then takes over the new
     /// `remote_verdict`, even `None`, unless it has one that came along the tree.
-    pub(crate) fn begin(&mut self, member: MemberId, seq: SequenceNumber, remote_verdict: Option<Hearsay>) -> bool {
+    pub(crate) fn begin(
+        &mut self,
+        member: MemberId,
+        seq: SequenceNumber,
+        remote_verdict: Option<RemoteVerdict>,
+    ) -> bool {
         let Some(check) = self.running.get_mut(&member) else {
             self.running.insert(
                 member,
@@ -105,7 +110,7 @@ impl Checks {
     ) -> bool {
         let Some(check) = self.running.get_mut(&member) else { return true };
         let address = cx.roster.address(member);
-        let needs_tunnel = cx.paths.len_max(cx.now, address) == 0;
+        let needs_tunnel = cx.paths.is_tunnelled(cx.now, address);
         let (interval_min, limit) = timing.times(needs_tunnel);
         let is_unsent = pings.is_waiting(check.seq);
         let interval = interval_min.max(check.waited / 2);
@@ -161,7 +166,7 @@ impl Checks {
     }
 
     /// Ends the check of a member, and returns the verdict that it was about.
-    pub(crate) fn end(&mut self, cx: &mut Cx<'_>, pings: &mut Pings, member: MemberId) -> Option<Hearsay> {
+    pub(crate) fn end(&mut self, cx: &mut Cx<'_>, pings: &mut Pings, member: MemberId) -> Option<RemoteVerdict> {
         let check = self.running.remove(&member)?;
         cx.timers.disarm(Timer::Ping(check.seq));
         pings.end(check.seq);
@@ -169,7 +174,7 @@ impl Checks {
         check.remote_verdict
     }
 
-    pub(crate) fn remote_verdict(&self, member: MemberId) -> Option<&Hearsay> {
+    pub(crate) fn remote_verdict(&self, member: MemberId) -> Option<&RemoteVerdict> {
         self.running.get(&member)?.remote_verdict.as_ref()
     }
 }

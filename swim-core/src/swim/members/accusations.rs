@@ -11,7 +11,7 @@ use crate::log::log;
 use crate::outbox::Outgoing;
 use crate::roster::Roster;
 use crate::swim::anti_entropy::members::encode_announcement;
-use crate::swim::detector::check::Hearsay;
+use crate::swim::detector::check::RemoteVerdict;
 use crate::swim::dissemination::{Outcome, Path, Reach, Update};
 use crate::swim::members::generation::Succession;
 use crate::swim::members::precedence::supersede;
@@ -87,13 +87,13 @@ impl Swim {
         let Some(id) = self.accused(cx, accusation) else { return Outcome::Known };
         let Accusation { incarnation, node, from } = *accusation;
         let grounds = if from == node { Grounds { cause: Cause::Ended, ..grounds } } else { grounds };
-        let verdict = Hearsay { accuser: from.into(), incarnation, grounds, is_on_tree: path == Path::Tree };
+        let verdict = RemoteVerdict { accuser: from.into(), incarnation, grounds, is_on_tree: path == Path::Tree };
         match self.weight(cx, id, &verdict) {
             Weight::Ignore => Outcome::Known,
             Weight::ShortCheck | Weight::LongCheck if self.can_check(cx.roster, id) => {
                 Outcome::new_if(self.begin_check(cx, id, Some(verdict)))
             }
-            Weight::ShortCheck | Weight::LongCheck | Weight::Believe => self.believe(cx, id, &verdict),
+            Weight::ShortCheck | Weight::LongCheck | Weight::Apply => self.apply_verdict(cx, id, &verdict),
         }
     }
 
@@ -102,7 +102,7 @@ impl Swim {
         &self,
         cx: &Cx<'_>,
         id: MemberId,
-        Hearsay { accuser, grounds, .. }: &Hearsay,
+        RemoteVerdict { accuser, grounds, .. }: &RemoteVerdict,
     ) -> Weight {
         let is_in_touch =
             |id| self.table.is_active(id) && self.table.record(id).trust == Trust::Firm && !self.detector.is_silent(id);
@@ -126,7 +126,7 @@ impl Swim {
     }
 
     /// Applies another node's verdict about the member `id`, which has passed its check or needs none.
-    pub(in crate::swim) fn believe(&mut self, cx: &mut Cx<'_>, id: MemberId, verdict: &Hearsay) -> Outcome {
+    pub(in crate::swim) fn apply_verdict(&mut self, cx: &mut Cx<'_>, id: MemberId, verdict: &RemoteVerdict) -> Outcome {
         let node = cx.roster.slot(id).name.clone();
         let from = verdict.accuser.as_bytes();
         let accusation = Accusation { incarnation: verdict.incarnation, node: node.as_bytes(), from };
@@ -154,7 +154,7 @@ impl Swim {
         // Gossip also goes to the dead, so that they can refute, but the tree does not. So a few random members send
         // the dead one a notice, and fewer do if the link to its zone is congested.
         let throttle_factor =
-            self.dissemination.borders().restraint_under_strain(cx.now, ZoneId::of(cx.roster.zone(id)));
+            self.dissemination.borders().throttle_under_strain(cx.now, ZoneId::of(cx.roster.zone(id)));
         let odds = self.table.active() * throttle_factor as usize;
         if self.table.state(id) == Some(State::Dead) && cx.targets.below(odds) < DEAD_NOTICES {
             cx.outbox.push_answer(Outgoing::Notice { member: id, to: cx.roster.address(id) });
@@ -276,7 +276,7 @@ impl Swim {
         self.end_suspicion(cx, id);
         self.end_probe(cx, id);
         if state == State::Dead
-            && self.dissemination.borders().restraint_under_strain(cx.now, ZoneId::of(cx.roster.zone(id))) > 1
+            && self.dissemination.borders().throttle_under_strain(cx.now, ZoneId::of(cx.roster.zone(id))) > 1
         {
             // End our tunnels to the dead member. What all members of a large zone have queued in theirs would fill the
             // congested link between the zones as soon as it works again.

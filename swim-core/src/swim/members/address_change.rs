@@ -37,7 +37,7 @@ pub(crate) struct AddressChanges {
     /// Our address before a restart, and when we learned that no other node uses our name there.
     former: Option<(SocketAddr, Instant)>,
     /// The result of the last name check, until [`poll_found`](Self::poll_found) returns it.
-    found: Option<Found>,
+    found: Option<NameCheckResult>,
     /// The latest moves, including our own, oldest first.
     moves: VecDeque<Move>,
 }
@@ -79,14 +79,14 @@ struct NameHolder {
 
 /// The result of a name check: whether a node with our name `lives` at this address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct NameCheckResult {
     pub(crate) address: SocketAddr,
     pub(crate) lives: bool,
 }
 
 /// The parts of `Swim` that a name check borrows for one call.
 #[derive(Debug)]
-pub(in crate::swim) struct Search<'a> {
+pub(in crate::swim) struct NameCheckEnv<'a> {
     pub(crate) local: MemberId,
     pub(crate) pings: &'a mut Pings,
     pub(crate) sequence: &'a mut Sequence,
@@ -173,7 +173,7 @@ impl AddressChanges {
     pub(in crate::swim) fn seek(
         &mut self,
         cx: &mut Cx<'_>,
-        env: &mut Search<'_>,
+        env: &mut NameCheckEnv<'_>,
         address: SocketAddr,
         incarnation: Incarnation,
     ) {
@@ -200,7 +200,7 @@ impl AddressChanges {
     pub(in crate::swim) fn on_own_ping(&mut self, pings: &mut Pings, seq: SequenceNumber) -> Option<SocketAddr> {
         let NameHolder { address, .. } = self.name_holder.take_if(|holder| holder.seq == seq)?;
         pings.end(seq);
-        self.found = Some(Found { address, lives: false });
+        self.found = Some(NameCheckResult { address, lives: false });
         Some(address)
     }
 
@@ -219,7 +219,7 @@ impl AddressChanges {
     pub(in crate::swim) fn on_ping_over(
         &mut self,
         cx: &mut Cx<'_>,
-        env: &mut Search<'_>,
+        env: &mut NameCheckEnv<'_>,
         answered: bool,
     ) -> Option<Incarnation> {
         let holder = self.name_holder?;
@@ -230,7 +230,7 @@ impl AddressChanges {
 
         env.pings.end(holder.seq);
         self.name_holder = None;
-        self.found = Some(Found { address: holder.address, lives: answered });
+        self.found = Some(NameCheckResult { address: holder.address, lives: answered });
         if answered {
             return None;
         }
@@ -238,7 +238,7 @@ impl AddressChanges {
         Some(holder.incarnation)
     }
 
-    pub(crate) fn poll_found(&mut self) -> Option<Found> {
+    pub(crate) fn poll_found(&mut self) -> Option<NameCheckResult> {
         self.found.take()
     }
 
@@ -267,7 +267,7 @@ impl PendingAddress {
 }
 
 impl NameHolder {
-    fn ping(self, cx: &mut Cx<'_>, env: &mut Search<'_>) {
+    fn ping(self, cx: &mut Cx<'_>, env: &mut NameCheckEnv<'_>) {
         // If our socket is blocked, the previous ping may still be waiting to be sent. Do not queue another one.
         if !env.pings.is_waiting(self.seq) {
             let ping = Ping::new(PingPurpose::NameCheck, self.address, cx.roster.slot(env.local).name.as_bytes());

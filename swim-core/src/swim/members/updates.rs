@@ -30,7 +30,7 @@ use crate::wire::message::{Accusation, Alive, Entry, PushPull, State, generation
 
 /// How a claim about a member reached us.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum ClaimOrigin {
     /// In a datagram from this address.
     Datagram(SocketAddr),
     /// In a reconciliation, in a datagram from this address.
@@ -44,7 +44,7 @@ pub(crate) enum Origin {
     Sender,
 }
 
-impl Origin {
+impl ClaimOrigin {
     /// On whose word a claim rests that has come this way, and that names the `claimed` address.
     fn reporter(self, claimed: SocketAddr) -> Reporter {
         match self {
@@ -115,9 +115,9 @@ impl Swim {
         let others = (0..state.entries.len()).filter(|index| Some(*index) != own_index);
         for index in others.chain(own_index) {
             let origin = match index {
-                0 => Origin::Sender,
-                _ if is_sender_informed => Origin::Informed,
-                _ => Origin::Exchange,
+                0 => ClaimOrigin::Sender,
+                _ if is_sender_informed => ClaimOrigin::Informed,
+                _ => ClaimOrigin::Exchange,
             };
             let generation = generations.get(index).copied().unwrap_or(Generation::NONE);
             self.merge_entry(cx, &state.entries[index], generation, local.as_bytes(), origin);
@@ -146,7 +146,7 @@ impl Swim {
         let before = self.incarnation(self.local);
         let mut entries = state.entries.iter().zip(generations);
         if let Some((entry, generation)) = entries.find(|(entry, _)| entry.name == local.as_bytes()) {
-            self.merge_entry(cx, entry, *generation, local.as_bytes(), Origin::Exchange);
+            self.merge_entry(cx, entry, *generation, local.as_bytes(), ClaimOrigin::Exchange);
         }
         self.incarnation(self.local) != before
     }
@@ -158,7 +158,7 @@ impl Swim {
         entry: &Entry<'_>,
         generation: Generation,
         local: &[u8],
-        origin: Origin,
+        origin: ClaimOrigin,
     ) {
         let &Entry { name: node, ip, port, incarnation, versions, state, .. } = entry;
         if state == Some(State::Alive) {
@@ -197,7 +197,7 @@ impl Swim {
         &mut self,
         cx: &mut Cx<'_>,
         announcement: impl Into<Announcement<'a>>,
-        origin: Origin,
+        origin: ClaimOrigin,
     ) -> Outcome {
         let Announcement { alive, mut generation } = announcement.into();
         // Compat(<0.1.2): such members have no generations. Neither has the memberlist protocol.
@@ -228,7 +228,7 @@ impl Swim {
             cx.stats.refused_versions += 1;
             return Outcome::Known;
         }
-        if let Origin::Datagram(from) | Origin::Repair(from) = origin
+        if let ClaimOrigin::Datagram(from) | ClaimOrigin::Repair(from) = origin
             && !(self.config.allows(from.ip()) && self.config.allows(ip))
         {
             cx.stats.refused_addresses += 1;
@@ -271,7 +271,7 @@ impl Swim {
         have: (State, Incarnation),
         ip: IpAddr,
         announcement: Announcement<'_>,
-        origin: Origin,
+        origin: ClaimOrigin,
     ) -> Outcome {
         let facts = self.alive_facts(cx, id, have, ip, announcement, origin);
         if completes_generation(&facts) {
@@ -315,7 +315,7 @@ impl Swim {
         (state, incarnation): (State, Incarnation),
         ip: IpAddr,
         Announcement { alive, generation }: Announcement<'_>,
-        origin: Origin,
+        origin: ClaimOrigin,
     ) -> AliveFacts {
         let record = self.table.record(id);
         let known = KnownMember {
@@ -621,7 +621,7 @@ impl Swim {
         let Some(pending) = self.address_changes.take_free(&self.table) else { return };
         let node = cx.roster.slot(pending.member).name.clone();
         let alive = pending.alive(node.as_bytes());
-        self.handle_alive(cx, Announcement { alive: &alive, generation: pending.generation }, Origin::Exchange);
+        self.handle_alive(cx, Announcement { alive: &alive, generation: pending.generation }, ClaimOrigin::Exchange);
     }
 }
 

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 
 use crate::wire::reader::Reader;
 use crate::wire::serf::PushPullState;
-use crate::wire::serf::event_log::{Header, NO_HEADER, Reading, SKIPS_EVENTS};
+use crate::wire::serf::event_log::{ClockSample, Header, NO_HEADER, SKIPS_EVENTS};
 
 /// A trailer that we have received. The default value stands for a state without one.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub(in crate::serf) struct StateTrailer<'a> {
     /// The header of each event in the state, or `None` if the event has no number. If the trailer ends early, this
     /// list is shorter than that of the events.
     pub(in crate::serf) event_headers: Vec<Option<Header<'a>>>,
-    pub(in crate::serf) clock_sample: Option<Reading>,
+    pub(in crate::serf) clock_sample: Option<ClockSample>,
 }
 
 impl<'a> StateTrailer<'a> {
@@ -48,7 +48,7 @@ impl<'a> StateTrailer<'a> {
             event_headers.push(Header::read_optional(reader));
         }
 
-        let clock_sample = Reading::read(reader);
+        let clock_sample = ClockSample::read(reader);
         Self { has_logs: !bytes.is_empty(), skips_events: bytes == SKIPS_EVENTS, heads, event_headers, clock_sample }
     }
 }
@@ -93,7 +93,7 @@ impl TrailerWriter {
 
     /// Upper bound for the length of the trailer without the headers of events.
     pub(super) const fn fixed_len_max(&self) -> usize {
-        self.heads_len + Reading::LEN_MAX
+        self.heads_len + ClockSample::LEN_MAX
     }
 
     pub(super) const fn event_headers_len(&self) -> usize {
@@ -102,7 +102,7 @@ impl TrailerWriter {
 
     /// Appends the trailer to a state. `skips_events` asks for an answer without events, which only a trailer without
     /// heads and headers can do.
-    pub(in crate::serf) fn write(&self, skips_events: bool, clock_sample: Option<Reading>, out: &mut Vec<u8>) {
+    pub(in crate::serf) fn write(&self, skips_events: bool, clock_sample: Option<ClockSample>, out: &mut Vec<u8>) {
         if self.bytes.is_empty() {
             return;
         }
@@ -125,7 +125,7 @@ mod tests {
     use crate::ids::{Generation, LamportTime};
     use crate::wire::serf::event_log::Stamp;
 
-    const SAMPLE: Reading = Reading { since_epoch: 7, lag: 0, lag_age: 0, cluster: None, unseen_lag: 0 };
+    const SAMPLE: ClockSample = ClockSample { since_epoch: 7, lag: 0, lag_age: 0, cluster: None, unseen_lag: 0 };
 
     fn header(number: u64) -> Header<'static> {
         let stamp = Stamp { name: b"a", generation: Generation::new(1, 2), number };

@@ -7,7 +7,7 @@ use super::{WITNESS_QUORUM, WitnessDetector, crash, discover_path};
 use crate::cx::{Cx, Via};
 use crate::ids::{MemberId, SequenceNumber};
 use crate::log::log;
-use crate::path::search::Question;
+use crate::path::discovery::PathProbe;
 use crate::swim::detector::{Env, ProbeVerdict};
 use crate::time::Instant;
 use crate::wire::message::tree::ZoneId;
@@ -91,11 +91,11 @@ impl WitnessDetector {
         let member = self.target(seq)?;
         cx.stats.probes_acked_by_stream += 1;
         // Compat(<0.1.2): such a member cannot use a tunnel. For the others, path discovery reports the fault, once.
-        if !cx.roster.capabilities(member).generations {
+        if !cx.roster.capabilities(member).tunnels() {
             log!(cx, WARN, "only_stream_answers", member = cx.roster.slot(member).name);
         }
         discover_path(cx, member);
-        cx.paths.on_answer(cx.now, cx.roster.address(member), Question::Stream);
+        cx.paths.on_answer(cx.now, cx.roster.address(member), PathProbe::Stream);
         self.end(cx, member);
         Some(ProbeVerdict::Alive { member, rtt: None })
     }

@@ -5,7 +5,7 @@ use super::WitnessDetector;
 use super::probe::Probe;
 use crate::cx::Cx;
 use crate::ids::MemberId;
-use crate::swim::borders::ProbeRestraint;
+use crate::swim::borders::ProbeThrottle;
 use crate::swim::detector::Env;
 
 /// Whether to leave the regular probe of a member to its own zone. This may draw a random number.
@@ -25,7 +25,7 @@ impl WitnessDetector {
 
     /// Returns the factors by which a probe is throttled. If its target has been silent for a third of the stall
     /// tolerance, this first reports the silence, which may make the link to the target's zone count as congested.
-    pub(super) fn update_throttle(&self, cx: &Cx<'_>, env: &mut Env<'_>, index: usize) -> ProbeRestraint {
+    pub(super) fn update_throttle(&self, cx: &Cx<'_>, env: &mut Env<'_>, index: usize) -> ProbeThrottle {
         let probe = &self.running[index];
         let tolerance = env.stall_tolerance();
         let zone = env.dissemination.borders().zone_of(cx.roster, probe.target);
@@ -39,6 +39,6 @@ impl WitnessDetector {
         }
 
         let is_tunnelled = cx.paths.is_streams_only(cx.roster.address(probe.target));
-        env.dissemination.borders().probe_restraint(cx.now, zone, tolerance, is_tunnelled)
+        env.dissemination.borders().probe_throttle(cx.now, zone, tolerance, is_tunnelled)
     }
 }

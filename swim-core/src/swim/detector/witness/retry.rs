@@ -93,14 +93,14 @@ impl WitnessDetector {
             pings: probe.pings,
             probes: self.running.len() as u32,
             is_target_degraded: degraded::is_degraded(cx.roster, probe.target),
-            throttle: throttle.pace,
+            throttle: throttle.interval,
         };
         Timeline {
             tolerance: stall_tolerance * self.flaps.factor(cx.now, probe.target).max(throttle.tolerance),
             ping_interval: self.pacing.ping_interval(stall_tolerance, rto, ping_facts),
             witness_timeout: self.pacing.witness_timing(stall_tolerance, rto).timeout,
             rto,
-            throttle: throttle.pace,
+            throttle: throttle.interval,
             others: env.table.active(),
             has_another_failed: self.running.iter().any(|other| other.target != probe.target && other.seems_failed()),
             is_isolated: env.observer.isolation.is_isolated(),
@@ -116,7 +116,7 @@ impl WitnessDetector {
             cx.outbox.push(Outgoing::Indirect { seq, relay: cx.roster.address(relay), nack: false, checksum });
         }
 
-        let is_tunnelled = cx.paths.len_max(cx.now, cx.roster.address(target)) == 0;
+        let is_tunnelled = cx.paths.is_tunnelled(cx.now, cx.roster.address(target));
         if has_asked_relays {
             if is_tunnelled && env.observer.chosen.is_empty() {
                 // All our pings wait behind one lost segment, and no relay offers another way.
@@ -182,7 +182,9 @@ impl WitnessDetector {
 
     fn may_witness(&self, roster: &Roster, table: &Table, probe: &Probe, id: MemberId) -> bool {
         // Compat(<0.1.2): such a member cannot check a port, so it is no witness in a crash check.
-        id != probe.target && self.may_ask(table, id) && (probe.crash.is_none() || roster.capabilities(id).generations)
+        id != probe.target
+            && self.may_ask(table, id)
+            && (probe.crash.is_none() || roster.capabilities(id).port_checks())
     }
 }
 

@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use super::WitnessDetector;
 use crate::cx::Cx;
-use crate::path::search::Search;
+use crate::path::discovery::Discovery;
 use crate::swim::Change;
 use crate::swim::detector::{Death, Env, ProbeVerdict};
 
@@ -66,7 +66,7 @@ impl WitnessDetector {
             possible_witnesses: self.possible_witnesses(env.table),
             // A member whose packets have no way to us cannot be a witness.
             // Compat(<0.1.2): such a member has no tunnels, and so has no way if datagrams do not pass.
-            has_witness: probe.confirmations() > 0 || cx.paths.iter().any(Search::is_beyond_packets),
+            has_witness: probe.confirmations() > 0 || cx.paths.iter().any(Discovery::is_beyond_packets),
         };
         let decision = evidence.decide();
 

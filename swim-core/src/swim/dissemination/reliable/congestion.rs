@@ -99,7 +99,7 @@ impl Reliable {
     pub(super) fn take_turn(&mut self, cx: &mut Cx<'_>, id: PeerId) -> bool {
         let peer = &mut self.peers[id as usize];
         // Unresponsive peers have a backoff of their own, and TCP has its own congestion control.
-        let is_exempt = !self.pacer.is_on() || peer.is_unresponsive() || cx.paths.len_max(cx.now, peer.address) == 0;
+        let is_exempt = !self.pacer.is_on() || peer.is_unresponsive() || cx.paths.is_tunnelled(cx.now, peer.address);
         if is_exempt || self.is_draining {
             return true;
         }

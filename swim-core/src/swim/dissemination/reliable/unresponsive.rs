@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use crate::cx::Cx;
 use crate::ids::{Generation, MemberId};
-use crate::path::search::Search;
+use crate::path::discovery::Discovery;
 use crate::rate::Backoff;
 use crate::swim::dissemination::reliable::peer::{Peer, UNRESPONSIVE_AFTER};
 use crate::time::Instant;
@@ -129,7 +129,7 @@ impl Unresponsive {
             let is_old = peer.position.is_some_and(|it| cx.roster.generation(it.member) == Generation::NONE);
             is_old && self.last_ack > peer.changed && cx.now - peer.changed >= GOSSIP_ONLY_AFTER
         };
-        let is_unheard = |peer: &Peer| cx.paths.get(peer.address).is_some_and(Search::is_beyond_packets);
+        let is_unheard = |peer: &Peer| cx.paths.get(peer.address).is_some_and(Discovery::is_beyond_packets);
         let mut found = peers.iter().filter(|peer| peer.is_unresponsive() && (is_long(peer) || is_unheard(peer)));
         found.find_map(|peer| Some(peer.position?.member))
     }

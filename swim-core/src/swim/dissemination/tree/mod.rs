@@ -366,7 +366,7 @@ impl Tree {
         self.reliable.borders.others = self.ring.len() - 1;
         // Compat(<0.1.2): earlier members do not understand zones.
         let placement_of =
-            |id| Placement { zone: ZoneId::of(roster.zone(id)), is_aware: roster.capabilities(id).generations };
+            |id| Placement { zone: ZoneId::of(roster.zone(id)), is_aware: roster.capabilities(id).zones() };
         let placement = self.ring.has(position.member).then(|| placement_of(position.member));
         let new_zone = placement.map(|it| it.zone);
 

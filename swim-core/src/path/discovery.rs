@@ -33,7 +33,7 @@ pub struct PathReport {
 
 /// A path probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Question {
+pub(crate) enum PathProbe {
     /// A datagram that is padded to this length, unless it is [`BASE_LEN`]. The ack goes to our advertised address.
     Datagram(usize),
     /// A short datagram, whose ack goes to the address from which it came.
@@ -59,7 +59,7 @@ pub(crate) enum Fault {
 
 /// The discovery of one path, and what it has found so far.
 #[derive(Debug)]
-pub(crate) struct Search {
+pub(crate) struct Discovery {
     /// Longer packets travel in a tunnel. May be [`NO_DATAGRAMS`] or [`UNLIMITED`].
     len_max: usize,
     /// The length of the datagram that has to pass for the discovery to end. 0 if either side has chosen to use none.
@@ -71,7 +71,7 @@ pub(crate) struct Search {
     has_stream: bool,
     /// Since when probes in a tunnel have had no answer.
     pub(crate) stream_asked: Option<Instant>,
-    /// Number of answers to [`Question::Source`] since `since`.
+    /// Number of answers to [`PathProbe::Source`] since `since`.
     source_answers: u32,
     /// The number of the next round. It is set back whenever a longer datagram has passed.
     round: u32,
@@ -95,7 +95,7 @@ pub(crate) struct Search {
     pub(crate) commands: Vec<CommandId>,
 }
 
-impl Question {
+impl PathProbe {
     pub(crate) const fn carrier(self) -> Carrier {
         match self {
             Self::Datagram(_) | Self::Source => Carrier::Datagram,
@@ -104,7 +104,7 @@ impl Question {
     }
 }
 
-impl Search {
+impl Discovery {
     /// A discovery that begins `at` that time, of a path that is assumed to pass `len_max` bytes.
     pub(super) fn new(now: Instant, at: Instant, len_max: usize, full: usize, has_datagrams: bool) -> Self {
         let wanted = if matches!(len_max, NO_DATAGRAMS | UNLIMITED) { BASE_LEN } else { full };
@@ -207,17 +207,17 @@ impl Search {
         self.wants_stream = true;
     }
 
-    pub(super) fn on_answer(&mut self, now: Instant, probe: Question, full: usize) {
+    pub(super) fn on_answer(&mut self, now: Instant, probe: PathProbe, full: usize) {
         match probe {
-            Question::Datagram(len) if len > self.passed => {
+            PathProbe::Datagram(len) if len > self.passed => {
                 self.passed = len;
                 self.len_max = if len >= full || self.is_tunnelled() { UNLIMITED } else { self.len_max.max(len) };
                 self.round = FIRST_ROUND;
                 self.due = now;
             }
-            Question::Datagram(_) => {}
-            Question::Source => self.source_answers += 1,
-            Question::Stream => {
+            PathProbe::Datagram(_) => {}
+            PathProbe::Source => self.source_answers += 1,
+            PathProbe::Stream => {
                 // The rounds in which nothing at all has passed say nothing about datagrams.
                 if self.is_cut() && self.round > NO_WAY_ROUND && self.commands.is_empty() {
                     self.round = NARROW_ROUND;
@@ -249,7 +249,7 @@ impl Search {
         to: SocketAddr,
         full: usize,
         timeout: Duration,
-    ) -> [Option<Question>; 3] {
+    ) -> [Option<PathProbe>; 3] {
         // This comes first, because it may raise the length that the probes ask for.
         self.update_mtu(full);
         let delay = self.round_delay(timeout);
@@ -264,7 +264,7 @@ impl Search {
         } else {
             self.stream_asked = None;
         }
-        [first, second, probes_stream.then_some(Question::Stream)]
+        [first, second, probes_stream.then_some(PathProbe::Stream)]
     }
 
     /// Lowers `len_max` if the rounds so far suggest that long datagrams, or all, do not pass.
@@ -296,16 +296,16 @@ impl Search {
     }
 
     /// The datagrams of the round that begins now.
-    fn datagram_probes(&self, to: SocketAddr) -> [Option<Question>; 2] {
+    fn datagram_probes(&self, to: SocketAddr) -> [Option<PathProbe>; 2] {
         if self.passed >= self.wanted {
             [None, None]
         } else if self.passed > 0 {
             let plateau = next_plateau(to, self.passed).filter(|len| *len < self.wanted);
-            [Some(Question::Datagram(self.wanted)), plateau.map(Question::Datagram)]
+            [Some(PathProbe::Datagram(self.wanted)), plateau.map(PathProbe::Datagram)]
         } else if self.round == CHECK_ROUND {
-            [Some(Question::Datagram(self.wanted)), None]
+            [Some(PathProbe::Datagram(self.wanted)), None]
         } else {
-            [Some(Question::Datagram(BASE_LEN)), Some(Question::Source)]
+            [Some(PathProbe::Datagram(BASE_LEN)), Some(PathProbe::Source)]
         }
     }
 
@@ -496,27 +496,27 @@ const COMMANDS_MAX: usize = 64;
 
 #[cfg(test)]
 mod tests {
-    use super::Question::{Datagram, Source, Stream};
+    use super::PathProbe::{Datagram, Source, Stream};
     use super::*;
     use crate::testing::address;
 
     const FULL: usize = 1400;
 
     /// A path that is in doubt for 1300 bytes. This `round` is next, and a datagram of `passed` bytes has passed.
-    fn path(round: u32, passed: usize) -> Search {
-        Search { round, passed, wanted: 1300, ..Search::new(Instant::ZERO, Instant::ZERO, UNLIMITED, FULL, true) }
+    fn path(round: u32, passed: usize) -> Discovery {
+        Discovery { round, passed, wanted: 1300, ..Discovery::new(Instant::ZERO, Instant::ZERO, UNLIMITED, FULL, true) }
     }
 
     #[test]
     fn what_a_round_concludes_and_sends() {
-        let with_stream = |round, passed| Search { has_stream: true, ..path(round, passed) };
-        let needs_stream = |round| Search { wants_stream: true, ..path(round, 1300) };
-        let no_tunnel = |path| Search { may_tunnel: false, ..path };
-        let chosen = |path| Search { is_chosen: true, ..path };
+        let with_stream = |round, passed| Discovery { has_stream: true, ..path(round, passed) };
+        let needs_stream = |round| Discovery { wants_stream: true, ..path(round, 1300) };
+        let no_tunnel = |path| Discovery { may_tunnel: false, ..path };
+        let chosen = |path| Discovery { is_chosen: true, ..path };
         let short = [Datagram(BASE_LEN), Source];
         let all = [Datagram(BASE_LEN), Source, Stream];
         #[rustfmt::skip]
-        let table: [(Search, usize, u64, &[Question]); 18] = [
+        let table: [(Discovery, usize, u64, &[PathProbe]); 18] = [
             // the path; its new `len_max`, ms until the next round, the probes
             (path(0, 0),                                 UNLIMITED,    50,      &[Datagram(1300)]),
             (path(1, 0),                                 UNLIMITED,    50,      &short),
@@ -524,7 +524,7 @@ mod tests {
             (path(4, 0),                                 UNLIMITED,    100,     &all),
             (path(13, 0),                                UNLIMITED,    1000,    &all),
             (path(14, 0),                                UNLIMITED,    8000,    &all),
-            (Search { source_answers: 1, ..path(2, 0) }, UNLIMITED,    50,      &short),
+            (Discovery { source_answers: 1, ..path(2, 0) }, UNLIMITED,    50,      &short),
             (no_tunnel(path(2, 0)),                      UNLIMITED,    50,      &short),
             (with_stream(2, 0),                          UNLIMITED,    50,      &short),
             (with_stream(3, 0),                          NO_DATAGRAMS, 50,      &short),
