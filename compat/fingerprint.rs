@@ -1,11 +1,12 @@
-//! Hashes all outputs of each `Traced` node, for `compat/same`.
+//! Hashes the outputs of each `Traced` node, for `compat/same`.
 //!
-//! This is a module of `swim-core`, but only in builds with `--cfg swim_fingerprint`. It lies outside that crate because
-//! it needs `std`. The file that `SWIM_FINGERPRINTS` names gets one line when a node starts, and one with its hashes
-//! when it is dropped.
+//! This is a module of `swim-core`, but only in builds with `--cfg swim_fingerprint`. It lies outside that crate
+//! because it needs `std`. The file that `SWIM_FINGERPRINTS` names gets one line when a node starts, and one with its
+//! hashes when it is dropped.
 
 extern crate std;
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use core::cell::RefCell;
@@ -28,6 +29,8 @@ macro_rules! add_call {
     ($to:ident, $node:ident, $result:expr, poll_record) => { $to.add_record($result, $node) };
     ($to:ident, $node:ident, $result:expr, poll_event) => { $to.add_event($result) };
     ($to:ident, $node:ident, $result:expr, poll_event_with_origin) => { $to.add_event($result) };
+    ($to:ident, $node:ident, $result:expr, elect, $name:ident, $size:ident) => { $to.note_election($name) };
+    ($to:ident, $node:ident, $result:expr, poll_elections) => { $to.add_leaderships(*$result, $node) };
     ($to:ident, $node:ident, $result:expr, $name:ident $(, $argument:ident)*) => { $to.add_reply($result) };
 }
 pub(crate) use add_call;
@@ -63,12 +66,15 @@ pub(crate) struct Fingerprint {
     /// What `poll_reply` returns, and the results of all calls that have no hash of their own.
     replies: Hash,
     records: Hash,
+    leaderships: Hash,
     deadlines: Hash,
     logs: Hash,
     deadline: Option<Instant>,
     /// Counters never decrease, so only their last values are hashed.
     counters: Stats,
     name: String,
+    /// The elections that the node has entered.
+    elections: BTreeSet<String>,
 }
 
 impl Fingerprint {
@@ -116,6 +122,18 @@ impl Fingerprint {
         }
     }
 
+    pub(crate) fn note_election(&mut self, name: &str) {
+        self.elections.insert(name.into());
+    }
+
+    pub(crate) fn add_leaderships(&mut self, has_changed: bool, node: &Node) {
+        if has_changed {
+            for name in &self.elections {
+                self.leaderships.add(self.now, &node.leadership(name));
+            }
+        }
+    }
+
     pub(crate) fn add_reply(&mut self, reply: &impl Debug) {
         self.replies.add(self.now, reply);
     }
@@ -148,6 +166,7 @@ impl Drop for Fingerprint {
             ("events", &self.events),
             ("replies", &self.replies),
             ("records", &self.records),
+            ("leaderships", &self.leaderships),
             ("deadlines", &self.deadlines),
             ("counters", &counters),
             ("logs", &self.logs),
