@@ -334,6 +334,7 @@ impl Election {
             return;
         }
         self.vote = None;
+        // We may have given up at this very moment. Our next request must not have a lower number than that `Release`.
         self.campaigns_at = now + TICK * 2;
 
         if may_have_majority(theirs) {

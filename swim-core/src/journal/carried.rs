@@ -88,7 +88,7 @@ impl Carried {
 
         if count_fitting(&all, len_max) < all.len() {
             // The latest lists of members matter most. So keep only each member's last event, and drop the oldest of
-            // those. The rest no longer stands for the dropped segments.
+            // those. The remaining events are incomplete, so they no longer count as replacing any dropped segment.
             self.segments = 0;
             keep_last(&mut all, |_| 0);
             all.drain(..all.len() - count_fitting(&all, len_max));

@@ -94,7 +94,7 @@ impl Core {
 
         if self.is_other_process(member, &digest) {
             // Any member can repair other differences, but only this one can show which process has its name now. So
-            // it goes before the member that waits for a comparison.
+            // it replaces the member that waits for a comparison.
             self.swim.reconciler.prefer(member, digest);
         } else {
             let (mut cx, _, serf) = self.parts(now);
@@ -448,7 +448,7 @@ impl Core {
     }
 
     /// Sends a member the messages that it lacks, as far as the limit on packets per second allows. If they tell the
-    /// ages of events, each packet begins with our clock sample, for which [`OVERHEAD_MAX`] leaves room.
+    /// ages of events, each packet begins with our clock sample, which counts towards [`OVERHEAD_MAX`].
     fn send_items(&mut self, now: Instant, member: MemberId, set: Set, messages: &[Vec<u8>]) {
         let room = self.room_for_step();
         let clock_sample =

@@ -712,7 +712,7 @@ impl Core {
         if error == DatagramError::ForeignWire && self.is_changing_wire(from) {
             return false;
         }
-        let is_due = report_limit::is_mendable(error) && self.rejected.should_report(now, from.ip());
+        let is_due = report_limit::may_be_misconfiguration(error) && self.rejected.should_report(now, from.ip());
         if is_due {
             self.serf.report(&mut self.stats, || Event::Rejected { from, error });
         }

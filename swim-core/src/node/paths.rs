@@ -230,7 +230,7 @@ impl Core {
                 continue;
             }
 
-            // The probes of all members may share the link to a remote zone.
+            // The path probes of all members may share the link to a remote zone.
             let sharing = if self.is_in_remote_zone(member) { self.swim.active() } else { 1 };
             if !self.paths.take_round(now, is_paced, sharing) {
                 break;
@@ -263,7 +263,7 @@ impl Core {
         None
     }
 
-    /// Gives a round a later time if its probes would add to congestion, and returns whether it has done so. This
+    /// Gives a round a later time if its path probes would add to congestion, and returns whether it has done so. This
     /// never puts off a round for which a command waits. `is_paced` says whether the pacer is on.
     fn put_off_round(&mut self, now: Instant, to: SocketAddr, member: MemberId, is_paced: bool) -> bool {
         // While datagrams are scarce, a path that works in a tunnel stays there.

@@ -108,7 +108,8 @@ pub(crate) const SMALL_SEGMENT: usize = 536;
 pub(crate) const STALL: Duration = Duration::from_secs(1);
 /// The length of a series: four short trials, and three long ones between them.
 const TRIALS: u32 = 7;
-/// Minimum time from the end of one series to the next.
+/// Minimum time from the end of one series to the next. It is also the first interval between repeated long trials, and
+/// the unit of the time for which `long_ping` chooses a jumbo frame.
 const SERIES_INTERVAL: Duration = Duration::from_secs(10);
 const RETRIAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 

@@ -62,7 +62,8 @@ pub(crate) enum Fault {
 pub(crate) struct Discovery {
     /// Longer packets travel in a tunnel. May be [`NO_DATAGRAMS`] or [`UNLIMITED`].
     len_max: usize,
-    /// The length of the datagram that has to pass for the discovery to end. 0 if either side has chosen to use none.
+    /// The length of the datagram that has to pass for the discovery to end. 0 if we knew at its creation that either
+    /// side has chosen to use none. If we learn that later, only `is_chosen` is set.
     wanted: usize,
     /// The length of the longest datagram that has passed since `since`. 0 if none has.
     passed: usize,
@@ -430,7 +431,7 @@ impl Discovery {
         self.wants_stream && self.may_tunnel && !self.has_stream
     }
 
-    /// Raises the length that has to pass, unless either side has chosen to use no datagrams.
+    /// Raises the length that has to pass, unless the discovery wants no datagram at all.
     fn want(&mut self, len: usize) {
         if self.wanted > 0 {
             self.wanted = self.wanted.max(len);
@@ -479,7 +480,8 @@ const RESULT_ROUND: u32 = 8;
 /// After this round, a fault is reported, and the rounds become rare. With 30 % of random loss in each direction, all
 /// rounds until then fail in one discovery of 10 000.
 const REPORT_ROUND: u32 = 14;
-/// Our advertised address counts as unreachable if no ack has reached it, but so many the source of our datagrams.
+/// Our advertised address counts as unreachable if no ack has reached it, while this many acks have reached the address
+/// from which our datagrams come.
 const SOURCE_ANSWERS_MIN: u32 = 4;
 
 /// The longest interval between the rounds before [`REPORT_ROUND`], and the intervals after it.

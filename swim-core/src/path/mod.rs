@@ -2,8 +2,8 @@
 //! datagrams pass at all (docs/protocol/paths.md). Only the native protocol has paths.
 //!
 //! A path is assumed to be good, and then costs nothing. If packets stay unanswered, it is in *doubt*, and a *path
-//! discovery* (`discovery.rs`) finds out what passes, by sending *path probes*. [`Paths`] keeps the discoveries, and tells
-//! the sender of every packet what they have found. What does not pass as a datagram travels in a *tunnel*
+//! discovery* (`discovery.rs`) finds out what passes, by sending *path probes*. [`Paths`] keeps the discoveries, and
+//! tells the sender of every packet what they have found. What does not pass as a datagram travels in a *tunnel*
 //! (`node/stream/tunnel.rs`).
 //!
 //! The tree broadcast is the only sender whose rate can congest a path. So it keeps a round-trip time (`rtt.rs`) and a
@@ -215,7 +215,7 @@ impl Paths {
 
     /// Takes the permission for a round, if there is one. Loss puts many paths in doubt at once, and their
     /// probes must not add much to it, least of all while we know that we `are_congested`. `sharing` is the
-    /// number of members whose probes may take the same link.
+    /// number of members whose path probes may take the same link.
     pub(crate) fn take_round(&mut self, now: Instant, are_congested: bool, sharing: usize) -> bool {
         let (gap, burst) =
             if are_congested { (ROUND_GAP_CONGESTED, ROUND_BURST_CONGESTED) } else { (ROUND_GAP, ROUND_BURST) };
@@ -272,7 +272,7 @@ impl Paths {
         self.is_changed = true;
     }
 
-    /// Reports a probe that has come by datagram. If we thought that none pass, it is time to try again.
+    /// Reports a path probe that has come by datagram. If we thought that none pass, it is time to try again.
     pub(crate) fn on_peer_probe(&mut self, now: Instant, from: SocketAddr) {
         if let Some(discovery) = self.discoveries.get_mut(&from).filter(|discovery| discovery.is_tunnelled()) {
             discovery.due = discovery.due.min(now);
@@ -287,7 +287,7 @@ impl Paths {
         }
     }
 
-    /// Records the sequence number of the ping that serves as a probe.
+    /// Records the sequence number of the ping that serves as a path probe.
     pub(crate) fn on_asked(&mut self, now: Instant, seq: SequenceNumber, to: SocketAddr, probe: PathProbe) {
         while self.asked.len() >= ASKED_MAX || self.asked.values().next().is_some_and(|old| now - old.2 > ASKED_FOR) {
             self.asked.pop_first();
@@ -295,7 +295,7 @@ impl Paths {
         self.asked.insert(seq, (to, probe, now));
     }
 
-    /// Handles an ack that has come by this `carrier`. Returns the peer if the ack answers a probe.
+    /// Handles an ack that has come by this `carrier`. Returns the peer if the ack answers a path probe.
     #[inline]
     pub(crate) fn on_ack(&mut self, now: Instant, seq: SequenceNumber, carrier: Carrier) -> Option<SocketAddr> {
         let (to, probe, _) = self.asked.remove(&seq)?;
@@ -305,7 +305,7 @@ impl Paths {
         Some(to)
     }
 
-    /// Records the answer to a probe.
+    /// Records the answer to a path probe.
     pub(crate) fn on_answer(&mut self, now: Instant, to: SocketAddr, probe: PathProbe) {
         if probe == PathProbe::Datagram(self.full) {
             self.last_full = Some(now);
@@ -423,7 +423,7 @@ impl Paths {
 const DATAGRAMS_MISSED_AFTER: Duration = Duration::from_millis(1500);
 /// For this long, one good path keeps us from assuming that unknown paths are narrow.
 const FULL_FORGOTTEN_AFTER: Duration = Duration::from_secs(300);
-/// After a datagram has passed a blocked path, we ignore for this long the peer's word that none do.
+/// After a datagram has passed a blocked path, we ignore for this long the peer's report that none do.
 const RESTORED_FOR: Duration = Duration::from_secs(5);
 /// How long a restored path counts as a sign of heavy loss. That is several rounds of a discovery without datagrams.
 const LOSSY_FOR: Duration = Duration::from_secs(60);
@@ -439,5 +439,5 @@ const ROUND_BURST_CONGESTED: u32 = 12;
 const DISCOVERIES_MAX: usize = 1024;
 const SOURCES_MAX: usize = 4096;
 const ASKED_MAX: usize = 4096;
-/// How long the answer to a probe is awaited at least.
+/// How long the answer to a path probe is awaited at least.
 const ASKED_FOR: Duration = Duration::from_secs(10);

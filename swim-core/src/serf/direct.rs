@@ -28,7 +28,8 @@ pub(crate) enum ElectionInput {
         from: Name,
         payload: Vec<u8>,
     },
-    /// This member is no longer listed. So it is gone for good, and not just cut off.
+    /// The named member is not listed, and is gone for good: it has left or was removed on request. A failed member
+    /// that is reaped is not reported, because it may only be cut off.
     Removed(Name),
 }
 

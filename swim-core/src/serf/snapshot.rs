@@ -544,7 +544,8 @@ impl SnapshotLog {
             unmet.map(|(name, address)| Record::Alive { name: Cow::Borrowed(name.as_bytes()), address: *address });
         let members = alive.chain(unmet).filter(Record::is_one_line);
 
-        // If the member clock has gone on since our leave, its time then precedes the leave, and its time now follows.
+        // The member clock's time at our leave is written before the leave. If the clock has advanced since, its
+        // current time is written after the leave.
         let Clocks { member, event, query } = self.written;
         let before = self.left.unwrap_or(member);
         let clocks = [Record::Clock(before), Record::EventClock(event), Record::QueryClock(query)];

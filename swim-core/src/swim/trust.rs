@@ -65,7 +65,7 @@ pub(crate) const fn weigh(succession: Succession, cause: Cause, contact: Contact
     }
 }
 
-/// Whether our full state may include the record of another member. A node that was cut off would take it over.
+/// Whether our full state may include the record of another member. A node that was cut off would adopt that record.
 pub(crate) const fn vouches(contact: Contact, trust: Trust, is_active: bool) -> bool {
     match (contact, trust) {
         (_, Trust::Doubted | Trust::Presumed) => false,
@@ -84,9 +84,9 @@ mod tests {
         #[rustfmt::skip]
         let table = [
             //                     nothing seen  accused silent  accuser doubted  vouches for the living
-            (Contact::InTouch,     [ShortCheck,  Apply,        LongCheck],      true),
-            (Contact::Unsure,      [LongCheck,   Apply,        LongCheck],      true),
-            (Contact::Outnumbered, [LongCheck,   Apply,        LongCheck],      true),
+            (Contact::InTouch,     [ShortCheck,  Apply,          LongCheck],      true),
+            (Contact::Unsure,      [LongCheck,   Apply,          LongCheck],      true),
+            (Contact::Outnumbered, [LongCheck,   Apply,          LongCheck],      true),
             (Contact::Isolated,    [LongCheck,   LongCheck,      LongCheck],      false),
             (Contact::Returning,   [LongCheck,   LongCheck,      LongCheck],      false),
         ];

@@ -4,8 +4,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 /// A message of the election. `run` identifies the candidate's `Election`. `number` is the time at which the candidate
-/// asked for the vote or, in a `Release`, gave it back. Members of 0.1.1 send no [`Parameters`], and ignore an `Ask` or a
-/// `Vote` that has them.
+/// asked for the vote or, in a `Release`, gave it back. Members of 0.1.1 send no [`Parameters`], and ignore an `Ask` or
+/// a `Vote` that has them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Message<'a> {
     /// Asks for a vote.
@@ -91,8 +91,8 @@ pub(crate) fn decode(payload: &[u8]) -> Option<(&[u8], Message<'_>)> {
     let (election, rest) = rest.split_at_checked(u32::from_be_bytes(*len) as usize)?;
     match kind {
         2 => return Some((election, Message::Refuse { holder: rest })),
-        4 => return Some((election, Message::Seek(decode_terms(rest)))),
-        5 => return Some((election, Message::Here(decode_terms(rest)))),
+        4 => return Some((election, Message::Seek(decode_parameters(rest)))),
+        5 => return Some((election, Message::Here(decode_parameters(rest)))),
         _ => {}
     }
 
@@ -100,7 +100,7 @@ pub(crate) fn decode(payload: &[u8]) -> Option<(&[u8], Message<'_>)> {
     let (number, rest) = rest.split_first_chunk()?;
     let run = u64::from_be_bytes(*run);
     let number = u64::from_be_bytes(*number);
-    let parameters = if rest.is_empty() { None } else { Some(decode_terms(rest)?) };
+    let parameters = if rest.is_empty() { None } else { Some(decode_parameters(rest)?) };
     let message = match kind {
         0 => Message::Ask { run, number, parameters },
         1 => Message::Vote { run, number, parameters },
@@ -110,7 +110,7 @@ pub(crate) fn decode(payload: &[u8]) -> Option<(&[u8], Message<'_>)> {
     Some((election, message))
 }
 
-fn decode_terms(bytes: &[u8]) -> Option<Parameters> {
+fn decode_parameters(bytes: &[u8]) -> Option<Parameters> {
     let (size, rest) = bytes.split_first_chunk()?;
     let (lease, rest) = rest.split_first_chunk()?;
     let (token, rest) = rest.split_first_chunk()?;
@@ -128,7 +128,7 @@ mod tests {
 
     use super::*;
 
-    const TERMS: Option<Parameters> =
+    const PARAMETERS: Option<Parameters> =
         Some(Parameters { size: 3, lease: Duration::from_secs(3), token: 9, has_majority: true });
 
     #[test]
@@ -136,7 +136,7 @@ mod tests {
         let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/wire-format.md")).unwrap();
         let examples = [
             ("ask", Message::Ask { run: 7, number: 300, parameters: None }),
-            ("here", Message::Here(TERMS)),
+            ("here", Message::Here(PARAMETERS)),
             ("refuse", Message::Refuse { holder: b"b" }),
         ];
         for (name, message) in examples {
@@ -150,13 +150,13 @@ mod tests {
     fn messages_come_as_they_were_sent() {
         let messages = [
             Message::Ask { run: 7, number: 1, parameters: None },
-            Message::Ask { run: 7, number: 1, parameters: TERMS },
+            Message::Ask { run: 7, number: 1, parameters: PARAMETERS },
             Message::Vote { run: 7, number: u64::MAX, parameters: None },
-            Message::Vote { run: 7, number: u64::MAX, parameters: TERMS },
+            Message::Vote { run: 7, number: u64::MAX, parameters: PARAMETERS },
             Message::Refuse { holder: b"web-1" },
             Message::Release { run: u64::MAX, number: 4 },
             Message::Seek(None),
-            Message::Seek(TERMS),
+            Message::Seek(PARAMETERS),
             Message::Here(None),
         ];
         for message in messages {

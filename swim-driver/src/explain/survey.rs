@@ -37,7 +37,7 @@ struct End {
     index: usize,
     is_sent: bool,
     peer: Option<Name>,
-    /// Whether a journal notes such a packet. Other packets are only in a recording of all inputs.
+    /// Whether a journal always notes such a packet. Only a recording of all inputs is sure to have the other packets.
     is_for_journals: bool,
 }
 
@@ -317,10 +317,10 @@ impl Survey {
 
 /// How badly a sent packet fits one that was received `delay` later. The lowest rank wins.
 ///
-/// A received packet belongs to the last one that was sent before it. One that was sent after it counts only for lack
-/// of that, because the clocks may still differ a little.
+/// A received packet usually belongs to the last one that was sent before it. One that was sent after it may fit too,
+/// because the clocks may still differ a little.
 const fn match_rank(delay: Time) -> Time {
-    /// An arrival that is slightly early ranks behind delays of up to a second, and before much longer ones.
+    /// An arrival that is slightly early ranks like a delay of just over a second.
     const SLIGHTLY_EARLY: Time = SECOND;
     /// Any other early arrival ranks behind all delays.
     const EARLY: Time = Time::MAX / 2;

@@ -328,7 +328,8 @@ fn revise_address(choice: &mut Choice, options: &Options, host: &[IpAddr], forme
     let peers = seeds.map(|address| address.ip()).chain(former.others.iter().copied());
     let mut facts = facts(host.to_vec(), choice.address.ip(), peers);
 
-    // If the earlier process advertised an address that one of these routes uses, it has made the trial for us.
+    // A member first gives the others some time to reach it at its default address (`Trial`). Skip that wait if the
+    // earlier process advertised an address that one of these routes uses.
     if former.own.is_some_and(|ip| facts.routes.contains(&ip)) {
         facts.trial = Trial::Over;
     }

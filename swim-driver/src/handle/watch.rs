@@ -336,6 +336,8 @@ impl<R: Runtime> Watch<R> {
         let refreshed = if is_new {
             Refreshed::New { old: core::mem::replace(&mut self.members, members) }
         } else {
+            // Free the copy now, so that the time for that counts in `took`.
+            drop(members);
             Refreshed::Same
         };
 

@@ -94,8 +94,8 @@ impl Address {
         Self { state: Mutex::new(state), recheck: Signal::new() }
     }
 
-    pub(crate) fn with<T>(&self, look: impl FnOnce(&Choice) -> T) -> T {
-        look(&lock(&self.state).choice)
+    pub(crate) fn with<T>(&self, read: impl FnOnce(&Choice) -> T) -> T {
+        read(&lock(&self.state).choice)
     }
 
     pub(crate) fn is_unreachable(&self) -> bool {

@@ -127,8 +127,8 @@ impl Sender {
             }
         }
 
-        // A virtual link passes or drops a batch as a whole. A search for the path MTU sends a long datagram and a
-        // shorter one, and the second must not be lost with the first.
+        // A virtual link passes or drops a batch as a whole. A path discovery sends a long datagram and a shorter one,
+        // and the second must not be lost with the first.
         if len < 2 || batch[1].len() < stride {
             return false;
         }

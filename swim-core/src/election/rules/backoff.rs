@@ -1,4 +1,5 @@
-//! How long a member waits before it campaigns again. Safety does not depend on this.
+//! How long a member waits before it campaigns again. Safety needs only that it waits at all, so that its next request
+//! does not have a lower `number` than its last `Release`.
 //!
 //! After giving up, a member backs off for a time that differs from member to member, so that the same candidates do
 //! not split the votes again. A member that *keeps losing* probably cannot hear the leader. Many such members would
@@ -13,7 +14,7 @@ use crate::time::Instant;
 pub(super) struct CampaignBackoff {
     /// This member does not become a candidate before this time.
     until: Instant,
-    /// When this member has last given up without a majority, and when before that.
+    /// When this member has last given up without a majority, and when before that. `note_rival` sets both.
     last_defeat: Option<Instant>,
     earlier_defeat: Option<Instant>,
 }

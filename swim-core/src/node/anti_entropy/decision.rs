@@ -27,7 +27,8 @@ pub(super) struct ComparisonFacts {
     /// `None` if the member has no recent events, or if we cannot compute a digest of the same ones.
     pub(super) events: Option<SetDigests>,
     pub(super) values: SetDigests,
-    /// Our rank among the members of our zone. It is drawn at random if a bottleneck leads to the member's zone.
+    /// If a bottleneck leads to the member's zone, a random number below the size of our zone, drawn anew each time.
+    /// Otherwise 0, so that every member compares.
     pub(super) rank: usize,
     /// Only this many ranks compare events and values with the member. What they bring spreads in our zone.
     pub(super) comparers: usize,

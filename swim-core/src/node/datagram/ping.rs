@@ -107,7 +107,8 @@ impl PingKind {
             Self::PathProbe | Self::Bare => AckForm::Bare,
             Self::Member(sender) | Self::OtherAddress(sender) if sender.needs_coordinates => AckForm::Relaying,
             Self::Member(sender) | Self::OtherAddress(sender) if sender.is_native => AckForm::Rounded,
-            // Compat(<0.1.1): such a member does not announce the native protocol, and reads only exact coordinates.
+            // Only a sender that is known to run the native protocol gets rounded coordinates.
+            // Compat(<0.1.1): such a member does not announce that protocol, and reads only exact ones.
             Self::Member(_) | Self::OtherAddress(_) | Self::Stranger | Self::Memberlist => AckForm::Exact,
         };
         AckOptions {
@@ -128,8 +129,9 @@ impl PingKind {
         trailer: PingTrailer,
         is_loss_hidden: bool,
     ) -> Option<ReceivedPing> {
-        // Only probes repeat their pings, so other pings show no loss.
-        // Compat(<0.1.2): the probes of such a member have no digest, so all its pings count.
+        // A member begins each probe with a digest, so its named pings without one belong to no probe and are left out.
+        // Of other senders we cannot tell that, so all their pings count.
+        // Compat(<0.1.2): the probes of such a member have no digest, so all its pings count too.
         let has_digest = trailer.generations.is_some();
         let is_outside_probe = matches!(self, Self::Member(sender) if sender.sends_digests) && !has_digest;
         if is_outside_probe || is_loss_hidden {

@@ -43,8 +43,8 @@ pub(crate) struct DatagramReceiver<'a> {
     taken: usize,
     /// Whether no message has been handled yet.
     is_first: bool,
-    /// [`Outcome::Foreign`] or [`Outcome::Unidentified`], if a message had this outcome. After the first, the rest of
-    /// the datagram is ignored, and after the second, its gossip.
+    /// [`Outcome::Foreign`] or [`Outcome::Unidentified`], if a message had this outcome. After `Foreign`, the rest of
+    /// the datagram is ignored. After `Unidentified`, only its gossip is.
     distrust: Option<Outcome>,
 }
 
@@ -341,7 +341,7 @@ impl Core {
             return Outcome::Foreign; // Any node answers a path probe, so this is no sign of our cluster.
         }
 
-        // Look up a ping of the application first, because `handle_ack` ends it.
+        // Look up a ping of the application first, because `Swim::handle_ack` ends it.
         let commanded = swim.pings.commanded(ack.seq).and_then(|(name, sent)| Some((cx.roster.find(name)?, sent)));
         let payload = ack.payload.as_deref().unwrap_or_default();
         if let Some(Answered { member, rtt }) = swim.handle_ack(cx, ack.seq, !digest.is_empty()) {

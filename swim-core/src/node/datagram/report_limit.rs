@@ -55,7 +55,7 @@ impl fmt::Display for Grown {
 }
 
 /// Whether the cause of the error may be that the configurations of the two nodes do not match.
-pub(crate) fn is_mendable(error: DatagramError) -> bool {
+pub(crate) fn may_be_misconfiguration(error: DatagramError) -> bool {
     match error {
         DatagramError::LabelMissing
         | DatagramError::LabelWrong

@@ -311,8 +311,8 @@ impl Core {
         }
         let omits_hash = match outgoing {
             Outgoing::Probe { .. } | Outgoing::RelayPing { .. } | Outgoing::Ping { .. } => true,
-            // Compat(<0.1.1): if `is_named` is false, leave the hash out. The receiver does not run the native
-            // protocol, and would count it as an unknown message.
+            // `is_named` is false unless both sides run the native protocol. The hash is then left out.
+            // Compat(<0.1.1): such a receiver would count it as an unknown message.
             Outgoing::Gossip { is_named, .. } => !is_named,
             Outgoing::Indirect { .. }
             | Outgoing::Ack { .. }

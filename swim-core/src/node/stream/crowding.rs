@@ -71,7 +71,7 @@ impl Streams {
         let streams = self.of_greediest(now, holds);
         let idle = streams.first().filter(|(_, stream)| stream.idle(now) > 0);
         let longest = streams.iter().max_by_key(|(other, stream)| holds(*other, stream));
-        // Among the streams of one IP address, another one gives way only if it is longer than this one would become.
+        // A busy stream of the same IP address gives way only if it is longer than this one would become.
         let longest = longest.filter(|(_, it)| it.peer.ip() != own.peer.ip() || held(it) > held(own) + len);
         idle.or(longest).map_or(id, |(other, _)| *other)
     }

@@ -23,7 +23,7 @@ pub(super) enum Limit {
     Requests,
     /// A full state has too many items for its length.
     Items,
-    /// An encrypted request has come before.
+    /// An encrypted request has come before, or a greeting does not repeat our challenge.
     Replay,
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct MergeOptions {
     pub(crate) ignore_old: bool,
     /// Whether we had met a cluster before that join began.
     pub(crate) joins_again: bool,
-    /// Whether the other node joins us at the request of its application.
+    /// Whether the other node joins us: its application has asked for that, or it merges its cluster with ours.
     pub(crate) is_joined: bool,
     /// Whether we knew no other member when we started this exchange.
     pub(crate) newcomer: bool,
@@ -339,8 +339,8 @@ impl Core {
     }
 
     /// Whether an automatic exchange goes without our recent events. After a partition, many members exchange their
-    /// states at once, and their events would clog a bottleneck. But a node that drains keeps them if it
-    /// relies on its exchanges to pass on an event that fits into no packet.
+    /// states at once, and their events would clog a bottleneck. But a node that drains keeps them if it relies on its
+    /// exchanges to pass on an event that fits into no packet.
     fn leaves_events_to_fetching(&self, now: Instant) -> bool {
         !self.drain.is_exchanging && self.serf.user_events.are_events_fetchable(now, &self.roster, self.serf.records())
     }

@@ -39,8 +39,8 @@ impl Serf {
         let (queries, serf) = &mut self.lend_queries();
         let message = queries.start(cx, serf, swim, query, asker)?;
 
-        // Handle the query ourselves, because it may be addressed to us as well. The limits for the queries in one
-        // packet do not apply to it.
+        // Handle the query ourselves, because it may be addressed to us as well. First reset the limits for the queries
+        // in one packet, so that they cannot refuse it.
         if let Ok(SerfMessage::Query(query)) = self.codec.decode_serf(&message) {
             cx.packet.queries = 0;
             cx.packet.relayed = false;
@@ -255,8 +255,8 @@ impl Serf {
 
 /// Both our own and received queries.
 impl Serf {
-    /// Broadcasts a query, and queues it for gossip unless that reaches all members. If the queue is full, the queries
-    /// that were sent most often are dropped.
+    /// Broadcasts a query. If the broadcast may not reach all members, also queues the query for gossip, provided that
+    /// it fits into a packet. If the queue is full, the queries that were sent most often are dropped.
     pub(in crate::serf) fn spread_query(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, message: &[u8], path: Path) {
         let reach = broadcast(cx, swim, message, path);
         if reach == Reach::Partial && self.fits(cx, message) {

@@ -178,7 +178,7 @@ impl Response {
         let message = encode_response(cx, serf, to, flags, self.payload.as_deref());
 
         // Repeats in a tunnel wait behind the lost segment or dial. So a late repeat also goes through a relay, even if
-        // the query requests none. A length of 0 means that no datagram passes to the asker.
+        // the query requests none.
         let is_late_repeat = self.is_sent && self.wait >= STUCK_AFTER.min(self.wait_max);
         let is_stuck = is_late_repeat && cx.paths.is_tunnelled(cx.now, to.address);
         let relay_factor = if is_stuck { 1 } else { to.relay_factor };

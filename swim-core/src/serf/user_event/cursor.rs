@@ -34,8 +34,9 @@ pub(crate) struct Cursor {
     /// The snapshot does not record every delivered event: some had no number, or their log was evicted. All of those
     /// are older than this Lamport time.
     floor: LamportTime,
-    /// Whether the first member that we have met has told us its logs. Compat(<0.1.2): such a member cannot. Without
-    /// them, the floor also holds for events that seem to be new, as any copy that is still being gossiped does.
+    /// Whether the first member that we have met has told us its logs. If not, the floor also holds for events that
+    /// seem to be new, as any copy that is still being gossiped does.
+    /// Compat(<0.1.2): such a member has no logs to tell.
     knows_logs: bool,
     /// The floor for the next process, if it is higher.
     next_floor: LamportTime,

@@ -30,9 +30,9 @@ impl Skew {
         self.has_warned = skew > WARNED_ABOVE;
     }
 
-    /// The distance to the nearest of the other clocks, so that one wrong host does not make all others complain. If
-    /// we have heard only one member, the cluster time stands in for a second. That may come from the same host, so the
-    /// warning names the member.
+    /// The distance to the nearest of the other clocks, so that one wrong host does not make all others complain. If we
+    /// have heard only one member, the cluster time stands in for a second member. That time may come from the same
+    /// host, so the warning names the member.
     pub(super) fn get(&self, clock: &Clock) -> Duration {
         let second = (self.peers.len() == 1).then(|| clock.cluster_time());
         let others =

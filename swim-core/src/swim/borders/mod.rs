@@ -3,10 +3,11 @@
 //! A border is the link between the local zone and a remote one. It is in one of three states, whose names are also
 //! those of the metrics:
 //!
-//! - *Wide*: unconstrained. It has been measured, has shown no queue, and is treated like the way to any member.
+//! - *Wide*: unconstrained. It has been measured, shows no queue, and is treated like the way to any member.
 //! - *Narrow*: a bottleneck. It has shown a queue (`queue.rs`), or has not been measured yet. All members of a zone
 //!   share it, so each of them may take only its part. This has nothing to do with a narrow *path*, whose MTU is small.
-//! - *Strained*: a bottleneck that is congested now.
+//! - *Strained*: a bottleneck that has lately had a long queue or an outage. The tree's `Flow::Congested` is another
+//!   state, for which strain is one possible cause.
 //!
 //! This file keeps what is known about each border. `throttle.rs` answers the questions of the detector, gossip, the
 //! tree and repair. `hosts.rs` finds the delays for which no border is to blame.
@@ -47,7 +48,7 @@ pub(crate) struct Borders {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
     Wide,
-    /// Answers often wait in a queue.
+    /// Answers often wait in a queue, or the border has not been measured yet, at all or with packets of this length.
     Narrow,
     /// It is narrow, and has lately had a long queue or an outage.
     Strained,

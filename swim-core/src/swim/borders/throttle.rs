@@ -27,7 +27,7 @@ impl Borders {
         now: Instant,
         zone: ZoneId,
         stall_tolerance: Duration,
-        is_tunnelled: bool,
+        is_streams_only: bool,
     ) -> ProbeThrottle {
         let factor = self.throttle_factor();
         let state = self.state(now, zone);
@@ -39,7 +39,7 @@ impl Borders {
             }
             State::Strained => ProbeThrottle { interval: factor, tolerance: 1 },
             // All pings would pile up behind the first, and cross together when the border is back.
-            State::Narrow if is_tunnelled => ProbeThrottle { interval: factor, tolerance: 1 },
+            State::Narrow if is_streams_only => ProbeThrottle { interval: factor, tolerance: 1 },
             State::Narrow | State::Wide => ProbeThrottle { interval: 1, tolerance: 1 },
         }
     }
@@ -73,7 +73,7 @@ impl Borders {
         self.throttle(zone) > 1
     }
 
-    /// Whether a member of that zone gets the coordinates of others from its neighbours there, and not from us.
+    /// Whether a member of that zone gets the coordinates of others from the members of its own zone, and not from us.
     pub(crate) fn skips_coordinates(&self, zone: ZoneId) -> bool {
         self.is_narrow(zone) && self.members(zone) > SMALL_ZONE * 2
     }
@@ -102,7 +102,8 @@ impl Borders {
     }
 
     /// The shortest retransmission timeout after so many `timeouts`, at a narrow border. A single packet may take long
-    /// to pass, and all members fill its queue, so each backs off as TCP does.
+    /// to pass, and all members fill its queue, so each backs off as TCP does. `is_unhealthy` says that the tree finds
+    /// the border congested or cut. The timeout is then longer by the throttle factor.
     pub(in crate::swim) fn narrow_rto(&self, zone: ZoneId, timeouts: u32, is_unhealthy: bool) -> Duration {
         let factor = if is_unhealthy { self.throttle_factor() } else { 1 };
         self.rto_to(zone).max(NARROW_RTO.pause(timeouts) * factor)
@@ -145,7 +146,7 @@ impl Borders {
     /// Whether to go on waiting for the zone fetchers, although they have declined. If congestion holds them up, it
     /// would not help if the whole zone fetched across the border too.
     pub(crate) fn waits_for_zone_fetchers(&self, now: Instant, zone: ZoneId, rng: &mut Rng) -> bool {
-        self.leaves_to_neighbours(now, zone, 2, rng)
+        self.leaves_to_local_members(now, zone, 2, rng)
     }
 
     /// Whether to put off one of so many `tests` of paths. All members of our zone have the same doubts, and their
@@ -155,12 +156,12 @@ impl Borders {
         let fade = TESTS_FADE_IN * (self.throttle(zone) - 1);
         let ago = if fade.is_zero() { fade } else { rng.duration_below(fade) };
         let then = Instant::ZERO + (now - Instant::ZERO).saturating_sub(ago);
-        self.leaves_to_neighbours(then, zone, tests, rng)
+        self.leaves_to_local_members(then, zone, tests, rng)
     }
 
     /// Whether to leave a task to the other local members. Each member has so many `chances` to do it. While the border
     /// is strained, the whole zone takes one of them on average.
-    fn leaves_to_neighbours(&self, now: Instant, zone: ZoneId, chances: usize, rng: &mut Rng) -> bool {
+    fn leaves_to_local_members(&self, now: Instant, zone: ZoneId, chances: usize, rng: &mut Rng) -> bool {
         self.is_strained(now, zone) && !is_one_in(self.local_zone_len() * chances, rng)
     }
 }
@@ -169,9 +170,11 @@ fn is_one_in(odds: usize, rng: &mut Rng) -> bool {
     odds <= 1 || rng.below(odds) == 0
 }
 
+/// While hosts are busy, a timeout at a wide border is cut to that of the zone, but not below this.
 const BUSY_RTO: Duration = Duration::from_millis(50);
 const QUICK_RTO_MAX: Duration = Duration::from_millis(20);
 const NARROW_RTO: Backoff = Backoff::doubling(Duration::from_millis(50), Duration::from_millis(400));
 /// About so many members of a zone compare events and values across a narrow border.
 const COMPARERS: usize = 3;
+/// The longest delay of path tests after a strain grows by this time with each step of the throttle factor.
 const TESTS_FADE_IN: Duration = Duration::from_secs(12);

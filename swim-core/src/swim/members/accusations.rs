@@ -117,8 +117,8 @@ impl Swim {
     }
 
     /// Whether the accuser's verdict counts like our own. It does if the accuser is in our zone, that zone is large,
-    /// and the zone of the accused does not answer us either. The checks of all members of our zone would overload the
-    /// link between the two zones (docs/protocol/failures.md 5).
+    /// the link to the zone of the accused is a bottleneck, and that zone does not answer us either. The checks of all
+    /// members of our zone would overload this link (docs/protocol/failures.md 5).
     fn speaks_for_our_zone(&self, cx: &Cx<'_>, accuser: MemberId, accused: MemberId) -> bool {
         let zone = ZoneId::of(cx.roster.zone(accused));
         self.dissemination.borders().shares_verdicts(cx.now, zone, self.stall_tolerance() / 2)

@@ -75,7 +75,7 @@ pub(super) enum Reporter {
 /// What to do with a claim. Only `Accept` can change the member's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AliveAction {
-    /// The record does not speak against the claim. Its address and its versions still have to be checked.
+    /// Go on with the claim. Its versions, or [`address_claim`] if it has another address, can still stop it.
     Accept,
     Ignore,
     /// Probe the member, whose ack shows which process runs at its address.
@@ -86,7 +86,8 @@ pub(super) enum AliveAction {
     Outdated {
         notify: bool,
     },
-    /// Gossip the accusation again, so that the member can refute it.
+    /// Gossip the accusation again, so that the member can refute it. `accuse_again` does nothing if the member has
+    /// left, if gossip about it is still queued, or if `ignore_stale` is set.
     Reaccuse,
 }
 
@@ -177,8 +178,9 @@ impl Reporter {
 /// Whether the sender of a full state can vouch for the members that we only presume dead. `listed` is what this state
 /// says about us, and `own` is our incarnation.
 ///
-/// A node that still lists us as alive with an earlier incarnation has not noticed our absence, so it was absent
-/// itself. It can vouch only for its own entry.
+/// We raise our incarnation when we find that we are cut off (`refute_unseen` in `probing.rs`). A node that still lists
+/// us as alive with an earlier one has not noticed our absence, so it was absent itself. It can vouch only for its own
+/// entry.
 pub(super) fn is_informed(listed: Option<(State, Incarnation)>, own: Incarnation) -> bool {
     !matches!(listed, Some((State::Alive, incarnation)) if incarnation < own)
 }

@@ -46,7 +46,7 @@ pub struct PushPullHeader {
 pub(crate) struct FromCluster {
     /// Whether the sender has started the exchange on its own, for example to heal a split cluster or to repair
     /// differences, and not because its application has requested a join. Such an exchange may reunite the parts of one
-    /// cluster, but must not unite two different clusters.
+    /// cluster, but must not merge two different clusters.
     pub(crate) automatic: bool,
     /// The identity of the sender's cluster, followed by those of the clusters that were joined with it.
     pub(crate) ids: Vec<u64>,

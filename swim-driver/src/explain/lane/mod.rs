@@ -42,7 +42,7 @@ pub struct Summary {
     pub end: Time,
     /// The times that it covers. A journal may have gaps.
     pub spans: Vec<(Time, Time)>,
-    /// Up to this time, the recording has all packets. A journal alone has only those about liveness.
+    /// Up to this time, the recording has all packets. A journal alone is only sure to have those about liveness.
     pub inputs_end: Option<Time>,
     pub has_time_of_day: bool,
     /// Whether the member has begun to shut down.

@@ -21,7 +21,8 @@ pub(super) fn find(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
 /// What the recordings show about the time in which the member did not answer.
 ///
 /// *Late* means after the first quarter of that time. An earlier packet may have been on its way when the fault began,
-/// and so proves nothing.
+/// and so proves nothing. This is not the "late" of the printed text, which means a delay of a second or more (see
+/// [`is_timely`]).
 #[derive(Clone, Debug, Default)]
 struct TrafficFacts<'a> {
     /// How many packets to and from known peers the member's own recording has.

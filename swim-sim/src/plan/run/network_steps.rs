@@ -197,8 +197,8 @@ impl Stage<'_> {
         Ok(self.network.steps.iter().any(|step| self.world.now() < end(step)))
     }
 
-    /// Waits until no node reports a degraded path. The last round of a search sends long datagrams, so the cluster is
-    /// not quiet before.
+    /// Waits until no node reports a degraded path. The last round of a path discovery sends long datagrams, so the
+    /// cluster is not quiet before.
     pub(super) fn until_paths_recover(&mut self) -> Result<(), Violation> {
         let end = self.world.now() + RECOVERY_MAX;
         loop {
@@ -300,7 +300,7 @@ pub(super) const DELIVERY_MAX: Duration = Duration::from_secs(5);
 /// Milliseconds that nodes get for changing between datagrams and streams. If one kind is blocked sooner than this
 /// after the other, they count as blocked together.
 const SWITCHING: u64 = 30_000;
-/// A narrow path is searched every two minutes.
+/// The discovery of a narrow path has a round every two minutes.
 const RECOVERY_MAX: Duration = Duration::from_secs(130);
 /// An event is gossiped four times, and at least four share the packet of an interval.
 const GOSSIP_PER_EVENT: Duration = Duration::from_millis(200);

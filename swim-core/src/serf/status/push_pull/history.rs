@@ -19,7 +19,7 @@ pub(crate) struct HistoryFacts<'a> {
     pub(crate) ignore_old: bool,
     /// Whether we had met a cluster before that join began.
     pub(crate) joins_again: bool,
-    /// Whether the sender joins us at the request of its application.
+    /// Whether the sender joins us: its application has asked for that, or it merges its cluster with ours.
     pub(crate) is_joined: bool,
     /// Whether the sender's cluster is that of our snapshot: it has the same identity, lists a member that we or the
     /// snapshot know, or remembers us.
@@ -77,8 +77,9 @@ impl History {
             Self::Skipped | Self::SkippedBefore => true,
             Self::Replayed => false,
             Self::Brought if facts.has_events => false,
-            // If this is our first state, our cluster has found us.
-            // Compat(<0.1.3): version 0.1.2 would then bring us its day-old events, without their numbers.
+            // Our first state may also come from a cluster that has found us, or from a joiner without events. We begin
+            // there, unless a snapshot says what we lack.
+            // Compat(<0.1.3): otherwise version 0.1.2 would bring us its day-old events, without their numbers.
             Self::Usual | Self::Brought => facts.is_first_state && facts.has_logs && !facts.resumes,
         }
     }

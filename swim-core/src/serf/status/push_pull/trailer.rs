@@ -1,5 +1,5 @@
 //! The *trailer* of a full state: what a node that numbers its user events appends to Serf's fields
-//! (docs/wire-format.md).
+//! (docs/wire-format.md, "Numbered events").
 //!
 //! ```text
 //! +----------------------+----+---------------------------------+-------------------------+
@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The headers of the events have the order of the events in the state, and `00` stands for an event without a number.
-//! A node that has neither logs nor events may send [`SKIPS_EVENTS`] instead, to ask for an answer without events.
+//! A node that has no heads and no events yet may send [`SKIPS_EVENTS`] instead, to ask for an answer without events.
 
 use alloc::vec::Vec;
 

@@ -113,7 +113,8 @@ impl Logs {
                 gap.search.note_holder(member);
                 gap.due = now;
             } else if cut_short == Some(*id) {
-                // The answer had no room for a single event. That is ours, unless the member is known to lack it.
+                // The answer had no room for a single event. The one that did not fit is the next of this log, unless
+                // the member is known to lack that.
                 gap.loss.is_stuck |= is_still_missing && !gap.search.lacks(member);
             } else if has_brought_events && gap.is_zone_wide && (*first..=*last).contains(&log.next()) {
                 // Some of the range is still missing, and the tree has had its time for that as well.

@@ -10,7 +10,7 @@ use crate::roster::Roster;
 use crate::swim::anti_entropy::ranges::ReconciledSet;
 use crate::time::Instant;
 use crate::wire::message::anti_entropy::fingerprint;
-use crate::wire::serf::event_log::{Found, Header, IMPORT, LogId, Request, Wanted};
+use crate::wire::serf::event_log::{FOR_ZONE, Found, Header, LogId, Request, Wanted};
 
 /// How far each log had come at a Lamport time, as a set that can be compared with that of another member.
 pub(crate) struct Heads<'a> {
@@ -135,7 +135,7 @@ impl Logs {
         let ranges = Vec::from_iter(ranges);
 
         // As zone fetcher, we take on all wanted events, also those for which the answer has no room.
-        let for_zone = ranges.strip_prefix(&[IMPORT]).unwrap_or_default();
+        let for_zone = ranges.strip_prefix(&[FOR_ZONE]).unwrap_or_default();
         let mut pending = BTreeSet::new();
         for wanted in for_zone {
             if self.fetch_for_zone(now, *wanted) {

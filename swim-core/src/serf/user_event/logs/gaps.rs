@@ -176,12 +176,12 @@ impl Logs {
             self.release(now, id);
             let Some(gap) = self.gaps.get_mut(&id) else { continue };
 
-            // The timer fires each tick, so a much longer interval means that our process was paused.
             let was_early = gap.waited < GAP_WAIT_MAX;
+            // The timer fires each tick, so a much longer interval means that our process was paused.
             gap.waited += (now - gap.counted).min(TICK * 2);
             gap.counted = now;
 
-            // Only a gap that is due can be given up, so the end of the wait cuts its backoff short.
+            // A gap is given up only in its turn for a request, so the end of the wait cuts its backoff short.
             let left = GAP_WAIT_MAX.saturating_sub(gap.waited);
             if was_early && left.is_zero() {
                 gap.due = now;

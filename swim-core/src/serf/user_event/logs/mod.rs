@@ -460,7 +460,7 @@ fn shrink<T>(queue: &mut VecDeque<T>) {
 
 /// See [`Logs::forgotten`].
 pub(super) const COMPARED_FOR: Micros = EVENT_RETENTION_MAX.as_micros() as Micros;
-/// Making room never raises `evicted` to less than this time ago.
+/// Making room keeps `evicted` at least this far in the past.
 const ALWAYS_NEW_FOR: Micros = 1_000_000;
 const SWEEP_EVERY: Duration = Duration::from_secs(3600);
 /// A log outlives its sender by two days, so 10 000 senders with a deploy a day need up to 40 000.

@@ -1,5 +1,5 @@
-//! When each member has last come into reach or gone out of it. `loss.rs` shortens a wait only if the members
-//! concerned have done neither for a while.
+//! When each member has last come into reach or gone out of it. `loss.rs` lets the wait of other members count as ours
+//! only if the members concerned have done neither for a while.
 
 use alloc::vec::Vec;
 use core::time::Duration;

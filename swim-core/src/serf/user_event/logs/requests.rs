@@ -4,7 +4,7 @@
 //! first that finds a member to ask begins the request, and each later one joins it if that member suits it too. A gap
 //! that does not join stays due, and so comes before the others next time.
 //!
-//! [`Choose`] draws random numbers, so it is called only where its result may be needed.
+//! [`Choose`] draws random numbers, so a change in the order or the number of its calls changes the simulations.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -134,6 +134,7 @@ impl Gap {
             return Step::Wait;
         }
         match self.recipient_for(member, choose) {
+            // The recipient is settled, so a stand-in that has been drawn for this gap is ignored.
             Recipient::Direct(_) => Step::Join,
             // The request goes to another zone, but this gap has to go through a zone fetcher.
             Recipient::ZoneFetcher(_) => Step::Wait,

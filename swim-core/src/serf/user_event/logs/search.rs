@@ -92,8 +92,8 @@ impl SourceSearch {
         self.lacking.len() <= NEGATIVE_REPLIES
     }
 
-    /// Notes that a zone fetcher has declined, and returns whether that is news. If so, the try does not count, so the
-    /// same source is next again, without this zone fetcher.
+    /// Notes that a zone fetcher has declined, and returns whether that is news. If so, the try does not count. It is
+    /// repeated without this zone fetcher, and begins with the known holder if there is one.
     pub(super) fn note_declined(&mut self, fetcher: MemberId) -> bool {
         if self.has_declined(fetcher) {
             return false;

@@ -38,7 +38,7 @@ impl WitnessDetector {
             borders.note_silence(cx.now, zone, first_ping, unanswered);
         }
 
-        let is_tunnelled = cx.paths.is_streams_only(cx.roster.address(probe.target));
-        env.dissemination.borders().probe_throttle(cx.now, zone, tolerance, is_tunnelled)
+        let is_streams_only = cx.paths.is_streams_only(cx.roster.address(probe.target));
+        env.dissemination.borders().probe_throttle(cx.now, zone, tolerance, is_streams_only)
     }
 }

@@ -58,8 +58,8 @@ impl DegradedEstimator {
         if is_repeat && let Some(first) = self.latest.iter_mut().find(|it| it.from == from && it.seq == seq) {
             first.is_repeated = true;
         } else if !is_repeat || earlier.is_some() {
-            // This is the first ping of its probe that has reached us. The condition leaves out the datagrams of relays
-            // and witnesses, which look like repeats but have no number.
+            // This counts as the first ping of its probe that has reached us. The condition leaves out the datagrams of
+            // relays and witnesses, which look like repeats but do not say how many pings came before them.
             self.note_outbound(Received { from, seq, is_repeated: false });
             if let Some(lost) = earlier {
                 self.note_inbound(from, lost, misses_answers);

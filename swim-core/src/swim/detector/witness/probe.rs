@@ -26,10 +26,11 @@ pub(super) struct Probe {
     /// When to ping again. The stage, too, changes only at a retry.
     pub(super) retry_due: Instant,
     pub(super) stage: Stage,
-    /// If this node was stalled itself, a probe may become overdue before any relay was asked.
+    /// Whether the first round of relays has taken place, even if no relay was found. The target then counts as
+    /// *silent*. If this node was stalled itself, a probe may become overdue before that round.
     pub(super) has_asked_relays: bool,
-    /// The members that have been asked to be witnesses, each only once. During a crash check, they are the witnesses
-    /// of that check.
+    /// The members that have been asked to be witnesses. One that is asked again is not listed again. During a crash
+    /// check, they are the witnesses of that check.
     pub(super) witnesses: Vec<Witness>,
     /// Always `None` once the probe is overdue.
     pub(super) crash: Option<CrashCheck>,

@@ -99,6 +99,7 @@ impl WitnessDetector {
 impl Evidence {
     fn decide(&self) -> Unconfirmed {
         let is_witness_left = self.possible_witnesses > 0;
+        // If no witness is left, three quarters of the timeout without any packet are enough to count as cut off.
         let cut_off_after = if is_witness_left { self.quorum_timeout } else { self.quorum_timeout * 3 / 4 };
         if self.since_heard >= cut_off_after {
             // Declaring the members dead one after the other would take a long time, and many would still count as

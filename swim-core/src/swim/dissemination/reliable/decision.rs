@@ -44,8 +44,9 @@ pub(super) struct Census {
 
 impl Flow {
     pub(super) const fn of(Census { members, prompt, lagging, silent, notices, is_strained }: Census) -> Self {
-        // Members stop more often than they become slow, so it takes four silent ones, or two that lag.
         let unhealthy = lagging + silent;
+        // Members stop more often than they become slow, so it takes four silent ones, or two that lag. In a small
+        // zone, it is enough that all members are unhealthy.
         let are_several = lagging * 2 + silent >= 4 || unhealthy >= members;
         // They must also be more than a fifth of the peers that were counted.
         let is_shared = are_several && unhealthy * 4 > prompt;
@@ -66,7 +67,7 @@ impl Flow {
 pub(super) struct Waiting {
     /// Whether it is an event or a value. Nothing would repair the loss of another message in time.
     pub(super) is_bulk: bool,
-    /// Whether it has had its tries, and its receivers can fetch it.
+    /// Whether it has waited for longer than the tree tries, and its receivers can fetch it.
     pub(super) is_expired: bool,
     /// Whether its receiver needs it all the same, to learn what it lacks, or because others retain little.
     pub(super) is_needed: bool,

@@ -92,7 +92,8 @@ impl PeerHealth {
     }
 }
 
-/// How long the marks last. Until then, a slow peer is not asked to forward messages.
+/// How long the marks last. Until then, `Reliable::is_good` avoids the peer if it is slow, if it is silent and remote,
+/// or if it has sent a notice from behind an open border. An ack that is older than this also counts as out of date.
 pub(super) const UNHEALTHY_FOR: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

@@ -47,7 +47,8 @@ impl Timeout {
     }
 
     /// Whether the peer is silent now. Under congestion, a few losses in a row are normal, so it takes two timeouts of
-    /// the same packet, but four of different ones.
+    /// the same packet, but four of different ones. One timeout is enough if the packet is `TRIED_FOR / 2` old, and the
+    /// peer has sent no ack in that time.
     pub(super) fn shows_silence(&self) -> bool {
         let has_waited_long = self.age >= TRIED_FOR / 2 && !self.has_peer_answered;
         self.packet_timeouts >= 2 || self.peer_timeouts >= 4 || has_waited_long
@@ -93,7 +94,8 @@ impl Loss {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Retry {
     Resend,
-    /// TCP does the retransmission.
+    /// Only its timer starts again. In a tunnel, TCP does the retransmission. A datagram that is too long for its path
+    /// is not repeated.
     Wait,
     /// Its messages go back to the front of the queue.
     Requeue,

@@ -76,7 +76,7 @@ pub(crate) struct Reliable {
     congestion: Option<u8>,
     /// Until then, a late ack is more likely to wait in a queue than to be lost.
     queued_until: Instant,
-    /// Some peer has got the messages that were queued before this time.
+    /// Each message that was queued before this time is taken to have reached at least one peer.
     pub(super) confirmed: Instant,
     /// Whether all members can fetch events and values. If not, these do not expire.
     can_fetch: bool,

@@ -47,6 +47,7 @@ pub(in crate::swim::dissemination) struct Attempts {
 }
 
 impl Delivery {
+    /// A delivery to a relay, which asks no further one. For another receiver, the caller overrides these fields.
     pub(crate) fn new(since: Instant, message: Arc<[u8]>, urgency: Urgency, range: Range) -> Self {
         Self {
             message,
@@ -115,7 +116,8 @@ impl Undelivered {
             }
         }
 
-        // The next receiver in that zone passes it on to the peer, so no second copy crosses the border.
+        // If the range is a whole remote zone, its next receiver passes the message on to the peer. We then drop our
+        // copy, so that no second one crosses the border.
         stays && !is_whole_zone
     }
 }

@@ -162,8 +162,8 @@ impl Reliable {
         let factor = if sent.departure == Departure::Tunnel { self.borders.throttle(peer.zone) } else { 1 };
         peer.health.note_silence(cx.now, sent.times[0], factor);
 
-        // Review a long queue at once, so that it is reassigned together with the packets in flight. Receivers release
-        // a backlog only at a limited rate.
+        // Review a long queue at once, so that it is reassigned together with the packets in flight. Receivers deliver
+        // the events that have waited behind a gap only at a limited rate (`RELEASE_EVERY`).
         if !was_silent && peer.len > self.payload_len_max {
             cx.timers.arm(Timer::Congestion, cx.now);
         }

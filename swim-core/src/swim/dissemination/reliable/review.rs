@@ -155,8 +155,8 @@ impl Reliable {
         self.schedule(cx, id as PeerId);
     }
 
-    /// Sets `self.congestion` if the peer has just sent a notice, or if its queue is old. Behind an open border, a peer
-    /// can fetch what it misses, so it does not slow us down, unless members cannot fetch.
+    /// Sets `self.congestion` if the peer has just sent a notice, or if its queue is old. Behind an open or cut border,
+    /// a peer can fetch what it misses, so it does not slow us down, unless members cannot fetch.
     fn note_congestion(&mut self, now: Instant, id: usize, flow: Flow) {
         let peer = &self.peers[id];
         if peer.is_unresponsive() || flow != Flow::Congested && self.can_fetch {

@@ -80,6 +80,7 @@ impl Tree {
 
     /// The first member on the ring that is in the local zone and can forward, while changes are collected. A member
     /// without datagrams is skipped, because all members would have to keep a connection to it.
+    /// If we have no datagrams ourselves, there is no collector.
     fn collector(&mut self, cx: &Cx<'_>, table: &Table) -> Option<RingPosition> {
         if !self.is_collected(cx.now, Urgency::Value) {
             return None;

@@ -45,7 +45,8 @@ impl Tree {
         };
         let rest = self.fill_subranges(cx, table, urgency, range, failed.map(|it| it.receiver));
 
-        // A range without our own position means that we are a relay ourselves, and a relay asks no further one.
+        // We ask relays only for a range with our own position. Any other range we cover as a relay ourselves, or in
+        // place of a receiver that has failed. In that case `reassign` asks the relay, and `is_relayed` is inherited.
         let may_relay = range.contains(self.zones.of(self.ours.member), self.ours.hash);
         let is_relayed = failed.map_or(!may_relay, |it| it.delivery.is_relayed);
         let moves = failed.map_or(0, |it| it.delivery.moves.saturating_add(1));

@@ -41,7 +41,7 @@ impl Tree {
         let len = batch::OVERHEAD + body.len();
         let len_max = self.message_len_max();
         let is_batched = is_close && self.load.is_busy() && 2 * len < len_max;
-        // The open batch leaves before any message that does not join it, so that the messages keep their order.
+        // If this message does not join the open batch, the batch leaves first, so that the messages keep their order.
         if !is_batched || self.batch.bytes.len() + len > len_max {
             self.send_batch(cx, table);
         }
