@@ -7,6 +7,11 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+    inputs:
+      release:
+        description: Run the checks before a release, in place of the nightly jobs
+        type: boolean
+        default: false
 
 permissions:
   contents: read
@@ -19,6 +24,10 @@ jobs:
       - uses: actions/checkout@v6
       # The instruction counts and the lints are those of this compiler.
       - run: rustup toolchain install 1.95.0 --profile default && rustup default 1.95.0
+      - uses: Swatinem/rust-cache@v2
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
       # Ubuntu 24.04 forbids the user namespaces that some tests need.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
@@ -33,37 +42,89 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: rustup update stable && rustup default stable
+      - uses: Swatinem/rust-cache@v2
       - if: runner.os == 'Linux'
         run: sudo apt-get update && sudo apt-get install -y fish groff zsh
       - if: runner.os != 'macOS'
         shell: bash
         run: |
-          cargo test --workspace
+          cargo test --workspace --no-fail-fast
           .ci/heavy-tests
       # docs/testing.md explains what the tests need on macOS.
       - if: runner.os == 'macOS'
         run: |
           brew install bash fish
           export TMPDIR=/private/tmp
-          cargo test --workspace
+          cargo test --workspace --no-fail-fast
           .ci/heavy-tests
 
-  full:
+  # Names what the job `full` runs side by side: the nightly jobs, or else the parts of `release`, which would be too
+  # long for one runner.
+  choose:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
-    timeout-minutes: 360
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v6
+      - id: list
+        shell: bash
+        env:
+          LIST: ${{ inputs.release && '--list release' || '--nightly' }}
+        run: |
+          read -ra arguments <<<"$LIST"
+          names=$(.ci/full "${arguments[@]}" | jq --compact-output --raw-input --null-input '[inputs]')
+          echo "names=$names" >>"$GITHUB_OUTPUT"
+
+  full:
+    needs: choose
+    strategy:
+      fail-fast: false
+      matrix:
+        name: ${{ fromJSON(needs.choose.outputs.names) }}
+    name: ${{ matrix.name }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v6
         with:
           # compat/run checks out the releases.
           fetch-depth: 0
       - run: rustup toolchain install 1.95.0 --profile default && rustup default 1.95.0
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ matrix.name }}
+          workspaces: |
+            .
+            fuzz
+          # The parts of `release` run too seldom to find their cache again.
+          save-if: ${{ !inputs.release }}
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       # Ubuntu 24.04 forbids the user namespaces that some tests need.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: .ci/full
+      # A cache cannot be changed, so each run saves a new one, and restores the latest.
+      - if: matrix.name == 'fuzz'
+        uses: actions/cache/restore@v5
+        with:
+          path: fuzz/working
+          key: corpus-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: corpus-
+      - run: .ci/full "$NAME"
+        env:
+          NAME: ${{ matrix.name }}
+      - if: matrix.name == 'fuzz' && !cancelled()
+        uses: actions/cache/save@v5
+        with:
+          path: fuzz/working
+          key: corpus-${{ github.run_id }}-${{ github.run_attempt }}
+      - if: failure() && (matrix.name == 'fuzz' || matrix.name == 'sanitizer')
+        uses: actions/upload-artifact@v7
+        with:
+          name: failing-inputs
+          path: fuzz/artifacts
 
   advisories:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'

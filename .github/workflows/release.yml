@@ -32,6 +32,9 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: rustup toolchain install 1.95.0 --profile default --no-self-update && rustup default 1.95.0
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
       # Ubuntu 24.04 forbids the user namespaces that some tests need.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run

@@ -121,7 +121,8 @@ tests() { # name
     {
         build_and_test -p swim-core --lib &&
             build_and_test -p swim-sim --lib --tests &&
-            timeout "$test_seconds" .ci/ignored-tests slow --profile optimised -p swim-sim --test it
+            timeout "$test_seconds" .ci/ignored-tests slow --profile optimised -p swim-sim --test it &&
+            timeout "$test_seconds" .ci/ignored-tests worlds --profile optimised -p swim-sim --test it
     } >"$log" 2>&1 || code=$?
     if [[ $code -eq 0 ]]; then
         return 0

@@ -12,7 +12,7 @@
 //! ours. It is started without the flag `--wire serf`, which only our program has. If the program is `serf` itself, a
 //! test that fails has wrong expectations. What only our agent guarantees is tested only if the variable is not set.
 //!
-//! `-- --ignored` runs three tests that have further requirements: network namespaces of their own for `discovery` and
+//! `-- --ignored` runs the tests that have further requirements: network namespaces of their own for `discovery` and
 //! `replacement`, and a browser for `page`.
 //!
 //! Read `harness.rs` first, then `join.rs`, which has the simplest tests. Some tests use our library directly, with

@@ -10,7 +10,7 @@ use crate::harness::{Agent, Kind, Peer as _, secs, wait_until};
 
 /// The browser shows every member. Markup in names and tags is shown as text.
 #[test]
-#[ignore = "needs chromium"]
+#[ignore = "browser: needs chromium"]
 fn members_are_shown_as_text() {
     let markup = "<img src=x onerror=document.body.remove()>";
     let a = Agent::start(Kind::Swim, "a", &["-metrics-addr={ip}:9100", &format!("-tag=note={markup}")]);
@@ -25,7 +25,7 @@ fn members_are_shown_as_text() {
 }
 
 #[test]
-#[ignore = "needs chromium"]
+#[ignore = "browser: needs chromium"]
 fn a_failure_has_a_lane_and_a_quoted_command() {
     let a = Agent::start(Kind::Swim, "a", &["-metrics-addr={ip}:9100", "-election=cron:3"]);
     let mut b = Agent::start(Kind::Swim, "it's <img> $HOME", &[]);
@@ -37,7 +37,7 @@ fn a_failure_has_a_lane_and_a_quoted_command() {
 }
 
 #[test]
-#[ignore = "needs chromium"]
+#[ignore = "browser: needs chromium"]
 fn a_restart_and_the_agents_own_outage_have_bars() {
     let a = Agent::start(Kind::Swim, "a", &["-wire=native", "-metrics-addr={ip}:9100"]);
     let mut others = ["b", "c"].map(|name| Agent::start(Kind::Swim, name, &["-wire=native"]));
@@ -52,7 +52,7 @@ fn a_restart_and_the_agents_own_outage_have_bars() {
 }
 
 #[test]
-#[ignore = "needs chromium"]
+#[ignore = "browser: needs chromium"]
 fn members_are_listed_behind_a_proxy_that_passes_only_the_paths_of_0_1_5() {
     let a = Agent::start(Kind::Swim, "a", &["-metrics-addr={ip}:9100"]);
     let (agent, proxy) = (SocketAddr::new(a.bind().ip(), 9100), TcpListener::bind((a.bind().ip(), 0)).unwrap());

@@ -210,7 +210,7 @@ fn a_process_that_stands_still() {
 /// When the network is lost, two members consider each other failed. When the network is back, both list each other as
 /// alive again, without a new join.
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn a_network_that_goes_away() {
     assert_eq!(in_a_network_of_its_own(AWAY), ["met", "a alone", "b alone", "met again"]);
 }
@@ -218,7 +218,7 @@ fn a_network_that_goes_away() {
 /// If there is no free local port, a member cannot open streams. All members stay alive, and events still arrive.
 /// Joining fails with an error that names the reason, and succeeds once there are free ports again.
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn no_port_is_left() {
     let cannot = "Failed to join 127.0.0.1: dial tcp 127.0.0.1:7946: connect: cannot assign requested address";
     assert_eq!(
@@ -230,7 +230,7 @@ fn no_port_is_left() {
 /// On a read-only disk, a newly started agent reports that it cannot write the snapshot. A client that changes tags or
 /// keys gets an error. The tags do not change. The keys change in memory, but not in the file.
 #[test]
-#[ignore = "needs the right to mount (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs the right to mount, and iproute2"]
 fn a_disk_that_is_read_only() {
     let said = in_a_network_of_its_own(READ_ONLY);
     let [met, snapshot, tags, keys, others @ ..] = &said[..] else { panic!("{said:?}") };
@@ -244,7 +244,7 @@ fn a_disk_that_is_read_only() {
 /// A file that is a mount point, as in a container, cannot be replaced by another file, so the agent overwrites it in
 /// place.
 #[test]
-#[ignore = "needs the right to mount (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs the right to mount, and iproute2"]
 fn a_file_that_is_mounted() {
     assert_eq!(in_a_network_of_its_own(MOUNTED), ["met", "Successfully updated agent tags", "1"]);
 }
@@ -253,7 +253,7 @@ fn a_file_that_is_mounted() {
 /// its event handlers leave in the background, and of those that other programs leave. None of them remains as a
 /// zombie.
 #[test]
-#[ignore = "needs the right to make a PID namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a PID namespace and iproute2"]
 fn the_first_process_leaves_no_zombies() {
     assert_eq!(in_a_network_of_its_own(FIRST), ["met", "process 1", "handled", "no zombies"]);
 }
@@ -261,7 +261,7 @@ fn the_first_process_leaves_no_zombies() {
 /// Some log daemons listen for datagrams at `/dev/log`, others for connections. The agent's log also reaches those that
 /// listen for connections.
 #[test]
-#[ignore = "needs the right to mount (unprivileged user namespaces, or root)"]
+#[ignore = "namespaces: needs the right to mount"]
 fn a_log_daemon_that_listens_for_connections() {
     let directory = Directory::new("dev");
     let listener = UnixListener::bind(directory.path().join("log")).unwrap();
@@ -282,7 +282,7 @@ fn a_log_daemon_that_listens_for_connections() {
 }
 
 #[test]
-#[ignore = "needs the right to make a mount namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a mount namespace and iproute2"]
 fn two_agents_share_a_read_only_values_file() {
     for mounted in ["etc", "etc/values"] {
         let script = format!(

@@ -38,13 +38,13 @@ const MEMORY_KEPT: usize = 2 << 20;
 const MEMORY_ADDED: usize = 512 << 10;
 
 #[test]
-#[ignore = "it takes three minutes and a third of two processors"]
+#[ignore = "soak: takes three minutes and a third of two processors"]
 fn on_the_native_wire() {
     is_borne("native", [201, 202, 203], b"\xf5\x11");
 }
 
 #[test]
-#[ignore = "it takes three minutes and a third of two processors"]
+#[ignore = "soak: takes three minutes and a third of two processors"]
 fn on_serfs_wire() {
     is_borne("serf", [204, 205, 206], b"\x01");
 }
@@ -52,7 +52,7 @@ fn on_serfs_wire() {
 /// A client at the members' own address holds more connections than a member accepts, and sends it full states of 4 KB
 /// that decompress to a megabyte. The members have only TCP. None of them fails, and another one joins.
 #[test]
-#[ignore = "needs the machine for itself"]
+#[ignore = "alone: needs the machine for itself"]
 fn expensive_requests_and_held_connections() {
     let start = |name: &str, more: &str| Agent::start(name, &["-wire=native", "-transport=tcp", "-profile=lan", more]);
     let mut victim = start("victim", "-metrics-addr=127.0.0.1:0");

@@ -92,7 +92,7 @@ fn a_busy_handler_hears_of_failures() {
 /// In a flood of user events, the agent drops some events before it can pass them to its handlers, perhaps including
 /// the one that reports a failed member. The handlers still get this event, and only once.
 #[test]
-#[ignore = "needs the machine for itself"]
+#[ignore = "alone: needs the machine for itself"]
 fn a_flood_hides_no_failure() {
     let handler = "member-join,member-failed=echo $SERF_EVENT $(cut -f 1) >> LOG";
     let mut scene = Scene::new("flood", &[handler], &["-wire=serf", "-log-level=warn"]);

@@ -4,7 +4,7 @@
 use crate::faults::in_a_network_of_its_own;
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn a_seed_behind_an_interface() {
     assert_eq!(
         in_a_network_of_its_own(NEIGHBOUR),

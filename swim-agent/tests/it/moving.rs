@@ -3,7 +3,7 @@
 use crate::faults::in_a_network_of_its_own;
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn an_agent_follows_its_host() {
     let expected = [
         "met",
@@ -19,13 +19,13 @@ fn an_agent_follows_its_host() {
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn a_host_with_only_ipv6_or_with_several_addresses() {
     assert_eq!(in_a_network_of_its_own(ADDRESSES), ["met", "joined by IPv6", "the crash is known"]);
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root), iproute2 and nft"]
+#[ignore = "namespaces: needs a network namespace, iproute2 and nft"]
 fn a_firewall_may_admit_either_address_of_a_host() {
     for (source, verdict) in [(3, "drop"), (3, "reject with tcp reset"), (1, "drop")] {
         let script = format!(
@@ -138,7 +138,7 @@ until_listed() { # host, address, status
 "#;
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn on_serfs_wire_an_agent_in_an_overlay_names_the_setting() {
     on_two_hosts(
         r"
@@ -148,7 +148,7 @@ until_said m2 'neither members nor seeds.*-advertise'",
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn agents_meet_in_the_overlay_and_return_to_it() {
     on_two_hosts(
         r#"
@@ -166,7 +166,7 @@ if grep -q 172.17 m2.log; then exit 1; fi"#,
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn a_host_whose_members_still_answer_does_not_wait_for_its_old_address() {
     on_two_hosts(
         r#"
@@ -183,7 +183,7 @@ if grep -q EventMemberFailed m1.log; then exit 1; fi"#,
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn a_member_outside_the_vpn_makes_no_host_go_public_while_that_restarts() {
     on_two_hosts(
         r#"
@@ -206,7 +206,7 @@ if grep 'no longer uses' m2.log; then exit 1; fi"#,
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn agents_on_ipv4_whose_seeds_are_on_ipv6_name_the_setting() {
     on_two_hosts(
         r"
@@ -220,7 +220,7 @@ until_said m2 'only IPv6 addresses.*-advertise'",
 
 /// Each host runs two agents, which reach each other in the host's own network.
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn two_sites_that_share_only_the_overlay_name_the_setting() {
     on_two_hosts(
         r#"
@@ -239,7 +239,7 @@ for n in 1 2; do until_said m$n "without ever answering.*192.168.$n.1.*-advertis
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn crashes_in_a_cluster_on_two_networks_raise_no_doubt_of_the_address() {
     on_two_hosts(
         r#"
@@ -265,7 +265,7 @@ if grep -e -advertise m1.log; then exit 1; fi"#,
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn hosts_find_the_overlay_by_trial_and_remember_it() {
     for transport in ["udp", "tcp"] {
         on_two_hosts(&format!(
@@ -283,7 +283,7 @@ until_listed 2 10.0.1.1
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn handlers_that_follow_joins_and_departures_end_with_the_address_that_works() {
     on_two_hosts(
         r#"
@@ -296,7 +296,7 @@ until [ "$(grep ^m2 servers | cut -f2)" = 10.0.1.2 ]; do sleep 0.1; done"#,
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) with iproute2 and nft"]
+#[ignore = "namespaces: needs a network namespace, iproute2 and nft"]
 fn hosts_that_share_two_networks_keep_their_addresses() {
     let strict = "sh -c 'echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter'";
     let firewall = "nft 'add table ip t; add chain ip t c { type filter hook input priority 0; }; \
@@ -330,7 +330,7 @@ until_listed 2 {first}"#
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn an_agent_that_has_lost_its_address_fails_and_says_why() {
     for flags in ["-iface=overlay", "-advertise=10.0.1.2 -transport=tcp"] {
         on_two_hosts(&format!(
@@ -349,7 +349,7 @@ if "$swim" reachability -rpc-addr="unix:$PWD/m2"; then exit 1; fi"#
 
 /// The new process answers at the old address, too. Only a watch connection can then show its crash in time.
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn an_agent_restarts_at_a_second_address_of_its_host() {
     for transport in ["udp", "tcp"] {
         on_two_hosts(&format!(
@@ -370,7 +370,7 @@ until_listed 1 10.0.1.9 failed"#
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn an_advertised_name_is_followed() {
     on_two_hosts(
         r#"
@@ -384,7 +384,7 @@ until_listed 1 10.0.1.2"#,
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn a_reload_replaces_a_lost_seed() {
     on_two_hosts(
         r#"

@@ -20,7 +20,7 @@ fn agents_without_udp_find_nothing_wrong() {
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root), iproute2 and nft"]
+#[ignore = "namespaces: needs a network namespace, iproute2 and nft"]
 fn blocked_udp_is_reported() {
     let said = with_rule("meta l4proto udp drop", "until_said c 'UDP does not pass between this agent and d at'");
     assert_eq!(said[3..6], ["Successfully contacted all live nodes", "", "UDP does not pass, but TCP does, to:"]);
@@ -28,7 +28,7 @@ fn blocked_udp_is_reported() {
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root), iproute2 and nft"]
+#[ignore = "namespaces: needs a network namespace, iproute2 and nft"]
 fn a_small_mtu_is_reported() {
     let said = with_rule("meta l4proto udp meta length gt 1280 drop", "");
     assert_eq!(said[5..7], ["Long datagrams do not pass to:", "\td (127.0.0.4:7946): 1252 bytes pass"], "{said:#?}");
@@ -36,7 +36,7 @@ fn a_small_mtu_is_reported() {
 }
 
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root), iproute2 and nft"]
+#[ignore = "namespaces: needs a network namespace, iproute2 and nft"]
 fn an_unreachable_advertised_address_is_reported() {
     let newcomer = r#"
 $agent -node=e -bind=127.0.0.5 -advertise=127.0.0.9 -rpc-addr="unix:$PWD/e" -join=127.0.0.4 >e.log 2>&1 &
@@ -69,7 +69,7 @@ nft 'add table ip test; add chain ip test in {{ type filter hook input priority 
 
 /// Prints the time of each step; run it with `--nocapture`.
 #[test]
-#[ignore = "starts 100 agents, with up to 10 000 connections"]
+#[ignore = "alone: starts 100 agents, with up to 10 000 connections"]
 fn a_hundred_agents_over_tcp() {
     let mut began = Instant::now();
     let mut done = |what: &str| println!("{what}: {:.2?}", core::mem::replace(&mut began, Instant::now()).elapsed());

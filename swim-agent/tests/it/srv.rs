@@ -376,7 +376,7 @@ fn in_a_network_of_its_own(name: &str, prepare: &str) -> Option<PathBuf> {
 /// The test runs itself again in namespaces of its own, where it can replace this file and listen on port 53.
 #[cfg(target_os = "linux")]
 #[test]
-#[ignore = "needs the right to make namespaces and to mount (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace, the right to mount, and iproute2"]
 fn the_systems_nameservers_are_asked() {
     let prepare = "touch \"$PLACE/conf\"; mount --bind \"$PLACE/conf\" /etc/resolv.conf";
     let Some(place) = in_a_network_of_its_own("the_systems_nameservers_are_asked", prepare) else { return };
@@ -397,7 +397,7 @@ fn the_systems_nameservers_are_asked() {
 /// The test runs itself again in a new network namespace, where its agent may listen on all interfaces.
 #[cfg(target_os = "linux")]
 #[test]
-#[ignore = "needs the right to make a network namespace (unprivileged user namespaces, or root) and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn an_agent_on_all_interfaces_does_not_join_itself() {
     let test = "an_agent_on_all_interfaces_does_not_join_itself";
     if in_a_network_of_its_own(test, "ip address add 10.9.8.7/24 dev lo").is_none() {

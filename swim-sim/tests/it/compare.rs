@@ -97,7 +97,7 @@ fn members_and_tags_that_news_did_not_deliver_arrive() {
 /// If a member of a large cluster has missed a join, it finds the difference by comparing sums of hashes with another
 /// member. Neither of the two sends a list of all members.
 #[test]
-#[ignore = "a long experiment; .ci/full runs it"]
+#[ignore = "experiment"]
 fn one_member_of_many_is_found_for_little() {
     let mut net = with_deaf(300, SEED, "n7");
     let before = net.stats("n7").bytes_received;

@@ -194,7 +194,7 @@ fn firewalls_proxies_and_pauses_kill_nobody() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "links: takes minutes"]
 fn firewalls_proxies_and_pauses_kill_nobody_in_5000_seeds() {
     nobody_fails(10_000..15_000);
 }

@@ -48,7 +48,7 @@ fn with_narrow_borders() {
 
 /// The load that is offered to a full link varies so much that one run can hide an excess.
 #[test]
-#[ignore = "simulates 100 members under load"]
+#[ignore = "links: simulates 100 members under load"]
 fn with_narrow_borders_in_many_runs() {
     (SEED..SEED + 12).for_each(|seed| keeps_its_bounds_with("regions", seed));
 }
@@ -373,7 +373,7 @@ fn both_transports_in_one_cluster() {
 }
 
 #[test]
-#[ignore = "takes about a minute; .ci/full runs it"]
+#[ignore = "links: takes about a minute"]
 fn the_transport_tcp_with_a_thousand_members() {
     works_with(1000, |config| config.transport = Transport::Tcp);
 }

@@ -54,7 +54,7 @@ fn no_two_lead_at_once() {
 }
 
 #[test]
-#[ignore = "a long experiment; .ci/full runs it"]
+#[ignore = "experiment"]
 fn no_two_lead_in_many_more_seeds() {
     one_leads(10..100);
 }

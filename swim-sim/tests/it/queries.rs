@@ -57,7 +57,7 @@ pub(crate) fn outcome(net: &TestNet, asker: &str, command: CommandId) -> (BTreeS
 /// A query with the default settings goes to a thousand members. All of them, including the sender, ack and answer in
 /// time, and no limit is exceeded (docs/protocol/serf.md 10.1).
 #[test]
-#[ignore = "a long experiment; .ci/full runs it"]
+#[ignore = "experiment"]
 fn a_thousand_answer_in_time() {
     const N: usize = 1000;
     let mut net = TestNet::tuned(N, SEED, |config| config.swim.probe_interval = secs(0)).acquainted();

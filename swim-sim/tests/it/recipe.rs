@@ -126,7 +126,7 @@ fn search(mut schedules: impl Iterator<Item = Schedule>, bug: Option<Bug>) -> Op
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "experiment: takes minutes"]
 fn each_planted_bug_is_found_and_shrunk() {
     for bug in [Bug::Ring, Bug::Greeting, Bug::Address, Bug::Leader] {
         for seed in 1..=3 {
@@ -139,7 +139,7 @@ fn each_planted_bug_is_found_and_shrunk() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "experiment: takes minutes"]
 fn without_a_planted_bug_the_service_passes() {
     assert_eq!(search(schedules(1), None), None);
 }

@@ -64,7 +64,7 @@ fn everybody_is_told_once(n: usize, codec: Codec, seeds: u64) {
 }
 
 #[test]
-#[ignore = "a long experiment; .ci/full runs it"]
+#[ignore = "experiment"]
 fn two_hundred_are_told_once_whatever_the_network_does() {
     everybody_is_told_once(200, Codec::Native, 3);
 }

@@ -156,13 +156,13 @@ fn announced_values_may_never_come() {
 }
 
 #[test]
-#[ignore = "a long experiment; .ci/full runs it"]
+#[ignore = "experiment"]
 fn a_newcomer_gets_everything_at_once() {
     newcomer(150);
 }
 
 #[test]
-#[ignore = "takes minutes and some 8 GB"]
+#[ignore = "experiment: takes minutes and some 8 GB"]
 fn a_newcomer_to_a_thousand_gets_everything_at_once() {
     newcomer(1000);
 }
@@ -243,7 +243,7 @@ fn a_synced_member_has_all_values_despite_loss() {
 
 /// Only in a few runs do several comparisons in a row lose the same owner's values.
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "experiment: takes minutes"]
 fn no_member_is_synced_early_in_many_seeds() {
     for_seeds(0..400, |seed| catch_up_under_loss(seed, [false; 3]));
 }

@@ -169,14 +169,14 @@ fn a_change_ends_in_one_cluster() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "experiment: takes minutes"]
 fn a_thousand_changes_end_in_one_cluster() {
     let first = std::env::var("SEED").map_or(0, |seed| seed.parse().unwrap());
     changes(first..first + 1000, 100);
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "experiment: takes minutes"]
 fn a_thousand_members_change() {
     stories(1, async |all, rng| change(all, rng, 1000, 0).await);
 }

@@ -25,20 +25,20 @@ fn play(path: &Path) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "worlds"]
 fn worlds_that_have_broken_a_rule() {
     play_all("tests/worlds");
 }
 
 #[test]
-#[ignore = "simulates days, and a hundred members over TCP"]
+#[ignore = "long-worlds: simulates days, and a hundred members over TCP"]
 fn long_worlds_that_have_broken_a_rule() {
     play_all("tests/worlds/long");
 }
 
 /// Whether the bound holds depends on which packets are lost, so one seed is not enough.
 #[test]
-#[ignore = "simulates 180 shutdowns under load"]
+#[ignore = "long-worlds: simulates 180 shutdowns under load"]
 fn the_last_event_is_in_time_behind_a_backlog() {
     let mut plan: Value = include_str!("../worlds/last-event-behind-a-backlog.json").parse().expect("it is JSON");
     plan["script"]["members"] = 12.into();

@@ -389,7 +389,7 @@ async fn a_programs_own_configuration_still_requires_a_certificate() {
 }
 
 #[tokio::test]
-#[ignore = "the members must meet before a real certificate expires: .ci/full alone"]
+#[ignore = "alone: the members must meet before a real certificate expires"]
 async fn a_connection_ends_with_its_certificate() {
     let (ca, end) = (Ca::new("ours"), SystemTime::now() + Duration::from_secs(4));
     let all = [("a", ca.issue(1)), ("renewed", ca.issue_until(end)), ("expired", ca.issue_until(end))];
@@ -453,7 +453,7 @@ async fn swapped_links_are_followed_without_a_call() {
 /// half in a handshake, and replaces each one that is closed.
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the machine for itself, 127.0.0.99, and 600 open files"]
+#[ignore = "alone: needs the machine for itself, 127.0.0.99, and 600 open files"]
 async fn strangers_lock_nobody_out() {
     async fn occupy(seed: core::net::SocketAddr, first: &[u8]) -> std::io::Result<TcpStream> {
         let socket = tokio::net::TcpSocket::new_v4()?;

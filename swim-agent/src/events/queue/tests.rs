@@ -261,7 +261,7 @@ fn scripts_end_up_with_the_real_state() {
 /// Queuing a change to a member stays fast while changes to thousands of other members wait. If each new change led to
 /// a search of all waiting ones, this test would take minutes.
 #[test]
-#[ignore = "needs the machine for itself"]
+#[ignore = "alone: needs the machine for itself"]
 fn changes_are_queued_quickly_while_many_wait() {
     let mut queue = Queue::new(SERFS, ["a", "b"].map(handler).to_vec());
     let members: Vec<_> = (0..20_000).map(|n| member(&format!("m{n}"))).collect();

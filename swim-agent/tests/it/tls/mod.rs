@@ -75,7 +75,7 @@ fn the_life_of_a_cluster() {
 }
 
 #[test]
-#[ignore = "takes a while; .ci/full runs it"]
+#[ignore = "alone: starts ten agents, and changes their certificates"]
 fn the_life_of_ten_agents() {
     life(10);
 }
