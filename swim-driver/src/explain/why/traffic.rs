@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::cause::Cause;
 use super::evidence::Evidence;
 use super::{list, stalled};
-use crate::explain::clock::SECOND;
+use crate::explain::clock::{SECOND, Time};
 use crate::explain::entry::{Entry, Fate};
 
 /// The cause, and what the member's own recording in `lane` shows.
@@ -61,7 +61,7 @@ impl<'a> TrafficFacts<'a> {
         let own = evidence.during.iter().filter(|entry| entry.lane == lane && entry.ends().is_some());
         let (sent, received): (Vec<_>, Vec<_>) = own.partition(|entry| entry.packet().is_some_and(|it| it.is_sent));
 
-        let is_late = |entry: &&Entry| (entry.time - evidence.since) * 4 > evidence.until - evidence.since;
+        let is_late = |entry: &&Entry| is_after_first_quarter(entry.time, evidence.since, evidence.until);
         let late_sent: Vec<_> = sent.iter().copied().filter(is_late).collect();
         let mut heard = BTreeSet::new();
         let mut answering = BTreeSet::new();
@@ -192,6 +192,10 @@ impl<'a> TrafficFacts<'a> {
     }
 }
 
+const fn is_after_first_quarter(time: Time, since: Time, until: Time) -> bool {
+    (time - since) * 4 > until - since
+}
+
 /// Whether one of the `sent` packets has, or may have, reached a member that is no judge.
 fn may_reach_other(sent: &[&Entry], judges: &BTreeSet<&str>) -> bool {
     let pings = sent.iter().filter(|entry| entry.find("ping").is_some());
@@ -314,6 +318,12 @@ mod tests {
             is_accuser_isolated: has("isolated"),
             has_kept_contact: has("contact"),
         }
+    }
+
+    #[test]
+    fn packets_of_the_first_quarter_are_not_late() {
+        let late = [1000, 2000, 2001, 5000].map(|time| is_after_first_quarter(time, 1000, 5000));
+        assert_eq!(late, [false, false, true, true]);
     }
 
     #[test]

@@ -224,6 +224,16 @@ fn isolated_node_reports_it_once_and_then_loses_everybody() {
     assert_eq!(scene.swim.poll_change(), Some(Change::IsolationOver(Duration::from_secs(15))));
 }
 
+/// Two tolerances are enough only if the third member seems to have failed as well.
+#[test]
+fn one_of_three_waits_five_tolerances_while_the_third_may_be_a_witness() {
+    let mut scene = Scene { hears_others: false, ..Scene::new(2) };
+    scene.run(14_999);
+    assert!(!scene.is_dead());
+    scene.run(15_000);
+    assert!(scene.is_dead());
+}
+
 #[test]
 fn paused_node_pings_again_before_it_reports_isolation() {
     let mut scene = Scene { hears_others: false, ..Scene::new(10) };
