@@ -3,36 +3,22 @@
 import asyncio
 import json
 import re
-import subprocess
-import time
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
 
-from hosts import Host
-from rpc import Rpc
+from rig.agent import Cli, packaged_settings
+from rig.hosts import Host
+from rig.process import Process
+from rig.rpc import Rpc
+from rig.waiting import PATIENCE, Stuck, until
 
-PATIENCE = 90  # seconds; longer than any step takes on a busy machine
-PACKAGED_SETTINGS = Path(__file__).resolve().parents[2] / "swim-agent/dist/swim.json"
 KEY = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE="
 # What a handler knows about a member after each event.
 STATUS_AFTER = {"member-join": "alive", "member-update": "alive", "member-failed": "failed", "member-leave": "left"}
 # A member on a busy host may be declared failed before it has noticed its new address. Both forms count as one move.
 MOVE = re.compile(r"(?:leave|failed) ([\d.]+), join (?!\1\b)([\d.]+)(?:, update \2\b)?")
-
-
-class Stuck(Exception):
-    """A scene cannot go on."""
-
-
-async def until(what: str, is_true: Callable[[], Awaitable[bool]]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not await is_true():
-        if time.monotonic() > deadline:
-            raise Stuck(f"waited in vain until {what}")
-        await asyncio.sleep(0.2)
 
 
 class Member:
@@ -43,10 +29,11 @@ class Member:
         self.host = host
         self.folder = folder
         self.name = folder.name
-        self.child: asyncio.subprocess.Process | None = None
+        self.cli = Cli(program, f"unix:{self.file('rpc')}")
+        self.child: Process | None = None
         self.rpc: Rpc | None = None
         self.streams: dict[str, list[str]] = {}
-        self.settings: dict[str, Any] = json.loads(PACKAGED_SETTINGS.read_text().replace("/var/lib/swim/", ""))
+        self.settings = packaged_settings()
         folder.mkdir()
         self.configure(
             node_name=self.name,
@@ -65,29 +52,26 @@ class Member:
         self.settings |= settings
         self.file("json").write_text(json.dumps(self.settings))
 
-    async def launch(self) -> None:
+    def launch(self) -> None:
         line = [*self.host.prefix(), str(self.program), "agent", f"-config-file={self.file('json')}"]
-        with self.file("log").open("a") as log:
-            self.child = await asyncio.create_subprocess_exec(
-                *line, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
+        self.child = Process(line, cwd=self.folder, log=self.file("log"))
 
     async def start(self) -> None:
         """Starts the agent, and waits until it answers or has ended."""
 
         async def is_decided() -> bool:
             with suppress(OSError):
-                self.rpc = await self.connect()
+                self.rpc = await Rpc.connect(self.file("rpc"))
             return not self.is_running() or bool(await self.members())
 
-        await self.launch()
+        self.launch()
         await until(f"{self.name} answers", is_decided)
 
     def is_running(self) -> bool:
-        return self.child is not None and self.child.returncode is None
+        return self.child is not None and self.child.is_running()
 
     def signal(self, number: int) -> None:
-        if self.child and self.is_running():
+        if self.child:
             self.child.send_signal(number)
 
     async def wait(self) -> int:
@@ -95,7 +79,7 @@ class Member:
         if not self.child:
             raise Stuck(f"{self.name} was never started")
         try:
-            return await asyncio.wait_for(self.child.wait(), PATIENCE)
+            return await asyncio.wait_for(self.child.ended(), PATIENCE)
         except TimeoutError:
             raise Stuck(f"{self.name} does not end") from None
 
@@ -105,13 +89,9 @@ class Member:
 
         await until(f"{self.file(kind).name} has `{text}`", is_written)
 
-    async def connect(self) -> Rpc:
-        _, rpc = await asyncio.get_running_loop().create_unix_connection(Rpc, str(self.file("rpc")))
-        return rpc
-
     async def send_event(self, name: str) -> None:
         """Sends an event as `swim event` does, on a new connection."""
-        rpc = await self.connect()
+        rpc = await Rpc.connect(self.file("rpc"))
         reply = await rpc.call("event", Name=name, Payload=b"", Coalesce=False)
         rpc.transport.close()
         if reply["Error"]:
@@ -119,20 +99,8 @@ class Member:
 
     async def subscribe(self, events: str) -> None:
         names = self.streams[events] = []
-        rpc = await self.connect()
+        rpc = await Rpc.connect(self.file("rpc"))
         await rpc.call("stream", lambda record: names.append(record.get("Name") or record["Event"]), Type=events)
-
-    async def command(self, name: str, *arguments: str, output: int = subprocess.PIPE) -> asyncio.subprocess.Process:
-        line = [str(self.program), name, f"-rpc-addr=unix:{self.file('rpc')}", *arguments]
-        return await asyncio.create_subprocess_exec(*line, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
-
-    async def ask(self, name: str, *arguments: str) -> list[str]:
-        """Runs a command that must succeed, and returns the lines of its output."""
-        child = await self.command(name, *arguments)
-        output, errors = await child.communicate()
-        if child.returncode:
-            raise Stuck(f"`{name}` fails at {self.name}: {(output + errors).decode().strip()}")
-        return output.decode().splitlines()
 
     async def members(self) -> dict[str, str]:
         """The status and the address of each member. Empty if the agent does not run."""

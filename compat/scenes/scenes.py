@@ -5,7 +5,6 @@ lasts, the scene also says how to undo it.
 """
 
 import json
-import subprocess
 from asyncio import sleep
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -13,8 +12,10 @@ from pathlib import Path
 from signal import SIGHUP, SIGINT, SIGKILL, SIGTERM
 
 from differences import Amount, Output
-from hosts import Host
 from member import Member
+from rig import firewall
+from rig.hosts import Host
+from rig.process import Process
 from stage import Stage
 
 Scene = Callable[[Stage], Awaitable[None]]
@@ -78,10 +79,10 @@ async def address_goes(stage: Stage, member: Member) -> None:
 async def address_returns(host: Host) -> None:
     """Packets pass only when the agent has had the time to notice. Otherwise, chance would decide whether the others
     hear of the address that it has had meanwhile. In `vpn_restart`, they pass at once."""
-    await host.shell('nft "table port { chain output { type filter hook output priority 0; oifname eth0 drop; }; }"')
+    await firewall.set_on_host(host, "output", "oifname eth0 drop")
     await host.plug_again("eth0", f"{host.subnets['eth0']}.3", metric=100)
     await sleep(12)
-    await host.shell("nft delete table port")
+    await firewall.set_on_host(host, "output")
 
 
 async def new_lease(stage: Stage, member: Member) -> None:
@@ -113,7 +114,7 @@ async def reconfigure(member: Member, **settings: list[str]) -> None:
 
 async def second_start(stage: Stage, member: Member) -> None:
     second = stage.install(member.host)
-    await second.launch()
+    second.launch()
     await stage.note_exit(second, "with its port taken")
 
 
@@ -207,12 +208,11 @@ async def walled_pod(stage: Stage) -> None:
     stage.site.name(pods="10.0.0.1")
     await stage.start(first, retry_join=["10.0.0.1"])
     stage.site.name(**{"pods second": "10.0.0.2"})
-    await second.shell('nft "table wall { chain input { type filter hook input priority 0; iifname eth0 drop; }; }"')
+    await firewall.set_on_host(second, "input", "iifname eth0 drop")
     pod = await stage.start(second, retry_join=["pods"])
     stage.undo_by(lambda: stage.until_joined(stage.members))
-    stage.undo_by(lambda: second.shell("nft delete table wall"))
-    probe = await pod.command("ready", "-timeout=30s")
-    await probe.communicate()
+    stage.undo_by(lambda: firewall.set_on_host(second, "input"))
+    probe = await pod.cli.run("ready", "-timeout=30s")
     stage.notes["exit code of ready"] = str(probe.returncode)
 
 
@@ -274,14 +274,15 @@ async def wire_change(stage: Stage) -> None:
     members = await stage.cluster(others, "10.0.0.1")
     await stage.stop(old, SIGINT)
     await stage.until_listed(members, old, "left")
-    await members[0].ask("wire", "native")
+    await members[0].cli.ask("wire", "native")
     await sleep(5)
 
 
 async def without_netlink(stage: Stage) -> None:
     """An agent that cannot list its interfaces has a seed in a VPN."""
     seed, sandboxed = [await it.plug("wg0", f"10.8.0.{n}") for n, it in enumerate(await hosts(stage, "10.0.0", 2), 1)]
-    await seed.admit_only_neighbours("wg0")
+    # A VPN drops packets from other networks.
+    await firewall.set_on_host(seed, "input", "iifname wg0 ip saddr != 10.8.0.0/24 drop")
     sandboxed.wrapper = [str(stage.folder / "sandbox")]
     await sandboxed.shell(f'cc -o "{sandboxed.wrapper[0]}" "{Path(__file__).with_name("sandbox.c")}"')
     for host in seed, sandboxed:
@@ -294,10 +295,10 @@ async def monitor_after_restart(stage: Stage) -> None:
     *_, member = await plain(stage)
     await restart(stage, member)
     await member.until_written("events", "meanwhile")
-    monitor = await member.command("monitor", output=subprocess.DEVNULL)
+    monitor = Process(member.cli.line("monitor"), log=member.file("monitor"))
     await sleep(5)
-    monitor.kill()
-    await monitor.wait()
+    monitor.signal(SIGKILL)
+    await monitor.ended()
     await member.subscribe("user")
 
 
@@ -320,7 +321,7 @@ async def second_start_is_stopped(stage: Stage) -> None:
     """An agent whose port is taken gets SIGTERM."""
     first = await stage.start(await stage.site.host("10.0.0.1"))
     second = stage.install(first.host)
-    await second.launch()
+    second.launch()
     await second.until_written("log", "Starting")
     await sleep(0.5)
     await stage.stop(second, SIGTERM)
@@ -337,7 +338,7 @@ async def mounted_values_file(stage: Stage) -> None:
         await member.start()
     for member in stage.members:
         if member.is_running():
-            await member.ask("set", f"of-{member.name}", "1")
+            await member.cli.ask("set", f"of-{member.name}", "1")
     stage.notes["stored values"] = " ".join(sorted(json.loads(shared.read_text())["values"]))
 
 
@@ -356,12 +357,11 @@ async def outputs(stage: Stage) -> None:
     first, second = await hosts(stage, "10.0.0", 2)
     member = await stage.start(await first.install_docker())
     await stage.until_joined([member, await stage.start(second, retry_join=["10.0.0.1"])])
-    info = [line.strip() for line in await member.ask("info")]
+    info = [line.strip() for line in (await member.cli.ask("info")).splitlines()]
     stage.notes |= {f"info has {line.partition(' =')[0]}": Output("yes") for line in info}
     stage.notes["info | grep members"] = ", ".join(line for line in info if "members" in line)
-    stage.notes |= {
-        f"members lists {it.split()[0]}": Output(" ".join(it.split())) for it in await member.ask("members")
-    }
+    members = (await member.cli.ask("members")).splitlines()
+    stage.notes |= {f"members lists {it.split()[0]}": Output(" ".join(it.split())) for it in members}
 
 
 async def rollout(stage: Stage) -> None:
@@ -372,8 +372,7 @@ async def rollout(stage: Stage) -> None:
         await member.start()
     await stage.until_joined(stage.members)
     for name in "m1", "m2":
-        query = await stage.members[0].command("query", "-timeout=20s", f"-node={name}", "-until-answered", "deploy")
-        await query.communicate()
+        query = await stage.members[0].cli.run("query", "-timeout=20s", f"-node={name}", "-until-answered", "deploy")
         stage.notes[f"exit code of query -until-answered for {name}"] = str(query.returncode)
 
 

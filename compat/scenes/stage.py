@@ -10,8 +10,9 @@ from pathlib import Path
 from typing import Any
 
 from differences import Amount, Observations
-from hosts import Host, Site
-from member import Member, Stuck, until
+from member import Member
+from rig.hosts import Host, Site
+from rig.waiting import Stuck, until
 
 # Times to exit that differ by less count as the same, in seconds.
 EXIT_TOLERANCE = 3
@@ -32,7 +33,7 @@ class Stage:
         folder.mkdir(parents=True)
         self.program = program
         self.folder = folder
-        self.site = Site(folder)
+        self.site = Site(folder / "hosts")
         self.members: list[Member] = []
         self.notes: Observations = {}
         self.undo_steps: list[Callable[[], Awaitable[object]]] = []

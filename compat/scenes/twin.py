@@ -3,17 +3,15 @@
 import argparse
 import asyncio
 import json
-import shutil
 import subprocess
 import sys
-import tempfile
 import time
 from fnmatch import fnmatch
 from pathlib import Path
 
-import network
 from differences import Corrections, Difference, compare
-from member import Stuck
+from rig.cleanup import isolate, scratch
+from rig.waiting import Stuck
 from scenes import SCENES, Scene
 from stage import Stage
 
@@ -114,11 +112,9 @@ def resolve_only_by_files(folder: Path) -> None:
             subprocess.run(["mount", "--bind", folder / name, f"/etc/{name}"], check=True)
 
 
-def main() -> int:
-    options = parse()
-    network.enter_namespaces()
+def play(options: argparse.Namespace, folder: Path) -> bool:
+    """Returns whether all scenes have passed."""
     began = time.monotonic()
-    folder = Path(tempfile.mkdtemp(prefix="twin-"))
     resolve_only_by_files(folder)
     scenes = [scene for scene in SCENES if any(fnmatch(scene, pattern) for pattern in options.scenes)]
     corrections = Corrections((Path(__file__).parents[1] / "corrections").read_text(), options.corrections)
@@ -133,13 +129,16 @@ def main() -> int:
     print(
         f"{len(scenes)} scenes, {len(breaks)} differences without a correction, {len(twin.stuck)} stuck, {seconds:.0f} s"
     )
-    has_failed = bool(breaks or twin.stuck)
-    if has_failed or options.keep:
-        print(f"The logs and observations are in {folder}.")
-    else:
-        shutil.rmtree(folder)
-    return int(has_failed)
+    return not breaks and not twin.stuck
+
+
+def main() -> None:
+    options = parse()
+    isolate()
+    with scratch("twin-", keep="always" if options.keep else "after a failure") as folder:
+        if not play(options, folder):
+            sys.exit(1)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

@@ -1,0 +1,15 @@
+"""What the checks and benchmarks with real agents share. It needs Linux, and no package beyond Python's own.
+
+A script puts `.ci` on its path, and calls `cleanup.isolate` before it builds a network.
+
+    cleanup.py    namespaces and a folder that end with the script
+    process.py    a program that runs beside the script
+    agent.py      the agent's settings and commands, and an agent on the loopback interface
+    rpc.py        clients of the agent's RPC, whose encoding is in msgpack.py
+    hosts.py      hosts with any interfaces, and the bridges between them
+    networks.py   two ready-made networks of such hosts
+    firewall.py   cuts and loss
+    waiting.py    waits with a deadline
+
+Scripts with several hosts use asyncio. The others need not: what they use also has a form that blocks.
+"""
