@@ -135,6 +135,25 @@ async def restart(stage: Stage, member: Member) -> None:
     await stage.until_joined(stage.members)
 
 
+async def quick_kill(stage: Stage, member: Member) -> None:
+    await sleep(3)  # As in `kill`.
+    await stage.stop(member, SIGKILL)
+    await return_at_once(stage, member)
+
+
+async def quick_restart(stage: Stage, member: Member) -> None:
+    await stage.stop(member, SIGINT)
+    await stage.members[0].send_event("meanwhile")
+    await return_at_once(stage, member)
+
+
+async def return_at_once(stage: Stage, member: Member) -> None:
+    """Chance decides whether a handler hears that the member was gone, so only the end state counts."""
+    stage.without_history.add(member.name)
+    await member.start()
+    await stage.until_joined(stage.members)
+
+
 async def late_stream(stage: Stage, member: Member) -> None:
     await sleep(5)
     await member.subscribe("user")
@@ -378,7 +397,8 @@ async def rollout(stage: Stage) -> None:
 
 SETUPS: list[Setup] = [plain, docker, two_networks, public, named]
 ACTS: list[Act] = [address_goes, new_lease, address_comes, nothing, reload, kill, restart, second_start, late_stream]
-ACTS_ON_SERFS_WIRE: list[Act] = [address_comes, reload, kill, restart]
+ACTS += [quick_kill, quick_restart]
+ACTS_ON_SERFS_WIRE: list[Act] = [address_comes, reload, kill, restart, quick_kill, quick_restart]
 SINGLE: list[Scene] = [
     reload_with_other_seeds,
     undocked_laptop,

@@ -36,6 +36,7 @@ class Stage:
         self.site = Site(folder / "hosts")
         self.members: list[Member] = []
         self.notes: Observations = {}
+        self.without_history: set[str] = set()  # Members of which only the end state is compared.
         self.undo_steps: list[Callable[[], Awaitable[object]]] = []
 
     def install(self, host: Host, **settings: Any) -> Member:
@@ -115,7 +116,8 @@ class Stage:
             seen[f"process {member.name}"] = "runs" if member.is_running() else f"ended with {await member.wait()}"
             seen[f"events for the handler of {member.name}"] = listing(member.lines("events"))
             for name, changes in member.history().items():
-                seen[f"history of {name} for the handler of {member.name}"] = changes
+                if name not in self.without_history:
+                    seen[f"history of {name} for the handler of {member.name}"] = changes
             seen |= {f"stream {kind} of {member.name}": listing(names) for kind, names in member.streams.items()}
             seen |= {f"file {path.relative_to(self.folder)}": "present" for path in member.folder.rglob("*")}
             for kind in member.warnings() - BY_CHANCE:
