@@ -1,14 +1,15 @@
 """A host with the files of the recipes, an agent that is set up as docs/operating.md says, and no systemd."""
 
-import asyncio
 import json
 import os
 import signal
-import subprocess
 from pathlib import Path
 
-import network
 import page
+from rig import networks
+from rig.agent import packaged_settings
+from rig.hosts import Host
+from rig.process import Process
 
 KEY = "HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8="
 # Stands in for the units of HAProxy, as Debian has it, and of an application.
@@ -29,9 +30,9 @@ REPORT = '#!/bin/sh\necho "$1" >> "$ROOT/../reports"\n'
 
 
 class Machine:
-    def __init__(self, number: int, swim: str, member: str, role: str, recipes: list[str]) -> None:
-        self.name, self.address, self.member = f"m{number}", network.address(number), member
-        self.role = role
+    def __init__(self, host: Host, number: int, swim: str, member: str, role: str, recipes: list[str]) -> None:
+        self.name, self.address, self.member = host.name, networks.overlay_address(number), member
+        self.host, self.role = host, role
         self.root = Path(self.name).resolve()
         page.install(self.root)
         for folder in "etc/swim", "var/lib/swim", "var/cache/pages":
@@ -42,32 +43,31 @@ class Machine:
             (programs / name).write_text(text)
             (programs / name).chmod(0o755)
         (self.root / "etc/hosts").write_text("127.0.0.1 localhost")  # Some tools write no final line feed.
-        packaged = (page.ROOT / "swim-agent/dist/swim.json").read_text().replace("/var/", f"{self.root}/var/")
-        seeds = [network.address(0)]
-        own = {"node_name": member, "retry_join": seeds, "encrypt_key": KEY, "allowed_networks": [network.SUBNET]}
-        tags = {"tags": {"role": role}}
-        (self.root / "etc/swim/swim.json").write_text(json.dumps(json.loads(packaged) | own | tags))
+        settings = packaged_settings(f"{self.root}/var/lib/swim/") | {
+            "node_name": member,
+            "retry_join": [networks.overlay_address(0)],
+            "encrypt_key": KEY,
+            "allowed_networks": [networks.OVERLAY_SUBNET],
+            "tags": {"role": role},
+        }
+        (self.root / "etc/swim/swim.json").write_text(json.dumps(settings))
         for word in recipes:
             (self.root / f"etc/swim/{word}.json").write_text(page.settings(word, self.root))
         self.environment = os.environ | {"PATH": f"{programs}:{os.environ['PATH']}", "ROOT": str(self.root)}
 
-    async def spawn(self, *command: str) -> asyncio.subprocess.Process:
-        with (self.root / "log").open("a") as log:
-            line = [*network.inside(self.name).split(), *command]
-            return await asyncio.create_subprocess_exec(
-                *line, env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
+    def spawn(self, *command: str) -> Process:
+        return Process([*self.host.prefix(), *command], env=self.environment, log=self.root / "log")
 
     async def run(self, script: str) -> int:
-        return await (await self.spawn("sh", "-c", script)).wait()
+        return await self.spawn("sh", "-c", script).ended()
 
     async def start(self) -> None:
         (purge,) = page.unit_command("swim.service.d/purge.conf", "ExecStartPre", self.root)
-        if await (await self.spawn(purge.removeprefix("-"))).wait():
+        if await self.spawn(purge.removeprefix("-")).ended():
             raise RuntimeError("ExecStartPre has failed")
-        self.agent = await self.spawn("swim", "agent", f"-config-dir={self.root}/etc/swim")
+        self.agent = self.spawn("swim", "agent", f"-config-dir={self.root}/etc/swim")
         (self.root / "agent.pid").write_text(str(self.agent.pid))
 
     async def stop(self, how: signal.Signals = signal.SIGINT) -> None:
-        self.agent.send_signal(how)
-        await self.agent.wait()
+        self.agent.signal(how)
+        await self.agent.ended()
