@@ -6,8 +6,8 @@ import struct
 from contextlib import suppress
 from time import time as now
 
-import router
-from rpc import Rpc
+from rig.hosts import Host
+from rig.rpc import Rpc
 
 RPC_ADDRESS = ("127.0.0.1", 7373)
 SO_TIMESTAMPNS = 35
@@ -15,9 +15,9 @@ TIMESPEC = struct.Struct("ll")
 
 
 class Connection:
-    def __init__(self, host: int) -> None:
+    def __init__(self, host: Host) -> None:
         self.arrived = 0.0  # The time of the records that the listeners are getting.
-        self.socket = router.socket_on(host)
+        self.socket = host.socket()
         self.socket.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         try:

@@ -9,19 +9,19 @@ import os
 import shutil
 import subprocess
 import sys
-import tempfile
 from contextlib import chdir
 from pathlib import Path
 
-import network
-import router
 import table
 from contention import spinning
 from figures import Figures
+from rig import networks
+from rig.cleanup import isolate, scratch
+from rig.hosts import Host
 from scenes import SCENES, play
 from stage import MODES, VOTERS, Setup, Stage
 
-MEMBERS_MAX = router.HOSTS_MAX // 2
+MEMBERS_MAX = networks.ROUTED_HOSTS_MAX // 2
 
 
 def program(text: str) -> str:
@@ -60,14 +60,14 @@ def parse() -> argparse.Namespace:
     return options
 
 
-async def measure(options: argparse.Namespace, swim: str, mode: str, folder: Path) -> Figures:
+async def measure(options: argparse.Namespace, hosts: list[Host], swim: str, mode: str, folder: Path) -> Figures:
     setup = Setup(swim, mode, options.members, not options.no_zones, options.throttled, options.seed)
     folder.mkdir(parents=True)
     with chdir(folder):
         if mode == "tls":
             await asyncio.to_thread(subprocess.run, [swim, "tls", "member"], check=True, stdout=subprocess.DEVNULL)
         with spinning(options.busy):
-            return await play(Stage(setup), options.scenes, options.warm_up)
+            return await play(Stage(setup, hosts), options.scenes, options.warm_up)
 
 
 async def compare(options: argparse.Namespace, folder: Path) -> None:
@@ -80,20 +80,20 @@ async def compare(options: argparse.Namespace, folder: Path) -> None:
         f"{len(os.sched_getaffinity(0))} cores, load average {os.getloadavg()[0]:.1f}",
         flush=True,
     )
-    await router.create(2 * options.members)
+    hosts = await networks.routed(2 * options.members)
     for mode in dict.fromkeys(options.modes):
         results = {}
         for label, swim in labels.items():
-            results[label] = await measure(options, swim, mode, folder / mode / label)
+            results[label] = await measure(options, hosts, swim, mode, folder / mode / label)
         table.show(mode, options.scenes, results)
 
 
 def main() -> None:
     options = parse()
-    network.enter_namespaces()
-    with tempfile.TemporaryDirectory(prefix="scorecard-") as temporary:
+    isolate()
+    with scratch("scorecard-") as temporary:
         try:
-            asyncio.run(compare(options, options.keep or Path(temporary)))
+            asyncio.run(compare(options, options.keep or temporary))
         except KeyboardInterrupt:
             sys.exit(130)
 

@@ -5,16 +5,15 @@ import base64
 import json
 import math
 import os
-import subprocess
 from datetime import datetime
 from pathlib import Path
 from time import time as now
 from typing import NamedTuple
 
-import network
-import router
+import rig.process
 from connection import Connection
-from rpc import Record
+from rig.hosts import Host
+from rig.rpc import Record
 
 PATIENCE = 60  # Seconds for a start or a leave.
 EVENT_LEN = 100
@@ -41,7 +40,7 @@ class LogLine(NamedTuple):
 
 
 class Process:
-    def __init__(self, number: int, name: str, host: int, is_throttled: bool, command: list[str]) -> None:
+    def __init__(self, number: int, name: str, host: Host, is_throttled: bool, command: list[str]) -> None:
         self.number = number
         self.name = name
         self.host = host
@@ -54,10 +53,7 @@ class Process:
         self.replies: list[tuple[float, asyncio.Future[Record]]] = []
         self.arrivals: dict[Message, float] = {}
         self.missed: list[tuple[float, int]] = []
-        self.log = Path(f"{number}-{name}.log")
-        line = [*network.inside(router.namespace(host)).split(), *command]
-        with self.log.open("w") as log:
-            self.child = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.child = rig.process.Process([*host.prefix(), *command], log=Path(f"{number}-{name}.log").resolve())
 
     async def subscribe(self) -> None:
         """Waits until the agent is ready, and opens its stream."""
@@ -82,12 +78,12 @@ class Process:
         return True
 
     async def wait_for_start(self, deadline: float) -> None:
-        if self.child.poll() is not None or now() > deadline:
+        if not self.child.is_running() or now() > deadline:
             raise self.failure("did not become ready")
         await asyncio.sleep(0.02)
 
     async def wait_for_exit(self) -> None:
-        while self.child.poll() is None:
+        while self.child.is_running():
             if now() > self.ended + PATIENCE:
                 raise self.failure("did not exit")
             await asyncio.sleep(0.01)
@@ -126,7 +122,7 @@ class Process:
 
     def lines_about_members(self) -> list[LogLine]:
         # A kill may cut the last line short.
-        *lines, _ = self.log.read_text().split("\n")
+        *lines, _ = self.child.logged().split("\n")
         records = [json.loads(line) for line in lines if line.startswith("{")]
         return [
             LogLine(datetime.fromisoformat(record["time"]).timestamp(), record["event"], record["fields"]["member"])
@@ -135,4 +131,4 @@ class Process:
         ]
 
     def failure(self, what: str) -> RuntimeError:
-        return RuntimeError(f"{self.name} {what}; its log ends with {self.log.read_text().splitlines()[-3:]}")
+        return RuntimeError(f"{self.name} {what}; its log ends with {self.child.logged().splitlines()[-3:]}")

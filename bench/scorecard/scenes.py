@@ -8,6 +8,7 @@ from time import time as now
 import delays
 from contention import throttle
 from figures import Figures
+from rig.process import Process
 from stage import Stage
 
 RATES = {"ev": 10, "val": 5}  # Per second, of all members together.
@@ -105,7 +106,7 @@ async def play(stage: Stage, scenes: list[str], warm_up: float) -> Figures:
             await sleep(3)
             throttling.cancel()
     finally:
-        stage.clear()
+        Process.kill_all()
         Path("scenes").write_text("".join(f"{at:.3f} {scene}\n" for at, scene in zip(starts, [*scenes, "end"])))
     delays.note_all(stage.figures, stage.processes)
     return stage.figures

@@ -11,10 +11,11 @@ from dataclasses import dataclass
 from random import Random
 from time import time as now
 
-import router
-from credentials import new_key
 from figures import Figures
 from process import Absence, Process
+from rig import firewall, networks
+from rig.agent import new_key
+from rig.hosts import Host
 
 SEEDS = 3
 VOTERS = 5
@@ -36,7 +37,7 @@ class Setup:
 
     def command(self, slot: int, name: str) -> list[str]:
         line = [self.program, "agent", f"-node={name}", "-bind=0.0.0.0:7946", "-log-format=json", *MODES[self.mode]]
-        line += [f"-retry-join={router.address(host)}" for host in range(SEEDS)]
+        line += [f"-retry-join={networks.routed_address(host)}" for host in range(SEEDS)]
         if self.has_zones:
             line.append(f"-zone=zone-{slot % ZONES}")
         if slot < VOTERS:
@@ -45,8 +46,9 @@ class Setup:
 
 
 class Stage:
-    def __init__(self, setup: Setup) -> None:
+    def __init__(self, setup: Setup, hosts: list[Host]) -> None:
         self.setup = setup
+        self.hosts = hosts
         self.random = Random(setup.seed)
         self.figures = Figures()
         self.processes: list[Process] = []
@@ -84,14 +86,14 @@ class Stage:
         await self.start(slots)
 
     async def power_off(self, slots: Sequence[int], seconds: float) -> None:
-        async with router.isolating([self.slots[slot].host for slot in slots]):
+        async with firewall.isolating([self.slots[slot].host.name for slot in slots]):
             await self.stop(slots, signal.SIGKILL)
             await asyncio.sleep(seconds)
         await self.start(slots)
 
     async def cut(self, slots: Sequence[int], seconds: float) -> None:
         began = now()
-        async with router.isolating([self.slots[slot].host for slot in slots]):
+        async with firewall.isolating([self.slots[slot].host.name for slot in slots]):
             await asyncio.sleep(seconds)
             absence = Absence(began, now())
         for slot in slots:
@@ -106,15 +108,9 @@ class Stage:
         process.child.send_signal(signal.SIGCONT)
         process.is_paused = False
 
-    def clear(self) -> None:
-        for process in self.processes:
-            process.child.kill()
-        for process in self.processes:
-            process.child.wait()
-
     def check_alive(self) -> None:
         for process in self.slots.values():
-            if process.child.poll() is not None:
+            if not process.child.is_running():
                 raise process.failure("has exited by itself")
 
     async def leader(self) -> int:
@@ -129,12 +125,12 @@ class Stage:
     def zone(self) -> range:
         return range(1, self.setup.members, ZONES)
 
-    def successor(self, slot: int) -> tuple[str, int]:
+    def successor(self, slot: int) -> tuple[str, Host]:
         """The name and the host of the slot's next process."""
         name = f"web-{self.random.getrandbits(40):010x}"
         if slot not in self.slots:
-            return name, slot
+            return name, self.hosts[slot]
         old = self.slots[slot]
         if slot < SEEDS:
             return old.name, old.host
-        return name, slot + self.setup.members if old.host == slot else slot
+        return name, self.hosts[slot + self.setup.members if old.host is self.hosts[slot] else slot]
