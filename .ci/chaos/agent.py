@@ -5,6 +5,7 @@ import json
 import os
 import signal
 import subprocess
+import sys
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
@@ -12,12 +13,13 @@ from pathlib import Path
 from random import Random
 from time import time as now
 
-import network
+import rig.process
 from history import TOLERANCE, VOTERS, Fault, History, Process
 from host import SEEDS, VERSION_LEN, Host
-from rpc import Record, Rpc
+from rig import networks
+from rig.agent import Cli, packaged_settings
+from rig.rpc import Record, Rpc
 
-PACKAGED_SETTINGS = Path(__file__).resolve().parents[2] / "swim-agent/dist/swim.json"
 SECURITY = {"key": ["-keyring-file=keyring"], "tls": ["-tls-ca=ca.pem", "-tls-cert=cert.pem", "-tls-key=key.pem"]}
 ORIGIN = "$SWIM_USER_MEMBER $SWIM_USER_GENERATION $SWIM_USER_NUMBER"
 HANDLERS = {
@@ -60,15 +62,16 @@ class Agent(Host):
         # As `swim event` does by default. The names differ, so no event may be merged with another.
         self.coalesces = number % 3 == 2
         self.votes = False  # Whether it takes part in the election of the embedded members.
-        settings = json.loads(PACKAGED_SETTINGS.read_text().replace("/var/lib/swim/", "")) | {
+        self.cli = Cli(programs[0], f"unix:{Path(self.name, 'rpc').resolve()}")
+        settings = packaged_settings() | {
             "node_name": self.name,
             "label": label,
             "retry_join": SEEDS,
-            "rpc_addr": f"unix:{Path(self.name, 'rpc').resolve()}",
+            "rpc_addr": self.cli.address,
             "leave_on_terminate": True,
             "values_file": "values",
             "stall_tolerance": f"{TOLERANCE}s",
-            "allowed_networks": [network.SUBNET],
+            "allowed_networks": [networks.OVERLAY_SUBNET],
             "log_format": "json",
             "event_handlers": [HANDLERS[name] for name in (*handlers, "missed-handler")],
             "handlers_at_once": max(1, len(handlers)),
@@ -89,30 +92,30 @@ class Agent(Host):
         await rpc.call("stream", lambda query: rpc.call("respond", ID=query["ID"], Payload=b"here"), Type="query")
         self.writer, self.ready = await self.connect(), True
 
-    async def start_on_serfs_wire(self) -> asyncio.subprocess.Process:
+    def start_on_serfs_wire(self) -> rig.process.Process:
         """Starts a process that only leaves a snapshot behind. A program with this name guesses Serf's wire."""
         Path(self.name, "serf").symlink_to(self.programs[0])
-        line = [*network.inside(self.name).split(), "env", "PROCESS=before", "./serf", "agent", "-config-file=swim.json"]
+        line = [*self.machine.prefix(), "env", "PROCESS=before", "./serf", "agent", "-config-file=swim.json"]
         line += [f"-advertise={self.address}"]
-        return await asyncio.create_subprocess_exec(*line, cwd=self.name, stdout=subprocess.DEVNULL)
+        return rig.process.Process(line, cwd=self.name, stdout=subprocess.DEVNULL)
 
     async def connect(self) -> Rpc:
-        while self.child.returncode is None:
+        while self.child.is_running():
             with suppress(OSError):
-                return (await asyncio.get_running_loop().create_unix_connection(Rpc, f"{self.name}/rpc"))[1]
+                return await Rpc.connect(f"{self.name}/rpc")
             await asyncio.sleep(0.02)
         raise RuntimeError(f"{self.process} did not start: {self.process.lines('log')[-1:]}")
 
     async def run_stranger(self, host: Host, seconds: float) -> None:
         """Runs this program at the address of a stopped member, as a member of another cluster."""
-        line = [*network.inside(host.name).split(), self.programs[self.old], "agent", "-node=stranger", "-label=other"]
-        stranger = await asyncio.create_subprocess_exec(*line, *self.flags, cwd=host.name, stdout=subprocess.DEVNULL)
+        line = [*host.machine.prefix(), self.programs[self.old], "agent", "-node=stranger", "-label=other"]
+        stranger = rig.process.Process([*line, *self.flags], cwd=host.name, stdout=subprocess.DEVNULL)
         await asyncio.sleep(seconds)
-        stranger.kill()
-        await stranger.wait()
+        stranger.signal(signal.SIGKILL)
+        await stranger.ended()
 
     def ask_to_leave(self) -> None:
-        self.child.send_signal(self.random.choice((signal.SIGINT, signal.SIGTERM)))
+        self.child.signal(self.random.choice((signal.SIGINT, signal.SIGTERM)))
 
     async def offer_event(self, name: str) -> bool:
         reply = await self.writer.call("event", Name=name, Payload=os.urandom(150), Coalesce=self.coalesces)
@@ -126,9 +129,9 @@ class Agent(Host):
 
     async def command(self, name: str, *arguments: str) -> Record:
         """The output of a command, which is empty if that has failed."""
-        line = [self.programs[0], name, "-format=json", f"-rpc-addr=unix:{Path(self.name, 'rpc').resolve()}", *arguments]
-        output, _ = await (await asyncio.create_subprocess_exec(*line, stdout=subprocess.PIPE)).communicate()
-        return json.loads(output or "{}")
+        done = await self.cli.run(name, "-format=json", *arguments)
+        sys.stderr.write(done.stderr)
+        return json.loads(done.stdout or "{}")
 
     async def addresses(self) -> dict[str, str]:
         return {it["name"]: it["addr"].partition(":")[0] for it in (await self.command("members"))["members"]}

@@ -23,15 +23,13 @@ class Bare(Host):
         self.listening = asyncio.create_task(self.listen())
 
     async def listen(self) -> None:
-        assert self.child.stdout
-        async for line in self.child.stdout:
+        async for line in self.stdout:
             _, kind, member = line.decode().split()
             if kind in STATUSES:
                 self.listed[member] = STATUSES[kind]
 
     def ask_to_leave(self) -> None:
-        assert self.child.stdin
-        self.child.stdin.close()
+        self.stdin.close()
 
     async def offer_event(self, name: str) -> bool:
         return False

@@ -2,17 +2,20 @@
 
 import asyncio
 import itertools
+import re
+import signal
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from random import Random
 from time import time as now
 
-import network
 from agent import Agent
 from credentials import Credentials
 from history import History
 from host import Host
+from rig import networks
+from rig.hosts import shell
 
 CLOCK = Path(__file__).resolve().with_name("clock.c")
 OPERATIONS_PER_SECOND = 6
@@ -25,8 +28,9 @@ class Cluster:
         self.credentials = Credentials(self.names)
 
     async def start(self, wire: str = "native") -> None:
-        await network.shell(f"cc -O2 -shared -fPIC -o clock.so '{CLOCK}' -ldl")
-        await network.create(self.names)
+        await shell(f"cc -O2 -shared -fPIC -o clock.so '{CLOCK}' -ldl")
+        for host, machine in zip(self.hosts, await networks.overlay(self.names)):
+            host.machine = machine
         await self.credentials.install(self.agents[0])
         if wire == "serf":
             await self.come_from_serf()
@@ -35,7 +39,7 @@ class Cluster:
 
     async def come_from_serf(self) -> None:
         """Lets the agents have an event on Serf's wire, change to the native one, and stop."""
-        children = [await agent.start_on_serfs_wire() for agent in self.agents]
+        children = [agent.start_on_serfs_wire() for agent in self.agents]
         await asyncio.sleep(2)
         for agent in self.agents:
             await agent.command("ready", f"-members={len(self.agents)}", "-timeout=2m")
@@ -45,8 +49,8 @@ class Cluster:
             if (said := await self.agents[0].command("wire", *arguments)).get("wire") != wire:
                 raise RuntimeError(f"the wire is not {wire}: {said}")
         for child in children:
-            child.terminate()
-            await child.wait()
+            child.signal(signal.SIGTERM)
+            await child.ended()
 
     def freeze(self) -> None:
         """Ends the run without another fault. The processes are killed with their namespace."""
@@ -82,7 +86,7 @@ class Cluster:
 
         async def wrong_statuses(host: Host) -> list[str]:
             seen = await host.statuses()
-            if host.child.returncode is not None:
+            if not host.child.is_running():
                 raise RuntimeError(f"{host.process} has ended by itself: {host.process.lines('log')[-3:]}")
             wrong = [name for name in {*wanted, *seen} if seen.get(name) != "alive" or name not in wanted]
             return [f"{host.process} lists {name} as {seen.get(name)}" for name in wrong]
@@ -110,6 +114,16 @@ class Cluster:
                     self.history.broken.append((rule, since, f"after {seconds} s: {wrong[:4]}"))
                     break
                 await asyncio.sleep(0.3)
+
+    async def bytes_per_second(self) -> float:
+        """Measures what all hosts send together."""
+
+        def total() -> int:
+            return sum(map(int, re.findall(r" m\d+: *(\d+)", Path("/proc/net/dev").read_text())))
+
+        before, seconds = total(), 15
+        await asyncio.sleep(seconds)
+        return (total() - before) / seconds
 
     async def drain(self) -> None:
         """Waits until no consumer has got anything for some seconds."""

@@ -1,19 +1,14 @@
 """The shared key and the certificates, and their rotation as in docs/security.md."""
 
 import asyncio
-import base64
 import json
-import os
 from pathlib import Path
 
 from agent import Agent
-from network import shell
+from rig.agent import new_key
+from rig.hosts import shell
 
 RELOAD_SECONDS = 7  # After this time, each member has read a changed file.
-
-
-def new_key() -> str:
-    return base64.b64encode(os.urandom(32)).decode()
 
 
 class Credentials:

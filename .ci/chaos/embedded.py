@@ -31,8 +31,7 @@ class Embedded(Host):
         await self.listening
 
     async def listen(self) -> None:
-        assert self.child.stdout
-        async for line in self.child.stdout:
+        async for line in self.stdout:
             kind, _, text = line.decode().strip().partition(" ")
             if kind == "reply":
                 self.resolve(text)
@@ -49,19 +48,17 @@ class Embedded(Host):
 
     async def ask(self, command: str) -> str:
         """The reply is empty if the process has ended."""
-        assert self.child.stdin
-        if self.child.stdin.is_closing() or self.listening.done():
+        if self.stdin.is_closing() or self.listening.done():
             return ""
         self.replies.append(reply := asyncio.get_running_loop().create_future())
-        self.child.stdin.write(f"{command}\n".encode())
+        self.stdin.write(f"{command}\n".encode())
         return str(await reply)
 
     async def ask_for_pairs(self, command: str) -> dict[str, str]:
         return dict(pair.split("=") for pair in (await self.ask(command)).split())
 
     def ask_to_leave(self) -> None:
-        assert self.child.stdin
-        self.child.stdin.close()
+        self.stdin.close()
 
     async def offer_event(self, name: str) -> bool:
         return await self.ask(f"event {name}") == "true"

@@ -10,10 +10,12 @@ from abc import ABC, abstractmethod
 from pathlib import Path
 from time import time as now
 
-import network
+import rig.hosts
+import rig.process
 from history import History, Process
+from rig import networks
 
-SEEDS = [network.address(number) for number in range(3)]
+SEEDS = [networks.overlay_address(number) for number in range(3)]
 VERSION_LEN = 9  # Each value begins with its version, which has this many digits.
 
 
@@ -26,9 +28,10 @@ class Host(ABC):
 
     is_agent: bool
     consumers: list[str]
+    machine: rig.hosts.Host
 
     def __init__(self, history: History, number: int) -> None:
-        self.history, self.name, self.address = history, f"m{number}", network.address(number)
+        self.history, self.name, self.address = history, f"m{number}", networks.overlay_address(number)
         self.old = False  # Whether the next process is of the last release.
         self.ready = False  # Whether it takes commands.
         self.published: dict[str, int] = {}  # The last version of each value.
@@ -59,28 +62,27 @@ class Host(ABC):
         slept = self.process.file("slept").resolve()
         slept.write_bytes(struct.pack("q", 0))
         environment = [f"PROCESS={name}", f"CHAOS_SLEPT={slept}", "LD_PRELOAD=../clock.so"]
-        line = [*network.inside(self.name).split(), "env", *environment, *command]
-        with self.process.file("log").open("w") as log:
-            output = log if self.is_agent else subprocess.PIPE
-            self.child = await asyncio.create_subprocess_exec(
-                *line, cwd=self.name, stdin=subprocess.PIPE, stdout=output, stderr=log
-            )
+        line = [*self.machine.prefix(), "env", *environment, *command]
+        log, output = self.process.file("log"), None if self.is_agent else subprocess.PIPE
+        self.child = rig.process.Process(line, cwd=self.name, log=log, stdin=subprocess.PIPE, stdout=output)
+        if not self.is_agent:
+            self.stdin, self.stdout = await self.child.pipes()
 
     async def stop(self, kill: bool = False) -> None:
         self.ready, self.process.stop, self.process.killed = False, now(), kill
         if kill:
-            self.child.kill()
+            self.child.signal(signal.SIGKILL)
         else:
             self.ask_to_leave()
-        self.process.exit_code = await asyncio.wait_for(self.child.wait(), 60)
+        self.process.exit_code = await asyncio.wait_for(self.child.ended(), 60)
         self.process.end = now()
 
     def freeze(self) -> None:
         self.ready = False
-        self.child.send_signal(signal.SIGSTOP)
+        self.child.signal(signal.SIGSTOP)
 
     def thaw(self) -> None:
-        self.child.send_signal(signal.SIGCONT)
+        self.child.signal(signal.SIGCONT)
         self.ready = True
 
     async def hold_clock(self, seconds: float) -> None:

@@ -6,11 +6,12 @@ from contextlib import contextmanager
 from random import Random
 from time import time as now
 
-import network
 from cluster import Cluster
 from history import NETWORK_FAULTS, TOLERANCE, Fault
 from host import SEEDS, Host
 from judge_causes import TRUE
+from rig import firewall
+from rig.networks import overlay_address
 
 ONLY_ALONE = ("rotate", "roll")
 FAULTS = [*["restart"] * 5, *["kill", "suspend"] * 2, "power", "hiccup", "pause", "stranger"]
@@ -26,7 +27,7 @@ def deck(kinds: list[str], random: Random) -> Iterator[str]:
 
 async def suspend(victim: Host, seconds: float) -> None:
     victim.freeze()
-    async with network.dropping(*network.border([victim.name]), also_arp=True):
+    async with firewall.dropping(*firewall.border([victim.name]), also_arp=True):
         await victim.hold_clock(seconds)
     victim.thaw()
 
@@ -86,14 +87,14 @@ class Nemesis:
 
     async def inflict(self, fault: Fault, victim: Host, random: Random) -> None:
         seconds = TOLERANCE + random.choice((4, 6, 15, 30))
-        outgoing, incoming = network.border(fault.hosts)
+        outgoing, incoming = firewall.border(fault.hosts)
         match fault.kind:
             case "restart" | "kill" | "stranger":
                 await self.restart(fault, victim, random)
             case "power":
-                async with network.dropping(outgoing, incoming, also_arp=True):
+                async with firewall.dropping(outgoing, incoming, also_arp=True):
                     await victim.stop(kill=True)
-                    await network.forget_connections(victim.name)
+                    await victim.machine.forget_connections()
                     await self.hold(fault, seconds)
                 await victim.start()
             case "pause" | "hiccup":
@@ -105,11 +106,11 @@ class Nemesis:
             case "lease":
                 # Seeds are known by their addresses, and the last release is told its own.
                 if victim.address not in SEEDS and not victim.old:
-                    free = sorted({*map(network.address, range(20, 250))} - {it.address for it in self.cluster.hosts})
+                    free = sorted({*map(overlay_address, range(20, 250))} - {it.address for it in self.cluster.hosts})
                     victim.address = random.choice(free)
-                await network.renew_lease(victim.name, victim.address, random.choice((0, 2.5, seconds)))
+                await victim.machine.renew_lease(victim.address, random.choice((0, 2.5, seconds)))
             case "loss":
-                async with network.dropping(f"numgen random mod 100 < {random.choice((5, 10, 25))}"):
+                async with firewall.dropping(f"numgen random mod 100 < {random.choice((5, 10, 25))}"):
                     await asyncio.sleep(15)
             case "rotate" if self.history.security == "key":
                 await self.cluster.credentials.rotate_key(random.choice(self.cluster.agents))
@@ -117,7 +118,7 @@ class Nemesis:
                 await self.cluster.credentials.rotate_authority(random.choice(self.cluster.agents))
             case "cut" | "partition" | "deaf" | "mute":
                 matches = {"deaf": [incoming], "mute": [outgoing]}.get(fault.kind, [outgoing, incoming])
-                async with network.dropping(*matches):
+                async with firewall.dropping(*matches):
                     await self.hold(fault, seconds)
 
     async def hold(self, fault: Fault, seconds: float) -> None:

@@ -5,7 +5,6 @@ from argparse import Namespace
 from random import Random
 from time import time as now
 
-import network
 from agent import SECURITY, Agent
 from bare import Bare
 from cluster import Cluster
@@ -13,6 +12,7 @@ from embedded import RUNTIMES, Embedded
 from history import Fault, History
 from judge_causes import TRUE_WHILE_DOWN
 from nemesis import Inquisitor, Nemesis
+from rig import firewall, networks
 
 REST_SECONDS = 11
 FAILURES_ASKED = 60
@@ -39,7 +39,7 @@ async def faults(history: History, options: Namespace) -> None:
     cluster = Cluster(history, [*agents, *embedded])
     await cluster.start(options.begin)
     await asyncio.sleep(5)
-    idle = await network.bytes_per_second()
+    idle = await cluster.bytes_per_second()
 
     nemesis, end = Nemesis(cluster, options.faults, Random(options.seed)), now() + 60 * options.minutes
     load = asyncio.create_task(cluster.load(Random(options.seed), end))
@@ -52,7 +52,7 @@ async def faults(history: History, options: Namespace) -> None:
 
     await asyncio.sleep(REPAIR_SECONDS)
     await cluster.settle()
-    if (traffic := await network.bytes_per_second()) > 2 * idle:
+    if (traffic := await cluster.bytes_per_second()) > 2 * idle:
         history.broken.append(("idle-again", now(), f"{traffic:.0f} bytes a second, and {idle:.0f} at the start"))
     await cluster.drain()
     cluster.freeze()
@@ -90,13 +90,13 @@ async def bare(history: History, options: Namespace) -> None:
     for agent in agents:
         agent.flags = []
     member = Bare(history, len(agents), options.member)
-    cluster, other = Cluster(history, [*agents, member]), network.address(99)
+    cluster, other = Cluster(history, [*agents, member]), networks.overlay_address(99)
     await cluster.start()
-    ip = f"{network.inside(member.name)} ip"
-    await network.shell(f"{ip} address add {other}/24 dev eth0; {ip} route replace {network.SUBNET} dev eth0 src {other}")
+    await member.machine.ip(f"address add {other}/24 dev eth0")
+    await member.machine.ip(f"route replace {networks.OVERLAY_SUBNET} dev eth0 src {other}")
     nemesis = Nemesis(cluster, [], Random(options.seed))
     faults = [(kind, member) for kind in ("restart", "kill", "pause", "suspend", "cut")]
-    async with network.dropping(f"ip saddr {other}"):
+    async with firewall.dropping(f"ip saddr {other}"):
         for kind, victim in [*faults, *(("kill", agent) for agent in agents)]:
             await asyncio.sleep(REST_SECONDS)
             async with cluster.trouble():
