@@ -1,6 +1,5 @@
 """The faults, each with the alerts that it has to raise. Without any, none may fire."""
 
-import base64
 import os
 import resource
 import signal
@@ -10,6 +9,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
+import rig.agent
 from scene import Scene, drop, repeat
 
 Fault = Callable[[Scene], None]
@@ -22,11 +22,11 @@ def raises(*alerts: str) -> Callable[[Fault], Fault]:
 
 
 def new_key() -> str:
-    return f"-encrypt={base64.b64encode(os.urandom(32)).decode()}"
+    return f"-encrypt={rig.agent.new_key()}"
 
 
 def send_event(scene: Scene, number: int, size: int = 400) -> None:
-    scene.command(number, f"event -coalesce=false e {os.urandom(size // 2).hex()} || true")
+    scene.command(number, f"event -coalesce=false e {os.urandom(size // 2).hex()}", check=False)
 
 
 def roll(scene: Scene, *flags: str) -> None:
@@ -53,7 +53,7 @@ def rolling_restart(scene: Scene) -> None:
 
 @raises()
 def rolling_restart_with_tls(scene: Scene) -> None:
-    scene.command(1, "tls m")
+    scene.certify()
     roll(scene, *TLS)
 
 
@@ -109,7 +109,7 @@ def udp_blocked(scene: Scene) -> None:
 
 @raises("PathDegraded")
 def black_hole_under_tls(scene: Scene) -> None:
-    scene.command(1, "tls m")
+    scene.certify()
     scene.cluster(3, *TLS, user_event_size_limit=2000)
     drop("ip length > 1000")
     repeat(partial(send_event, scene, 1, 1200), 2)
@@ -186,8 +186,8 @@ def seed_goes_to_another_cluster(scene: Scene) -> None:
 
 @raises("TlsRefused")
 def address_goes_to_another_authority(scene: Scene) -> None:
-    scene.command(1, "tls m")
-    scene.command(1, "tls -dir=other m")
+    scene.certify()
+    scene.certify("-dir=other")
     other = [flag.replace("=tls/", "=other/") for flag in TLS]
     scene.cluster(3, *TLS, reconnect_interval="2s")
     scene.agents[3].kill()
@@ -250,8 +250,8 @@ def too_few_participants(scene: Scene) -> None:
 
 @raises("TlsRefused", "TlsReloadFails", "TlsExpiring")
 def bad_certificates(scene: Scene) -> None:
-    scene.command(1, "tls -days=3 m")
-    scene.command(1, "tls -dir=other m")
+    scene.certify("-days=3")
+    scene.certify("-dir=other")
     scene.cluster(2, *TLS)
     scene.start(3, *(flag.replace("=tls/", "=other/") for flag in TLS))
     Path("tls/m.pem").write_text("damaged")

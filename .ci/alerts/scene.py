@@ -10,19 +10,17 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from threading import Thread
 
+from rig import firewall
+from rig.agent import Cli, LoopbackAgent
+
 RULES = Path(__file__).resolve().parents[2] / "swim-agent/dist/alerts.yaml"
 SELECTORS = re.findall(r"\b(swim_\w+)(\{.*?\})?", RULES.read_text())
 Scrape = dict[str, str]
 
 
-def shell(script: str) -> None:
-    subprocess.run(["sh", "-ec", script], check=True, stdout=subprocess.DEVNULL)
-
-
 def drop(*matches: str) -> None:
     """Replaces the firewall's rules. Scrapes always pass."""
-    rules = "tcp dport 9100 accept; tcp sport 9100 accept; " + "".join(f"{match} drop; " for match in matches)
-    shell(f"nft 'flush ruleset; table ip t {{ chain c {{ type filter hook input priority 0; {rules} }}; }}'")
+    firewall.set_on_loopback("tcp dport 9100 accept", "tcp sport 9100 accept", *(f"{match} drop" for match in matches))
 
 
 def repeat(action: Callable[[], object], pause: float) -> None:
@@ -37,17 +35,17 @@ def repeat(action: Callable[[], object], pause: float) -> None:
 class Scene:
     def __init__(self, swim: str) -> None:
         self.swim = swim
-        self.agents: dict[int, subprocess.Popen[bytes]] = {}
+        self.agents: dict[int, LoopbackAgent] = {}
         self.scrapes: list[Scrape] = []
-        shell("ip link set lo mtu 1500 gso_max_segs 1 up; for n in $(seq 9); do ip address add 10.9.0.$n dev lo; done")
+        setup = "ip link set lo mtu 1500 gso_max_segs 1; for n in $(seq 9); do ip address add 10.9.0.$n dev lo; done"
+        subprocess.run(["sh", "-ec", setup], check=True)
         repeat(self.scrape, 1)
 
     def start(self, number: int, *flags: str, seed: int = 1, **settings: object) -> None:
         ip = f"10.9.0.{number}"
         Path(f"{number}.json").write_text(json.dumps(settings))
-        line = [self.swim, "agent", f"-node=m{number}", f"-bind={ip}", f"-retry-join=10.9.0.{seed}", *flags]
-        line += [f"-rpc-addr=unix:{number}.rpc", f"-metrics-addr={ip}:9100", f"-config-file={number}.json"]
-        self.agents[number] = subprocess.Popen(line, stdout=subprocess.DEVNULL)
+        line = [f"-retry-join=10.9.0.{seed}", *flags, f"-metrics-addr={ip}:9100", f"-config-file={number}.json"]
+        self.agents[number] = LoopbackAgent(self.swim, f"m{number}", ip, f"unix:{number}.rpc", line)
 
     def cluster(self, count: int, *flags: str, **settings: object) -> None:
         for number in range(1, count + 1):
@@ -64,8 +62,11 @@ class Scene:
         while len(self.scrapes) < wanted:
             time.sleep(0.1)
 
-    def command(self, number: int, line: str) -> None:
-        shell(f"SERF_RPC_ADDR=unix:{number}.rpc '{self.swim}' {line}")
+    def command(self, number: int, line: str, check: bool = True) -> None:
+        Cli(self.swim, f"unix:{number}.rpc").ask_blocking(*line.split(), check=check)
+
+    def certify(self, *arguments: str) -> None:
+        subprocess.run([self.swim, "tls", *arguments, "m"], check=True, stdout=subprocess.DEVNULL)
 
     def scrape(self) -> None:
         series, names = {}, {name for name, _ in SELECTORS}
