@@ -14,17 +14,23 @@ import platform
 import random
 import selectors
 import shutil
-import signal
 import socket
 import statistics
-import struct
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
+sys.dont_write_bytecode = True
+sys.path.insert(1, str(ROOT / ".ci"))
+
+from rig import firewall
+from rig.agent import LoopbackAgent
+from rig.cleanup import isolate, scratch
+from rig.rpc import BlockingRpc
+from rig.waiting import Stuck as Unusable
+
 PORT, RPC_PORT = 17946, 17373
 PATIENCE = 60.0  # Time limit in seconds, longer than any step takes.
 LOST_AFTER = 15.0  # A user event that has not arrived after this many seconds counts as lost.
@@ -64,161 +70,25 @@ FIGURES = {
 }
 
 
-class Unusable(Exception):
-    """The measurement cannot go on. The text explains the reason to the user."""
-
-
-# The RPC protocol: each message is a header and usually a body, both msgpack values, on a TCP connection.
-
-
-def pack(value):
-    if isinstance(value, bool):
-        return b"\xc3" if value else b"\xc2"
-    if isinstance(value, int):
-        return bytes([value]) if value < 128 else b"\xce" + struct.pack(">I", value)
-    if isinstance(value, bytes):
-        return b"\xc4" + bytes([len(value)]) + value
-    if isinstance(value, str):
-        encoded = value.encode()
-        return (bytes([0xA0 | len(encoded)]) if len(encoded) < 32 else b"\xd9" + bytes([len(encoded)])) + encoded
-    if isinstance(value, dict):
-        return bytes([0x80 | len(value)]) + b"".join(pack(key) + pack(item) for key, item in value.items())
-    raise TypeError(f"{value!r}")
-
-
-def unpack(data, at):
-    """Decodes the value at `at`. Returns it and its end. If it is incomplete, raises IndexError or struct.error."""
-    marker = data[at]
-    at += 1
-
-    def number(form):
-        (value,) = struct.unpack_from(">" + form, data, at)
-        return value, at + struct.calcsize(form)
-
-    def slice_of(length, at):
-        if at + length > len(data):
-            raise IndexError
-        return bytes(data[at : at + length]), at + length
-
-    def many(count, at):
-        items = []
-        for _ in range(count):
-            item, at = unpack(data, at)
-            items.append(item)
-        return items, at
-
-    def pairs(count, at):
-        items, at = many(2 * count, at)
-        return dict(zip(items[::2], items[1::2])), at
-
-    def text(length, at):
-        raw, at = slice_of(length, at)
-        return raw.decode(errors="replace"), at
-
-    if marker < 0x80:
-        return marker, at
-    if marker >= 0xE0:
-        return marker - 256, at
-    if marker < 0x90:
-        return pairs(marker & 0x0F, at)
-    if marker < 0xA0:
-        return many(marker & 0x0F, at)
-    if marker < 0xC0:
-        return text(marker & 0x1F, at)
-    if marker in (0xC0, 0xC2, 0xC3):
-        return {0xC0: None, 0xC2: False, 0xC3: True}[marker], at
-    scalars = {0xCA: "f", 0xCB: "d", 0xCC: "B", 0xCD: "H", 0xCE: "I", 0xCF: "Q", 0xD0: "b", 0xD1: "h", 0xD2: "i", 0xD3: "q"}
-    if marker in scalars:
-        return number(scalars[marker])
-    sized = {0xC4: ("B", slice_of), 0xC5: ("H", slice_of), 0xC6: ("I", slice_of), 0xD9: ("B", text), 0xDA: ("H", text),
-             0xDB: ("I", text), 0xDC: ("H", many), 0xDD: ("I", many), 0xDE: ("H", pairs), 0xDF: ("I", pairs)}
-    form, read = sized[marker]
-    length, at = number(form)
-    return read(length, at)
-
-
-class Rpc:
-    """One connection to an agent."""
-
-    def __init__(self, address):
-        self.socket = socket.create_connection(address, timeout=PATIENCE)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.buffer, self.seq = bytearray(), 0
-        self.call("handshake", {"Version": 1})
-
-    def send(self, command, body=None):
-        self.seq += 1
-        self.socket.sendall(pack({"Command": command, "Seq": self.seq}) + (b"" if body is None else pack(body)))
-
-    def values(self):
-        """Returns the values that have arrived completely."""
-        at, found = 0, []
-        while at < len(self.buffer):
-            try:
-                value, at = unpack(self.buffer, at)
-            except (IndexError, struct.error):
-                break
-            found.append(value)
-        del self.buffer[:at]
-        return found
-
-    def receive(self):
-        data = self.socket.recv(65536)
-        if not data:
-            raise Unusable("an agent closed its RPC connection")
-        self.buffer += data
-        return self.values()
-
-    def call(self, command, body=None, replies=1):
-        """Sends a request. Returns the header of the response or, with `replies=2`, the body that follows it."""
-        self.send(command, body)
-        found = []
-        while len(found) < replies:
-            found += self.receive()
-        if found[0]["Error"]:
-            raise Unusable(f"an agent refused {command}: {found[0]['Error']}")
-        return found[-1]
-
-    def serf(self, name):
-        """One of the numbers in the group `serf` of the command `stats`."""
-        return int(self.call("stats", replies=2)["serf"][name])
-
-    def alive(self):
-        return sum(member["Status"] == "alive" for member in self.call("members", replies=2)["Members"])
-
-    def close(self):
-        self.socket.close()
-
-
 class Agent:
     """An agent that this script has started, with its own addresses."""
 
     def __init__(self, bench, kind, ip, arguments=()):
         self.kind, self.ip, self.name = kind, ip, ip
         self.rpc = None
-        self.log = tempfile.TemporaryFile(dir=bench.directory)
-        call = [bench.programs[kind], "agent", f"-node={self.name}", f"-bind={ip}:{PORT}", f"-rpc-addr={ip}:{RPC_PORT}",
-                "-log-level=warn", *KINDS[kind], *arguments]
-        self.started = time.perf_counter()
+        flags = ["-log-level=warn", *KINDS[kind], *arguments]
         # Start the agent in its own session, so that Ctrl-C reaches only this script, which then ends the agent.
-        self.process = subprocess.Popen(call, stdin=subprocess.DEVNULL, stdout=self.log, stderr=self.log,
-                                        cwd=bench.directory, start_new_session=True)
+        self.process = LoopbackAgent(bench.programs[kind], self.name, f"{ip}:{PORT}", f"{ip}:{RPC_PORT}", flags,
+                                     cwd=bench.directory, log=bench.directory / f"{ip}.log", start_new_session=True)
+        self.started = self.process.started
 
     def wait_for_rpc(self):
         """Connects as soon as the agent listens. Returns the seconds from its start to its first answer."""
-        deadline = self.started + PATIENCE
-        while self.rpc is None:
-            try:
-                self.rpc = Rpc((self.ip, RPC_PORT))
-            except ConnectionRefusedError:
-                if self.process.poll() is not None or time.perf_counter() > deadline:
-                    raise Unusable(f"{self.kind} at {self.ip} did not come up:\n{self.said()}") from None
-                time.sleep(0.0001)
+        self.rpc = BlockingRpc.when_up(self.process, (self.ip, RPC_PORT), PATIENCE)
         return time.perf_counter() - self.started
 
     def said(self, last: int = 2000) -> str:
-        self.log.seek(0)
-        return self.log.read().decode(errors="replace")[-last:]
+        return self.process.logged()[-last:]
 
     def read(self, name):
         return pathlib.Path(f"/proc/{self.process.pid}/{name}").read_text()
@@ -241,7 +111,6 @@ class Agent:
             self.rpc.close()
         self.process.kill()
         self.process.wait()
-        self.log.close()
 
 
 class Udp:
@@ -286,11 +155,10 @@ class Udp:
 
 
 class Bench:
-    def __init__(self, programs, options):
-        self.programs, self.options = programs, options
+    def __init__(self, programs, options, directory):
+        self.programs, self.options, self.directory = programs, options, directory
         self.samples = {figure: {kind: [] for kind in KINDS} for figure in FIGURES}
         self.agents = []
-        self.directory = tempfile.mkdtemp(prefix="swim-bench-")
         # The addresses are 127.X.Y.Z. X belongs to this run, and Y.Z to one agent. No address is used twice, so that
         # late packets do not reach another agent.
         self.net, self.next_host = random.randrange(64, 255), 0
@@ -390,7 +258,7 @@ class Bench:
         name = f"bench-{number}"
         with contextlib.ExitStack() as stack, selectors.DefaultSelector() as selector:
             for agent in agents:
-                stream = Rpc((agent.ip, RPC_PORT))
+                stream = BlockingRpc((agent.ip, RPC_PORT), PATIENCE)
                 stack.callback(stream.close)
                 stream.call("stream", {"Type": f"user:{name}"})
                 selector.register(stream.socket, selectors.EVENT_READ, stream)
@@ -413,7 +281,7 @@ class Bench:
         sent, heard, count = [], {}, 100 * self.options.load
         with contextlib.ExitStack() as stack, selectors.DefaultSelector() as selector:
             for agent in agents:
-                stream = Rpc((agent.ip, RPC_PORT))
+                stream = BlockingRpc((agent.ip, RPC_PORT), PATIENCE)
                 stack.callback(stream.close)
                 stream.call("stream", {"Type": "user"})
                 selector.register(stream.socket, selectors.EVENT_READ, stream)
@@ -581,21 +449,6 @@ def machine(programs):
     }
 
 
-def lose(percent):
-    """Restarts this script in its own network, which drops this share of the datagrams between members."""
-    if os.environ.get("SWIM_BENCH_NETWORK") != "own":
-        os.environ["SWIM_BENCH_NETWORK"] = "own"
-        os.execvp("unshare", ["unshare", "--net", sys.executable, *sys.argv])
-    rules = f"""table inet bench {{
-        chain input {{
-            type filter hook input priority 0
-            udp dport {PORT} numgen random mod 1000 < {round(10 * percent)} drop
-        }}
-    }}"""
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    subprocess.run(["nft", "--file", "-"], input=rules, text=True, check=True)
-
-
 def find_programs(options):
     serf = shutil.which(options.serf)
     if not serf:
@@ -640,23 +493,14 @@ def main(arguments):
         raise Unusable("this needs Linux: /proc, and all of 127.0.0.0/8 on the loopback interface")
     programs = find_programs(options)
     if options.loss:
-        if missing := [tool for tool in ("unshare", "ip", "nft") if not shutil.which(tool)]:
+        if missing := [tool for tool in ("ip", "nft") if not shutil.which(tool)]:
             raise Unusable(f"--loss needs {', '.join(missing)}. Debian, Ubuntu: apt-get install iproute2 nftables")
-        lose(options.loss)
-
-    def end(number, _):
-        signal.signal(number, signal.SIG_IGN)  # Ignore further signals, so that they do not interrupt the cleanup.
-        raise KeyboardInterrupt
-
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, end)
+        isolate()
+        firewall.set_on_loopback(f"udp dport {PORT} numgen random mod 1000 < {round(10 * options.loss)} drop")
     about = machine(programs)
-    bench = Bench(programs, options)
-    try:
+    with scratch("swim-bench-") as directory:
+        bench = Bench(programs, options, directory)
         bench.run()
-    finally:
-        bench.kill_all()
-        shutil.rmtree(bench.directory, ignore_errors=True)
     rows = summary(bench.samples)
     document = json.dumps({"machine": about, "figures": rows}, indent=2)
     if options.json == "-":

@@ -14,11 +14,12 @@ import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
 
 sys.dont_write_bytecode = True
 
 from agent import PORT, ROOT, RPC_PORT, Agent, Bench, Unusable
+from rig.cleanup import isolate, scratch
+from rig.firewall import on_loopback
 
 KIND = "swim"
 # Each is imposed on one member for less than the stall tolerance. IP stands for its address.
@@ -30,15 +31,8 @@ FIREWALLS = {
 }
 
 
-@contextlib.contextmanager
-def firewall(rules: list[str], ip: str = "") -> Iterator[None]:
-    lines = "\n".join(rule.replace("IP", ip).replace("PORT", str(PORT)) for rule in rules)
-    table = f"table ip bench {{\nchain input {{\ntype filter hook input priority 0\n{lines}\n}}\n}}"
-    subprocess.run(["nft", "--file", "-"], input=table, text=True, check=True)
-    try:
-        yield
-    finally:
-        subprocess.run(["nft", "delete", "table", "ip", "bench"], check=True)
+def firewall(rules: list[str], ip: str = "") -> contextlib.AbstractContextManager[None]:
+    return on_loopback(*(rule.replace("IP", ip).replace("PORT", str(PORT)) for rule in rules))
 
 
 def fail(bench: Bench, agents: list[Agent], rules: list[str]) -> float:
@@ -144,21 +138,13 @@ def main() -> None:
     options = parser.parse_args()
     if not os.access(options.swim, os.X_OK):
         raise Unusable(f"there is no {options.swim}. Build it: cargo build --release; or: --swim=PATH")
-    if missing := [tool for tool in ("unshare", "ip", "nft") if not shutil.which(tool)]:
+    if missing := [tool for tool in ("ip", "nft") if not shutil.which(tool)]:
         raise Unusable(f"this needs {', '.join(missing)}. Debian, Ubuntu: apt-get install iproute2 nftables")
-    if os.environ.get("SWIM_BENCH_NETWORK") != "own":
-        os.environ["SWIM_BENCH_NETWORK"] = "own"
-        os.execvp("unshare", ["unshare", "--net", sys.executable, *sys.argv])
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.default_int_handler)
-    bench = Bench({KIND: os.path.abspath(options.swim)}, options)
-    try:
+    isolate()
+    with scratch("swim-bench-") as directory:
+        bench = Bench({KIND: os.path.abspath(options.swim)}, options, directory)
         for part in options.only or parts:
             parts[part](bench)
-    finally:
-        bench.kill_all()
-        shutil.rmtree(bench.directory, ignore_errors=True)
 
 
 if __name__ == "__main__":

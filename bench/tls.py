@@ -24,6 +24,8 @@ sys.dont_write_bytecode = True
 import agent
 from agent import ROOT, RPC_PORT, Bench, Unusable
 from delay import DelayedPath
+from rig import firewall
+from rig.cleanup import isolate, scratch
 
 KEY = "-encrypt=HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8="
 KINDS = {
@@ -90,14 +92,13 @@ def loss(bench: Bench) -> None:
             # nft merges two comparisons with != into one, which would also drop RPC packets.
             rules = [f"th {end} {RPC_PORT} accept" for end in ("sport", "dport")]
             rules.append(f"numgen random mod 100 < {percent} drop")
-            chain = "add table inet t; add chain inet t i { type filter hook input priority 0; }"
-            subprocess.run(["nft", "; add rule inet t i ".join([chain, *rules])], check=True)
+            firewall.set_on_loopback(*rules)
             times = []
             # At 5 %, four events in ten lose no packet. In a small sample, the median is often one of those.
             for number in range(40, 141):
                 time.sleep(0.2)
                 times.append(bench.user_event(agents, number) * 1e3)
-            subprocess.run(["nft", "delete table inet t"], check=True)
+            firewall.set_on_loopback()
             print(f"{percent} % loss, {kind}: event to the last of 20 in {statistics.median(times):.0f} ms", flush=True)
             bench.kill_all()
 
@@ -216,24 +217,16 @@ def main() -> None:
     options = parser.parse_args()
     if not os.access(options.swim, os.X_OK):
         raise Unusable(f"there is no {options.swim}. Build it: cargo build --release; or: --swim=PATH")
-    if missing := [tool for tool in ("unshare", "ip") if not shutil.which(tool)]:
-        raise Unusable(f"this needs {', '.join(missing)}. Debian, Ubuntu: apt-get install iproute2")
-    if os.environ.get("SWIM_BENCH_NETWORK") != "own":
-        os.environ["SWIM_BENCH_NETWORK"] = "own"
-        os.execvp("unshare", ["unshare", "--net", sys.executable, *sys.argv])
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.default_int_handler)
+    if not shutil.which("ip"):
+        raise Unusable("this needs ip. Debian, Ubuntu: apt-get install iproute2")
+    isolate()
     agent.KINDS.update(KINDS | {"older TLS": KINDS["TLS"]})
     program = os.path.abspath(options.swim)
-    bench = Bench(dict.fromkeys(KINDS, program) | {"older TLS": options.old}, options)
-    try:
+    with scratch("swim-bench-") as directory:
+        bench = Bench(dict.fromkeys(KINDS, program) | {"older TLS": options.old}, options, directory)
         subprocess.run([program, "tls", "member"], cwd=bench.directory, check=True, stdout=subprocess.DEVNULL)
         for part in options.only or parts:
             parts[part](bench)
-    finally:
-        bench.kill_all()
-        shutil.rmtree(bench.directory, ignore_errors=True)
 
 
 if __name__ == "__main__":

@@ -3,9 +3,7 @@
 
 import argparse
 import os
-import shutil
 import statistics
-import subprocess
 import sys
 import time
 from collections import defaultdict
@@ -15,6 +13,9 @@ sys.dont_write_bytecode = True
 
 import agent
 from agent import Bench
+from rig import firewall
+from rig.cleanup import isolate, scratch
+from rig.rpc import request
 from tls import process_seconds
 
 Figures = Iterator[tuple[str, float]]
@@ -26,13 +27,11 @@ def latency(bench: Bench, kind: str) -> Figures:
     time.sleep(1)
     yield "idle of 30: resident (MiB)", statistics.mean(it.kibibytes("status", "VmRSS") for it in agents) / 1024
     for percent in (0, 30):
-        chain = "add table inet t; add chain inet t i { type filter hook input priority 0; }"
-        rule = f"add rule inet t i meta l4proto udp numgen random mod 100 < {percent} drop"
-        subprocess.run(["nft", f"{chain}; {rule}"], check=True)
+        firewall.set_on_loopback(f"meta l4proto udp numgen random mod 100 < {percent} drop")
         for number in range(percent, percent + 25):
             time.sleep(0.06)
             yield f"event to the last of 30, {percent} % loss (ms)", bench.user_event(agents, number) * 1e3
-        subprocess.run(["nft", "delete table inet t"], check=True)
+        firewall.set_on_loopback()
 
 
 def logged(bench: Bench, kind: str) -> Figures:
@@ -53,7 +52,7 @@ def logged(bench: Bench, kind: str) -> Figures:
     receiver.rpc.call("stream", {"Type": "user"})
     before, accepted, values = process_seconds(sender) + process_seconds(receiver), 0, 0
     for _ in range(100):
-        sender.rpc.socket.sendall((agent.pack({"Command": "event", "Seq": 1}) + agent.pack(event)) * 100)
+        sender.rpc.socket.sendall(request("event", 1, event) * 100)
         replies = []
         while len(replies) < 100:
             replies += sender.rpc.receive()
@@ -89,22 +88,16 @@ def main() -> None:
     parser.add_argument("--runs", type=int, default=5, help="clusters of 30 for each program (5)")
     parser.add_argument("--events", type=int, default=610_000, help="events to fill the memory with; 0 skips the costs")
     options = parser.parse_args()
-    if os.environ.get("SWIM_BENCH_NETWORK") != "own":
-        os.environ["SWIM_BENCH_NETWORK"] = "own"
-        os.execvp("unshare", ["unshare", "--net", sys.executable, *sys.argv])
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    isolate()
     agent.KINDS.update(dict.fromkeys(options.programs, ["-wire=native"]))
-    bench = Bench({program: program for program in options.programs}, options)
     samples: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
-    try:
+    with scratch("swim-bench-") as directory:
+        bench = Bench({program: program for program in options.programs}, options, directory)
         for part in [latency, logged] * options.runs + [cost] * (options.events > 0):
             for program in options.programs:
                 for figure, value in part(bench, program):
                     samples[figure][program].append(value)
                 bench.kill_all()
-    finally:
-        bench.kill_all()
-        shutil.rmtree(bench.directory, ignore_errors=True)
     for figure, values in samples.items():
         print(f"| {figure} |", " | ".join(f"{statistics.median(each):.3g}" for each in values.values()), "|")
 
