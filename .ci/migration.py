@@ -9,49 +9,48 @@ With `--bare`, the agents have no snapshots, Serf has its key in a flag, and the
 Needs `serf`, `ip`, and root or user namespaces.
 """
 
-import base64
 import json
 import os
 import signal
 import statistics
-import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from threading import Event, Thread
 
+sys.dont_write_bytecode = True
+
+from rig.agent import Cli, LoopbackAgent, new_key
+from rig.cleanup import isolate, scratch
+from rig.waiting import block_until
+
 SWIM, MEMBERS = os.path.abspath(sys.argv[1]), range(1, 11)
 BARE = "--bare" in sys.argv[2:]
 ORDER = [*MEMBERS[1:], 1] if BARE else [*MEMBERS]
-SHORT, LONG = (base64.b64encode(os.urandom(size)).decode() for size in (16, 32))
+SHORT, LONG = new_key(16), new_key(32)
 HANDLER = "echo $SERF_EVENT ${SERF_USER_EVENT:--} $(date +%s.%N) >>$SERF_SELF_NAME.events"
-agents: dict[int, subprocess.Popen[bytes]] = {}
+agents: dict[int, LoopbackAgent] = {}
 sent: list[str] = []
 
 
 def swim(member: int, command: str, *arguments: str, check: bool = True) -> str:
-    line = [SWIM, command, f"-rpc-addr=127.0.0.{member}:7373", *arguments]
-    return subprocess.run(line, check=check, stdout=subprocess.PIPE, text=True).stdout
+    return Cli(SWIM, f"127.0.0.{member}:7373").ask_blocking(command, *arguments, check=check)
 
 
 def wait(what: str, holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 120
-    while not holds():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.1)
+    block_until(what, holds, seconds=120)
 
 
 def start(member: int, program: str, *flags: str) -> None:
     if member in agents:
-        agents[member].send_signal(signal.SIGTERM if agents[member].args[0] == "serf" else signal.SIGINT)
+        agents[member].send_signal(signal.SIGTERM if agents[member].program == "serf" else signal.SIGINT)
         agents[member].wait()
-    line = [program, "agent", f"-node=m{member}", f"-bind=127.0.0.{member}", f"-rpc-addr=127.0.0.{member}:7373", *flags]
-    line += [f"-encrypt={SHORT}" if BARE and program == "serf" else f"-keyring-file=m{member}.keys"]
+    line = [*flags, f"-encrypt={SHORT}" if BARE and program == "serf" else f"-keyring-file=m{member}.keys"]
     line += [f"-event-handler=*={HANDLER}", *([] if BARE else [f"-snapshot=m{member}.snapshot", "-rejoin"])]
-    agents[member] = subprocess.Popen([*line, "-retry-join=127.0.0.1"], stdout=subprocess.DEVNULL)
+    ip = f"127.0.0.{member}"
+    agents[member] = LoopbackAgent(program, f"m{member}", ip, f"{ip}:7373", [*line, "-retry-join=127.0.0.1"])
     wait("one cluster", lambda: all(swim(it, "members", check=False).count("alive") == len(agents) for it in agents))
 
 
@@ -137,10 +136,7 @@ def main() -> None:
     print(f"passed, with {len(sent)} events")
 
 
-if os.getpid() != 1 or "MIGRATION_INSIDE" not in os.environ:
-    inside = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child", "env", "MIGRATION_INSIDE=1"]
-    os.execvp("unshare", [*inside, sys.executable, *sys.argv])
-subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-with tempfile.TemporaryDirectory() as folder:
+isolate()
+with scratch("migration-") as folder:
     os.chdir(folder)
     main()
