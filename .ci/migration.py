@@ -100,13 +100,15 @@ def main() -> None:
         Path(f"m{member}.keys").write_text(json.dumps([SHORT]))
         start(member, "serf")
     print("Serf:", delay())
+    may_repeat: dict[int, set[str]] = {}
     for member in ORDER:
         if member == ORDER[-1]:
             assert f"m{member}: it is a Serf agent" in swim(2, "wire", "native", check=False)
         with stream(member % 10 + 1, arrives=False):
             start(member, SWIM)
-    # As in Serf, the only seed gets the recent events again when it restarts without a snapshot.
-    repeated_at_seed = set(sent) if BARE else set()
+        # As in Serf, a member that restarts without a snapshot may get the events again that are still gossiped. The
+        # only seed gets all recent ones.
+        may_repeat[member] = set(sent) if BARE else set()
     print("swim on Serf's wire:", delay())
     assert swim(1, "wire", "native", check=False).count("16 or 24 bytes") == len(MEMBERS)
 
@@ -129,7 +131,7 @@ def main() -> None:
         assert all(f"label_mode = {mode}" in swim(member, "info") for member in MEMBERS), mode
     for member in MEMBERS:
         names = [name for kind, name, _ in handled(member) if kind == "user"]
-        names = [name for name in names if member != 1 or name not in repeated_at_seed]
+        names = [name for name in names if name not in may_repeat[member]]
         assert len(names) == len(set(names)), f"m{member} has repeated {[it for it in names if names.count(it) > 1]}"
         assert "native" in swim(member, "wire").splitlines()[0], member
         assert not any(kind == "query" for kind, *_ in handled(member)), member
