@@ -33,6 +33,9 @@ SHORT, LONG = new_key(16), new_key(32)
 HANDLER = "echo $SERF_EVENT ${SERF_USER_EVENT:--} $(date +%s.%N) >>$SERF_SELF_NAME.events"
 agents: dict[int, LoopbackAgent] = {}
 sent: list[str] = []
+sent_at: dict[str, float] = {}
+# Serf gossips an event for about a second. The rest allows for a busy machine.
+GOSSIP_SECONDS = 5
 
 
 def swim(member: int, command: str, *arguments: str, check: bool = True) -> str:
@@ -64,6 +67,7 @@ def arrivals(name: str) -> list[float]:
 
 def send(member: int) -> str:
     sent.append(name := f"e{len(sent)}")
+    sent_at[name] = time.monotonic()
     swim(member, "event", "-coalesce=false", name)
     return name
 
@@ -104,11 +108,12 @@ def main() -> None:
     for member in ORDER:
         if member == ORDER[-1]:
             assert f"m{member}: it is a Serf agent" in swim(2, "wire", "native", check=False)
+        since = time.monotonic() - GOSSIP_SECONDS
         with stream(member % 10 + 1, arrives=False):
             start(member, SWIM)
         # As in Serf, a member that restarts without a snapshot may get the events again that are still gossiped. The
         # only seed gets all recent ones.
-        may_repeat[member] = set(sent) if BARE else set()
+        may_repeat[member] = {name for name in sent if BARE and (member == 1 or sent_at[name] >= since)}
     print("swim on Serf's wire:", delay())
     assert swim(1, "wire", "native", check=False).count("16 or 24 bytes") == len(MEMBERS)
 

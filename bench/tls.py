@@ -219,6 +219,8 @@ def main() -> None:
         raise Unusable(f"there is no {options.swim}. Build it: cargo build --release; or: --swim=PATH")
     if not shutil.which("ip"):
         raise Unusable("this needs ip. Debian, Ubuntu: apt-get install iproute2")
+    if os.geteuid() != 0:
+        raise Unusable("this needs root, to capture packets")
     isolate()
     agent.KINDS.update(KINDS | {"older TLS": KINDS["TLS"]})
     program = os.path.abspath(options.swim)

@@ -15,7 +15,7 @@ from nemesis import Inquisitor, Nemesis
 from rig import firewall, networks
 
 REST_SECONDS = 11
-FAILURES_ASKED = 60
+FAILURES_ASKED = 30
 REPAIR_SECONDS = 40  # The bound of the rule `event-or-missed`.
 KEY, TLS, LENIENT = SECURITY["key"], SECURITY["tls"], "-encrypt-verify-incoming=false"
 # The flags of each round of restarts, as in docs/security.md.

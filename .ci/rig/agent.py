@@ -5,6 +5,7 @@ import base64
 import json
 import os
 import subprocess
+import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -50,7 +51,10 @@ class Cli:
         """The output of a command, which may fail only without `check`."""
         line = self.line(name, *arguments)
         done = subprocess.run(line, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-        return output_of(done) if check else done.stdout
+        if check:
+            return output_of(done)
+        sys.stderr.write(done.stderr)
+        return done.stdout
 
 
 class LoopbackAgent(Process):

@@ -14,7 +14,10 @@ from typing import Literal, NoReturn
 
 from .process import Process
 
-SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
+SIGNALS = [signal.SIGINT, signal.SIGTERM]
+# Under `nohup`, a run goes on without its terminal.
+if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
+    SIGNALS.append(signal.SIGHUP)
 GRACE = 10  # Seconds that an isolated script has to end after a signal.
 # os.unshare needs Python 3.12.
 LIBC = ctypes.CDLL(None, use_errno=True)

@@ -95,6 +95,7 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ matrix.name }}
+          cache-on-failure: true
           workspaces: |
             .
             fuzz
