@@ -23,7 +23,9 @@ fn both_find_each_other() {
 const SCRIPT: &str = r#"
 set -e
 ip link set lo up multicast on
-ip route add default dev lo
+# Without a source, Linux sends Serf's queries from 0.0.0.0, because this host has no address but those of loopback.
+# Our agent does not answer that address: the answer would go to the host itself, whoever has asked.
+ip route add default dev lo src 127.0.0.1
 ip -6 route add ff00::/8 dev lo table local
 
 # Program, address, cluster and the rest: an agent that is up.
