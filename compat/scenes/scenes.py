@@ -130,9 +130,16 @@ async def kill(stage: Stage, member: Member) -> None:
 async def restart(stage: Stage, member: Member) -> None:
     await stage.stop(member, SIGINT)
     await stage.until_listed(stage.members[:2], member, "left")
-    await stage.members[0].send_event("meanwhile")
+    await send_in_absence(stage, member)
     await member.start()
     await stage.until_joined(stage.members)
+
+
+async def send_in_absence(stage: Stage, member: Member) -> None:
+    """On Serf's wire, the member would get the event only if its snapshot's join won the race with that of
+    `retry_join`, which skips old events."""
+    if member.settings.get("wire") != "serf":
+        await stage.members[0].send_event("meanwhile")
 
 
 async def quick_kill(stage: Stage, member: Member) -> None:
@@ -143,7 +150,7 @@ async def quick_kill(stage: Stage, member: Member) -> None:
 
 async def quick_restart(stage: Stage, member: Member) -> None:
     await stage.stop(member, SIGINT)
-    await stage.members[0].send_event("meanwhile")
+    await send_in_absence(stage, member)
     await return_at_once(stage, member)
 
 
