@@ -98,7 +98,8 @@ def equal_halves(scene: Scene) -> None:
 @raises("Degraded")
 def lossy_host(scene: Scene) -> None:
     scene.cluster(4)
-    drop("ip saddr 10.9.0.4 numgen random mod 100 < 70")
+    # Clearly more than the 68 % from which a member is degraded. Its moving average needs one or two minutes for that.
+    drop("ip saddr 10.9.0.4 numgen random mod 100 < 80")
 
 
 @raises("PathDegraded")
