@@ -25,17 +25,15 @@
 //!             println!("{} at {} is {}", member.name, member.address, member.status);
 //!         }
 //!
-//!         let watch = async {
+//!         async_std::task::spawn(async move {
 //!             while let Some(event) = events.next().await {
 //!                 if let Event::Member { kind, member } = event {
 //!                     println!("{}: {}", kind.as_str(), member.name);
 //!                 }
 //!             }
-//!         };
-//!         // Runs for a minute.
-//!         let _ = async_std::future::timeout(std::time::Duration::from_secs(60), watch).await;
-//!         cluster.leave().await?;
-//!         cluster.shutdown().await;
+//!         });
+//!         // Leaves after a minute. A service waits for SIGTERM and Ctrl-C here.
+//!         cluster.run_until(async_std::task::sleep(std::time::Duration::from_secs(60))).await?;
 //!         Ok(())
 //!     })
 //! }

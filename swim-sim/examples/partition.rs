@@ -11,6 +11,7 @@
 #[path = "../../swim-tokio/examples/singleton/job.rs"]
 mod job;
 
+use core::future::pending;
 use core::time::Duration;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -39,7 +40,7 @@ async fn test(sim: &Simulation, rng: &mut Rng) {
             let mut options = Options::lan(name, "0.0.0.0:7946".parse().expect("an address"));
             options.seeds = NAMES.map(String::from).into();
             let work = move |name: &str| log.lock().expect("no panic").push((runtime.now(), name.into()));
-            job::serve::<Simulated>(options, NAMES.len(), work)
+            job::serve::<Simulated>(options, NAMES.len(), work, pending::<()>())
         });
     }
     sim.sleep(secs(10)).await;

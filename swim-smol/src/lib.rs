@@ -23,19 +23,15 @@
 //!             println!("{} at {} is {}", member.name, member.address, member.status);
 //!         }
 //!
-//!         let minute = async {
-//!             smol::Timer::after(std::time::Duration::from_secs(60)).await;
-//!         };
-//!         let watch = async {
+//!         let _printing = smol::spawn(async move {
 //!             while let Some(event) = events.next().await {
 //!                 if let Event::Member { kind, member } = event {
 //!                     println!("{}: {}", kind.as_str(), member.name);
 //!                 }
 //!             }
-//!         };
-//!         smol::future::or(watch, minute).await;
-//!         cluster.leave().await?;
-//!         cluster.shutdown().await;
+//!         });
+//!         // Leaves after a minute. A service waits for SIGTERM and Ctrl-C here.
+//!         cluster.run_until(smol::Timer::after(std::time::Duration::from_secs(60))).await?;
 //!         Ok(())
 //!     })
 //! }

@@ -8,9 +8,11 @@
 //! cargo run -p swim-tokio --example balance -- client c 127.0.0.1:7403 127.0.0.1:7401
 //! ```
 //!
-//! The arguments are the role, a name, the address to listen on, and addresses of members to join. Press Enter at a
-//! server: it drains and leaves, and no request fails. For tonic, send the same changes to the channel that
+//! The arguments are the role, a name, the address to listen on, and addresses of members to join. Stop a server with
+//! Ctrl-C or SIGTERM: it drains and leaves, and no request fails. For tonic, send the same changes to the channel that
 //! `Channel::balance_channel` returns.
+
+mod signals;
 
 use core::convert::Infallible;
 use core::net::SocketAddr;
@@ -31,15 +33,16 @@ async fn main() -> Result<(), BoxError> {
     let [role, name, address, seeds @ ..] = &arguments[..] else { return Err(USAGE.into()) };
     let mut options = Options::lan(name.as_str(), address.parse()?);
     options.seeds = seeds.to_vec();
+    let stop = signals::stop()?;
     match role.as_str() {
-        "server" => server(options).await,
-        "client" => client(options).await,
+        "server" => server(options, stop).await,
+        "client" => client(options, stop).await,
         _ => Err(USAGE.into()),
     }
 }
 
-/// Answers each connection with its name, until a line is entered.
-async fn server(mut options: Options) -> Result<(), BoxError> {
+/// Answers each connection with its name, until `stop` completes.
+async fn server(mut options: Options, stop: impl Future) -> Result<(), BoxError> {
     let listener = TcpListener::bind((options.bind.ip(), 0)).await?;
     options.config.tags.insert("role", "web");
     options.config.tags.insert("port", listener.local_addr()?.port().to_string());
@@ -52,17 +55,24 @@ async fn server(mut options: Options) -> Result<(), BoxError> {
     let cluster = Cluster::start(options).await?;
     println!("members at {}", cluster.bound_address());
     let drained = async {
-        // A service would wait for `tokio::signal::ctrl_c()` or SIGTERM.
-        let _line = tokio::task::spawn_blocking(|| std::io::stdin().lines().next()).await;
+        stop.await;
         cluster.announce_leave();
         sleep(Duration::from_secs(1)).await; // for the requests that are on their way
     };
     Ok(cluster.run_until(drained).await?)
 }
 
-/// Sends ten requests a second.
-async fn client(options: Options) -> Result<(), BoxError> {
+async fn client(options: Options, stop: impl Future) -> Result<(), BoxError> {
     let cluster = Cluster::start(options).await?;
+    println!("members at {}", cluster.bound_address());
+    tokio::select! {
+        result = send_requests(&cluster) => result,
+        result = cluster.run_until(stop) => Ok(result?),
+    }
+}
+
+/// Sends ten requests a second.
+async fn send_requests(cluster: &Cluster) -> Result<(), BoxError> {
     cluster.synced().await;
     let servers = cluster.watch().without_leaving().filter(|member| endpoint(member).is_some());
     let batches = stream::unfold(servers, |mut servers| async { Some((servers.changes().await?, servers)) });

@@ -11,6 +11,8 @@
 //!
 //! The arguments are a name, the addresses for members and for clients, and addresses of members to join.
 
+mod signals;
+
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
@@ -24,6 +26,7 @@ async fn main() -> Result<(), Box<dyn core::error::Error>> {
     let [name, address, clients, seeds @ ..] = &arguments[..] else {
         return Err("usage: cache NAME ADDRESS ADDRESS_FOR_CLIENTS [ADDRESS OF A MEMBER]...".into());
     };
+    let stop = signals::stop()?;
     let clients = TcpListener::bind(clients).await?;
     println!("clients at {}", clients.local_addr()?);
     let mut options = Options::lan(name.as_str(), address.parse()?);
@@ -45,7 +48,6 @@ async fn main() -> Result<(), Box<dyn core::error::Error>> {
             }
         }
     };
-    let stop = async { drop(tokio::signal::ctrl_c().await) };
     tokio::select! {
         () = serve => {}
         result = cluster.run_until(stop) => result?,

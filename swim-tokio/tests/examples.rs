@@ -6,6 +6,7 @@ use std::io::{BufRead as _, BufReader, Lines, Write as _};
 use std::net::TcpStream;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::mpsc::channel;
+use std::time::Instant;
 
 /// What to do if an example is missing.
 const BUILT: &str = "run `cargo build --examples` first, which `cargo test` does itself unless it is given `--test`";
@@ -24,9 +25,28 @@ impl Example {
         program.push(name);
         program.set_extension(std::env::consts::EXE_EXTENSION);
         let mut process =
-            Command::new(program).args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect(BUILT);
+            Command::new(program).args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect(BUILT);
         let output = BufReader::new(process.stdout.take().expect("it is piped")).lines();
         (Self(process), output)
+    }
+
+    /// Sends SIGTERM, as a service manager does.
+    #[cfg(unix)]
+    fn terminate(&self) {
+        let kill = Command::new("sh").args(["-c", "kill -TERM $0", &self.0.id().to_string()]).status();
+        assert!(kill.expect("there is a shell").success());
+    }
+
+    /// Waits until the process exits, and returns its exit code. A process that a signal has killed has none.
+    fn exit_code(&mut self) -> Option<i32> {
+        let began = Instant::now();
+        loop {
+            if let Some(status) = self.0.try_wait().expect("it is our child") {
+                return status.code();
+            }
+            assert!(began.elapsed() < PATIENCE, "the example keeps running");
+            std::thread::sleep(Duration::from_millis(10));
+        }
     }
 }
 
@@ -91,19 +111,21 @@ fn the_job_goes_on_elsewhere() {
 }
 
 /// The client uses both servers and no other member, and none of its requests fails when one of them drains and exits.
+#[cfg(unix)]
 #[test]
 fn requests_are_balanced_over_the_servers() {
     let (_a, mut a) = Example::start("balance", &["server", "a", "127.0.0.1:0"]);
     let seed = line(&mut a, "members at ");
     let (mut b, _output) = Example::start("balance", &["server", "b", "127.0.0.1:0", &seed]);
-    let (_c, c) = Example::start("balance", &["client", "c", "127.0.0.1:0", &seed]);
+    let (_c, mut c) = Example::start("balance", &["client", "c", "127.0.0.1:0", &seed]);
+    line(&mut c, "members at ");
     let mut answers = c.take(600).map(|line| line.expect("text")).inspect(|line| {
         assert!(line == "answered by a" || line == "answered by b", "{line}");
     });
     for server in ['a', 'b'] {
         assert!(answers.any(|line| line.ends_with(server)), "{server} gets requests");
     }
-    drop(b.0.stdin.take());
+    b.terminate();
     while b.0.try_wait().expect("it is our child").is_none() {
         answers.next().expect("b exits");
     }
@@ -111,5 +133,41 @@ fn requests_are_balanced_over_the_servers() {
     assert_eq!(answers.take(10).count(), 10);
 }
 
-/// Maximum time to wait until a process does the job. This is much longer than an election takes on a busy machine.
+/// Each example, with its arguments before the name, and those between the address and the seeds.
+const SERVICES: [(&str, &[&str], &[&str]); 4] = [
+    ("cache", &[], &["127.0.0.1:0"]),
+    ("singleton", &[], &[]),
+    ("balance", &["server"], &[]),
+    ("balance", &["client"], &[]),
+];
+
+#[cfg(unix)]
+#[test]
+fn sigterm_is_a_graceful_stop() {
+    for (example, before, after) in SERVICES {
+        let (mut process, mut output) = Example::start(example, &[before, &["a", "127.0.0.1:0"], after].concat());
+        line(&mut output, "members at ");
+        process.terminate();
+        assert_eq!(process.exit_code(), Some(0), "{example} {before:?}");
+    }
+}
+
+/// Two caches form a cluster, and then each example joins it with the name of one of them.
+#[test]
+fn a_lost_name_is_an_error() {
+    let (_a, mut a) = Example::start("cache", &["a", "127.0.0.1:0", "127.0.0.1:0"]);
+    let seed = line(&mut a, "members at ");
+    let (_b, mut b) = Example::start("cache", &["b", "127.0.0.1:0", "127.0.0.1:0", &seed]);
+    for output in [&mut a, &mut b] {
+        line(output, "2 members");
+    }
+    for (example, before, after) in SERVICES {
+        let (mut process, mut output) =
+            Example::start(example, &[before, &["b", "127.0.0.1:0"], after, &[&seed]].concat());
+        line(&mut output, "members at ");
+        assert_eq!(process.exit_code(), Some(1), "{example} {before:?}");
+    }
+}
+
+/// Maximum time to wait for a process. This is much longer than an election takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);

@@ -12,10 +12,13 @@
 //! processes at a time: a leader needs only two votes, so among four processes, there could be two leaders at the same
 //! time.
 //!
-//! Then stop the process that runs the job: after a few seconds, another one takes over. The job is in `job.rs`, and
-//! runs unchanged in the simulator, where `cargo run --release -p swim-sim --example partition` tests it.
+//! Then stop the process that runs the job. Another one takes over, at once after Ctrl-C or SIGTERM, and a few seconds
+//! after `kill -9`. The job is in `job.rs`, and runs unchanged in the simulator, where
+//! `cargo run --release -p swim-sim --example partition` tests it.
 
 mod job;
+#[path = "../signals/mod.rs"]
+mod signals;
 
 use swim_tokio::{Options, Tokio};
 
@@ -27,6 +30,5 @@ async fn main() -> Result<(), Box<dyn core::error::Error>> {
     };
     let mut options = Options::lan(name.as_str(), address.parse()?);
     options.seeds = seeds.to_vec();
-    job::serve::<Tokio>(options, 3, |name| println!("{name} works")).await?;
-    Ok(())
+    job::serve::<Tokio>(options, 3, |name| println!("{name} works"), signals::stop()?).await
 }
