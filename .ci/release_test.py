@@ -153,6 +153,8 @@ class Release(unittest.TestCase):
         self.assertIn("\ncargo install --locked swim-sim", pages["swim-sim/README.md"])
         self.assertIn("\ncargo add swim-tokio", pages["swim-driver/GUIDE.md"])
         self.assertIn(f'\nswim-tokio = "{VERSION}"\n', pages["swim-driver/GUIDE.md"])
+        self.assertIn(f"](https://example.org/a/blob/v{VERSION}/docs/concepts.md)", pages["swim-driver/GUIDE.md"])
+        self.assertNotIn("](../", pages["swim-driver/GUIDE.md"])
         for name, text in pages.items():
             self.assertIn("`swim-gossip-core`", text, name)
             self.assertNotRegex(text, r"--path|path = \"\.\./|\[swim-core\]|\| `swim-core`", name)

@@ -25,8 +25,8 @@ class Service:
         with socket.create_server(("127.0.0.1", 0)) as free:
             self.port: int = free.getsockname()[1]
         self.name = name
-        self.log = folder / f"{name}.log"
-        options = folder / f"{name}.toml"
+        self.log = folder / f"{name}-{self.port}.log"
+        options = self.log.with_suffix(".toml")
         options.write_text(
             f'name = "{name}"\nbind = "127.0.0.1:{self.port}"\n'
             f'seeds = ["127.0.0.1:{seed or self.port}"]\nkeys = ["{KEY}"]\n'
@@ -89,16 +89,33 @@ def play(folder: Path, services: list[Service]) -> None:
 
     e.process.kill()
     print(f"all know of kill -9 after {wait([a, b, c, d], 'member-failed e'):.2f} s")
-    d.process.send_signal(signal.SIGINT)
-    wait([a, b, c], "member-leave d")
-    assert d.process.wait(timeout=120) == 0
-    print("a member has left")
+    for service, stop in (d, signal.SIGINT), (c, signal.SIGTERM):
+        service.process.send_signal(stop)
+        wait([a, b], f"member-leave {service.name}")
+        assert service.process.wait(timeout=120) == 0
+    print("SIGINT and SIGTERM have each made a member leave")
+
+    assert start("b").process.wait(timeout=120) == 1
+    assert b.get("/hello") == 200
+    print("a second process with the name of a member has exited with an error")
+
+
+def mistype(folder: Path) -> None:
+    for typo in f'keys = ["{KEY}"', f'key = ["{KEY}"]', f"keys = [{KEY}]", f'keys = ["{KEY}"]\nbind = 7':
+        options = folder / "typo.toml"
+        options.write_text(f'name = "a"\n{typo}\n')
+        result = subprocess.run([sys.argv[1], options], capture_output=True, text=True, timeout=120, check=False)
+        assert result.returncode == 1
+        assert result.stderr.startswith("Error: ")
+        assert KEY[:16] not in result.stdout + result.stderr
+    print("no typo in the options has printed the key")
 
 
 def main() -> None:
     services: list[Service] = []
     with tempfile.TemporaryDirectory() as folder:
         try:
+            mistype(Path(folder))
             play(Path(folder), services)
         finally:
             for service in services:
