@@ -63,6 +63,18 @@ fn only_a_flag_lets_the_last_survivor_go_on() {
 }
 
 #[test]
+fn the_flag_still_holds_after_a_silent_member_was_forced_to_leave() {
+    let a = Agent::start("a", &["-stall-tolerance=2s"]);
+    let b = Agent::start("b", &[&format!("-join={}", a.bind)]);
+    a.members_until(|members| members.matches("alive").count() == 2);
+    b.signal("STOP");
+    a.members_until(|members| members.contains("failed"));
+    a.swim("force-leave", &["b"]);
+    a.members_until(|members| members.contains("left"));
+    watch(&a.rpc, &[&["-alone"], &NAMES[..]].concat()).wait_for("list: a.");
+}
+
+#[test]
 fn a_failed_run_is_repeated_and_signals_reach_the_command() {
     let (directory, a) = (Directory::new("watch"), Agent::start("a", &[]));
     let mark = directory.path().join("has run");
