@@ -23,6 +23,12 @@ GENERATED = {
     "completions/swim.fish": ["completion", "fish"],
     "completions/_swim": ["completion", "zsh"],
 }
+# These keep their paths, so that the links between them work, and so do the paths in alerts.yaml.
+MANUAL = "docs/**/*.md", "docs/**/*.svg", "docs/*.png", "docs/*.txt", "swim-driver/GUIDE.md", "CHANGELOG.md"
+
+
+def manual(root: Path) -> list[Path]:
+    return [path for pattern in MANUAL for path in root.glob(pattern)]
 
 
 def gather(folder: Path, program: Path, target: str, native: Path) -> None:
@@ -34,6 +40,8 @@ def gather(folder: Path, program: Path, target: str, native: Path) -> None:
     shipped = ["alerts.yaml", "swim.service", "swim.json"] if "linux" in target else ["alerts.yaml"]
     for name in shipped:
         copy(ROOT / "swim-agent/dist" / name, folder / name)
+    for path in manual(ROOT):
+        copy(path, folder / path.relative_to(ROOT))
     licences.write(folder / "licences", target)
 
 
@@ -47,7 +55,7 @@ def install(folder: Path, root: Path, zsh_functions: str) -> None:
     copy(folder / "completions/swim.fish", share / "fish/vendor_completions.d/swim.fish")
     copy(folder / "completions/_swim", share / "zsh" / zsh_functions / "_swim")
     # Small images leave out /usr/share/doc, so these files are not there.
-    for path in folder / "swim.json", folder / "alerts.yaml", *folder.glob("licences/*"):
+    for path in folder / "swim.json", folder / "alerts.yaml", *folder.glob("licences/*"), *manual(folder):
         copy(path, share / "swim" / path.relative_to(folder))
     (share / "man/man1").mkdir(parents=True)
     (share / "man/man1/swim.1.gz").write_bytes(gzip.compress((folder / "swim.1").read_bytes(), mtime=0))

@@ -88,6 +88,8 @@ on_a_fresh_host() { # deb or rpm
     verify "$1"
     man --where swim
     ls /usr/share/{bash-completion/completions/swim,zsh/*/_swim,fish/*/swim.fish,swim/alerts.yaml}
+    sed -n 's/^ *manual: \([^#]*\).*/\1/p' /usr/share/swim/alerts.yaml | (cd /usr/share/swim && xargs ls)
+    grep -q retry_join /usr/share/swim/docs/reference/settings.md
     grep -q '^ring ' /usr/share/swim/licences/dependencies.txt
     configure
     runs /usr/bin/swim
