@@ -70,6 +70,20 @@ fn no_link_is_broken() {
     assert!(count > 500, "only {count} links were found");
 }
 
+/// A link such as ``[`a_test`](file.rs)`` on that page names a function in the file.
+#[test]
+fn how_it_works_names_tests_that_exist() {
+    let path = root().join("docs/how-it-works.md");
+    let page = fs::read_to_string(&path).unwrap();
+    let links = page.split("[`").filter_map(|rest| rest.split_once(".rs)")?.0.split_once("`]("));
+    let tests: Vec<_> = links.filter(|(_, file)| file.contains("/tests/")).collect();
+    assert!(tests.len() >= 9, "{tests:?}");
+    for (name, file) in tests {
+        let source = fs::read_to_string(path.with_file_name(format!("{file}.rs"))).unwrap();
+        assert!(source.contains(&format!("fn {name}()")), "{file}.rs has no {name}");
+    }
+}
+
 #[test]
 fn the_summary_lists_every_page() {
     let manual = root().join("docs");
