@@ -32,6 +32,32 @@ jobs:
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
 
+  # Publishes the manual, once the owner has switched that on: see CONTRIBUTING.md.
+  site:
+    if: vars.PUBLISH_SITE == 'true' && github.event_name == 'push'
+    needs: gate
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    concurrency: site
+    permissions:
+      contents: read
+      pages: write
+      id-token: write
+    environment:
+      name: github-pages
+      url: ${{ steps.deployment.outputs.page_url }}
+    steps:
+      - uses: actions/checkout@v6
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      - run: .ci/run site
+      - uses: actions/upload-pages-artifact@v4
+        with:
+          path: target/site
+      - id: deployment
+        uses: actions/deploy-pages@v4
+
   tests:
     strategy:
       fail-fast: false
