@@ -28,9 +28,10 @@ fn the_committed_pages_are_the_generated_ones() {
 }
 
 fn settings() -> String {
-    let mut page = "# Settings of the agent\n\n[The agent](../agent.md#settings) says how flags and files combine. \
-        The appendix lists\n[those that Serf has](../protocol/agent-rpc.md#3-configuration).\n"
-        .to_owned();
+    let mut page =
+        "# Settings of the agent\n\n[The agent](../agent.md#configuration) says how flags and files combine. \
+        Another page lists\n[those that Serf has](../protocol/agent-rpc.md#3-configuration).\n"
+            .to_owned();
     page += &head(&["Flag", "Key", "Default", "Meaning"]);
     for flag in FLAGS.iter().filter(|flag| SETTINGS.iter().all(|setting| setting.flag != Some(flag.name))) {
         page += &row(&[&code(&format!("-{}", flag.name)), "", "", flag.help]);
