@@ -107,8 +107,8 @@
 //! | `healing` | INFO | `peer` | we try to reach a seed or a former member |
 //! | `healed` | INFO | `peer` | we found new members through this address |
 //! | `foreign_cluster` | INFO | `peer` | a node at a known address is in another cluster, so we leave it alone |
-//! | `seed_foreign` | WARN | `peer` | a seed is in another cluster: join it to unite the two, or correct the seeds |
-//! | `member_foreign` | WARN | `member`, `peer` | the member is in another cluster now: join it to unite the two |
+//! | `seed_foreign` | WARN | `peer` | a seed is in another cluster: join it to merge the two, or correct the seeds |
+//! | `member_foreign` | WARN | `member`, `peer` | the member is in another cluster now: join it to merge the two |
 //! | `seed_unusable` | WARN | `peer`, `error` | a seed answers, but its wire format, label, key or version differs |
 //! | `seeds_unreachable` | WARN | `seeds`, `error` | no seed answers over TCP: check names, addresses and firewalls |
 //! | `namesake_refused` | WARN | `peer` | a new node has our name; its join fails |
