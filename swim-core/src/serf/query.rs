@@ -1,7 +1,7 @@
 //! Sends queries to the cluster and collects the answers (docs/protocol/serf.md 10).
 //!
 //! A query is spread to all members. Their *responses*, which are acks and answers, come back directly by datagram and,
-//! if requested, also through other members. [`Queries`] holds the state of both sides:
+//! if requested, also through other members. `Queries` holds the state of both sides:
 //!
 //! - The asker: `query/ask.rs` starts a query and collects the responses, and `query/completion.rs` finds out when all
 //!   members have answered.
