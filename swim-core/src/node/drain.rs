@@ -36,6 +36,9 @@ impl Node {
     /// exchanges its full state with up to eight members. It also announces on its open connections that it stops on
     /// purpose. A node that stops without this call [counts as crashed](crate::swim::config::Config::crash_detection).
     ///
+    /// This does not leave the cluster. Complete a [`leave`](Self::leave) first, or the others declare the member
+    /// failed.
+    ///
     /// # Examples
     ///
     /// ```

@@ -91,6 +91,11 @@ use crate::wire::envelope::{DatagramError, Envelope};
 ///
 /// # What a driver has to do
 ///
+/// - **Sockets.** Listen for both UDP and TCP at the [advertised address](Config::advertise). Pass each datagram to
+///   [`handle_datagram`](Self::handle_datagram), each accepted connection to [`accept_stream`](Self::accept_stream),
+///   and all that happens on a connection to [`handle_stream`](Self::handle_stream).
+/// - **Without streams, a node never joins.** A [`join`](Self::join) exchanges the full state over a stream, which is a
+///   TCP connection. So carry out every [`StreamAction`](crate::StreamAction), and report its result.
 /// - **Time.** Pass the time of a clock that never goes back. If it can pause, as in a suspend, also call
 ///   [`note_time_of_day`](Self::note_time_of_day) whenever you wake up.
 /// - **Outputs.** After any call, take all that [`poll_transmit`](Self::poll_transmit),
@@ -98,8 +103,13 @@ use crate::wire::envelope::{DatagramError, Envelope};
 ///   [`poll_record`](Self::poll_record) have. Then wait for input, or until [`poll_timeout`](Self::poll_timeout). Only
 ///   events and records may be left for later: too many events are dropped and counted, and too many records become one
 ///   request to rewrite the snapshot. If seeds are host names, also call [`poll_resolve`](Self::poll_resolve).
+/// - **Elections.** If you call [`elect`](Self::elect), also call [`poll_elections`](Self::poll_elections) before you
+///   send any output. If it returns true, read each [`leadership`](Self::leadership) again. No event reports a change.
 /// - **Input comes before timers.** Pass what has arrived before you call [`handle_timeout`](Self::handle_timeout).
 ///   After a stall, the ack that saves a member may be waiting in the socket.
+/// - **Never block the loop.** The node also dials members that do not answer, and a blocking `connect` to such a host
+///   can take minutes. Meanwhile the node answers no probes, so the others declare this healthy member failed. Connect,
+///   write and resolve names without blocking, or on other threads. The node may abort a stream before it is open.
 /// - **Dial from the advertised address** if the host has it. A peer takes a connection from another address for that
 ///   of a proxy, and learns nothing from its end. Also apply [`segment_len_max`](Self::segment_len_max).
 /// - **Report a refused dial** as [`StreamFailure::Refused`](crate::StreamFailure::Refused), and no other error.
@@ -108,17 +118,21 @@ use crate::wire::envelope::{DatagramError, Envelope};
 ///   the node [knows of a crash](crate::swim::config::Config::crash_detection) without waiting for the stall tolerance.
 /// - **Streams are long-lived.** Some stay open and idle for as long as the node runs. Keep reading each, also while a
 ///   write waits, and set no time limit of your own: the node ends them.
-/// - **Stopping.** Call [`drain`](Self::drain) first, or the others take the end for a crash.
+/// - **Leave, then drain.** To stop, call [`leave`](Self::leave), and go on driving the node until its
+///   [`life`](Self::life) is [`Left`](crate::Life::Left). Then call [`drain`](Self::drain), and drive it until
+///   [`is_drained`](Self::is_drained) or a deadline of your own. `drain` without `leave` ends as a failure: the others
+///   declare the member failed after the stall tolerance, unless it is back by then. With neither, they see a crash.
+/// - **Stop without `leave` after [`Event::NameLost`].** The name belongs to another member then.
 ///
-/// The example `bare` does this on plain threads.
+/// The example `bare`, which the [documentation of the crate](crate#a-whole-driver) shows, is such a driver.
 ///
 /// # Determinism
 ///
 /// Two nodes with the same configuration and random seed that get the same calls at the same times produce the same
 /// outputs, byte for byte.
 ///
-/// See [`Node::join`] for an example, and the [documentation of the crate](crate) for a complete driver. In the
-/// examples of the methods, hidden code delivers what `a` and `b` send to each other.
+/// See [`Node::join`] for an example. In the examples of the methods, hidden code delivers what `a` and `b` send to
+/// each other.
 ///
 /// `Debug` shows the node's name, address and state, but no secrets such as queued messages or the random numbers for
 /// nonces.

@@ -47,7 +47,8 @@ impl Node {
         });
     }
 
-    /// Whether a [`leadership`](Self::leadership) may have changed since the last call.
+    /// Whether a [`leadership`](Self::leadership) may have changed since the last call. If you keep a copy of one,
+    /// ask this before you send any output, and replace the copy: the output may give its votes back.
     pub fn poll_elections(&mut self) -> bool {
         self.core.elections.poll()
     }

@@ -130,7 +130,7 @@ impl Node {
 
     /// Leaves the cluster: announces the leave to the other members, if there are any, and then waits
     /// `leave_propagate_delay`, so that they can pass the announcement on. After that, the node gives the reply
-    /// [`Reply::Done`]. From then on, the node only answers probes, so drop it.
+    /// [`Reply::Done`]. From then on, the node only answers probes, so [`drain`](Self::drain) and drop it.
     ///
     /// Leaving always succeeds. The announcement consists of two messages. If one of them cannot be sent within
     /// `broadcast_timeout`, the node leaves anyway.
