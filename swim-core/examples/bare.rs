@@ -5,9 +5,10 @@
 //! cargo run -p swim-core --example bare
 //! ```
 //!
-//! The program ends after four seconds. The members are called `left` and `right`. Each prints a line for every member
-//! that joins, including itself, such as `left: member-join right`. At the end it prints how many members it knows:
-//! `left: 2 members`. With the arguments `NAME ADDRESS SEED ...`, it runs one member until standard input ends.
+//! The members are called `left` and `right`, and leave the cluster after four seconds. Each prints a line for every
+//! member that joins or leaves, including itself, such as `left: member-join right`. At the end it prints how many
+//! members it knows: `left: 2 members`. With the arguments `NAME ADDRESS SEED ...`, the program runs one member until
+//! standard input ends.
 
 use core::error::Error;
 use core::hash::BuildHasher as _;
@@ -19,7 +20,7 @@ use std::sync::{Arc, mpsc};
 use std::thread::spawn;
 use std::time::UNIX_EPOCH;
 
-use swim_core::{Config, Event, Instant, Node};
+use swim_core::{Config, Event, Instant, Life, Node};
 use threads::{News, Streams};
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -65,7 +66,14 @@ fn run(
     let (mut streams, mut datagram) = (Streams::new(), Vec::new());
     let mut stops_by = None;
     while stops_by.is_none_or(|deadline| now() < deadline && !node.is_drained(now())) {
-        if stops_by.is_none() && is_over(origin.elapsed()) {
+        if node.has_lost_name() {
+            return Err(format!("another member has the name {name}").into());
+        }
+        // To stop, leave first, or the others declare this member failed. Then send what is left.
+        if node.life() == Life::Alive && is_over(origin.elapsed()) {
+            node.leave(now());
+        }
+        if node.life() == Life::Left && stops_by.is_none() {
             stops_by = Some(now() + Duration::from_secs(1));
             node.drain(now());
         }
@@ -81,7 +89,7 @@ fn run(
                 println!("{name}: {} {}", kind.as_str(), member.name);
             }
         }
-        while node.poll_reply().is_some() {} // the result of the join is among these
+        while node.poll_reply().is_some() {} // the results of the join and the leave are among these
 
         // Then wait for input or for the node's next deadline, but at most 0.1 s, so that this program ends in time.
         let due = node.poll_timeout().map_or(Duration::MAX, |at| at - now());
@@ -113,8 +121,8 @@ mod threads {
     /// What a thread sends to the main loop: a function that the loop then runs, because only the loop may use the
     /// node.
     pub(crate) type News = Box<dyn FnOnce(&mut Node, Instant, &mut Streams) + Send>;
-    /// The open connections, by the ids that the node uses for them.
-    pub(crate) type Streams = HashMap<StreamId, Arc<TcpStream>>;
+    /// The connections, by the ids that the node uses for them. `None` stands for one that is being dialled.
+    pub(crate) type Streams = HashMap<StreamId, Option<Arc<TcpStream>>>;
 
     pub(crate) fn receive(socket: &UdpSocket, report: &Sender<News>) {
         let mut buf = vec![0; 65_535];
@@ -134,7 +142,7 @@ mod threads {
             let reader = report.clone();
             tell(report, move |node, now, streams| {
                 if let Some(id) = node.accept_stream(now, from) {
-                    streams.insert(id, read(id, stream, reader));
+                    streams.insert(id, Some(read(id, stream, reader)));
                 }
             });
         }
@@ -145,16 +153,19 @@ mod threads {
         match action {
             StreamAction::Open { id, peer } => {
                 let (source, segment_len_max) = (node.local().address().ip(), node.segment_len_max(id));
+                streams.insert(id, None);
                 spawn(move || match dial(source, peer, segment_len_max) {
                     Ok(stream) => tell(&report.clone(), move |node, now, streams| {
-                        streams.insert(id, read(id, stream, report));
+                        // If the node has aborted the stream in the meantime, the connection is dropped here.
+                        let Some(dialled) = streams.get_mut(&id) else { return };
+                        *dialled = Some(read(id, stream, report));
                         node.handle_stream(now, id, StreamInput::Opened);
                     }),
                     Err(error) => happened(&report, id, failed(&error)),
                 });
             }
             StreamAction::Send { id, data } => {
-                let Some(stream) = streams.get(&id).cloned() else { return };
+                let Some(Some(stream)) = streams.get(&id).cloned() else { return };
                 spawn(move || match (&*stream).write_all(&data) {
                     Ok(()) => happened(&report, id, StreamInput::Sent),
                     Err(error) => happened(&report, id, failed(&error)),
@@ -162,8 +173,14 @@ mod threads {
             }
             // Close only our direction of the connection. The reading thread keeps the connection until the peer has
             // closed the other direction, because dropping a connection with unread bytes would reset it.
-            StreamAction::Finish { id } => drop(streams.remove(&id).map(|stream| stream.shutdown(Shutdown::Write))),
-            StreamAction::Abort { id } => drop(streams.remove(&id).map(|stream| stream.shutdown(Shutdown::Both))),
+            StreamAction::Finish { id } => close(streams, id, Shutdown::Write),
+            StreamAction::Abort { id } => close(streams, id, Shutdown::Both),
+        }
+    }
+
+    fn close(streams: &mut Streams, id: StreamId, how: Shutdown) {
+        if let Some(Some(stream)) = streams.remove(&id) {
+            let _may_be_broken_already = stream.shutdown(how);
         }
     }
 

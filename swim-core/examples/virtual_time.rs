@@ -1,24 +1,19 @@
-//! Runs two members in virtual time, without sockets, threads or a clock. After 5 s one of them crashes, and the other
-//! detects the crash.
+//! Runs two members in virtual time, without sockets, threads or a clock. After 5 s one of them loses power, and the
+//! other detects its silence.
 //!
 //! ```sh
 //! cargo run -p swim-core --example virtual_time
 //! ```
 //!
 //! The program finishes immediately. Its output is always the same, because this file determines both time and
-//! randomness:
-//!
-//! ```text
-//!  0.000 s  ant sees bee Alive, so it is alive
-//!  8.444 s  ant sees bee Dead, so it is failed
-//! ```
+//! randomness: `ant` sees `bee` alive at 0 s, and failed a little after 8 s.
 
 use core::error::Error;
 use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::HashMap;
 
-use swim_core::{Config, Instant, Node, Status, StreamAction, StreamInput};
+use swim_core::{Config, Instant, Node, Status, StreamAction, StreamFailure, StreamInput};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let addresses: [SocketAddr; 2] = ["10.0.0.1:7946".parse()?, "10.0.0.2:7946".parse()?];
@@ -58,9 +53,19 @@ fn main() -> Result<(), Box<dyn Error>> {
                             nodes[to].handle_stream(now, ends[&(from, id)], StreamInput::Data(&data));
                             nodes[from].handle_stream(now, id, StreamInput::Sent);
                         }
-                        StreamAction::Open { .. } | StreamAction::Finish { .. } | StreamAction::Abort { .. } => {}
+                        StreamAction::Finish { id } | StreamAction::Abort { id } => {
+                            let is_orderly = action == StreamAction::Finish { id };
+                            let reset = StreamInput::Failed(StreamFailure::Reset);
+                            let input = if is_orderly { StreamInput::Finished } else { reset };
+                            if let Some(end) = ends.remove(&(from, id)) {
+                                nodes[to].handle_stream(now, end, input);
+                            }
+                        }
+                        StreamAction::Open { .. } => {}
                     }
                 }
+                // This program reads the list of members below, so it needs neither replies nor events.
+                while nodes[from].poll_reply().is_some() || nodes[from].poll_event().is_some() {}
             }
         }
 
