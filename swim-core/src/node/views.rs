@@ -8,7 +8,6 @@ use crate::node::{Core, Node};
 use crate::serf::config::Life;
 use crate::serf::coordinate::{Coordinate, Coordinates};
 use crate::serf::member::Member;
-use crate::serf::tags::Tags;
 use crate::stats::Stats;
 use crate::swim::borders::State;
 use crate::swim::detector::witness::degraded::is_degraded;
@@ -139,56 +138,6 @@ impl Node {
     /// ```
     pub fn has_lost_name(&self) -> bool {
         self.core.serf.has_lost_name()
-    }
-
-    /// The local member.
-    pub fn local(&self) -> Member<'_> {
-        self.view(self.core.swim.local())
-    }
-
-    /// The current tags of this node.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
-    /// # use pair::*;
-    /// # let (now, mut config) = (swim_core::Instant::ZERO, config("a", 7946));
-    /// config.tags.insert("role", "web");
-    /// let mut node = node(config, now);
-    /// let mut tags = node.tags().clone();
-    /// tags.insert("dc", "east");
-    /// node.set_tags(now, &tags)?;
-    /// assert_eq!(node.tags().iter().collect::<Vec<_>>(), [("dc", "east"), ("role", "web")]);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn tags(&self) -> &Tags {
-        self.core.serf.tags()
-    }
-
-    /// The member called `name`, in any status; `None` if no such member is remembered.
-    pub fn member(&self, name: &[u8]) -> Option<Member<'_>> {
-        let id = self.core.roster.find(name)?;
-        let is_remembered = self.core.serf.records().get(id).status.is_some();
-        is_remembered.then(|| self.view(id))
-    }
-
-    /// All remembered members in any status, including the local member. As long as two members are remembered, they
-    /// are returned in the same order.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use swim_core::Status;
-    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
-    /// # use pair::*;
-    /// # let (mut now, mut a, mut b) = two();
-    ///
-    /// let others = a.members().filter(|member| *member.name() != "a" && member.status() == Status::Alive);
-    /// assert_eq!(others.map(|member| member.address()).collect::<Vec<_>>(), [b.local().address()]);
-    /// ```
-    pub fn members(&self) -> impl Iterator<Item = Member<'_>> {
-        self.core.serf.records().iter().map(|(id, _)| self.view(id))
     }
 
     /// The network coordinate of the member called `name`. For another member, this is the coordinate in its last

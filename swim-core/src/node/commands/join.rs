@@ -78,6 +78,41 @@ impl Node {
         })
     }
 
+    /// Replaces the seeds: addresses that the node joins on its own, without a call to [`join`](Self::join). Call this
+    /// method whenever the names of the seeds have been resolved. This method gives no replies. If no member has the
+    /// address of a new seed, the node tries to reach the seed after about a second, and then again and again until it
+    /// succeeds (see `serf.heal_interval`).
+    ///
+    /// Seeds also show which clusters are meant to be one (docs/protocol/membership.md). So include our own address if
+    /// it is a seed, and an unspecified address (`0.0.0.0`) if some name has no address yet. Neither is dialled. Put
+    /// addresses that you could not confirm just now last, after `255.255.255.255:0`: they merge no clusters.
+    ///
+    /// Only the first 256 seeds are used. Duplicates are ignored. If there are new seeds, the call
+    /// scans all members, so its cost grows with the size of the cluster.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use swim_core::Event;
+    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
+    /// # use pair::*;
+    /// # let mut now = swim_core::Instant::ZERO;
+    /// # let mut a = node(config("a", 7946), now);
+    /// # let mut b = node(config("b", 7947), now);
+    ///
+    /// a.set_seeds(now, &[b.local().address()]);
+    /// # run(&mut now, [&mut a, &mut b], 3);
+    /// assert_eq!(a.members().count(), 2, "it has joined");
+    /// ```
+    pub fn set_seeds(&mut self, now: Instant, seeds: &[SocketAddr]) {
+        let input = || Input::SetSeeds { seeds: seeds.into() };
+        self.enter(now, input, |core| {
+            let (mut cx, _, serf) = core.parts(now);
+            serf.healer.set_seeds(&mut cx, &serf.records, seeds);
+            core.drop_borrowed_identity();
+        });
+    }
+
     /// Like [`join`](Self::join), for addresses from the configuration, which should have been passed to
     /// [`set_seeds`](Self::set_seeds). Such an address may belong to another cluster by now. `join` would merge the two
     /// clusters; this method applies the rules for seeds, and fails with [`ExchangeError::Foreign`] for that address.

@@ -1,25 +1,23 @@
 //! The application's commands, and the replies that it has not fetched yet. The commands for joining are in `join.rs`,
-//! those for keys in `keys.rs`, those for values in `values.rs`, and those for messages to one member in `direct.rs`.
+//! those for members in `members.rs`, those for keys in `keys.rs`, those for values in `values.rs`, and those for
+//! messages to one member in `direct.rs`.
 
 pub(super) mod direct;
 mod election;
 mod join;
 mod keys;
+mod members;
 mod values;
 
 use alloc::collections::{BTreeMap, VecDeque};
-use core::net::SocketAddr;
 
 use crate::ids::{CommandId, LamportTime, QueryId};
 use crate::node::commands::join::Join;
-use crate::node::config::{ConfigError, check_advertise};
 use crate::node::input::{CommandError, Input, Reply};
 use crate::node::spread::{self, Spread};
-use crate::node::trace::recorder::Recorder;
 use crate::node::{Core, Node};
 use crate::serf::config::Life;
 use crate::serf::query::{Asker, Query, QueryError, RespondError};
-use crate::serf::tags::{Tags, TagsTooLarge};
 use crate::serf::user_event::{EventTooLarge, UserEvent};
 use crate::swim::detector::ping::PingOutcome;
 use crate::time::Instant;
@@ -93,210 +91,6 @@ impl Commands {
 }
 
 impl Node {
-    /// Replaces the seeds: addresses that the node joins on its own, without a call to [`join`](Self::join). Call this
-    /// method whenever the names of the seeds have been resolved. This method gives no replies. If no member has the
-    /// address of a new seed, the node tries to reach the seed after about a second, and then again and again until it
-    /// succeeds (see `serf.heal_interval`).
-    ///
-    /// Seeds also show which clusters are meant to be one (docs/protocol/membership.md). So include our own address if
-    /// it is a seed, and an unspecified address (`0.0.0.0`) if some name has no address yet. Neither is dialled. Put
-    /// addresses that you could not confirm just now last, after `255.255.255.255:0`: they merge no clusters.
-    ///
-    /// Only the first 256 seeds are used. Duplicates are ignored. If there are new seeds, the call
-    /// scans all members, so its cost grows with the size of the cluster.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use swim_core::Event;
-    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
-    /// # use pair::*;
-    /// # let mut now = swim_core::Instant::ZERO;
-    /// # let mut a = node(config("a", 7946), now);
-    /// # let mut b = node(config("b", 7947), now);
-    ///
-    /// a.set_seeds(now, &[b.local().address()]);
-    /// # run(&mut now, [&mut a, &mut b], 3);
-    /// assert_eq!(a.members().count(), 2, "it has joined");
-    /// ```
-    pub fn set_seeds(&mut self, now: Instant, seeds: &[SocketAddr]) {
-        let input = || Input::SetSeeds { seeds: seeds.into() };
-        self.enter(now, input, |core| {
-            let (mut cx, _, serf) = core.parts(now);
-            serf.healer.set_seeds(&mut cx, &serf.records, seeds);
-            core.drop_borrowed_identity();
-        });
-    }
-
-    /// Leaves the cluster: announces the leave to the other members, if there are any, and then waits
-    /// `leave_propagate_delay`, so that they can pass the announcement on. After that, the node gives the reply
-    /// [`Reply::Done`]. From then on, the node only answers probes, so [`drain`](Self::drain) and drop it.
-    ///
-    /// Leaving always succeeds. The announcement consists of two messages. If one of them cannot be sent within
-    /// `broadcast_timeout`, the node leaves anyway.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use swim_core::{Life, Reply, Status};
-    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
-    /// # use pair::*;
-    /// # let (mut now, mut a, mut b) = two();
-    ///
-    /// let id = b.leave(now);
-    /// assert_eq!(b.life(), Life::Leaving);
-    /// // ... drive it until the reply comes ...
-    /// # run(&mut now, [&mut a, &mut b], 15);
-    /// assert_eq!(b.poll_reply(), Some((id, Reply::Done(Ok(())))));
-    /// assert_eq!(b.life(), Life::Left);
-    /// assert_eq!(a.member(b"b").expect("remembered for a day").status(), Status::Left);
-    /// ```
-    pub fn leave(&mut self, now: Instant) -> CommandId {
-        let input = || Input::Leave;
-        self.enter(now, input, |core| {
-            let (mut cx, layers, elections) = core.election_parts(now);
-            elections.resign(&mut cx, layers, None);
-            let id = core.commands.start();
-            match core.serf.life() {
-                Life::Alive | Life::Leaving if core.serf.is_serving() => {
-                    core.commands.leaves.push_back(id);
-                    let (mut cx, swim, serf) = core.parts(now);
-                    serf.leave(&mut cx, swim);
-                    core.await_spread(now);
-                }
-                // The node is already leaving. This command completes together with the one that started the leave.
-                Life::Alive | Life::Leaving => core.commands.leaves.push_back(id),
-                Life::Left => core.commands.done(id, Ok(())),
-            }
-            id
-        })
-    }
-
-    /// Tells the others that this node is about to leave, but stays until [`leave`](Self::leave) is called. They list
-    /// it as [`Leaving`](crate::Status::Leaving), and can stop giving it new work. This cannot be undone.
-    ///
-    /// Events, queries, messages and values work as before. The node cannot join or change its tags any more.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use swim_core::Status;
-    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
-    /// # use pair::*;
-    /// # let (mut now, mut a, mut b) = two();
-    ///
-    /// a.announce_leave(now);
-    /// # run(&mut now, [&mut a, &mut b], 100);
-    /// assert_eq!(b.member(b"a").expect("they have met").status(), Status::Leaving);
-    /// ```
-    pub fn announce_leave(&mut self, now: Instant) {
-        let input = || Input::AnnounceLeave;
-        self.enter(now, input, |core| {
-            let (mut cx, layers, elections) = core.election_parts(now);
-            elections.resign(&mut cx, layers, None);
-            if core.serf.life() == Life::Alive {
-                let (mut cx, swim, serf) = core.parts(now);
-                serf.keep_draining(&mut cx, swim);
-            }
-        });
-    }
-
-    /// Replaces our tags and announces them. The reply is [`Reply::Done`]. It comes when the announcement has been
-    /// sent, or immediately if there are no other members.
-    ///
-    /// The reply contains an error in two cases. [`NotAlive`](CommandError::NotAlive) means that the node is leaving,
-    /// and that its tags have not changed. [`TimedOut`](CommandError::TimedOut) means that the tags have changed, but
-    /// that the announcement was not sent within `broadcast_timeout`.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the tags are too long. In this case, nothing changes.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use swim_core::{Reply, Tags};
-    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
-    /// # use pair::*;
-    /// # let (mut now, mut a, mut b) = two();
-    ///
-    /// let tags = Tags::from_iter([("role", "web")]);
-    /// let id = a.set_tags(now, &tags)?;
-    /// # run(&mut now, [&mut a, &mut b], 5);
-    /// assert_eq!(a.poll_reply(), Some((id, Reply::Done(Ok(())))));
-    /// assert_eq!(b.member(b"a").expect("they have met").tags(), tags);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn set_tags(&mut self, now: Instant, tags: &Tags) -> Result<CommandId, TagsTooLarge> {
-        let protocol = self.config.serf.protocol;
-        let input = || Input::SetTags { tags: tags.clone() };
-        self.enter(now, input, |core| {
-            tags.check_with(protocol, core.roster.zone(core.swim.local()))?;
-            let id = core.commands.start();
-            if core.serf.life() != Life::Alive {
-                core.commands.done(id, Err(CommandError::NotAlive));
-                return Ok(id);
-            }
-
-            let timeout = core.serf.config().broadcast_timeout;
-            let (mut cx, swim, serf) = core.parts(now);
-            if serf.set_tags(&mut cx, swim, tags.clone(), id) {
-                cx.timers.arm(Timer::Update, now + timeout);
-                core.commands.updates.push_back(id);
-            } else {
-                core.commands.done(id, Ok(()));
-            }
-            Ok(id)
-        })
-    }
-
-    /// Changes the address that we advertise, because the host has got another one. Does nothing if the address is the
-    /// current one, or if the node has announced its leave.
-    ///
-    /// On the native wire, the other members take over the address at once, and report
-    /// [`MemberEvent::Update`](crate::MemberEvent::Update). Members on Serf's wire, and those before version 0.1.2,
-    /// treat the change like a restart: the member fails at its old address, and then joins at the new one.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`ConfigError::Advertise`] if the IP address is unspecified or the port is 0. In this case, nothing
-    /// changes.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
-    /// # use pair::*;
-    /// # let (mut now, mut a, mut b) = two();
-    /// let address = "127.0.0.9:7946".parse()?;
-    /// a.set_advertise(now, address)?;
-    /// # run(&mut now, [&mut a, &mut b], 1);
-    /// assert_eq!(b.member(b"a").expect("they have met").address(), address);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn set_advertise(&mut self, now: Instant, address: SocketAddr) -> Result<(), ConfigError> {
-        let record =
-            |recorder: &mut Recorder, &address: &SocketAddr| recorder.input(now, &Input::SetAdvertise { address });
-        self.enter_with(now, address, record, |node, address| {
-            check_advertise(address)?;
-            if !node.was_reached() && address != node.core.swim.advertise() {
-                // No member has reached us at our old address, and those that the members advertise may be as useless.
-                // So exchange states again at the addresses at which we have reached them.
-                for peer in node.core.dials.reached.drain(..) {
-                    node.core.swim.exchange_as_joiner(peer);
-                }
-            }
-
-            let (mut cx, swim, serf) = node.core.parts(now);
-            if swim.active() == 0 && address != swim.advertise() {
-                serf.healer.retry_seeds(&mut cx);
-            }
-            swim.move_to(&mut cx, address);
-            node.config.advertise = swim.advertise();
-            Ok(())
-        })
-    }
-
     /// Sends a user event to all members. Each member, including ourselves, reports the event once, as
     /// [`Event::User`](crate::Event::User). We report it immediately, unless user events are coalesced. Returns the
     /// event's time on the Lamport clock of user events.
@@ -338,84 +132,6 @@ impl Node {
                 core.drain.last_event = Some(now);
             }
             sent
-        })
-    }
-
-    /// Marks a failed member as left, so that no member tries to reconnect to it. With `prune`, the member is also
-    /// forgotten: immediately, or after `broadcast_timeout` plus `leave_propagate_delay` if the member is still
-    /// leaving. An unknown name is not an error. The reply [`Reply::Done`] comes immediately, whereas HashiCorp's Serf
-    /// waits until the change has been announced.
-    ///
-    /// If the member is alive, it refutes the forced leave. But after `prune` the refutation has no effect, as with
-    /// HashiCorp's Serf: the other members have removed this member from their lists, although they still probe it.
-    /// They list the member again only after it has left or failed and then come back.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use swim_core::{Reply, Status};
-    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
-    /// # use pair::*;
-    /// # let (mut now, mut a, mut b) = two();
-    ///
-    /// // b has crashed for good.
-    /// # run(&mut now, [&mut a], 60);
-    /// assert_eq!(a.member(b"b").expect("it may come back").status(), Status::Failed);
-    /// let id = a.force_leave(now, b"b", true);
-    /// assert_eq!(a.poll_reply(), Some((id, Reply::Done(Ok(())))));
-    /// assert!(a.member(b"b").is_none());
-    /// ```
-    pub fn force_leave(&mut self, now: Instant, name: &[u8], prune: bool) -> CommandId {
-        let input = || Input::ForceLeave { name, prune };
-        self.enter(now, input, |core| {
-            let id = core.commands.start();
-            let (mut cx, swim, serf) = core.parts(now);
-            serf.force_leave(&mut cx, swim, name, prune);
-            core.commands.done(id, Ok(()));
-            id
-        })
-    }
-
-    /// Pings a member. If the member answers within the probe timeout, the replies are [`Reply::Pong`] and then
-    /// [`Reply::Done`]. The result does not affect the member's status.
-    ///
-    /// If there is no such member, the command fails immediately, with [`NoMember`](CommandError::NoMember). If the
-    /// member does not answer, the command fails after the probe timeout, with [`TimedOut`](CommandError::TimedOut). If
-    /// too many datagrams are waiting to be sent, it also fails with [`TimedOut`](CommandError::TimedOut), but
-    /// immediately.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use swim_core::{CommandError, Reply};
-    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
-    /// # use pair::*;
-    /// # let (mut now, mut a, mut b) = two();
-    ///
-    /// let id = a.ping(now, b"b");
-    /// # run(&mut now, [&mut a, &mut b], 1);
-    /// let Some((of, Reply::Pong(round_trip))) = a.poll_reply() else { panic!("no answer") };
-    /// assert!(of == id && round_trip < a.config().swim.probe_timeout);
-    /// assert_eq!(a.poll_reply(), Some((id, Reply::Done(Ok(())))));
-    ///
-    /// let id = a.ping(now, b"nobody");
-    /// assert_eq!(a.poll_reply(), Some((id, Reply::Done(Err(CommandError::NoMember)))));
-    /// ```
-    pub fn ping(&mut self, now: Instant, name: &[u8]) -> CommandId {
-        let input = || Input::Ping { name };
-        self.enter(now, input, |core| {
-            let id = core.commands.start();
-            let member = core.roster.find(name).filter(|member| core.serf.records().get(*member).status.is_some());
-            match member {
-                Some(member) => {
-                    let (mut cx, swim, _) = core.parts(now);
-                    if !swim.ping(&mut cx, id, member) {
-                        core.commands.done(id, Err(CommandError::TimedOut));
-                    }
-                }
-                None => core.commands.done(id, Err(CommandError::NoMember)),
-            }
-            id
         })
     }
 
@@ -530,6 +246,114 @@ impl Node {
         self.enter(now, input, |core| {
             let (mut cx, swim, serf) = core.parts(now);
             serf.respond(&mut cx, swim, to, payload)
+        })
+    }
+
+    /// Leaves the cluster: announces the leave to the other members, if there are any, and then waits
+    /// `leave_propagate_delay`, so that they can pass the announcement on. After that, the node gives the reply
+    /// [`Reply::Done`]. From then on, the node only answers probes, so [`drain`](Self::drain) and drop it.
+    ///
+    /// Leaving always succeeds. The announcement consists of two messages. If one of them cannot be sent within
+    /// `broadcast_timeout`, the node leaves anyway.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use swim_core::{Life, Reply, Status};
+    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
+    /// # use pair::*;
+    /// # let (mut now, mut a, mut b) = two();
+    ///
+    /// let id = b.leave(now);
+    /// assert_eq!(b.life(), Life::Leaving);
+    /// // ... drive it until the reply comes ...
+    /// # run(&mut now, [&mut a, &mut b], 15);
+    /// assert_eq!(b.poll_reply(), Some((id, Reply::Done(Ok(())))));
+    /// assert_eq!(b.life(), Life::Left);
+    /// assert_eq!(a.member(b"b").expect("remembered for a day").status(), Status::Left);
+    /// ```
+    pub fn leave(&mut self, now: Instant) -> CommandId {
+        let input = || Input::Leave;
+        self.enter(now, input, |core| {
+            let (mut cx, layers, elections) = core.election_parts(now);
+            elections.resign(&mut cx, layers, None);
+            let id = core.commands.start();
+            match core.serf.life() {
+                Life::Alive | Life::Leaving if core.serf.is_serving() => {
+                    core.commands.leaves.push_back(id);
+                    let (mut cx, swim, serf) = core.parts(now);
+                    serf.leave(&mut cx, swim);
+                    core.await_spread(now);
+                }
+                // The node is already leaving. This command completes together with the one that started the leave.
+                Life::Alive | Life::Leaving => core.commands.leaves.push_back(id),
+                Life::Left => core.commands.done(id, Ok(())),
+            }
+            id
+        })
+    }
+
+    /// Tells the others that this node is about to leave, but stays until [`leave`](Self::leave) is called. They list
+    /// it as [`Leaving`](crate::Status::Leaving), and can stop giving it new work. This cannot be undone.
+    ///
+    /// Events, queries, messages and values work as before. The node cannot join or change its tags any more.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use swim_core::Status;
+    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
+    /// # use pair::*;
+    /// # let (mut now, mut a, mut b) = two();
+    ///
+    /// a.announce_leave(now);
+    /// # run(&mut now, [&mut a, &mut b], 100);
+    /// assert_eq!(b.member(b"a").expect("they have met").status(), Status::Leaving);
+    /// ```
+    pub fn announce_leave(&mut self, now: Instant) {
+        let input = || Input::AnnounceLeave;
+        self.enter(now, input, |core| {
+            let (mut cx, layers, elections) = core.election_parts(now);
+            elections.resign(&mut cx, layers, None);
+            if core.serf.life() == Life::Alive {
+                let (mut cx, swim, serf) = core.parts(now);
+                serf.keep_draining(&mut cx, swim);
+            }
+        });
+    }
+
+    /// Marks a failed member as left, so that no member tries to reconnect to it. With `prune`, the member is also
+    /// forgotten: immediately, or after `broadcast_timeout` plus `leave_propagate_delay` if the member is still
+    /// leaving. An unknown name is not an error. The reply [`Reply::Done`] comes immediately, whereas HashiCorp's Serf
+    /// waits until the change has been announced.
+    ///
+    /// If the member is alive, it refutes the forced leave. But after `prune` the refutation has no effect, as with
+    /// HashiCorp's Serf: the other members have removed this member from their lists, although they still probe it.
+    /// They list the member again only after it has left or failed and then come back.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use swim_core::{Reply, Status};
+    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
+    /// # use pair::*;
+    /// # let (mut now, mut a, mut b) = two();
+    ///
+    /// // b has crashed for good.
+    /// # run(&mut now, [&mut a], 60);
+    /// assert_eq!(a.member(b"b").expect("it may come back").status(), Status::Failed);
+    /// let id = a.force_leave(now, b"b", true);
+    /// assert_eq!(a.poll_reply(), Some((id, Reply::Done(Ok(())))));
+    /// assert!(a.member(b"b").is_none());
+    /// ```
+    pub fn force_leave(&mut self, now: Instant, name: &[u8], prune: bool) -> CommandId {
+        let input = || Input::ForceLeave { name, prune };
+        self.enter(now, input, |core| {
+            let id = core.commands.start();
+            let (mut cx, swim, serf) = core.parts(now);
+            serf.force_leave(&mut cx, swim, name, prune);
+            core.commands.done(id, Ok(()));
+            id
         })
     }
 }
