@@ -1,8 +1,9 @@
 //! What a program calls: [`Cluster`](cluster::Cluster), and the handles that it gives out.
 //!
-//! `start.rs` puts a member together. `cluster.rs` has the commands, and `views.rs` what can be read. Each of the other
-//! files adds one subject to `Cluster`.
+//! `basics.rs` has the first calls, and `start.rs` puts a member together. `cluster.rs` has the commands, and
+//! `views.rs` what can be read. Each of the other files adds one subject to `Cluster`.
 
+mod basics;
 pub(crate) mod change;
 mod check;
 pub(crate) mod cluster;

@@ -15,59 +15,10 @@ use swim_core::Name;
 use swim_core::serf::member::{Member, MemberInfo, Status};
 
 use crate::handle::change::{self, Change, MemberValue, is_same};
-use crate::handle::cluster::Cluster;
 use crate::runtime::Runtime;
 use crate::state::member_version::Changes;
 use crate::state::shared::Shared;
 use crate::sync::latch::Latch;
-
-impl<R: Runtime> Cluster<R> {
-    /// Watches which members are alive. Use this instead of [`events`](Self::events) if you need the current members
-    /// or values, or want to keep something in step with them.
-    ///
-    /// ```
-    /// # use swim_tokio::{Cluster, Options};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
-    /// # let rebuild = |members: &[swim_tokio::Member]| assert_eq!(members.len(), 1);
-    /// let mut alive = cluster.watch();
-    /// # cluster.shutdown().await;
-    /// while alive.changed().await {
-    ///     rebuild(alive.members());
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn watch(&self) -> Watch<R> {
-        Watch::new(self.shared().clone())
-    }
-
-    /// Waits until `count` members are alive, including this one. Returns false if this member stops before that.
-    ///
-    /// ```
-    /// # use swim_tokio::{Cluster, Options};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let a = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
-    /// # let b = Cluster::start(Options::local("b", "127.0.0.1:0".parse()?)).await?;
-    /// b.join(&[a.bound_address().to_string()]).await?;
-    /// tokio::time::timeout(std::time::Duration::from_secs(5), a.wait_for(2)).await?;
-    /// assert_eq!(a.members().len(), 2);
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub async fn wait_for(&self, count: usize) -> bool {
-        let mut watch = self.watch();
-        while watch.changed().await {
-            if watch.members().len() >= count {
-                self.note_join_seen();
-                return true;
-            }
-        }
-        false
-    }
-}
 
 /// The live members of the cluster, for code that needs the current list and not each event. See
 /// [`Cluster::watch`](crate::Cluster::watch).
@@ -177,7 +128,8 @@ impl<R: Runtime> Watch<R> {
         }
     }
 
-    /// Leaves out the members that have [announced their leave](Cluster::announce_leave), so that they get no new work.
+    /// Leaves out the members that have [announced their leave](crate::Cluster::announce_leave), so that they get no
+    /// new work.
     /// Otherwise they are listed until they have left.
     #[must_use]
     pub fn without_leaving(mut self) -> Self {
