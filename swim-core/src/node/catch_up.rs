@@ -57,6 +57,7 @@ impl CatchUp {
     }
 }
 
+/// # Readiness
 impl Node {
     /// Whether this node has met a cluster, and has its live members and their values. Once true, it stays true.
     ///

@@ -17,6 +17,7 @@ use crate::node::Node;
 use crate::node::input::Input;
 use crate::time::{Instant, TimeOfDay};
 
+/// # The time of day
 impl Node {
     /// Tells the node the time since 1970. It is the lower limit of a new fencing token, a replay shows it, and it
     /// reveals that the machine was suspended or paused. Call this at the start, and whenever your driver wakes up,

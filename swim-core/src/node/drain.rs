@@ -27,6 +27,7 @@ impl Drain {
     }
 }
 
+/// # Stopping
 impl Node {
     /// Prepares the node to stop. Go on driving it until [`is_drained`](Self::is_drained) returns true, or until a
     /// deadline of your own, and give it no further commands. This cannot be undone.

@@ -40,6 +40,7 @@ use crate::versions::VersionRange;
 use crate::wire;
 use crate::wire::envelope::{DatagramError, Envelope};
 
+/// # Creating a node and passing input
 impl Node {
     /// Creates a node that knows no other members.
     ///

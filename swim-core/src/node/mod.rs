@@ -20,18 +20,25 @@
 //! - `strays.rs` counts foreign packets, which come from other clusters.
 //! - `trace.rs` records the inputs, and replays them.
 
-mod anti_entropy;
-mod catch_up;
+// The order matters, here and in `commands/mod.rs`: the API page of `Node` lists its methods in the order of the
+// modules, and those of a module after those of its submodules. The empty lines keep rustfmt from sorting them.
+mod driving;
+
 mod clock;
+mod outputs;
+
 mod commands;
+mod drain;
+
+mod catch_up;
+mod views;
+
+mod anti_entropy;
 pub mod config;
 mod datagram;
-mod drain;
-mod driving;
 mod event_fetch;
 mod identity;
 pub mod input;
-mod outputs;
 mod paths;
 mod spread;
 #[doc(hidden)]
@@ -41,7 +48,6 @@ mod stream;
 #[cfg(test)]
 mod tests;
 pub mod trace;
-mod views;
 mod wire_change;
 
 use alloc::boxed::Box;

@@ -9,6 +9,7 @@ use crate::serf::event::{Event, EventOrigin};
 use crate::serf::snapshot::{Record, Step};
 use crate::time::Instant;
 
+/// # Taking output
 impl Node {
     /// Clears `buf`, and writes the next datagram to send into it. `None` means that there is nothing to send.
     ///

@@ -21,6 +21,7 @@ use crate::timers::Timer;
 use crate::wire::message::tree::ZoneId;
 use crate::wire::tunnel::Record;
 
+/// # Network paths
 impl Node {
     /// Finds out what passes between us and a member: datagrams of which length, TCP connections, and the member's
     /// datagrams to our advertised address. The replies are [`Reply::Path`] and [`Reply::Done`]. They come after a few

@@ -63,6 +63,7 @@ pub struct Summary {
     pub borders_strained: usize,
 }
 
+/// # State and statistics
 impl Node {
     /// The configuration that was passed to [`new`](Self::new). It contains the initial tags and keys, not the current
     /// ones. Only the wire format is updated, if the node takes over that of another member ([`Config::adopt_wire`]),

@@ -6,6 +6,7 @@ use crate::handle::watch::Watch;
 use crate::options::{Options, StartError};
 use crate::runtime::Runtime;
 
+/// # Starting, and watching the members
 impl<R: Runtime> Cluster<R> {
     /// Binds the sockets and starts a node that knows no other member. Call [`join`](Self::join) or set
     /// [`Options::seeds`] to join a cluster.

@@ -12,6 +12,7 @@ use crate::runtime::Runtime;
 use crate::state::clock::since_epoch;
 use crate::state::shared::Shared;
 
+/// # Elections
 impl<R: Runtime> Cluster<R> {
     /// Elects one member to lead, for example to run a job that must not run twice. All members that call this method
     /// with the same `name` take part, each with one vote. `size` is the number of members that take part when none is

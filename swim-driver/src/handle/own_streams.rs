@@ -16,6 +16,7 @@ use crate::options::{Options, StartError};
 use crate::runtime::Runtime;
 use crate::tasks::streams::admit;
 
+/// # On your service's own port
 impl<R: Runtime> Cluster<R> {
     /// Like [`start_on`](Self::start_on), but binds nothing, so that the member can share the port of your service. It
     /// calls `dial` for each stream that it opens, and gets the others from [`accept_stream`](Self::accept_stream).

@@ -16,6 +16,7 @@ use crate::runtime::Runtime;
 use crate::state::shared::{CommandFailure, Shared};
 use crate::state::waiters::Wanted;
 
+/// # Queries
 impl<R: Runtime> Cluster<R> {
     /// Sends a query to the members. Answers arrive until the query times out. By default, the timeout grows with the
     /// number of members. This member may answer the query, too.

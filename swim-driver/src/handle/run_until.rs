@@ -22,6 +22,7 @@ pub enum RunError {
     Stopped,
 }
 
+/// # Running until a signal
 impl<R: Runtime> Cluster<R> {
     /// Stays in the cluster until `signal` completes, then leaves and shuts down.
     ///

@@ -9,6 +9,7 @@ use swim_core::{Backoff, Node};
 use crate::handle::cluster::Cluster;
 use crate::runtime::Runtime;
 
+/// # Readiness
 impl<R: Runtime> Cluster<R> {
     /// Waits until this member has joined a cluster, and has its live members and their values. Use it to decide when a
     /// service is ready. Returns false if the member stops before that. Once it has returned true, it always does so

@@ -4,6 +4,7 @@ use crate::handle::cluster::Cluster;
 use crate::net::tls_stats::TlsStats;
 use crate::runtime::Runtime;
 
+/// # TLS
 impl<R: Runtime> Cluster<R> {
     /// The counters of TLS, and the expiry of this member's certificate. `None` if the member has no TLS.
     pub fn tls_stats(&self) -> Option<TlsStats> {

@@ -6,6 +6,7 @@ use crate::handle::cluster::Cluster;
 use crate::handle::errors::SetValueError;
 use crate::runtime::Runtime;
 
+/// # Values
 impl<R: Runtime> Cluster<R> {
     /// Publishes a value about this member: a list of shards, the hash of a certificate, or anything else that others
     /// should know. All members can read it with [`MemberInfo::value`](swim_core::MemberInfo::value), and learn of

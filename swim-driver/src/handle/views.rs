@@ -16,6 +16,7 @@ use crate::handle::cluster::Cluster;
 use crate::runtime::Runtime;
 use crate::state::shared::IoStats;
 
+/// # Members, state and statistics
 impl<R: Runtime> Cluster<R> {
     /// All known members, including this one: alive, leaving, left or failed. Members keep their order from one call to
     /// the next.

@@ -38,6 +38,7 @@ struct Heard {
     consent: Option<u8>,
 }
 
+/// # Changing the wire format
 impl<R: Runtime> Cluster<R> {
     /// Changes the whole running cluster from Serf's wire format to the native one, if every member agrees. A program
     /// agrees if it has set [`allow_wire_change`](swim_core::Config::allow_wire_change) or `adopt_wire`. No member is

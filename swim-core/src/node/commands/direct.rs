@@ -12,6 +12,7 @@ use crate::wire::framing::StreamError;
 use crate::wire::message::StreamMessage;
 use crate::wire::serf::{DirectAnswer, DirectMessage, Refusal, SerfMessage};
 
+/// # Messages to one member
 impl Node {
     /// Sends a message to one member, which receives it as [`Event::Message`](crate::Event::Message). This works only
     /// with the native wire format. The reply is [`Reply::Done`](crate::Reply::Done).

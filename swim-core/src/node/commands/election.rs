@@ -5,6 +5,7 @@ use crate::node::Node;
 use crate::node::input::Input;
 use crate::time::Instant;
 
+/// # Elections
 impl Node {
     /// Takes part in the election of a leader, with all members that use the same `name`. `size` is their number when
     /// none is missing, and the member that has the votes of a majority leads. A second call changes the size.

@@ -39,6 +39,7 @@ impl Join {
     }
 }
 
+/// # Joining
 impl Node {
     /// Joins the seeds' cluster. To do so, the node exchanges full states with the seeds, with up to 8 of them at the
     /// same time. There is one reply for each seed, [`Reply::SeedReached`] or [`Reply::SeedFailed`], and then

@@ -11,6 +11,7 @@ use crate::time::Instant;
 use crate::wire::codec::Codec;
 use crate::wire::keyring::Key;
 
+/// # Encryption keys
 impl Node {
     /// Installs an encryption key on every member, including ourselves. The key must have 32 bytes. With Serf's wire
     /// format, it may also have 16 or 24 bytes. The replies are [`Reply::Members`](crate::Reply::Members), then a

@@ -13,6 +13,7 @@ use crate::serf::tags::{Tags, TagsTooLarge};
 use crate::time::Instant;
 use crate::timers::Timer;
 
+/// # Members and tags
 impl Node {
     /// All remembered members in any status, including the local member. As long as two members are remembered, they
     /// are returned in the same order.

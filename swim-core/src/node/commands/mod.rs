@@ -2,12 +2,14 @@
 //! those for members in `members.rs`, those for keys in `keys.rs`, those for values in `values.rs`, and those for
 //! messages to one member in `direct.rs`.
 
-pub(super) mod direct;
-mod election;
+// This is the order on the API page: see `node/mod.rs`.
 mod join;
-mod keys;
 mod members;
 mod values;
+
+pub(super) mod direct;
+mod election;
+mod keys;
 
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -90,6 +92,7 @@ impl Commands {
     }
 }
 
+/// # User events and queries
 impl Node {
     /// Sends a user event to all members. Each member, including ourselves, reports the event once, as
     /// [`Event::User`](crate::Event::User). We report it immediately, unless user events are coalesced. Returns the
@@ -248,7 +251,10 @@ impl Node {
             serf.respond(&mut cx, swim, to, payload)
         })
     }
+}
 
+/// # Leaving
+impl Node {
     /// Leaves the cluster: announces the leave to the other members, if there are any, and then waits
     /// `leave_propagate_delay`, so that they can pass the announcement on. After that, the node gives the reply
     /// [`Reply::Done`]. From then on, the node only answers probes, so [`drain`](Self::drain) and drop it.

@@ -7,6 +7,7 @@ use crate::node::input::Input;
 use crate::serf::values::ValueError;
 use crate::time::Instant;
 
+/// # Values
 impl Node {
     /// Publishes a value about this member. All other members get [`Event::Values`](crate::Event::Values), and can read
     /// the value with [`Member::values`](crate::Member::values). An earlier value with this key is replaced. With a

@@ -9,6 +9,7 @@ use crate::serf::query::Query;
 use crate::time::Instant;
 use crate::wire::keyring::Key;
 
+/// # Replaying recorded input
 impl Node {
     /// Calls the method of this node that `input` describes. This is for replay, fuzzing and simulation. For
     /// [`Input::PollTransmit`], returns the result of [`poll_transmit`](Self::poll_transmit), which writes the datagram
