@@ -15,7 +15,8 @@
 //! | write a driver | [`Node`], which lists its duties, with [`Transmit`], [`StreamAction`] and [`StreamInput`] |
 //! | record and replay a run | [`node::trace`] |
 //!
-//! Apart from its settings, [`wire`] is only for tools that read or write packets themselves.
+//! [`wire`] has the settings of the wire format. Its encoders and decoders are only for tools that read or write
+//! packets themselves, so docs.rs omits them. `cargo doc` shows them.
 //!
 //! # A whole driver
 //!
@@ -26,12 +27,15 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
+// With `cfg_attr(docsrs, doc(hidden))`, docs.rs omits what only this project uses, and modules whose items are all at
+// the root. These items stay public and promised. With the plain `doc(hidden)`, `compat/semver` would not check them.
 mod cx;
 mod election;
 #[cfg(swim_fingerprint)]
 #[path = "../../compat/fingerprint.rs"]
 mod fingerprint;
 #[cfg(any(test, feature = "fuzzing"))]
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod fuzzing;
 pub mod ids;
 mod journal;
@@ -44,10 +48,12 @@ mod ring;
 mod rng;
 mod roster;
 pub mod serf;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod stats;
 pub mod swim;
 #[cfg(test)]
 mod testing;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod time;
 mod timers;
 mod tunnel;

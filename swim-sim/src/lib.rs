@@ -14,22 +14,9 @@
 //!
 //! # Testing the protocol
 //!
-//! All other items are for tests of the protocol itself.
-//!
-//! `swim-core` is a pure state machine, so a cluster can run without sockets and clocks. `World` keeps the time,
-//! carries the bytes, and calls a node when data arrives or a timer is due. The same seed gives the same run, byte for
-//! byte. The nodes run the real code of `swim-core`; this crate does not reimplement the protocol.
-//!
-//! ```
-//! use swim_core::serf::member::Status;
-//! use swim_sim::{TestNet, secs};
-//!
-//! let mut net = TestNet::lan(2, 42);
-//! net.join("n2", "n1");
-//! let took = net.run_until(TestNet::all_agree, secs(5));
-//! assert_eq!(net.status_at("n1", "n2"), Some(Status::Alive));
-//! println!("they know each other after {took:?} of virtual time");
-//! ```
+//! The crate also has what this project needs to test the protocol itself: clusters of bare nodes (`test_net` and
+//! `world`), scripted peers, plans of faults, experiments and reports. docs.rs omits these modules, and `cargo doc`
+//! shows them.
 
 // Read `world/mod.rs` first: it has the clock, the queue of future events and the hosts. `world/streams.rs` has the
 // streams. `network/` has latency, loss and partitions. `application.rs` is for logic that runs on a node, `script.rs`
@@ -39,36 +26,55 @@
 // `cli/` is the command-line program, and `fuzzing.rs` turns a fuzzer's input into plans. `operations/` plays
 // what operators do to whole programs, and checks the guarantees. `runtime/` runs such programs, and `schedule/` lets
 // a fuzzer choose their faults. `recording.rs` opens a member's recording, and `playback.rs` plays it to a program.
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod application;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod checks;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod digest;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod experiments;
 #[cfg(any(test, feature = "fuzzing"))]
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod fuzzing;
 pub mod network;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod operations;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod plan;
 mod playback;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod puppet;
 mod recording;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod report;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod rng;
 pub mod runtime;
 pub mod schedule;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod script;
 mod shrink;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod speech;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod test_net;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod world;
 
 pub use crate::network::Latency;
 pub use crate::playback::Playback;
+#[cfg_attr(docsrs, doc(hidden))]
 pub use crate::puppet::{Puppet, Relay};
 pub use crate::recording::Recording;
 #[cfg(feature = "tokio")]
 pub use crate::runtime::with_tokio::with_tokio;
 #[doc(inline)]
 pub use crate::runtime::{Simulated, Simulation, block_on, for_seeds, run};
+#[cfg_attr(docsrs, doc(hidden))]
 pub use crate::speech::{EntrySaid, Said, StreamSaid, VERSIONS};
-pub use crate::test_net::{TestNet, ms, secs};
+#[cfg_attr(docsrs, doc(hidden))]
+pub use crate::test_net::TestNet;
+pub use crate::test_net::{ms, secs};
+#[cfg_attr(docsrs, doc(hidden))]
 pub use crate::world::World;

@@ -240,11 +240,12 @@ impl<S: Sink> Drop for Flushed<'_, S> {
 
 /// Defines a method of `Traced` for each method of [`Node`] that changes the node.
 macro_rules! forward {
-    ($($name:ident($($argument:ident: $type:ty),*) $(-> $result:ty)?;)*) => {
+    ($($(#[$attribute:meta])* $name:ident($($argument:ident: $type:ty),*) $(-> $result:ty)?;)*) => {
         impl<S: Sink> Traced<S> {
             $(
                 #[doc = concat!("See [`Node::", stringify!($name), "`].")]
                 #[allow(clippy::missing_errors_doc, reason = "as the method that it names")]
+                $(#[$attribute])*
                 pub fn $name(&mut self, $($argument: $type),*) $(-> $result)? {
                     let result = Flushed(self).0.node.$name($($argument),*);
                     #[cfg(swim_fingerprint)]
@@ -258,15 +259,20 @@ macro_rules! forward {
 
 forward! {
     restore(now: Instant, records: &[Record<'_>]);
+    #[cfg_attr(docsrs, doc(hidden))]
     hold_handed_off(now: Instant, waits: bool);
     set_seeds(now: Instant, seeds: &[SocketAddr]);
     set_advertise(now: Instant, address: SocketAddr) -> Result<(), ConfigError>;
     handle_datagram(now: Instant, from: SocketAddr, datagram: &mut [u8]) -> Result<(), DatagramError>;
     handle_timeout(now: Instant);
     drain(now: Instant);
+    #[cfg_attr(docsrs, doc(hidden))]
     keep_values(now: Instant);
+    #[cfg_attr(docsrs, doc(hidden))]
     leave_serfs_wire(now: Instant);
+    #[cfg_attr(docsrs, doc(hidden))]
     hurry_seeds(now: Instant);
+    #[cfg_attr(docsrs, doc(hidden))]
     rewind_events(now: Instant, member: &[u8], generation: u64, first: u64) -> Option<u64>;
     accept_stream(now: Instant, from: SocketAddr) -> Option<StreamId>;
     handle_stream(now: Instant, id: StreamId, input: StreamInput<'_>);

@@ -15,11 +15,15 @@ mod coalesce;
 pub mod config;
 pub mod coordinate;
 pub mod direct;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod event;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod expression;
 mod lamport;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod member;
 mod partition;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod query;
 mod queues;
 pub(crate) mod reply;

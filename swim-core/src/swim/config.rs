@@ -122,10 +122,9 @@ pub struct Baseline {
     /// `time.Ticker`). If not set, such ticks are lost.
     pub buffered_ticks: bool,
     /// If set, alive, suspect, dead and user messages are stored while a datagram is read, and handled afterwards. To
-    /// simulate a backlog, they can be stored for several datagrams
-    /// ([`Node::hold_handed_off`](crate::Node::hold_handed_off)). The alive messages are handled first, then the
-    /// others, and in both groups the newest message first (memberlist: `net.go`, packetHandler). If not set, each
-    /// message is handled as soon as it is read.
+    /// simulate a backlog, they can be stored for several datagrams (`Node::hold_handed_off`). The alive messages are
+    /// handled first, then the others, and in both groups the newest message first (memberlist: `net.go`,
+    /// packetHandler). If not set, each message is handled as soon as it is read.
     pub newest_first_handoff: bool,
     /// If set, the health score lengthens not only the whole probe, but also the timeout of the direct ack (Lifeguard,
     /// LHA-Probe). If not set, it lengthens only the whole probe, as in memberlist.

@@ -12,6 +12,7 @@
 //!
 //! The application's settings are in `config.rs` and `admission.rs`. `handoff.rs` is for measurements only.
 
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod admission;
 pub(crate) mod anti_entropy;
 pub(crate) mod borders;

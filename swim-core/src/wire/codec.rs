@@ -1,7 +1,7 @@
 //! Encodes and decodes messages, either in the native encoding or in Serf's.
 //!
 //! In both encodings, a message begins with a kind byte. In a datagram, all bytes after it are the body; in a stream,
-//! [`Codec::scan_stream`] has to find the end of the body.
+//! `Codec::scan_stream` has to find the end of the body.
 
 use alloc::vec::Vec;
 
@@ -14,6 +14,7 @@ use super::reader::{Reader, usize_of};
 use crate::ids::Incarnation;
 
 pub use super::errors::MessageError;
+#[cfg_attr(docsrs, doc(hidden))]
 pub use super::scan::StreamScan;
 
 /// How the bodies of messages are encoded.
@@ -25,6 +26,7 @@ pub enum Codec {
     Serf,
 }
 
+#[cfg_attr(docsrs, doc(hidden))]
 impl Codec {
     /// Decodes one message of a datagram, given its kind and its body. Bytes after the message are ignored.
     ///
@@ -222,20 +224,25 @@ impl Codec {
 }
 
 /// Maximum number of members that a push/pull message may list (memberlist: `net.go`).
+#[cfg_attr(docsrs, doc(hidden))]
 pub const PUSH_PULL_ENTRIES_MAX: u32 = 1_048_576;
 
 /// Maximum length of the user state in a push/pull message, or of a user message in a stream, in bytes (memberlist:
 /// `net.go`).
+#[cfg_attr(docsrs, doc(hidden))]
 pub const USER_LEN_MAX: u32 = 20_971_520;
 
 /// Maximum number of bytes of a stream message after decompression (memberlist: `util.go`).
+#[cfg_attr(docsrs, doc(hidden))]
 pub const DECOMPRESSED_LEN_MAX: usize = 41_943_040;
 
 /// Maximum number of bytes of an uncompressed stream message. Compressed messages have the same limit after
 /// decompression. memberlist limits only the parts of an uncompressed message, and not its total length.
+#[cfg_attr(docsrs, doc(hidden))]
 pub const STREAM_MESSAGE_LEN_MAX: usize = DECOMPRESSED_LEN_MAX;
 
 /// Maximum number of bytes of one length-prefixed body in the native encoding, except for user messages.
+#[cfg_attr(docsrs, doc(hidden))]
 pub const NATIVE_BODY_LEN_MAX: u32 = 1_048_576;
 
 const USER_HEADER: [Field; 1] = [field("UserMsgLen", 0, Kind::Signed)];

@@ -1,5 +1,8 @@
-//! The two wire formats. This module encodes messages, and decodes received bytes into messages whose fields borrow
-//! from these bytes. The layers above decide how a node reacts to a message.
+//! The two wire formats. Programs need only their settings, in [`Config`], the keys, and the types that occur in
+//! errors. docs.rs omits the rest.
+//!
+//! This module encodes messages, and decodes received bytes into messages whose fields borrow from these bytes. The
+//! layers above decide how a node reacts to a message.
 //!
 //! `message/` contains the messages of SWIM, and `serf/` those of Serf. Each file there defines some messages and
 //! their encoding in both formats. Serf's format uses `msgpack.rs` (HashiCorp's dialect of msgpack), and the native
@@ -17,14 +20,18 @@ mod bytes;
 pub(crate) mod checksum;
 pub mod cipher;
 pub mod codec;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod compound;
 pub(crate) mod compress;
 pub(crate) mod election;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod envelope;
 mod errors;
 pub mod framing;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod key_text;
 pub mod keyring;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod label;
 pub mod message;
 mod msgpack;

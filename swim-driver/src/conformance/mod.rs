@@ -35,6 +35,7 @@ mod life;
 mod members;
 mod messages;
 mod own_streams;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod plain;
 mod replay;
 mod seeds;
@@ -42,6 +43,7 @@ mod serve;
 mod service;
 mod snapshot;
 mod sockets;
+#[cfg_attr(docsrs, doc(hidden))]
 pub mod support;
 mod transport;
 mod watched;

@@ -32,7 +32,7 @@
 //! ```
 //!
 //! `kernel.rs` has the state of the machines, and `sockets.rs` the runtime with its sockets. `wire.rs` connects the
-//! machines to the network in [`World`](crate::World), and `tasks.rs` is the executor.
+//! machines to the network in `World`, and `tasks.rs` is the executor.
 
 mod invariants;
 mod kernel;
@@ -49,9 +49,13 @@ use core::time::Duration;
 
 use swim_driver::Runtime as _;
 
+#[cfg_attr(docsrs, doc(hidden))]
 pub use self::seeds::for_seeds;
-pub use self::sockets::{Simulated, SimulatedListener, SimulatedStream, SimulatedUdp};
+#[cfg_attr(docsrs, doc(hidden))]
+pub use self::sockets::Simulated;
+pub use self::sockets::{SimulatedListener, SimulatedStream, SimulatedUdp};
 pub(crate) use self::tasks::run_silently;
+#[cfg_attr(docsrs, doc(hidden))]
 pub use self::tasks::{Simulation, block_on, run};
 use crate::network::Network;
 

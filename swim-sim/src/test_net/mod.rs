@@ -1,5 +1,20 @@
 //! Simulated clusters for tests. Nodes have names, time passes only when the test lets it, and a failing test prints
 //! the seed that repeats it.
+//!
+//! `swim-core` is a pure state machine, so a cluster can run without sockets and clocks. `World` keeps the time,
+//! carries the bytes, and calls a node when data arrives or a timer is due. The same seed gives the same run, byte for
+//! byte. The nodes run the real code of `swim-core`; this crate does not reimplement the protocol.
+//!
+//! ```
+//! use swim_core::serf::member::Status;
+//! use swim_sim::{TestNet, secs};
+//!
+//! let mut net = TestNet::lan(2, 42);
+//! net.join("n2", "n1");
+//! let took = net.run_until(TestNet::all_agree, secs(5));
+//! assert_eq!(net.status_at("n1", "n2"), Some(Status::Alive));
+//! println!("they know each other after {took:?} of virtual time");
+//! ```
 
 mod act;
 mod observe;

@@ -24,6 +24,7 @@ use crate::rng::Rng;
 
 /// One of the two sides of a stream. A [`FrameReader`] has to know which side has written the bytes that it reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(docsrs, doc(hidden))]
 pub enum Side {
     /// The side that opened the stream.
     Dialler = 0,
@@ -34,6 +35,7 @@ pub enum Side {
 /// Collects the bytes that one side of a stream sends, until its message is complete. Reserves memory only for bytes
 /// that have arrived, and not for the length that the sender announces.
 #[derive(Clone, Debug)]
+#[cfg_attr(docsrs, doc(hidden))]
 pub struct FrameReader {
     side: Side,
     buf: Vec<u8>,

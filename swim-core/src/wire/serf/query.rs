@@ -111,6 +111,7 @@ impl QueryResponse<'_> {
     }
 }
 
+#[cfg_attr(docsrs, doc(hidden))]
 impl Codec {
     /// Encodes a query and appends it to `out`. Iterates over the filters twice, once to count them.
     ///
