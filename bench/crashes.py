@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Measures how soon real agents know of a failure, and checks that firewalls and pauses cause none.
 
-Runs in a network namespace of its own, so it needs root, iproute2 and nftables. bench/README.md explains the parts.
+Runs in a network namespace of its own, so it needs root or user namespaces, iproute2 and nftables. bench/README.md
+explains the parts.
 """
 
 import argparse
@@ -17,7 +18,7 @@ import time
 
 sys.dont_write_bytecode = True
 
-from agent import PORT, ROOT, RPC_PORT, Agent, Bench, Unusable
+from agent import KINDS, PORT, ROOT, RPC_PORT, Agent, Bench, Unusable
 from rig.cleanup import isolate, scratch
 from rig.firewall import on_loopback
 
@@ -44,14 +45,14 @@ def fail(bench: Bench, agents: list[Agent], rules: list[str]) -> float:
         bench.kill(victim)
         bench.until(agents, lambda agent: agent.rpc.serf("failed") > before[agent.name])
         seconds = time.perf_counter() - killed
-    agents.append(bench.start(KIND, f"-join={agents[0].ip}:{PORT}"))
+    agents.append(bench.start(bench.options.kind, f"-join={agents[0].ip}:{PORT}"))
     agents[-1].wait_for_rpc()
     bench.until(agents, lambda agent: agent.rpc.alive() == len(agents))
     return seconds
 
 
 def detection(bench: Bench, title: str, rules: list[str], runs: int) -> None:
-    agents, _, _ = bench.cluster(KIND, 30)
+    agents, _, _ = bench.cluster(bench.options.kind, 30)
     times = []
     for _ in range(runs):
         time.sleep(2 + random.random() * 2)
@@ -135,14 +136,18 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", action="append", choices=parts, help="only this part; may be given several times")
     parser.add_argument("--swim", default=ROOT / "target/release/swim", metavar="PATH", help="path of swim")
+    parser.add_argument("--kind", default=KIND, choices=KINDS, help="the agents of the parts kill, loss and silent")
     options = parser.parse_args()
+    if options.kind == "serf" and not shutil.which("serf"):
+        raise Unusable("there is no serf. Debian, Ubuntu: apt-get install serf")
     if not os.access(options.swim, os.X_OK):
         raise Unusable(f"there is no {options.swim}. Build it: cargo build --release; or: --swim=PATH")
     if missing := [tool for tool in ("ip", "nft") if not shutil.which(tool)]:
         raise Unusable(f"this needs {', '.join(missing)}. Debian, Ubuntu: apt-get install iproute2 nftables")
     isolate()
     with scratch("swim-bench-") as directory:
-        bench = Bench({KIND: os.path.abspath(options.swim)}, options, directory)
+        programs = {kind: "serf" if kind == "serf" else os.path.abspath(options.swim) for kind in KINDS}
+        bench = Bench(programs, options, directory)
         for part in options.only or parts:
             parts[part](bench)
 

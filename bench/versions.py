@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares builds of the agent in one run. Needs root, iproute2 and nftables, for a network namespace of its own."""
+"""Compares builds of the agent in one run. Needs iproute2, nftables, and root or user namespaces."""
 
 import argparse
 import os
