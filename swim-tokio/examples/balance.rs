@@ -84,7 +84,8 @@ async fn send_requests(cluster: &Cluster) -> Result<(), BoxError> {
         }
         Change::Removed(member) => Some(discover::Change::Remove(member.name)),
     });
-    let discovery = Box::pin(discovery.map(Ok::<_, Infallible>));
+    // The stream ends when the member stops, and `Balance` may poll it again after that.
+    let discovery = Box::pin(discovery.map(Ok::<_, Infallible>).fuse());
     let mut web = Balance::new(PendingRequestsDiscover::new(discovery, CompleteOnResponse::default()));
     loop {
         match web.ready().await?.call(()).await {
