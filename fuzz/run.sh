@@ -34,6 +34,8 @@ if [[ $# -eq 0 ]]; then
     set -- $(basename -s .rs fuzz_targets/*.rs)
 fi
 
+# A release build names its commit, so without this, each commit would rebuild all targets.
+export SWIM_COMMIT=00000000
 host=$(rustc -vV | sed -n 's/^host: //p')
 flags='--cfg fuzzing -Ccodegen-units=1 -Cpasses=sancov-module'
 for argument in sanitizer-coverage-level=4 sanitizer-coverage-inline-8bit-counters sanitizer-coverage-pc-table \
