@@ -12,9 +12,11 @@ use crate::fuzzing::wrapping::NONCE;
 use crate::ids::StreamId;
 use crate::node::input::{StreamAction, StreamFailure, StreamInput};
 use crate::wire;
-use crate::wire::envelope::Envelope;
+use crate::wire::codec::Codec;
+use crate::wire::envelope::{DatagramError, Envelope};
 use crate::wire::framing::Side;
-use crate::wire::message::{Ack, Message, Nack};
+use crate::wire::message::{Ack, Message, Nack, kind};
+use crate::wire::serf::kind::WIRE_NOTICE;
 use crate::wire::tunnel::Record;
 
 pub(super) struct Network {
@@ -351,11 +353,24 @@ impl Network {
             }
             answers.push(answer);
         });
-        opened.expect("the node sends what can be opened");
+        match opened {
+            Err(DatagramError::ForeignWire) => self.require_wire_notice(datagram),
+            opened => opened.expect("the node sends what can be opened"),
+        }
         for answer in answers {
             let mut datagram = self.wrap(&answer);
             let _counted = self.hosts[0].node.handle_datagram(self.now, destination, &mut datagram);
         }
+    }
+
+    /// A node that has left Serf's format still uses it for one kind of datagram: the notice that it has left.
+    fn require_wire_notice(&self, datagram: &mut [u8]) {
+        let config = wire::Config { codec: Codec::Serf, ..self.peers.config().clone() };
+        let mut envelope = Envelope::new(config).expect("Serf's format allows all keys");
+        let opened = envelope.open(datagram, &mut |part| {
+            assert!(matches!(part, Ok((kind::USER, [WIRE_NOTICE, ..]))), "the node sends {part:?} in Serf's format");
+        });
+        opened.expect("the node sends what can be opened");
     }
 
     fn follow_keys_and_wire(&mut self) {
