@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Runs each fuzz target for the given number of seconds. As soon as a target ends, adds its executions and the CPU
-# seconds that it has really got to its line in results.tsv. Remove that file to count from zero.
+# Lets each fuzz target replay its corpus, and then search for the given number of seconds. As soon as a target ends,
+# adds its executions and the CPU seconds that it has really got to its line in results.tsv. Remove that file to count
+# from zero.
 #
 #   fuzz/run.sh [-j jobs] [-n] [-a] [-m] seconds [target ...]
 #
@@ -69,6 +70,22 @@ done
 build "$built" -Cllvm-args=-sanitizer-coverage-trace-compares "${traced[@]}"
 build "$built/untraced" '' "${untraced[@]}"
 
+# libFuzzer's own limit of time would include the replay, which takes minutes for a large corpus of a slow target.
+search() { # log, command
+    local log=$1 left=$seconds fuzzer
+    shift
+    "$@" &
+    fuzzer=$!
+    while [[ $left -gt 0 ]] && kill -0 "$fuzzer" 2>/dev/null; do
+        if grep -qa '^#[0-9]*.INITED' "$log"; then
+            left=$((left - 1))
+        fi
+        sleep 1
+    done
+    kill -USR1 "$fuzzer" 2>/dev/null
+    wait "$fuzzer" && grep -qa 'exiting as requested' "$log"
+}
+
 # Prints the numbers of the run, as a line for results.tsv.
 fuzz() { # target
     local log=working/$1.log TIMEFORMAT='cpu: %U %S' LC_ALL=C
@@ -79,7 +96,7 @@ fuzz() { # target
     esac
     mkdir -p "working/$1" "artifacts/$1"
     # libFuzzer reads both folders, but writes only to the first one, so the committed corpus does not change.
-    { time "$folder/$host/release/$1" "working/$1" "corpus/$1" -max_total_time="$seconds" -print_final_stats=1 \
+    { time search "$log" "$folder/$host/release/$1" "working/$1" "corpus/$1" -print_final_stats=1 \
         -dict=dictionary.txt -timeout=20 -rss_limit_mb=1024 "${options[@]}" -artifact_prefix="artifacts/$1/"; } \
         >"$log" 2>&1 || touch "working/$1.crashed"
     if $minimise; then
@@ -113,7 +130,7 @@ mkdir -p working
 rm -f working/*.crashed
 echo "$head"
 # Only this one reader writes results.tsv, so targets that end together do not disturb each other.
-export -f fuzz
+export -f search fuzz
 export built host seconds minimise
 printf '%s\n' "$@" | xargs -n 1 -P "$jobs" bash -c 'fuzz "$0"' | while read -r line; do
     echo "$line"
