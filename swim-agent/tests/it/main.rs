@@ -34,8 +34,8 @@ mod joining;
 #[cfg(unix)]
 mod json;
 #[cfg(unix)]
-#[cfg(unix)]
 mod key_file;
+#[cfg(unix)]
 mod leader;
 mod life;
 #[cfg(target_os = "linux")]
