@@ -24,7 +24,15 @@ GENERATED = {
     "completions/_swim": ["completion", "zsh"],
 }
 # These keep their paths, so that the links between them work, and so do the paths in alerts.yaml.
-MANUAL = "docs/**/*.md", "docs/**/*.svg", "docs/*.png", "docs/*.txt", "swim-driver/GUIDE.md", "CHANGELOG.md"
+MANUAL = (
+    "docs/**/*.md",
+    "docs/**/*.svg",
+    "docs/*.png",
+    "docs/*.txt",
+    "swim-driver/GUIDE.md",
+    "CHANGELOG.md",
+    "SECURITY.md",
+)
 
 
 def manual(root: Path) -> list[Path]:

@@ -48,7 +48,6 @@ pub mod puppet;
 mod recording;
 #[cfg_attr(docsrs, doc(hidden))]
 pub mod report;
-#[cfg_attr(docsrs, doc(hidden))]
 pub mod rng;
 pub mod runtime;
 pub mod schedule;

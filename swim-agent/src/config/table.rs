@@ -155,7 +155,7 @@ settings! {
     /// The default is the host's name.
     node_name: Text, flag "node" "=hostname" "Name of this member, unique in the cluster.";
     heal_interval: Interval, flag "heal-interval" "=30s"
-        "Time between two attempts to reunite a split cluster; 0 for never.";
+        "Time between two attempts to merge a split cluster; 0 for never.";
     profile: Text = "lan", is OneOf(&["lan", "wan", "local"]), flag "profile" "=lan"
         "Timeouts and intervals: lan, wan or local.";
     protocol: Number = 5_u64, flag "protocol" "=5" "Version of Serf's protocol to use, 2 to 5.";
@@ -194,7 +194,7 @@ settings! {
     enable_syslog: Flag, flag "syslog" "" "Also send the log to the system log.";
     /// The default depends on the profile.
     stall_tolerance: Duration, flag "stall-tolerance" "=3s"
-        "How long a member may stand still without being declared failed.\n\
+        "How long a member may pause without being declared failed.\n\
          Failures are known about a second later. Not used with -wire=serf.";
     /// Without it, a restart or reload brings back the configured ones. Excludes configured tags.
     tags_file: Text, is Written(&[".new"]), flag "tags-file" "=path"

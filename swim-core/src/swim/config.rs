@@ -24,7 +24,7 @@ pub struct Config {
     /// 0.5 s with that of [`local`](Self::local). If `probe_interval`, `probe_timeout` and `suspicion_mult` do not
     /// match any of these presets, the tolerance is the minimum length of a suspicion.
     pub stall_tolerance: Option<Duration>,
-    /// Whether a process that stops without notice is declared failed at once, and not after the stall tolerance. For
+    /// Whether a process that exits without notice is declared failed at once, and not after the stall tolerance. For
     /// this, each member holds an idle TCP connection to one other (docs/protocol/failures.md 9). It applies only with
     /// the native wire format, and needs [`stream_probes`](Self::stream_probes). If it is off, this member holds no
     /// such connection, and its own crash counts as silence.

@@ -42,7 +42,7 @@ impl<R: Runtime> Cluster<R> {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
     /// # let signal = async {};
-    /// // For example `tokio::signal::ctrl_c()`.
+    /// // It should complete at Ctrl-C and at SIGTERM, with which systemd and Kubernetes stop a service.
     /// cluster.run_until(signal).await?;
     /// # Ok(())
     /// # }
