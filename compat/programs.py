@@ -121,6 +121,7 @@ def prepare(today, tree):
     (tree / HOME / "released.rs").touch()
     suite(tree / "swim-driver")
     hide_added_lines(tree / HOME / "tests/it")
+    start_released_examples(tree / "swim-tokio/tests/examples.rs", workspace.parent)
 
     root = (today / "Cargo.toml").read_text()
     members = f'members = [\n    "{tree.name}/{HOME}",\n    "{tree.name}/swim-driver",'
@@ -144,6 +145,13 @@ def hide_added_lines(tests: Path) -> None:
     ]
     support, result = tests / "support.rs", "Finished { code: child.wait().unwrap().code(), stdout, stderr }"
     support.write_text(support.read_text().replace(result, "".join(filters) + result))
+
+
+def start_released_examples(test: Path, target: Path) -> None:
+    """The test looks for the examples next to its own program, where today's are. The released ones are in `target`."""
+    if test.exists():
+        program = f"std::io::Result::Ok(std::path::PathBuf::from({toml(str(target / 'optimised/deps/test'))}))"
+        test.write_text(test.read_text().replace("std::env::current_exe()", program))
 
 
 def suite(driver):
