@@ -9,6 +9,8 @@
 //! member that joins or leaves, including itself, such as `left: member-join right`. At the end it prints how many
 //! members it knows: `left: 2 members`. With the arguments `NAME ADDRESS SEED ...`, the program runs one member until
 //! standard input ends.
+//!
+//! It dials with the crate `socket2`, which needs its feature `all`.
 
 use core::error::Error;
 use core::hash::BuildHasher as _;

@@ -80,8 +80,8 @@ impl Node {
     /// answers, values, tags, messages, its leave, and what it has to forward for others.
     ///
     /// A member that does not answer keeps the result false until it is declared failed, so do not wait without a
-    /// deadline. The result can also become true by the passing of time alone. See [`drain`](Self::drain) for an
-    /// example.
+    /// deadline. The result can also become true by the passing of time alone, without a timer of the node, so ask
+    /// again every few milliseconds. See [`drain`](Self::drain) for an example.
     ///
     /// # Examples
     ///

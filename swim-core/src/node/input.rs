@@ -315,16 +315,16 @@ impl KeyRef {
 /// What happened to a stream. See [`Node::handle_stream`](crate::Node::handle_stream).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StreamInput<'a> {
-    /// The stream that [`StreamAction::Open`] requested is open.
+    /// The stream that [`StreamAction::Open`] requested is open. An accepted stream needs no such report.
     Opened,
     /// Bytes arrived.
     #[serde(borrow)]
     Data(#[serde(with = "serde_bytes")] &'a [u8]),
     /// All data of the last [`StreamAction::Send`] has been written, so the node may send more.
     Sent,
-    /// The peer will send nothing more.
+    /// The peer will send nothing more. Keep the stream until the node finishes or aborts it.
     Finished,
-    /// The stream broke, or could not be opened.
+    /// The stream broke, or could not be opened. The node forgets it, so close it without waiting for an action.
     Failed(StreamFailure),
 }
 

@@ -100,6 +100,8 @@ use crate::wire::envelope::{DatagramError, Envelope};
 ///   and all that happens on a connection to [`handle_stream`](Self::handle_stream).
 /// - **Without streams, a node never joins.** A [`join`](Self::join) exchanges the full state over a stream, which is a
 ///   TCP connection. So carry out every [`StreamAction`](crate::StreamAction), and report its result.
+/// - **Seeds.** Pass them to [`set_seeds`](Self::set_seeds), and the node joins them by itself. Also call `join` to
+///   join at once, and to learn why that fails.
 /// - **Time.** Pass the time of a clock that never goes back. If it can pause, as in a suspend, also call
 ///   [`note_time_of_day`](Self::note_time_of_day) whenever you wake up.
 /// - **Outputs.** After any call, take all that [`poll_transmit`](Self::poll_transmit),
@@ -116,7 +118,8 @@ use crate::wire::envelope::{DatagramError, Envelope};
 ///   write and resolve names without blocking, or on other threads. The node may abort a stream before it is open.
 /// - **Dial from the advertised address** if the host has it. A peer takes a connection from another address for that
 ///   of a proxy, and learns nothing from its end. Also apply [`segment_len_max`](Self::segment_len_max).
-/// - **Report a refused dial** as [`StreamFailure::Refused`](crate::StreamFailure::Refused), and no other error.
+/// - **Report a refused dial** as [`StreamFailure::Refused`](crate::StreamFailure::Refused). Report no other error as
+///   that.
 /// - **Tell an orderly close from a reset.** A read of 0 bytes is
 ///   [`StreamInput::Finished`](crate::StreamInput::Finished), and a reset is
 ///   [`StreamFailure::Reset`](crate::StreamFailure::Reset). A closed connection and a refusing port together are how

@@ -366,13 +366,15 @@ fn incarnation_zero_makes_no_member() {
 /// (docs/protocol/swim.md 3.2 step 8, 6.3).
 #[test]
 fn a_refuted_suspicion_kills_nobody() {
-    let (mut net, x, _) = holding(Codec::Native, Some(State::Suspect));
-    net.run_for(secs(3));
-    net.tell(&x, "n1", x.alive(6));
-    net.run_for(secs(60));
-    assert_eq!(net.state_at("n1", "x"), Some((State::Alive, 6)));
-    assert_eq!(net.deaths(), []);
-    assert_eq!(net.stats("n1").suspicions_refuted, 1);
+    for codec in [Codec::Serf, Codec::Native] {
+        let (mut net, x, _) = holding(codec, Some(State::Suspect));
+        net.run_for(secs(3));
+        net.tell(&x, "n1", x.alive(6));
+        net.run_for(secs(60));
+        assert_eq!(net.state_at("n1", "x"), Some((State::Alive, 6)), "{codec:?}");
+        assert_eq!(net.deaths(), [], "{codec:?}");
+        assert_eq!(net.stats("n1").suspicions_refuted, 1, "{codec:?}");
+    }
 }
 
 /// The event that an application gets after an alive message about a member: a join if the member was dead, left or

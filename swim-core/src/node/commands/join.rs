@@ -118,7 +118,8 @@ impl Node {
     /// [`set_seeds`](Self::set_seeds). Such an address may belong to another cluster by now. `join` would merge the two
     /// clusters; this method applies the rules for seeds, and fails with [`ExchangeError::Foreign`] for that address.
     ///
-    /// Until such a call has succeeded, the node leaves quick retries to the caller.
+    /// If the call fails, repeat it soon. Until one has succeeded, the node itself tries its seeds only once in
+    /// `serf.heal_interval`.
     ///
     /// # Examples
     ///
