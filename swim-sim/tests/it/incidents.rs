@@ -282,7 +282,7 @@ fn a_full_recording_goes_on_as_a_journal() {
 }
 
 #[test]
-#[ignore = "causes: takes minutes"]
+#[ignore = "experiment: takes half an hour"]
 fn a_failure_on_the_thirtieth_day_is_explained() {
     outlast(16 << 20, 30 * 86_400, 23 * 3600);
 }
