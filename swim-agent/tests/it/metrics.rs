@@ -51,6 +51,7 @@ fn prometheus_can_ask() {
         ("swim_user_events_total{outcome=\"heard\"}", 1.0),
         ("swim_health_score", 0.0),
         ("swim_encrypted", 0.0),
+        ("swim_snapshot_failing", 0.0),
     ] {
         assert_eq!(value(&text, series), Some(expected), "{series}");
     }

@@ -19,8 +19,7 @@ pub struct Known {
     pub io: IoStats,
     pub summary: Summary,
     pub tls: Option<TlsStats>,
-    /// `None` without a snapshot.
-    pub is_snapshot_failing: Option<bool>,
+    pub is_snapshot_failing: bool,
 }
 
 impl Known {
@@ -30,7 +29,7 @@ impl Known {
 
     pub(crate) fn of_shared<R: Runtime>(shared: &Shared<R>) -> Self {
         let (stats, summary) = shared.read(|node| (node.stats().clone(), node.summary()));
-        let is_snapshot_failing = shared.snapshot.as_ref().map(|snapshot| snapshot.is_failing());
+        let is_snapshot_failing = shared.snapshot.as_ref().is_some_and(|snapshot| snapshot.is_failing());
         Self { stats, io: shared.io_stats(), summary, tls: shared.tls_stats(), is_snapshot_failing }
     }
 }
@@ -636,7 +635,7 @@ pub const GAUGES: &[Gauge] = &[
         label: "",
         help: "1 from a failed write of the snapshot until it has been written anew.",
         key: "swim.snapshot.failing",
-        read: |known| known.is_snapshot_failing.map(u64::from),
+        read: |known| Some(u64::from(known.is_snapshot_failing)),
     },
     Gauge {
         field: "tls_expires",

@@ -167,7 +167,7 @@ mod tests {
         let (shared, seen) = (shared(), Seen::default());
         *lock(&shared.io.receive_drops) = Some(0);
         let tls = Some(TlsStats { expires: Some(SystemTime::now()), ..TlsStats::default() });
-        let known = Known { tls, is_snapshot_failing: Some(false), ..publish(&shared, &Known::default()) };
+        let known = Known { tls, ..publish(&shared, &Known::default()) };
         metrics::with_local_recorder(&seen, || record("a", &known, &Known::default()));
         let alerts =
             std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../swim-agent/dist/alerts.yaml")).unwrap();
