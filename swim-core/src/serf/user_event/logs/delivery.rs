@@ -4,7 +4,7 @@
 
 use core::time::Duration;
 
-use super::log::{Entry, Log, Micros, Position, micros};
+use super::log::{Arrival, Log, Micros, Position, micros};
 use super::loss::GivenUp;
 use super::{Logs, Output, push};
 use crate::time::Instant;
@@ -84,9 +84,9 @@ impl Logs {
 
             match advance {
                 Advance::Deliver => {
-                    let (_, entry) = log.held.pop_first().expect("the next event is held");
-                    self.held_bytes -= entry.size();
-                    self.deliver(now, id, entry);
+                    let (_, arrival) = log.held.pop_first().expect("the next event is held");
+                    self.held_bytes -= arrival.entry.size();
+                    self.deliver(now, id, arrival);
                 }
                 Advance::Skip(GivenUp { through, report }) => {
                     let end = end_of_hole(log, through);
@@ -103,7 +103,7 @@ impl Logs {
     }
 
     /// Delivers and retains the next event of a log.
-    pub(super) fn deliver(&mut self, now: Instant, id: LogId, mut entry: Entry) {
+    pub(super) fn deliver(&mut self, now: Instant, id: LogId, arrival: Arrival) {
         let Some(log) = self.logs.get_mut(&id) else { return };
         if let Some(cached) = &mut self.cached_digest {
             cached.take_out(id, log);
@@ -111,12 +111,13 @@ impl Logs {
 
         // Make the output before the log moves: that may end a rewind, and changes the time of the entry. Coalescing
         // needs the event's own age, also if the one before it has come without any.
-        let output = if entry.is_told {
+        let mut entry = arrival.entry.clone();
+        let output = if arrival.is_told {
             None
         } else if log.rewound().is_some() {
-            Some(Output::Repeat(log.origin(entry.position.number), entry.clone()))
+            Some(Output::Repeat(log.origin(entry.position.number), arrival.entry))
         } else {
-            Some(Output::Event(log.origin(entry.position.number), entry.clone()))
+            Some(Output::Event(log.origin(entry.position.number), arrival))
         };
 
         // Within a log, the times of sending never go back.
@@ -142,7 +143,7 @@ impl Logs {
     pub(super) fn leave_out(&mut self, now: Instant, id: LogId, position: Position) {
         let Some(log) = self.logs.get_mut(&id) else { return };
         while let Some(first) = log.held.first_entry().filter(|first| *first.key() <= position.number) {
-            self.held_bytes -= first.remove().size();
+            self.held_bytes -= first.remove().entry.size();
         }
         log.skip_to(position);
         self.cached_digest = None;
@@ -155,8 +156,8 @@ impl Logs {
 
 /// The last event of the log's first hole, but no later than `limit`.
 fn end_of_hole(log: &Log, limit: Position) -> Position {
-    match log.held.values().next() {
-        Some(held) if held.position.number <= limit.number => held.position.before(),
+    match log.held.values().next().map(|held| held.entry.position) {
+        Some(held) if held.number <= limit.number => held.before(),
         Some(_) | None => limit,
     }
 }

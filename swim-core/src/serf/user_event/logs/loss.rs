@@ -199,7 +199,7 @@ fn is_promised(now: Instant, cursor: &Cursor, log: &Log, evicted: Micros, lost: 
 /// The position before the first held event, or before the last of the following ones that are all at least
 /// [`LOSS_WAIT_MIN`] old. The holes up to there are given up together, or the waits for them would add up.
 fn end_of_overdue_holes(now: Instant, log: &Log) -> Option<Position> {
-    let mut held = log.held.values().map(|entry| entry.position);
+    let mut held = log.held.values().map(|arrival| arrival.entry.position);
     let first = held.next()?;
     let last_old = held.take_while(|held| held.age(now) >= LOSS_WAIT_MIN.as_micros() as u64).last();
     Some(last_old.unwrap_or(first).before())

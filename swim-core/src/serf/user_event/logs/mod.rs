@@ -39,7 +39,7 @@ use self::fork::{Forks, event_fingerprint};
 use self::gaps::Gap;
 use self::log::Log;
 pub(crate) use self::log::Micros;
-pub(in crate::serf) use self::log::{Content, Entry, Position, micros};
+pub(in crate::serf) use self::log::{Arrival, Content, Entry, Position, micros};
 pub(in crate::serf) use self::reach::Reach;
 pub(crate) use self::requests::FetchRequest;
 pub(crate) use self::search::Source;
@@ -93,7 +93,7 @@ pub(crate) struct Logs {
 /// What the application and the snapshot have to be told.
 #[derive(Debug)]
 pub(super) enum Output {
-    Event(EventOrigin, Entry),
+    Event(EventOrigin, Arrival),
     /// An event that the process before ours has delivered, but that a consumer has not taken.
     Repeat(EventOrigin, Entry),
     /// This many events are lost, beginning with that of the origin.
@@ -181,10 +181,10 @@ impl Logs {
     }
 
     /// Delivers and retains an event of ours.
-    pub(super) fn append_own(&mut self, now: Instant, stamp: &Stamp<'_>, entry: Entry) {
+    pub(super) fn append_own(&mut self, now: Instant, stamp: &Stamp<'_>, arrival: Arrival) {
         let log = self.logs.entry(self.own).or_insert_with(|| Log::new(stamp));
         log.generation = stamp.generation;
-        self.deliver(now, self.own, entry);
+        self.deliver(now, self.own, arrival);
     }
 
     /// Handles the news that an event exists. The member `holder` has it. Returns its log if the event is meant for us
@@ -234,23 +234,24 @@ impl Logs {
     }
 
     /// Takes an event for which [`hear_of`](Self::hear_of) has returned a log. `is_live` unless it was fetched.
-    pub(super) fn accept(&mut self, now: Instant, id: LogId, entry: Entry, is_live: bool) {
+    pub(super) fn accept(&mut self, now: Instant, id: LogId, arrival: Arrival, is_live: bool) {
         let Some(log) = self.logs.get_mut(&id) else { return };
         if is_live {
             // Each new event earns two tokens, so a backlog shrinks however fast events come.
             self.credit.add(2);
         }
 
-        if is_live && entry.position.number == log.next() && !self.awaited.contains_key(&(id, log.next())) {
-            let is_complete = entry.position.number == log.known;
-            self.deliver(now, id, entry);
+        let number = arrival.entry.position.number;
+        if is_live && number == log.next() && !self.awaited.contains_key(&(id, log.next())) {
+            let is_complete = number == log.known;
+            self.deliver(now, id, arrival);
             if is_complete && self.gaps.is_empty() {
                 return;
             }
             self.note_filled(now, id);
         } else {
-            self.held_bytes += entry.size();
-            log.held.insert(entry.position.number, entry);
+            self.held_bytes += arrival.entry.size();
+            log.held.insert(number, arrival);
             self.note_gap(now, id, None);
         }
         self.release(now, id);
@@ -313,7 +314,8 @@ impl Logs {
         let logs = || self.logs.values();
         assert_eq!(self.retained.len(), logs().map(|log| log.retained.len()).sum::<usize>());
         assert!(self.retained_bytes <= self.retained_bytes_max && self.logs.len() <= LOGS_MAX + 1);
-        assert_eq!(self.held_bytes, logs().flat_map(|log| log.held.values()).map(Entry::size).sum::<usize>());
+        let held = logs().flat_map(|log| log.held.values());
+        assert_eq!(self.held_bytes, held.map(|arrival| arrival.entry.size()).sum::<usize>());
         for (id, log) in &self.logs {
             assert_eq!(self.gaps.contains_key(id), log.known > log.done.number, "what we lack is asked for");
             assert!(log.held.keys().all(|number| (log.next()..=log.known).contains(number)));
@@ -426,7 +428,7 @@ impl Logs {
             self.gaps.remove(id);
             self.forks.others.remove(id);
             self.retained_bytes -= log.retained.iter().map(Entry::size).sum::<usize>();
-            self.held_bytes -= log.held.values().map(Entry::size).sum::<usize>();
+            self.held_bytes -= log.held.values().map(|arrival| arrival.entry.size()).sum::<usize>();
         }
 
         self.evicted = self.evicted.max(until);
