@@ -111,6 +111,11 @@ fn masked(line: &str) -> String {
     line.trim_end().trim_end_matches(',').split(' ').map(word).collect::<Vec<_>>().join(" ")
 }
 
+/// What `version` prints to stderr. Only a build that knows its commit, such as a release build, prints anything.
+fn commit_line() -> String {
+    swim_tokio::swim_core::versions::COMMIT.map(|commit| format!("Commit: {commit}\n")).unwrap_or_default()
+}
+
 /// Names of values that depend on the machine, the runtime, or the order of joins.
 const VARYING: [&str; 8] =
     ["arch", "cpu_count", "goroutines", "max_procs", "member_time", "\"os\"", "version = ", "\"version\": \""];
@@ -138,7 +143,9 @@ fn compare(captured: &Captured, environment: Option<&Agent>) {
         assert_eq!((&*found.stderr, &*found.stdout), ("Node 'nosuch' not found in cluster\n", ""), "{call}");
         return;
     }
-    assert_eq!(comparable(&found.stderr), comparable(&expected.stderr), "{call}");
+    // Serf does not name its commit. The test `versions` checks that line.
+    let stderr = found.stderr.strip_prefix(&commit_line()).unwrap_or(&found.stderr);
+    assert_eq!(comparable(stderr), comparable(&expected.stderr), "{call}");
     if call.starts_with("keygen") && expected.stdout.len() == 45 {
         assert_eq!(found.stdout.len(), 45, "{call}");
         return;
@@ -315,7 +322,8 @@ fn output_that_is_lost_is_an_error() {
         let found = command(call).stdin(Stdio::null()).stdout(full).output().unwrap();
         let said = String::from_utf8(found.stderr).unwrap();
         assert_eq!(found.status.code(), Some(1), "{call:?}: {said}");
-        assert_eq!(said, "Error writing the output: no space left on device\n", "{call:?}");
+        let before = if call == ["--version"] { commit_line() } else { String::new() };
+        assert_eq!(said, before + "Error writing the output: no space left on device\n", "{call:?}");
     }
 }
 
@@ -335,8 +343,7 @@ fn versions() {
     for arguments in [&["version"][..], &["version", "-x", "y"], &["-v"], &["--version"], &["members", "-v"]] {
         let found = swim(arguments);
         assert_eq!((found.code, found.stdout), (Some(0), expected.clone()), "{arguments:?}");
-        let commit = swim_tokio::swim_core::versions::COMMIT.map(|commit| format!("Commit: {commit}\n"));
-        assert_eq!(found.stderr, commit.unwrap_or_default(), "{arguments:?}");
+        assert_eq!(found.stderr, commit_line(), "{arguments:?}");
     }
 }
 
