@@ -28,10 +28,12 @@ use crate::support::{Agent, PATIENCE, swim};
 const LASTS: Duration = Duration::from_secs(60);
 const DATAGRAMS_A_SECOND: u64 = 50_000;
 const STREAMS: usize = 500;
-/// Number of bytes by which the agent's memory may grow in the first flood. The memory does grow, because the allocator
-/// keeps what the streams have used. But the growth is limited, because the agent accepts at most 128 streams at a
-/// time.
+/// Number of bytes by which the streams may grow the agent's memory in the first flood. The memory does grow, because
+/// the allocator keeps what the streams have used. But the growth is limited, because the agent accepts at most 128
+/// streams at a time.
 const MEMORY_KEPT: usize = 2 << 20;
+/// The default of `journal_size_limit`. The journal is almost empty at first, and the first flood fills it.
+const JOURNAL: usize = 1 << 20;
 /// Number of bytes by which the agent's memory may grow in the second flood. This limit shows whether the agent
 /// remembers closed streams. During a flood, closed streams are replaced, so about 20 000 streams are opened. The limit
 /// allows about 25 bytes for each of them, which is too little to remember anything about a stream.
@@ -125,7 +127,7 @@ fn is_borne(wire: &str, hosts: [u8; 3], sealed: &[u8]) {
     }
     let (mut told, mut sent) = (0, 0);
     let mut memory = victim.memory();
-    for more in [MEMORY_KEPT, MEMORY_ADDED] {
+    for more in [MEMORY_KEPT + JOURNAL, MEMORY_ADDED] {
         sent += flood(wire, &victim, sealed, || {
             let started = Instant::now();
             assert_eq!(others[told % 2].swim("event", &["-coalesce=false", &format!("event-{told}")]).code, Some(0));
