@@ -88,8 +88,8 @@ impl Refusals {
                 Peer::Dialled(peer) => ("to", peer),
                 Peer::Accepted(peer) => ("from", peer),
             };
-            warn!(name: "tls_refused", target: "swim_driver::refusal", %direction, %peer, reason = %refusal,
-                "TLS connection {direction} {peer} failed: {refusal}");
+            warn!(name: "tls_refused", target: "swim_driver::refusal", direction = %direction, %peer,
+                reason = %refusal, "TLS connection {direction} {peer} failed: {refusal}");
         }
     }
 

@@ -32,7 +32,7 @@ pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>) {
             let now = shared.runtime.now();
             match error {
                 Some(error) if warned.as_ref().is_none_or(|(same, at)| *same != error || now - *at >= REMINDER) => {
-                    warn!(name: "tls_reload_failed", target: TARGET, %error,
+                    warn!(name: "tls_reload_failed", target: TARGET, error = %error,
                         "Cannot reload TLS, its earlier content stays in use: {error}");
                     warned = Some((error, now));
                 }
@@ -75,11 +75,11 @@ pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>) {
 fn check_own(loaded: &Loaded, is_near_expiry: bool) {
     if let Err(error) = loaded.verifier.verify(&loaded.chain, true) {
         let reason = fault(&error);
-        error!(name: "tls_certificate_invalid", target: TARGET, %reason,
+        error!(name: "tls_certificate_invalid", target: TARGET, reason = %reason,
             "Other members refuse this one: its TLS certificate {reason}");
     } else if is_near_expiry {
         let expires = date(loaded.validity.not_after);
-        warn!(name: "tls_certificate_expiring", target: TARGET, %expires,
+        warn!(name: "tls_certificate_expiring", target: TARGET, expires = %expires,
             "The TLS certificate expires at {expires}; renew it");
     }
 }
@@ -101,7 +101,7 @@ pub(crate) async fn reload<R: Runtime>(runtime: &R, endpoint: &Arc<Endpoint>) ->
     if let Some(new) = new {
         if let Some(loaded) = &new.loaded {
             let expires = date(loaded.validity.not_after);
-            info!(name: "tls_reloaded", target: TARGET, %expires,
+            info!(name: "tls_reloaded", target: TARGET, expires = %expires,
                 "Reloaded the TLS files; the certificate expires at {expires}");
             new.warn_of_lists(old.loaded.as_ref());
             check_own(loaded, false);

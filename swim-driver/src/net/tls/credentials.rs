@@ -121,7 +121,7 @@ impl Credentials {
         let lists = &new.verifier.lists;
         if new.has_foreign_list {
             let text = file.error("a list is from none of our CAs, and may have no effect");
-            warn!(name: "tls_list_foreign", target: TARGET, %path, "TLS {text}");
+            warn!(name: "tls_list_foreign", target: TARGET, path = %path, "TLS {text}");
         }
 
         let Some(old) = old else { return };
@@ -130,7 +130,8 @@ impl Credentials {
         if let count @ 1.. = old.verifier.lists.0.iter().filter(stays).map(|list| lists.readmitted(list)).sum::<usize>()
         {
             let text = file.error("a list is missing, or older than the one before");
-            warn!(name: "tls_list_older", target: TARGET, %path, count, "TLS {text}; no longer revoked: {count}");
+            warn!(name: "tls_list_older", target: TARGET, path = %path, count,
+                "TLS {text}; no longer revoked: {count}");
         }
     }
 

@@ -76,7 +76,7 @@ impl Endpoint {
         }
         if settings.mode != TlsMode::Only {
             let mode = if settings.mode == TlsMode::Accept { "accept" } else { "dial" };
-            warn!(name: "tls_not_enforced", target: "swim_driver::tls", %mode,
+            warn!(name: "tls_not_enforced", target: "swim_driver::tls", mode = %mode,
                 "TLS is not enforced yet: this member also accepts traffic without it");
         }
 
