@@ -1,6 +1,10 @@
 //! Messages that one member sends directly to another, in networks that lose and duplicate packets and break
 //! connections.
 
+use core::cell::Cell;
+use core::time::Duration;
+use std::rc::Rc;
+
 use swim_core::Event;
 use swim_core::ids::CommandId;
 use swim_core::node::input::{CommandError, ExchangeError, Reply, StreamFailure};
@@ -9,8 +13,13 @@ use swim_core::serf::direct::{Delivery, SendError};
 use swim_core::wire;
 use swim_core::wire::keyring::{Key, Keyring};
 use swim_core::wire::serf::{DirectAnswer, DirectMessage, Refusal};
+use swim_driver::{Cluster, MessageError, Options};
 use swim_sim::puppet::Manner;
-use swim_sim::{Puppet, Said, StreamSaid, TestNet, ms, secs};
+use swim_sim::rng::Rng;
+use swim_sim::world::Verdict;
+use swim_sim::{Latency, Puppet, Said, Simulated, StreamSaid, TestNet, ms, secs};
+
+use crate::members::{Members, NAMES, stories};
 
 const SEED: u64 = 9;
 const BOTH: [Delivery; 2] = [Delivery::Datagram, Delivery::Stream];
@@ -88,7 +97,7 @@ fn messages_come_as_they_were_sent() {
 #[test]
 fn a_confirmation_follows_the_message() {
     let mut net = TestNet::lan(2, SEED).converged();
-    net.set_latency(swim_sim::Latency::Constant(ms(50)));
+    net.set_latency(Latency::Constant(ms(50)));
     let sent = net.now();
     let command = net.send("n1", "n2", b"hello", Delivery::Stream).expect("n2 is alive");
     outcome(&mut net, "n1", command).expect("n2 accepts it");
@@ -306,4 +315,96 @@ fn a_trace_with_messages_replays() {
     let mut replay = Replay::new(&trace, keyring, None).expect("a trace of this build");
     replay.run().expect("the node repeats its outputs");
     assert_eq!(replay.node().stats(), &stats);
+}
+
+/// Five members with the seed `a`, and a sixth that has just joined it. The other four have not heard of that yet.
+async fn newcomer(members: &Members<'_>, rng: &mut Rng) -> Cluster<Simulated> {
+    let latency = Latency::Uniform(Duration::from_micros(100), Duration::from_micros(300));
+    members.sim.network().default_link_mut().latency = latency;
+    members.start(&NAMES, rng, |_| {}).await;
+    members.sim.node("new", |_| core::future::pending::<()>());
+    let options = Options::lan("new", ([0, 0, 0, 0], 7946).into());
+    let new = Cluster::start_on(members.sim.runtime("new"), options).await.expect("the options are valid");
+    new.join(&["a"]).await.expect("the seed runs");
+    new
+}
+
+fn messages(members: &Members<'_>) -> [usize; 5] {
+    NAMES.map(|name| members.count(name, |event| matches!(event, Event::Message { .. })))
+}
+
+#[test]
+fn a_message_right_after_the_join_arrives_once() {
+    for by in BOTH {
+        stories(4, async |members, rng| {
+            let new = newcomer(members, rng).await;
+            for name in NAMES.iter().rev() {
+                assert_eq!(new.send(name.as_bytes(), b"my keys, please", by).await, Ok(()), "to {name} by {by:?}");
+            }
+            members.sim.sleep(secs(1)).await;
+            assert_eq!(messages(members), [1; 5], "by {by:?}");
+        });
+    }
+}
+
+/// The news of the join is lost on its way to `n2`, and its retransmission is not due yet.
+#[test]
+fn a_refused_sender_introduces_itself() {
+    let mut net = TestNet::lan(2, SEED).converged();
+    net.set_latency(Latency::Constant(Duration::from_micros(100)));
+    let (receiver, lost_until) = (net.address("n2"), net.now() + ms(100));
+    net.world_mut()
+        .tap(move |now, _, to, _| if to == receiver && now < lost_until { Verdict::Drop } else { Verdict::Pass });
+    net.start("new");
+    net.join("new", "n1");
+    net.run_to(lost_until);
+    let outcomes = [0, 1].map(|_| {
+        let command = net.send("new", "n2", b"hello", Delivery::Stream).expect("n2 is alive");
+        net.run_for(ms(1));
+        done(&net, "new", command)
+    });
+    assert_eq!(outcomes, [Some(Err(CommandError::Refused(Refusal::Stranger))), Some(Ok(()))]);
+}
+
+#[test]
+fn a_receiver_that_does_not_admit_the_sender_refuses_it_after_five_seconds() {
+    stories(1, async |members, rng| {
+        members.start(&["a"], rng, |_| {}).await;
+        members.start(&["b"], rng, |options| options.config.swim.members_max = 2).await;
+        members.launch("c", |options| options.seeds = vec!["a".to_owned()]);
+        members.sim.sleep(secs(2)).await;
+        let refused = Err(MessageError::Command(CommandError::Refused(Refusal::Stranger)));
+        for wait in [secs(3)..secs(6), Duration::ZERO..ms(100)] {
+            let began = members.sim.clock();
+            assert_eq!(members.at("c").send(b"b", b"hello", Delivery::Stream).await, refused);
+            assert!(wait.contains(&(members.sim.clock() - began)), "after {:?}", members.sim.clock() - began);
+        }
+    });
+}
+
+/// The announcement that introduces a newcomer is left out if the packet has no room for it.
+#[test]
+fn an_introduction_makes_no_datagram_too_long() {
+    let mut net = TestNet::tuned(2, SEED, |config| {
+        sealed(&mut config.wire);
+        config.wire.compression = false;
+        config.tags.insert("filler", &"x".repeat(300));
+    });
+    net.join("n2", "n1");
+    net.run_until(TestNet::all_agree, secs(1));
+    let len_max = net["n2"].config().wire.datagram_len_max;
+    let longest = Rc::new(Cell::new(0));
+    let seen = Rc::clone(&longest);
+    net.world_mut().tap(move |_, _, _, datagram| {
+        seen.set(seen.get().max(datagram.len()));
+        Verdict::Pass
+    });
+    let mut sent = 0;
+    while net.send("n2", "n1", &noise(800 + sent), Delivery::Datagram).is_ok() {
+        sent += 1;
+        net.run_for(ms(1));
+    }
+    net.run_for(ms(10));
+    assert!(sent > 400 && longest.get() <= len_max, "{sent} messages, the longest in {} bytes", longest.get());
+    assert_eq!(heard(&net, "n1").len(), sent);
 }
