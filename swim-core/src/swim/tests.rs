@@ -90,7 +90,7 @@ fn new_address_waits_for_a_probe_of_the_old_one() {
         assert_eq!((swim.poll_change(), swim.has_address_results()), (None, false));
         if let Some(millis) = answers_after {
             parts.now += Duration::from_millis(millis);
-            swim.handle_ack(&mut parts.cx(), seq, false);
+            swim.handle_ack(&mut parts.cx(), seq, &[]);
         }
         assert_eq!(swim.poll_change(), is_conflict.then_some(Change::Conflict(b, address(7))), "{answers_after:?}");
         swim.handle_dead(&mut parts.cx(), &accusation("b", 5, "c"));
@@ -382,7 +382,7 @@ fn a_late_ack_is_late_by_the_clock() {
         let Some(Outgoing::Probe { seq }) = parts.outbox.pop() else { panic!("a probe") };
         swim.ping_sent(&mut parts.cx(), seq);
         parts.now += Duration::from_millis(delay);
-        assert_eq!(swim.handle_ack(&mut parts.cx(), seq, false).is_some(), direct, "after {delay} ms");
+        assert_eq!(swim.handle_ack(&mut parts.cx(), seq, &[]).is_some(), direct, "after {delay} ms");
     }
     assert_eq!((parts.stats.probes_acked_directly, parts.stats.probes_acked_late), (1, 1));
 }
@@ -413,7 +413,7 @@ fn stale_probes_accuse_on_release() {
             break seq;
         }
         swim.ping_sent(&mut parts.cx(), seq);
-        swim.handle_ack(&mut parts.cx(), seq, false);
+        swim.handle_ack(&mut parts.cx(), seq, &[]);
     };
     assert_eq!(parts.timers.deadline(Timer::ProbeDirect), None, "an ack is due once there is a ping");
     parts.now += Duration::from_secs(1);
@@ -423,7 +423,7 @@ fn stale_probes_accuse_on_release() {
     swim.on_probe_tick(&mut parts.cx());
     assert!(parts.outbox.pop().is_none(), "one probe at a time");
     swim.ping_sent(&mut parts.cx(), target);
-    assert!(swim.handle_ack(&mut parts.cx(), target, false).is_none());
+    assert!(swim.handle_ack(&mut parts.cx(), target, &[]).is_none());
     for asked in 0..3 {
         assert_eq!(swim.state(b), Some(A), "{asked} of 3 relays asked");
         let Some(Outgoing::Indirect { seq, .. }) = parts.outbox.pop() else { panic!("three relays") };
@@ -445,7 +445,7 @@ fn a_late_ping_may_still_be_answered() {
     parts.now += Duration::from_millis(700);
     swim.ping_sent(&mut parts.cx(), seq);
     assert_eq!(parts.timers.deadline(Timer::ProbeDirect), end, "not 500 ms from here");
-    assert!(swim.handle_ack(&mut parts.cx(), seq, false).is_some());
+    assert!(swim.handle_ack(&mut parts.cx(), seq, &[]).is_some());
     assert_eq!(swim.state(b), Some(A));
 }
 
@@ -464,12 +464,12 @@ fn a_buffered_tick_probes_at_once() {
             swim.on_probe_tick(&mut parts.cx());
         }
         assert_eq!(parts.outbox.pop(), None);
-        swim.handle_ack(&mut parts.cx(), seq, false);
+        swim.handle_ack(&mut parts.cx(), seq, &[]);
         let next = parts.outbox.pop();
         assert_eq!(next.is_some(), buffered_ticks, "{next:?}");
         if let Some(Outgoing::Probe { seq }) = next {
             swim.ping_sent(&mut parts.cx(), seq);
-            swim.handle_ack(&mut parts.cx(), seq, false);
+            swim.handle_ack(&mut parts.cx(), seq, &[]);
             assert_eq!(parts.outbox.pop(), None, "one, however many came");
         }
     }
@@ -515,7 +515,7 @@ fn an_early_nack() {
         swim.on_relay_timeout(&mut parts.cx(), seq);
         let nack = Outgoing::Nack { to: address(9), seq: SequenceNumber(9) };
         assert_eq!((parts.outbox.pop(), parts.outbox.pop()), (Some(nack), None));
-        swim.handle_ack(&mut parts.cx(), seq, false);
+        swim.handle_ack(&mut parts.cx(), seq, &[]);
         let passed_on = parts.outbox.pop().is_some();
         assert_eq!(passed_on, nack_at.is_some(), "after {millis} ms");
     }
@@ -602,7 +602,7 @@ fn relays_that_find_no_room_are_counted() {
         assert_eq!(parts.stats.relays_over_limit, refused);
     }
     for (acked, dropped) in [(first, 1), (second, 2)] {
-        swim.handle_ack(&mut parts.cx(), acked, false);
+        swim.handle_ack(&mut parts.cx(), acked, &[]);
         assert_eq!(parts.stats.acks_over_limit, dropped);
     }
     for (silent, dropped) in [(third, 3), (fourth, 4)] {

@@ -51,6 +51,7 @@ mod regressions;
 mod relaying;
 mod replay;
 mod restarts;
+mod reunion;
 mod schedules;
 mod searching;
 mod serf;

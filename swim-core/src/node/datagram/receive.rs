@@ -344,7 +344,7 @@ impl Core {
         // Look up a ping of the application first, because `Swim::handle_ack` ends it.
         let commanded = swim.pings.commanded(ack.seq).and_then(|(name, sent)| Some((cx.roster.find(name)?, sent)));
         let payload = ack.payload.as_deref().unwrap_or_default();
-        if let Some(Answered { member, rtt }) = swim.handle_ack(cx, ack.seq, !digest.is_empty()) {
+        if let Some(Answered { member, rtt }) = swim.handle_ack(cx, ack.seq, digest) {
             serf.note_answer(cx, member);
             serf.handle_ack_payload(cx, member, rtt, payload);
             self.read_digest(now, member, digest);

@@ -6,7 +6,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::cx::Cx;
-use crate::ids::{CommandId, MemberId, SequenceNumber};
+use crate::ids::{CommandId, Generation, MemberId, SequenceNumber};
 use crate::outbox::Outgoing;
 use crate::time::Instant;
 use crate::timers::Timer;
@@ -33,6 +33,9 @@ pub(crate) enum PingPurpose {
     NameCheck,
     /// To find out whether the member at this address, which has crashed or is presumed dead, can be reached again.
     Return(SocketAddr),
+    /// To find out whether this process, which has failed together with others, was only cut off. The ping asks for the
+    /// generation of the node that answers.
+    Reunion(SocketAddr, Generation),
     /// One of the pings of a check, which all have the same sequence number.
     Check(MemberId),
     /// To find out whether any member answers us. A missing answer has no consequences for this member.

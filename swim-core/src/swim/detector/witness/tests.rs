@@ -168,9 +168,9 @@ fn any_sign_of_life_ends_the_probe() {
         let (swim, cx, seq) = (&mut scene.swim, &mut scene.parts.cx(), scene.pings[0]);
         let mut answered = None;
         match sign {
-            Sign::Ack { has_digest } => answered = swim.handle_ack(cx, seq, has_digest),
-            Sign::AckOfAnotherPing => answered = swim.handle_ack(cx, seq.next(), false),
-            Sign::AckThroughWitness => answered = swim.handle_ack(cx, scene.witnesses[0].1, false),
+            Sign::Ack { has_digest } => answered = swim.handle_ack(cx, seq, if has_digest { &[0] } else { &[] }),
+            Sign::AckOfAnotherPing => answered = swim.handle_ack(cx, seq.next(), &[]),
+            Sign::AckThroughWitness => answered = swim.handle_ack(cx, scene.witnesses[0].1, &[]),
             Sign::StreamAck => swim.handle_stream_ack(cx, seq),
             Sign::Alive { incarnation } => {
                 _ = swim.handle_alive(cx, &alive("m2", incarnation, address(2), b""), heard())
