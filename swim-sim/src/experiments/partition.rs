@@ -10,6 +10,7 @@ use super::results::{Axis, Chart, Results, Series, Style, Table, row};
 use super::statistics::{mean, sorted};
 use super::{Options, jobs};
 use crate::network::Latency;
+use crate::rng::Rng;
 use crate::test_net::TestNet;
 
 /// The result of one run.
@@ -74,6 +75,7 @@ pub fn run(options: &Options) -> Results {
     let runs = options.runs(10);
     results.set("one way", "uniform, 0.25 to 0.45 ms");
     results.set("runs per row", runs);
+    results.set("each split is longer by", "uniform, 0 to 30 s");
     let mut table = Table::new(
         "Seconds from the end of the partition until all members consider each other alive",
         &["configuration", "members", "split", "for, s", "mean", "worst", "not within 600 s", "datagrams/member"],
@@ -85,7 +87,9 @@ pub fn run(options: &Options) -> Results {
                 for mode in options.modes(&[Mode::Memberlist, Mode::Ours]) {
                     let outcomes = jobs::run_all(options, runs, &format!("{what}, {split} s, {mode}"), |run| {
                         let seed = options.seed_of("partition", run);
-                        play(mode, members, part, Duration::from_secs(split), seed)
+                        // A fixed length would always end at the same phase of the members' reconnect timers.
+                        let longer = Duration::from_millis(Rng::new(seed).below(LONGER_MAX_MS));
+                        play(mode, members, part, Duration::from_secs(split) + longer, seed)
                     });
                     let times = sorted(outcomes.iter().filter_map(|one| one.healed).collect());
                     table.push(row![
@@ -113,7 +117,7 @@ pub fn run(options: &Options) -> Results {
     }
     results.tables.push(table);
     results.charts.push(Chart {
-        title: "After a partition of 300 s".into(),
+        title: "After a partition of 300 to 330 s".into(),
         caption:
             "How many of all pairs of members consider each other alive after the end of the partition, on average \
                   over the runs. By then, the two sides have long declared each other failed. There are no published \
@@ -129,3 +133,5 @@ pub fn run(options: &Options) -> Results {
 /// Maximum time to wait after the end of the split until all members know each other.
 pub const BOUND: Duration = Duration::from_secs(600);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The default `reconnect_interval`.
+const LONGER_MAX_MS: u64 = 30_000;
