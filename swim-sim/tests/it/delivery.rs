@@ -448,6 +448,32 @@ fn events_that_have_waited_at_their_sender_are_merged_only_if_they_were_sent_tog
     }
 }
 
+#[test]
+fn plain_events_between_coalesced_ones_do_not_stop_the_merging_of_a_catch_up() {
+    let mut net = five(1, |config| {
+        config.serf.user_coalesce_period = secs(3);
+        config.serf.user_quiescent_period = secs(1);
+    });
+    net.partition(&[&["n4"]]);
+    for number in 0..10 {
+        for (name, coalesce) in [("reload", true), ("changed", false)] {
+            let payload = number.to_string();
+            let event = UserEvent { name: name.as_bytes(), payload: Some(payload.as_bytes()), coalesce };
+            net.on("n1", |node, now| node.user_event(now, event)).expect("the event is short");
+        }
+        net.run_for(ms(30));
+    }
+    net.run_for(secs(40));
+    net.heal();
+    net.run_for(secs(20));
+    for name in ["n3", "n4"] {
+        let (reloads, changes): (Vec<_>, Vec<_>) =
+            net.user_events(name).into_iter().partition(|it| it.name == "reload");
+        assert_eq!(Vec::from_iter(reloads.iter().map(|told| &told.payload)), ["9"], "{name}");
+        assert_eq!(changes.len(), 10, "{name}");
+    }
+}
+
 /// `n1` and `n2` each send an event, 1.5 s apart, during a blip of `n4`. Returns what `n4` gets.
 fn after_a_blip(seed: u64, its_quiescence: Duration) -> Vec<String> {
     let mut net = five(seed, move |config| {
