@@ -544,3 +544,61 @@ fn a_report_of_missed_events_does_not_overtake_a_coalesced_one() {
     let told = Vec::from_iter(told);
     assert!(matches!(told[..], [(_, Event::User { .. }), (_, Event::Missed { .. }), ..]), "{told:?}");
 }
+
+/// For 20 s, `n4` reaches only the new process of the sender, which has never had the event. Three others retain it.
+#[test]
+fn a_restarted_sender_does_not_end_the_wait_for_its_predecessors_events() {
+    for_seeds(0..3, |seed| {
+        let mut net = TestNet::lan(5, seed).converged();
+        net.names().iter().for_each(|name| net.set_seeds(name, &["n1", "n5"]));
+        net.partition(&[&["n4"]]);
+        net.run_for(secs(1));
+        send(&mut net, "n5", 0..1, secs(3));
+        net.crash("n5");
+        net.restart("n5");
+        net.run_for(secs(3));
+        net.heal();
+        net.partition(&[&["n4", "n5"]]);
+        net.run_for(secs(20));
+        net.heal();
+        net.run_for(secs(60));
+        assert_heard(&net, "n4", 0..1);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn restarted_senders_cost_the_zone_behind_a_narrow_border_no_events() {
+    for_seeds(0..2, |seed| {
+        let zone = |name: &[u8]| name[name.len() - 1] % 2;
+        let mut net =
+            TestNet::tuned(44, seed, move |config| config.zone = Some(zone(config.name.as_bytes()).to_string()));
+        net = net.converged();
+        let names = net.names();
+        names.iter().for_each(|name| net.set_seeds(name, &["n1", "n2"]));
+        let (east, west): (Vec<_>, Vec<_>) = names.iter().map(String::as_str).partition(|it| zone(it.as_bytes()) == 0);
+        let [from, to] = [&east, &west].map(|zone| Vec::from_iter(zone.iter().map(|name| net.address(name))));
+        for route in [Route::between(&from, &to), Route::between(&to, &from)] {
+            net.impose(route, Fault::SharedLink(Bandwidth { rate: 31_250, queue: 6_250 }));
+        }
+        net.run_for(secs(20));
+        net.partition(&[&east]);
+        net.run_for(secs(2));
+        let mut rng = swim_sim::rng::Rng::new(seed);
+        for number in 0..160 {
+            let payload: String = (0..400).map(|_| char::from(rng.below(128) as u8)).collect();
+            net.user_event(east[1 + number / 20], &number.to_string(), &payload);
+            net.run_for(ms(20));
+        }
+        net.run_for(secs(3));
+        for sender in &east[1..9] {
+            net.crash(sender);
+            net.restart(sender);
+            net.run_for(secs(1));
+        }
+        net.run_for(secs(20));
+        net.heal();
+        net.run_for(secs(150));
+        west.iter().for_each(|name| assert_eq!((heard(&net, name).len(), missed(&net, name)), (160, 0), "{name}"));
+    });
+}
