@@ -233,3 +233,33 @@ fn a_repeated_intent_is_not_passed_on() {
         net.run_for(ms(1));
     }
 }
+
+/// `n3` is pruned while it runs. Its successor starts during the wait for its leave, or after it has been forgotten.
+#[test]
+fn a_prune_does_not_hide_the_next_process() {
+    for (wait, leaves) in [(ms(100), true), (ms(100), false), (secs(10), false)] {
+        let mut net = TestNet::lan(3, 1).converged();
+        net.force_leave("n1", "n3", true);
+        net.run_for(wait);
+        if leaves {
+            net.leave("n3");
+            net.run_for(secs(2));
+        }
+        net.crash("n3");
+        net.restart("n3");
+        net.join("n3", "n1");
+        net.run_for(secs(20));
+        for name in ["n1", "n2"] {
+            assert_eq!(net.status_at(name, "n3"), Some(Status::Alive), "at {name}, after {wait:?}, leaves: {leaves}");
+            assert_eq!(net.member_events(name, "n3").last().map(|(_, kind)| *kind != MemberEvent::Reap), Some(true));
+        }
+    }
+}
+
+#[test]
+fn a_prune_hides_the_process_that_it_was_meant_for() {
+    let mut net = TestNet::lan(3, 1).converged();
+    net.force_leave("n1", "n3", true);
+    net.run_for(secs(60));
+    assert_eq!([net.status_at("n1", "n3"), net.status_at("n2", "n3")], [None, None]);
+}
