@@ -5,14 +5,16 @@ use core::time::Duration;
 
 use super::*;
 use crate::cx::Packet;
+use crate::ids::Generation;
 use crate::serf::event::MemberEvent;
 use crate::serf::member::Status::{self, Alive, Failed, Leaving, Left};
 use crate::serf::query::Asker;
 use crate::serf::snapshot::{Record, Restored};
+use crate::serf::status::intent::Subject;
 use crate::swim::Change;
 use crate::swim::config::Config as SwimConfig;
 use crate::swim::dissemination::Path;
-use crate::swim::members::updates::ClaimOrigin;
+use crate::swim::members::updates::{Announcement, ClaimOrigin};
 use crate::testing::{Parts, accusation, address, alive};
 use crate::timers::Timer;
 use crate::wire::serf::{Clocks, Join, Leave, UserEvent};
@@ -743,5 +745,39 @@ fn a_member_that_returns_after_many_hours_is_asked_for_its_state() {
         scene.alive(6, b"");
         let mut exchanges = core::iter::from_fn(|| scene.swim.poll_exchange());
         assert_eq!(exchanges.any(|it| matches!(it, crate::swim::Exchange::PushPull { .. })), asks);
+    }
+}
+
+/// `b` counts as left, and then turns out to be alive.
+#[test]
+fn only_a_process_that_has_announced_its_own_leave_returns_as_leaving() {
+    let (first, next) = (Generation::new(1, 7), Generation::new(2, 8));
+    #[rustfmt::skip]
+    let table = [
+        // the leave names   in a full state  returns  status
+        (first,              false,           first,   Leaving),
+        (first,              false,           next,    Alive),
+        (first,              true,            first,   Alive), // It may have been forced to leave.
+        (Generation::NONE,   false,           first,   Alive), // It was forced to leave.
+    ];
+    for row @ (named, is_listed, returns, expected) in table {
+        let mut scene = Scene::new();
+        let announce = |scene: &mut Scene, incarnation, generation| {
+            let alive = &alive("b", incarnation, address(2), b"");
+            scene.swim.handle_alive(&mut scene.parts.cx(), Announcement { alive, generation }, ClaimOrigin::Exchange);
+            scene.settle();
+        };
+        announce(&mut scene, 5, first);
+        let leave = Leave { ltime: LamportTime(1), node: b"b", prune: false };
+        scene.serf.take_leave(&mut scene.parts.cx(), &mut scene.swim, &leave, Subject::Process(named), is_listed);
+        scene.dead();
+        assert_eq!(scene.status(), Some(Left), "{row:?}");
+
+        scene.events();
+        announce(&mut scene, 6, returns);
+        let Some(Event::Member { kind: MemberEvent::Join, member }) = scene.serf.poll_event() else {
+            panic!("{row:?}")
+        };
+        assert_eq!((member.status, scene.status()), (expected, Some(expected)), "{row:?}");
     }
 }

@@ -169,6 +169,28 @@ fn a_long_drain_stays_a_drain() {
 }
 
 #[test]
+fn a_member_that_stalls_while_it_drains_is_still_leaving() {
+    for_seeds(0..3, |seed| {
+        run(seed, async |sim| {
+            let members = Members::default();
+            ["m0", "m1", "m2", "m3"].into_iter().for_each(|name| members.start(sim, name, |_| {}, |_| async {}));
+            sim.sleep(secs(10)).await;
+            let status = || members.get("m0").member(b"m1").map(|member| member.status);
+            members.get("m1").announce_leave();
+            sim.sleep(secs(1)).await;
+            sim.pause("m1", secs(7));
+            sim.sleep(ms(6900)).await;
+            assert_eq!(status(), Some(Status::Left));
+            for tenth in 0..100 {
+                sim.sleep(ms(100)).await;
+                assert_ne!(status(), Some(Status::Alive), "{tenth} tenths of a second after the stall");
+            }
+            assert_eq!(status(), Some(Status::Leaving));
+        });
+    });
+}
+
+#[test]
 fn new_seeds_are_resolved_at_once() {
     run(1, async |sim| {
         let members = Members::default();
