@@ -218,6 +218,25 @@ until_said m2 'only IPv6 addresses.*-advertise'",
     );
 }
 
+/// The seed listens on both IP versions, so the members work over IPv4.
+#[test]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
+fn a_member_that_has_been_reached_does_not_blame_ipv6_when_its_seed_is_down() {
+    on_two_hosts(
+        r"
+for n in 1 2; do ip -n h$n address add fd00::$n/64 dev overlay nodad; done
+agent 1 -bind=:7946 -advertise=10.0.1.1
+seed=$!
+agent 2 -retry-join=[fd00::1]:7946 -advertise=10.0.1.2
+until_listed 2 10.0.1.1
+sleep 10
+kill -INT $seed
+until_listed 2 10.0.1.1 left
+sleep 6
+if grep 'only IPv6' m2.log; then exit 1; fi",
+    );
+}
+
 /// Each host runs two agents, which reach each other in the host's own network.
 #[test]
 #[ignore = "namespaces: needs a network namespace and iproute2"]
