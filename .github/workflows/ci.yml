@@ -52,11 +52,11 @@ jobs:
         with:
           init-shell: none
       - run: .ci/run site
-      - uses: actions/upload-pages-artifact@v4
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: target/site
       - id: deployment
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5
 
   tests:
     strategy:
