@@ -31,7 +31,8 @@ pub(crate) async fn run(
     limit: Option<Duration>,
 ) -> Option<Vec<u8>> {
     let shell = Shell::new(script, environment(event, local), limit.is_some());
-    let (status, output) = match execute(script, shell, payload(event), limit).await {
+    let is_query = matches!(event, AgentEvent::Query { .. });
+    let (status, output) = match execute(script, shell, payload(event), limit, is_query).await {
         Ok(finished) => finished,
         Err(error) => {
             error!(target: "agent", "Error invoking script '{script}': {error}");
@@ -44,7 +45,7 @@ pub(crate) async fn run(
         error!(target: "agent", "Error invoking script '{script}': {fault}");
         return None;
     }
-    (matches!(event, AgentEvent::Query { .. }) && !output.is_empty()).then_some(output)
+    (is_query && !output.is_empty()).then_some(output)
 }
 
 /// A script's output for the log. Control characters are escaped, because a script may print data from the network.
@@ -68,6 +69,7 @@ async fn execute(
     shell: Shell,
     payload: Vec<u8>,
     limit: Option<Duration>,
+    is_query: bool,
 ) -> io::Result<(ExitStatus, Vec<u8>)> {
     let (mut process, Pipes { stdin, stdout, stderr, open }) = shell.start().await?;
     let output = Output::default();
@@ -119,7 +121,8 @@ async fn execute(
             its output is closed, so it ends if it prints");
     }
     let status = status?;
-    let (total, output) = output.take();
+    let is_answer = is_query && status.success();
+    let (total, output) = output.take(is_answer.then_some(script));
     if total > output.len() {
         let kept = output.len();
         warn!(target: "agent", "Script '{script}' generated {total} bytes of output, truncated to {kept}");
@@ -152,14 +155,26 @@ fn go_on<T: Send + 'static>(talk: JoinHandle<T>, room: &'static Semaphore) -> bo
 /// The last part of a script's output, and the total number of bytes. Standard output and standard error are mixed in
 /// the order in which they were read.
 #[derive(Clone, Default)]
-struct Output(Arc<Mutex<(usize, VecDeque<u8>)>>);
+struct Output(Arc<Mutex<Collected>>);
+
+#[derive(Default)]
+struct Collected {
+    total: usize,
+    kept: VecDeque<u8>,
+    /// The script, if its output has been taken as the answer to a query, and nothing has been printed since.
+    answered_by: Option<String>,
+}
 
 impl Output {
     async fn collect(&self, from: Option<impl AsyncRead + Unpin>) {
         let Some(mut from) = from else { return };
         let mut chunk = [0; 4096];
         while let Ok(len @ 1..) = from.read(&mut chunk).await {
-            let (total, kept) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let Collected { total, kept, answered_by } = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            if let Some(script) = answered_by.take() {
+                warn!(target: "agent", "Script '{script}' printed more after it had ended, too late for the query's \
+                    answer: let it `wait` for its filters, or redirect the output of its background processes");
+            }
             *total = total.saturating_add(len);
             kept.extend(&chunk[..len]);
             let over = kept.len().saturating_sub(OUTPUT_MAX);
@@ -167,9 +182,12 @@ impl Output {
         }
     }
 
-    fn take(&self) -> (usize, Vec<u8>) {
-        let (total, kept) = core::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
-        (total, kept.into())
+    /// Returns the total number of bytes so far, and those that are kept. If they are a query's answer, `answered_by`
+    /// names the script, and later output causes one warning.
+    fn take(&self, answered_by: Option<&str>) -> (usize, Vec<u8>) {
+        let rest = Collected { answered_by: answered_by.map(str::to_owned), ..Collected::default() };
+        let collected = core::mem::replace(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner), rest);
+        (collected.total, collected.kept.into())
     }
 }
 
@@ -330,7 +348,7 @@ mod tests {
         let start = Instant::now();
         assert!(finish(tokio::spawn(async move { heard.collect(Some(pipe)).await }), &ROOM).await);
         assert!(start.elapsed() < Duration::from_millis(100), "{:?}", start.elapsed());
-        assert_eq!(output.take().1, b"answer");
+        assert_eq!(output.take(None).1, b"answer");
         assert_eq!(ROOM.available_permits(), 0);
     }
 
@@ -340,7 +358,7 @@ mod tests {
     async fn what_a_killed_script_leaves_is_counted() {
         // `yes` has no process group of its own here, so it is not killed. It ends when this test closes its output.
         let shell = Shell::new("exec yes", Vec::new(), false);
-        let error = execute("yes", shell, Vec::new(), Some(Duration::ZERO)).await.unwrap_err();
+        let error = execute("yes", shell, Vec::new(), Some(Duration::ZERO), false).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         assert_eq!(BACKGROUND.available_permits(), BACKGROUND_MAX - 1);
     }

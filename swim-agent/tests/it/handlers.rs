@@ -339,6 +339,21 @@ fn children_in_the_background_hold_nothing_up() {
     }
 }
 
+/// The background process prints only when the answer has been sent. Such output is normal after other events.
+#[test]
+fn output_that_comes_too_late_for_the_answer_causes_a_warning() {
+    let script = format!("({UNTIL_TOLD}; echo late; sleep 0.2; echo later; echo done >> LOG) & echo early");
+    let mut scene = Scene::new("late", &[&format!("query:q,user:go={script}")], &[]);
+    event(&scene.agent, "go", "");
+    assert_eq!(answers(&scene.agent, "q"), ["Response from 'a': early"]);
+    scene.tell();
+    scene.log_until(|log| log.matches("done").count() == 2);
+    scene.agent.wait_for("printed more after it had ended");
+    scene.agent.signal("TERM");
+    scene.agent.ended();
+    assert_eq!(scene.agent.output.matches("printed more after it had ended").count(), 1, "{}", scene.agent.output);
+}
+
 /// If a script closes its input and output, the agent still waits for the script to end. A script that does not read
 /// its input causes no error.
 #[test]
