@@ -1,5 +1,6 @@
 //! The options for starting a member, and the reasons why a start can fail.
 
+mod error_place;
 pub(crate) mod file;
 pub(crate) mod settings;
 
