@@ -264,6 +264,7 @@ pub(super) fn advertise_error(options: &Options, error: io::Error) -> StartError
 
 /// Copies into `options.config` what the other options decide, checks it, and then applies the keyring file.
 fn complete_config(options: &mut Options, advertised: SocketAddr) -> Result<(), StartError> {
+    settings::check_places(options);
     let config = &mut options.config;
     config.advertise = advertised;
     config.serf.snapshot = options.snapshot.is_some();
@@ -500,5 +501,16 @@ mod tests {
             take_remembered_wire(&mut config, &records);
             assert_eq!((config.wire.codec, config.adopt_wire), (codec, adopts), "{named:?}, {key_len} bytes");
         }
+    }
+
+    #[test]
+    fn a_start_warns_of_an_option_that_it_overwrites() {
+        let log = crate::testing::Log::default();
+        let _guard = crate::testing::log_to(log.clone());
+        let mut options = Options::lan("a", crate::testing::OWN);
+        options.config.serf.rejoin_after_leave = true;
+        complete_config(&mut options, crate::testing::OWN).unwrap();
+        let lines = log.0.lock().unwrap();
+        assert!(matches!(&lines[..], [line] if line.contains("setting=serf.rejoin_after_leave")), "{lines:?}");
     }
 }
