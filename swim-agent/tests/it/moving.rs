@@ -218,6 +218,37 @@ until_said m2 'only IPv6 addresses.*-advertise'",
     );
 }
 
+/// Without the setting, the host could take its public address, at the start or while the overlay is down.
+#[test]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
+fn a_host_that_advertises_a_network_takes_no_address_outside_it() {
+    on_two_hosts(
+        r#"
+ip link add public netns h1 type veth peer name public netns h2
+for n in 1 2; do
+    ip -n h$n address flush dev eth0
+    ip -n h$n address add 203.0.113.$n/24 dev public
+    ip -n h$n link set public up
+    ip -n h$n route add default via 203.0.113.254
+done
+agent 1 -advertise=10.0.1.0/24
+ip -n h2 address flush dev overlay
+if nsenter --net=/run/netns/h2 "$swim" agent -node=m2 -advertise=10.0.1.0/24 -rpc-addr="unix:$PWD/early" \
+    >early.log 2>&1; then exit 1; fi
+grep -q 'no address in that network' early.log
+
+ip -n h2 address add 10.0.1.2/24 dev overlay
+agent 2 -advertise=10.0.1.0/24 -retry-join=10.0.1.1
+until_listed 1 10.0.1.2
+ip -n h2 address flush dev overlay
+until_said m2 'has lost its address'
+sleep 35
+ip -n h2 address add 10.0.1.2/24 dev overlay
+until_listed 1 10.0.1.2
+if grep 203.0.113.2 m1.log m2.log; then exit 1; fi"#,
+    );
+}
+
 /// The seed listens on both IP versions, so the members work over IPv4.
 #[test]
 #[ignore = "namespaces: needs a network namespace and iproute2"]
