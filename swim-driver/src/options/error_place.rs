@@ -12,10 +12,28 @@ use serde::de::{DeserializeSeed, Error, IntoDeserializer, MapAccess, SeqAccess, 
 use serde::{Deserialize, Deserializer};
 use swim_core::KeyText;
 
-/// Wraps the deserializer of a struct, and its visitor. An error in the value of a field then begins with its name.
-pub(super) struct NamingFields<T>(pub(super) T);
+/// Wraps a deserializer, a visitor or a seed. An error in a value then begins with its path, such as `tags.port`.
+pub(super) struct Placed<'a, T> {
+    inner: T,
+    path: &'a str,
+}
 
-impl<'de, D: Deserializer<'de>> Deserializer<'de> for NamingFields<D> {
+impl<T> Placed<'static, T> {
+    pub(super) const fn at_root(inner: T) -> Self {
+        Self { inner, path: "" }
+    }
+}
+
+/// Passes on the methods of a deserializer that read no struct, table or list.
+macro_rules! forward {
+    ($($method:ident($($argument:ident: $type:ty),*))*) => {$(
+        fn $method<V: Visitor<'de>>(self, $($argument: $type,)* visitor: V) -> Result<V::Value, D::Error> {
+            self.inner.$method($($argument,)* visitor)
+        }
+    )*};
+}
+
+impl<'de, D: Deserializer<'de>> Deserializer<'de> for Placed<'_, D> {
     type Error = D::Error;
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -24,57 +42,124 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for NamingFields<D> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, D::Error> {
-        self.0.deserialize_struct(name, fields, NamingFields(visitor))
+        self.inner.deserialize_struct(name, fields, Container { visitor, path: self.path, is_struct: true })
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        self.0.deserialize_any(NamingFields(visitor))
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        self.inner.deserialize_map(Container { visitor, path: self.path, is_struct: false })
     }
 
-    serde::forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit unit_struct
-        newtype_struct seq tuple tuple_struct map enum identifier ignored_any
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        self.inner.deserialize_seq(Container { visitor, path: self.path, is_struct: false })
+    }
+
+    fn is_human_readable(&self) -> bool {
+        self.inner.is_human_readable()
+    }
+
+    forward! {
+        deserialize_any() deserialize_ignored_any() deserialize_identifier() deserialize_option() deserialize_unit()
+        deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128()
+        deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128()
+        deserialize_f32() deserialize_f64() deserialize_bool() deserialize_char()
+        deserialize_str() deserialize_string() deserialize_bytes() deserialize_byte_buf()
+        deserialize_unit_struct(name: &'static str)
+        deserialize_newtype_struct(name: &'static str)
+        deserialize_tuple(len: usize)
+        deserialize_tuple_struct(name: &'static str, len: usize)
+        deserialize_enum(name: &'static str, variants: &'static [&'static str])
     }
 }
 
-impl<'de, V: Visitor<'de>> Visitor<'de> for NamingFields<V> {
+/// Reads one value. Only the innermost one replaces an error, so that the parser's position stays close to it.
+impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for Placed<'_, S> {
+    type Value = S::Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<S::Value, D::Error> {
+        let path = self.path;
+        self.inner.deserialize(Placed { inner: deserializer, path }).map_err(|error| {
+            // toml adds a second line with the names of the tables that the error has left.
+            let text = error.to_string();
+            let message = text.lines().next().unwrap_or_default();
+            if message.starts_with(path) && message == without_keys(message) {
+                return error;
+            }
+            D::Error::custom(format!("{path}: {}", without_keys(&text.trim_end().replace('\n', " "))))
+        })
+    }
+}
+
+/// The visitor of a struct, a table or a list.
+struct Container<'a, V> {
+    visitor: V,
+    path: &'a str,
+    is_struct: bool,
+}
+
+impl<'de, V: Visitor<'de>> Visitor<'de> for Container<'_, V> {
     type Value = V::Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.expecting(f)
+        self.visitor.expecting(f)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<V::Value, A::Error> {
-        self.0.visit_map(Fields { map, current: String::new() })
+        self.visitor.visit_map(Entries { map, path: self.path, is_struct: self.is_struct, name: String::new() })
     }
 
-    /// Some formats write a struct as a list, without names.
     fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<V::Value, A::Error> {
-        self.0.visit_seq(list)
+        self.visitor.visit_seq(Elements { list, path: self.path, index: 0 })
+    }
+
+    /// serde_json's `Map` accepts this as an empty table.
+    fn visit_unit<E: Error>(self) -> Result<V::Value, E> {
+        self.visitor.visit_unit()
     }
 }
 
-/// The fields of the struct, and the name of the one that is being read.
-struct Fields<A> {
-    map: A,
-    current: String,
+/// The elements of a list, and the index of the next one.
+struct Elements<'a, A> {
+    list: A,
+    path: &'a str,
+    index: usize,
 }
 
-impl<'de, A: MapAccess<'de>> MapAccess<'de> for Fields<A> {
+impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Elements<'_, A> {
+    type Error = A::Error;
+
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, A::Error> {
+        let path = format!("{}[{}]", self.path, self.index);
+        self.index += 1;
+        self.list.next_element_seed(Placed { inner: seed, path: &path })
+    }
+}
+
+/// The entries of a struct or a table, and the name of the one that is being read.
+struct Entries<'a, A> {
+    map: A,
+    path: &'a str,
+    is_struct: bool,
+    name: String,
+}
+
+impl<'de, A: MapAccess<'de>> MapAccess<'de> for Entries<'_, A> {
     type Error = A::Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, A::Error> {
-        self.map.next_key_seed(NameSeed { seed, name: &mut self.current })
+        self.map.next_key_seed(NameSeed { seed, is_field: self.is_struct, name: &mut self.name })
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, A::Error> {
-        self.map.next_value_seed(ValueSeed { seed, name: &self.current })
+        let name = without_keys(&self.name);
+        let path = if self.path.is_empty() { name } else { format!("{}.{name}", self.path) };
+        self.map.next_value_seed(Placed { inner: seed, path: &path })
     }
 }
 
-/// Reads the name of a field, and keeps a copy.
+/// Reads the name of an entry, and keeps a copy.
 struct NameSeed<'a, S> {
     seed: S,
+    is_field: bool,
     name: &'a mut String,
 }
 
@@ -85,31 +170,16 @@ impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for NameSeed<'_, S> {
         /// Formats such as RON write the name of a field differently from a string.
         #[derive(Deserialize)]
         #[serde(field_identifier)]
-        enum Identifier {
+        enum Field {
             Any(String),
         }
 
-        let Identifier::Any(name) = Identifier::deserialize(deserializer)?;
-        *self.name = name;
+        *self.name = if self.is_field {
+            Field::deserialize(deserializer).map(|Field::Any(name)| name)?
+        } else {
+            String::deserialize(deserializer)?
+        };
         self.seed.deserialize(self.name.as_str().into_deserializer())
-    }
-}
-
-/// Reads the value of a field. It replaces an error before the parser gets it, so the parser still adds the position.
-struct ValueSeed<'a, S> {
-    seed: S,
-    name: &'a str,
-}
-
-impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for ValueSeed<'_, S> {
-    type Value = S::Value;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<S::Value, D::Error> {
-        self.seed.deserialize(deserializer).map_err(|error| {
-            // For an entry of a table, toml adds a second line with its name.
-            let text = error.to_string().trim_end().replace('\n', " ");
-            D::Error::custom(format!("{}: {}", self.name, without_keys(&text)))
-        })
     }
 }
 
