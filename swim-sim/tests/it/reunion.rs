@@ -7,6 +7,7 @@ use core::time::Duration;
 use std::rc::Rc;
 
 use swim_core::{Stats, Status};
+use swim_sim::network::{Fault, Route};
 use swim_sim::world::Verdict;
 use swim_sim::{TestNet, for_seeds, secs};
 
@@ -81,6 +82,23 @@ fn a_lost_group_gets_three_pings_a_second_for_a_limited_time() {
         net.run_for(secs(35));
         assert_eq!(datagrams_to(&mut net, &addresses, secs(30)), 0);
     }
+}
+
+#[test]
+fn if_only_udp_comes_back_the_answers_cause_few_dials() {
+    let mut net = nine(1);
+    let names = net.names();
+    let addresses = Vec::from_iter(names.iter().map(|name| net.address(name)));
+    net.partition(&[&GROUP]);
+    net.run_for(secs(20));
+    net.heal();
+    net.impose(Route::between(&addresses[..5], &addresses[5..]).and_back(), Fault::TcpRejected);
+    let regular = |net: &TestNet| total(net, &names, |stats| stats.reconnects);
+    let failed = |net: &TestNet| total(net, &names, |stats| stats.push_pulls_failed);
+    let before = (failed(&net), regular(&net));
+    net.run_for(secs(60));
+    let dials = (failed(&net) - before.0) - (regular(&net) - before.1);
+    assert!(dials <= 9 * 7, "{dials} in a minute");
 }
 
 #[test]
