@@ -1,9 +1,8 @@
 //! Messages that one member sends directly to another, in networks that lose and duplicate packets and break
 //! connections.
 
-use core::cell::Cell;
+use core::ops::Range;
 use core::time::Duration;
-use std::rc::Rc;
 
 use swim_core::Event;
 use swim_core::ids::CommandId;
@@ -14,6 +13,7 @@ use swim_core::wire;
 use swim_core::wire::keyring::{Key, Keyring};
 use swim_core::wire::serf::{DirectAnswer, DirectMessage, Refusal};
 use swim_driver::{Cluster, MessageError, Options};
+use swim_sim::network::{Fault, Route};
 use swim_sim::puppet::Manner;
 use swim_sim::rng::Rng;
 use swim_sim::world::Verdict;
@@ -382,9 +382,15 @@ fn a_receiver_that_does_not_admit_the_sender_refuses_it_after_five_seconds() {
     });
 }
 
-/// The announcement that introduces a newcomer is left out if the packet has no room for it.
+/// The announcement that introduces a newcomer is left out if the datagram would get too long for some paths.
 #[test]
 fn an_introduction_makes_no_datagram_too_long() {
+    for (mtu, payload_lens) in [(1500, 800..1250), (1200, 600..1000)] {
+        introduce_on_a_path_with(mtu, payload_lens);
+    }
+}
+
+fn introduce_on_a_path_with(mtu: usize, payload_lens: Range<usize>) {
     let mut net = TestNet::tuned(2, SEED, |config| {
         sealed(&mut config.wire);
         config.wire.compression = false;
@@ -392,19 +398,11 @@ fn an_introduction_makes_no_datagram_too_long() {
     });
     net.join("n2", "n1");
     net.run_until(TestNet::all_agree, secs(1));
-    let len_max = net["n2"].config().wire.datagram_len_max;
-    let longest = Rc::new(Cell::new(0));
-    let seen = Rc::clone(&longest);
-    net.world_mut().tap(move |_, _, _, datagram| {
-        seen.set(seen.get().max(datagram.len()));
-        Verdict::Pass
-    });
-    let mut sent = 0;
-    while net.send("n2", "n1", &noise(800 + sent), Delivery::Datagram).is_ok() {
-        sent += 1;
+    net.impose(Route::all(), Fault::Mtu(mtu));
+    for len in payload_lens.clone() {
+        net.send("n2", "n1", &noise(len), Delivery::Datagram).expect("it fits into a datagram");
         net.run_for(ms(1));
     }
     net.run_for(ms(10));
-    assert!(sent > 400 && longest.get() <= len_max, "{sent} messages, the longest in {} bytes", longest.get());
-    assert_eq!(heard(&net, "n1").len(), sent);
+    assert_eq!(heard(&net, "n1").len(), payload_lens.len(), "with an MTU of {mtu}");
 }
