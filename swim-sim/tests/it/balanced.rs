@@ -57,3 +57,24 @@ fn members_that_start_together_behind_a_balancer_become_one_cluster() {
 fn so_they_do_in_many_starts() {
     six_start_together(12..200);
 }
+
+/// The seed knows no other member, so only their dials can bring it back.
+#[test]
+fn a_seed_behind_a_forwarded_port_returns_soon_if_it_restarts_while_the_cluster_is_young() {
+    stories_of(0..3, async |members, rng| {
+        let start_seed = || members.launch("a", |options| options.seeds.clear());
+        start_seed();
+        for name in ["b", "c", "d"] {
+            members.launch(name, |options| options.seeds = vec!["forwarder".into()]);
+        }
+        let (server, seed) = (SocketAddr::new(members.sim.address("a").ip(), 7946), rng.below(1 << 32));
+        members.sim.node("forwarder", move |runtime| balance(runtime, vec![server], Rng::new(seed)));
+        members.sim.sleep(secs(30)).await;
+        members.at("a").leave().await.expect("the others run");
+        members.sim.crash("a");
+        members.sim.sleep(secs(5)).await;
+        start_seed();
+        members.sim.sleep(secs(90)).await;
+        assert_eq!(members.at("a").members().len(), 4);
+    });
+}
