@@ -1,26 +1,110 @@
 //! SWIM membership with Lifeguard and Serf's messages, as a pure state machine.
 //!
-//! [`Node`] is one member of a cluster. It reads no clock, opens no socket and starts no thread: time, datagrams and
-//! stream input go in; datagrams, stream actions, replies, events and the next deadline come out. A node therefore runs
-//! on any runtime, in a simulator with thousands of other nodes, under a fuzzer or from a recording, and behaves the
-//! same everywhere.
+//! [`Node`] is one member of a cluster. It reads no clock, opens no socket and starts no thread: time and packets go
+//! in, and packets, events and the next deadline come out. A node therefore runs on any runtime, in a simulator with
+//! thousands of other nodes, under a fuzzer or from a recording, and behaves the same everywhere.
 //!
-//! Most programs should use an adapter such as `swim-tokio`, which connects a node to real sockets.
+//! Most programs should use an adapter such as `swim-tokio`, which connects a node to real sockets. To do that
+//! yourself, write a *driver*: a loop like the one below.
+//!
+//! # A complete driver
+//!
+//! This program joins the address in its argument, and prints the cluster's events. With [`Transport::UdpOnly`], it
+//! needs only one socket. All members must use that transport, such as `swim agent -dev -transport=udp-only`.
+//!
+//! ````no_run
+//! use core::{error::Error, hash::BuildHasher, time::Duration};
+//! use std::{hash::RandomState, net::UdpSocket, time::UNIX_EPOCH};
+//! use swim_core::{Config, Instant, Node, Transport};
+//!
+//! fn main() -> Result<(), Box<dyn Error>> {
+//!     let seeds = [std::env::args().nth(1).unwrap_or("127.0.0.1:7946".into()).parse()?];
+//!     let socket = UdpSocket::bind("127.0.0.1:0")?;
+//!     let mut config = Config::lan(format!("bare-{}", std::process::id()), socket.local_addr()?);
+//!     config.transport = Transport::UdpOnly;
+//!     let random = core::array::from_fn(|n| RandomState::new().hash_one(n) as u8); // or use getrandom
+//!     let origin = std::time::Instant::now();
+//!     let now = || Instant::after_origin(origin.elapsed());
+//!     let mut node = Node::new(config, random, now())?;
+//!     node.set_seeds(now(), &seeds); // keeps trying them
+//!     node.join(now(), &seeds, false); // tries at once, and replies with the result
+//!     let (mut outgoing, mut incoming) = (Vec::new(), [0; 65_535]);
+//!     loop {
+//!         // Events and replies come first, because a command in response to one queues packets.
+//!         core::iter::from_fn(|| node.poll_event()).for_each(|event| println!("{event:?}"));
+//!         core::iter::from_fn(|| node.poll_reply()).for_each(|(_, reply)| println!("{reply:?}"));
+//!         while let Some(transmit) = node.poll_transmit(now(), &mut outgoing) {
+//!             _ = socket.send_to(&outgoing, transmit.destination); // the protocol handles loss
+//!         }
+//!         socket.set_read_timeout(node.poll_timeout().map(|at| (at - now()).max(Duration::from_millis(1))))?;
+//!         socket.set_nonblocking(false)?;
+//!         while let Ok((len, from)) = socket.recv_from(&mut incoming) {
+//!             _ = node.handle_datagram(now(), from, &mut incoming[..len]);
+//!             socket.set_nonblocking(true)?; // take all that has arrived, then run the timers
+//!         }
+//!         node.note_time_of_day(now(), UNIX_EPOCH.elapsed()?);
+//!         node.handle_timeout(now());
+//!     }
+//! }
+//! ````
+//!
+//! [`Node`] lists all duties of a driver, including how to leave. The default transport also uses TCP, detects a crash
+//! sooner, and can join HashiCorp's Serf. The example [`bare`](#a-driver-with-tcp) is a driver for it.
+//!
+//! # A test in virtual time
+//!
+//! A test needs no socket and never waits. It passes the packets and the time itself:
+//!
+//! ```
+//! use std::net::SocketAddr;
+//! use swim_core::{Config, Instant, Node, Transport};
+//!
+//! let address = |n: usize| SocketAddr::from(([10, 0, 0, 1], 7000 + n as u16));
+//! let (mut now, mut packet) = (Instant::ZERO, Vec::new());
+//! let mut nodes = [0, 1, 2].map(|n| {
+//!     let mut config = Config::lan(format!("n{n}"), address(n));
+//!     config.transport = Transport::UdpOnly;
+//!     Node::new(config, [n as u8; 32], now).unwrap()
+//! });
+//! nodes[1].join(now, &[address(0)], false);
+//! nodes[2].join(now, &[address(0)], false);
+//!
+//! while nodes.iter().any(|node| node.members().count() < 3) {
+//!     if let Some((from, sent)) = (0..3).find_map(|n| Some((n, nodes[n].poll_transmit(now, &mut packet)?))) {
+//!         // The network is perfect. To simulate loss, skip this call.
+//!         let to = usize::from(sent.destination.port() - 7000);
+//!         nodes[to].handle_datagram(now, address(from), &mut packet).unwrap();
+//!     } else {
+//!         // Nothing is under way, so jump to the next deadline.
+//!         now = nodes.iter().filter_map(Node::poll_timeout).min().unwrap();
+//!         nodes.iter_mut().for_each(|node| node.handle_timeout(now));
+//!     }
+//!     assert!((now - Instant::ZERO).as_secs() < 1, "they meet within a second");
+//! }
+//! ```
+//!
+//! `swim_sim::TestNet` does the same for both transports, and adds latency, loss, partitions and crashes.
+//!
+//! # Where to look
 //!
 //! | To do this | Use |
 //! |---|---|
 //! | set a member up | [`Config`], [`Tags`], [`Key`] |
 //! | read what it reports | [`Event`], [`MemberInfo`], [`Status`], [`Values`], [`Stats`] |
 //! | divide keys among the members | [`Ring`] |
-//! | write a driver | [`Node`], which lists its duties, with [`Transmit`], [`StreamAction`] and [`StreamInput`] |
+//! | write a driver | [`Node`] and [`Transmit`]; with TCP also [`StreamAction`] and [`StreamInput`] |
 //! | record and replay a run | [`node::trace`] |
 //!
 //! [`wire`] has the settings of the wire format. Its encoders and decoders are only for tools that read or write
 //! packets themselves, so docs.rs omits them. `cargo doc` shows them.
 //!
-//! # A whole driver
+//! # A driver with TCP
+//!
+//! <details><summary>The example <code>bare</code></summary>
 //!
 #![doc = concat!("````no_run\n", include_str!("../examples/bare.rs"), "````")]
+//!
+//! </details>
 #![no_std]
 
 extern crate alloc;
@@ -47,6 +131,7 @@ mod rate;
 mod ring;
 mod rng;
 mod roster;
+mod segments;
 pub mod serf;
 #[cfg_attr(docsrs, doc(hidden))]
 pub mod stats;

@@ -20,6 +20,7 @@
 //! | `encryption_not_enforced` | WARN | `incoming`, `outgoing` | we have keys, but accept or send unencrypted data |
 //! | `datagram_dropped` | DEBUG | `from`, `error` | a whole datagram was dropped |
 //! | `datagram_refused` | ERROR | `from`, `error` | we have keys, and this datagram is not encrypted with any of them |
+//! | `transport_differs` | WARN | `from` | it has the `transport` udp-only, which all members must use or none |
 //! | `message_dropped` | DEBUG | `from` | a message in a valid datagram was malformed |
 //! | `claims_refused` | WARN | `from`, `counters` | messages from this address were refused; `counters` shows why |
 //! | `members_full` | WARN | `member`, `limit` | a new member was refused because of `members_max`; once a minute |
@@ -111,6 +112,7 @@
 //! | `member_foreign` | WARN | `member`, `peer` | the member is in another cluster now: join it to merge the two |
 //! | `seed_unusable` | WARN | `peer`, `error` | a seed answers, but its wire format, label, key or version differs |
 //! | `seeds_unreachable` | WARN | `seeds`, `error` | no seed answers over TCP: check names, addresses and firewalls |
+//! | `seeds_silent` | WARN | `seeds`, `error` | no seed answers over UDP: check addresses, firewalls, `transport` |
 //! | `namesake_refused` | WARN | `peer` | a new node has our name; its join fails |
 //! | `wire_adopted` | INFO | `wire` | we switched to the wire format of a seed, or of the first member that we met |
 //! | `wire_changed` | INFO | `members` | we changed to the native wire format, together with the cluster |

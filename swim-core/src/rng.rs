@@ -31,6 +31,10 @@ pub(crate) enum Stream {
     Identity = 8,
     /// The numbers that tell the candidacies of a member apart.
     Elections = 9,
+    /// The keys of the streams that we dial without TCP. Peers see them.
+    SegmentKeys = 10,
+    /// The secrets behind the tokens that we offer to diallers.
+    SegmentTokens = 11,
 }
 
 impl Rng {

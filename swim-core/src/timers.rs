@@ -94,6 +94,8 @@ pub(crate) enum Timer {
     PushPullTick,
     /// Time to gossip. Armed only while there is something to send.
     GossipTick,
+    /// A segment of this stream has not been acknowledged in time.
+    Segments(StreamId),
 }
 
 impl Timer {
@@ -119,6 +121,7 @@ impl Timer {
             | Self::Congestion
             | Self::Batch
             | Self::Spread
+            | Self::Segments(_)
             | Self::Paths => None,
             Self::ProbeDirect => Some(0),
             Self::ProbeEnd => Some(1),

@@ -32,7 +32,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("wire", &["wire"]),
-    ("tunnel", &["tunnel"]),
+    ("tunnel", &["tunnel", "segments"]),
     ("swim", &["swim"]),
     ("serf", &["serf"]),
     ("election", &["election", "ring"]),

@@ -4,6 +4,7 @@
 //! One file per target. `node.rs` runs whole nodes: read it first. `datagram.rs` and `stream.rs` decode received bytes
 //! as a node would. `round_trip.rs` and `codecs.rs` test the two codecs. `decompression.rs` and `lzw.rs` test
 //! compression. `keyring.rs` tests keys and the label. `snapshot.rs` tests snapshot files, and `replay.rs` trace files.
+//! `segments.rs` tests the streams that travel in datagrams.
 //! `bytes.rs`, `wrapping.rs` and `restate.rs` are shared by several targets.
 //!
 //! Each body checks specific properties, not just that nothing panics. Its input is a byte string that can be written
@@ -24,6 +25,7 @@ pub mod node;
 pub mod replay;
 mod restate;
 pub mod round_trip;
+pub mod segments;
 pub mod snapshot;
 pub mod stream;
 mod wrapping;
@@ -54,6 +56,7 @@ pub const TARGETS: &[(&str, Body)] = &[
     ("node", node::run),
     ("replay", replay::run),
     ("round_trip", round_trip::run),
+    ("segments", segments::run),
     ("snapshot", snapshot::run),
     ("stream", stream::run),
 ];

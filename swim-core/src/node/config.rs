@@ -61,9 +61,9 @@ pub struct Config {
     /// [`adopt_wire`](Self::adopt_wire) includes this.
     #[serde(default)]
     pub allow_wire_change: bool,
-    /// Whether packets travel in datagrams, or only on TCP connections. [`Transport::Tcp`] needs the native wire
-    /// format, and [`adopt_wire`](Self::adopt_wire) then has no effect. Members with different transports form one
-    /// cluster if they all run 0.1.2 or later.
+    /// Whether the node uses UDP and TCP, only TCP, or only UDP. [`Transport::Tcp`] needs the native wire format, and
+    /// [`adopt_wire`](Self::adopt_wire) then has no effect. It can be mixed with the default, from 0.1.2 on. All
+    /// members of a cluster use [`Transport::UdpOnly`], or none does.
     #[serde(default)]
     pub transport: Transport,
     /// The membership protocol: probes, suspicion, gossip.

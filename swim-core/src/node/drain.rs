@@ -113,7 +113,7 @@ impl Node {
             || commands.has_updates()
             || drain.has_long_event(now);
         let is_waiting = has_stream || now < drain.tunnelled_until || (has_broadcast && swim.active() > 0);
-        outbox.is_empty() && tunnels.is_flushed() && !is_waiting
+        outbox.is_empty() && !self.has_segments_to_send() && tunnels.is_flushed() && !is_waiting
     }
 
     /// For the driver: whether we have accepted a user event while our cluster was out of reach, and the cluster is

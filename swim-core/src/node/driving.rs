@@ -1,5 +1,6 @@
 //! Creates a node, and handles what its driver passes in: datagrams, the input of streams, and timers that are due.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
@@ -30,6 +31,7 @@ use crate::path::{Paths, Transport};
 use crate::rate::RateLimit;
 use crate::rng::{Rng, Stream};
 use crate::roster::Roster;
+use crate::segments::Segments;
 use crate::serf::Serf;
 use crate::stats::Stats;
 use crate::swim::{Introduction, Swim};
@@ -39,6 +41,7 @@ use crate::tunnel::Tunnels;
 use crate::versions::VersionRange;
 use crate::wire;
 use crate::wire::envelope::{DatagramError, Envelope};
+use crate::wire::segment::Segment;
 
 /// # Creating a node and passing input
 impl Node {
@@ -66,8 +69,13 @@ impl Node {
     /// assert!(Node::new(nameless, [8; 32], Instant::ZERO).is_err());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn new(config: Config, seed: [u8; 32], now: Instant) -> Result<Self, ConfigError> {
+    pub fn new(mut config: Config, seed: [u8; 32], now: Instant) -> Result<Self, ConfigError> {
         config.validate()?;
+        let is_udp_only = config.transport == Transport::UdpOnly;
+        if is_udp_only {
+            // It relies on the kernel, which closes the TCP connections of a process that has crashed.
+            config.swim.crash_detection = false;
+        }
         let mut envelope = Envelope::new(config.wire.clone()).map_err(ConfigError::Wire)?;
         let wire::Config { codec, verify_incoming, verify_outgoing, ref keyring, .. } = config.wire;
         if !keyring.is_empty() && (!verify_incoming || !verify_outgoing) {
@@ -103,7 +111,7 @@ impl Node {
             packet: &mut packet,
         };
 
-        let adopts_wire = config.adopt_wire && config.transport == Transport::Udp;
+        let adopts_wire = config.adopt_wire && config.transport != Transport::Tcp;
         let (low, high) = config::SERF_PROTOCOLS;
         let mut identity = Rng::new(seed, Stream::Identity);
         let cluster_id = identity.next_u64();
@@ -166,7 +174,8 @@ impl Node {
             tap: None,
         };
         core.settle(now);
-        let mut node = Self { config, envelope, core, recorder: None };
+        let segments = is_udp_only.then(|| Box::new(Segments::new(seed, now)));
+        let mut node = Self { config, envelope, core, segments, recorder: None };
         node.review_consent();
         Ok(node)
     }
@@ -212,6 +221,11 @@ impl Node {
         self.enter_with(now, datagram, record, |node, datagram| {
             node.core.stats.datagrams_received += 1;
             node.core.stats.bytes_received += datagram.len() as u64;
+            if Segment::has_mark(datagram)
+                && let Some(result) = node.handle_segment(now, from, datagram)
+            {
+                return result;
+            }
             let sender = node.core.paths.on_datagram(now, from);
             let via = if sender == from { Via::Datagram } else { Via::OtherSource(from) };
             node.receive(now, sender, via, datagram)
@@ -355,6 +369,11 @@ impl Node {
                         elections.on_timeout(&mut cx, layers);
                     }
                     Timer::Dial => core.dial_again(now),
+                    Timer::Segments(id) => {
+                        if let Some(segments) = &mut node.segments {
+                            segments.on_timeout(id);
+                        }
+                    }
                     Timer::Budget => node.on_budget_timer(now),
                     Timer::ProbeTick => {
                         swim.on_probe_tick(cx);
@@ -379,7 +398,8 @@ impl Node {
 
     /// Accepts a stream that a peer has opened. Returns the stream's id, which [`handle_stream`](Self::handle_stream)
     /// needs. If `streams_max` accepted streams are already open, the node aborts the one that least deserves its
-    /// place. If all deserve it, returns `None`; close the new stream then.
+    /// place. If all deserve it, returns `None`; close the new stream then. With [`Transport::UdpOnly`], it always
+    /// returns `None`.
     ///
     /// # Examples
     ///
@@ -397,7 +417,8 @@ impl Node {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn accept_stream(&mut self, now: Instant, from: SocketAddr) -> Option<StreamId> {
-        self.enter(now, || Input::AcceptStream { from }, |core| core.accept_stream(now, from))
+        let input = || Input::AcceptStream { from };
+        self.enter(now, input, |core| if core.paths.has_tcp() { core.accept_stream(now, from) } else { None })
     }
 
     /// Handles what the driver reports about a stream, such as received data. Input for a stream that the node has
@@ -424,8 +445,11 @@ impl Node {
         let record =
             |recorder: &mut Recorder, &input: &StreamInput<'_>| recorder.input(now, &Input::Stream { id, input });
         self.enter_with(now, input, record, |node, input| {
-            node.core.tap_end(id, input);
-            node.handle_any_stream(now, id, input);
+            // Without TCP, no stream is the driver's.
+            if node.core.paths.has_tcp() {
+                node.core.tap_end(id, input);
+                node.handle_any_stream(now, id, input);
+            }
         });
     }
 }

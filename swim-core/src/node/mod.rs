@@ -80,6 +80,7 @@ use crate::path::Paths;
 use crate::rate::RateLimit;
 use crate::rng::Rng;
 use crate::roster::Roster;
+use crate::segments::Segments;
 use crate::serf::Serf;
 use crate::serf::event::Event;
 use crate::stats::Stats;
@@ -93,31 +94,54 @@ use crate::wire::envelope::{DatagramError, Envelope};
 
 /// One member of a cluster, as a pure state machine.
 ///
-/// # What a driver has to do
+/// # What every driver has to do
 ///
-/// - **Sockets.** Listen for both UDP and TCP at the [advertised address](Config::advertise). Pass each datagram to
-///   [`handle_datagram`](Self::handle_datagram), each accepted connection to [`accept_stream`](Self::accept_stream),
-///   and all that happens on a connection to [`handle_stream`](Self::handle_stream).
-/// - **Without streams, a node never joins.** A [`join`](Self::join) exchanges the full state over a stream, which is a
-///   TCP connection. So carry out every [`StreamAction`](crate::StreamAction), and report its result.
-/// - **Seeds.** Pass them to [`set_seeds`](Self::set_seeds), and the node joins them by itself. Also call `join` to
-///   join at once, and to learn why that fails.
+/// With [`Transport::UdpOnly`](crate::Transport::UdpOnly), these are all duties. The
+/// [documentation of the crate](crate#a-complete-driver) begins with such a driver.
+///
+/// - **Datagrams.** Receive UDP at the [advertised address](Config::advertise), and pass each datagram to
+///   [`handle_datagram`](Self::handle_datagram). Send from the same socket.
+/// - **Seeds.** Pass them to [`set_seeds`](Self::set_seeds), and the node joins them by itself. Also call
+///   [`join`](Self::join) to join at once, and to learn why that fails. If seeds are host names, call
+///   [`poll_resolve`](Self::poll_resolve) to learn when to resolve them again.
 /// - **Time.** Pass the time of a clock that never goes back. If it can pause, as in a suspend, also call
 ///   [`note_time_of_day`](Self::note_time_of_day) whenever you wake up.
-/// - **Outputs.** After any call, take all that [`poll_transmit`](Self::poll_transmit),
-///   [`poll_stream`](Self::poll_stream), [`poll_reply`](Self::poll_reply), [`poll_event`](Self::poll_event) and
-///   [`poll_record`](Self::poll_record) have. Then wait for input, or until [`poll_timeout`](Self::poll_timeout). Only
-///   events and records may be left for later: too many events are dropped and counted, and too many records become one
-///   request to rewrite the snapshot. If seeds are host names, also call [`poll_resolve`](Self::poll_resolve).
-/// - **Elections.** If you call [`elect`](Self::elect), also call [`poll_elections`](Self::poll_elections) before you
-///   send any output. If it returns true, read each [`leadership`](Self::leadership) again. No event reports a change.
+/// - **Take events and replies first, and then packets.** After any input, take all that
+///   [`poll_event`](Self::poll_event) and [`poll_reply`](Self::poll_reply) have, and then all that
+///   [`poll_transmit`](Self::poll_transmit) has. A command in response to an event queues packets, which would
+///   otherwise wait for the next timer. Then wait for input, or until [`poll_timeout`](Self::poll_timeout). If you
+///   leave events for later, too many are dropped and counted.
 /// - **Input comes before timers.** Pass what has arrived before you call [`handle_timeout`](Self::handle_timeout).
 ///   After a stall, the ack that saves a member may be waiting in the socket.
-/// - **Never block the loop.** The node also dials members that do not answer, and a blocking `connect` to such a host
-///   can take minutes. Meanwhile the node answers no probes, so the others declare this healthy member failed. Connect,
-///   write and resolve names without blocking, or on other threads. The node may abort a stream before it is open.
-/// - **Dial from the advertised address** if the host has it. A peer takes a connection from another address for that
-///   of a proxy, and learns nothing from its end. Also apply [`segment_len_max`](Self::segment_len_max).
+/// - **Never block the loop.** A node that is not driven answers no probes, so the others declare it failed. Resolve
+///   names and do other slow work without blocking, or on other threads.
+/// - **Elections.** If you call [`elect`](Self::elect), also call [`poll_elections`](Self::poll_elections) before you
+///   send any output. If it returns true, read each [`leadership`](Self::leadership) again. No event reports a change.
+/// - **A snapshot.** If you keep one, store what [`poll_record`](Self::poll_record) returns. You may leave that for
+///   later: too many records become one request to rewrite the snapshot.
+/// - **Leave, then drain.** To stop, call [`leave`](Self::leave), and go on driving the node until its
+///   [`life`](Self::life) is [`Left`](crate::Life::Left). Then call [`drain`](Self::drain), and drive it until
+///   [`is_drained`](Self::is_drained) or a deadline of your own. `drain` without `leave` ends as a failure: the others
+///   declare the member failed after the stall tolerance, unless it is back by then. With neither, they see a crash.
+/// - **Stop without `leave` after [`Event::NameLost`].** The name belongs to another member then.
+///
+/// # What TCP adds
+///
+/// With any other transport, including the default, **a node cannot join without TCP**. It uses TCP connections, which
+/// it calls streams, for joins and long messages. The example [`bare`](crate#a-driver-with-tcp) is such a driver.
+///
+/// - **Listen** for TCP at the advertised address. Pass each accepted connection to
+///   [`accept_stream`](Self::accept_stream), and all that happens on a connection to
+///   [`handle_stream`](Self::handle_stream).
+/// - **Carry out every [`StreamAction`](crate::StreamAction)**, and report its result. Take them from
+///   [`poll_stream`](Self::poll_stream) after the datagrams.
+/// - **Connect and write without blocking.** The node also dials members that do not answer, and a blocking `connect`
+///   to such a host can take minutes. The node may abort a stream before it is open.
+/// - **Set `TCP_NODELAY`** on dialled and on accepted connections. Streams also carry small packets, which would
+///   otherwise wait for each other. Before you connect, apply [`segment_len_max`](Self::segment_len_max).
+/// - **Dial from the advertised address if the host has it.** A peer assumes that a connection from another address
+///   comes through a proxy, and learns nothing from its end. Behind NAT, the host does not have that address, and
+///   binding to it fails, so let the system choose the source there.
 /// - **Report a refused dial** as [`StreamFailure::Refused`](crate::StreamFailure::Refused). Report no other error as
 ///   that.
 /// - **Tell an orderly close from a reset.** A read of 0 bytes is
@@ -126,13 +150,9 @@ use crate::wire::envelope::{DatagramError, Envelope};
 ///   the node [knows of a crash](crate::swim::config::Config::crash_detection) without waiting for the stall tolerance.
 /// - **Streams are long-lived.** Some stay open and idle for as long as the node runs. Keep reading each, also while a
 ///   write waits, and set no time limit of your own: the node ends them.
-/// - **Leave, then drain.** To stop, call [`leave`](Self::leave), and go on driving the node until its
-///   [`life`](Self::life) is [`Left`](crate::Life::Left). Then call [`drain`](Self::drain), and drive it until
-///   [`is_drained`](Self::is_drained) or a deadline of your own. `drain` without `leave` ends as a failure: the others
-///   declare the member failed after the stall tolerance, unless it is back by then. With neither, they see a crash.
-/// - **Stop without `leave` after [`Event::NameLost`].** The name belongs to another member then.
-///
-/// The example `bare`, which the [documentation of the crate](crate#a-whole-driver) shows, is such a driver.
+/// - **Close a finished stream yourself if its peer never does.** After
+///   [`StreamAction::Finish`](crate::StreamAction::Finish), the node has forgotten the stream. Wait for the peer's end
+///   for a limited time, such as `swim.stream_timeout`, and then drop the connection.
 ///
 /// # Determinism
 ///
@@ -148,6 +168,8 @@ pub struct Node {
     config: Config,
     envelope: Envelope,
     core: Core,
+    /// Only with [`Transport::UdpOnly`](crate::Transport::UdpOnly).
+    segments: Option<Box<Segments>>,
     recorder: Option<Box<Recorder>>,
 }
 
@@ -260,6 +282,9 @@ impl Node {
             serf.run_key_tasks(&mut cx, swim, envelope.keyring_mut(), enforced);
             core.settle(now);
             self.review_consent();
+        }
+        if self.segments.is_some() {
+            self.carry_streams(now);
         }
     }
 }

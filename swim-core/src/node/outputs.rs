@@ -34,7 +34,7 @@ impl Node {
     /// assert!(sent > 0);
     /// ```
     pub fn poll_transmit(&mut self, now: Instant, buf: &mut Vec<u8>) -> Option<Transmit> {
-        if self.core.outbox.is_empty() {
+        if self.core.outbox.is_empty() && !self.has_segments_to_send() {
             return None;
         }
         let transmit = self.enter_with(
@@ -44,11 +44,14 @@ impl Node {
             |node, buf| {
                 let Self { envelope, core, config, .. } = node;
                 let actions = core.outbox.streams.actions();
-                let transmit = core.transmit(envelope, config.wire.codec, now, buf);
+                let mut transmit = core.transmit(envelope, config.wire.codec, now, buf);
                 core.outbox.streams.note_pending(now, actions);
+                if transmit.is_none() && node.segments.is_some() {
+                    transmit = node.transmit_segment(now, buf);
+                }
                 if transmit.is_some() {
-                    core.stats.datagrams_sent += 1;
-                    core.stats.bytes_sent += buf.len() as u64;
+                    node.core.stats.datagrams_sent += 1;
+                    node.core.stats.bytes_sent += buf.len() as u64;
                 }
                 transmit
             },
@@ -59,7 +62,7 @@ impl Node {
         transmit
     }
 
-    /// The next stream action for the driver.
+    /// The next stream action for the driver. With [`Transport::UdpOnly`](crate::Transport::UdpOnly), there is none.
     ///
     /// # Examples
     ///

@@ -103,7 +103,8 @@ impl Core {
         // Congestion explains a stall.
         let may_be_congested =
             self.swim.dissemination.reliable().is_none_or(|it| it.is_paced() || it.has_queued_lately(now));
-        if may_be_congested || !self.paths.black_hole.is_due(now) {
+        // The segments that replace TCP are too short for a black hole.
+        if may_be_congested || !self.paths.has_tcp() || !self.paths.black_hole.is_due(now) {
             return;
         }
 
@@ -314,6 +315,7 @@ impl Core {
         let timeout = self.swim.dissemination.rto().max(ROUND_MIN);
         let is_excused = !matches!(self.swim.contact(now), Contact::InTouch | Contact::Unsure);
         let cut_after = CUT_AFTER_MIN.max(self.swim.stall_tolerance() * 3);
+        let has_tcp = self.paths.has_tcp();
 
         let round = self.paths.change(now, to, now, |discovery| {
             if is_excused {
@@ -321,7 +323,7 @@ impl Core {
             }
             let probes = discovery.next_round(now, to, full, timeout);
             let commands = if discovery.has_result() { core::mem::take(&mut discovery.commands) } else { Vec::new() };
-            let faults: Vec<_> = core::iter::from_fn(|| discovery.take_fault(now, cut_after)).collect();
+            let faults: Vec<_> = core::iter::from_fn(|| discovery.take_fault(now, cut_after, has_tcp)).collect();
             (probes, commands, faults, discovery.report(), discovery.take_too_long())
         });
         let Some((probes, commands, faults, report, too_long)) = round else { return };

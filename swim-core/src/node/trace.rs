@@ -40,6 +40,7 @@ mod version2;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
+use core::ops::Deref;
 use core::time::Duration;
 
 pub use self::errors::ReplayError;
@@ -118,8 +119,9 @@ impl<S: Sink> Sink for Option<S> {
     }
 }
 
-/// A node that records all of its inputs. It has all methods of [`Node`] that change a node, and gives only read access
-/// to the node itself. So a driver cannot change the node without recording the change.
+/// A node that records all of its inputs. It has all methods of [`Node`] that change a node, and dereferences to the
+/// node for those that only read. So to record a driver, replace `Node::new` with `Traced::new`. The driver cannot
+/// change the node without recording the change.
 ///
 /// ```
 /// use swim_core::node::trace::{Replay, Traced};
@@ -129,6 +131,7 @@ impl<S: Sink> Sink for Option<S> {
 /// let config = Config::lan("a", "127.0.0.1:7946".parse()?);
 /// let mut node = Traced::new(config, [7; 32], now, wanted.then(Vec::new))?;
 /// node.join(now, &["127.0.0.1:7947".parse()?], false);
+/// assert_eq!(node.members().count(), 1);
 ///
 /// let trace = node.into_sink().expect("a trace was wanted");
 /// let mut replay = Replay::new(&trace, Keyring::new(), None)?;
@@ -225,6 +228,15 @@ impl Traced<Option<Vec<u8>>> {
     pub(crate) fn resume(&mut self, replay: Replay<'_>) {
         self.node = replay.node;
         self.sink = None;
+    }
+}
+
+/// Gives read access to the node, so that a driver can use a `Traced` wherever it has used a `Node`.
+impl<S> Deref for Traced<S> {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        &self.node
     }
 }
 

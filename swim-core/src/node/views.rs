@@ -281,6 +281,10 @@ impl Node {
         self.core.serf.queries().check(&self.core.timers);
         self.core.streams.check(&self.core.timers);
         self.core.tunnels.check(&self.core.timers);
+        if let Some(segments) = &self.segments {
+            let Core { streams, tunnels, timers, .. } = &self.core;
+            segments.check(timers, |id| streams.open.contains_key(&id) || tunnels.contains(id));
+        }
         self.core.fetches.check();
         self.core.paths.check_bounds();
         for (id, record) in self.core.serf.records().iter() {

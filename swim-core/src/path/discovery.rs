@@ -21,8 +21,9 @@ pub struct PathReport {
     /// The length of the longest datagram that has reached the member, in bytes, and at most
     /// [`datagram_len_max`](crate::wire::Config::datagram_len_max). 0 if no datagram was answered.
     pub datagram_len: usize,
-    /// Whether the member has answered on a TCP connection. `None` if that was not tried: the member runs a version
-    /// before 0.1.2, or [`stream_probes`](crate::swim::config::Config::stream_probes) is off.
+    /// Whether the member has answered on a stream, which is usually a TCP connection.
+    /// `None` if that was not tried: the member runs a version before 0.1.2, or
+    /// [`stream_probes`](crate::swim::config::Config::stream_probes) is off.
     pub stream: Option<bool>,
     /// Whether the member's datagrams reach the address from which ours come, but not the one that we advertise.
     /// Without datagrams: whether our neighbours cannot dial that address.
@@ -359,13 +360,15 @@ impl Discovery {
 
     /// The next fault to report, if enough rounds have shown it. A peer that stays silent may have failed, so that is
     /// a fault of the path only after `cut_after`.
-    pub(crate) fn take_fault(&mut self, now: Instant, cut_after: Duration) -> Option<Fault> {
+    pub(crate) fn take_fault(&mut self, now: Instant, cut_after: Duration, has_tcp: bool) -> Option<Fault> {
         let has_rounds = self.round > REPORT_ROUND;
+        // Without TCP, streams are datagrams too, so only chance lets one kind pass and not the other.
+        let compares_carriers = has_rounds && has_tcp;
         let faults = [
             (Fault::Advertise, has_rounds && self.is_advertise_unreachable()),
-            (Fault::Blocked, has_rounds && self.is_blocked() && !self.is_chosen && self.source_answers == 0),
+            (Fault::Blocked, compares_carriers && self.is_blocked() && !self.is_chosen && self.source_answers == 0),
             (Fault::Narrow, has_rounds && self.passes_only_short()),
-            (Fault::NoStreams, has_rounds && self.passed > 0 && self.has_tried_stream() && !self.has_stream),
+            (Fault::NoStreams, compares_carriers && self.passed > 0 && self.has_tried_stream() && !self.has_stream),
             (Fault::Cut, has_rounds && self.is_cut() && now - self.since >= cut_after),
         ];
         let (fault, _) = faults.into_iter().find(|(fault, is_there)| *is_there && !self.reported.contains(fault))?;

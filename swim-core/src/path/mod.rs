@@ -38,6 +38,14 @@ pub enum Transport {
     Udp,
     /// Only on TCP connections. The node needs no UDP socket.
     Tcp,
+    /// Only in datagrams, which also carry the streams. The node needs no TCP, so a driver only has to pass packets and
+    /// time, and [`poll_stream`](crate::Node::poll_stream) never returns anything. All members of a cluster use this
+    /// transport, or none does.
+    ///
+    /// A crash then looks like silence, so it takes about 4 s to detect, and nothing takes over if UDP is blocked.
+    /// The manual lists all costs, in "Operating", under "Without TCP".
+    #[serde(rename = "udp-only")]
+    UdpOnly,
 }
 
 /// What a packet travels in.
@@ -110,7 +118,12 @@ impl Paths {
     }
 
     pub(crate) fn has_datagrams(&self) -> bool {
-        self.transport == Transport::Udp
+        self.transport != Transport::Tcp
+    }
+
+    /// Whether our streams are TCP connections. Otherwise they travel in datagrams.
+    pub(crate) fn has_tcp(&self) -> bool {
+        self.transport != Transport::UdpOnly
     }
 
     /// Whether we or the member at `to` have chosen to use no datagrams.

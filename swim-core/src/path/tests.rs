@@ -19,9 +19,10 @@ fn discover(paths: &mut Paths, Network(len_max, has_stream, is_advertised): Netw
                 paths.remove(to);
                 continue;
             }
+            let has_tcp = paths.has_tcp();
             let round = |discovery: &mut Discovery| {
                 let probes = discovery.next_round(now, to, FULL, Duration::from_millis(50));
-                faults.extend(core::iter::from_fn(|| discovery.take_fault(now, Duration::from_secs(15))));
+                faults.extend(core::iter::from_fn(|| discovery.take_fault(now, Duration::from_secs(15), has_tcp)));
                 probes
             };
             for probe in paths.change(now, to, now, round).unwrap().into_iter().flatten() {
@@ -74,6 +75,21 @@ fn each_fault_is_found_reported_once_and_forgotten_when_it_ends() {
         assert_eq!(is_silent, matches!(faults, [Blocked | Cut | Advertise]), "{network:?}");
         assert_eq!(discover(&mut paths, Network(FULL, true, true), 1121), []);
         assert_eq!((paths.iter().count(), paths.len_max(at(1_121_000), address(2))), (0, UNLIMITED), "{network:?}");
+    }
+}
+
+#[test]
+fn without_tcp_neither_datagrams_nor_streams_are_blamed_alone() {
+    #[rustfmt::skip]
+    let table: [(Network, &[Fault]); 3] = [
+        (Network(0,    true,  true), &[]),
+        (Network(1252, false, true), &[Fault::Narrow]),
+        (Network(0,    false, true), &[Fault::Cut]),
+    ];
+    for (network, faults) in table {
+        let mut paths = Paths::new(Transport::UdpOnly, FULL, true);
+        paths.doubt(at(0), address(2), FULL, at(0));
+        assert_eq!(discover(&mut paths, network, 1000), faults, "{network:?}");
     }
 }
 

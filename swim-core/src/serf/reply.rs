@@ -91,6 +91,10 @@ pub enum ExchangeError {
     Foreign,
     /// Another live member has our name. Contains its address.
     NameTaken(SocketAddr),
+    /// A timeout with [`Transport::UdpOnly`](crate::Transport::UdpOnly), in which the peer has not even accepted the
+    /// stream. It differs from `TimedOut` only so that its text can name the setting.
+    #[doc(hidden)]
+    NoOffer,
 }
 
 impl fmt::Display for ExchangeError {
@@ -101,6 +105,7 @@ impl fmt::Display for ExchangeError {
                 "closed without an answer (another label, wire format or version, or too many streams there?)",
             ),
             Self::TimedOut => f.write_str("no answer in time"),
+            Self::NoOffer => f.write_str("no answer in time (is it running, and is its transport also udp-only?)"),
             Self::Frame(StreamError::SealedWithoutKeys) => f.write_str("it encrypts, but this member has no key"),
             Self::Frame(StreamError::NotSealed) => f.write_str("it does not encrypt, but this member has a key"),
             Self::Frame(StreamError::NotOpened) => f.write_str("it encrypts with a key that this member lacks"),

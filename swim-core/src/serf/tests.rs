@@ -124,6 +124,7 @@ impl Scene {
                 | Timer::ValuesFetch
                 | Timer::EventLogs
                 | Timer::Budget
+                | Timer::Segments(_)
                 | Timer::Elections
                 | Timer::Dial
                 | Timer::Bootstrap

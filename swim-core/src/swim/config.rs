@@ -28,6 +28,8 @@ pub struct Config {
     /// this, each member holds an idle TCP connection to one other (docs/protocol/failures.md 9). It applies only with
     /// the native wire format, and needs [`stream_probes`](Self::stream_probes). If it is off, this member holds no
     /// such connection, and its own crash counts as silence.
+    ///
+    /// [`Transport::UdpOnly`](crate::Transport::UdpOnly) turns this off.
     pub crash_detection: bool,
     /// Time between the starts of two probes. Zero turns probes off. With Serf's wire format, this is also the maximum
     /// length of a probe while the health score is 0 (see

@@ -38,6 +38,7 @@ mod msgpack;
 mod native;
 pub(crate) mod reader;
 mod scan;
+pub(crate) mod segment;
 pub mod serf;
 pub(crate) mod tunnel;
 pub(crate) mod unpack;

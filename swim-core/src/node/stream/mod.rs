@@ -14,6 +14,7 @@
 //! - `request.rs` carries a request and its answer, such as those of `fetch.rs` for the values of other members.
 //! - `journal.rs` fetches parts of other members' journals, and shares ours.
 //! - `tunnel.rs` connects the node to its tunnels, the only streams that stay open.
+//! - `segments.rs` connects it to the segments that carry all streams if there is no TCP.
 
 mod budget;
 mod crowding;
@@ -27,6 +28,7 @@ pub(super) mod negotiation;
 mod push_pull;
 pub(super) mod request;
 pub(super) mod role;
+mod segments;
 pub(super) mod tunnel;
 mod verify;
 
@@ -41,7 +43,7 @@ use crate::node::Core;
 use crate::node::datagram::report_limit::{REFUSED_MAX, Reported, as_datagram_error};
 use crate::node::input::{ExchangeError, StreamAction, StreamFailure, StreamInput};
 use crate::node::stream::budget::{Budget, Work};
-use crate::node::stream::role::{Dial, Initiator, Role};
+use crate::node::stream::role::{Dial, Initiator, Purpose, Role};
 use crate::node::trace::tap::Content;
 use crate::swim::Exchange;
 use crate::time::Instant;
@@ -458,7 +460,12 @@ impl Core {
             return tunnels.on_timeout(&mut cx, id);
         }
         self.note_dial_failure(now, id);
-        self.abort(now, id, ExchangeError::TimedOut);
+        // Without TCP, a seed that has another transport is as silent as one that is down.
+        let is_unanswered_join = |stream: &Stream| {
+            !stream.opened && matches!(stream.role, Role::PushPull { purpose, .. } if purpose != Purpose::Repair)
+        };
+        let may_have_tcp = !self.paths.has_tcp() && self.streams.open.get(&id).is_some_and(is_unanswered_join);
+        self.abort(now, id, if may_have_tcp { ExchangeError::NoOffer } else { ExchangeError::TimedOut });
     }
 
     /// If a stream to a live member could not even be opened, lets path discovery find out whether the path is at
@@ -480,6 +487,9 @@ impl Core {
     }
 
     /// Ends a stream: the driver writes all pending data and closes the stream, and we forget it.
+    ///
+    /// Call this only after [`StreamInput::Sent`], or when the peer needs none of our pending data because it has
+    /// answered. Without TCP, nothing would retransmit that data (`segments/mod.rs`).
     pub(super) fn finish(&mut self, id: StreamId) -> Option<Stream> {
         self.timers.disarm(Timer::Stream(id));
         let stream = self.streams.remove(id)?;

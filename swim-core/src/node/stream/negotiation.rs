@@ -264,7 +264,9 @@ impl Core {
     /// If we have reached a seed, but it has not answered in our own format, asks it again in the other format. Returns
     /// whether it was asked again.
     pub(crate) fn try_other_wire(&mut self, now: Instant, dial: Dial, purpose: Purpose, error: ExchangeError) -> bool {
-        let is_reached = !matches!(error, ExchangeError::TimedOut | ExchangeError::Busy | ExchangeError::Foreign)
+        let is_silent = matches!(error, ExchangeError::TimedOut | ExchangeError::NoOffer);
+        let is_reached = !is_silent
+            && !matches!(error, ExchangeError::Busy | ExchangeError::Foreign)
             && !matches!(error, ExchangeError::Stream(failure) if failure != StreamFailure::Reset);
         if !is_reached {
             return false;
