@@ -1,5 +1,5 @@
 //! Runs two members on plain sockets and threads, without an async runtime. Each member has a loop that does everything
-//! that the core needs.
+//! that the core needs with the default transport, which uses both UDP and TCP.
 //!
 //! ```sh
 //! cargo run -p swim-core --example bare
@@ -79,19 +79,20 @@ fn run(
             stops_by = Some(now() + Duration::from_secs(1));
             node.drain(now());
         }
-        // Take all outputs of the node, one kind after the other.
-        while let Some(transmit) = node.poll_transmit(now(), &mut datagram) {
-            let _loss_is_normal = socket.send_to(&datagram, transmit.destination);
-        }
-        while let Some(action) = node.poll_stream() {
-            threads::act(action, &node, &mut streams, report.clone());
-        }
+        // Take events and replies first. A command in response to one queues packets, which would otherwise wait for
+        // the next timer.
         while let Some(event) = node.poll_event() {
             if let Event::Member { kind, member } = event {
                 println!("{name}: {} {}", kind.as_str(), member.name);
             }
         }
         while node.poll_reply().is_some() {} // the results of the join and the leave are among these
+        while let Some(transmit) = node.poll_transmit(now(), &mut datagram) {
+            let _loss_is_normal = socket.send_to(&datagram, transmit.destination);
+        }
+        while let Some(action) = node.poll_stream() {
+            threads::act(action, &node, &mut streams, report.clone());
+        }
 
         // Then wait for input or for the node's next deadline, but at most 0.1 s, so that this program ends in time.
         let due = node.poll_timeout().map_or(Duration::MAX, |at| at - now());
@@ -108,13 +109,13 @@ fn run(
 }
 
 /// Uses separate threads for calls that may block for long, so that they do not hold up the main loop. A program in
-/// production should also limit the number of threads, and close connections that hang.
+/// production should also limit the number of threads.
 mod threads {
     use core::net::{IpAddr, SocketAddr};
     use std::collections::HashMap;
     use std::io::{self, ErrorKind, Read as _, Write as _};
     use std::net::{Shutdown, TcpListener, TcpStream, UdpSocket};
-    use std::sync::{Arc, mpsc::Sender};
+    use std::sync::{Arc, Weak, mpsc::Sender};
     use std::thread::spawn;
 
     use socket2::{Domain, Socket, Type};
@@ -175,21 +176,30 @@ mod threads {
             }
             // Close only our direction of the connection. The reading thread keeps the connection until the peer has
             // closed the other direction, because dropping a connection with unread bytes would reset it.
-            StreamAction::Finish { id } => close(streams, id, Shutdown::Write),
-            StreamAction::Abort { id } => close(streams, id, Shutdown::Both),
+            StreamAction::Finish { id } => {
+                let Some(stream) = close(streams, id, Shutdown::Write) else { return };
+                // The node has forgotten the stream, so we must end it if the peer never does.
+                let timeout = node.config().swim.stream_timeout;
+                spawn(move || {
+                    std::thread::sleep(timeout);
+                    stream.upgrade().map(|stream| stream.shutdown(Shutdown::Both))
+                });
+            }
+            StreamAction::Abort { id } => _ = close(streams, id, Shutdown::Both),
         }
     }
 
-    fn close(streams: &mut Streams, id: StreamId, how: Shutdown) {
-        if let Some(Some(stream)) = streams.remove(&id) {
-            let _may_be_broken_already = stream.shutdown(how);
-        }
+    fn close(streams: &mut Streams, id: StreamId, how: Shutdown) -> Option<Weak<TcpStream>> {
+        let stream = streams.remove(&id)??;
+        let _may_be_broken_already = stream.shutdown(how);
+        Some(Arc::downgrade(&stream))
     }
 
     /// The standard library can choose neither the source address of a connection nor the length of its segments.
     fn dial(source: IpAddr, peer: SocketAddr, segment_len_max: Option<usize>) -> io::Result<TcpStream> {
         let socket = Socket::new(Domain::for_address(peer), Type::STREAM, None)?;
-        socket.bind(&SocketAddr::new(source, 0).into())?;
+        // Behind NAT, the host does not have the advertised address. The system then chooses the source.
+        let _may_not_be_ours = socket.bind(&SocketAddr::new(source, 0).into());
         if let Some(_len) = segment_len_max {
             #[cfg(unix)]
             socket.set_tcp_mss(_len as u32)?;
@@ -199,6 +209,8 @@ mod threads {
     }
 
     fn read(id: StreamId, stream: TcpStream, report: Sender<News>) -> Arc<TcpStream> {
+        // Streams also carry small packets, which must not wait for each other.
+        let _may_be_broken_already = stream.set_nodelay(true);
         let stream = Arc::new(stream);
         let reader = stream.clone();
         spawn(move || {

@@ -33,6 +33,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         while !core::mem::replace(&mut quiet, true) {
             for from in living.clone() {
                 let to = 1 - from;
+                // Events and replies come first, because a command in response to one would queue packets. This program
+                // reads the list of members below instead.
+                while nodes[from].poll_event().is_some() || nodes[from].poll_reply().is_some() {}
                 while nodes[from].poll_transmit(now, &mut datagram).is_some() {
                     quiet = false;
                     if living.contains(&to) {
@@ -64,8 +67,6 @@ fn main() -> Result<(), Box<dyn Error>> {
                         StreamAction::Open { .. } => {}
                     }
                 }
-                // This program reads the list of members below, so it needs neither replies nor events.
-                while nodes[from].poll_reply().is_some() || nodes[from].poll_event().is_some() {}
             }
         }
 
