@@ -185,6 +185,8 @@ cases! { $
     transport {
         tcp_alone_is_enough
         tcp_stays_on_the_native_wire
+        udp_alone_is_enough
+        udp_only_excludes_what_needs_streams
         paths_are_checked
     }
     own_streams {

@@ -1,8 +1,8 @@
-//! Tests of members that use no datagrams, and of checking what passes between members.
+//! Tests of members that use only TCP or only UDP, and of checking what passes between members.
 
 use swim_core::serf::member::Status;
 use swim_core::serf::query::Query;
-use swim_core::{Codec, CommandError, ConfigError, Event, Transport};
+use swim_core::{Codec, CommandError, ConfigError, Delivery, Event, Transport};
 
 use crate::conformance::Harness;
 use crate::conformance::support::*;
@@ -93,6 +93,47 @@ pub(super) async fn tcp_stays_on_the_native_wire<H: Harness>() {
     meet(&a, &b).await;
     assert_eq!(a.config().wire.codec, Codec::Native);
     within("shutdown", a.shutdown()).await;
+}
+
+fn over_udp_only(name: &str) -> Options {
+    let mut options = options(name);
+    options.config.transport = Transport::UdpOnly;
+    options
+}
+
+pub(super) async fn udp_alone_is_enough<H: Harness>() {
+    let (a, b): (ClusterOn<H>, ClusterOn<H>) =
+        (start_with(over_udp_only("a")).await, start_with(over_udp_only("b")).await);
+    // Elsewhere, all tests share one address, so another test may have a TCP port with the same number.
+    if cfg!(target_os = "linux") {
+        let runtime = H::Runtime::current().expect("the test runs on the runtime");
+        runtime.listen(a.bound_address()).await.expect("the TCP port is free");
+    }
+    meet(&a, &b).await;
+
+    let mut events = b.events();
+    let long = Vec::from_iter((0..20_000_u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 11) as u8));
+    within("the message", a.send(b"b", &long, Delivery::Stream)).await.expect("b accepts it");
+    let is_it = |event| matches!(event, Some(Event::Message { payload, .. }) if *payload == *long);
+    within("the message", async { while !is_it(events.next().await) {} }).await;
+    within("leave", b.leave()).await.expect("the other hears it");
+    eventually("b has left", || status(&a, "b") == Some(Status::Left)).await;
+}
+
+pub(super) async fn udp_only_excludes_what_needs_streams<H: Harness>() {
+    let runtime = H::Runtime::current().expect("the test runs on the runtime");
+    let mut options = over_udp_only("a");
+    options.bind.set_port(7946);
+    let dial = |_| core::future::pending::<std::io::Result<futures_lite::io::Cursor<Vec<u8>>>>();
+    let error = ClusterOn::<H>::start_without_sockets(runtime, options, dial).await.expect_err("it needs a socket");
+    assert!(error.to_string().contains("udp-only"), "{error}");
+
+    #[cfg(feature = "tls-no-provider")]
+    {
+        let options = Options { tls: Some(crate::Tls::new("ca", "cert", "key")), ..over_udp_only("a") };
+        let error = within("start", ClusterOn::<H>::start(options)).await.expect_err("TLS needs TCP");
+        assert!(error.to_string().contains("udp-only"), "{error}");
+    }
 }
 
 pub(super) async fn paths_are_checked<H: Harness>() {

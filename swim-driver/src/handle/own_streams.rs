@@ -33,7 +33,7 @@ impl<R: Runtime> Cluster<R> {
     /// # Errors
     ///
     /// Those of [`start`](Self::start). [`StartError::Config`] also if the port of `bind` is 0, or with Serf's wire
-    /// format, which needs datagrams.
+    /// format or [`Transport::UdpOnly`], which need datagrams.
     pub async fn start_without_sockets<F, S>(
         runtime: R,
         mut options: Options,
@@ -46,6 +46,11 @@ impl<R: Runtime> Cluster<R> {
         if options.bind.port() == 0 {
             let reason = "a member without sockets needs the port on which its service listens, not 0";
             return Err(ConfigError::Unusable { field: "bind", reason }.into());
+        }
+
+        if options.config.transport == Transport::UdpOnly {
+            let reason = "a member without sockets has only streams, so it cannot use udp-only";
+            return Err(ConfigError::Unusable { field: "transport", reason }.into());
         }
 
         options.config.transport = Transport::Tcp;

@@ -229,7 +229,7 @@ async fn bind_sockets<R: Runtime>(
             }
         }
     };
-    Ok(Sockets { listener: Some(tcp), udp, bound: address })
+    Ok(Sockets { listener: tcp, udp, bound: address })
 }
 
 /// Chooses the address to advertise, without regard to routes. `host` has the addresses of this host.

@@ -12,7 +12,8 @@ use crate::runtime::Runtime;
 pub(crate) struct Bound<R: Runtime> {
     /// `None` with [`Transport::Tcp`].
     pub(crate) udp: Option<R::Udp>,
-    pub(crate) tcp: R::Listener,
+    /// `None` with [`Transport::UdpOnly`].
+    pub(crate) tcp: Option<R::Listener>,
     pub(crate) address: SocketAddr,
 }
 
@@ -29,17 +30,22 @@ pub(crate) async fn bind<R: Runtime>(
     address: SocketAddr,
     transport: Transport,
 ) -> Result<Bound<R>, BindError> {
+    let error = |transport, address| move |source: io::Error| BindError { transport, address, source };
+    if transport == Transport::UdpOnly {
+        let (udp, address) = runtime.bind_udp(address).await.map_err(error("UDP", address))?;
+        return Ok(Bound { udp: Some(udp), tcp: None, address });
+    }
+
     let attempts = if address.port() == 0 { FREE_PORT_ATTEMPTS } else { 1 };
     let mut attempt = 1;
     loop {
-        let error = |transport, address| move |source: io::Error| BindError { transport, address, source };
         let (tcp, bound) = runtime.listen(address).await.map_err(error("TCP", address))?;
         if transport == Transport::Tcp {
-            return Ok(Bound { udp: None, tcp, address: bound });
+            return Ok(Bound { udp: None, tcp: Some(tcp), address: bound });
         }
 
         match runtime.bind_udp(bound).await {
-            Ok((udp, _)) => return Ok(Bound { udp: Some(udp), tcp, address: bound }),
+            Ok((udp, _)) => return Ok(Bound { udp: Some(udp), tcp: Some(tcp), address: bound }),
             // Windows denies access to ports that it has reserved, and reserves different ones for TCP and UDP.
             Err(source)
                 if matches!(source.kind(), io::ErrorKind::AddrInUse | io::ErrorKind::PermissionDenied)
@@ -152,7 +158,7 @@ mod tests {
         let bound = bind_here("127.0.0.1:0").unwrap();
         assert_ne!(bound.address.port(), 0);
         assert_eq!(bound.udp.unwrap().socket.unwrap().local_addr().unwrap(), bound.address);
-        assert_eq!(bound.tcp.socket.unwrap().local_addr().unwrap(), bound.address);
+        assert_eq!(bound.tcp.unwrap().socket.unwrap().local_addr().unwrap(), bound.address);
     }
 
     #[test]

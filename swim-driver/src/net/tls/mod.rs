@@ -70,6 +70,10 @@ impl Endpoint {
             return Err(TlsError("it needs the native wire format".into()));
         }
 
+        if config.transport == Transport::UdpOnly {
+            return Err(TlsError("it needs TCP, so it cannot be used with the transport udp-only; use a key".into()));
+        }
+
         config.adopt_wire = false;
         if settings.mode != TlsMode::Accept {
             config.transport = Transport::Tcp;
