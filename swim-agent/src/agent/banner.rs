@@ -33,8 +33,8 @@ pub(crate) fn print(
     if config.wire.codec == Codec::Serf && settings.wire == "auto" {
         console.info("                Wire format: serf");
     }
-    if settings.transport == "tcp" {
-        console.info("                  Transport: tcp");
+    if settings.transport != "udp" {
+        console.info(&format!("                  Transport: {}", settings.transport));
     }
     if let Some(mode) = tls::mode(cluster) {
         console.info(&format!(

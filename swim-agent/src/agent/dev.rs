@@ -71,6 +71,9 @@ pub(crate) fn print_next_steps(console: &Console, cluster: &Cluster, rpc: &Endpo
         swim_tokio::swim_core::wire::codec::Codec::Native => "",
     };
 
+    let is_udp_only = cluster.config().transport == swim_tokio::swim_core::Transport::UdpOnly;
+    let transport = if is_udp_only { " -transport=udp-only" } else { "" };
+
     let label = match cluster.config().wire.label.as_bytes() {
         [] => String::new(),
         label => format!(" -label={}", quoted(&String::from_utf8_lossy(label))),
@@ -83,9 +86,8 @@ pub(crate) fn print_next_steps(console: &Console, cluster: &Cluster, rpc: &Endpo
     console.plain("");
     console.say("Add a second member and list both, each from another terminal:");
     let next_rpc = quoted(&next_rpc.to_string());
-    console.info(&format!(
-        "{program} agent -dev{wire}{label}{key}{tls} -node=second -bind={bind} -rpc-addr={next_rpc} -join={first}"
-    ));
+    let shared = format!("{wire}{transport}{label}{key}{tls}");
+    console.info(&format!("{program} agent -dev{shared} -node=second -bind={bind} -rpc-addr={next_rpc} -join={first}"));
     console.info(&format!("{program} members{rpc_flag}"));
 }
 

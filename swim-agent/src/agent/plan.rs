@@ -253,9 +253,13 @@ pub(crate) fn configure(options: &mut Options, settings: &Settings) -> Result<()
             return Err("-transport=tcp cannot be used with -wire=serf: Serf's wire format needs UDP".to_owned());
         }
         "tcp" => Transport::Tcp,
-        other => return Err(format!("Unknown transport: {other}. There are: udp, tcp")),
+        "udp-only" if tls::is_on(settings) => {
+            return Err("-transport=udp-only cannot be used with TLS, which needs TCP: use -encrypt instead".to_owned());
+        }
+        "udp-only" => Transport::UdpOnly,
+        other => return Err(format!("Unknown transport: {other}. There are: udp, tcp, udp-only")),
     };
-    config.adopt_wire = settings.wire == "auto" && config.transport == Transport::Udp;
+    config.adopt_wire = settings.wire == "auto" && config.transport != Transport::Tcp;
     config.allow_wire_change = config.adopt_wire;
     let label = Label::from(settings.label.as_str());
     (config.wire.label, config.wire.second_label) = match settings.label_mode.as_str() {

@@ -45,8 +45,9 @@ pub(super) async fn outwait(
 fn in_use(plan: &Plan) -> Option<String> {
     let options = &plan.options;
     let is_taken = |bound: io::Result<()>| bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
-    let listeners = [Endpoint::Tcp(options.bind), plan.rpc.clone()].into_iter().chain(plan.metrics.map(Endpoint::Tcp));
-    for endpoint in listeners {
+    let gossip = (options.config.transport != Transport::UdpOnly).then_some(Endpoint::Tcp(options.bind));
+    let listeners = [gossip, Some(plan.rpc.clone()), plan.metrics.map(Endpoint::Tcp)];
+    for endpoint in listeners.into_iter().flatten() {
         if is_taken(endpoint.check_free()) {
             return Some(endpoint.to_string());
         }

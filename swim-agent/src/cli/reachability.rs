@@ -111,7 +111,11 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     // A member that has just crashed is already listed as missing.
     paths.findings.retain(|finding| verbose || finding.fault != CUT || heard.contains(&finding.name));
     let findings = if is_worth_telling(&paths, verbose) { describe(&paths) } else { String::new() };
-    judge(&alive, &heard).map_err(|text| Failure::Message(text + &findings))?;
+    if let Err(text) = judge(&alive, &heard) {
+        let transport = client.stats().ok().and_then(|mut stats| stats.remove("serf")?.remove("transport"));
+        let exception = if transport.as_deref() == Some("udp-only") { WITHOUT_TCP } else { "" };
+        return Err(Failure::Message(text + exception + &findings));
+    }
     if is_cut_off {
         return Err(Failure::Message(format!("All live nodes have answered the query, but:{findings}")));
     }
@@ -218,6 +222,7 @@ Troubleshooting tips:
 * `members` on the hosts in question shows whether they see the others.
 * `info` shows the health score of an agent: above 0, its host is slow or loses packets.
 * The agents' logs say who could not be reached; `monitor -log-level=debug` shows more.";
+const WITHOUT_TCP: &str = "\n* This cluster uses -transport=udp-only, so only UDP has to pass.";
 
 #[cfg(test)]
 mod tests {

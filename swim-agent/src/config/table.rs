@@ -215,9 +215,10 @@ settings! {
     /// The default is `only`.
     tls_mode: Text, is OneOf(&["accept", "dial", "only"]), flag "tls-mode" "=only"
         "While a running cluster moves to TLS: accept, then dial, then only.";
-    transport: Text = "udp", is OneOf(&["udp", "tcp"]), flag "transport" "=udp"
+    transport: Text = "udp", is OneOf(&["udp", "tcp", "udp-only"]), flag "transport" "=udp"
         "What packets travel in: udp, with TCP where UDP does not pass, or tcp to\n\
-         use no UDP at all. tcp needs the native wire format.";
+         use no UDP at all. tcp needs the native wire format. udp-only uses no\n\
+         TCP; all members must use it, or none.";
     values_file: Text, is Written(&[".new"]), flag "values-file" "=path"
         "File that keeps the values published with set, across restarts.";
     wire: Text = "auto", is OneOf(&["auto", "native", "serf"]), flag "wire" "=auto"

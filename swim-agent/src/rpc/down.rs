@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use swim_driver::explain::why::Dialled;
+use swim_tokio::swim_core::Transport;
 use swim_tokio::{Cluster, Status};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -27,6 +28,11 @@ impl Down {
         wanted: &[String],
         ages: &BTreeMap<String, Duration>,
     ) -> BTreeMap<String, Self> {
+        // Such members have no TCP port, so a refusal would prove nothing.
+        if cluster.config().transport == Transport::UdpOnly {
+            return BTreeMap::new();
+        }
+
         let failed = cluster.members().into_iter().filter(|member| member.status == Status::Failed);
         let failed = BTreeMap::from_iter(failed.map(|member| (member.name.to_string(), member.address)));
         let dials = wanted.iter().filter_map(|name| Some((name, tokio::spawn(dial(*failed.get(name)?)))));

@@ -49,6 +49,7 @@ impl Paths {
         let config = cluster.config();
         let local = cluster.local().name;
         let full = if config.transport == Transport::Tcp { 0 } else { config.wire.datagram_len_max };
+        let has_tcp = config.transport != Transport::UdpOnly;
         let mut others = cluster.members();
         others.retain(|member| member.status == Status::Alive && member.name != local);
         let advertise = cluster.advertised_address().to_string();
@@ -69,7 +70,9 @@ impl Paths {
             let Some(done) = running.join_next().await else { break };
             let Ok(Some((passed, member))) = done else { continue };
             paths.checked += 1;
-            paths.findings.extend(passed.faults(full).into_iter().map(|fault| Finding {
+            // Without TCP, streams are datagrams too, so only chance lets one kind pass and not the other.
+            let is_real = |fault: &&str| has_tcp || ![BLOCKED, WITHOUT_STREAMS].contains(fault);
+            paths.findings.extend(passed.faults(full).into_iter().filter(is_real).map(|fault| Finding {
                 name: name_of(&member),
                 address: member.address.to_string(),
                 fault: fault.to_owned(),

@@ -85,6 +85,8 @@ fn serf(agent: &Agent) -> BTreeMap<&'static str, String> {
     }
     if cluster.config().transport == Transport::Tcp {
         serf.insert("transport", "tcp".to_owned());
+    } else if cluster.config().transport == Transport::UdpOnly {
+        serf.insert("transport", "udp-only".to_owned());
     }
     serf.extend(label(&cluster.config().wire).into_iter().flatten());
     serf.extend(tls.map(|mode| ("tls", mode.to_owned())));

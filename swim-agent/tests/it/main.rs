@@ -80,6 +80,8 @@ mod tls;
 mod top;
 mod tour;
 #[cfg(unix)]
+mod udp_only;
+#[cfg(unix)]
 mod unix_socket;
 mod validate;
 #[cfg(unix)]

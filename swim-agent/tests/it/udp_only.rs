@@ -1,0 +1,77 @@
+//! Agents with `-transport=udp-only`, and the README's driver, which needs that transport.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::handlers::event;
+use crate::support::{Agent, Running, reserved, swim};
+
+const UDP_ONLY: &str = "-transport=udp-only";
+
+/// The example `udp_only` of the core. `docs/tests/complete.rs` checks that the README shows the same code.
+fn readme_driver() -> Command {
+    let built = Path::new(env!("CARGO_BIN_EXE_swim")).with_file_name("examples").join("udp_only");
+    if built.exists() {
+        return Command::new(built);
+    }
+    // Only `cargo test --workspace` builds the examples of other packages.
+    let cargo = |verb| {
+        let mut cargo = Command::new(env!("CARGO"));
+        cargo.args([verb, "--quiet", "--offline", "--package=swim-core", "--example=udp_only"]);
+        cargo
+    };
+    assert!(cargo("build").status().unwrap().success());
+    cargo("run")
+}
+
+#[test]
+fn the_driver_in_the_readme_joins_an_agent_and_prints_its_events() {
+    let agent = Agent::start("a", &[UDP_ONLY]);
+    let mut driver = readme_driver();
+    driver.arg(agent.bind.to_string());
+    let mut driver = Running::spawn(driver);
+    driver.wait_for("SeedReached");
+    agent.members_until(|members| members.contains("bare-") && members.matches(" alive").count() == 2);
+    event(&agent, "deploy", "");
+    driver.wait_for("User {");
+}
+
+#[test]
+fn agents_say_that_they_use_it_and_pass_the_check_of_paths() {
+    let mut first = Agent::start("a", &["-dev", UDP_ONLY]);
+    first.wait_for("Transport: udp-only");
+    first.wait_for("agent -dev -transport=udp-only -node=second");
+    let second = Agent::start("b", &[UDP_ONLY, &format!("-join={}", first.bind)]);
+    assert!(second.swim("info", &[]).stdout.contains("transport = udp-only"));
+    second.swim_until("reachability", &[], |it| it.stdout.ends_with("Successfully contacted all live nodes\n"));
+
+    drop(second);
+    let failed = first.swim("reachability", &[]);
+    let said = failed.stdout + &failed.stderr;
+    assert!(said.contains("only UDP has to pass") || said.contains("live members: 1"), "{said}");
+}
+
+#[test]
+fn a_mistaken_mix_explains_itself() {
+    let mut seed = Agent::start("seed", &["-label=one"]);
+    let mut joiner = Agent::start("joiner", &["-label=one", UDP_ONLY, &format!("-retry-join={}", seed.bind)]);
+    joiner.wait_for("no answer in time (is it running, and is its transport also udp-only?)");
+    let warning = format!("{} uses -transport=udp-only, but this agent does not", joiner.bind);
+    seed.wait_for(&warning);
+    assert!(!seed.output.contains("label") && !joiner.output.contains("TCP"), "{}{}", seed.output, joiner.output);
+}
+
+#[test]
+fn the_warning_about_silent_seeds_does_not_ask_for_tcp() {
+    let seed = format!("-retry-join={}", reserved());
+    let mut agent = Agent::start("a", &[UDP_ONLY, &seed, "-heal-interval=1s"]);
+    agent.wait_for("that their port is open for UDP");
+    assert!(!agent.output.contains("TCP"), "{}", agent.output);
+}
+
+#[test]
+fn tls_is_refused() {
+    let refused = swim(&["agent", "-bind=127.0.0.1:0", UDP_ONLY, "-tls-ca=ca", "-tls-cert=cert", "-tls-key=key"]);
+    let said = refused.stdout + &refused.stderr;
+    assert!(refused.code == Some(1) && said.contains("-transport=udp-only cannot be used with TLS"), "{said}");
+}
