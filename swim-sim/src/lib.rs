@@ -6,6 +6,7 @@
 //! | let it use the tasks and timers of tokio | `with_tokio`, of the feature `tokio` |
 //! | say what must hold | [`Simulation::always`], [`Simulation::when_calm`] |
 //! | let proptest or a fuzzer choose the faults | [`schedule`] |
+//! | test bare nodes of `swim-core`, without a driver | [`TestNet`] |
 //! | try many seeds | [`for_seeds`] |
 //! | add latency, loss and firewalls | [`network`] |
 //! | test with the members, values and events of a real incident | [`Recording`] |
@@ -14,9 +15,8 @@
 //!
 //! # Testing the protocol
 //!
-//! The crate also has what this project needs to test the protocol itself: clusters of bare nodes (`test_net` and
-//! `world`), scripted peers, plans of faults, experiments and reports. docs.rs omits these modules, and `cargo doc`
-//! shows them.
+//! The crate also has what this project needs to test the protocol itself: the `world` behind [`TestNet`], scripted
+//! peers, plans of faults, experiments and reports. docs.rs omits these modules, and `cargo doc` shows them.
 
 // Read `world/mod.rs` first: it has the clock, the queue of future events and the hosts. `world/streams.rs` has the
 // streams. `network/` has latency, loss and partitions. `application.rs` is for logic that runs on a node, `script.rs`
@@ -72,7 +72,7 @@ pub use crate::runtime::with_tokio::with_tokio;
 pub use crate::runtime::{Simulated, Simulation, block_on, for_seeds, run};
 #[cfg_attr(docsrs, doc(hidden))]
 pub use crate::speech::{EntrySaid, Said, StreamSaid, VERSIONS};
-#[cfg_attr(docsrs, doc(hidden))]
+#[doc(inline)]
 pub use crate::test_net::TestNet;
 pub use crate::test_net::{ms, secs};
 #[cfg_attr(docsrs, doc(hidden))]

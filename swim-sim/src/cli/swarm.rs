@@ -38,6 +38,9 @@ pub(crate) struct Args {
     /// Plays what operators do in a world drawn from the seed: transports, zones, loss, load, network faults and days.
     #[arg(long, conflicts_with_all = ["nodes", "operations", "networks"])]
     worlds: bool,
+    /// Gives all members of each world the transport udp-only, which no seed draws.
+    #[arg(long, requires = "worlds", conflicts_with = "plan")]
+    udp_only: bool,
     /// A file with known failures, which do not count. Each line has a seed and the rules that its world breaks.
     #[arg(long, value_name = "FILE", requires = "worlds", value_parser = read_known)]
     known: Option<BTreeSet<(u64, String)>>,
@@ -68,6 +71,7 @@ impl Args {
 
     fn plan_of(&self, seed: u64) -> Case {
         match (self.networks, self.nodes) {
+            _ if self.udp_only => Case::World(World::generate(seed).without_tcp()),
             _ if self.worlds => Case::World(World::generate(seed)),
             _ if self.operations => Case::Script(Script::generate(seed)),
             (false, None) => Case::Plain(Plan::generate(seed)),
@@ -161,7 +165,8 @@ fn swarm(args: &Args) -> ExitCode {
         let nodes = args.nodes.map_or_else(String::new, |nodes| format!(" --nodes {nodes}"));
         let kinds = [(args.networks, " --networks"), (args.operations, " --operations"), (args.worlds, " --worlds")];
         let kind = kinds.iter().find(|(is_on, _)| *is_on).map_or("", |(_, flag)| flag);
-        say!("\nseed {seed} breaks a rule; `swim-sim swarm{kind} --seed {seed}{nodes}` repeats it");
+        let transport = if args.udp_only { " --udp-only" } else { "" };
+        say!("\nseed {seed} breaks a rule; `swim-sim swarm{kind}{transport} --seed {seed}{nodes}` repeats it");
         std::panic::set_hook(Box::new(|_| {}));
         args.plan_of(*seed).tell(findings, args.shrink);
     }
@@ -213,11 +218,13 @@ impl Tally {
             say!("the longest recovery took {:?} (seed {})", self.settled.0, self.settled.1);
             say!("a quiet node sent at most {} bytes a second (seed {})", self.quiet.0, self.quiet.1);
         }
-        if args.worlds {
+        if args.worlds && !args.udp_only {
             let pairs = World::coverage(self.done.iter().copied());
             let lacking: Vec<_> = pairs.iter().filter(|(_, is_covered)| !**is_covered).collect();
             say!("{} of {} pairs of values are covered", pairs.len() - lacking.len(), pairs.len());
             lacking.iter().take(PAIRS_SHOWN).for_each(|(pair, _)| say!("  not {pair}"));
+        }
+        if args.worlds {
             say!("how often each rule has applied:");
             World::rules().for_each(|rule| say!("  {rule:18}{:10}", self.applied.get(rule).unwrap_or(&0)));
             let (late, all, allowed) = (self.late.len(), self.may_be_late, self.late_max());

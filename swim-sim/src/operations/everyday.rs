@@ -8,7 +8,6 @@ use super::delivery::say;
 use super::observer::{Process, VALUE};
 use super::operator::{OURS, Operator};
 use super::script::place;
-use super::world::Transports;
 use super::{Back, Broken, Checked, Stop, forbid};
 use crate::rng::Rng;
 use crate::{ms, secs};
@@ -89,7 +88,7 @@ impl Operator<'_> {
         for sender in (0..self.script.members).filter(|sender| *sender != place).take(TURNS as usize) {
             events.push(self.send_numbered(self.machine_in(sender)).await?);
         }
-        let bound = ms(if self.setting.transport == Transports::Udp { 50 } else { 200 });
+        let bound = ms(if self.setting.transport.has_only_datagrams() { 50 } else { 200 });
         let behind = |it: &Process| if it.name == name { None } else { lacks(it, &events) };
         self.within("quick-events", bound, || self.any(behind)).await?;
         self.wait(PAUSE).await
@@ -115,7 +114,7 @@ impl Operator<'_> {
 
     /// A connection that has lost a segment waits for its own timeout, so TCP gets twice the time.
     fn for_transport(&self, over_udp: Duration) -> Duration {
-        if self.setting.transport == Transports::Udp { over_udp } else { over_udp * 2 }
+        if self.setting.transport.has_only_datagrams() { over_udp } else { over_udp * 2 }
     }
 }
 

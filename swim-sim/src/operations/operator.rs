@@ -17,7 +17,7 @@ use swim_driver::{Cluster, Event, Name};
 
 use super::checks::{CRASH_DETECTION, DETECTION, MASS_DETECTION};
 use super::observer::{CLUSTER, Launch, Observers, Process, VALUE, program};
-use super::world::{Act, Call, Obstacle, Setting, Start, Unequal, World};
+use super::world::{Act, Call, Obstacle, Setting, Start, Transports, Unequal, World};
 use super::{Back, Broken, Checked, Fault, Script, Step, Stop, forbid, forbid_if};
 use crate::network::FaultId;
 use crate::rng::Rng;
@@ -168,7 +168,9 @@ impl<'a> Operator<'a> {
             let mut options = self.setting.options(&name, self.machines[&machine]);
             options.config.wire.codec = Codec::Serf;
             options.config.allow_wire_change = true;
-            options.config.transport = Transport::Udp;
+            if options.config.transport == Transport::Tcp {
+                options.config.transport = Transport::Udp;
+            }
             options.snapshot = Some(self.snapshot(&name, disk));
             let member = Cluster::start_on(self.sim.runtime(&machine), options).await.expect("the options are valid");
             // It fails for the first member, which joins itself.
@@ -321,6 +323,7 @@ impl<'a> Operator<'a> {
             && places.len() == 1
             && self.is_clear
             && !self.was_proxied
+            && self.setting.transport != Transports::UdpOnly
             && end >= self.sim.clock() + self.setting.bound(CRASH_DETECTION + self.backlog())
         {
             self.within("quick-crash", CRASH_DETECTION + self.backlog(), || self.ghost()).await?;

@@ -7,7 +7,7 @@ use super::delivery::say;
 use super::ledger::note_kept;
 use super::observer::Process;
 use super::operator::{OURS, Operator};
-use super::world::{Setting, Topology, Transports};
+use super::world::{Setting, Topology};
 use super::{Checked, forbid};
 use crate::{ms, secs};
 
@@ -41,7 +41,7 @@ impl Operator<'_> {
         self.kill(machine);
         if leads && self.is_clear && can_elect {
             // TCP repeats a lost segment after 200 ms, and a lost SYN after a second.
-            let more = self.setting.bound(secs(1)) - secs((self.setting.transport == Transports::Udp).into());
+            let more = self.setting.bound(secs(1)) - secs(self.setting.transport.has_only_datagrams().into());
             let end = self.sim.clock() + more + self.backlog();
             let wait_until = async |end| {
                 while is_late && leaderless() && self.sim.clock() < end {
@@ -72,7 +72,7 @@ impl Operator<'_> {
     /// Whether the network can carry a burst within the second of a shutdown.
     fn is_wide(&self) -> bool {
         let Setting { topology, transport, loss_percent, .. } = self.setting;
-        self.is_clear && topology != Topology::NarrowBorder && (loss_percent == 0 || transport == Transports::Udp)
+        self.is_clear && topology != Topology::NarrowBorder && (loss_percent == 0 || transport.has_only_datagrams())
     }
 }
 

@@ -21,6 +21,8 @@ impl Setting {
         let config = &mut options.config;
         if self.transport == Transports::Tcp || self.transport == Transports::Mixed && machine.is_multiple_of(3) {
             config.transport = Transport::Tcp;
+        } else if self.transport == Transports::UdpOnly {
+            config.transport = Transport::UdpOnly;
         }
         if unequal == Unequal::Tolerance {
             config.swim.stall_tolerance = Some(secs(10));

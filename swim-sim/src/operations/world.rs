@@ -87,6 +87,15 @@ pub(super) enum Transports {
     Udp,
     Tcp,
     Mixed,
+    /// No seed draws this: see [`World::without_tcp`].
+    UdpOnly,
+}
+
+impl Transports {
+    /// Whether all packets normally travel as datagrams, so that none waits for TCP.
+    pub(super) const fn has_only_datagrams(self) -> bool {
+        matches!(self, Self::Udp | Self::UdpOnly)
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -189,6 +198,18 @@ impl World {
     /// The world of this seed.
     pub fn generate(seed: u64) -> Self {
         Self::draw(seed).0
+    }
+
+    /// For `swarm --udp-only`: the same world, but all members use that transport.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_tcp(mut self) -> Self {
+        self.setting.transport = Transports::UdpOnly;
+        for (_, obstacle) in &mut self.scenes {
+            // That would be a partition, and not a fault that the members can work around.
+            obstacle.take_if(|obstacle| *obstacle == Obstacle::UdpBlocked);
+        }
+        self
     }
 
     /// The names of the rules that are checked: [`RULES`], and more. Each has a row in `docs/reference/rules.md`.

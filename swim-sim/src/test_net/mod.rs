@@ -37,7 +37,27 @@ use crate::world::{HostId, Verdict, World};
 use observe::RawPacket;
 pub use observe::{Death, Packet, Told};
 
-/// Nodes `n1`, `n2`, … on a simulated network.
+/// Bare nodes of `swim-core`, called `n1`, `n2` and so on, on a simulated network in virtual time.
+///
+/// It carries their datagrams and streams, and fires their timers. [`on`](Self::on) gives a node a command, and
+/// `net["n1"]` reads its state. The same seed gives the same run.
+///
+/// ```
+/// use swim_core::{Event, Status, UserEvent};
+/// use swim_sim::{TestNet, secs};
+///
+/// let mut net = TestNet::lan(3, 42).converged(); // n1, n2 and n3, with the seed 42
+/// net.partition(&[&["n3"]]);
+/// let deploy = UserEvent { name: b"deploy", payload: None, coalesce: false };
+/// net.on("n1", |node, now| node.user_event(now, deploy)).unwrap();
+/// net.run_until(|net| net.status_at("n1", "n3") == Some(Status::Failed), secs(10));
+///
+/// net.heal();
+/// net.run_for(secs(10));
+/// assert!(net.all_agree());
+/// assert!(net.events("n3").iter().any(|(_, event)| matches!(event, Event::User { .. })));
+/// assert_eq!(net["n3"].members().count(), 3);
+/// ```
 ///
 /// Methods that take a name panic if it is unknown, because that is an error in the test.
 pub struct TestNet {
@@ -63,11 +83,13 @@ impl TestNet {
     }
 
     /// Like [`TestNet::lan`], but with the WAN preset.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn wan(n: usize, seed: u64) -> Self {
         Self::preset(n, seed, |name, at| Config::wan(name, at), |_| {})
     }
 
     /// Like [`TestNet::lan`], but with the preset for nodes on one machine.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn local(n: usize, seed: u64) -> Self {
         Self::preset(n, seed, |name, at| Config::local(name, at), |_| {})
     }
@@ -78,6 +100,7 @@ impl TestNet {
     }
 
     /// `n` nodes with any preset. `tune` changes the configuration of each node.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn preset(
         n: usize,
         seed: u64,
@@ -105,16 +128,19 @@ impl TestNet {
     /// One real node, `n1`, to which the test adds scripted peers ([`TestNet::puppet`], [`TestNet::member`]). Packets
     /// take exactly [`BENCH_LATENCY`], and `n1` starts no full state exchanges (push/pulls) on its own, so that the
     /// test controls what happens.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn bench(seed: u64) -> Self {
         Self::bench_with(seed, |_| {})
     }
 
     /// Like [`TestNet::bench`], but `tune` changes the configuration of `n1`.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn bench_with(seed: u64, tune: impl Fn(&mut Config) + 'static) -> Self {
         Self::bench_preset(seed, |name, at| Config::lan(name, at), tune)
     }
 
     /// Like [`TestNet::bench_with`], but with any preset.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn bench_preset(
         seed: u64,
         preset: fn(&str, SocketAddr) -> Config,
@@ -148,6 +174,7 @@ impl TestNet {
     /// puppet announces all members to the first node, through which all other nodes then join. Meanwhile, all
     /// datagrams between nodes are dropped. Probing must be off, because probes would fail.
     #[must_use]
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn acquainted(mut self) -> Self {
         let names = self.names();
         let herald = self.puppet("herald");
@@ -195,6 +222,7 @@ impl TestNet {
     }
 
     /// Starts a node at this address.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn start_at(&mut self, name: &str, address: SocketAddr) -> HostId {
         let config = self.config(name, address);
         let host = self.world.start(config).expect("a valid configuration");
@@ -202,6 +230,7 @@ impl TestNet {
     }
 
     /// Starts a node at a new address and records its inputs, for [`World::take_trace`].
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn start_recorded(&mut self, name: &str) -> HostId {
         let address = self.fresh_address();
         let config = self.config(name, address);
@@ -210,12 +239,14 @@ impl TestNet {
     }
 
     /// Adds a scripted peer at a new address.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn puppet(&mut self, name: &str) -> Puppet {
         let address = self.fresh_address();
         self.puppet_at(name, address)
     }
 
     /// Adds a scripted peer at this address.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn puppet_at(&mut self, name: &str, address: SocketAddr) -> Puppet {
         let wire = self.config(name, address).wire;
         let puppet = Puppet::new(name, address, &wire);
@@ -224,6 +255,7 @@ impl TestNet {
     }
 
     /// Adds a scripted peer that `n1` knows as alive with incarnation 1.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn member(&mut self, name: &str) -> Puppet {
         let puppet = self.puppet(name);
         self.tell(&puppet, "n1", puppet.alive(1));
@@ -259,6 +291,7 @@ impl TestNet {
     /// # Panics
     ///
     /// If no ping arrives within `bound`.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn run_until_pinged(&mut self, puppet: &Puppet, bound: Duration) -> Instant {
         let before = puppet.pings().len();
         let start = self.now();
@@ -272,26 +305,31 @@ impl TestNet {
     }
 
     /// Lets time pass until `until`.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn run_to(&mut self, until: Instant) {
         self.world.run_to(until);
     }
 
     /// The simulated world in which the nodes run.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn world(&self) -> &World {
         &self.world
     }
 
     /// Like [`TestNet::world`], but the caller can change the world.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn world_mut(&mut self) -> &mut World {
         &mut self.world
     }
 
     /// The current time.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn now(&self) -> Instant {
         self.world.now()
     }
 
     /// The names of all running nodes, in numerical order: `n2` comes before `n10`.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn names(&self) -> Vec<String> {
         let mut names: Vec<String> = self
             .nodes
@@ -304,11 +342,13 @@ impl TestNet {
     }
 
     /// The host that runs, or last ran, the node with this name.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn host(&self, name: &str) -> HostId {
         *self.nodes.get(name).unwrap_or_else(|| panic!("there is no node {name}"))
     }
 
     /// The address of a node.
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn address(&self, name: &str) -> SocketAddr {
         self.world.address(self.host(name))
     }
@@ -329,6 +369,7 @@ impl TestNet {
     }
 
     /// An address not used before: 10.0.0.1, 10.0.0.2, …
+    #[cfg_attr(docsrs, doc(hidden))]
     pub fn fresh_address(&mut self) -> SocketAddr {
         self.addresses += 1;
         let [_, a, b, c] = self.addresses.to_be_bytes();

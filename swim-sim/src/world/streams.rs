@@ -16,6 +16,7 @@ use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 
 use swim_core::Instant;
+use swim_core::Transport;
 use swim_core::ids::StreamId;
 use swim_core::node::input::{StreamAction, StreamFailure, StreamInput};
 
@@ -354,7 +355,7 @@ impl World {
             return; // given up in the meantime
         }
         let host = self.tenant(to).filter(|host| match &self.host(*host).role {
-            Role::Node(_) => true,
+            Role::Node(node) => node.config().transport != Transport::UdpOnly,
             Role::Script(script) => script.listens(),
             Role::Gone | Role::OnStage => false,
         });

@@ -67,6 +67,7 @@ mod streams;
 mod suspicion;
 mod timeline;
 mod tokio_code;
+mod udp_only;
 mod user_events;
 mod values;
 mod verdicts;
