@@ -102,8 +102,10 @@ fn over_udp_only(name: &str) -> Options {
 }
 
 pub(super) async fn udp_alone_is_enough<H: Harness>() {
-    let (a, b): (ClusterOn<H>, ClusterOn<H>) =
-        (start_with(over_udp_only("a")).await, start_with(over_udp_only("b")).await);
+    // Both have one IP address, because turmoil gives a datagram on loopback the address of its receiver as its source.
+    let first = over_udp_only("a");
+    let second = Options { bind: first.bind, ..over_udp_only("b") };
+    let (a, b): (ClusterOn<H>, ClusterOn<H>) = (start_with(first).await, start_with(second).await);
     // Elsewhere, all tests share one address, so another test may have a TCP port with the same number.
     if cfg!(target_os = "linux") {
         let runtime = H::Runtime::current().expect("the test runs on the runtime");
