@@ -157,6 +157,7 @@ pub(crate) const DATA_MAX: usize = 508 - HEADER_LEN;
 pub(crate) const SPAN: u32 = u64::BITS;
 
 #[cfg(test)]
+#[expect(clippy::indexing_slicing, reason = "a test may panic")]
 mod tests {
     use super::*;
 

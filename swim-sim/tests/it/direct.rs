@@ -394,7 +394,7 @@ fn introduce_on_a_path_with(mtu: usize, payload_lens: Range<usize>) {
     let mut net = TestNet::tuned(2, SEED, |config| {
         sealed(&mut config.wire);
         config.wire.compression = false;
-        config.tags.insert("filler", &"x".repeat(300));
+        config.tags.insert("filler", "x".repeat(300));
     });
     net.join("n2", "n1");
     net.run_until(TestNet::all_agree, secs(1));
