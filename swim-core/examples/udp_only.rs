@@ -9,7 +9,7 @@
 
 use core::{error::Error, hash::BuildHasher, time::Duration};
 use std::{hash::RandomState, net::UdpSocket, time::UNIX_EPOCH};
-use swim_core::{Config, Instant, Node, Transport};
+use swim_core::{Config, Instant, Node, Reply, Transport};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let seeds = [std::env::args().nth(1).unwrap_or("127.0.0.1:7946".into()).parse()?];
@@ -24,19 +24,24 @@ fn main() -> Result<(), Box<dyn Error>> {
     node.join(now(), &seeds, false); // tries at once, and replies with the result
     let (mut outgoing, mut incoming) = (Vec::new(), [0; 65_535]);
     loop {
-        // Events and replies come first, because a command in response to one queues packets.
+        node.note_time_of_day(now(), UNIX_EPOCH.elapsed()?);
+        socket.set_nonblocking(true)?; // take all that has arrived, then run the timers
+        while let Ok((len, from)) = socket.recv_from(&mut incoming) {
+            _ = node.handle_datagram(now(), from, &mut incoming[..len]);
+        }
+        node.handle_timeout(now());
+        // Take events and replies before packets, because a command in response to one queues more packets.
         core::iter::from_fn(|| node.poll_event()).for_each(|event| println!("{event:?}"));
-        core::iter::from_fn(|| node.poll_reply()).for_each(|(_, reply)| println!("{reply:?}"));
+        while let Some((_, reply)) = node.poll_reply() {
+            if let Reply::SeedFailed(seed, error) = reply {
+                println!("cannot join {seed}: {error}");
+            }
+        }
         while let Some(transmit) = node.poll_transmit(now(), &mut outgoing) {
             _ = socket.send_to(&outgoing, transmit.destination); // the protocol handles loss
         }
-        socket.set_read_timeout(node.poll_timeout().map(|at| (at - now()).max(Duration::from_millis(1))))?;
         socket.set_nonblocking(false)?;
-        while let Ok((len, from)) = socket.recv_from(&mut incoming) {
-            _ = node.handle_datagram(now(), from, &mut incoming[..len]);
-            socket.set_nonblocking(true)?; // take all that has arrived, then run the timers
-        }
-        node.note_time_of_day(now(), UNIX_EPOCH.elapsed()?);
-        node.handle_timeout(now());
+        socket.set_read_timeout(node.poll_timeout().map(|at| (at - now()).max(Duration::from_millis(1))))?;
+        _ = socket.peek_from(&mut incoming); // waits for a datagram or the next timer
     }
 }

@@ -30,8 +30,8 @@ fn the_driver_in_the_readme_joins_an_agent_and_prints_its_events() {
     let mut driver = readme_driver();
     driver.arg(agent.bind.to_string());
     let mut driver = Running::spawn(driver);
-    driver.wait_for("SeedReached");
     agent.members_until(|members| members.contains("bare-") && members.matches(" alive").count() == 2);
+    driver.wait_for("name: a,");
     event(&agent, "deploy", "");
     driver.wait_for("User {");
 }
@@ -55,7 +55,12 @@ fn agents_say_that_they_use_it_and_pass_the_check_of_paths() {
 fn a_mistaken_mix_explains_itself() {
     let mut seed = Agent::start("seed", &["-label=one"]);
     let mut joiner = Agent::start("joiner", &["-label=one", UDP_ONLY, &format!("-retry-join={}", seed.bind)]);
-    joiner.wait_for("no answer in time (is it running, and is its transport also udp-only?)");
+    let mut driver = readme_driver();
+    driver.arg(reserved().to_string());
+    let mut driver = Running::spawn(driver);
+    let hint = "no answer in time (is it running, and is its transport also udp-only?)";
+    joiner.wait_for(hint);
+    driver.wait_for(hint);
     let warning = format!("{} uses -transport=udp-only, but this agent does not", joiner.bind);
     seed.wait_for(&warning);
     assert!(!seed.output.contains("label") && !joiner.output.contains("TCP"), "{}{}", seed.output, joiner.output);
