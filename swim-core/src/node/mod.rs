@@ -105,7 +105,7 @@ use crate::wire::envelope::{DatagramError, Envelope};
 ///   [`join`](Self::join) to join at once, and to learn why that fails. If seeds are host names, call
 ///   [`poll_resolve`](Self::poll_resolve) to learn when to resolve them again.
 /// - **Time.** Pass the time of a clock that never goes back. If it can pause, as in a suspend, also call
-///   [`note_time_of_day`](Self::note_time_of_day) whenever you wake up.
+///   [`note_time_of_day`](Self::note_time_of_day) whenever you wake up, before any other input.
 /// - **Take events and replies first, and then packets.** After any input, take all that
 ///   [`poll_event`](Self::poll_event) and [`poll_reply`](Self::poll_reply) have, and then all that
 ///   [`poll_transmit`](Self::poll_transmit) has. A command in response to an event queues packets, which would

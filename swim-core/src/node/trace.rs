@@ -120,8 +120,8 @@ impl<S: Sink> Sink for Option<S> {
 }
 
 /// A node that records all of its inputs. It has all methods of [`Node`] that change a node, and dereferences to the
-/// node for those that only read. So to record a driver, replace `Node::new` with `Traced::new`. The driver cannot
-/// change the node without recording the change.
+/// node for those that only read. So to record a driver, create its node with [`Traced::new`], which also takes a
+/// sink. The driver cannot change the node without recording the change.
 ///
 /// ```
 /// use swim_core::node::trace::{Replay, Traced};

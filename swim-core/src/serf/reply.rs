@@ -75,7 +75,8 @@ pub enum ExchangeError {
     /// The peer closed the stream without an answer. It may use a different label, wire format or version, or have too
     /// many open streams.
     Closed,
-    /// The peer did not answer in time.
+    /// The peer did not answer in time. With [`Transport::UdpOnly`](crate::Transport::UdpOnly), a peer that has not
+    /// answered at all causes another error, whose text names that setting.
     TimedOut,
     /// The peer's answer could not be decoded.
     Frame(StreamError),
