@@ -92,6 +92,8 @@ struct Candidacy {
     requests: Requests,
     /// The fencing token, and when it was chosen. `None` unless this member has had a majority ever since.
     token: Option<(u64, Instant)>,
+    /// No token is chosen before this time, so that the requests with two tokens never have the same `number`.
+    chooses_at: Instant,
 }
 
 /// The vote of another member for this one.
@@ -391,10 +393,11 @@ impl Election {
         self.vote = Some(Vote { holder: self.own.clone(), run: self.run, number, until: now + self.lease });
         let has_majority = self.has_majority(now);
         let candidacy = self.candidacy.get_or_insert_with(|| Candidacy::new(now));
-        if has_majority && candidacy.token.is_none() {
+        if has_majority && candidacy.token.is_none() && now >= candidacy.chooses_at {
             self.token = self.token.saturating_add(1).max(time_of_day);
             // Only answers to later requests show that the voter knows the token.
             candidacy.token = Some((self.token, now + TICK));
+            candidacy.chooses_at = now + TICK;
             candidacy.requests.next_retry = now;
             candidacy.last_led = now;
         }
@@ -504,7 +507,8 @@ impl Election {
 
 impl Candidacy {
     fn new(now: Instant) -> Self {
-        Self { began: now, last_led: now, votes: BTreeMap::new(), requests: Requests::new(now), token: None }
+        let requests = Requests::new(now);
+        Self { began: now, last_led: now, votes: BTreeMap::new(), requests, token: None, chooses_at: now }
     }
 }
 

@@ -190,3 +190,17 @@ fn a_member_abstains_for_the_longer_lease_of_another() {
     b.now += LEASE;
     assert_eq!(b.handle("a", Message::Ask { run: 1, number: 2, parameters: long }).pop().unwrap(), "a: vote with 0");
 }
+
+#[test]
+fn a_token_that_is_replaced_at_the_same_reading_of_the_clock_needs_its_own_answers() {
+    let mut b = Candidate::new(parameters(0));
+    b.now += Duration::from_millis(1);
+    b.vote("a", parameters(0));
+    assert_eq!(b.tick(Duration::ZERO, 0), ["a: ask with 1", "c: ask with 1"]);
+    let (run, number) = (b.election.run, b.number);
+    b.handle("c", Message::Here(parameters(7)));
+    b.tick(Duration::ZERO, 0);
+    b.now += Duration::from_millis(1);
+    b.handle("a", Message::Vote { run, number, parameters: parameters(1) });
+    assert_eq!(b.token(), None, "a knows 1 and c knows 7, so together they would choose 8 as well");
+}
