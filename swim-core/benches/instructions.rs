@@ -120,9 +120,11 @@ fn sealed(len: usize, count: usize) {
     config.wire.keyring.add(Key::new(&[7; 32]).expect("it is a key")).expect("there is room");
     (config.wire.compression, config.wire.verify_incoming) = (false, false);
     let (mut node, mut buf) = (scene::node_with(config, 2), Vec::new());
+    // In the first seconds after two members have met, each message also carries an announcement.
+    let now = Instant::ZERO + core::time::Duration::from_secs(10);
     for _ in 0..count {
-        node.send(Instant::ZERO, scene::name(1).as_bytes(), &vec![0; len], Delivery::Datagram).expect("it fits");
-        measured(&mut || assert!(node.poll_transmit(Instant::ZERO, &mut buf).is_some()));
+        node.send(now, scene::name(1).as_bytes(), &vec![0; len], Delivery::Datagram).expect("it fits");
+        measured(&mut || assert!(node.poll_transmit(now, &mut buf).is_some()));
     }
 }
 

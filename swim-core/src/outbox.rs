@@ -40,8 +40,9 @@ pub(crate) enum Outgoing {
     /// A message from the Serf layer to one receiver, such as the answer to a query. Its body waits in `Outbox::users`.
     User { to: SocketAddr },
     /// An application message for one member. Its body waits in `Outbox::directs`. When the message has been sent, the
-    /// application's `command` is complete. The messages of elections have none.
-    Direct { to: SocketAddr, command: Option<CommandId> },
+    /// application's `command` is complete. The messages of elections have none. If `introduces` is set, the receiver
+    /// may not know us yet.
+    Direct { to: SocketAddr, command: Option<CommandId>, introduces: bool },
     /// A step of a reconciliation with one member. Its body waits in `Outbox::compares`.
     Compare { to: SocketAddr },
     /// Gossip to one of the members chosen in a gossip round. If `is_named` is set, the packet contains a hash of our
@@ -171,11 +172,17 @@ impl Outbox {
     }
 
     /// Queues an application message for one member. Returns `false` if too many such messages are waiting.
-    pub(crate) fn push_direct(&mut self, to: SocketAddr, command: Option<CommandId>, message: Vec<u8>) -> bool {
+    pub(crate) fn push_direct(
+        &mut self,
+        to: SocketAddr,
+        command: Option<CommandId>,
+        introduces: bool,
+        message: Vec<u8>,
+    ) -> bool {
         // A busy application must not cost a leader its lease.
         let fits = self.directs.push(message, if command.is_some() { 1 } else { ELECTION_ROOM });
         if fits {
-            self.push(Outgoing::Direct { to, command });
+            self.push(Outgoing::Direct { to, command, introduces });
         }
         fits
     }
@@ -277,12 +284,15 @@ mod tests {
     fn messages_do_not_silence_answers() {
         let (mut outbox, to) = (Outbox::default(), ([127, 0, 0, 1], 1).into());
         for n in 0..BODIES_MAX {
-            assert!(outbox.push_direct(to, Some(CommandId(n as u64)), alloc::vec![n as u8]));
+            assert!(outbox.push_direct(to, Some(CommandId(n as u64)), false, alloc::vec![n as u8]));
         }
-        assert!(!outbox.push_direct(to, Some(CommandId(0)), Vec::new()));
+        assert!(!outbox.push_direct(to, Some(CommandId(0)), false, Vec::new()));
         assert!(outbox.push_user(to, alloc::vec![77]));
         for n in 0..BODIES_MAX {
-            assert_eq!(outbox.pop(), Some(Outgoing::Direct { to, command: Some(CommandId(n as u64)) }));
+            assert_eq!(
+                outbox.pop(),
+                Some(Outgoing::Direct { to, command: Some(CommandId(n as u64)), introduces: false })
+            );
             assert_eq!(outbox.take_direct(), Some(alloc::vec![n as u8]));
         }
         assert_eq!((outbox.pop(), outbox.take_user()), (Some(Outgoing::User { to }), Some(alloc::vec![77])));

@@ -331,7 +331,7 @@ fn send(
     message: Message<'_>,
 ) -> Result<(), SendError> {
     let (id, bytes) = serf.encode_direct(cx.roster, swim, to.as_bytes(), &encode(name, message), Delivery::Datagram)?;
-    if cx.outbox.push_direct(cx.roster.address(id), None, bytes) { Ok(()) } else { Err(SendError::Busy) }
+    if cx.outbox.push_direct(cx.roster.address(id), None, false, bytes) { Ok(()) } else { Err(SendError::Busy) }
 }
 
 /// Makes the timer fire no later than `due`.
