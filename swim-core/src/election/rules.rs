@@ -147,9 +147,10 @@ impl Election {
         for vote in candidacy.votes.values_mut() {
             vote.until = now + (vote.until - now).saturating_sub(slept);
         }
-        // Answers that are on their way are just as old, so ignore them and ask anew.
-        candidacy.began = now + TICK;
-        candidacy.requests.next_round = now + TICK;
+        // Answers that are on their way are just as old, so ignore them and ask anew. The request with a new token is
+        // a `TICK` ahead of the clock, which may not have moved since.
+        candidacy.began = now + TICK * 2;
+        candidacy.requests.next_round = candidacy.began;
     }
 
     /// This member's fencing token, and the time until which it leads. `None` if it does not lead.

@@ -204,3 +204,13 @@ fn a_token_that_is_replaced_at_the_same_reading_of_the_clock_needs_its_own_answe
     b.handle("a", Message::Vote { run, number, parameters: parameters(1) });
     assert_eq!(b.token(), None, "a knows 1 and c knows 7, so together they would choose 8 as well");
 }
+
+#[test]
+fn a_suspend_voids_the_request_with_a_token_from_the_same_reading_of_the_clock() {
+    let mut b = Candidate::new(parameters(0));
+    b.vote("a", parameters(0));
+    assert_eq!(b.tick(Duration::ZERO, 0), ["a: ask with 1", "c: ask with 1"]);
+    b.election.shorten_lease(b.now, LEASE / 2);
+    b.vote("a", parameters(1));
+    assert_eq!(b.token(), None, "the vote of a may end half a lease sooner than it seems");
+}
