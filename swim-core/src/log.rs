@@ -104,6 +104,7 @@
 //! | `leader_elected` | INFO | `election`, `member` | the member, which may be us, leads |
 //! | `leader_lost` | INFO | `election`, `member` | the member has ceased to lead, as far as we can tell |
 //! | `election_problem` | WARN | `election`, `problem` | election is set up wrongly |
+//! | `token_not_stored` | WARN | `election`, `cause` | a fencing token is used although it may not be on the disk |
 //! | `election_impossible` | ERROR | `election`, `error` | nobody can be elected |
 //! | `healing` | INFO | `peer` | we try to reach a seed or a former member |
 //! | `healed` | INFO | `peer` | we found new members through this address |

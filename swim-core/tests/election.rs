@@ -7,6 +7,7 @@ mod pair;
 use core::time::Duration;
 
 use pair::{config, node, run};
+use swim_core::serf::snapshot::{Record, Step};
 use swim_core::{Event, Instant, Node};
 
 /// The index of the only leader, and its token.
@@ -42,4 +43,102 @@ fn three_nodes_elect_a_leader_and_hand_over() {
         assert_eq!(node.stats().leader_changes, if at == first { 1 } else { 2 });
         assert!(core::iter::from_fn(|| node.poll_event()).all(|event| !matches!(event, Event::Message { .. })));
     }
+}
+
+/// Three nodes with snapshots in one election. Each restores these `records`.
+fn with_snapshots(records: &[Record<'_>], syncs_tokens: bool) -> (Instant, [Node; 3]) {
+    let now = Instant::ZERO;
+    let mut nodes = [("a", 1), ("b", 2), ("c", 3)].map(|(name, port)| {
+        let mut config = config(name, port);
+        config.serf.snapshot = true;
+        node(config, now)
+    });
+    let seed = nodes[0].local().address();
+    for node in &mut nodes {
+        node.restore(now, records);
+        node.join(now, &[seed], false);
+        if syncs_tokens {
+            node.sync_tokens(now);
+        }
+        node.elect(now, "job", 3);
+    }
+    (now, nodes)
+}
+
+fn has_leader(nodes: &[Node], now: Instant) -> bool {
+    nodes.iter().any(|node| node.leadership("job").is_some_and(|it| it.lease(now).is_some()))
+}
+
+/// Takes the records of a node, and returns the tokens in them.
+fn new_tokens(node: &mut Node) -> Vec<u64> {
+    let token = |step| if let Step::Append(Record::Token { token, .. }) = step { Some(token) } else { None };
+    core::iter::from_fn(|| node.poll_record()).filter_map(token).collect()
+}
+
+/// Ends all syncs with this result, also those that follow from the end of others.
+fn end_syncs(now: &mut Instant, nodes: &mut [Node; 3], is_stored: bool) {
+    for _ in 0..3 {
+        for node in &mut *nodes {
+            new_tokens(node).into_iter().for_each(|token| node.token_synced(*now, b"job", token, is_stored));
+        }
+        run(now, nodes.each_mut(), 0);
+    }
+}
+
+#[test]
+fn a_driver_that_reports_no_syncs_gets_no_tokens_and_no_delay() {
+    let (mut now, mut nodes) = with_snapshots(&[], false);
+    run(&mut now, nodes.each_mut(), 3);
+    assert!(has_leader(&nodes, now));
+    assert!(nodes.iter_mut().all(|node| new_tokens(node).is_empty() && !node.has_unstored_token(now)));
+}
+
+#[test]
+fn the_election_goes_on_at_once_when_the_syncs_end_and_a_failure_shows() {
+    for is_stored in [true, false] {
+        let (mut now, mut nodes) = with_snapshots(&[], true);
+        run(&mut now, nodes.each_mut(), 3);
+        assert!(!has_leader(&nodes, now));
+        end_syncs(&mut now, &mut nodes, is_stored);
+        let (index, token) = leader(&nodes, now);
+        assert!(nodes[index].records().any(|record| record == Record::Token { election: b"job".into(), token }));
+
+        let shows_after = |seconds| nodes[index].has_unstored_token(now + Duration::from_secs(seconds));
+        assert_eq!([0, 299, 300].map(shows_after), [!is_stored, !is_stored, false]);
+    }
+}
+
+#[test]
+fn hanging_disks_delay_only_the_first_token_and_cost_no_lease() {
+    let (mut now, mut nodes) = with_snapshots(&[], true);
+    run(&mut now, nodes.each_mut(), 4);
+    let first = leader(&nodes, now);
+    for _ in 0..10 {
+        run(&mut now, nodes.each_mut(), 1);
+        assert_eq!(leader(&nodes, now), first);
+    }
+    assert!(nodes.iter().all(|node| node.has_unstored_token(now + Duration::from_secs(3600))));
+
+    nodes[first.0].resign(now, "job");
+    // This is less than a second after the next candidate has chosen its token.
+    run(&mut now, nodes.each_mut(), 1);
+    assert!(leader(&nodes, now).1 > first.1);
+}
+
+#[test]
+fn a_report_about_a_token_that_was_not_asked_for_is_ignored() {
+    let (mut now, mut nodes) = with_snapshots(&[], true);
+    nodes.iter_mut().for_each(|node| node.token_synced(now, b"job", u64::MAX, true));
+    run(&mut now, nodes.each_mut(), 3);
+    assert!(!has_leader(&nodes, now));
+}
+
+/// So it is if a member hears such a token from another one.
+#[test]
+fn the_highest_possible_token_in_a_snapshot_stops_no_election() {
+    let (mut now, mut nodes) = with_snapshots(&[Record::Token { election: b"job".into(), token: u64::MAX }], true);
+    assert!(matches!(nodes[0].poll_record(), Some(Step::Append(Record::Alive { .. }))), "a token never comes first");
+    end_syncs(&mut now, &mut nodes, true);
+    run(&mut now, nodes.each_mut(), 4);
+    assert_eq!(leader(&nodes, now).1, u64::MAX);
 }

@@ -111,6 +111,7 @@ const CORE_LINES: &[(&str, &str, &str)] = &[
     ("leader_elected",       "serf",       "{member} leads in the election {election}"),
     ("leader_lost",          "serf",       "{member} has ceased to lead in the election {election}"),
     ("election_problem",     "serf",       "The election {election} is set up wrongly: {problem}"),
+    ("token_not_stored",     "serf",       "The election {election} goes on although its fencing token may not be on the disk: {cause}. If members restart now, the next token depends on their clocks"),
     ("election_impossible",  "serf",       "Nobody can be elected in {election}: {error}"),
     ("isolation_over",       "memberlist", "Others can be heard again, after {ms} ms"),
     ("refuted",              "memberlist", "Refuting a {claim} message (from: {from})"),

@@ -1,11 +1,12 @@
 //! Elects one member as the leader. The messages travel as direct messages, which applications do not see.
 //!
 //! Read `rules.rs` first. `rules/requests.rs` and `rules/backoff.rs` limit its traffic. `participants.rs` finds the
-//! other members that take part, and compares their settings with ours. This file holds the elections of one node, and
-//! connects them to its members, timers and outbox.
+//! other members that take part, and compares their settings with ours. `storage.rs` keeps the fencing tokens in the
+//! snapshot. This file holds the elections of one node, and connects them to its members, timers and outbox.
 
 pub(crate) mod participants;
 pub(crate) mod rules;
+mod storage;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,7 @@ use core::time::Duration;
 use crate::cx::Cx;
 use crate::election::participants::ElectionProblem;
 use crate::election::rules::{Election, Send};
+use crate::election::storage::{TokenSync, Tokens};
 use crate::ids::Name;
 use crate::log::{Escaped, log};
 use crate::rng::{Rng, Stream};
@@ -101,6 +103,11 @@ pub(crate) struct Elections {
     changed: Changed,
     /// The elections that the driver was told of when it last found a change.
     pub(crate) polled: Changed,
+    pub(crate) tokens: Tokens,
+    /// Whether the driver syncs the records of tokens, and reports that.
+    pub(crate) syncs_tokens: bool,
+    /// When we last warned that a token was not stored.
+    unstored_at: Option<Instant>,
 }
 
 /// `None` stands for all, so that the names of elections that have ended need not be kept.
@@ -110,6 +117,8 @@ type Changed = Option<BTreeSet<Arc<[u8]>>>;
 struct Participation {
     name: Arc<[u8]>,
     election: Election,
+    /// `None` if the tokens do not wait for a disk.
+    sync: Option<TokenSync>,
     due: Instant,
     leadership: Leadership,
     /// The leader that was logged last, unless its loss has been logged since.
@@ -134,6 +143,9 @@ impl Elections {
             by_due: BTreeSet::new(),
             changed: Some(BTreeSet::new()),
             polled: None,
+            tokens: Tokens::default(),
+            syncs_tokens: false,
+            unstored_at: None,
         }
     }
 
@@ -155,14 +167,18 @@ impl Elections {
         let now = cx.now;
         let own = &cx.roster.slot(swim.local()).name;
         let lease = swim.config().detection_min(size);
-        self.by_name.entry(name.into()).or_insert_with(|| Participation {
-            name: name.into(),
-            election: Election::new(own.clone(), self.rng.next_u64() as u32, lease, size, now),
-            due: now,
-            leadership: Leadership::default(),
-            leader: None,
-            warned: None,
-            has_complained: false,
+        self.by_name.entry(name.into()).or_insert_with(|| {
+            let election = Election::new(own.clone(), self.rng.next_u64() as u32, lease, size, now);
+            Participation {
+                name: name.into(),
+                election: if self.syncs_tokens { election.with_disk(self.tokens.get(name)) } else { election },
+                sync: self.syncs_tokens.then(TokenSync::default),
+                due: now,
+                leadership: Leadership::default(),
+                leader: None,
+                warned: None,
+                has_complained: false,
+            }
         });
         if let Some(names) = &mut self.changed {
             names.insert(name.into());
@@ -205,6 +221,26 @@ impl Elections {
                 }
             }
         }
+    }
+
+    /// Handles the end of the sync of a token. A failure ends the wait too.
+    pub(crate) fn on_synced(&mut self, cx: &mut Cx<'_>, layers: Layers<'_>, name: &[u8], token: u64, is_stored: bool) {
+        let now = cx.now;
+        let Some(Participation { election, sync: Some(sync), .. }) = self.by_name.get_mut(name) else { return };
+        if !sync.awaits(token) {
+            return;
+        }
+        sync.on_done(now, election.participants.lease_min(), token);
+        if !is_stored {
+            warn_of_unstored_token(cx, &mut self.unstored_at, name, "the snapshot cannot be written");
+        }
+        self.step(cx, layers, name, |election, _, send| _ = election.note_stored(now, token, send));
+    }
+
+    pub(crate) fn has_unstored_token(&self, now: Instant) -> bool {
+        let is_overdue =
+            |it: &Participation| it.sync.as_ref().and_then(TokenSync::deadline).is_some_and(|at| at <= now);
+        self.unstored_at.is_some_and(|at| now < at + UNSTORED_SHOWN_FOR || self.by_name.values().any(is_overdue))
     }
 
     /// Handles [`Timer::Elections`].
@@ -279,6 +315,22 @@ impl Elections {
         act(&mut it.election, peers, &mut send);
         it.due = it.election.tick(now, token_min, peers, &mut send);
 
+        let mut is_disk_late = false;
+        if let Some(sync) = &mut it.sync {
+            let token = it.election.token();
+            if sync.ask(now, it.election.participants.lease_min(), token) {
+                self.tokens.write(&it.name, token);
+            }
+            match sync.deadline() {
+                Some(deadline) if now < deadline => it.due = it.due.min(deadline),
+                Some(_) => is_disk_late = it.election.note_stored(now, token, &mut send),
+                None => {}
+            }
+        }
+        if is_disk_late {
+            warn_of_unstored_token(cx, &mut self.unstored_at, name, "the disk is too slow");
+        }
+
         let leadership = Leadership {
             lease: it.election.leads(now),
             vote: it.election.choice(now).map(|(holder, until)| (holder.clone(), until)),
@@ -334,6 +386,14 @@ fn send(
     if cx.outbox.push_direct(cx.roster.address(id), None, false, bytes) { Ok(()) } else { Err(SendError::Busy) }
 }
 
+/// All elections share one disk, so they share one limit for this warning.
+fn warn_of_unstored_token(cx: &mut Cx<'_>, last: &mut Option<Instant>, name: &[u8], cause: &str) {
+    if last.is_none_or(|at| cx.now >= at + WARNING_INTERVAL) {
+        *last = Some(cx.now);
+        log!(cx, WARN, "token_not_stored", election = Escaped(name), cause = cause);
+    }
+}
+
 /// Makes the timer fire no later than `due`.
 fn wake_by(cx: &mut Cx<'_>, due: Instant) {
     if cx.timers.deadline(Timer::Elections).is_none_or(|at| due < at) {
@@ -343,3 +403,5 @@ fn wake_by(cx: &mut Cx<'_>, due: Instant) {
 
 /// Minimum time between two warnings about an election.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// How long an unstored token counts as recent. That is long enough for an alert to fire.
+const UNSTORED_SHOWN_FOR: Duration = Duration::from_secs(300);

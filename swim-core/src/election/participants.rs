@@ -58,7 +58,7 @@ impl fmt::Display for ElectionProblem {
 impl core::error::Error for ElectionProblem {}
 
 /// In all methods, `peers` are the other live members, in the order of their names.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Participants {
     /// Our own settings.
     size: usize,
@@ -74,7 +74,7 @@ pub(super) struct Participants {
     seeks_at: Instant,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Participant {
     /// Its parameters. `None` for a member of 0.1.1, and until the member has told us.
     pub(super) parameters: Option<Parameters>,

@@ -21,6 +21,8 @@
 //!   and at least the time of day, which helps if they have all forgotten. It then asks again, and leads only when a
 //!   majority has answered a request with the token. So the majority of the next leader includes a member that knows
 //!   it.
+//! - A member that has a disk answers a request, or leads, only after the token has been stored. So it still knows the
+//!   token after a restart.
 //!
 //! Safety depends on this file and on `participants.rs`. Two others only save traffic: `rules/requests.rs` says whom to
 //! ask and when, and `rules/backoff.rs` how long to wait after a defeat.
@@ -40,7 +42,7 @@ use crate::time::Instant;
 use crate::wire::election::{Message, Parameters, RUN_MARK, SIZE_MAX, round_lease};
 
 /// One member's part in an election. In all methods, `peers` are the other live members, in the order of their names.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Election {
     own: Name,
     /// A random number that distinguishes this `Election` from earlier ones of the same member, such as one before a
@@ -63,6 +65,8 @@ pub(crate) struct Election {
     votes_needed: usize,
     /// The highest fencing token that this member knows.
     token: u64,
+    /// The highest token that need not wait for the disk. Without a disk, none has to.
+    stored: u64,
 }
 
 /// To whom this member has given its vote.
@@ -70,8 +74,10 @@ pub(crate) struct Election {
 struct Vote {
     holder: Name,
     run: u64,
-    /// The highest `number` of the requests that this member has answered with this vote.
+    /// The highest `number` of the requests that this member has granted with this vote.
     number: u64,
+    /// The highest token in those requests. The answer waits until that is stored.
+    token: u64,
     until: Instant,
 }
 
@@ -82,7 +88,7 @@ impl Vote {
 }
 
 /// The state of this member as a candidate or as the leader.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Candidacy {
     /// Answers to requests from before this time are ignored.
     began: Instant,
@@ -126,7 +132,29 @@ impl Election {
             participants: Participants::new(size, lease, now),
             votes_needed: size / 2,
             token: 0,
+            stored: u64::MAX,
         }
+    }
+
+    /// Makes tokens wait for [`note_stored`](Self::note_stored). That includes the `known` one from the disk: the
+    /// process that has written it may have ended before the sync.
+    pub(crate) fn with_disk(self, known: u64) -> Self {
+        Self { token: known, stored: 0, ..self }
+    }
+
+    /// The highest fencing token that this member knows.
+    pub(crate) const fn token(&self) -> u64 {
+        self.token
+    }
+
+    /// Notes that this token is on the disk, and sends the answer that has waited for it. Returns whether it is new.
+    pub(crate) fn note_stored(&mut self, now: Instant, token: u64, send: &mut Send<'_>) -> bool {
+        let before = self.stored;
+        self.stored = before.max(token);
+        if let Some(vote) = self.vote.as_ref().filter(|vote| now < vote.until && vote.token > before) {
+            self.repeat(now, vote, send);
+        }
+        token > before
     }
 
     /// Changes this member's settings. The votes and the token stay, and so do the known settings of the others.
@@ -155,7 +183,7 @@ impl Election {
 
     /// This member's fencing token, and the time until which it leads. `None` if it does not lead.
     pub(crate) fn leads(&self, now: Instant) -> Option<(u64, Instant)> {
-        let (token, chosen) = self.candidacy.as_ref()?.token?;
+        let (token, chosen) = self.candidacy.as_ref()?.token.filter(|(token, _)| *token <= self.stored)?;
         Some((token, self.majority_until(now, chosen)?))
     }
 
@@ -299,16 +327,26 @@ impl Election {
         // Keep the highest number. If a delayed request lowered it, an old `Release` that arrives even later would take
         // back a vote on which the candidate still relies.
         let latest = current.map_or(number, |vote| vote.number.max(number));
-        self.vote = Some(Vote { holder: from.clone(), run, number: latest, until: now + self.lease });
-        send(from, Message::Vote { run, number, parameters });
+        let token = theirs.map_or(0, |it| it.token).max(current.map_or(0, |vote| vote.token));
+        self.vote = Some(Vote { holder: from.clone(), run, number: latest, token, until: now + self.lease });
+        // The answer promises that we will not forget the token.
+        if token <= self.stored {
+            send(from, Message::Vote { run, number, parameters });
+        }
     }
 
     /// Tells a candidate who has our `vote`, and repeats the vote to its holder. The holder may have given up, and its
     /// `Release` may be lost. Then it answers with another.
     fn refuse(&self, now: Instant, candidate: &Name, vote: &Vote, send: &mut Send<'_>) {
         send(candidate, Message::Refuse { holder: vote.holder.as_bytes() });
+        self.repeat(now, vote, send);
+    }
+
+    /// Answers the latest request of our vote's holder, unless its token still waits for the disk.
+    fn repeat(&self, now: Instant, vote: &Vote, send: &mut Send<'_>) {
         // Compat(<0.1.2): such a holder has sent no parameters, and gets no repetition.
-        if self.participants.known.get(&vote.holder).is_some_and(|holder| holder.parameters.is_some()) {
+        let has_parameters = self.participants.known.get(&vote.holder).is_some_and(|it| it.parameters.is_some());
+        if has_parameters && vote.token <= self.stored {
             send(&vote.holder, Message::Vote { run: vote.run, number: vote.number, parameters: self.parameters(now) });
         }
     }
@@ -391,7 +429,7 @@ impl Election {
 
         // Vote for ourselves first, because no majority counts without our own vote.
         let number = self.number(now);
-        self.vote = Some(Vote { holder: self.own.clone(), run: self.run, number, until: now + self.lease });
+        self.vote = Some(Vote { holder: self.own.clone(), run: self.run, number, token: 0, until: now + self.lease });
         let has_majority = self.has_majority(now);
         let candidacy = self.candidacy.get_or_insert_with(|| Candidacy::new(now));
         if has_majority && candidacy.token.is_none() && now >= candidacy.chooses_at {

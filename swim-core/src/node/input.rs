@@ -262,6 +262,18 @@ pub enum Input<'a> {
     LeaveSerfsWire,
     #[doc(hidden)]
     HurrySeeds,
+    /// A call to [`Node::sync_tokens`](crate::Node::sync_tokens).
+    SyncTokens,
+    /// A call to [`Node::token_synced`](crate::Node::token_synced).
+    TokenSynced {
+        /// The name of the election.
+        #[serde(borrow, with = "serde_bytes")]
+        election: &'a [u8],
+        /// The token.
+        token: u64,
+        /// Whether it is on the disk.
+        is_stored: bool,
+    },
 }
 
 impl<'a> Input<'a> {

@@ -118,7 +118,8 @@ use crate::wire::envelope::{DatagramError, Envelope};
 /// - **Elections.** If you call [`elect`](Self::elect), also call [`poll_elections`](Self::poll_elections) before you
 ///   send any output. If it returns true, read each [`leadership`](Self::leadership) again. No event reports a change.
 /// - **A snapshot.** If you keep one, store what [`poll_record`](Self::poll_record) returns. You may leave that for
-///   later: too many records become one request to rewrite the snapshot.
+///   later: too many records become one request to rewrite the snapshot. To keep fencing tokens in it, see
+///   [`sync_tokens`](Self::sync_tokens).
 /// - **Leave, then drain.** To stop, call [`leave`](Self::leave), and go on driving the node until its
 ///   [`life`](Self::life) is [`Left`](crate::Life::Left). Then call [`drain`](Self::drain), and drive it until
 ///   [`is_drained`](Self::is_drained) or a deadline of your own. `drain` without `leave` ends as a failure: the others

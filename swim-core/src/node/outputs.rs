@@ -197,13 +197,14 @@ impl Node {
     /// assert!(file.starts_with(b"alive: a 127.0.0.1:7946\n"));
     /// ```
     pub fn poll_record(&mut self) -> Option<Step> {
-        self.core.serf.poll_record()
+        // Compat(<0.1.8): such a release refuses a file that has only comments, so a token never comes first.
+        self.core.serf.poll_record().or_else(|| self.core.elections.tokens.poll().map(Step::Append))
     }
 
     /// Everything that the snapshot file should contain when it is rewritten: the members, the Lamport times, the wire
-    /// format and identity of the cluster, and whether we have left. The times are the latest ones that were recorded
-    /// for [`poll_record`](Self::poll_record), so our clocks may be slightly ahead. Without `serf.snapshot`, the
-    /// members are still listed, but the times are 0 and the rest is missing.
+    /// format and identity of the cluster, whether we have left, and the fencing tokens. The times are the latest ones
+    /// that were recorded for [`poll_record`](Self::poll_record), so our clocks may be slightly ahead. Without
+    /// `serf.snapshot`, the members are still listed, but the times are 0 and the rest is missing.
     ///
     /// # Examples
     ///
@@ -218,7 +219,7 @@ impl Node {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn records(&self) -> impl Iterator<Item = Record<'_>> {
-        self.core.serf.snapshot_records(&self.core.roster)
+        self.core.serf.snapshot_records(&self.core.roster).chain(self.core.elections.tokens.records())
     }
 
     /// Whether the driver should resolve the host names of the seeds now, and pass the addresses to

@@ -311,6 +311,8 @@ forward! {
     note_time_of_day(now: Instant, since_epoch: Duration);
     elect(now: Instant, name: &str, size: usize);
     resign(now: Instant, name: &str);
+    sync_tokens(now: Instant);
+    token_synced(now: Instant, election: &[u8], token: u64, is_stored: bool);
     poll_elections() -> bool;
     poll_transmit(now: Instant, buf: &mut Vec<u8>) -> Option<Transmit>;
     poll_stream() -> Option<StreamAction>;

@@ -8,19 +8,22 @@
 //! alive: NAME ADDR      the member is alive; the name may contain spaces, the address (ip:port) does not
 //! not-alive: NAME       the member has left or failed
 //! clock: N              the last time of the member clock; event-clock and query-clock likewise
-//! leave                 the local node has left: ignore all lines before this one, except `# wire:`
+//! leave                 the local node has left: ignore all lines before this one, except `# wire:` and `# token:`
 //! coordinate: ...       in old files; ignored
 //! # cluster: ID         the identity of our cluster on the native wire: 16 hexadecimal digits
 //! # wire: NAME          the wire format of our cluster: `native` or `serf`
 //! # head: LOG N TIME    we are done with a sender's user events up to number N, which has this Lamport time
 //! # cursor: ID A B      the writer of the heads; before time A they may be incomplete; B was the event clock
+//! # token: N NAME       the highest fencing token that we know in this election
 //! #...                  comment
 //! ```
 
 pub(crate) mod mark;
+mod token;
 
 use alloc::borrow::Cow;
 use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt::{self, Write};
 use core::net::SocketAddr;
@@ -73,6 +76,15 @@ pub enum Record<'a> {
     Wire(Codec),
     /// Our position in the user events on the native wire. Written as a comment, which other programs skip.
     Cursor(Mark),
+    /// The highest fencing token that we know in an election. Written as a comment, which other programs skip. See
+    /// [`Node::sync_tokens`](crate::Node::sync_tokens).
+    Token {
+        /// The name of the election.
+        #[serde(borrow, with = "serde_bytes")]
+        election: Cow<'a, [u8]>,
+        /// The token.
+        token: u64,
+    },
 }
 
 impl<'a> Record<'a> {
@@ -107,7 +119,7 @@ impl<'a> Record<'a> {
                 .map(Self::Wire));
         }
         if line.is_empty() || line.starts_with(b"#") || line.starts_with(COORDINATE) {
-            return Ok(Mark::parse(line).map(Self::Cursor));
+            return Ok(Mark::parse(line).map(Self::Cursor).or_else(|| token::parse(line)));
         }
 
         let name_of = |name: &'a [u8]| if name.is_empty() { Err(LineError::Name(line)) } else { Ok(Cow::from(name)) };
@@ -166,6 +178,7 @@ impl<'a> Record<'a> {
             Self::EventClock(time) => write_time(out, EVENT_CLOCK, *time),
             Self::QueryClock(time) => write_time(out, QUERY_CLOCK, *time),
             Self::Cursor(Mark(part)) => push_display(out, format_args!("{part}")),
+            Self::Token { election, token } => token::write(out, election, *token),
             Self::Leave => out.extend_from_slice(LEAVE),
             Self::Cluster(id) => {
                 out.extend_from_slice(CLUSTER);
@@ -191,6 +204,7 @@ impl<'a> Record<'a> {
             Self::Cluster(id) => Record::Cluster(id),
             Self::Wire(codec) => Record::Wire(codec),
             Self::Cursor(mark) => Record::Cursor(mark),
+            Self::Token { election, token } => Record::Token { election: Cow::Owned(election.into_owned()), token },
         }
     }
 
@@ -198,7 +212,7 @@ impl<'a> Record<'a> {
         match self {
             Self::Alive { name, .. } | Self::NotAlive { name } => !name.is_empty() && !name.contains(&b'\n'),
             Self::Clock(_) | Self::EventClock(_) | Self::QueryClock(_) => true,
-            Self::Leave | Self::Cluster(_) | Self::Wire(_) | Self::Cursor(_) => true,
+            Self::Leave | Self::Cluster(_) | Self::Wire(_) | Self::Cursor(_) | Self::Token { .. } => true,
         }
     }
 }
@@ -265,12 +279,14 @@ pub struct Restored {
     /// The wire format of the cluster; `None` if the snapshot does not name it.
     pub wire: Option<Codec>,
     pub(crate) marks: Marks,
+    /// The highest fencing token of each election.
+    pub(crate) tokens: BTreeMap<Arc<[u8]>, u64>,
 }
 
 impl Restored {
     /// Applies the next record of the file to this state. A node that has left has no cluster to return to, so a
-    /// [`Record::Leave`] discards everything that earlier records have set, except the wire format. If
-    /// `rejoin_after_leave` is set, the leave has no effect.
+    /// [`Record::Leave`] discards everything that earlier records have set, except the wire format and the fencing
+    /// tokens. If `rejoin_after_leave` is set, the leave has no effect.
     ///
     /// # Examples
     ///
@@ -298,10 +314,16 @@ impl Restored {
             Record::EventClock(time) => self.clocks.event = *time,
             Record::QueryClock(time) => self.clocks.query = *time,
             Record::Leave if rejoin_after_leave => {}
-            Record::Leave => *self = Self { wire: self.wire, ..Self::default() },
+            Record::Leave => {
+                *self = Self { wire: self.wire, tokens: core::mem::take(&mut self.tokens), ..Self::default() }
+            }
             Record::Cluster(id) => self.cluster = Some(*id),
             Record::Wire(codec) => self.wire = Some(*codec),
             Record::Cursor(mark) => self.marks.apply(*mark),
+            Record::Token { election, token } => {
+                let highest = self.tokens.entry(Arc::from(&**election)).or_default();
+                *highest = (*highest).max(*token);
+            }
         }
     }
 }

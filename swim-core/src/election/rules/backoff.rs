@@ -10,7 +10,7 @@ use core::time::Duration;
 use crate::time::Instant;
 
 /// In all methods, `others` is the number of other participants that this member knows.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct CampaignBackoff {
     /// This member does not become a candidate before this time.
     until: Instant,

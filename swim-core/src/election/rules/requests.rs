@@ -18,7 +18,7 @@ use crate::time::Instant;
 use crate::wire::election::{Message, Parameters};
 
 /// The schedule of the requests of one candidacy.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Requests {
     pub(super) next_round: Instant,
     /// When to repeat the request to the members that have not answered, unless this member leads by then.

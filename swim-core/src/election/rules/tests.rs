@@ -214,3 +214,36 @@ fn a_suspend_voids_the_request_with_a_token_from_the_same_reading_of_the_clock()
     b.vote("a", parameters(1));
     assert_eq!(b.token(), None, "the vote of a may end half a lease sooner than it seems");
 }
+
+#[test]
+fn a_candidate_leads_only_when_its_token_is_stored() {
+    let mut b = Candidate::new(parameters(0));
+    b.election = b.election.clone().with_disk(6);
+    b.vote("a", parameters(0));
+    assert_eq!(b.tick(Duration::ZERO, 0), ["a: ask with 7", "c: ask with 7"]);
+    b.vote("a", parameters(7));
+    for (stored, leads) in [(6, None), (7, Some(7))] {
+        assert_eq!(sent(|send| _ = b.election.note_stored(b.now, stored, send)), NOTHING);
+        assert_eq!(b.token(), leads);
+    }
+}
+
+#[test]
+fn a_voter_answers_as_soon_as_the_token_is_stored() {
+    let (now, peers @ [a, b]) = (Instant::ZERO + LEASE, &names(["a", "b"]));
+    let mut c = Election::new("c".into(), 1, LEASE, 3, Instant::ZERO).with_disk(5);
+    let ask = |c: &mut Election, from, number, token| {
+        sent(|send| c.handle(now, from, Message::Ask { run: 7, number, parameters: parameters(token) }, peers, send))
+    };
+    let store = |c: &mut Election, token| sent(|send| _ = c.note_stored(now, token, send));
+
+    assert_eq!(ask(&mut c, a, 1, 5), NOTHING, "the earlier process may not have synced it");
+    assert_eq!(store(&mut c, 5), ["a: vote with 5"]);
+    assert_eq!(ask(&mut c, a, 2, 9), NOTHING);
+    assert_eq!(ask(&mut c, a, 1, 5), NOTHING, "a late copy of the first request changes nothing");
+    assert_eq!(ask(&mut c, b, 1, 5), ["b: refuse for a"], "nor is the vote repeated");
+    assert_eq!(store(&mut c, 8), NOTHING);
+    assert_eq!(store(&mut c, 9), ["a: vote with 9"]);
+    assert_eq!(store(&mut c, 9), NOTHING);
+    assert_eq!(ask(&mut c, a, 3, 9), ["a: vote with 9"], "a renewal does not wait");
+}

@@ -14,8 +14,9 @@ impl Node {
     /// or stall tolerance differ have heard from each other, and their clocks run at about the same speed. The first
     /// election takes a little more than the stall tolerance. It needs the native wire format.
     ///
-    /// Call [`note_time_of_day`](Self::note_time_of_day) first, or fencing tokens begin anew when all members restart.
-    /// The node takes part until it [resigns](Self::resign), begins to leave, or [drains](Self::drain).
+    /// Call [`note_time_of_day`](Self::note_time_of_day) or [`sync_tokens`](Self::sync_tokens) first, or fencing
+    /// tokens begin anew when all members restart. The node takes part until it [resigns](Self::resign), begins to
+    /// leave, or [drains](Self::drain).
     ///
     /// # Examples
     ///
@@ -46,6 +47,59 @@ impl Node {
             let (mut cx, layers, elections) = core.election_parts(now);
             elections.resign(&mut cx, layers, Some(name.as_bytes()));
         });
+    }
+
+    /// Keeps the fencing tokens in the snapshot, so that they rise even if members restart with wrong clocks. This
+    /// applies to the elections that the node enters from now on, and only if `serf.snapshot` is set.
+    ///
+    /// [`poll_record`](Self::poll_record) then also returns a [`Record::Token`] for each new token. Append it, sync the
+    /// file without blocking the node, and call [`token_synced`](Self::token_synced). The node votes for a token, or
+    /// leads with it, only after that. If the call does not come within a third of the stall tolerance, the node warns
+    /// and goes on without it.
+    ///
+    /// [`Record::Token`]: crate::serf::snapshot::Record::Token
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use swim_core::serf::snapshot::{Record, Step};
+    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
+    /// # use pair::*;
+    /// # let (mut now, mut config) = (swim_core::Instant::ZERO, config("a", 7946));
+    /// # config.serf.snapshot = true;
+    /// # let mut node = node(config, now);
+    ///
+    /// node.sync_tokens(now);
+    /// node.elect(now, "backup", 1);
+    /// # now += std::time::Duration::from_secs(4);
+    /// # node.handle_timeout(now);
+    /// while let Some(step) = node.poll_record() {
+    ///     if let Step::Append(Record::Token { election, token }) = step {
+    ///         assert_eq!(node.leadership("backup").unwrap().lease(now), None);
+    ///         // When the record is on the disk:
+    ///         node.token_synced(now, &election, token, true);
+    ///     }
+    /// }
+    /// assert!(node.leadership("backup").unwrap().lease(now).is_some());
+    /// ```
+    pub fn sync_tokens(&mut self, now: Instant) {
+        self.enter(now, || Input::SyncTokens, |core| core.elections.syncs_tokens = core.serf.config().snapshot);
+    }
+
+    /// Reports that the sync of a token's record has ended; see [`sync_tokens`](Self::sync_tokens). If the record or
+    /// the sync has failed, pass false for `is_stored`. The node then warns, and goes on.
+    pub fn token_synced(&mut self, now: Instant, election: &[u8], token: u64, is_stored: bool) {
+        let input = || Input::TokenSynced { election, token, is_stored };
+        self.enter(now, input, |core| {
+            let (mut cx, layers, elections) = core.election_parts(now);
+            elections.on_synced(&mut cx, layers, election, token, is_stored);
+        });
+    }
+
+    /// For the driver's alert: whether an election has lately had to go on without the disk, or still does.
+    #[doc(hidden)]
+    pub fn has_unstored_token(&self, now: Instant) -> bool {
+        self.core.elections.has_unstored_token(now)
     }
 
     /// Whether a [`leadership`](Self::leadership) may have changed since the last call. If you keep a copy of one,

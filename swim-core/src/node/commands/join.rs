@@ -206,6 +206,9 @@ impl Node {
                 core.swim.restore_cluster(id);
                 core.drop_borrowed_identity();
             }
+            if core.serf.config().snapshot {
+                core.elections.tokens.restore(core::mem::take(&mut restored.tokens));
+            }
             core.serf.restore(&mut core.stats, core.roster.slot(core.swim.local()).name.as_bytes(), restored);
             if !members.is_empty() {
                 core.start_rejoin(now, members);

@@ -140,6 +140,8 @@ impl Node {
             Input::TimeOfDay { since_epoch } => self.note_time_of_day(now, since_epoch),
             Input::Elect { name, size } => self.elect(now, name, size.try_into().unwrap_or(usize::MAX)),
             Input::Resign { name } => self.resign(now, name),
+            Input::SyncTokens => self.sync_tokens(now),
+            Input::TokenSynced { election, token, is_stored } => self.token_synced(now, election, token, is_stored),
             Input::KeepValues => self.keep_values(now),
             Input::HurrySeeds => self.hurry_seeds(now),
             Input::RewindEvents { member, generation, first } => _ = self.rewind_events(now, member, generation, first),
