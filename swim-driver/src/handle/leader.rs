@@ -63,7 +63,12 @@ impl<R: Runtime> Cluster<R> {
     pub fn elect(&self, name: &str, size: usize) -> Leader<R> {
         let shared = self.shared();
         let leader = Leader::new(shared, name.into());
-        shared.call(|node, now| node.elect(now, name, size));
+        shared.call(|node, now| {
+            if shared.snapshot.is_some() {
+                node.sync_tokens(now);
+            }
+            node.elect(now, name, size);
+        });
         leader
     }
 }

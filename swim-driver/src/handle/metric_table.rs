@@ -29,7 +29,8 @@ impl Known {
 
     pub(crate) fn of_shared<R: Runtime>(shared: &Shared<R>) -> Self {
         let (stats, summary) = shared.read(|node| (node.stats().clone(), node.summary()));
-        let is_snapshot_failing = shared.snapshot.as_ref().is_some_and(|snapshot| snapshot.is_failing());
+        let has_unstored_token = || shared.read(|node| node.has_unstored_token(shared.now()));
+        let is_snapshot_failing = shared.snapshot.as_ref().is_some_and(|it| it.is_failing() || has_unstored_token());
         Self { stats, io: shared.io_stats(), summary, tls: shared.tls_stats(), is_snapshot_failing }
     }
 }
@@ -633,7 +634,7 @@ pub const GAUGES: &[Gauge] = &[
         field: "snapshot_failing",
         name: "swim_snapshot_failing",
         label: "",
-        help: "1 from a failed write of the snapshot until it has been written anew.",
+        help: "1 from a failed write of the snapshot until it has been written anew, and for 5 minutes after a fencing token was not stored in time.",
         key: "swim.snapshot.failing",
         read: |known| Some(u64::from(known.is_snapshot_failing)),
     },

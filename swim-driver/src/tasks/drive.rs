@@ -101,6 +101,7 @@ fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
     let mut dials = Vec::new();
     let mut events = EVENTS.take();
     let mut wakers = Vec::new();
+    let mut has_tokens = false;
     let (resolve, members, counted, silences_ended, has_lost_name) = shared.with_all(|guarded, now| {
         guarded.node.share_journal(now, shared.shares_journal);
         while let Some(action) = guarded.node.poll_stream() {
@@ -110,7 +111,7 @@ fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
         }
 
         if let Some(snapshot) = &shared.snapshot {
-            snapshot.follow(&mut guarded.node);
+            has_tokens = snapshot.follow(&mut guarded.node);
             shared.consumers.tidy(now, guarded.stops_at.is_some() || guarded.node.node().life() != Life::Alive);
         }
         while let Some(event) = guarded.node.poll_event_with_origin() {
@@ -138,6 +139,9 @@ fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
         (resolve, members, counted, node.silences_ended(), node.has_lost_name())
     });
 
+    if has_tokens {
+        shared.spawn(sync_tokens);
+    }
     if resolve {
         refresh::resolve(shared);
     }
@@ -166,6 +170,15 @@ fn drain_others<R: Runtime>(shared: &Arc<Shared<R>>) {
     for waker in wakers {
         waker.wake();
     }
+}
+
+/// Tells the node when its new fencing tokens are on the disk.
+async fn sync_tokens<R: Runtime>(shared: Arc<Shared<R>>) {
+    let Some(snapshot) = &shared.snapshot else { return };
+    let report = |election: &[u8], token, is_stored| {
+        shared.call(|node, now| node.token_synced(now, election, token, is_stored));
+    };
+    or(shared.stopping.wait(), snapshot.sync_tokens(report)).await;
 }
 
 /// Whether this member has lost its name to another member. The event `NameLost` reports this. If events were dropped,

@@ -66,6 +66,7 @@ mod stories;
 mod streams;
 mod suspicion;
 mod timeline;
+mod tokens;
 mod tokio_code;
 mod udp_only;
 mod user_events;

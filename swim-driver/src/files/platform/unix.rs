@@ -133,11 +133,16 @@ pub(crate) fn copy_access(old: &File, new: &File, _new_path: &Path) -> io::Resul
 pub(super) fn replace(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     // If the directory cannot be synced, a crash may bring back the old file, which is still valid.
-    let directory = to.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    if let Err(error) = File::open(directory).and_then(|directory| sync(&directory, File::sync_all)) {
-        debug!(target: "swim_driver::platform::unix", %error, path = %to.display(), "the directory of the file cannot be synced");
-    }
+    sync_entry(to);
     Ok(())
+}
+
+/// Waits until the directory that lists `path` is on the disk. Some file systems cannot sync a directory.
+pub(crate) fn sync_entry(path: &Path) {
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    if let Err(error) = File::open(directory).and_then(|directory| sync(&directory, File::sync_all)) {
+        debug!(target: "swim_driver::platform::unix", %error, path = %path.display(), "the directory of the file cannot be synced");
+    }
 }
 
 /// Waits until `file` is on the disk. `how` is [`File::sync_all`] or [`File::sync_data`].

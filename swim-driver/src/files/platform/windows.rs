@@ -161,6 +161,9 @@ pub(super) fn replace(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)
 }
 
+/// Does nothing, because Windows syncs the metadata of a file together with its data.
+pub(crate) const fn sync_entry(_: &Path) {}
+
 /// Waits until `file` is on the disk. `how` is [`File::sync_all`] or [`File::sync_data`].
 pub(crate) fn sync(file: &File, how: fn(&File) -> io::Result<()>) -> io::Result<()> {
     how(file)

@@ -59,8 +59,8 @@ impl Running {
         Self(file, Some(thread::spawn(move || writer.run())))
     }
 
-    fn sync(&self) {
-        block_on(self.0.sync());
+    fn sync(&self) -> bool {
+        block_on(self.0.sync())
     }
 
     fn close(&mut self) {
@@ -427,14 +427,15 @@ fn a_failed_write_wants_a_compaction() {
     opened.writer.file = File::open(directory.file()).unwrap();
     let running = Running::new(opened);
     running.0.append(b"clock: 2\n");
-    running.sync();
+    assert!(!running.sync());
+    assert!(!running.sync(), "the line is still missing");
     assert_eq!(directory.text(), b"clock: 1\n");
     let now = Instant::now();
     assert!(running.0.wants_compaction_at(now, 1), "immediately");
     assert!(running.0.is_failing());
     running.0.compact_at(now, b"clock: 2\n".to_vec());
     running.0.append(b"clock: 3\n");
-    running.sync();
+    assert!(running.sync());
     assert_eq!(directory.text(), b"clock: 2\nclock: 3\n");
     assert!(!running.0.wants_compaction_at(now, 1) && !running.0.is_failing());
 }
@@ -498,4 +499,14 @@ fn who_waits_for_the_disk_is_told_of_the_end() {
     drop(writer);
     block_on(waiting);
     block_on(file.sync());
+}
+
+/// This happens if the disk was full at the start.
+#[test]
+fn a_token_is_never_the_first_line() {
+    let directory = Directory::new();
+    let running = Running::new(directory.open());
+    running.0.append(b"# token: 7 job\n");
+    assert!(!running.sync() && directory.text().is_empty());
+    assert!(running.0.wants_compaction(1));
 }
