@@ -3,9 +3,13 @@
 //! Read `rules.rs` first. `rules/requests.rs` and `rules/backoff.rs` limit its traffic. `participants.rs` finds the
 //! other members that take part, and compares their settings with ours. `storage.rs` keeps the fencing tokens in the
 //! snapshot. This file holds the elections of one node, and connects them to its members, timers and outbox.
+//!
+//! `search/` is a test that tries all orders of events in small clusters.
 
 pub(crate) mod participants;
 pub(crate) mod rules;
+#[cfg(test)]
+mod search;
 mod storage;
 #[cfg(test)]
 mod tests;
