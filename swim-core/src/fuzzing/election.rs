@@ -18,8 +18,9 @@ use crate::wire::election::{MARK, decode, encode};
 /// 2     the nth message that is under way arrives
 /// 3     it arrives, and remains under way
 /// 4     it is lost
-/// 5     the member n mod 3 restarts if n is below 16, and otherwise gives up its candidacy
-/// 6     only members whose bits in n are equal reach each other from now on
+/// 5     the member n mod 3 gives up its candidacy if n is 16 or more. Otherwise it restarts, as n / 3 says: as usual,
+///       without a disk, with its time of day an hour ahead or behind, or with it a second ahead or behind
+/// 6     only members whose bits in n are equal reach each other from now on. With the bit 8, their disks hang
 /// 7     a length (u8) and that many bytes follow, which n mod 3 gets from n / 3 mod 3 after the mark of elections
 /// ```
 ///
@@ -27,6 +28,7 @@ use crate::wire::election::{MARK, decode, encode};
 ///
 /// If a message changes when it is encoded and decoded again, or a member's next deadline is not in the future. Unless
 /// the input has made up a message: if two members lead at once, or a leader's token is not above all earlier ones.
+/// The token may fall only if some member has had no disk, and some clock has been wrong.
 pub fn run(bytes: &[u8]) {
     let mut run = Run::new();
     let mut input = bytes.iter().copied();
@@ -48,7 +50,7 @@ pub fn run(bytes: &[u8]) {
                     run.deliver(&letter);
                 }
             }
-            5 if n < 16 => run.restart(n % 3),
+            5 if n < 16 => run.restart(n % 3, n / 3),
             5 => run.call(n % 3, |election, now, _, send| election.give_up(now, send)),
             6 => run.sides = n,
             _ => {
@@ -68,6 +70,11 @@ struct Run {
     letters: Vec<Letter>,
     sides: usize,
     restarts: u32,
+    /// For each member: the token on its disk, and its time of day at the start of the run, in microseconds.
+    disks: [u64; 3],
+    clocks: [u64; 3],
+    has_lacked_disk: bool,
+    has_had_wrong_clock: bool,
     has_forged: bool,
     /// The highest token so far, and the member that has led with it.
     latest: (u64, usize),
@@ -84,13 +91,32 @@ impl Run {
     fn new() -> Self {
         let names = ["a", "b", "c"].map(Name::from);
         let now = Instant::ZERO;
-        let members = [0, 1, 2].map(|index| Election::new(names[index].clone(), index as u32, LEASE, 3, now));
-        Self { names, members, now, letters: Vec::new(), sides: 0, restarts: 0, has_forged: false, latest: (0, 0) }
+        let member = |index: usize| Election::new(names[index].clone(), index as u32, LEASE, 3, now).with_disk(0);
+        Self {
+            members: [0, 1, 2].map(member),
+            names,
+            now,
+            letters: Vec::new(),
+            sides: 0,
+            restarts: 0,
+            disks: [0; 3],
+            clocks: [DAY; 3],
+            has_lacked_disk: false,
+            has_had_wrong_clock: false,
+            has_forged: false,
+            latest: (0, 0),
+        }
     }
 
-    fn restart(&mut self, index: usize) {
+    fn restart(&mut self, index: usize, how: usize) {
         self.restarts += 1;
-        self.members[index] = Election::new(self.names[index].clone(), 3 + self.restarts, LEASE, 3, self.now);
+        self.clocks[index] = [DAY, DAY, DAY + HOUR, DAY - HOUR, DAY + SECOND, DAY - SECOND][how];
+        self.has_had_wrong_clock |= self.clocks[index] != DAY;
+        let has_disk = how != 1;
+        self.has_lacked_disk |= !has_disk;
+
+        let election = Election::new(self.names[index].clone(), 3 + self.restarts, LEASE, 3, self.now);
+        self.members[index] = if has_disk { election.with_disk(self.disks[index]) } else { election };
     }
 
     fn elapse(&mut self, millis: usize) {
@@ -99,10 +125,16 @@ impl Run {
     }
 
     fn tick(&mut self, index: usize) {
-        let time_of_day = self.now.as_nanos() / 1000;
+        let time_of_day = self.clocks[index] + self.now.as_nanos() / 1000;
         self.call(index, |election, now, peers, send| {
             assert!(election.tick(now, time_of_day, peers, send) > now, "the node would never sleep");
         });
+
+        if self.sides & HANGING_DISKS == 0 {
+            let token = self.members[index].token();
+            self.disks[index] = self.disks[index].max(token);
+            self.call(index, |election, now, _, send| _ = election.note_stored(now, token, send));
+        }
     }
 
     /// Delivers the messages that are under way, but not their answers.
@@ -137,7 +169,12 @@ impl Run {
             _ if self.has_forged => {}
             [] => {}
             [leader] => {
-                assert!(leader == self.latest || leader.0 > self.latest.0, "{leader:?} after {:?}", self.latest);
+                let may_fall = self.has_lacked_disk && self.has_had_wrong_clock;
+                assert!(
+                    leader == self.latest || leader.0 > self.latest.0 || may_fall,
+                    "{leader:?} after {:?}",
+                    self.latest
+                );
                 self.latest = leader;
             }
             ref leaders => panic!("several leaders: {leaders:?}"),
@@ -148,3 +185,8 @@ impl Run {
 const LEASE: Duration = Duration::from_secs(1);
 const STEPS_MAX: usize = 256;
 const LETTERS_MAX: usize = 64;
+const HANGING_DISKS: usize = 8;
+/// In the unit of tokens.
+const SECOND: u64 = 1_000_000;
+const HOUR: u64 = 3600 * SECOND;
+const DAY: u64 = 24 * HOUR;
