@@ -4,7 +4,6 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use swim_tokio::swim_core::Backoff;
-use swim_tokio::swim_core::serf::member::Status;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
@@ -69,7 +68,7 @@ impl RetryJoin {
             return;
         }
         // The task holds the receiver of `plan`. If the channel is closed, the task has ended or was never started.
-        let starts = self.plan.is_closed() && is_alone(agent);
+        let starts = self.plan.is_closed() && agent.is_alone();
         agent.cluster.hold_added_seeds();
         agent.seeds.replace(settings, &agent.services, &agent.cluster);
         agent.seeds.publish(&agent.cluster, &[], |_| starts || !self.plan.is_closed());
@@ -78,11 +77,6 @@ impl RetryJoin {
             *self = Self::start(agent, settings, self.with_start_join);
         }
     }
-}
-
-/// Whether this agent knows no other live member.
-fn is_alone(agent: &Agent) -> bool {
-    agent.cluster.members().iter().filter(|member| member.status == Status::Alive).count() <= 1
 }
 
 async fn join(agent: Arc<Agent>, mut changes: watch::Receiver<Plan>) {
@@ -103,7 +97,7 @@ async fn join(agent: Arc<Agent>, mut changes: watch::Receiver<Plan>) {
             }
             // All members may be configured to join only the first member. The first member itself then finds no other
             // member to join, but the others join it.
-            Err(error) if error.met_only_itself && !is_alone(&agent) => {
+            Err(error) if error.met_only_itself && !agent.is_alone() => {
                 info!(target: "agent", "Join completed. Other agents have joined this one");
                 return;
             }
@@ -117,7 +111,7 @@ async fn join(agent: Arc<Agent>, mut changes: watch::Receiver<Plan>) {
         // If the list of members to join contains this agent itself, the agent may be the first member of its cluster.
         // In this case, a failed attempt does not count, so that the agent does not exit just because it is alone.
         // Neither does it count if the agent is in its own cluster, and another one has the address of a seed.
-        attempts += u64::from(!error.met_itself && (!error.met_foreign || is_alone(&agent)));
+        attempts += u64::from(!error.met_itself && (!error.met_foreign || agent.is_alone()));
         // As in Serf, `retry_max_attempts` does not count the first attempt.
         if retries_max > 0 && attempts > retries_max {
             error!(target: "agent", "maximum retry join attempts made, exiting");

@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use swim_tokio::swim_core::Codec;
 use swim_tokio::swim_core::ids::Name;
+use swim_tokio::swim_core::serf::member::Status;
 use swim_tokio::swim_core::serf::query::Query;
 use swim_tokio::{Answers, AskError, Cluster, Joined, LeaveError, SeedError, UserEventError};
 #[cfg(any(test, feature = "fuzzing"))]
@@ -225,7 +226,9 @@ impl Agent {
         let met_only_itself = met.iter().all(|seed| *seed == Seed::Itself);
         let is_first = are_configured && met_itself && is_first(&met, self.cluster.standing().misses_members);
         if is_first {
-            info!(target: "agent", "No other seed answers, so this agent is the first of its cluster");
+            if self.is_alone() {
+                info!(target: "agent", "No other seed answers, so this agent is the first of its cluster");
+            }
             self.readiness.note_join(Outcome::First);
         } else {
             warn!(target: "agent", "error joining: {text}");
@@ -234,6 +237,11 @@ impl Agent {
             }
         }
         Err(NotJoined { text, met_itself, met_only_itself, is_first, met_foreign })
+    }
+
+    /// Whether this agent knows no other live member.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.cluster.members().iter().filter(|member| member.status == Status::Alive).count() <= 1
     }
 
     /// Sends a user event. If too many earlier events are still waiting to be sent, keeps trying for up to

@@ -87,6 +87,22 @@ fn one_member_for_all_members() {
     a.wait_for("[INFO] agent: Join completed. Other agents have joined this one");
 }
 
+#[test]
+fn a_seed_with_members_no_longer_calls_itself_the_first() {
+    let (own, absent) = (reserved(), reserved());
+    let seeds = [format!("-retry-join={own}"), format!("-retry-join={absent}")];
+    let mut a = Agent::start("a", &["-retry-interval=1s", &seeds[0], &seeds[1], &format!("-bind={own}")]);
+    a.wait_for("this agent is the first of its cluster");
+    let _b = Agent::start("b", &[&seeds[0]]);
+    a.wait_for("EventMemberJoin: b");
+    // An attempt may have been under way during the join.
+    for attempts in [2, 1] {
+        a.forget();
+        a.wait_for_several(attempts, "Joining cluster...");
+    }
+    assert!(!a.output.contains("first of its cluster"), "{}", a.output);
+}
+
 /// A wrong address in `retry_join` can be corrected without a restart.
 #[test]
 fn corrected_members_to_join() {
