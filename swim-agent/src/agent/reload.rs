@@ -80,6 +80,8 @@ impl Running<'_> {
             Err(error) => {
                 console.fail(&error);
                 console.fail("Failed to reload configs");
+                // Unlike the console, the log also reaches syslog and `monitor`.
+                warn!(target: "agent", "failed to reload the settings, so the earlier ones stay in use: {error}");
                 return;
             }
         };

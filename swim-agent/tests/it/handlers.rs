@@ -468,6 +468,8 @@ fn hangup_replaces_handlers() {
     directory.write("a.json", r#"{"event_handlers": ["bogus=x"]}"#);
     agent.signal("HUP");
     agent.wait_for("Invalid event script: Event 'bogus' invoking 'x'\n==> Failed to reload configs\n");
+    agent
+        .wait_for("[WARN] agent: failed to reload the settings, so the earlier ones stay in use: Invalid event script");
     event(&agent, "3", "");
     file_until(&log, |log| log == "old 1\nnew 2\nnew 3\n");
     // As in Serf, `info` shows the handlers that the agent was started with.
