@@ -64,7 +64,8 @@ impl<R: Runtime> Cluster<R> {
         let shared = self.shared();
         let leader = Leader::new(shared, name.into());
         shared.call(|node, now| {
-            if shared.snapshot.is_some() {
+            if let Some(snapshot) = &shared.snapshot {
+                snapshot.prepare_for_tokens();
                 node.sync_tokens(now);
             }
             node.elect(now, name, size);

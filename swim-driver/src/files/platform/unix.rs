@@ -6,7 +6,6 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, Mode, OFlags, flock};
-#[cfg(target_vendor = "apple")]
 use rustix::io::Errno;
 use tracing::debug;
 
@@ -132,17 +131,20 @@ pub(crate) fn copy_access(old: &File, new: &File, _new_path: &Path) -> io::Resul
 /// Renames a file, and waits until the new name is on the disk.
 pub(super) fn replace(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
-    // If the directory cannot be synced, a crash may bring back the old file, which is still valid.
-    sync_entry(to);
+    // If the directory cannot be synced, a crash may bring back the old file, which is still complete.
+    let _logged = sync_entry(to);
     Ok(())
 }
 
-/// Waits until the directory that lists `path` is on the disk. Some file systems cannot sync a directory.
-pub(crate) fn sync_entry(path: &Path) {
+/// Waits until the directory that lists `path` is on the disk. Fails only if the disk does: some file systems cannot
+/// sync a directory at all, and a directory need not be readable.
+pub(crate) fn sync_entry(path: &Path) -> io::Result<()> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    if let Err(error) = File::open(directory).and_then(|directory| sync(&directory, File::sync_all)) {
+    File::open(directory).and_then(|directory| sync(&directory, File::sync_all)).or_else(|error| {
         debug!(target: "swim_driver::platform::unix", %error, path = %path.display(), "the directory of the file cannot be synced");
-    }
+        let has_disk_failed = matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::NOSPC | Errno::DQUOT));
+        if has_disk_failed { Err(error) } else { Ok(()) }
+    })
 }
 
 /// Waits until `file` is on the disk. `how` is [`File::sync_all`] or [`File::sync_data`].

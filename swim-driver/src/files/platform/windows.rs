@@ -162,7 +162,9 @@ pub(super) fn replace(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Does nothing, because Windows syncs the metadata of a file together with its data.
-pub(crate) const fn sync_entry(_: &Path) {}
+pub(crate) const fn sync_entry(_: &Path) -> io::Result<()> {
+    Ok(())
+}
 
 /// Waits until `file` is on the disk. `how` is [`File::sync_all`] or [`File::sync_data`].
 pub(crate) fn sync(file: &File, how: fn(&File) -> io::Result<()>) -> io::Result<()> {

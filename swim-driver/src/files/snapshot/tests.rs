@@ -510,3 +510,38 @@ fn a_token_is_never_the_first_line() {
     assert!(!running.sync() && directory.text().is_empty());
     assert!(running.0.wants_compaction(1));
 }
+
+/// The test takes the place of a thread whose sync hangs.
+#[test]
+fn lines_are_appended_while_a_sync_runs() {
+    let directory = Directory::with(b"clock: 1\n");
+    let Opened { file, mut writer, .. } = directory.open();
+    let mut turn = || {
+        let mut lines = Vec::new();
+        let work = lock(&file.waiting).take(&mut lines);
+        writer.work(&work, &lines);
+    };
+    let request = file.ask_sync();
+    assert_eq!(lock(&file.waiting).take(&mut Vec::new()).sync, Some(request));
+
+    file.append(b"clock: 2\n");
+    let mut second = Box::pin(file.sync());
+    assert!(block_on(poll_once(&mut second)).is_none());
+    turn();
+    assert_eq!(directory.text(), b"clock: 1\nclock: 2\n");
+
+    let job = SyncJob { shared: file.clone(), path: directory.file(), request, lacks_lines: false };
+    job.start(&File::options().append(true).open(directory.file()).unwrap()).unwrap().join().unwrap();
+    assert!(block_on(poll_once(&mut second)).is_none(), "the first sync may have missed the line");
+    turn();
+    assert_eq!(block_on(poll_once(&mut second)), Some(true));
+}
+
+#[test]
+fn the_directory_is_synced_ahead_of_the_first_token() {
+    for (text, syncs) in [("clock: 1\n", 1), ("clock: 1\n# token: 7 job\n", 0)] {
+        let file = Directory::with(text.as_bytes()).open().file;
+        (0..2).for_each(|_| file.prepare_for_tokens());
+        assert_eq!(lock(&file.waiting).syncs_asked, syncs, "{text}");
+    }
+}
