@@ -89,7 +89,7 @@ groups:
         expr: swim_snapshot_failing == 1
         for: 2m
         annotations:
-          summary: This member cannot write its snapshot, so a restart may repeat events. Its log has the reason.
+          summary: This member cannot write its snapshot in time, so a restart may repeat events or lower a token.
           manual: docs/troubleshooting.md#the-snapshot-cannot-be-written
       - alert: SwimNoLeader
         expr: swim_elections_without_leader > 0

@@ -35,7 +35,7 @@ impl<R: Runtime> Cluster<R> {
     /// When a leader fails, the next one takes over after little more than the stall tolerance: on a LAN, after about
     /// four seconds. The first election takes about as long, or longer if the cluster has more than 20 000 members.
     /// When a leader leaves the cluster or drops its [`Leader`], the next one takes over within a second, even if the
-    /// network loses 5 % of the packets.
+    /// network loses 5 % of the packets. With snapshots, it also waits for one sync of their disks.
     ///
     /// This is not a lock. A leader's machine may stall in the middle of a write, and complete the write when another
     /// member already leads. If that would do harm, send the [`token`](Leader::token) with each write, and let the
@@ -96,11 +96,11 @@ impl<R: Runtime> Leader<R> {
     /// leader, provided that the conditions of [`Cluster::elect`] are met, and one of these two:
     ///
     /// - The new leader or one of the majority that elects it knows the previous token. A majority knows a token before
-    ///   it is used, and all messages pass it on, but only in memory. So this holds if no participant has restarted or
-    ///   runs 0.1.1, and also after restarts if each restarted member has heard from one that knows the token.
+    ///   it is used, and all messages pass it on. **Give each participant a [`snapshot`](crate::Options::snapshot)**,
+    ///   so that it still knows the token after a restart. That needs a disk which syncs within a third of the stall
+    ///   tolerance. A participant that is new, or has restarted without a snapshot, must first hear the token.
     /// - The previous token is lower than the new leader's time of day, in microseconds since 1970. A token is at least
-    ///   that time. So this holds even if all members restart, unless a leader's clock is behind that of an earlier one
-    ///   by more than the time between their elections. After a restart of all, that is at least the stall tolerance.
+    ///   that time. So this holds if the new leader's clock is ahead of what every earlier leader's showed.
     ///
     /// Tokens are not consecutive, and fit into an `i64`. A leader that runs 0.1.1 has none.
     ///

@@ -100,7 +100,7 @@ pub struct Options {
     /// Do not give parts of the journal to other members, which ask for them for `swim why`.
     pub disable_journal_sharing: bool,
     /// The snapshot file, in which this member keeps a list of the other members, so that it can rejoin them after a
-    /// restart. The file is created if it is missing. Each member needs its own file.
+    /// restart. It also keeps the fencing tokens. The file is created if it is missing. Each member needs its own file.
     pub snapshot: Option<PathBuf>,
     /// The file in which this member keeps its encryption keys, so that it has the current ones after a restart. The
     /// format is the agent's: a JSON list of keys in base64, the primary one first, of at most 64 KiB.
