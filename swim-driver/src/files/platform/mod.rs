@@ -18,11 +18,11 @@ pub use unix::*;
 pub use windows::*;
 
 /// Renames the file `new` from `from` to `to`, where it replaces the file `current`. If this succeeds, `current` is the
-/// new file.
+/// new file. The caller syncs the directory, with [`sync_entry`].
 pub(crate) fn replace_open(current: &mut File, new: File, from: &Path, to: &Path) -> io::Result<()> {
     // Close the old file first. SMB shares, and Windows apart from NTFS, cannot replace a file that is open.
     *current = new;
-    replace(from, to).or_else(|error| {
+    std::fs::rename(from, to).or_else(|error| {
         // Hide the kind of this error, so that the caller does not go on to overwrite the file through `current`.
         *current = options_for_append().open(to).map_err(io::Error::other)?;
         Err(error)

@@ -129,21 +129,23 @@ pub(crate) fn copy_access(old: &File, new: &File, _new_path: &Path) -> io::Resul
 }
 
 /// Renames a file, and waits until the new name is on the disk.
-pub(super) fn replace(from: &Path, to: &Path) -> io::Result<()> {
+fn replace(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     // If the directory cannot be synced, a crash may bring back the old file, which is still complete.
     let _logged = sync_entry(to);
     Ok(())
 }
 
-/// Waits until the directory that lists `path` is on the disk. Fails only if the disk does: some file systems cannot
-/// sync a directory at all, and a directory need not be readable.
+/// Waits until the directory that lists `path` is on the disk. Some file systems cannot sync a directory at all, and
+/// a directory need not be readable. Neither counts as a failure.
 pub(crate) fn sync_entry(path: &Path) -> io::Result<()> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     File::open(directory).and_then(|directory| sync(&directory, File::sync_all)).or_else(|error| {
         debug!(target: "swim_driver::platform::unix", %error, path = %path.display(), "the directory of the file cannot be synced");
-        let has_disk_failed = matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::NOSPC | Errno::DQUOT));
-        if has_disk_failed { Err(error) } else { Ok(()) }
+        match Errno::from_io_error(&error) {
+            Some(Errno::IO | Errno::NOSPC | Errno::DQUOT | Errno::MFILE | Errno::NFILE | Errno::NOMEM) => Err(error),
+            _ => Ok(()),
+        }
     })
 }
 

@@ -156,11 +156,6 @@ pub(crate) fn copy_access(old: &File, _new: &File, new_path: &Path) -> io::Resul
     set_access(&mut OpenOptions::new().access_mode(READ_CONTROL | WRITE_DAC).open(new_path)?, &list.to_string_lossy())
 }
 
-/// Renames a file.
-pub(super) fn replace(from: &Path, to: &Path) -> io::Result<()> {
-    fs::rename(from, to)
-}
-
 /// Does nothing, because Windows syncs the metadata of a file together with its data.
 pub(crate) const fn sync_entry(_: &Path) -> io::Result<()> {
     Ok(())

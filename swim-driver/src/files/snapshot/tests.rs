@@ -539,9 +539,8 @@ fn lines_are_appended_while_a_sync_runs() {
 
 #[test]
 fn the_directory_is_synced_ahead_of_the_first_token() {
-    for (text, syncs) in [("clock: 1\n", 1), ("clock: 1\n# token: 7 job\n", 0)] {
-        let file = Directory::with(text.as_bytes()).open().file;
-        (0..2).for_each(|_| file.prepare_for_tokens());
-        assert_eq!(lock(&file.waiting).syncs_asked, syncs, "{text}");
-    }
+    // The process that has written this token may have ended before it synced the directory.
+    let file = Directory::with(b"clock: 1\n# token: 7 job\n").open().file;
+    (0..2).for_each(|_| file.prepare_for_tokens());
+    assert_eq!(lock(&file.waiting).syncs_asked, 1);
 }
