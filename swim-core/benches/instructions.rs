@@ -121,7 +121,7 @@ fn sealed(len: usize, count: usize) {
     (config.wire.compression, config.wire.verify_incoming) = (false, false);
     let (mut node, mut buf) = (scene::node_with(config, 2), Vec::new());
     // In the first seconds after two members have met, each message also carries an announcement.
-    let now = Instant::ZERO + core::time::Duration::from_secs(10);
+    let now = Instant::ZERO + Duration::from_secs(10);
     for _ in 0..count {
         node.send(now, scene::name(1).as_bytes(), &vec![0; len], Delivery::Datagram).expect("it fits");
         measured(&mut || assert!(node.poll_transmit(now, &mut buf).is_some()));

@@ -105,7 +105,7 @@ impl Member {
         match input {
             Input::Doubt(peer) => self.doubts ^= 1 << peer,
             Input::Wake => self.slept += scenario.waits[0],
-            _ => {}
+            Input::Timer | Input::Receive(_) | Input::Sync | Input::Resign | Input::Restart | Input::Forget(_) => {}
         }
         let tick_len = self.tick_len(scenario);
         let now = Instant::from_nanos(u64::from(time - self.slept) * tick_len);
