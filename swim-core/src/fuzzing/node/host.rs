@@ -71,8 +71,19 @@ impl Host {
                 let tags: Tags = core::str::from_utf8(input.short()).iter().map(|value| ("tag", *value)).collect();
                 let _ = self.node.set_tags(now, &tags);
             }
-            14 if which == 14 => self.node.elect(now, input.text(), input.u8().into()),
-            14 if which == 15 => self.node.resign(now, input.text()),
+            14 if which == 14 => {
+                self.node.sync_tokens(now);
+                self.node.elect(now, input.text(), input.u8().into());
+            }
+            14 if which == 15 => {
+                let name = input.text();
+                let token = self.node.records().find_map(|record| {
+                    let Record::Token { election, token } = record else { return None };
+                    (*election == *name.as_bytes()).then_some(token)
+                });
+                self.node.token_synced(now, name.as_bytes(), token.unwrap_or(0), true);
+                self.node.resign(now, name);
+            }
             14 if which == 12 => self.node.leave_serfs_wire(now),
             14 if which == 13 => {
                 let to = input.short();
