@@ -36,17 +36,23 @@ fn long_worlds_that_have_broken_a_rule() {
     play_all("tests/worlds/long");
 }
 
-/// Whether the bound holds depends on which packets are lost, so one seed is not enough.
+/// Whether the bound holds depends on which packets are lost, so one seed is not enough. The border is narrow, so
+/// docs/reference/rules.md lets one of these worlds be late. None may lose the event.
 #[test]
 #[ignore = "long-worlds: simulates 180 shutdowns under load"]
 fn the_last_event_is_in_time_behind_a_backlog() {
     let mut plan: Value = include_str!("../worlds/last-event-behind-a-backlog.json").parse().expect("it is JSON");
     plan["script"]["members"] = 12.into();
+    plan["setting"]["excuses_lateness"] = true.into();
+    let mut late = Vec::new();
     for (seed, transport) in (5000..5180).zip(["Udp", "Tcp", "Mixed"].into_iter().cycle()) {
         (plan["script"]["seed"], plan["setting"]["transport"]) = (seed.into(), transport.into());
         let world: World = plan.to_string().parse().expect("it is a world");
-        assert_eq!(world.run().broken, [], "seed {seed}, {transport}");
+        let report = world.run();
+        assert_eq!(report.broken, [], "seed {seed}, {transport}");
+        late.extend(report.late.iter().map(|rule| format!("seed {seed}, {transport}: {rule}")));
     }
+    assert!(late.len() <= 1, "{late:#?}");
 }
 
 #[test]
