@@ -55,13 +55,6 @@ follow() { # words of a block
     quietly bash -e -o pipefail -c "$commands"
 }
 
-# Runs the one command in the text of docs/operating.md that begins like this.
-follow_inline() { # beginning
-    local command
-    command=$(grep --only-matching "\`$1[^\`]*\`" docs/operating.md | tr -d '`')
-    quietly bash -e -c "$command"
-}
-
 # A key that the manual creates in a clone must be private, and stay out of commits and of the image's sources.
 is_kept_secret() { # file
     [[ $(stat --format=%a "$1") == 600 ]]

@@ -77,7 +77,7 @@ play_kubernetes() {
     quietly kubectl label namespace default pod-security.kubernetes.io/enforce=restricted
 
     step 'kubernetes-snapshot.yaml: a cold start'
-    follow 'kubectl apply'
+    follow '> swim.json'
     is_kept_secret keyring
     pods_list '3 alive'
     step 'kubernetes-snapshot.yaml: a replaced pod gets the events of the gap'
@@ -93,8 +93,7 @@ play_kubernetes() {
     operate kubernetes.yaml
 
     step 'kubernetes.yaml: changes over to the snapshot'
-    follow_inline 'kubectl delete statefulset'
-    quietly kubectl apply --filename=swim-agent/dist/kubernetes-snapshot.yaml
+    follow cascade=orphan
     pods_list '3 alive'
     quietly kubectl exec swim-0 -- test -s /var/lib/swim/snapshot
 }
