@@ -41,7 +41,7 @@ struct Args {
     /// Play these scenes instead of each deployment's own
     #[arg(long, value_delimiter = ',', ignore_case = true)]
     scenes: Vec<Scene>,
-    /// The seeds [default: 1,2,3, and with --against 1 to 5]
+    /// The seeds [default: 1,2,3, and with --against up to 15]
     #[arg(long, value_delimiter = ',')]
     seeds: Vec<u64>,
     /// List the cells that are clearly worse than in this table, and exit with 1 if there are any; may be repeated
@@ -103,9 +103,13 @@ impl Args {
         let mut verdict = ExitCode::SUCCESS;
         for deployment in self.chosen() {
             let mut seeds = self.play_all(deployment, self.seeds_or(&[1, 2, 3]));
-            // If three of the five seeds are within all bounds, so is the median.
+            // If three of five seeds are within all bounds, so is their median.
             if self.seeds.is_empty() && !worse_cells(Table::worst(&seeds))?.is_empty() {
                 seeds.extend(self.play_all(deployment, &[4, 5]));
+            }
+            // Some cells vary a hundredfold with the seed, so a few medians of five are high by chance.
+            if self.seeds.is_empty() && !worse_cells(Table::typical(&seeds))?.is_empty() {
+                seeds.extend(self.play_all(deployment, &Vec::from_iter(6..=15)));
             }
             let worse = worse_cells(Table::typical(&seeds))?;
             writeln!(out, "{}: {} cells are clearly worse with {} seeds", deployment.name, worse.len(), seeds.len())?;
