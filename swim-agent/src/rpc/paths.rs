@@ -70,9 +70,7 @@ impl Paths {
             let Some(done) = running.join_next().await else { break };
             let Ok(Some((passed, member))) = done else { continue };
             paths.checked += 1;
-            // Without TCP, streams are datagrams too, so only chance lets one kind pass and not the other.
-            let is_real = |fault: &&str| has_tcp || ![BLOCKED, WITHOUT_STREAMS].contains(fault);
-            paths.findings.extend(passed.faults(full).into_iter().filter(is_real).map(|fault| Finding {
+            paths.findings.extend(passed.reported_faults(full, has_tcp).into_iter().map(|fault| Finding {
                 name: name_of(&member),
                 address: member.address.to_string(),
                 fault: fault.to_owned(),
@@ -147,6 +145,13 @@ impl Passed {
         Some(passed)
     }
 
+    /// Without TCP, streams are datagrams too, so only chance lets one kind pass and not the other.
+    fn reported_faults(self, full: usize, has_tcp: bool) -> Vec<&'static str> {
+        let mut faults = self.faults(full);
+        faults.retain(|fault| has_tcp || ![BLOCKED, WITHOUT_STREAMS].contains(fault));
+        faults
+    }
+
     /// `full` is the length of the datagrams that should pass: 0 with the transport tcp.
     fn faults(self, full: usize) -> Vec<&'static str> {
         match (self.datagram_len, self.stream) {
@@ -206,6 +211,16 @@ mod tests {
         for row @ (full, datagram_len, stream, advertise_unreachable, faults) in table {
             assert_eq!(Passed { datagram_len, stream, advertise_unreachable }.faults(full), faults, "{row:?}");
         }
+    }
+
+    #[test]
+    fn without_tcp_no_fault_tells_datagrams_from_streams() {
+        let faults = |datagram_len, stream| {
+            Passed { datagram_len, stream: Some(stream), advertise_unreachable: false }.reported_faults(1400, false)
+        };
+        assert_eq!(faults(0, true), [""; 0]);
+        assert_eq!(faults(1172, false), [NARROW]);
+        assert_eq!(faults(0, false), [CUT]);
     }
 
     #[test]

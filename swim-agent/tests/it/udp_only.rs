@@ -7,6 +7,7 @@ use crate::handlers::event;
 use crate::support::{Agent, Running, reserved, swim};
 
 const UDP_ONLY: &str = "-transport=udp-only";
+const NO_ANSWER: &str = "no answer in time (is it running, and is its transport also udp-only?)";
 
 /// The example `udp_only` of the core. `docs/tests/complete.rs` checks that the README shows the same code.
 fn readme_driver() -> Command {
@@ -38,7 +39,7 @@ fn the_driver_in_the_readme_joins_an_agent_and_prints_its_events() {
 
 #[test]
 fn agents_say_that_they_use_it_and_pass_the_check_of_paths() {
-    let mut first = Agent::start("a", &["-dev", UDP_ONLY]);
+    let mut first = Agent::start("a", &["-dev", UDP_ONLY, "-stall-tolerance=1h"]);
     first.wait_for("Transport: udp-only");
     first.wait_for("agent -dev -transport=udp-only -node=second");
     let second = Agent::start("b", &[UDP_ONLY, &format!("-join={}", first.bind)]);
@@ -48,22 +49,28 @@ fn agents_say_that_they_use_it_and_pass_the_check_of_paths() {
     drop(second);
     let failed = first.swim("reachability", &[]);
     let said = failed.stdout + &failed.stderr;
-    assert!(said.contains("only UDP has to pass") || said.contains("live members: 1"), "{said}");
+    assert!(said.contains("only UDP has to pass"), "{said}");
 }
 
 #[test]
 fn a_mistaken_mix_explains_itself() {
     let mut seed = Agent::start("seed", &["-label=one"]);
     let mut joiner = Agent::start("joiner", &["-label=one", UDP_ONLY, &format!("-retry-join={}", seed.bind)]);
+    joiner.wait_for(NO_ANSWER);
+    seed.wait_for(&format!("{} uses -transport=udp-only, but this agent does not", joiner.bind));
+    for (mut agent, misleading) in [(joiner, "TCP"), (seed, "label")] {
+        agent.signal("TERM");
+        agent.ended();
+        assert!(!agent.output.contains(misleading), "{}", agent.output);
+    }
+}
+
+#[test]
+fn the_driver_in_the_readme_says_why_it_cannot_join_an_ordinary_agent() {
+    let seed = Agent::start("seed", &[]);
     let mut driver = readme_driver();
-    driver.arg(reserved().to_string());
-    let mut driver = Running::spawn(driver);
-    let hint = "no answer in time (is it running, and is its transport also udp-only?)";
-    joiner.wait_for(hint);
-    driver.wait_for(hint);
-    let warning = format!("{} uses -transport=udp-only, but this agent does not", joiner.bind);
-    seed.wait_for(&warning);
-    assert!(!seed.output.contains("label") && !joiner.output.contains("TCP"), "{}{}", seed.output, joiner.output);
+    driver.arg(seed.bind.to_string());
+    Running::spawn(driver).wait_for(NO_ANSWER);
 }
 
 #[test]
