@@ -28,7 +28,8 @@ pub struct PathReport {
     /// Whether the member's datagrams reach the address from which ours come, but not the one that we advertise.
     /// Without datagrams: whether our neighbours cannot dial that address.
     pub advertise_unreachable: bool,
-    /// The member's transport. With [`Transport::Tcp`], it is no fault that no datagram passes.
+    /// The member's transport. With [`Transport::Tcp`], it is no fault that no datagram passes. A member with
+    /// [`Transport::UdpOnly`] is reported as [`Transport::Udp`].
     pub transport: Transport,
 }
 
