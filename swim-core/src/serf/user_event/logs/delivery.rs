@@ -6,7 +6,8 @@ use core::time::Duration;
 
 use super::log::{Arrival, Log, Micros, Position, micros};
 use super::loss::GivenUp;
-use super::{Logs, Output, push};
+use super::retained::push;
+use super::{Logs, Output};
 use crate::time::Instant;
 use crate::wire::serf::event_log::LogId;
 
@@ -111,7 +112,7 @@ impl Logs {
 
         // Make the output before the log moves: that may end a rewind, and changes the time of the entry. Coalescing
         // needs the event's own age, also if the one before it has come without any.
-        let mut entry = arrival.entry.clone();
+        let mut entry = self.contents.push(&arrival.entry);
         let output = if arrival.is_told {
             None
         } else if log.rewound().is_some() {

@@ -209,7 +209,8 @@ impl Logs {
                 break;
             }
             let Some(entry) = log.retained.get(index) else { break };
-            push(Found::Event(entry.content.at(entry.position.ltime), log.age_of(now, entry.position)))?;
+            let content = self.contents.get(entry);
+            push(Found::Event(content.at(entry.position.ltime), log.age_of(now, entry.position)))?;
             last = Some(entry.position.number);
         }
         Some(())

@@ -59,7 +59,8 @@ impl Logs {
         let known = log.retained.binary_search_by_key(&first, |entry| entry.position.number);
         let differs = match known.map(|index| &log.retained[index]) {
             Ok(known) => {
-                (known.position.ltime, known.content.parts()) != (event.ltime, (event.name, event.payload.as_deref()))
+                let content = self.contents.get(known);
+                (known.position.ltime, content.parts()) != (event.ltime, (event.name, event.payload.as_deref()))
             }
             Err(_) => {
                 log.last_dropped.is_some_and(|(number, known)| number == first && known != event_fingerprint(event))
@@ -152,7 +153,7 @@ impl Logs {
         let mut lost = Vec::new();
         for entry in &log.retained {
             if is_lost(entry.position) && resent.insert(entry.position.number) {
-                lost.push(entry.content.clone());
+                lost.push(self.contents.get(entry));
             }
         }
         lost

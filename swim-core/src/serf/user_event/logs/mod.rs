@@ -4,6 +4,7 @@
 //!
 //! | File | Job |
 //! |---|---|
+//! | `retained.rs` | the bytes of the retained events |
 //! | `delivery.rs` | hands the events to the application in order, and reports those that are given up |
 //! | `gaps.rs` | the wait for a missing event, and when a request is due |
 //! | `requests.rs`, `search.rs` | which gaps go into the next request, and whom to ask |
@@ -22,6 +23,7 @@ mod loss;
 mod order;
 mod reach;
 mod requests;
+mod retained;
 mod search;
 mod sleep;
 #[cfg(test)]
@@ -42,6 +44,7 @@ pub(crate) use self::log::Micros;
 pub(in crate::serf) use self::log::{Arrival, Content, Entry, Position, micros};
 pub(in crate::serf) use self::reach::Reach;
 pub(crate) use self::requests::FetchRequest;
+use self::retained::{Contents, Retained, shrink};
 pub(crate) use self::search::Source;
 pub(in crate::serf) use self::sleep::SLEEP_MAX;
 use super::Cursor;
@@ -63,6 +66,7 @@ pub(crate) struct Logs {
     forks: Forks,
     /// The log of each retained event, in the order of delivery.
     retained: VecDeque<LogId>,
+    contents: Contents,
     retained_bytes: usize,
     held_bytes: usize,
     retention: Micros,
@@ -112,6 +116,7 @@ impl Logs {
             own: LogId::of(name, generation),
             forks: Forks::default(),
             retained: VecDeque::new(),
+            contents: Contents::default(),
             retained_bytes: 0,
             held_bytes: 0,
             retention: config.event_retention.as_micros() as Micros,
@@ -291,8 +296,10 @@ impl Logs {
             self.retained_bytes -= oldest.size();
             let position = oldest.position;
             if log.retained.len() == 1 {
-                log.last_dropped = Some((position.number, event_fingerprint(&oldest.content.at(position.ltime))));
+                let content = self.contents.get(oldest);
+                log.last_dropped = Some((position.number, event_fingerprint(&content.at(position.ltime))));
             }
+            self.contents.pop(oldest);
             log.note_dropped(position);
             log.retained.pop_front();
             shrink(&mut log.retained);
@@ -313,6 +320,7 @@ impl Logs {
     pub(in crate::serf) fn check(&self) {
         let logs = || self.logs.values();
         assert_eq!(self.retained.len(), logs().map(|log| log.retained.len()).sum::<usize>());
+        assert_eq!(self.retained_bytes, self.contents.len() + self.retained.len() * log::ENTRY_OVERHEAD);
         assert!(self.retained_bytes <= self.retained_bytes_max && self.logs.len() <= LOGS_MAX + 1);
         let held = logs().flat_map(|log| log.held.values());
         assert_eq!(self.held_bytes, held.map(|arrival| arrival.entry.size()).sum::<usize>());
@@ -422,18 +430,23 @@ impl Logs {
 
     /// Removes these logs, and raises `evicted` to `until`.
     fn forget(&mut self, logs: &[(Micros, LogId)], until: Micros) {
+        let mut logs_had_events = false;
         for (_, id) in logs {
             let Some(log) = self.logs.remove(id) else { continue };
+            logs_had_events |= !log.retained.is_empty();
             self.evicted_ltime = self.evicted_ltime.max(log.done.ltime);
             self.gaps.remove(id);
             self.forks.others.remove(id);
-            self.retained_bytes -= log.retained.iter().map(Entry::size).sum::<usize>();
+            self.retained_bytes -= log.retained.iter().map(Retained::size).sum::<usize>();
             self.held_bytes -= log.held.values().map(|arrival| arrival.entry.size()).sum::<usize>();
         }
 
         self.evicted = self.evicted.max(until);
         self.cached_digest = None;
-        self.retained.retain(|id| self.logs.contains_key(id));
+        if logs_had_events {
+            self.retained.retain(|id| self.logs.contains_key(id));
+            self.contents.keep_only(self.logs.values_mut().flat_map(|log| &mut log.retained));
+        }
     }
 
     fn held_bytes_max(&self) -> usize {
@@ -442,21 +455,6 @@ impl Logs {
 
     fn wake_at(&mut self, at: Instant) {
         self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
-    }
-}
-
-/// Grows by an eighth. A ring buffer touches all its memory in time, so doubling would exceed the retention by far.
-fn push<T>(queue: &mut VecDeque<T>, item: T) {
-    if queue.len() == queue.capacity() {
-        queue.reserve_exact(queue.len() / 8 + 1);
-    }
-    queue.push_back(item);
-}
-
-/// Gives memory back after a burst.
-fn shrink<T>(queue: &mut VecDeque<T>) {
-    if queue.len() * 3 < queue.capacity() * 2 {
-        queue.shrink_to(queue.len() + queue.len() / 8);
     }
 }
 

@@ -64,8 +64,8 @@ impl Log {
 
     /// Makes the events up to the number `until` older by `slept`.
     fn make_older(&mut self, until: u64, slept: Micros) {
-        let held = self.held.values_mut().map(|arrival| &mut arrival.entry);
-        let retained = self.retained.iter_mut().chain(held).map(|entry| &mut entry.position);
+        let held = self.held.values_mut().map(|arrival| &mut arrival.entry.position);
+        let retained = self.retained.iter_mut().map(|entry| &mut entry.position).chain(held);
         let all = retained.chain(&mut self.burst_ends).chain([
             &mut self.done,
             &mut self.dropped,
