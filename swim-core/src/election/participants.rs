@@ -197,6 +197,11 @@ impl Participants {
 
     /// Returns up to [`SEEK_MAX`] live members that have not been greeted, and marks them as greeted.
     fn greet(&mut self, peers: &[Name]) -> Vec<Name> {
+        // This is the usual case. One pass over both lists is much cheaper than a search for each name.
+        if self.greeted.iter().eq(peers) {
+            return Vec::new();
+        }
+
         // A member that has failed is greeted again when it returns. But many participants must not all greet each
         // other after a partition, so they stay marked. One that has restarted greets us.
         let is_remembered = |name: &Name| self.known.len() > CHECKED_MAX && self.known.contains_key(name);
