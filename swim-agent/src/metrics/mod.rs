@@ -208,9 +208,13 @@ impl Metrics {
 /// are those that a terminal must not get.
 fn full_name(host: Option<&str>, key: &str) -> String {
     let name = match host {
-        Some(host) => format!("{PREFIX}.{host}.{key}"),
-        None => format!("{PREFIX}.{key}"),
+        Some(host) => [PREFIX, ".", host, ".", key].concat(),
+        None => [PREFIX, ".", key].concat(),
     };
+    // The fixed names, which are recorded each second, need no replacement.
+    if name.len() <= NAME_LEN_MAX && name.bytes().all(|byte| byte.is_ascii_graphic() && !matches!(byte, b':' | b'|')) {
+        return name;
+    }
     let plain = |c: char| if c.is_whitespace() || !is_printable(c) || matches!(c, ':' | '|') { '_' } else { c };
     name.chars().take(NAME_LEN_MAX).map(plain).collect()
 }
@@ -298,5 +302,13 @@ mod tests {
         assert_eq!(metrics.with(|measured| measured.names.len()), NAMES_MAX);
         assert_eq!(lines(&metrics).len(), NAMES_MAX);
         assert_eq!(full_name(None, &"ä".repeat(1000)).chars().count(), NAME_LEN_MAX);
+        assert_eq!(full_name(None, &"a".repeat(1000)).len(), NAME_LEN_MAX);
+    }
+
+    #[test]
+    fn each_unsafe_character_is_replaced_even_if_it_is_the_only_one() {
+        for unsafe_character in [':', '|', ' ', '\n', '\x1b', '\x7f', '\u{202e}'] {
+            assert_eq!(full_name(Some("h"), &format!("a{unsafe_character}b")), "serf-agent.h.a_b");
+        }
     }
 }
