@@ -6,6 +6,8 @@ use crate::node::input::Input;
 use crate::node::stream::role::{Dial, Initiator, Role};
 use crate::node::{Core, Node};
 use crate::outbox::Outgoing;
+use crate::serf::user_event::send::Spreads;
+use crate::swim::Swim;
 use crate::time::Instant;
 
 /// Keeps track of what the node has sent, but will get no ack for.
@@ -24,6 +26,23 @@ pub(super) struct Drain {
 impl Drain {
     pub(super) fn has_long_event(&self, now: Instant) -> bool {
         now < self.long_event_until
+    }
+
+    /// Must be called after the application has sent a user event.
+    pub(super) fn note_event(&mut self, now: Instant, spreads: Spreads) {
+        self.last_event = Some(now);
+        if spreads == Spreads::InFullStates {
+            self.long_event_until = now + LONG_EVENT_SPREADS;
+        }
+    }
+
+    /// Must be called after a packet has been put into a tunnel, which may still have to connect.
+    pub(super) fn note_tunnelled(&mut self, now: Instant, swim: &Swim, outgoing: &Outgoing) {
+        if let Outgoing::User { .. } | Outgoing::Direct { .. } | Outgoing::Gossip { .. } | Outgoing::Events { .. } =
+            outgoing
+        {
+            self.tunnelled_until = now + swim.dissemination.settling_time() * 2;
+        }
     }
 }
 
@@ -123,22 +142,6 @@ impl Node {
         let Core { swim, serf, drain, .. } = &self.core;
         let has_cluster = !serf.records().failed().is_empty() || serf.healer.seeds.awaits_members();
         has_cluster && swim.active() == 0 && drain.last_event.is_some_and(|sent| !swim.has_been_heard_since(sent))
-    }
-}
-
-impl Core {
-    /// Must be called after the application has sent a user event that fits no packet.
-    pub(super) fn note_long_event(&mut self, now: Instant) {
-        self.drain.long_event_until = now + LONG_EVENT_SPREADS;
-    }
-
-    /// Must be called after a packet has been put into a tunnel, which may still have to connect.
-    pub(super) fn note_tunnelled(&mut self, now: Instant, outgoing: &Outgoing) {
-        if let Outgoing::User { .. } | Outgoing::Direct { .. } | Outgoing::Gossip { .. } | Outgoing::Events { .. } =
-            outgoing
-        {
-            self.drain.tunnelled_until = now + self.swim.dissemination.settling_time() * 2;
-        }
     }
 }
 

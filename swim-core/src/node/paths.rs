@@ -84,7 +84,7 @@ impl Node {
     /// For the driver: whether another node has ever reached us at an address that we have advertised.
     #[doc(hidden)]
     pub fn was_reached(&self) -> bool {
-        self.core.tunnels.was_dialled || self.core.stats.probes_acked_directly > 0
+        self.core.tunnels.was_dialled || self.core.swim.was_acked_directly()
     }
 }
 
@@ -204,7 +204,7 @@ impl Core {
         let has_no_way = self.paths.get(to).is_some_and(Discovery::has_no_way);
         let is_tunnelled = !has_no_way && self.tunnel(now, to, record, packet);
         if is_tunnelled {
-            self.note_tunnelled(now, outgoing);
+            self.drain.note_tunnelled(now, &self.swim, outgoing);
         }
         let (mut cx, swim, _) = self.parts(now);
         if let Outgoing::Tree { number, .. } = outgoing

@@ -10,39 +10,63 @@ use crate::swim::Swim;
 use crate::swim::dissemination::{Path, Reach};
 use crate::wire::message::ProbeDigest;
 
+/// A user event of ours that has been accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SentEvent {
+    pub(crate) ltime: LamportTime,
+    pub(crate) spreads: Spreads,
+}
+
+/// How a user event reaches the other members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Spreads {
+    InPackets,
+    /// Some members need it by gossip, but it fits no packet.
+    InFullStates,
+}
+
 impl Serf {
-    /// Sends a user event to all members. Returns its Lamport time.
+    /// Sends a user event to all members.
     pub(crate) fn user_event(
         &mut self,
         cx: &mut Cx<'_>,
         swim: &mut Swim,
         event: &UserEvent<'_>,
-    ) -> Result<LamportTime, EventTooLarge> {
+    ) -> Result<SentEvent, EventTooLarge> {
         let ltime = self.user_events.time();
         let (events, serf) = &mut self.lend();
         let encoded = events.send(cx, serf, swim, event)?;
-        self.spread_user_event(cx, swim, &encoded, Path::Local);
-        Ok(ltime)
+        let spreads = self.spread_user_event(cx, swim, &encoded, Path::Local);
+        Ok(SentEvent { ltime, spreads })
     }
 
     /// Passes on an encoded user event that has come by this `path`.
-    pub(in crate::serf) fn spread_user_event(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, encoded: &[u8], path: Path) {
+    pub(in crate::serf) fn spread_user_event(
+        &mut self,
+        cx: &mut Cx<'_>,
+        swim: &mut Swim,
+        encoded: &[u8],
+        path: Path,
+    ) -> Spreads {
         if broadcast(cx, swim, encoded, path) == Reach::Partial {
-            self.queue_user_event(cx, swim, encoded);
+            return self.queue_user_event(cx, swim, encoded);
         }
+        Spreads::InPackets
     }
 
     /// Queues an encoded user event for gossip.
-    pub(in crate::serf) fn queue_user_event(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, encoded: &[u8]) {
+    pub(in crate::serf) fn queue_user_event(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, encoded: &[u8]) -> Spreads {
         if !self.fits(cx, encoded) {
-            return; // Full state exchanges will deliver it.
+            return Spreads::InFullStates;
         }
         if swim.active() == 0 && self.user_events.has_logs() && self.user_events.cursor().has_met() {
-            return; // Our cluster gets it by repair when we are back. Gossip would repeat it for minutes.
+            // Our cluster gets it by repair when we are back. Gossip would repeat it for minutes.
+            return Spreads::InPackets;
         }
         self.event_gossip.insert(None, None, |buf| buf.extend_from_slice(encoded));
         self.bound(cx, Queue::UserEvents);
         swim.gossip_events(cx);
+        Spreads::InPackets
     }
 
     /// Compares what a prober knows of our values and events with what we have sent.

@@ -167,6 +167,7 @@ impl Lifeguard {
             Some(ProbeVerdict::Alive { member, rtt: None })
         } else {
             cx.stats.probes_acked_directly += 1;
+            env.observer.was_acked_directly = true;
             Some(ProbeVerdict::Alive { member, rtt: Some(rtt) })
         }
     }

@@ -60,6 +60,8 @@ pub(super) struct Observer {
     pub(super) isolation: Isolation,
     pub(super) degraded: DegradedEstimator,
     pub(super) sequence: Sequence,
+    /// Whether the first ping of any probe has been answered in time.
+    pub(super) was_acked_directly: bool,
     schedule: Schedule,
     /// The stall tolerance. `None` if it depends on the size of the cluster.
     tolerance: Option<Duration>,
@@ -359,6 +361,7 @@ impl Observer {
             isolation: Isolation::new(now),
             degraded: DegradedEstimator::default(),
             sequence: Sequence::default(),
+            was_acked_directly: false,
             schedule: Schedule::new(now),
             tolerance: config.fixed_tolerance(),
             chosen: Vec::new(),

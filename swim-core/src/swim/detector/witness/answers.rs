@@ -57,6 +57,7 @@ impl WitnessDetector {
             self.bridge = cx.packet.from;
         }
 
+        env.observer.was_acked_directly |= sample.arrival == Arrival::Direct;
         match sample.arrival {
             Arrival::Direct => cx.stats.probes_acked_directly += 1,
             Arrival::Late => cx.stats.probes_acked_late += 1,
