@@ -24,6 +24,7 @@ use self::turn::{Turn, TurnInput, encode_all};
 use crate::ids::{Incarnation, MemberId};
 use crate::log::log;
 use crate::node::Core;
+use crate::node::catch_up::Agreement;
 use crate::node::datagram::receive::is_for_all;
 use crate::node::event_fetch::zone_fetchers;
 use crate::node::strays::Ignored;
@@ -116,7 +117,8 @@ impl Core {
         let values_differ = self.serf.values_digest(&self.roster) != digest.values;
         // An ack has generations only if their digest in our ping differed from the member's.
         let generations_differed = digest.generations.is_some();
-        self.catch_up_by_digest(now, member, !members_differ, !values_differ);
+        let (known, catch_up) = self.catch_up_parts();
+        catch_up.on_digest(now, known, member, Agreement { has_members: !members_differ, has_values: !values_differ });
         if members_differ || events_differ || values_differ || generations_differed {
             let (mut cx, swim, _) = self.parts(now);
             swim.reconciler.on_difference(&mut cx, member, digest, swim.dissemination.settling_time());

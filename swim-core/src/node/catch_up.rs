@@ -11,7 +11,10 @@ use core::net::SocketAddr;
 
 use crate::ids::MemberId;
 use crate::node::{Core, Node};
+use crate::roster::Roster;
+use crate::serf::Serf;
 use crate::serf::member::Member;
+use crate::swim::Swim;
 use crate::time::Instant;
 
 #[derive(Debug, Default)]
@@ -30,6 +33,13 @@ pub(super) struct CatchUp {
     keeps_up: bool,
 }
 
+/// Whether the sums of members and of values in a digest are ours.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Agreement {
+    pub(super) has_members: bool,
+    pub(super) has_values: bool,
+}
+
 impl CatchUp {
     /// Must be called when a comparison has brought a member, or the first values of one.
     pub(super) const fn on_discovery(&mut self) {
@@ -44,6 +54,46 @@ impl CatchUp {
             self.keeps_up = wanted.iter().all(|it| self.wanted.as_ref().is_some_and(|last| !last.contains(it)));
             self.wanted = Some(wanted);
         }
+    }
+
+    /// Must be called after a full state has been merged. That ends the wait if no other member runs the native
+    /// protocol, because only those send digests.
+    pub(super) fn on_state(&mut self, known: Known<'_>) {
+        if !self.is_over && known.swim.active() > 0 && known.oldest_peer().is_none() {
+            self.is_over = true;
+        }
+    }
+
+    /// The member at `from`, if we wait for its digest. The ack to a ping of the application may then bring it.
+    pub(super) fn awaits_digest_from(&self, known: Known<'_>, from: SocketAddr) -> Option<MemberId> {
+        if self.is_over {
+            return None;
+        }
+        known.oldest_peer().filter(|id| known.roster.address(*id) == from)
+    }
+
+    /// Must be called for each digest of a `member`.
+    pub(super) fn on_digest(&mut self, now: Instant, known: Known<'_>, member: MemberId, agreement: Agreement) {
+        if self.is_over {
+            return;
+        }
+
+        let Agreement { has_members, has_values } = agreement;
+        let records = known.serf.records();
+        let awaited = self.awaited.unwrap_or_else(|| known.swim.active());
+        let is_waiting = known.living().take(awaited).any(|id| records.awaits_values(known.roster, id));
+        let agrees = has_members && has_values && known.oldest_peer() == Some(member);
+
+        if self.awaited.is_none() {
+            // This is the first digest since a discovery, so the count begins anew.
+            self.awaited = Some(awaited);
+            self.quiet = 0;
+            self.counted = now;
+        } else if now - self.counted >= known.swim.dissemination.settling_time() * 2 {
+            self.quiet += QUIET_DIGESTS / self.digests_needed(has_members, has_values);
+            self.counted = now;
+        }
+        self.is_over = !is_waiting && (agrees || self.quiet >= QUIET_DIGESTS);
     }
 
     /// How many digests of this kind end the wait. The flags say whether their sums of members and of values are ours.
@@ -83,61 +133,27 @@ impl Node {
     /// Of the other live members that run the native protocol, the one that this node has known longest, unless members
     /// have been forgotten since. See [`is_synced`](Self::is_synced) for an example.
     pub fn oldest_peer(&self) -> Option<Member<'_>> {
-        self.core.oldest_peer().map(|id| self.view(id))
+        let Core { roster, swim, serf, .. } = &self.core;
+        Known { roster, swim, serf }.oldest_peer().map(|id| self.view(id))
     }
 }
 
-impl Core {
-    /// Must be called after a full state has been merged. That ends the wait if no other member runs the native
-    /// protocol, because only those send digests.
-    pub(super) fn catch_up_by_state(&mut self) {
-        if !self.catch_up.is_over && self.swim.active() > 0 && self.oldest_peer().is_none() {
-            self.catch_up.is_over = true;
-        }
-    }
+/// The members that the node knows.
+#[derive(Clone, Copy)]
+pub(super) struct Known<'a> {
+    pub(super) roster: &'a Roster,
+    pub(super) swim: &'a Swim,
+    pub(super) serf: &'a Serf,
+}
 
-    /// Handles the digest in the ack to a ping of the application.
-    pub(super) fn catch_up_by_ping(&mut self, now: Instant, from: SocketAddr, digest: &[u8]) {
-        if !self.catch_up.is_over
-            && !digest.is_empty()
-            && let Some(peer) = self.oldest_peer().filter(|id| self.roster.address(*id) == from)
-        {
-            self.read_digest(now, peer, digest);
-        }
-    }
-
-    /// Must be called for each digest. The flags say whether its sums of members and of values are ours.
-    pub(super) fn catch_up_by_digest(&mut self, now: Instant, member: MemberId, has_members: bool, has_values: bool) {
-        if self.catch_up.is_over {
-            return;
-        }
-
-        let records = self.serf.records();
-        let awaited = self.catch_up.awaited.unwrap_or_else(|| self.swim.active());
-        let is_waiting = self.living().take(awaited).any(|id| records.awaits_values(&self.roster, id));
-        let agrees = has_members && has_values && self.oldest_peer() == Some(member);
-
-        let state = &mut self.catch_up;
-        if state.awaited.is_none() {
-            // This is the first digest since a discovery, so the count begins anew.
-            state.awaited = Some(awaited);
-            state.quiet = 0;
-            state.counted = now;
-        } else if now - state.counted >= self.swim.dissemination.settling_time() * 2 {
-            let needed = state.digests_needed(has_members, has_values);
-            state.quiet += QUIET_DIGESTS / needed;
-            state.counted = now;
-        }
-        state.is_over = !is_waiting && (agrees || state.quiet >= QUIET_DIGESTS);
-    }
-
-    fn oldest_peer(&self) -> Option<MemberId> {
+impl Known<'_> {
+    pub(super) fn oldest_peer(self) -> Option<MemberId> {
         self.living().find(|id| self.swim.protocol.is_native_with(self.roster.capabilities(*id)))
     }
 
     /// The other live members.
-    fn living(&self) -> impl Iterator<Item = MemberId> {
-        let others = self.serf.records().iter().filter(|(id, _)| *id != self.swim.local());
+    fn living(self) -> impl Iterator<Item = MemberId> {
+        let others = self.serf.records().iter().filter(move |(id, _)| *id != self.swim.local());
         others.filter(|(_, record)| record.status.is_some_and(|status| status.is_there())).map(|(id, _)| id)
     }
 }

@@ -11,6 +11,7 @@ use crate::log::{Lines, emit};
 use crate::node::catch_up::CatchUp;
 use crate::node::commands::Commands;
 use crate::node::config::{Config, ConfigError};
+use crate::node::datagram::prefetch::look_at_probed;
 use crate::node::datagram::receive::DatagramReceiver;
 use crate::node::datagram::report_limit::{self, Reported};
 use crate::node::drain::Drain;
@@ -384,7 +385,7 @@ impl Node {
                         }
                         core.keep_watch(now);
                         core.look_for_stalls(now);
-                        core.look_at_probed();
+                        look_at_probed(&core.roster, &core.swim, &core.serf);
                     }
                     Timer::PushPullTick => swim.on_push_pull_tick(cx),
                     Timer::GossipTick => swim.on_gossip_tick(cx, serf.has_broadcasts()),

@@ -59,7 +59,7 @@ pub use self::views::Summary;
 use crate::cx::{Cx, Packet};
 use crate::election::Elections;
 use crate::log::Lines;
-use crate::node::catch_up::CatchUp;
+use crate::node::catch_up::{CatchUp, Known};
 use crate::node::commands::Commands;
 use crate::node::config::Config;
 use crate::node::datagram::report_limit::{self, Reported};
@@ -68,7 +68,7 @@ use crate::node::event_fetch::EventFetch;
 use crate::node::identity::HeldPackets;
 use crate::node::input::Input;
 use crate::node::spread::Spread;
-use crate::node::strays::Strays;
+use crate::node::strays::{Ignored, Strays};
 use crate::node::stream::Streams;
 use crate::node::stream::dial::Dials;
 use crate::node::stream::fetch::Fetches;
@@ -313,6 +313,10 @@ impl Core {
         (cx!(self, now), (&self.swim, &self.serf), &mut self.elections)
     }
 
+    const fn catch_up_parts(&mut self) -> (Known<'_>, &mut CatchUp) {
+        (Known { roster: &self.roster, swim: &self.swim, serf: &self.serf }, &mut self.catch_up)
+    }
+
     /// Passes changes, requests and results between the layers until none are left.
     ///
     /// The order of the branches is their priority. Each turn does one piece of work from the first branch that has
@@ -372,6 +376,14 @@ impl Core {
                 return;
             }
         }
+    }
+
+    fn note_stray(&mut self, now: Instant, from: SocketAddr, what: Ignored) {
+        self.strays.note(&mut cx!(self, now), from, what);
+    }
+
+    fn settle_strays(&mut self, now: Instant) {
+        self.strays.settle(&mut cx!(self, now), &self.swim, &self.serf);
     }
 
     /// Reports the sender of an unreadable datagram to the application, if the cause may be a configuration mismatch.

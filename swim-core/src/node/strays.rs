@@ -5,8 +5,10 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use crate::cx::Cx;
 use crate::log::log_some;
-use crate::node::Core;
+use crate::serf::Serf;
+use crate::swim::Swim;
 use crate::time::Instant;
 
 /// Senders that may belong to another cluster, oldest first.
@@ -30,41 +32,43 @@ pub(super) enum Ignored {
     Exchange,
 }
 
-impl Core {
+impl Strays {
     /// Records that we have ignored something because it seemed to come from another cluster.
-    pub(super) fn note_stray(&mut self, now: Instant, from: SocketAddr, what: Ignored) {
+    pub(super) fn note(&mut self, cx: &mut Cx<'_>, from: SocketAddr, what: Ignored) {
         let datagrams = u64::from(what != Ignored::Exchange);
         let exchanges = u64::from(what == Ignored::Exchange);
-        if let Some(known) = self.strays.0.iter_mut().find(|known| known.from == from) {
+        let sender = ForeignSender { from, since: cx.now, first: what, datagrams, exchanges };
+        if let Some(known) = self.0.iter_mut().find(|known| known.from == from) {
             known.datagrams += datagrams;
             known.exchanges += exchanges;
-        } else if self.strays.0.len() < SENDERS_MAX {
-            self.strays.0.push(ForeignSender { from, since: now, first: what, datagrams, exchanges });
+        } else if self.0.len() < SENDERS_MAX {
+            self.0.push(sender);
         } else {
-            self.count_foreign_sender(now, &ForeignSender { from, since: now, first: what, datagrams, exchanges });
+            sender.count(cx);
         }
     }
 
     /// Counts the senders whose time is up. Called each time the node has handled its timers.
-    pub(super) fn settle_strays(&mut self, now: Instant) {
-        if self.swim.cluster_id.get() == 0 && self.serf.healer.seeds.points_anywhere() {
+    pub(super) fn settle(&mut self, cx: &mut Cx<'_>, swim: &Swim, serf: &Serf) {
+        if swim.cluster_id.get() == 0 && serf.healer.seeds.points_anywhere() {
             return; // They may belong to the cluster that we are trying to join.
         }
-        while self.strays.0.first().is_some_and(|sender| now - sender.since >= GRACE_PERIOD) {
-            let sender = self.strays.0.remove(0);
-            let named_our_cluster = sender.first == Ignored::Datagram(self.swim.cluster_id.hash());
-            if !named_our_cluster && !self.swim.is_member_at(&self.roster, sender.from) {
-                self.count_foreign_sender(now, &sender);
+        while self.0.first().is_some_and(|sender| cx.now - sender.since >= GRACE_PERIOD) {
+            let sender = self.0.remove(0);
+            let named_our_cluster = sender.first == Ignored::Datagram(swim.cluster_id.hash());
+            if !named_our_cluster && !swim.is_member_at(cx.roster, sender.from) {
+                sender.count(cx);
             }
         }
     }
+}
 
-    fn count_foreign_sender(&mut self, now: Instant, sender: &ForeignSender) {
-        let (cx, ..) = self.parts(now);
-        cx.stats.strays += sender.datagrams;
-        cx.stats.foreign_clusters += sender.exchanges;
-        if sender.exchanges > 0 {
-            log_some!(cx, INFO, "foreign_cluster", peer = sender.from);
+impl ForeignSender {
+    fn count(&self, cx: &mut Cx<'_>) {
+        cx.stats.strays += self.datagrams;
+        cx.stats.foreign_clusters += self.exchanges;
+        if self.exchanges > 0 {
+            log_some!(cx, INFO, "foreign_cluster", peer = self.from);
         }
     }
 }

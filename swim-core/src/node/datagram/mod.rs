@@ -5,7 +5,7 @@
 //! the reports about unreadable datagrams.
 
 mod ping;
-mod prefetch;
+pub(super) mod prefetch;
 pub(super) mod receive;
 pub(super) mod report_limit;
 mod transmit;

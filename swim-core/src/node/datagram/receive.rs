@@ -8,6 +8,7 @@ use crate::ids::{MemberId, SequenceNumber};
 use crate::log::{Escaped, log, log_some};
 use crate::node::Core;
 use crate::node::datagram::ping::{AckOptions, NamedSender, PingAddresses, PingKind, PingTrailer};
+use crate::node::datagram::prefetch::look_ahead;
 use crate::node::datagram::report_limit::Grown;
 use crate::node::strays::Ignored;
 use crate::outbox::Outgoing;
@@ -56,7 +57,7 @@ impl<'a> DatagramReceiver<'a> {
 
 impl Receiver for DatagramReceiver<'_> {
     fn ahead(&mut self, parts: Take<Parts<'_>>) {
-        if let Some(guesses) = self.core.look_ahead(self.codec, parts) {
+        if let Some(guesses) = look_ahead(&self.core.roster, &self.core.swim, self.codec, parts) {
             self.guesses = guesses;
             self.taken = 0;
         }
@@ -353,7 +354,12 @@ impl Core {
             if let Via::Tunnel { connected } = cx.packet.via {
                 serf.handle_ack_payload(cx, member, now - sent.max(connected), payload);
             }
-            self.catch_up_by_ping(now, from, digest);
+            let (known, catch_up) = self.catch_up_parts();
+            if !digest.is_empty()
+                && let Some(peer) = catch_up.awaits_digest_from(known, from)
+            {
+                self.read_digest(now, peer, digest);
+            }
         }
         Outcome::Known
     }

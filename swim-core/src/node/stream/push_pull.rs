@@ -238,7 +238,8 @@ impl Core {
             self.wire_choice = WireChoice::Settled;
             self.serf.forget_refusal();
         }
-        self.catch_up_by_state();
+        let (known, catch_up) = self.catch_up_parts();
+        catch_up.on_state(known);
         self.stats.push_pulls_merged += 1;
         Ok(())
     }
