@@ -84,8 +84,8 @@ const ROUTERS: [(&str, &str, &str); 3] = [
         status/name_conflict status/push_pull status/reap user_event/send values/mod values/store"),
     ("Core", "node", "
         anti_entropy commands/direct commands/join commands/mod datagram/receive datagram/transmit event_fetch mod
-        paths stream/budget stream/crowding stream/dial stream/dispatch stream/fetch stream/mod stream/negotiation
-        stream/push_pull stream/tunnel stream/verify trace/tap"),
+        paths stream/dial stream/dispatch stream/fetch stream/mod stream/negotiation stream/push_pull stream/tunnel
+        stream/verify trace/tap"),
 ];
 
 #[test]

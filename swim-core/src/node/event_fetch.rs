@@ -122,7 +122,9 @@ impl Core {
         let mut message = request::begin(kind::EVENTS_WANTED, &self.swim);
         let room = self.event_fetch.rooms[usize::from(is_remote)];
         self.serf.user_events.encode_request(deadline, request, room, &mut message);
-        self.start_request(self.roster.address(request.member), Role::Events, deadline, message);
+        let peer = self.roster.address(request.member);
+        let (mut cx, streams) = self.stream_parts(now);
+        streams.start_request(&mut cx, peer, Role::Events, deadline, message);
     }
 
     /// Returns until when to wait for the answer.

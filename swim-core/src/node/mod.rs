@@ -223,7 +223,6 @@ struct Core {
     targets: Rng,
     jitter: Rng,
     datagram_nonces: Rng,
-    stream_nonces: Rng,
     /// Scratch space for the payload of acks.
     ack_payload: Vec<u8>,
     packet: Packet,
@@ -307,6 +306,10 @@ impl Core {
 
     fn tunnel_parts(&mut self, now: Instant) -> (Cx<'_>, &mut Swim, &mut Tunnels) {
         (cx!(self, now), &mut self.swim, &mut self.tunnels)
+    }
+
+    fn stream_parts(&mut self, now: Instant) -> (Cx<'_>, &mut Streams) {
+        (cx!(self, now), &mut self.streams)
     }
 
     fn election_parts(&mut self, now: Instant) -> (Cx<'_>, (&Swim, &Serf), &mut Elections) {

@@ -145,7 +145,7 @@ impl Core {
     fn follow_trials(&mut self, now: Instant, next: Next) {
         match next {
             Next::Trial { peer, is_long } => {
-                self.open_stream(peer, Role::Trial { is_long }, now + STALL + self.swim.dissemination.rto() * 4);
+                self.open_stream(now, peer, Role::Trial { is_long }, now + STALL + self.swim.dissemination.rto() * 4);
             }
             Next::Found(peer) => {
                 let (mut cx, _, tunnels) = self.tunnel_parts(now);

@@ -9,11 +9,8 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::ids::StreamId;
-use crate::node::input::ExchangeError;
-use crate::node::stream::limit::{Limit, Source};
-use crate::node::{Core, Node};
+use crate::node::stream::limit::Source;
 use crate::time::Instant;
-use crate::timers::Timer;
 use crate::wire::codec::Codec;
 use crate::wire::framing::Frame;
 use crate::wire::message::{FromCluster, StreamMessage, kind};
@@ -115,6 +112,30 @@ impl Budget {
         self.waiting.len()
     }
 
+    /// Lets the request in `frame` wait if it has to, and returns whether it does.
+    pub(super) fn delays(
+        &mut self,
+        now: Instant,
+        (id, peer): (StreamId, SocketAddr),
+        codec: Codec,
+        frame: &Frame,
+    ) -> bool {
+        let is_turn_due = self.next_turn(now) == Some(Duration::ZERO);
+        let must_wait = |class| is_turn_due || !self.delay(now, class).is_zero();
+        // Usually not even a long request has to wait, and then we need not decompress this one to classify it.
+        if !must_wait(Class::Long) {
+            return false;
+        }
+        let Some(class) = Class::of(codec, frame).filter(|class| must_wait(*class)) else { return false };
+        self.waiting.push_back(Waiting { id, source: Source::of(peer), class });
+        true
+    }
+
+    /// The waiting request with the worst rank.
+    pub(super) fn last(&self) -> Option<StreamId> {
+        self.ranked().max().map(|(_, id)| id)
+    }
+
     /// How long it takes until the budget allows a request of this class.
     fn delay(&self, now: Instant, class: Class) -> Duration {
         let delay = |earned_at: Instant, saved_max| (earned_at.max(now) - now).saturating_sub(saved_max * ONE_IN);
@@ -123,7 +144,7 @@ impl Budget {
     }
 
     /// How long it takes until the next turn. `None` if no request waits.
-    fn next_turn(&self, now: Instant) -> Option<Duration> {
+    pub(super) fn next_turn(&self, now: Instant) -> Option<Duration> {
         self.waiting.iter().map(|waiting| waiting.class).min().map(|class| self.delay(now, class))
     }
 
@@ -135,7 +156,7 @@ impl Budget {
     }
 
     /// The request whose turn it is, among those that the budget allows.
-    fn next(&mut self, now: Instant) -> Option<StreamId> {
+    pub(super) fn next(&mut self, now: Instant) -> Option<StreamId> {
         let allowed = self.ranked().filter(|((_, class, _), _)| self.delay(now, *class).is_zero());
         let (_, id) = if self.is_turn_of_best { allowed.min() } else { allowed.min_by_key(|((.., place), _)| *place) }?;
         self.is_turn_of_best = !self.is_turn_of_best;
@@ -155,72 +176,6 @@ impl Class {
         }
         let Ok(StreamMessage::User(bytes)) = codec.decode_stream(&message) else { return None };
         (bytes.first() != Some(&serf::kind::DIRECT)).then_some(Self::Short)
-    }
-}
-
-impl Core {
-    /// Returns the request on an accepted stream if it may be handled now. Otherwise it waits, or is dropped.
-    pub(super) fn admit(
-        &mut self,
-        now: Instant,
-        (id, peer): (StreamId, SocketAddr),
-        codec: Codec,
-        frame: Frame,
-    ) -> Option<Frame> {
-        let budget = &mut self.streams.budget;
-        if frame.tag().is_some_and(|tag| budget.is_replay(tag)) {
-            self.turn_away(now, id, Limit::Replay);
-            return None;
-        }
-
-        let is_turn_due = budget.next_turn(now) == Some(Duration::ZERO);
-        let must_wait = |class| is_turn_due || !budget.delay(now, class).is_zero();
-        // Usually not even a long request has to wait, and then we need not decompress this one to classify it.
-        if !must_wait(Class::Long) {
-            return Some(frame);
-        }
-        let class = match Class::of(codec, &frame) {
-            Some(class) if must_wait(class) => class,
-            Some(_) | None => return Some(frame),
-        };
-
-        budget.waiting.push_back(Waiting { id, source: Source::of(peer), class });
-        let is_full = budget.waiting.len() > self.streams.accepted_max;
-        let last = if is_full { budget.ranked().max() } else { None };
-        self.streams.keep_request(id, frame);
-        match last {
-            Some((_, last)) => self.turn_away(now, last, Limit::Requests),
-            None => self.note_limit(now, peer, Limit::Time),
-        }
-
-        if let Some(delay) = self.streams.budget.next_turn(now) {
-            self.timers.arm(Timer::Budget, now + delay);
-        }
-        None
-    }
-
-    /// Closes a stream because of a limit.
-    pub(super) fn turn_away(&mut self, now: Instant, id: StreamId, limit: Limit) {
-        if let Some(stream) = self.streams.open.get(&id) {
-            self.note_limit(now, stream.peer, limit);
-            self.abort(now, id, ExchangeError::Busy);
-        }
-    }
-}
-
-impl Node {
-    /// Handles [`Timer::Budget`]: one request has its turn.
-    pub(in crate::node) fn on_budget_timer(&mut self, now: Instant) {
-        let streams = &mut self.core.streams;
-        if let Some(id) = streams.budget.next(now)
-            && let Some(frame) = streams.take_request(id)
-        {
-            self.in_wire_of(now, id, |core, envelope| core.handle_frame(envelope, now, id, &frame));
-        }
-        if let Some(delay) = self.core.streams.budget.next_turn(now) {
-            // Never at once, so that the driver reads datagrams between two requests.
-            self.core.timers.arm(Timer::Budget, now + delay.max(Duration::from_micros(1)));
-        }
     }
 }
 

@@ -8,13 +8,16 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use crate::cx::Cx;
 use crate::ids::StreamId;
 use crate::log::log;
-use crate::node::Core;
 use crate::node::stream::limit::{Limit, Source};
 use crate::node::stream::role::Role;
-use crate::node::stream::{Stream, Streams};
+use crate::node::stream::table::{Stream, Streams};
 use crate::time::Instant;
+use crate::timers::Timer;
+use crate::wire::codec::Codec;
+use crate::wire::framing::Frame;
 
 impl Stream {
     /// Counts `len` received bytes as progress. They move `busy_until` on by their [`transfer_time`], but not beyond
@@ -99,37 +102,78 @@ impl Streams {
     fn request_bytes(&self) -> usize {
         self.open.values().filter(|stream| stream.role == Role::Accepted).map(Stream::received).sum()
     }
-}
 
-impl Core {
     /// Makes room for a stream from `peer`. Returns false if there is none.
-    pub(super) fn make_place(&mut self, now: Instant, peer: SocketAddr) -> bool {
-        if self.streams.accepted - self.streams.budget.waiting() < self.streams.accepted_max {
+    pub(super) fn make_place(&mut self, cx: &mut Cx<'_>, peer: SocketAddr) -> bool {
+        if self.accepted - self.budget.waiting() < self.accepted_max {
             return true;
         }
-        let replaced = self.streams.to_replace(now);
+        let replaced = self.to_replace(cx.now);
         match replaced {
-            Some(id) => self.turn_away(now, id, Limit::Streams),
-            None => self.note_limit(now, peer, Limit::Streams),
+            Some(id) => self.turn_away(cx, id, Limit::Streams),
+            None => self.note_limit(cx, peer, Limit::Streams),
         }
         replaced.is_some()
     }
 
-    /// Makes room for `len` more bytes of the stream `id`. Returns false if this stream itself has had to go.
-    pub(super) fn make_space(&mut self, now: Instant, id: StreamId, is_request: bool, len: usize) -> bool {
-        while !self.streams.has_room(is_request, len) {
-            let emptied = self.streams.to_empty(now, id, len);
-            self.turn_away(now, emptied, Limit::Bytes);
+    /// Makes room for `len` more bytes of the stream `id`. Returns false if this stream itself has to go. The caller
+    /// then aborts it, because a mechanism may be waiting for it.
+    pub(super) fn make_space(&mut self, cx: &mut Cx<'_>, id: StreamId, is_request: bool, len: usize) -> bool {
+        while !self.has_room(is_request, len) {
+            let emptied = self.to_empty(cx.now, id, len);
             if emptied == id {
+                if let Some(stream) = self.open.get(&id) {
+                    self.note_limit(cx, stream.peer, Limit::Bytes);
+                }
                 return false;
             }
+            self.turn_away(cx, emptied, Limit::Bytes);
         }
         true
     }
 
+    /// Returns the request on an accepted stream if it may be handled now. Otherwise it waits, or is dropped.
+    pub(super) fn admit(
+        &mut self,
+        cx: &mut Cx<'_>,
+        (id, peer): (StreamId, SocketAddr),
+        codec: Codec,
+        frame: Frame,
+    ) -> Option<Frame> {
+        if frame.tag().is_some_and(|tag| self.budget.is_replay(tag)) {
+            self.turn_away(cx, id, Limit::Replay);
+            return None;
+        }
+        if !self.budget.delays(cx.now, (id, peer), codec, &frame) {
+            return Some(frame);
+        }
+
+        self.keep_request(id, frame);
+        if self.budget.waiting() > self.accepted_max
+            && let Some(last) = self.budget.last()
+        {
+            self.turn_away(cx, last, Limit::Requests);
+        } else {
+            self.note_limit(cx, peer, Limit::Time);
+        }
+        if let Some(delay) = self.budget.next_turn(cx.now) {
+            cx.timers.arm(Timer::Budget, cx.now + delay);
+        }
+        None
+    }
+
+    /// Closes an accepted stream because of a limit. No mechanism waits for such a stream.
+    pub(super) fn turn_away(&mut self, cx: &mut Cx<'_>, id: StreamId, limit: Limit) {
+        if let Some(stream) = self.open.get(&id) {
+            debug_assert_eq!(stream.role, Role::Accepted);
+            self.note_limit(cx, stream.peer, limit);
+            self.abort(cx, id);
+        }
+    }
+
     /// Counts that a limit has hit a stream from `peer`, and warns once a minute for each address.
-    pub(super) fn note_limit(&mut self, now: Instant, peer: SocketAddr, limit: Limit) {
-        let stats = &mut self.stats;
+    pub(super) fn note_limit(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, limit: Limit) {
+        let stats = &mut *cx.stats;
         let (counter, cause) = match limit {
             Limit::Streams => (&mut stats.streams_over_limit, "too many streams are open (streams_max)"),
             Limit::Bytes => (&mut stats.stream_bytes_over_limit, "streams hold too many bytes (stream_bytes_max)"),
@@ -139,8 +183,8 @@ impl Core {
             Limit::Replay => (&mut stats.stream_replays, "a recorded request was sent again"),
         };
         *counter += 1;
-        if self.streams.limited.should_report(now, peer.ip()) {
-            log!(self, WARN, "streams_limited", peer = peer, cause = cause);
+        if self.limited.should_report(cx.now, peer.ip()) {
+            log!(cx, WARN, "streams_limited", peer = peer, cause = cause);
         }
     }
 }

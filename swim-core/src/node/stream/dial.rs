@@ -90,7 +90,7 @@ impl Core {
         }
         log!(DEBUG, "exchange_started", peer = dial.peer);
         let alone = self.swim.active() == 0;
-        self.open_stream(dial.peer, Role::PushPull { dial, purpose, alone }, now + self.streams.timeout);
+        self.open_stream(now, dial.peer, Role::PushPull { dial, purpose, alone }, now + self.streams.timeout);
     }
 
     #[inline(never)] // see `Core::settle`

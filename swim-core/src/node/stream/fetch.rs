@@ -102,7 +102,9 @@ impl Core {
 
         // Other members have the values as well, so the first tries do not wait long for the connection.
         let timeout = (FETCH_DIAL + self.swim.dissemination.rto() * 2).saturating_mul(tries.saturating_add(1));
-        self.start_request(peer, Role::Fetch(self.fetches.last), now + timeout.min(self.streams.timeout), message);
+        let role = Role::Fetch(self.fetches.last);
+        let (mut cx, streams) = self.stream_parts(now);
+        streams.start_request(&mut cx, peer, role, now + timeout.min(streams.timeout), message);
     }
 
     /// Handles the answer to one of our requests.

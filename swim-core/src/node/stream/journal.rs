@@ -85,7 +85,9 @@ impl Node {
                 let ages = &Vec::from_iter(ages.iter().flat_map(|age| age.to_le_bytes()));
                 let from = core.roster.slot(core.swim.local()).name.as_bytes();
                 Request { to, from, about, ages }.write(&mut message);
-                core.start_request(core.roster.address(member), Role::Journal(id), now + REQUEST_TIMEOUT, message);
+                let peer = core.roster.address(member);
+                let (mut cx, streams) = core.stream_parts(now);
+                streams.start_request(&mut cx, peer, Role::Journal(id), now + REQUEST_TIMEOUT, message);
                 Ok(id)
             },
         )

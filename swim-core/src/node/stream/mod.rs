@@ -1,9 +1,10 @@
 //! Conversations over streams: one message in each direction, then the stream ends (`docs/protocol/memberlist-wire.md`,
 //! section 14).
 //!
-//! This file keeps the open streams, their bounds and their timers. Read `role.rs` first, which says what a stream can
-//! be for.
+//! This file passes what the driver reports to the streams, and their results to the mechanisms that have dialled them.
+//! Read `role.rs` first, which says what a stream can be for.
 //!
+//! - `table.rs` keeps the open streams and their timers.
 //! - `crowding.rs` chooses the accepted stream that has to go when one of the limits of `limit.rs` is reached.
 //! - `budget.rs` makes expensive requests wait when they have had their share of processor time.
 //! - `dispatch.rs` passes each complete message to the code for the stream's role.
@@ -29,197 +30,35 @@ mod push_pull;
 pub(super) mod request;
 pub(super) mod role;
 mod segments;
+mod table;
 pub(super) mod tunnel;
 mod verify;
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use crate::ids::{CommandId, SequenceNumber, StreamId};
+pub(super) use self::table::{Stream, Streams};
+use crate::ids::{SequenceNumber, StreamId};
 use crate::log::{log, log_some};
-use crate::node::Core;
-use crate::node::datagram::report_limit::{REFUSED_MAX, Reported, as_datagram_error};
+use crate::node::datagram::report_limit::as_datagram_error;
 use crate::node::input::{ExchangeError, StreamAction, StreamFailure, StreamInput};
-use crate::node::stream::budget::{Budget, Work};
+use crate::node::stream::budget::Work;
 use crate::node::stream::role::{Dial, Initiator, Purpose, Role};
 use crate::node::trace::tap::Content;
+use crate::node::{Core, Node};
 use crate::swim::Exchange;
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::codec::Codec;
 use crate::wire::envelope::Envelope;
-use crate::wire::framing::{Frame, FrameReader, Side, StreamError, frame};
+use crate::wire::framing::{Frame, Side, StreamError, frame};
 use crate::wire::tunnel::Greeting;
-
-/// The open streams.
-#[derive(Debug)]
-pub(super) struct Streams {
-    pub(super) open: BTreeMap<StreamId, Stream>,
-    /// Number of open streams that peers have dialled.
-    accepted: usize,
-    /// Number of open streams that we dialled for application messages.
-    messages: usize,
-    /// Total number of bytes that are buffered for all streams: received but not yet decoded, waiting for a stream to
-    /// open, or being written by the driver.
-    bytes: usize,
-    accepted_max: usize,
-    bytes_max: usize,
-    timeout: Duration,
-    budget: Budget,
-    journal_requests: journal::Requests,
-    /// The peers about whose streams we have warned.
-    limited: Reported,
-}
-
-#[derive(Debug)]
-pub(super) struct Stream {
-    pub(super) peer: SocketAddr,
-    pub(super) role: Role,
-    /// The wire format in which the peer sends, if it differs from ours and we may switch to it.
-    pub(super) foreign: Option<Codec>,
-    pub(super) reader: FrameReader,
-    /// The peer's complete request, while it waits for the budget.
-    request: Option<Frame>,
-    /// What the next greeting of the peer has to repeat, or 0 if we have not challenged it.
-    challenge: u64,
-    /// The time from which the stream counts as idle. Only for accepted streams.
-    busy_until: Instant,
-    /// The message to send once the stream is open, if it is an application message or a request for values. Empty for
-    /// all other streams, because their messages are encoded only when the stream opens.
-    pending_message: Vec<u8>,
-    /// Number of bytes that the driver is writing.
-    sending: usize,
-    /// Whether the dial has succeeded and our message has been passed to the driver.
-    opened: bool,
-    /// When [`Streams::stalled`] has first found the stream waiting for an answer.
-    noticed: Option<Instant>,
-    /// Whether to close the stream as soon as the driver has written the current data, because we have nothing more to
-    /// send.
-    closing: bool,
-}
-
-impl Streams {
-    /// The [bulk](Role::is_bulk) streams that have waited for an answer for this `time`, counted from the first call
-    /// that found them waiting. Streams that have not opened yet count only `with_dials`.
-    pub(super) fn stalled(&mut self, now: Instant, time: Duration, with_dials: bool) -> Vec<(StreamId, SocketAddr)> {
-        let mut stalled = Vec::new();
-        for (id, stream) in &mut self.open {
-            if stream.role.is_bulk() && (stream.opened || with_dials) {
-                let since = *stream.noticed.get_or_insert(now);
-                if now - since >= time {
-                    stalled.push((*id, stream.peer));
-                }
-            }
-        }
-        stalled
-    }
-
-    pub(super) fn new(accepted_max: usize, bytes_max: usize, timeout: Duration) -> Self {
-        Self {
-            open: BTreeMap::new(),
-            accepted: 0,
-            messages: 0,
-            bytes: 0,
-            accepted_max,
-            bytes_max,
-            timeout,
-            budget: Budget::default(),
-            journal_requests: journal::Requests::default(),
-            limited: Reported::new(REFUSED_MAX),
-        }
-    }
-
-    fn insert(&mut self, id: StreamId, peer: SocketAddr, role: Role, busy_until: Instant) -> StreamId {
-        let from = if role == Role::Accepted { Side::Dialler } else { Side::Acceptor };
-        let stream = Stream {
-            peer,
-            role,
-            foreign: None,
-            reader: FrameReader::new(from),
-            request: None,
-            challenge: 0,
-            busy_until,
-            pending_message: Vec::new(),
-            sending: 0,
-            opened: false,
-            noticed: None,
-            closing: false,
-        };
-        self.open.insert(id, stream);
-        self.accepted += usize::from(role == Role::Accepted);
-        self.messages += usize::from(matches!(role, Role::Message(_)));
-        id
-    }
-
-    fn remove(&mut self, id: StreamId) -> Option<Stream> {
-        let stream = self.open.remove(&id)?;
-        self.accepted -= usize::from(stream.role == Role::Accepted);
-        self.messages -= usize::from(matches!(stream.role, Role::Message(_)));
-        self.bytes -= stream.held();
-        if stream.request.is_some() {
-            self.budget.forget(id);
-        }
-        Some(stream)
-    }
-
-    fn keep_request(&mut self, id: StreamId, request: Frame) {
-        if let Some(stream) = self.open.get_mut(&id) {
-            self.bytes += request.len();
-            stream.request = Some(request);
-        }
-    }
-
-    fn take_request(&mut self, id: StreamId) -> Option<Frame> {
-        self.budget.forget(id);
-        let request = self.open.get_mut(&id)?.request.take()?;
-        self.bytes -= request.len();
-        Some(request)
-    }
-
-    fn take_pending_message(&mut self, id: StreamId) -> Vec<u8> {
-        let Some(stream) = self.open.get_mut(&id) else { return Vec::new() };
-        let pending_message = core::mem::take(&mut stream.pending_message);
-        self.bytes -= pending_message.len();
-        pending_message
-    }
-
-    pub(super) fn check(&self, timers: &crate::timers::Timers) {
-        let bytes: usize = self.open.values().map(Stream::held).sum();
-        assert_eq!(bytes, self.bytes, "every byte is accounted for");
-        assert!(self.open.keys().all(|id| timers.deadline(Timer::Stream(*id)).is_some()), "every stream has its timer");
-        assert_eq!(self.open.values().filter(|stream| stream.role == Role::Accepted).count(), self.accepted);
-        let waiting = self.open.values().filter(|stream| stream.request.is_some()).count();
-        assert_eq!(waiting, self.budget.waiting());
-        assert!(waiting <= self.accepted_max, "{waiting} requests wait");
-        assert!(waiting == 0 || timers.deadline(Timer::Budget).is_some(), "waiting requests get their turn");
-        let messages = self.open.values().filter(|stream| matches!(stream.role, Role::Message(_))).count();
-        assert_eq!(messages, self.messages);
-        assert!(messages <= MESSAGES_MAX, "{messages} messages are under way");
-    }
-}
-
-impl Stream {
-    /// Number of bytes that are buffered for this stream.
-    fn held(&self) -> usize {
-        self.received() + self.pending_message.len() + self.sending
-    }
-
-    /// Number of bytes from the peer that have not been handled yet.
-    fn received(&self) -> usize {
-        self.reader.buffered() + self.request.as_ref().map_or(0, Frame::len)
-    }
-}
 
 impl Core {
     pub(super) fn accept_stream(&mut self, now: Instant, from: SocketAddr) -> Option<StreamId> {
-        if !self.make_place(now, from) {
-            return None;
-        }
-        let id = self.streams.insert(self.outbox.streams.next_id(), from, Role::Accepted, now);
-        self.timers.arm(Timer::Stream(id), now + self.streams.timeout);
-        Some(id)
+        let (mut cx, streams) = self.stream_parts(now);
+        streams.make_place(&mut cx, from).then(|| streams.accept(&mut cx, from))
     }
 
     /// Opens a stream that the SWIM layer has requested.
@@ -231,10 +70,10 @@ impl Core {
                 // the member is being pinged until it answers (`swim/detector/witness/mod.rs`). In that case, give up
                 // after the time for which a member may be silent without being declared dead.
                 let end = self.timers.deadline(Timer::ProbeEnd).unwrap_or(now + self.swim.stall_tolerance());
-                self.open_stream(self.roster.address(target), Role::Probe(seq), end);
+                self.open_stream(now, self.roster.address(target), Role::Probe(seq), end);
             }
             Exchange::Check { seq, peer } => {
-                self.open_stream(peer, Role::Probe(seq), now + self.swim.stall_tolerance());
+                self.open_stream(now, peer, Role::Probe(seq), now + self.swim.stall_tolerance());
             }
             Exchange::PortCheck { seq, peer } => self.check_port(now, seq, peer),
             Exchange::GiveUp { peer, after } => {
@@ -246,31 +85,6 @@ impl Core {
         }
     }
 
-    /// Opens a stream for an encoded application message. Returns false if too many messages or bytes are already on
-    /// their way.
-    pub(super) fn start_message(
-        &mut self,
-        now: Instant,
-        peer: SocketAddr,
-        command: CommandId,
-        message: Vec<u8>,
-    ) -> bool {
-        if self.streams.messages >= MESSAGES_MAX || !self.streams.has_room_for_message() {
-            return false;
-        }
-        self.start_request(peer, Role::Message(command), now + self.streams.timeout, message);
-        true
-    }
-
-    /// Opens a stream, and sends `message` once it is open.
-    pub(crate) fn start_request(&mut self, peer: SocketAddr, role: Role, deadline: Instant, message: Vec<u8>) {
-        let id = self.open_stream(peer, role, deadline);
-        if let Some(stream) = self.streams.open.get_mut(&id) {
-            self.streams.bytes += message.len();
-            stream.pending_message = message;
-        }
-    }
-
     /// Dials a member only to learn whether its port refuses.
     fn check_port(&mut self, now: Instant, seq: SequenceNumber, peer: SocketAddr) {
         let checks = self.streams.open.values().filter(|stream| matches!(stream.role, Role::PortCheck(_)));
@@ -278,15 +92,13 @@ impl Core {
             self.stats.streams_over_limit += 1;
         } else {
             let timeout = PORT_CHECK_TIMEOUT + self.swim.dissemination.rto() * 2;
-            self.open_stream(peer, Role::PortCheck(seq), now + timeout);
+            self.open_stream(now, peer, Role::PortCheck(seq), now + timeout);
         }
     }
 
-    pub(super) fn open_stream(&mut self, peer: SocketAddr, role: Role, deadline: Instant) -> StreamId {
-        let id = self.streams.insert(self.outbox.streams.next_id(), peer, role, deadline);
-        self.timers.arm(Timer::Stream(id), deadline);
-        self.outbox.streams.push(StreamAction::Open { id, peer });
-        id
+    pub(super) fn open_stream(&mut self, now: Instant, peer: SocketAddr, role: Role, deadline: Instant) {
+        let (mut cx, streams) = self.stream_parts(now);
+        streams.dial(&mut cx, peer, role, deadline);
     }
 
     /// Handles what the driver reports about a stream. If the stream has become a tunnel, returns its first bytes.
@@ -363,7 +175,8 @@ impl Core {
         };
 
         if role == Role::Accepted {
-            frame = self.admit(now, (id, peer), envelope.config().codec, frame)?;
+            let (mut cx, streams) = self.stream_parts(now);
+            frame = streams.admit(&mut cx, (id, peer), envelope.config().codec, frame)?;
         }
         self.handle_frame(envelope, now, id, &frame);
 
@@ -421,7 +234,7 @@ impl Core {
                 let mut message = Vec::new();
                 envelope.config().codec.encode_stream_error(text, &mut message);
                 self.tap(true, peer, || Content::Message(envelope.config().codec, message.clone()));
-                let data = frame(envelope, Side::Acceptor, message, &mut self.stream_nonces);
+                let data = frame(envelope, Side::Acceptor, message, &mut self.streams.nonces);
                 self.write_stream(now, id, data, true);
             }
             Some(_) | None => self.abort(now, id, ExchangeError::Frame(error)),
@@ -437,21 +250,25 @@ impl Core {
         if let Some(&Stream { peer, .. }) = self.streams.open.get(&id) {
             self.tap(true, peer, || Content::Message(envelope.config().codec, message.clone()));
         }
-        let data = frame(envelope, side, message, &mut self.stream_nonces);
+        let data = frame(envelope, side, message, &mut self.streams.nonces);
         self.write_stream(now, id, data, closing);
     }
 
     fn write_stream(&mut self, now: Instant, id: StreamId, data: Vec<u8>, closing: bool) {
-        if !self.make_space(now, id, false, data.len()) {
-            return;
+        if self.make_space(now, id, false, data.len()) {
+            let (mut cx, streams) = self.stream_parts(now);
+            streams.write(&mut cx, id, data, closing);
         }
-        let Some(stream) = self.streams.open.get_mut(&id) else { return };
-        stream.note_sending(now, data.len());
-        stream.sending = data.len();
-        stream.closing = closing;
-        self.streams.bytes += data.len();
-        self.stats.stream_bytes_sent += data.len() as u64;
-        self.outbox.streams.push(StreamAction::Send { id, data });
+    }
+
+    /// Makes room for `len` more bytes of a stream. If there is none, aborts the stream and returns false.
+    fn make_space(&mut self, now: Instant, id: StreamId, is_request: bool, len: usize) -> bool {
+        let (mut cx, streams) = self.stream_parts(now);
+        let has_space = streams.make_space(&mut cx, id, is_request, len);
+        if !has_space && streams.open.contains_key(&id) {
+            self.abort(now, id, ExchangeError::Busy);
+        }
+        has_space
     }
 
     pub(super) fn stream_timed_out(&mut self, now: Instant, id: StreamId) {
@@ -499,16 +316,29 @@ impl Core {
 
     /// Ends a stream at once, and reports the `error` to the mechanism that has dialled it.
     pub(super) fn abort(&mut self, now: Instant, id: StreamId, error: ExchangeError) {
-        self.timers.disarm(Timer::Stream(id));
-        if let Some(stream) = self.streams.remove(id) {
-            self.outbox.streams.push(StreamAction::Abort { id });
-            self.on_stream_failed(now, stream.role, error);
+        let (mut cx, streams) = self.stream_parts(now);
+        if let Some(role) = streams.abort(&mut cx, id) {
+            self.on_stream_failed(now, role, error);
         }
     }
 }
 
-/// Maximum number of streams for application messages that we keep open at the same time.
-const MESSAGES_MAX: usize = 128;
+impl Node {
+    /// Handles [`Timer::Budget`]: one request has its turn.
+    pub(in crate::node) fn on_budget_timer(&mut self, now: Instant) {
+        let streams = &mut self.core.streams;
+        if let Some(id) = streams.budget.next(now)
+            && let Some(frame) = streams.take_request(id)
+        {
+            self.in_wire_of(now, id, |core, envelope| core.handle_frame(envelope, now, id, &frame));
+        }
+        if let Some(delay) = self.core.streams.budget.next_turn(now) {
+            // Never at once, so that the driver reads datagrams between two requests.
+            self.core.timers.arm(Timer::Budget, now + delay.max(Duration::from_micros(1)));
+        }
+    }
+}
+
 /// Maximum number of port checks at a time, since other members can request them.
 const PORT_CHECKS_MAX: usize = 64;
 /// How long a port check waits, in addition to a few round trips.

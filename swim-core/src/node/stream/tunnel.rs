@@ -99,7 +99,7 @@ impl Node {
         Greeting { from, to, challenge: challenge.unwrap_or(0), generation }.write(&mut message);
         core.tap(true, to, || Content::Message(envelope.config().codec, message.clone()));
 
-        let mut frame = frame(envelope, Side::Dialler, message, &mut core.stream_nonces);
+        let mut frame = frame(envelope, Side::Dialler, message, &mut core.streams.nonces);
         if challenge.is_some() {
             frame.drain(..envelope.config().label.header_len());
         }
@@ -147,10 +147,11 @@ impl Core {
         let is_writing = stream.sending > 0;
 
         if greeting.challenge != stream.challenge {
-            self.turn_away(now, id, Limit::Replay);
+            let (mut cx, streams) = self.stream_parts(now);
+            streams.turn_away(&mut cx, id, Limit::Replay);
         } else if is_wanted && is_sealed && stream.challenge == 0 {
             // A machine that is restored from a snapshot draws the same numbers again, but not at the same nanosecond.
-            let challenge = self.stream_nonces.next_u64() ^ now.as_nanos();
+            let challenge = self.streams.nonces.next_u64() ^ now.as_nanos();
             stream.challenge = challenge.max(1);
             stream.reader = FrameReader::second();
             let mut record = Vec::new();
