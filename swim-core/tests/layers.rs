@@ -83,9 +83,9 @@ const ROUTERS: [(&str, &str, &str); 3] = [
         query/keys/stored queues status/changes status/intent status/leave
         status/name_conflict status/push_pull status/reap user_event/send values/mod values/store"),
     ("Core", "node", "
-        anti_entropy commands/direct commands/join commands/mod datagram/receive datagram/transmit event_fetch mod
-        paths stream/dial stream/dispatch stream/fetch stream/mod stream/negotiation stream/push_pull stream/tunnel
-        stream/verify trace/tap"),
+        anti_entropy commands/direct commands/join commands/mod datagram/receive datagram/transmit mod paths
+        stream/dial stream/dispatch stream/mod stream/negotiation stream/push_pull stream/tunnel stream/verify
+        trace/tap"),
 ];
 
 #[test]

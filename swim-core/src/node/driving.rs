@@ -364,11 +364,14 @@ impl Node {
                         swim.on_review(cx, serf.config().event_retention, serf.config().event_retention_bytes)
                     }
                     Timer::Retransmit(number) => swim.on_retransmit(cx, number),
-                    Timer::Compare => core.start_comparison(now),
-                    Timer::Bootstrap => core.bootstrap_round(now),
+                    Timer::Compare => core.comparer(now).start_comparison(),
+                    Timer::Bootstrap => core.comparer(now).bootstrap_round(),
                     Timer::ValuesFetch => core.fetch_values(now),
                     Timer::ValuesExpire => serf.on_values_expired(cx, swim),
-                    Timer::EventLogs => core.on_event_logs_timer(now),
+                    Timer::EventLogs => {
+                        let (mut env, events, _) = core.fetch_parts(now);
+                        events.on_timer(&mut env);
+                    }
                     Timer::Elections => {
                         let (mut cx, layers, elections) = core.election_parts(now);
                         elections.on_timeout(&mut cx, layers);

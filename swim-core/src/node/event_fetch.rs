@@ -8,14 +8,17 @@ use core::time::Duration;
 
 use self::sources::SourcePicker;
 pub(super) use self::sources::zone_fetchers;
+use crate::cx::Cx;
 use crate::ids::MemberId;
-use crate::node::Core;
+use crate::node::anti_entropy::step::{room_for_step, send_step};
 use crate::node::input::ExchangeError;
-use crate::node::stream::request;
+use crate::node::stream::request::{self, Env};
 use crate::node::stream::role::Role;
 use crate::path::discovery::Discovery;
 use crate::rate::Backoff;
+use crate::serf::Serf;
 use crate::serf::user_event::logs::{FetchRequest, Micros};
+use crate::swim::Swim;
 use crate::time::Instant;
 use crate::wire::message::StreamMessage;
 use crate::wire::message::anti_entropy::{self, Set};
@@ -60,170 +63,152 @@ impl Default for EventFetch {
     }
 }
 
-impl Core {
+impl EventFetch {
     /// Handles [`Timer::EventLogs`](crate::timers::Timer::EventLogs).
-    pub(super) fn on_event_logs_timer(&mut self, now: Instant) {
-        self.serf.user_events.on_timer(now, self.swim.is_mute());
-        self.fetch_events(now);
+    pub(super) fn on_timer(&mut self, env: &mut Env<'_>) {
+        env.serf.user_events.on_timer(env.cx.now, env.swim.is_mute());
+        self.fetch(env);
     }
 
     /// Sends the next request, if one is due.
-    fn fetch_events(&mut self, now: Instant) {
-        self.event_fetch.running.take_if(|running| running.until.is_some_and(|until| until <= now));
-        let is_backing_off = now < self.event_fetch.backoff_until;
-        if self.event_fetch.running.is_none()
+    fn fetch(&mut self, env: &mut Env<'_>) {
+        let now = env.cx.now;
+        self.running.take_if(|running| running.until.is_some_and(|until| until <= now));
+        let is_backing_off = now < self.backoff_until;
+        if self.running.is_none()
             && !is_backing_off
-            && let Some(request) = self.next_request(now)
+            && let Some(request) = next_request(env)
         {
-            self.send_fetch_request(now, request);
+            self.send(env, request);
         }
 
-        let until = match self.event_fetch.running.as_ref().and_then(|running| running.until) {
-            None if is_backing_off => Some(self.event_fetch.backoff_until),
+        let until = match self.running.as_ref().and_then(|running| running.until) {
+            None if is_backing_off => Some(self.backoff_until),
             until => until,
         };
-        let (mut cx, _, serf) = self.parts(now);
-        let (events, serf) = &mut serf.lend();
-        events.end_round(&mut cx, serf, until);
+        let (events, serf) = &mut env.serf.lend();
+        events.end_round(&mut env.cx, serf, until);
     }
 
-    fn next_request(&mut self, now: Instant) -> Option<FetchRequest> {
-        // The request may have to fit into a packet, together with the range that marks it for a zone fetcher.
-        let ranges_max = (self.room_for_step().saturating_sub(REQUEST_LEN_MAX) / WANTED_LEN_MAX).max(2) - 1;
-        let (cx, swim, serf) = self.parts(now);
-        let mut picker = SourcePicker::new(now, cx.roster, swim, serf.coordinates.as_ref(), cx.targets);
-        serf.user_events.next_request(now, ranges_max, |source, except| picker.pick(source, except))
-    }
+    fn send(&mut self, env: &mut Env<'_>, request: FetchRequest) {
+        let now = env.cx.now;
+        let is_remote = env.swim.is_in_remote_zone(env.cx.roster, request.member);
+        let is_beyond_packets = env.cx.paths.iter().any(Discovery::is_beyond_packets);
+        let prefers_stream = self.was_cut_short || is_beyond_packets || request.count() > FEW;
 
-    fn send_fetch_request(&mut self, now: Instant, request: FetchRequest) {
-        let is_remote = self.is_in_remote_zone(request.member);
-        let is_beyond_packets = self.paths.iter().any(Discovery::is_beyond_packets);
-        let prefers_stream = self.event_fetch.was_cut_short || is_beyond_packets || request.count() > FEW;
-
-        let until = if prefers_stream && now >= self.event_fetch.next_stream {
-            self.request_events_on_stream(now, &request, is_remote);
+        let until = if prefers_stream && now >= self.next_stream {
+            self.send_on_stream(env, &request, is_remote);
             None
         } else {
-            Some(self.request_events_in_packet(now, &request))
+            Some(send_in_packet(env, &request))
         };
 
-        let lost_time = self.serf.user_events.lost_time();
-        self.event_fetch.running = Some(Running { request, is_remote, since: now, lost_time, until });
+        let lost_time = env.serf.user_events.lost_time();
+        self.running = Some(Running { request, is_remote, since: now, lost_time, until });
     }
 
-    fn request_events_on_stream(&mut self, now: Instant, request: &FetchRequest, is_remote: bool) {
+    fn send_on_stream(&self, env: &mut Env<'_>, request: &FetchRequest, is_remote: bool) {
+        let Env { cx, swim, serf, streams } = env;
         // An answer that is given up has taken its bandwidth in vain. So across a strained border, wait at least as
         // long as after two failures.
-        let is_strained = self.swim.dissemination.borders().is_strained(now, self.zone_of(request.member));
-        let timeout = STREAM_BACKOFF.pause(self.event_fetch.failures.max(if is_strained { 2 } else { 0 }));
-        let deadline = now + timeout + self.swim.dissemination.rto().min(QUICK * 2) * 4;
+        let is_strained = swim.dissemination.borders().is_strained(cx.now, swim.zone_of(cx.roster, request.member));
+        let timeout = STREAM_BACKOFF.pause(self.failures.max(if is_strained { 2 } else { 0 }));
+        let deadline = cx.now + timeout + swim.dissemination.rto().min(QUICK * 2) * 4;
 
         // The member judges the ages of its events when the request arrives, which may be as late as the deadline.
-        let mut message = request::begin(kind::EVENTS_WANTED, &self.swim);
-        let room = self.event_fetch.rooms[usize::from(is_remote)];
-        self.serf.user_events.encode_request(deadline, request, room, &mut message);
-        let peer = self.roster.address(request.member);
-        let (mut cx, streams) = self.stream_parts(now);
-        streams.start_request(&mut cx, peer, Role::Events, deadline, message);
-    }
-
-    /// Returns until when to wait for the answer.
-    fn request_events_in_packet(&mut self, now: Instant, request: &FetchRequest) -> Instant {
-        let rto = self.swim.dissemination.rto();
-        let room = self.room_for_step().saturating_sub(self.paths.shortfall(now, self.roster.address(request.member)));
-        let mut message = Vec::new();
-        self.serf.user_events.encode_request(now, request, room, &mut message);
-        self.send_step(request.member, Set::NO_LOGS, |out| anti_entropy::fetch(&message, out));
-        now + self.swim.dissemination.settling_time_with(rto)
-    }
-
-    /// Answers the request in a packet from `member`.
-    pub(super) fn answer_event_packet(&mut self, now: Instant, member: MemberId, request: &[u8]) {
-        let mut answer = Vec::new();
-        let room = self.room_for_step();
-        if self.answer_request(now, request, room, &mut answer) {
-            self.send_step(member, Set::NO_LOGS, |out| anti_entropy::found(&answer, out));
-        } else {
-            self.stats.messages_malformed += 1;
-        }
-    }
-
-    /// The answer to a request on a stream, or `None` if the message is not such a request of our cluster.
-    pub(super) fn answer_event_stream(&mut self, now: Instant, message: &[u8]) -> Option<Vec<u8>> {
-        let (is_ours, request) = request::read(kind::EVENTS_WANTED, &self.swim, message)?;
-        let mut answer = alloc::vec![kind::EVENTS_FOUND];
-        if !is_ours || !self.answer_request(now, request, ROOM_MAX, &mut answer) {
-            return None;
-        }
-        Some(answer)
-    }
-
-    fn answer_request(&mut self, now: Instant, request: &[u8], room: usize, out: &mut Vec<u8>) -> bool {
-        let (mut cx, _, serf) = self.parts(now);
-        let (events, serf) = &mut serf.lend();
-        events.answer(&mut cx, serf, request, room, out)
+        let mut message = request::begin(kind::EVENTS_WANTED, swim);
+        serf.user_events.encode_request(deadline, request, self.rooms[usize::from(is_remote)], &mut message);
+        streams.start_request(cx, cx.roster.address(request.member), Role::Events, deadline, message);
     }
 
     /// Handles the answer in a packet from `member`. It may come after we have stopped waiting for it.
-    pub(super) fn handle_event_packet(&mut self, now: Instant, member: MemberId, answer: &[u8]) {
-        let running =
-            self.event_fetch.running.take_if(|running| running.until.is_some() && running.request.member == member);
-        self.take_answer(now, member, answer, running);
+    pub(super) fn on_packet(&mut self, env: &mut Env<'_>, member: MemberId, answer: &[u8]) {
+        let running = self.running.take_if(|running| running.until.is_some() && running.request.member == member);
+        self.take_answer(env, member, answer, running);
     }
 
-    pub(super) fn handle_event_stream(
-        &mut self,
-        now: Instant,
-        answer: &StreamMessage<'_>,
-    ) -> Result<(), ExchangeError> {
+    /// Handles the answer on a stream.
+    pub(super) fn on_stream(&mut self, env: &mut Env<'_>, answer: &StreamMessage<'_>) -> Result<(), ExchangeError> {
+        let now = env.cx.now;
         let answer = &request::answer(kind::EVENTS_FOUND, answer)?[1..];
-        let fetch = &mut self.event_fetch;
-        let Some(running @ Running { is_remote, since, .. }) = fetch.running.take() else { return Ok(()) };
-        fetch.failures = 0;
+        let Some(running @ Running { is_remote, since, .. }) = self.running.take() else { return Ok(()) };
+        self.failures = 0;
 
-        let room = &mut fetch.rooms[usize::from(is_remote)];
-        let is_slow = now - since > QUICK + self.swim.dissemination.rto().min(QUICK * 2) * 2;
+        let room = &mut self.rooms[usize::from(is_remote)];
+        let is_slow = now - since > QUICK + env.swim.dissemination.rto().min(QUICK * 2) * 2;
         if is_slow {
             *room = (*room / 2).max(ROOM_MIN);
-            fetch.backoff_until = now + QUICK;
+            self.backoff_until = now + QUICK;
         } else if answer.len() > *room / 2 {
             *room = (*room * 2).min(ROOM_MAX);
         }
 
-        self.take_answer(now, running.request.member, answer, Some(running));
+        self.take_answer(env, running.request.member, answer, Some(running));
         Ok(())
     }
 
     /// After a failed stream, requests go in packets for a while. But a first refused connection only shows that this
     /// member has stopped, so the events are requested again at once.
-    pub(super) fn on_event_stream_failed(&mut self, now: Instant, is_refused: bool) {
-        let fetch = &mut self.event_fetch;
-        match fetch.running.take() {
-            Some(running) if is_refused && fetch.failures == 0 => {
-                self.serf.user_events.ask_again(now, &running.request)
-            }
+    pub(super) fn on_stream_failed(&mut self, env: &mut Env<'_>, is_refused: bool) {
+        let now = env.cx.now;
+        match self.running.take() {
+            Some(running) if is_refused && self.failures == 0 => env.serf.user_events.ask_again(now, &running.request),
             _ => {
-                fetch.next_stream = now + STREAM_BACKOFF.pause(fetch.failures);
-                fetch.rooms = [ROOM_MIN; 2];
+                self.next_stream = now + STREAM_BACKOFF.pause(self.failures);
+                self.rooms = [ROOM_MIN; 2];
             }
         }
-        fetch.failures = fetch.failures.saturating_add(1);
-        self.fetch_events(now);
+        self.failures = self.failures.saturating_add(1);
+        self.fetch(env);
     }
 
-    fn take_answer(&mut self, now: Instant, member: MemberId, answer: &[u8], running: Option<Running>) {
-        let (mut cx, _, serf) = self.parts(now);
-        let (events, serf) = &mut serf.lend();
-        events.compare_clocks(&mut cx, member, ClockSample::from_answer(answer));
+    fn take_answer(&mut self, env: &mut Env<'_>, member: MemberId, answer: &[u8], running: Option<Running>) {
+        let (events, serf) = &mut env.serf.lend();
+        events.compare_clocks(&mut env.cx, member, ClockSample::from_answer(answer));
 
         // If we have learnt of a pause since the request, perhaps just now, its age limit was too low. The answer then
         // does not show what the member lacks.
         let request = running.filter(|running| running.lost_time == events.lost_time()).map(|running| running.request);
-        let brought = events.handle_found_events(&mut cx, serf, member, answer, request.as_ref());
+        let brought = events.handle_found_events(&mut env.cx, serf, member, answer, request.as_ref());
 
-        self.event_fetch.was_cut_short = brought.is_cut_short;
-        self.fetch_events(now);
+        self.was_cut_short = brought.is_cut_short;
+        self.fetch(env);
     }
+}
+
+fn next_request(Env { cx, swim, serf, .. }: &mut Env<'_>) -> Option<FetchRequest> {
+    // The request may have to fit into a packet, together with the range that marks it for a zone fetcher.
+    let ranges_max = (room_for_step(swim).saturating_sub(REQUEST_LEN_MAX) / WANTED_LEN_MAX).max(2) - 1;
+    let mut picker = SourcePicker::new(cx.now, cx.roster, swim, serf.coordinates.as_ref(), cx.targets);
+    serf.user_events.next_request(cx.now, ranges_max, |source, except| picker.pick(source, except))
+}
+
+/// Returns until when to wait for the answer.
+fn send_in_packet(Env { cx, swim, serf, .. }: &mut Env<'_>, request: &FetchRequest) -> Instant {
+    let room = room_for_step(swim).saturating_sub(cx.paths.shortfall(cx.now, cx.roster.address(request.member)));
+    let mut message = Vec::new();
+    serf.user_events.encode_request(cx.now, request, room, &mut message);
+    send_step(cx, swim, request.member, Set::NO_LOGS, |out| anti_entropy::fetch(&message, out));
+    cx.now + swim.dissemination.settling_time()
+}
+
+/// Answers the request in a packet from `member`.
+pub(super) fn answer_packet(cx: &mut Cx<'_>, swim: &Swim, serf: &mut Serf, member: MemberId, request: &[u8]) {
+    let mut answer = Vec::new();
+    let (events, serf) = &mut serf.lend();
+    if events.answer(cx, serf, request, room_for_step(swim), &mut answer) {
+        send_step(cx, swim, member, Set::NO_LOGS, |out| anti_entropy::found(&answer, out));
+    } else {
+        cx.stats.messages_malformed += 1;
+    }
+}
+
+/// The answer to a request on a stream, or `None` if the message is not such a request of our cluster.
+pub(super) fn answer_stream(cx: &mut Cx<'_>, swim: &Swim, serf: &mut Serf, message: &[u8]) -> Option<Vec<u8>> {
+    let (is_ours, request) = request::read(kind::EVENTS_WANTED, swim, message)?;
+    let mut answer = alloc::vec![kind::EVENTS_FOUND];
+    let (events, serf) = &mut serf.lend();
+    (is_ours && events.answer(cx, serf, request, ROOM_MAX, &mut answer)).then_some(answer)
 }
 
 /// More events than this are requested on a stream.

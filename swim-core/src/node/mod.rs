@@ -59,6 +59,7 @@ pub use self::views::Summary;
 use crate::cx::{Cx, Packet};
 use crate::election::Elections;
 use crate::log::Lines;
+use crate::node::anti_entropy::comparer::Comparer;
 use crate::node::catch_up::{CatchUp, Known};
 use crate::node::commands::Commands;
 use crate::node::config::Config;
@@ -73,6 +74,7 @@ use crate::node::stream::Streams;
 use crate::node::stream::dial::Dials;
 use crate::node::stream::fetch::Fetches;
 use crate::node::stream::negotiation::{FirstContact, WireChoice};
+use crate::node::stream::request::Env;
 use crate::node::trace::recorder::Recorder;
 use crate::node::trace::tap::Tap;
 use crate::outbox::Outbox;
@@ -306,6 +308,16 @@ impl Core {
 
     fn tunnel_parts(&mut self, now: Instant) -> (Cx<'_>, &mut Swim, &mut Tunnels) {
         (cx!(self, now), &mut self.swim, &mut self.tunnels)
+    }
+
+    fn comparer(&mut self, now: Instant) -> Comparer<'_> {
+        Comparer { cx: cx!(self, now), swim: &mut self.swim, serf: &mut self.serf }
+    }
+
+    /// The mechanisms that fetch events and values, and what they borrow.
+    fn fetch_parts(&mut self, now: Instant) -> (Env<'_>, &mut EventFetch, &mut Fetches) {
+        let env = Env { cx: cx!(self, now), swim: &mut self.swim, serf: &mut self.serf, streams: &mut self.streams };
+        (env, &mut self.event_fetch, &mut self.fetches)
     }
 
     fn stream_parts(&mut self, now: Instant) -> (Cx<'_>, &mut Streams) {

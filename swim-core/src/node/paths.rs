@@ -18,7 +18,6 @@ use crate::swim::dissemination::reliable::Departure;
 use crate::swim::trust::Contact;
 use crate::time::Instant;
 use crate::timers::Timer;
-use crate::wire::message::tree::ZoneId;
 use crate::wire::tunnel::Record;
 
 /// # Network paths
@@ -134,7 +133,9 @@ impl Core {
             member.is_some_and(|member| match took {
                 None => self.spares_border(now, member, 2),
                 // A full queue drops long segments as well. A trial has up to three round trips.
-                Some(took) => self.swim.dissemination.borders().has_queued(self.zone_of(member), took / 3),
+                Some(took) => {
+                    self.swim.dissemination.borders().has_queued(self.swim.zone_of(&self.roster, member), took / 3)
+                }
             })
         });
         if let Some(next) = self.paths.black_hole.on_trial(now, fits && !is_spared) {
@@ -196,7 +197,10 @@ impl Core {
         if let Outgoing::Probe { seq } | Outgoing::RelayPing { seq } | Outgoing::Ping { seq } = *outgoing
             && borders.has_zones()
             && self.tunnels.repeats_ping(to, seq)
-            && self.swim.member_at(&self.roster, to).is_some_and(|it| borders.skips_repeated_pings(self.zone_of(it)))
+            && self
+                .swim
+                .member_at(&self.roster, to)
+                .is_some_and(|it| borders.skips_repeated_pings(self.swim.zone_of(&self.roster, it)))
         {
             return false;
         }
@@ -233,7 +237,7 @@ impl Core {
             }
 
             // The path probes of all members may share the link to a remote zone.
-            let sharing = if self.is_in_remote_zone(member) { self.swim.active() } else { 1 };
+            let sharing = if self.swim.is_in_remote_zone(&self.roster, member) { self.swim.active() } else { 1 };
             if !self.paths.take_round(now, is_paced, sharing) {
                 break;
             }
@@ -292,16 +296,8 @@ impl Core {
     /// Whether to put off a test of the path to this member, because the link to its zone is congested. `tests` is the
     /// number of tests that we want to make. Draws random numbers.
     fn spares_border(&mut self, now: Instant, member: MemberId, tests: usize) -> bool {
-        let zone = self.zone_of(member);
+        let zone = self.swim.zone_of(&self.roster, member);
         self.swim.dissemination.borders().puts_off_test(now, zone, tests, &mut self.jitter)
-    }
-
-    pub(super) fn zone_of(&self, member: MemberId) -> ZoneId {
-        self.swim.dissemination.borders().zone_of(&self.roster, member)
-    }
-
-    pub(super) fn is_in_remote_zone(&self, member: MemberId) -> bool {
-        self.roster.zone(member) != self.roster.zone(self.swim.local())
     }
 
     fn has_path(&self, member: MemberId) -> bool {

@@ -231,7 +231,7 @@ impl Core {
             };
             let outcome = self.decode(codec, now, from, *kind, body, Path::Tree);
             if let Outcome::Deferred(owner) | Outcome::DeferredKnown(owner) = outcome
-                && self.hold_until_fetched(owner, message, range)
+                && self.fetches.hold(owner, message, range)
             {
                 self.serf.note_announced(now, body);
                 continue;
@@ -378,7 +378,7 @@ impl Core {
 
         let is_native = self.swim.protocol.is_native();
         let named = if is_native { self.roster.find(ping.source.node) } else { None };
-        let zone = named.map_or(ZoneId::NONE, |id| self.zone_of(id));
+        let zone = named.map_or(ZoneId::NONE, |id| self.swim.zone_of(&self.roster, id));
         if let Some(borders) = self.swim.dissemination.borders_mut() {
             borders.note_heard(now, zone);
         }
@@ -451,7 +451,7 @@ impl Core {
         if let PingKind::Member(sender) = kind
             && let Some(digest) = digest
         {
-            self.correct_failures(now, sender.id, digest.failed);
+            self.comparer(now).correct_failures(sender.id, digest.failed);
             let (mut cx, swim, serf) = self.parts(now);
             serf.check_own_history(&mut cx, swim, &digest);
         }
