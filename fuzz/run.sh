@@ -7,7 +7,7 @@
 #
 # -j: number of targets to run in parallel, by default 2. -n: do not change results.tsv. -a: use the address sanitizer,
 # which halves the speed. Its numbers cannot be compared with those in results.tsv, so -a implies -n.
-# -m: afterwards, replace corpus/TARGET/minimised with few inputs that reach all known edges. Commit them.
+# -m: afterwards, replace minimised/TARGET.tar.gz with few inputs that reach all known edges. Commit it.
 #
 # Each run continues from the last one: new inputs are kept in working/, and the committed corpus is the starting point.
 # If an input causes a failure, it is stored in artifacts/, and the script fails. Needs a stable Rust compiler, and a
@@ -95,16 +95,24 @@ fuzz() { # target
     lone_node) options=(-max_len=256 -entropic_scale_per_exec_time=1) ;;
     esac
     mkdir -p "working/$1" "artifacts/$1"
-    # libFuzzer reads both folders, but writes only to the first one, so the committed corpus does not change.
-    { time search "$log" "$folder/$host/release/$1" "working/$1" "corpus/$1" -print_final_stats=1 \
+    local unpacked=working/$1.unpacked
+    local inputs=("working/$1" "corpus/$1" "$unpacked")
+    rm -rf "$unpacked" && mkdir "$unpacked"
+    if [[ -e minimised/$1.tar.gz ]] && ! tar -xzf "minimised/$1.tar.gz" -C "$unpacked" 2>"$log"; then
+        touch "working/$1.crashed"
+        return
+    fi
+    # libFuzzer reads all folders, but writes only to the first one, so the committed corpus does not change.
+    { time search "$log" "$folder/$host/release/$1" "${inputs[@]}" -print_final_stats=1 \
         -dict=dictionary.txt -timeout=20 -rss_limit_mb=1024 "${options[@]}" -artifact_prefix="artifacts/$1/"; } \
         >"$log" 2>&1 || touch "working/$1.crashed"
     if $minimise; then
         local few=working/$1.minimised
         rm -rf "$few" && mkdir "$few"
-        "$folder/$host/release/$1" -set_cover_merge=1 -use_counters=0 "${options[0]}" "$few" "working/$1" "corpus/$1" \
-            >"$few.log" 2>&1 && rm -rf "corpus/$1/minimised" && mv "$few" "corpus/$1/minimised"
+        "$folder/$host/release/$1" -set_cover_merge=1 -use_counters=0 "${options[0]}" "$few" "${inputs[@]}" \
+            >"$few.log" 2>&1 && ./pack.sh "$1" "$few" && rm -r "$few"
     fi
+    rm -r "$unpacked"
     awk -v target="$1" '
         $3 == "cov:" { edges = $4 }
         $1 == "stat::number_of_executed_units:" { executions = $2 }
