@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Packs the inputs in a folder into minimised/TARGET.tar.gz. The same inputs always give the same archive. Needs GNU tar.
+# Packs the inputs in a folder into minimised/TARGET.tar.gz. The same inputs give the same archive. Needs GNU tar.
 #
 #   fuzz/pack.sh TARGET FOLDER
 set -euo pipefail

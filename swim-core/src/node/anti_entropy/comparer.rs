@@ -298,7 +298,8 @@ impl Comparer<'_> {
     }
 
     /// Sends a member the messages that it lacks, as far as the limit on packets per second allows. If they tell the
-    /// ages of events, each packet begins with our clock sample, which counts towards [`OVERHEAD_MAX`](super::step::OVERHEAD_MAX).
+    /// ages of events, each packet begins with our clock sample, which counts towards
+    /// [`OVERHEAD_MAX`](super::step::OVERHEAD_MAX).
     pub(super) fn send_items(&mut self, member: MemberId, set: Set, messages: &[Vec<u8>]) {
         let room = room_for_step(self.swim);
         let clock_sample = if set.has_ages() {

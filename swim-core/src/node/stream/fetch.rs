@@ -127,7 +127,7 @@ impl Fetches {
 ///
 /// If we lack the values of many members, we have probably just joined. All other members have these values, so ask
 /// random ones, to spread the load. If we lack only a few, ask the member that told us about them, because others may
-/// not have them yet. The address from which we were told may be forged, so use it only if it belongs to a known member.
+/// not have them yet. The address from which we were told may be forged, so use it only if it is a known member's.
 fn choose_source(cx: &mut Cx<'_>, swim: &mut Swim, due: &[(MemberId, Want)]) -> Option<SocketAddr> {
     let &(owner, first) = due.first()?;
     let is_much = due.len() > FEW || first.tries > 0;

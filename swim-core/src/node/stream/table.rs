@@ -151,7 +151,7 @@ impl Streams {
         true
     }
 
-    /// Passes `data` to the driver. There must be [space](Self::make_space) for it. `closing` means that it is our last.
+    /// Passes `data` to the driver. There must be [space](Self::make_space) for it. `closing` marks our last data.
     pub(super) fn write(&mut self, cx: &mut Cx<'_>, id: StreamId, data: Vec<u8>, closing: bool) {
         let Some(stream) = self.open.get_mut(&id) else { return };
         stream.note_sending(cx.now, data.len());
