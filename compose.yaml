@@ -18,6 +18,7 @@ services:
   keygen:
     image: swim-demo
     build: .
+    pull_policy: never
     network_mode: none
     volumes:
       - key:/var/lib/swim

@@ -19,6 +19,7 @@ play_compose() {
     on 1 follow 'docker compose up --detach
 '
     within 30 page_lists '4 alive'
+    [[ $(</var/log/commands.log) != *Pulling* ]]
     quietly says '<html' get 1 http://127.0.0.1:7980/
     quietly says 'encrypted = true' on 1 docker compose exec web swim info
     quietly says "Couldn't connect" get 2 http://10.0.0.1:7980/

@@ -140,7 +140,7 @@ start_kubernetes() {
     import_images
     start_kubelet "$node"
     start_dns
-    add_volumes 6
+    add_volumes 11
     within 120 kubectl wait --for=condition=Ready node/node
     within 60 kubectl get serviceaccount default
 }

@@ -93,7 +93,11 @@ play_kubernetes() {
     operate kubernetes.yaml
 
     step 'kubernetes.yaml: changes over to the snapshot'
+    # As text, the name of the eleventh pod comes before that of the third.
+    quietly kubectl scale statefulset swim --replicas=11
+    pods_list '11 alive'
+    sed --in-place 's/replicas: 3/replicas: 11/' swim-agent/dist/kubernetes-snapshot.yaml
     follow cascade=orphan
-    pods_list '3 alive'
-    quietly kubectl exec swim-0 -- test -s /var/lib/swim/snapshot
+    pods_list '11 alive'
+    quietly kubectl exec swim-10 -- test -s /var/lib/swim/snapshot
 }
