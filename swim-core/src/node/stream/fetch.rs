@@ -111,7 +111,7 @@ impl Fetches {
     }
 
     /// Whether the last request has ended, after the values of several members have arrived. We may then lack more,
-    /// because a comparison lists only as many as fit into a packet.
+    /// because a comparison lists only as many as fit into a packet. Once no request runs, the count begins anew.
     pub(super) fn take_may_lack_more(&mut self) -> bool {
         self.open.is_empty() && core::mem::take(&mut self.found) > 1
     }

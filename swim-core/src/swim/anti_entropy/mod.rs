@@ -8,7 +8,7 @@
 //! element has a *fingerprint*, a 32-bit hash that is the same on all members, and the *digest* of a set is the sum of
 //! its fingerprints. The ack to a probe ends with a [`Digest`], which has that of each set, and a few clocks. If two
 //! digests differ, `ranges.rs` finds the elements that only one side has. This file decides when to reconcile, and when
-//! to fall back to push/pull; `node/anti_entropy.rs` exchanges the messages.
+//! to fall back to push/pull; `node/anti_entropy/` exchanges the messages.
 //!
 //! `bootstrap.rs` uses reconciliation to relieve a seed through which many nodes join at once.
 
