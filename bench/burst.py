@@ -21,8 +21,8 @@ sys.path.insert(1, str(Path(__file__).resolve().parents[1] / ".ci"))
 
 from rig.rpc import Rpc
 
-EVENTS = 120_000
-PAYLOAD = b"x" * 200
+EVENTS = 70_000
+PAYLOAD = b"x" * 400
 AT_ONCE = 100
 RETENTION_SECONDS = 90
 

@@ -36,7 +36,10 @@ impl Contents {
     pub(super) fn push(&mut self, Entry { position, content }: &Entry) -> Retained {
         let start = self.dropped + self.bytes.len() as u64;
         let bytes = content.bytes();
-        reserve(&mut self.bytes, bytes.len());
+        if self.bytes.len() + bytes.len() > self.bytes.capacity() {
+            // Smaller steps than in `push`, because these bytes are most of the retention.
+            self.bytes.reserve_exact(self.bytes.len() / 32 + bytes.len());
+        }
         self.bytes.extend(bytes);
         Retained { position: *position, start, len: bytes.len() as u16, layout: content.layout() }
     }
@@ -86,16 +89,12 @@ impl Contents {
     }
 }
 
-pub(super) fn push<T>(queue: &mut VecDeque<T>, item: T) {
-    reserve(queue, 1);
-    queue.push_back(item);
-}
-
 /// Grows by an eighth. A ring buffer touches all its memory in time, so doubling would exceed the retention by far.
-fn reserve<T>(queue: &mut VecDeque<T>, count: usize) {
-    if queue.len() + count > queue.capacity() {
-        queue.reserve_exact(queue.len() / 8 + count);
+pub(super) fn push<T>(queue: &mut VecDeque<T>, item: T) {
+    if queue.len() == queue.capacity() {
+        queue.reserve_exact(queue.len() / 8 + 1);
     }
+    queue.push_back(item);
 }
 
 /// Gives memory back after a burst.
@@ -154,7 +153,7 @@ mod tests {
         let burst = vec![entry(0, 200); 10_000];
         let burst = Vec::from_iter(burst.iter().map(|entry| contents.push(entry)));
         let last = contents.push(&entry(1, USER_EVENT_LEN_MAX));
-        assert!(contents.bytes.capacity() <= contents.len() * 9 / 8 + USER_EVENT_LEN_MAX);
+        assert!(contents.bytes.capacity() <= contents.len() * 33 / 32 + USER_EVENT_LEN_MAX);
 
         burst.iter().for_each(|oldest| contents.pop(oldest));
         assert!(contents.bytes.capacity() <= USER_EVENT_LEN_MAX * 3 / 2, "{}", contents.bytes.capacity());
