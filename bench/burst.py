@@ -4,6 +4,7 @@
     bench/burst.py SWIM ...
 
 Each program runs as a cluster of two agents on loopback, and all clusters run at the same time. Needs Linux.
+Only anonymous memory counts, because the kernel loads and drops the pages of the program's file as it likes.
 """
 
 import asyncio
@@ -32,10 +33,16 @@ class Agent:
     pid: int
     rpc: Rpc
     address: str
+    peak: float = 0
 
-    def mebibytes(self, field: str) -> float:
-        (kibibytes,) = re.findall(rf"^{field}:\s*(\d+)", Path(f"/proc/{self.pid}/status").read_text(), re.MULTILINE)
+    def mebibytes(self) -> float:
+        (kibibytes,) = re.findall(r"^RssAnon:\s*(\d+)", Path(f"/proc/{self.pid}/status").read_text(), re.MULTILINE)
         return int(kibibytes) / 1024
+
+    async def watch_peak(self) -> None:
+        while True:
+            self.peak = max(self.peak, self.mebibytes())
+            await asyncio.sleep(0.1)
 
 
 @asynccontextmanager
@@ -70,11 +77,14 @@ async def measure(program: str) -> list[str]:
     async with agent(program, "sender") as sender, agent(program, "receiver", f"-join={sender.address}") as receiver:
         agents = {"sender": sender, "receiver": receiver}
         await asyncio.sleep(5)
-        idle = {name: it.mebibytes("VmRSS") for name, it in agents.items()}
+        idle = {name: it.mebibytes() for name, it in agents.items()}
+        watchers = [asyncio.create_task(it.watch_peak()) for it in agents.values()]
         await send_burst(sender)
         await asyncio.sleep(RETENTION_SECONDS + 5)
+        for watcher in watchers:
+            watcher.cancel()
         return [
-            f"{idle[name]:6.1f} {it.mebibytes('VmHWM'):6.1f} {it.mebibytes('VmRSS'):8.1f}  {name:8}  {program}"
+            f"{idle[name]:6.1f} {it.peak:6.1f} {it.mebibytes():8.1f}  {name:8}  {program}"
             for name, it in agents.items()
         ]
 
