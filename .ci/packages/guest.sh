@@ -94,6 +94,10 @@ on_a_fresh_host() { # deb or rpm
     configure
     runs /usr/bin/swim
     systemctl reload swim
+    echo '{"no_such_setting": 1}' >/etc/swim/typo.json
+    fails systemctl reload swim
+    rm /etc/swim/typo.json
+    systemctl is-active swim
 }
 
 upgrade_and_remove() { # deb or rpm
