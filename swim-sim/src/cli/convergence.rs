@@ -69,6 +69,9 @@ impl Convergence {
             seed: 0,
             updates: self.updates as usize,
         };
+        if scene.live() == 0 {
+            return Err(format!("if {} % of {} members have failed, none is left", self.failed, self.nodes));
+        }
         let options = Options { seed: self.seed, jobs: self.jobs, verbose: !self.quiet, ..Options::default() };
         let results = convergence(&options, &scene);
         if let Some(path) = &self.html {

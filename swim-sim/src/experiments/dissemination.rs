@@ -14,7 +14,7 @@ use super::results::{Axis, Chart, Results, Series, Style, Table, row};
 use super::statistics::{bootstrap, mean, quantile, sorted};
 use super::{Options, jobs};
 use crate::network::Latency;
-use crate::test_net::TestNet;
+use crate::test_net::{LOOK_EVERY, TestNet};
 use crate::world::HostId;
 
 /// The cluster to simulate, and its network.
@@ -36,6 +36,14 @@ pub struct Scene {
     pub seed: u64,
     /// Number of updates to spread, one after the other.
     pub updates: usize,
+}
+
+impl Scene {
+    /// Number of members that have not failed. It must not be 0.
+    #[doc(hidden)]
+    pub fn live(&self) -> usize {
+        self.nodes.saturating_sub((self.failed * self.nodes as f64).round() as usize)
+    }
 }
 
 /// How one update has spread in the cluster.
@@ -67,14 +75,8 @@ impl Spread {
 
 /// Simulates one cluster, and returns how each update has spread in it.
 pub fn play(scene: &Scene) -> Vec<Spread> {
-    let Scene { fanout, interval, .. } = *scene;
-    let preset = |name: &str, address| Config::lan(name, address);
-    let mut net = TestNet::preset(scene.nodes, scene.seed, preset, move |config| gossip_only(config, fanout, interval));
-    if scene.nodes > SMALL {
-        net = net.acquainted();
-    } else {
-        net = net.converged();
-    }
+    let interval = scene.interval;
+    let mut net = form(scene);
     let names = net.names();
     let hosts: Vec<HostId> = names.iter().map(|name| net.host(name)).collect();
     let world = net.world_mut();
@@ -82,11 +84,10 @@ pub fn play(scene: &Scene) -> Vec<Spread> {
     world.network_mut().default_link_mut().latency = Latency::Constant(scene.delay);
     world.network_mut().default_link_mut().loss = scene.loss;
     // Members choose targets at random, so it does not matter which ones have crashed.
-    let crashed = (scene.failed * scene.nodes as f64).round() as usize;
-    for host in hosts.iter().skip(scene.nodes - crashed) {
+    let (live, crashed) = hosts.split_at(scene.live());
+    for host in crashed {
         world.crash(*host);
     }
-    let live = &hosts[..scene.nodes - crashed];
     let mut spreads = Vec::with_capacity(scene.updates);
     for update in 0..scene.updates {
         // Wait for a random time, so that the update does not always come at the same time between two gossip ticks.
@@ -131,6 +132,31 @@ pub fn play(scene: &Scene) -> Vec<Spread> {
         });
     }
     spreads
+}
+
+/// A cluster whose members know each other, and have nothing left to gossip.
+fn form(scene: &Scene) -> TestNet {
+    let Scene { fanout, interval, .. } = *scene;
+    let preset = |name: &str, address| Config::lan(name, address);
+    let mut net = TestNet::preset(scene.nodes, scene.seed, preset, move |config| gossip_only(config, fanout, interval));
+    if scene.nodes > SMALL {
+        return net.acquainted_within((interval * GOSSIP_TICKS_MAX).as_secs().max(600));
+    }
+
+    net.join_all();
+    let deadline = net.now() + AGREEMENT_MAX;
+    while !net.all_agree() && net.now() < deadline {
+        net.run_for(LOOK_EVERY);
+    }
+    // Gossip can be slow, or miss a member for good. Another join repairs that, because the first node knows all.
+    while !net.all_agree() {
+        net.join_all();
+    }
+    let deadline = net.now() + AGREEMENT_MAX;
+    while !net.nothing_to_say() {
+        net.run_for(if net.now() < deadline { LOOK_EVERY } else { interval });
+    }
+    net
 }
 
 fn gossip_only(config: &mut Config, fanout: usize, interval: Duration) {
@@ -342,6 +368,10 @@ pub fn convergence(options: &Options, scene: &Scene) -> Results {
 /// Maximum number of members in a cluster that forms by ordinary joins. Larger clusters are set up by
 /// [`TestNet::acquainted`].
 const SMALL: usize = 300;
+/// How long a forming cluster gets to agree by gossip, and then to fall silent, while it is checked often.
+const AGREEMENT_MAX: Duration = Duration::from_secs(120);
+/// Even with a fanout of 1, the largest cluster has gossiped its members after this many intervals.
+const GOSSIP_TICKS_MAX: u32 = 100_000;
 /// Maximum number of updates that are simulated in the same cluster. If more are requested, several clusters are
 /// simulated. The limit is small, so that an experiment does not depend on a single cluster.
 const UPDATES_EACH: usize = 25;

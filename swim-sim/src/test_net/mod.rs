@@ -159,15 +159,20 @@ impl TestNet {
     /// Joins all nodes and waits until they agree on the members and have nothing left to gossip.
     #[must_use]
     pub fn converged(mut self) -> Self {
+        self.join_all();
+        self.run_until(Self::all_agree, Duration::from_secs(120));
+        self.run_until(Self::nothing_to_say, Duration::from_secs(120));
+        self
+    }
+
+    /// Joins all nodes through the first.
+    pub(crate) fn join_all(&mut self) {
         let names = self.names();
         for name in names.iter().skip(1) {
             self.join(name, &names[0]);
             // The nodes do not all join at the same time, because simultaneous joins are tested elsewhere.
             self.run_for(Duration::from_millis(20));
         }
-        self.run_until(Self::all_agree, Duration::from_secs(120));
-        self.run_until(Self::nothing_to_say, Duration::from_secs(120));
-        self
     }
 
     /// Like [`TestNet::converged`], but for hundreds or thousands of nodes, and without the gossip that joins cause. A
@@ -175,7 +180,12 @@ impl TestNet {
     /// datagrams between nodes are dropped. Probing must be off, because probes would fail.
     #[must_use]
     #[cfg_attr(docsrs, doc(hidden))]
-    pub fn acquainted(mut self) -> Self {
+    pub fn acquainted(self) -> Self {
+        self.acquainted_within(600)
+    }
+
+    /// Like [`TestNet::acquainted`], for nodes that need up to so many `seconds` to end their gossip.
+    pub(crate) fn acquainted_within(mut self, seconds: u64) -> Self {
         let names = self.names();
         let herald = self.puppet("herald");
         let (meeting, voice) = (Rc::new(Cell::new(true)), herald.address());
@@ -201,7 +211,7 @@ impl TestNet {
         // Wait until no node has anything left to send. This takes long for two reasons. Each node gossips an update
         // about every member, in three packets every 200 ms, with some 20 updates each. And because all datagrams are
         // dropped, all peers seem silent, and a node keeps messages for a silent peer for 30 s.
-        for second in 0..600 {
+        for second in 0..seconds {
             if second > 30 && self.nothing_to_say() {
                 break;
             }

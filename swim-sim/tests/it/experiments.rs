@@ -219,6 +219,7 @@ fn the_program_keeps_what_it_found() {
 
     for (arguments, complaint) in [
         (&["run", "nothing"][..], "there is no experiment \"nothing\""),
+        (&["convergence", "--nodes", "2", "--failed", "90"], "if 90 % of 2 members have failed, none is left"),
         (&["run", "loss", "--fraction", "0"], "expected a number above 0"),
         (&["run", "loss", "--modes", "raft"], "expected one of: SWIM"),
         (&["report", "/does/not/exist"], "/does/not/exist"),
@@ -239,4 +240,17 @@ fn a_closed_output_is_no_failure() {
     let mut swarm = Command::new(env!("CARGO_BIN_EXE_swim-sim"));
     let done = swarm.args(["swarm", "--seeds", "0..1", "--nodes", "3"]).stdout(writer).output().expect("it starts");
     assert_eq!((done.status.code(), &*String::from_utf8_lossy(&done.stderr)), (Some(0), ""));
+}
+
+/// With nine members, gossip alone often misses a join. With the long interval, it takes many minutes.
+#[test]
+fn the_cluster_for_gossip_forms_even_if_gossip_is_slow_or_misses_a_member() {
+    for (interval, seeds) in [(Duration::from_millis(200), 0..20), (Duration::from_secs(60), 0..1)] {
+        for seed in seeds {
+            let delay = Duration::from_millis(1);
+            let scene =
+                dissemination::Scene { nodes: 9, fanout: 1, interval, loss: 0.0, failed: 0.0, delay, seed, updates: 1 };
+            assert!(dissemination::play(&scene)[0].times.len() > 1, "seed {seed}");
+        }
+    }
 }
