@@ -37,7 +37,7 @@ jobs:
     if: vars.PUBLISH_SITE == 'true' && github.event_name == 'push'
     needs: gate
     runs-on: ubuntu-24.04
-    timeout-minutes: 20
+    timeout-minutes: 40
     concurrency: site
     permissions:
       contents: read
@@ -51,7 +51,8 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: .ci/run site
+      # Builds the site with the playground, and tests that in a browser.
+      - run: .ci/full playground
       - uses: actions/upload-pages-artifact@v5
         with:
           path: target/site

@@ -40,7 +40,9 @@ fn anchors(page: &Path) -> Vec<String> {
 fn leads_somewhere(from: &Path, link: &str) -> bool {
     let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
     let page = if file.is_empty() { from.to_owned() } else { from.with_file_name(file) };
-    page.exists() && (anchor.is_empty() || anchors(&page).iter().any(|known| known == anchor))
+    // The playground's own tests play these links.
+    let is_run = page.ends_with("playground.md") && anchor.contains('=');
+    page.exists() && (anchor.is_empty() || is_run || anchors(&page).iter().any(|known| known == anchor))
 }
 
 fn is_page(path: &Path) -> bool {

@@ -1,0 +1,73 @@
+// What the page says about times, actions and results. Times are in microseconds.
+
+export const SECOND = 1e6;
+
+export function duration(time) {
+  if (time < 10_000) {
+    return `${(time / 1000).toFixed(1)} ms`;
+  }
+  return time < SECOND ? `${Math.round(time / 1000)} ms` : `${(time / SECOND).toFixed(1)} s`;
+}
+
+// For each action: what has happened, and what the members then have done.
+const ACTIONS = {
+  event: [(who) => `n${who} sends an event.`, "have the event"],
+  kill: [(who) => `n${who} is killed, and its host closes its connections.`, "know of the failure"],
+  unplug: [(who) => `n${who} loses power, and falls silent.`, "know of the failure"],
+  stall: [(who) => `n${who} stands still for 2 s.`, "have reported it as failed"],
+  pause: [(who) => `n${who} stands still for 10 s.`, "have reported it as failed"],
+  cut: [() => "A third of the members is cut off.", "list the other side as failed"],
+  heal: [() => "The network is whole, and stopped members start again.", "list all members as alive"],
+  loss: [(percent) => `The network loses ${percent} % of the packets.`, "have reported a healthy member as failed"],
+};
+
+export function story(action) {
+  return action ? ACTIONS[action.verb][0](action.value) : "The clusters are calm. Members only ping each other.";
+}
+
+export function isDone(side) {
+  return side.reached.length === side.watched;
+}
+
+export function result(action, side) {
+  const [, deed] = ACTIONS[action.verb];
+  if (isDone(side)) {
+    return `All ${side.watched} ${deed} after ${duration(side.reached.at(-1)[1])}`;
+  }
+  return `${side.reached.length} of ${side.watched} ${deed}`;
+}
+
+export function packets(side) {
+  return `${side.packets_needed} packets ${isDone(side) ? "until then" : "so far"}`;
+}
+
+export function realAgents(side, time) {
+  return `30 real ${side === "serf" ? "Serf" : "swim"} agents without loss need ${time}`;
+}
+
+export function speed(factor) {
+  if (factor === 0) {
+    return "The clock is stopped.";
+  }
+  if (factor < 0.6) {
+    return `The clock runs ${Number((1 / factor).toPrecision(2))} times slower than real time.`;
+  }
+  return factor < 1.5 ? "The clock runs in real time." : `The clock runs ${Math.round(factor)} times as fast.`;
+}
+
+/** What the selected member believes. */
+export function view(member, condition, side) {
+  if (condition === "stopped") {
+    return `n${member} has stopped.`;
+  }
+  const withBelief = (belief) => side.view.flatMap((it, other) => (it === belief ? [`n${other}`] : []));
+  const parts = [`${withBelief("alive").length} alive`];
+  for (const belief of ["suspected", "failed", "unknown"]) {
+    const names = withBelief(belief);
+    if (names.length > 0) {
+      parts.push(`${names.length} ${belief} (${names.slice(0, 4).join(", ")}${names.length > 4 ? ", …" : ""})`);
+    }
+  }
+  const refutations = side.refutations > 0 ? ` Its refutations: ${side.refutations}.` : "";
+  return `n${member}'s view: ${parts.join(", ")}.${refutations}`;
+}

@@ -1,0 +1,107 @@
+//! Measures how a cluster responds to the latest action: when each member has reached the goal, and with how many
+//! packets. The results do not depend on the sizes of the steps in which time passes.
+
+use crate::Micros;
+use crate::cluster::{Belief, Cluster, News, Report};
+use crate::packets::Packet;
+
+/// What a member has to find out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Goal {
+    /// It has the event with this number.
+    Event(usize),
+    /// It lists this member as failed.
+    Failure(usize),
+    /// It lists all on the other side as failed. The second side begins with this member.
+    Cut(usize),
+    /// It lists all members as alive.
+    Whole,
+    /// It has reported one of these healthy members as failed, which should not happen.
+    FalseAlarm(Vec<usize>),
+}
+
+#[derive(Debug)]
+pub(crate) struct Progress {
+    goal: Goal,
+    since: Micros,
+    watched: Vec<Watched>,
+    /// The packets that all members have sent from the action until the last one has reached the goal.
+    packets: usize,
+}
+
+/// A member that is to reach the goal.
+#[derive(Debug)]
+struct Watched {
+    member: usize,
+    /// Whether it lists each member as alive, as of its latest report.
+    lists: Vec<bool>,
+    /// How long it has needed.
+    took: Option<Micros>,
+}
+
+impl Progress {
+    /// Begins to watch these `members`, just after an action.
+    pub(crate) fn begin(goal: Goal, now: Micros, cluster: &Cluster, members: &[usize]) -> Self {
+        let watch = |&member| {
+            let is_listed = |belief: &Belief| matches!(belief, Belief::Alive | Belief::Suspected);
+            let lists = Vec::from_iter(cluster.beliefs(member).iter().map(is_listed));
+            let took = goal.is_reached(member, &lists, None).then_some(0);
+            Watched { member, lists, took }
+        };
+        let watched = members.iter().map(watch).collect();
+        Self { goal, since: now, watched, packets: 0 }
+    }
+
+    pub(crate) fn follow(&mut self, reports: &[Report], packets: &[Packet]) {
+        for &Report { at, member, news } in reports {
+            let Some(watched) = self.watched.iter_mut().find(|it| it.member == member) else { continue };
+            match news {
+                News::Joined(other) => watched.lists[other] = true,
+                News::Failed(other) => watched.lists[other] = false,
+                News::Event(_) => {}
+            }
+            if watched.took.is_none() && self.goal.is_reached(member, &watched.lists, Some(news)) {
+                watched.took = Some(at - self.since);
+            }
+        }
+        let end = self.took().map_or(Micros::MAX, |took| self.since + took);
+        self.packets += packets.iter().filter(|packet| packet.sent < end).count();
+    }
+
+    /// The members that have reached the goal, each with its time, the quickest first.
+    pub(crate) fn reached(&self) -> Vec<(usize, Micros)> {
+        let mut reached = Vec::from_iter(self.watched.iter().filter_map(|it| Some((it.member, it.took?))));
+        reached.sort_by_key(|(_, took)| *took);
+        reached
+    }
+
+    /// How long the last member has needed, once all have reached the goal.
+    pub(crate) fn took(&self) -> Option<Micros> {
+        self.watched.iter().try_fold(0, |longest, it| Some(it.took?.max(longest)))
+    }
+
+    pub(crate) fn watched(&self) -> usize {
+        self.watched.len()
+    }
+
+    pub(crate) const fn packets(&self) -> usize {
+        self.packets
+    }
+}
+
+impl Goal {
+    /// Whether `member` has reached the goal, now that it `lists` these members and has reported the `news`.
+    fn is_reached(&self, member: usize, lists: &[bool], news: Option<News>) -> bool {
+        match self {
+            Self::Event(number) => news == Some(News::Event(*number)),
+            Self::Failure(other) => !lists[*other],
+            Self::Cut(second) => {
+                let (first_side, second_side) = lists.split_at(*second);
+                let other_side = if member < *second { second_side } else { first_side };
+                !other_side.contains(&true)
+            }
+            Self::Whole => !lists.contains(&false),
+            Self::FalseAlarm(healthy) => matches!(news, Some(News::Failed(other)) if healthy.contains(&other)),
+        }
+    }
+}

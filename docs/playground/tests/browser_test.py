@@ -1,0 +1,207 @@
+"""Drives the playground in Chromium, from `file://`. Any error in the browser's console fails the test.
+
+    browser_test.py SITE NATIVE [SCREENSHOTS]
+
+SITE is the result of `docs/playground/build`, and NATIVE the example `playground`. `.ci/full playground` runs this.
+"""
+
+import gzip
+import json
+import re
+import shutil
+import subprocess
+import sys
+import unittest
+from pathlib import Path
+
+from playwright.sync_api import expect, sync_playwright
+
+SITE, NATIVE = (Path(argument).resolve() for argument in sys.argv[1:3])
+SCREENSHOTS = Path(sys.argv[3]) if len(sys.argv) > 3 else None
+ADDRESS = (SITE / "docs/playground.html").as_uri()
+QUIET = ["--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"]
+PATIENCE_MS = 120_000
+DOWNLOAD_MAX = 1_300_000
+
+expect.set_options(timeout=PATIENCE_MS)
+
+
+def native_digests(link, now):
+    requests = [{"open": link}, {"advance": {"until": now, "selected": 0}}]
+    answers = subprocess.check_output([NATIVE], input="\n".join(map(json.dumps, requests)), text=True)
+    return " ".join(side["digest"] for side in json.loads(answers.splitlines()[1])["sides"])
+
+
+class Playground(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        playwright = cls.enterClassContext(sync_playwright())
+        cls.browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=QUIET)
+        cls.addClassCleanup(cls.browser.close)
+
+    def open(self, link="", **options):
+        context = self.browser.new_context(**options)
+        self.addCleanup(context.close)
+        page = context.new_page()
+        page.set_default_timeout(PATIENCE_MS)
+        faults = []
+        self.addCleanup(lambda: self.assertEqual(faults, []))
+        page.on("console", lambda message: message.type == "error" and faults.append(message.text))
+        page.on("pageerror", lambda error: faults.append(str(error)))
+        page.on("request", lambda it: it.url.startswith(("file:", "blob:", "data:")) or faults.append(it.url))
+        page.goto(f"{ADDRESS}#{link}")
+        page.wait_for_selector("#pg-live[data-digests]")
+        return page
+
+    def press(self, page, name):
+        page.get_by_role("button", name=name, exact=True).click()
+
+    def expect_both(self, page, text, part="result"):
+        for side in "serf", "native":
+            expect(page.locator(f"#pg-{side} .{part}")).to_contain_text(text)
+
+    def stop_clock(self, page):
+        """Returns the time and the digests at which it has stopped."""
+        page.select_option("#pg-clock", "stopped")
+        expect(page.locator("#pg-time")).to_contain_text("stopped")
+        live = page.locator("#pg-live")
+        return int(live.get_attribute("data-now")), live.get_attribute("data-digests")
+
+    def test_every_action_works_and_its_link_replays_as_a_native_run(self):
+        page = self.open("members=10&do=")
+        page.select_option("#pg-clock", "10 times as fast")
+        for member, button, result in [
+            ("n1", "Send an event", "All 10 have the event after"),
+            ("n2", "Kill", "All 9 know of the failure after"),
+            ("n3", "Unplug", "All 8 know of the failure after"),
+            ("n4", "Pause 2 s", "0 of 7 have reported it as failed"),
+            ("n5", "Pause 10 s", "have reported it as failed"),
+            ("n5", "Cut a third off", "list the other side as failed after"),
+            ("n2", "Heal and restart", "list all members as alive after"),
+        ]:
+            page.select_option("#pg-member", member)
+            self.press(page, button)
+            self.expect_both(page, result)
+        self.expect_both(page, "n2's view: 10 alive", "view")
+        page.locator("#pg-loss").fill("20")
+        expect(page.locator("#pg-story")).to_have_text("The network loses 20 % of the packets.")
+
+        link = page.url.partition("#")[2]
+        verbs = re.findall(r"\d-([a-z]+)", link.partition("do=")[2])
+        self.assertEqual(verbs, ["event", "kill", "unplug", "stall", "pause", "cut", "heal", "loss"])
+        now, digests = self.stop_clock(page)
+        self.assertEqual(digests, native_digests(link, now))
+
+        replayed = self.open(link)
+        expect(replayed.locator("#pg-notice")).to_be_empty()
+        replayed.select_option("#pg-clock", "10 times as fast")
+        expect(replayed.locator("#pg-story")).to_contain_text("loses 20 %")
+        now, digests = self.stop_clock(replayed)
+        self.assertEqual(digests, native_digests(link, now))
+
+    def test_the_first_run_shows_real_agents_beside_the_simulated_ones(self):
+        page = self.open()
+        self.expect_both(page, "All 30 have the event after")
+        manual = (SITE / "docs/performance.html").read_text(encoding="utf-8")
+        for side in "serf", "native":
+            (time,) = re.findall(r"[\d.]+ ms", page.locator(f"#pg-{side} .real").inner_text())
+            self.assertIn(f">{time}<", manual)
+
+    def test_the_run_can_be_changed_and_repeated(self):
+        page = self.open("members=10&seed=5&do=0-kill-1")
+        self.stop_clock(page)
+        self.press(page, "Replay")
+        first = self.stop_clock(page)
+        self.assertEqual(first, (0, native_digests("members=10&seed=5&do=0-kill-1", 0)))
+        self.press(page, "New seed")
+        self.assertNotEqual(self.stop_clock(page), first)
+        self.assertTrue(page.url.endswith("&do=0-kill-1"))
+        self.press(page, "Start over")
+        self.assertTrue(page.url.endswith("&do="))
+        page.select_option("#pg-size", "100")
+        self.expect_both(page, "n0's view: 100 alive", "view")
+
+    def test_a_click_selects_a_member_and_an_impossible_action_is_explained(self):
+        page = self.open("members=10&do=0-kill-5")
+        ring = page.locator("#pg-native .ring")
+        size = ring.bounding_box()
+        lowest = (size["height"] + min(size["width"], size["height"])) / 2 - 24
+        ring.click(position={"x": size["width"] / 2, "y": lowest})
+        self.expect_both(page, "n5 has stopped.", "view")
+        self.press(page, "Send an event")
+        expect(page.locator("#pg-notice")).to_contain_text("n5 has stopped, so select another member")
+
+    def test_bad_links_get_a_message_as_text(self):
+        page = self.open("members=7")
+        expect(page.locator("#pg-notice")).to_contain_text("must be 10, 30 or 100")
+        for link, message in [
+            ("do=0-<img/src=x>", "is not an action"),
+            ("do=" + "0-cut_" * 100_000, "more than 2500 characters"),
+            ("version=0.0.1-abc&members=10", "This link is from build 0.0.1-abc"),
+        ]:
+            page.evaluate("link => location.hash = link", link)
+            expect(page.locator("#pg-notice")).to_contain_text(message)
+            self.assertEqual(page.locator("#pg-notice *").count(), 0)
+
+    def test_the_links_in_the_manual_lead_to_their_runs(self):
+        page = self.open()
+        page.get_by_role("link", name="a pause of 10 s").click()
+        expect(page.locator("#pg-story")).to_have_text("n0 stands still for 10 s.")
+        page.goto((SITE / "docs/how-it-works.html").as_uri())
+        page.get_by_role("link", name="Watch a partition").click()
+        expect(page.locator("#pg-story")).to_have_text("A third of the members is cut off.")
+
+    def test_the_keyboard_is_enough_and_turns_no_page(self):
+        page = self.open("members=10&do=")
+        page.focus("#pg-member")
+        for key in "ArrowDown", "Tab", "Enter":
+            page.keyboard.press(key)
+        expect(page.locator("#pg-story")).to_have_text("n1 sends an event.")
+        for key in ["Tab"] * 7 + ["ArrowRight"]:
+            page.keyboard.press(key)
+        expect(page.locator("#pg-story")).to_have_text("The network loses 5 % of the packets.")
+        self.assertTrue(page.url.startswith(ADDRESS))
+
+    def test_reduced_motion_turns_the_animation_off(self):
+        page = self.open(reduced_motion="reduce")
+        expect(page.get_by_label("Animate")).not_to_be_checked()
+        self.expect_both(page, "All 30 have the event after")
+
+    def test_the_chart_is_measured_refused_and_cancelled(self):
+        page = self.open("members=10&do=")
+        status, form = page.locator("#pg-status"), page.locator("#pg-inputs")
+        form.scroll_into_view_if_needed()
+        expect(status).to_have_text("Measured.")
+        expect(page.locator("#pg-findings li")).to_have_count(3)
+        expect(page.locator("#pg-findings")).to_contain_text("without Serf's repair")
+
+        form.locator("[name=members]").fill("2")
+        form.locator("[name=failed]").fill("90")
+        self.press(page, "Measure")
+        expect(status).to_contain_text("none is left")
+
+        form.locator("[name=members]").fill("300")
+        self.press(page, "Measure")
+        self.press(page, "Cancel")
+        expect(status).to_contain_text("Cancelled")
+
+    def test_the_download_is_small(self):
+        files = (SITE / "docs/playground").iterdir()
+        self.assertLessEqual(sum(len(gzip.compress(file.read_bytes())) for file in files), DOWNLOAD_MAX)
+
+    def test_nothing_is_wider_than_the_screen(self):
+        for width, theme in (1280, "light"), (1280, "dark"), (375, "light"), (375, "dark"):
+            screen = {"width": width, "height": 900}
+            page = self.open("do=0-loss-10_0-kill-3_0-stall-8_1500000-event-0", viewport=screen, color_scheme=theme)
+            expect(page.locator("#pg-native .result")).to_contain_text("have the event after")
+            for part in page.locator(".simulator").all():
+                self.assertTrue(part.evaluate("part => part.scrollWidth <= part.clientWidth"))
+            if SCREENSHOTS:
+                page.locator("#pg-live").screenshot(path=SCREENSHOTS / f"live-{width}-{theme}.png")
+                page.locator("#pg-convergence").scroll_into_view_if_needed()
+                expect(page.locator("#pg-status")).to_have_text("Measured.")
+                page.locator("#pg-convergence").screenshot(path=SCREENSHOTS / f"chart-{width}-{theme}.png")
+            page.close()
+
+
+unittest.main(argv=sys.argv[:1])
