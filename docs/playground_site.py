@@ -1,4 +1,4 @@
-"""Adds the playground to the sources of the manual's site. `docs/playground/build` makes its compiled parts."""
+"""Adds the playground to the sources of the manual's site. `docs/playground/build` compiles its module."""
 
 import base64
 import gzip
@@ -37,21 +37,29 @@ def version(module: bytes) -> str:
     return f"{manifest['workspace']['package']['version']}-{hashlib.sha256(module).hexdigest()[:8]}"
 
 
-def add(parts: Path | None, staged_docs: Path) -> None:
-    """Without `parts`, only checks that the manual still has the figures that the playground quotes."""
+def import_map() -> str:
+    """A page that was opened as a file cannot import other files, so this puts their texts into the page."""
+    imports = {}
+    for path in sorted((DOCS / "playground/js").glob("*.js")):
+        text = path.read_bytes().replace(b' from "./', b' from "playground/')
+        imports[f"playground/{path.name}"] = f"data:text/javascript;base64,{base64.b64encode(text).decode()}"
+    return f'<script type="importmap">{json.dumps({"imports": imports})}</script>\n\n'
+
+
+def add(compiled: Path | None, staged_docs: Path) -> None:
+    """Without the `compiled` module, only checks that the manual still has the figures that the playground quotes."""
     real = real_times()
-    if parts is None:
+    if compiled is None:
         return
 
     folder = staged_docs / "playground"
     folder.mkdir(exist_ok=True)
-    shutil.copy(parts / "playground.js", folder)
     shutil.copy(DOCS / "playground/style.css", folder)
-    module = (parts / "module.wasm").read_bytes()
+    module = compiled.read_bytes()
     packed = base64.b64encode(gzip.compress(module, mtime=0)).decode()
     build = json.dumps({"version": version(module), "real": real, "module": packed})
     (folder / "module.js").write_text(f"globalThis.SWIM_BUILD = {build};\n", encoding="utf-8")
 
     page = staged_docs / "playground.md"
     text = PLACEHOLDER.sub(lambda it: (DOCS / "playground" / it[1]).read_text("utf-8"), page.read_text("utf-8"))
-    page.write_text(text, encoding="utf-8")
+    page.write_text(text.replace("<link ", import_map() + "<link ", 1), encoding="utf-8")

@@ -29,7 +29,8 @@ export class Convergence {
   constructor(module, real) {
     this.module = module;
     const comparison = `${realAgents("serf", real.serf)}, and swim's need ${real.native}`;
-    element("comparison").textContent = `These members need no processor time. To reach all, ${comparison}.`;
+    element("comparison").textContent =
+      `In this chart, members handle packets in no time. To reach all, ${comparison}.`;
     // A page that was opened as a file cannot start a worker from another file.
     this.program = URL.createObjectURL(new Blob([`(${serve})(${connect})`], { type: "text/javascript" }));
     element("inputs").onsubmit = (event) => {
@@ -100,8 +101,8 @@ export class Convergence {
 
 const TITLES = {
   formula: "The formula from Serf's site",
-  serf: "Gossip alone, without Serf's repair every 30 s, which would reach the rest later",
-  native: "The native protocol, with its retransmissions and repair",
+  serf: "Gossip alone, without Serf's periodic repair, which would reach the rest later",
+  native: "The native protocol, with its retransmissions and repair, for up to 100 s",
 };
 
 function finding(name, { most, events, complete }) {

@@ -47,9 +47,16 @@ export class Live {
     element("replay").onclick = () => restart(this.run.link);
     element("reseed").onclick = () => restart(`${this.run.link}&seed=${Math.floor(Math.random() * 1e9)}`);
     element("reset").onclick = () => restart(`members=${this.run.members}&seed=${this.run.seed}&do=`);
-    addEventListener("hashchange", () => {
+    const follow = () => {
       if (this.openAddress()) {
         element("live").scrollIntoView();
+      }
+    };
+    addEventListener("hashchange", follow);
+    // A link to the present address changes nothing, but should play its run again.
+    addEventListener("click", ({ target }) => {
+      if (target.closest("a")?.href === location.href) {
+        follow();
       }
     });
   }

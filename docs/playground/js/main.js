@@ -1,5 +1,4 @@
-// Starts the playground. `docs/build-site` writes `module.js`, which sets `SWIM_BUILD`, and joins these modules into one
-// script, because a page that was opened as a file cannot import modules.
+// Starts the playground. `docs/playground_site.py` writes `module.js`, which sets `SWIM_BUILD`.
 
 import { Convergence } from "./convergence.js";
 import { Live } from "./live.js";

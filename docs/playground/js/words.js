@@ -16,7 +16,7 @@ const ACTIONS = {
   unplug: [(who) => `n${who} loses power, and falls silent.`, "know of the failure"],
   stall: [(who) => `n${who} stands still for 2 s.`, "have reported it as failed"],
   pause: [(who) => `n${who} stands still for 10 s.`, "have reported it as failed"],
-  cut: [() => "A third of the members is cut off.", "list the other side as failed"],
+  cut: [() => "A third of the members is cut off.", "list the whole other side as failed"],
   heal: [() => "The network is whole, and stopped members start again.", "list all members as alive"],
   loss: [(percent) => `The network loses ${percent} % of the packets.`, "have reported a healthy member as failed"],
 };

@@ -14,10 +14,11 @@ pub(crate) enum Goal {
     Failure(usize),
     /// It lists all on the other side as failed. The second side begins with this member.
     Cut(usize),
-    /// It lists all members as alive.
+    /// It lists all members as alive. Verdicts from before may still arrive, so this goal can be lost again.
     Whole,
-    /// It has reported one of these healthy members as failed, which should not happen.
-    FalseAlarm(Vec<usize>),
+    /// It has reported a healthy member as failed, which should not happen. Each group has healthy members that can
+    /// reach each other.
+    FalseAlarm([Vec<usize>; 2]),
 }
 
 #[derive(Debug)]
@@ -25,8 +26,9 @@ pub(crate) struct Progress {
     goal: Goal,
     since: Micros,
     watched: Vec<Watched>,
-    /// The packets that all members have sent from the action until the last one has reached the goal.
+    /// The packets that all members have sent since the action, and those until the last one reached the goal.
     packets: usize,
+    packets_needed: usize,
 }
 
 /// A member that is to reach the goal.
@@ -49,10 +51,11 @@ impl Progress {
             Watched { member, lists, took }
         };
         let watched = members.iter().map(watch).collect();
-        Self { goal, since: now, watched, packets: 0 }
+        Self { goal, since: now, watched, packets: 0, packets_needed: 0 }
     }
 
     pub(crate) fn follow(&mut self, reports: &[Report], packets: &[Packet]) {
+        let took_before = self.took();
         for &Report { at, member, news } in reports {
             let Some(watched) = self.watched.iter_mut().find(|it| it.member == member) else { continue };
             match news {
@@ -60,12 +63,19 @@ impl Progress {
                 News::Failed(other) => watched.lists[other] = false,
                 News::Event(_) => {}
             }
-            if watched.took.is_none() && self.goal.is_reached(member, &watched.lists, Some(news)) {
-                watched.took = Some(at - self.since);
+            if self.goal.is_reached(member, &watched.lists, Some(news)) {
+                watched.took.get_or_insert(at - self.since);
+            } else if self.goal == Goal::Whole {
+                watched.took = None;
             }
         }
-        let end = self.took().map_or(Micros::MAX, |took| self.since + took);
-        self.packets += packets.iter().filter(|packet| packet.sent < end).count();
+
+        let took = self.took();
+        if took.is_none() || took != took_before {
+            let end = took.map_or(Micros::MAX, |took| self.since + took);
+            self.packets_needed = self.packets + packets.iter().filter(|packet| packet.sent < end).count();
+        }
+        self.packets += packets.len();
     }
 
     /// The members that have reached the goal, each with its time, the quickest first.
@@ -84,8 +94,8 @@ impl Progress {
         self.watched.len()
     }
 
-    pub(crate) const fn packets(&self) -> usize {
-        self.packets
+    pub(crate) const fn packets_needed(&self) -> usize {
+        self.packets_needed
     }
 }
 
@@ -101,7 +111,10 @@ impl Goal {
                 !other_side.contains(&true)
             }
             Self::Whole => !lists.contains(&false),
-            Self::FalseAlarm(healthy) => matches!(news, Some(News::Failed(other)) if healthy.contains(&other)),
+            Self::FalseAlarm(groups) => {
+                let Some(News::Failed(other)) = news else { return false };
+                groups.iter().any(|group| group.contains(&member) && group.contains(&other))
+            }
         }
     }
 }

@@ -148,11 +148,12 @@ impl Run {
     /// Says why an action is impossible now.
     fn check(&self, action: Action) -> Result<(), String> {
         let Some(member) = action.member() else { return Ok(()) };
+        let neighbours = || self.running().into_iter().filter(|it| *it != member && !self.is_apart(*it, member));
         match self.condition(member) {
             Condition::Stopped => Err(format!("n{member} has stopped, so select another member")),
             Condition::Paused => Err(format!("n{member} is paused, so wait, or select another member")),
-            Condition::Running if self.running().len() <= RUNNING_MIN && !matches!(action, Action::Event(_)) => {
-                Err(format!("{RUNNING_MIN} members must keep running, so heal the cluster first"))
+            Condition::Running if !matches!(action, Action::Event(_)) && neighbours().count() < RUNNING_MIN => {
+                Err(format!("{RUNNING_MIN} members must keep running beside n{member}, so heal the cluster first"))
             }
             Condition::Running => Ok(()),
         }
@@ -160,7 +161,11 @@ impl Run {
 
     fn apply(&mut self, action: Action) {
         let goal = self.disturb(action);
-        let watched = self.running();
+        let mut watched = self.running();
+        if let Goal::Failure(failed) = goal {
+            // The other side of a cut lists the member as failed anyway.
+            watched.retain(|member| !self.is_apart(*member, failed));
+        }
         for side in &mut self.sides {
             side.progress = Some(Progress::begin(goal.clone(), self.now, &side.cluster, &watched));
         }
@@ -196,8 +201,8 @@ impl Run {
             Action::Loss(percent) => {
                 self.in_both(|cluster| cluster.set_loss(f64::from(percent) / 100.0));
                 self.loss = percent;
-                // During a cut, each member is rightly reported by the other side.
-                Goal::FalseAlarm(if self.is_cut { Vec::new() } else { self.running() })
+                let (first, second) = self.running().into_iter().partition(|member| !self.is_apart(0, *member));
+                Goal::FalseAlarm([first, second])
             }
         }
     }
@@ -228,22 +233,25 @@ impl Run {
             refutations: cluster.refutations(selected),
             reached: progress.as_ref().map(Progress::reached).unwrap_or_default(),
             watched: progress.as_ref().map_or(0, Progress::watched),
-            packets_needed: progress.as_ref().map_or(0, Progress::packets),
+            packets_needed: progress.as_ref().map_or(0, Progress::packets_needed),
             digest: format!("{:016x}", cluster.digest()),
         }
     }
 
     fn reputations(&self, cluster: &Cluster) -> Vec<Belief> {
-        let is_apart = |a, b| self.is_cut && (a < self.second_side()) != (b < self.second_side());
         let mut reputations = vec![Belief::Alive; self.link.members];
         for observer in self.running() {
             for (member, belief) in cluster.beliefs(observer).into_iter().enumerate() {
-                if !is_apart(observer, member) {
+                if !self.is_apart(observer, member) {
                     reputations[member] = reputations[member].max(belief);
                 }
             }
         }
         reputations
+    }
+
+    const fn is_apart(&self, one: usize, other: usize) -> bool {
+        self.is_cut && (one < self.second_side()) != (other < self.second_side())
     }
 
     fn condition(&self, member: usize) -> Condition {

@@ -76,7 +76,7 @@ class Playground(unittest.TestCase):
             ("n3", "Unplug", "All 8 know of the failure after"),
             ("n4", "Pause 2 s", "0 of 7 have reported it as failed"),
             ("n5", "Pause 10 s", "have reported it as failed"),
-            ("n5", "Cut a third off", "list the other side as failed after"),
+            ("n5", "Cut a third off", "list the whole other side as failed after"),
             ("n2", "Heal and restart", "list all members as alive after"),
         ]:
             page.select_option("#pg-member", member)
@@ -147,6 +147,9 @@ class Playground(unittest.TestCase):
         page = self.open()
         page.get_by_role("link", name="a pause of 10 s").click()
         expect(page.locator("#pg-story")).to_have_text("n0 stands still for 10 s.")
+        self.stop_clock(page)
+        page.get_by_role("link", name="a pause of 10 s").click()
+        expect(page.locator("#pg-live")).to_have_attribute("data-now", "0")
         page.goto((SITE / "docs/how-it-works.html").as_uri())
         page.get_by_role("link", name="Watch a partition").click()
         expect(page.locator("#pg-story")).to_have_text("A third of the members is cut off.")
@@ -173,7 +176,7 @@ class Playground(unittest.TestCase):
         form.scroll_into_view_if_needed()
         expect(status).to_have_text("Measured.")
         expect(page.locator("#pg-findings li")).to_have_count(3)
-        expect(page.locator("#pg-findings")).to_contain_text("without Serf's repair")
+        expect(page.locator("#pg-findings")).to_contain_text("without Serf's periodic repair")
 
         form.locator("[name=members]").fill("2")
         form.locator("[name=failed]").fill("90")
@@ -186,7 +189,7 @@ class Playground(unittest.TestCase):
         expect(status).to_contain_text("Cancelled")
 
     def test_the_download_is_small(self):
-        files = (SITE / "docs/playground").iterdir()
+        files = [SITE / "docs/playground.html", *(SITE / "docs/playground").iterdir()]
         self.assertLessEqual(sum(len(gzip.compress(file.read_bytes())) for file in files), DOWNLOAD_MAX)
 
     def test_nothing_is_wider_than_the_screen(self):

@@ -118,6 +118,24 @@ fn all_members_come_back_even_if_all_seeds_were_down() {
 }
 
 #[test]
+fn a_cluster_is_not_called_whole_while_a_member_is_listed_as_failed() {
+    let mut page = Page::open("members=10&do=0-pause-5_1000000-heal");
+    assert_eq!(reached(&page.frame(9 * SECOND, 0), NATIVE), 0);
+    let frame = page.frame(40 * SECOND, 0);
+    assert!(took(&frame, NATIVE) >= 9 * SECOND && frame["sides"][NATIVE]["packets_needed"].as_u64() > Some(100));
+}
+
+#[test]
+fn during_a_cut_only_the_own_side_counts() {
+    let stalled = Page::open("members=10&do=0-cut_40000000-stall-0").frame(50 * SECOND, 0);
+    assert_eq!((reached(&stalled, NATIVE), &stalled["sides"][NATIVE]["watched"]), (0, &json!(6)));
+    let just_cut = Page::open("members=10&do=0-cut_0-loss-0").frame(40 * SECOND, 0);
+    assert_eq!(reached(&just_cut, NATIVE), 0);
+    let lossy = Page::open("members=30&do=0-cut_40000000-loss-60").frame(100 * SECOND, 0);
+    assert!(reached(&lossy, SERF) > 0);
+}
+
+#[test]
 fn the_run_on_gossip_shows_rounds_beside_a_tree() {
     let frame = ready_made("Watch an event spread").frame(5 * SECOND, 0);
     assert!(took(&frame, SERF) > 200_000 && took(&frame, NATIVE) < 10_000);
