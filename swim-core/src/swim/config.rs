@@ -22,7 +22,8 @@ pub struct Config {
     ///
     /// With `None`, the tolerance is 3 s with the timing of [`lan`](Self::lan), 6 s with that of [`wan`](Self::wan) and
     /// 0.5 s with that of [`local`](Self::local). If `probe_interval`, `probe_timeout` and `suspicion_mult` do not
-    /// match any of these presets, the tolerance is the minimum length of a suspicion.
+    /// match any of these presets, the tolerance is the minimum length of a suspicion. So changing any of the three
+    /// can raise it sharply: with `wan` and 100 members, from 6 s to about 60 s. Set the tolerance too in that case.
     pub stall_tolerance: Option<Duration>,
     /// Whether a process that exits without notice is declared failed at once, and not after the stall tolerance. For
     /// this, each member holds an idle TCP connection to one other (docs/protocol/failures.md 9). It applies only with
@@ -33,10 +34,12 @@ pub struct Config {
     pub crash_detection: bool,
     /// Time between the starts of two probes. Zero turns probes off. With Serf's wire format, this is also the maximum
     /// length of a probe while the health score is 0 (see
-    /// [`awareness_max_multiplier`](Self::awareness_max_multiplier)).
+    /// [`awareness_max_multiplier`](Self::awareness_max_multiplier)). Changing it also changes the default
+    /// [`stall_tolerance`](Self::stall_tolerance).
     pub probe_interval: Duration,
     /// How long [`Node::ping`](crate::Node::ping) waits for an answer. With Serf's wire format, this is also how long a
-    /// probe waits for the ack to its ping before other members are asked to ping the target.
+    /// probe waits for the ack to its ping before other members are asked to ping the target. Changing it also changes
+    /// the default [`stall_tolerance`](Self::stall_tolerance).
     pub probe_timeout: Duration,
     /// Number of other members that are asked to ping a member that has not answered us (SWIM §3.1, k).
     pub indirect_checks: usize,

@@ -21,6 +21,9 @@ impl<R: Runtime> Cluster<R> {
     /// All known members, including this one: alive, leaving, left or failed. Members keep their order from one call to
     /// the next.
     ///
+    /// Each member is first in its own list, so `members()[0]` differs from member to member. To agree on one member,
+    /// use a [`Ring`](crate::Ring) or [`elect`](Self::elect).
+    ///
     /// Copies the whole list, which blocks the node for that time. With thousands of members, follow
     /// [`events`](Self::events) instead of calling this often.
     ///

@@ -18,6 +18,9 @@ impl Node {
     /// All remembered members in any status, including the local member. As long as two members are remembered, they
     /// are returned in the same order.
     ///
+    /// Each member is first in its own list, so the order differs from member to member. To agree on one member, use a
+    /// [`Ring`](crate::Ring) or [`elect`](Self::elect).
+    ///
     /// # Examples
     ///
     /// ```
