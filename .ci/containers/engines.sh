@@ -83,6 +83,6 @@ build_images() {
     quietly on 2 docker load --input /swim.tar
     quietly on 3 docker load --input /swim.tar
     # The manual also expects the program on the operator's machine.
-    on 1 docker run --rm --entrypoint cat swim /usr/local/bin/swim >/usr/local/bin/swim
-    chmod +x /usr/local/bin/swim
+    on 1 docker run --rm --entrypoint cat swim /usr/local/bin/swim >/from-image
+    install /from-image /usr/local/bin/swim
 }
