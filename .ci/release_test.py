@@ -38,7 +38,7 @@ class Release(unittest.TestCase):
     def setUp(self):
         self.place = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.repository = self.place / "repository"
-        patterns = ".ci/release", "Cargo.toml", "docs/Cargo.toml", "swim-*/Cargo.toml", "swim-*/*.md"
+        patterns = ".ci/release", "Cargo.toml", "docs/**/Cargo.toml", "swim-*/Cargo.toml", "swim-*/*.md"
         for path in (path for pattern in patterns for path in ROOT.glob(pattern)):
             copy = self.repository / path.relative_to(ROOT)
             copy.parent.mkdir(parents=True, exist_ok=True)
