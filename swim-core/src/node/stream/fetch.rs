@@ -7,7 +7,8 @@ use core::time::Duration;
 
 use crate::cx::{Cx, Packet};
 use crate::ids::MemberId;
-use crate::node::stream::request::{self, Env};
+use crate::node::stream::env::Env;
+use crate::node::stream::request;
 use crate::node::stream::role::Role;
 use crate::serf::Serf;
 use crate::serf::values::store::Want;

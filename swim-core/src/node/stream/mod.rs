@@ -13,6 +13,7 @@
 //! - `verify.rs` checks the identity of a node first, if it may belong to another cluster.
 //! - `negotiation.rs` finds the wire format of the cluster.
 //! - `request.rs` carries a request and its answer, such as those of `fetch.rs` for the values of other members.
+//!   `env.rs` is what the senders of such requests borrow.
 //! - `journal.rs` fetches parts of other members' journals, and shares ours.
 //! - `tunnel.rs` connects the node to its tunnels, the only streams that stay open.
 //! - `segments.rs` connects it to the segments that carry all streams if there is no TCP.
@@ -22,6 +23,7 @@ mod crowding;
 pub(super) mod dial;
 mod dialler;
 mod dispatch;
+pub(super) mod env;
 pub(super) mod fetch;
 mod journal;
 mod limit;

@@ -3,20 +3,9 @@
 
 use alloc::vec::Vec;
 
-use crate::cx::Cx;
 use crate::node::input::ExchangeError;
-use crate::node::stream::table::Streams;
-use crate::serf::Serf;
 use crate::swim::Swim;
 use crate::wire::message::StreamMessage;
-
-/// What a mechanism that sends requests is lent for one call.
-pub(in crate::node) struct Env<'a> {
-    pub(in crate::node) cx: Cx<'a>,
-    pub(in crate::node) swim: &'a mut Swim,
-    pub(in crate::node) serf: &'a mut Serf,
-    pub(in crate::node) streams: &'a mut Streams,
-}
 
 /// The beginning of a request.
 pub(crate) fn begin(kind: u8, swim: &Swim) -> Vec<u8> {
