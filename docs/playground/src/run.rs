@@ -155,8 +155,20 @@ impl Run {
             Condition::Running if !matches!(action, Action::Event(_)) && neighbours().count() < RUNNING_MIN => {
                 Err(format!("{RUNNING_MIN} members must keep running beside n{member}, so heal the cluster first"))
             }
+            // The earlier verdicts would count as responses to this action.
+            Condition::Running
+                if !matches!(action, Action::Event(_)) && neighbours().any(|it| self.lacks(it, member)) =>
+            {
+                Err(format!("some members do not list n{member} as alive yet, so wait, or select another member"))
+            }
             Condition::Running => Ok(()),
         }
+    }
+
+    /// Whether, in either cluster, `observer` lists `member` as failed, or not at all.
+    fn lacks(&self, observer: usize, member: usize) -> bool {
+        let mut beliefs = self.sides.iter().map(|side| side.cluster.beliefs(observer)[member]);
+        beliefs.any(|belief| matches!(belief, Belief::Failed | Belief::Unknown))
     }
 
     fn apply(&mut self, action: Action) {

@@ -126,6 +126,16 @@ fn a_cluster_is_not_called_whole_while_a_member_is_listed_as_failed() {
 }
 
 #[test]
+fn a_member_cannot_fail_again_before_all_list_it_as_alive() {
+    let mut page = Page::open("members=10&do=0-cut_40000000-heal");
+    page.frame(45 * SECOND, 0);
+    assert!(page.error(json!({ "act": "stall-9" })).contains("do not list n9 as alive yet"));
+    page.frame(150 * SECOND, 0);
+    assert_eq!(page.ask(json!({ "act": "stall-9" }))["error"], Value::Null);
+    assert_eq!(reached(&page.frame(150 * SECOND, 0), SERF), 0);
+}
+
+#[test]
 fn during_a_cut_only_the_own_side_counts() {
     let stalled = Page::open("members=10&do=0-cut_40000000-stall-0").frame(50 * SECOND, 0);
     assert_eq!((reached(&stalled, NATIVE), &stalled["sides"][NATIVE]["watched"]), (0, &json!(6)));
