@@ -9,101 +9,108 @@ use serde::{Deserialize, Serialize};
 
 use crate::swim::members::suspicion::Bounds;
 
-/// Membership settings. The default times are those of memberlist. Later versions add fields, so start from a preset.
-/// See [`Config::lan`], [`Config::wan`] and [`Config::local`].
+/// Membership settings.
+///
+/// The default timings match memberlist's. Later versions add fields, so start from a preset: [`Config::lan`],
+/// [`Config::wan`] or [`Config::local`].
 ///
 /// Source: memberlist `config.go`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default = "Config::lan")]
 pub struct Config {
-    /// The stall tolerance: how long a member may stop responding without being declared failed. It applies only with
-    /// the native wire format. If a member really fails, all others usually know this about one second after the stall
-    /// tolerance has passed. Values of less than 50 ms count as 50 ms.
+    /// How long a member may be unresponsive without being marked as failed. When a member really fails, all other
+    /// members usually know about one second after this time has passed. Values below 50 ms are treated as 50 ms.
+    /// Applies only to the native protocol.
     ///
-    /// With `None`, the tolerance is 3 s with the timing of [`lan`](Self::lan), 6 s with that of [`wan`](Self::wan) and
-    /// 0.5 s with that of [`local`](Self::local). If `probe_interval`, `probe_timeout` and `suspicion_mult` do not
-    /// match any of these presets, the tolerance is the minimum length of a suspicion. So changing any of the three
-    /// can raise it sharply: with `wan` and 100 members, from 6 s to about 60 s. Set the tolerance too in that case.
+    /// With `None`, the tolerance depends on `probe_interval`, `probe_timeout` and `suspicion_mult`. It is 3 s if they
+    /// match the [`lan`](Self::lan) preset, 6 s if they match [`wan`](Self::wan), and 0.5 s if they match
+    /// [`local`](Self::local). If they match no preset, the tolerance is the minimum length of a suspicion.
+    ///
+    /// Changing any of these three settings can therefore raise the tolerance sharply: with `wan` and 100 members, from
+    /// 6 s to about 60 s. If you change them, set `stall_tolerance` too.
     pub stall_tolerance: Option<Duration>,
-    /// Whether a process that exits without notice is declared failed at once, and not after the stall tolerance. For
-    /// this, each member holds an idle TCP connection to one other (docs/protocol/failures.md 9). It applies only with
-    /// the native wire format, and needs [`stream_probes`](Self::stream_probes). If it is off, this member holds no
-    /// such connection, and its own crash counts as silence.
+    /// Whether a process that exits without notice is marked as failed immediately, instead of after the stall
+    /// tolerance. To detect this, each member holds an idle TCP connection to one other member
+    /// (docs/protocol/failures.md 9). Applies only to the native protocol, and requires
+    /// [`stream_probes`](Self::stream_probes).
     ///
-    /// [`Transport::UdpOnly`](crate::Transport::UdpOnly) turns this off.
+    /// If this is off, this member holds no such connection, and other members treat its crash as silence.
+    /// [`Transport::UdpOnly`](crate::Transport::UdpOnly) turns crash detection off.
     pub crash_detection: bool,
-    /// Time between the starts of two probes. Zero turns probes off. With Serf's wire format, this is also the maximum
-    /// length of a probe while the health score is 0 (see
-    /// [`awareness_max_multiplier`](Self::awareness_max_multiplier)). Changing it also changes the default
-    /// [`stall_tolerance`](Self::stall_tolerance).
+    /// Time from the start of one probe to the start of the next. Zero turns probes off. With Serf's protocol, this is
+    /// also the maximum duration of a probe while the health score is 0 (see
+    /// [`awareness_max_multiplier`](Self::awareness_max_multiplier)). Changing `probe_interval` also changes the
+    /// default [`stall_tolerance`](Self::stall_tolerance).
     pub probe_interval: Duration,
-    /// How long [`Node::ping`](crate::Node::ping) waits for an answer. With Serf's wire format, this is also how long a
-    /// probe waits for the ack to its ping before other members are asked to ping the target. Changing it also changes
+    /// How long [`Node::ping`](crate::Node::ping) waits for an answer. With Serf's protocol, this is also how long a
+    /// probe waits for an ack before it asks other members to ping the target. Changing `probe_timeout` also changes
     /// the default [`stall_tolerance`](Self::stall_tolerance).
     pub probe_timeout: Duration,
-    /// Number of other members that are asked to ping a member that has not answered us (SWIM §3.1, k).
+    /// Number of other members that this node asks to ping a member that has not answered (SWIM §3.1, k).
     pub indirect_checks: usize,
-    /// Whether to ping a member over a stream as well if it did not answer by datagram. With the native wire format,
-    /// also whether packets take a tunnel where datagrams do not pass.
+    /// Whether to also ping a member over a stream if it does not answer by datagram. With the native protocol, this
+    /// also controls whether packets are tunnelled over a stream when datagrams do not get through.
     pub stream_probes: bool,
     /// The minimum length of a suspicion, in probe intervals, in clusters of up to 10 members. In larger clusters, this
-    /// length is multiplied by the decimal logarithm of the cluster size. With the native wire format, this setting
+    /// length is multiplied by the base-10 logarithm of the cluster size. With the native protocol, this setting
     /// matters only if `stall_tolerance` is `None`.
     pub suspicion_mult: u32,
-    /// With Serf's wire format, the maximum length of a suspicion, as a multiple of the minimum length. A suspicion
-    /// begins with the maximum length, and becomes shorter when other members confirm it (Lifeguard, LHA-Suspicion).
-    /// With 1, every suspicion has the minimum length.
+    /// The maximum length of a suspicion, as a multiple of the minimum length. A suspicion starts at the maximum length
+    /// and becomes shorter as other members confirm it (Lifeguard, LHA-Suspicion). If this is 1, every suspicion has
+    /// the minimum length. Applies only to Serf's protocol.
     pub suspicion_max_timeout_mult: u32,
-    /// The highest health score plus one (Lifeguard, LHA-Probe). The health score is 0 while other members answer this
-    /// node's pings in time, and rises when this node itself seems to be slow. With Serf's wire format, the higher the
-    /// score, the longer a probe takes. If this setting is 1, the score is always 0.
+    /// The highest possible health score plus one (Lifeguard, LHA-Probe). The health score is 0 while other members
+    /// answer this node's pings in time. It rises when this node itself appears to be slow. With Serf's protocol, a
+    /// higher score makes probes take longer. If this setting is 1, the score is always 0.
     pub awareness_max_multiplier: u32,
-    /// Whether members that ping another member on our behalf are asked to report if they get no answer (Lifeguard,
-    /// LHA-Probe). With the native wire format, this setting has no effect: before we declare a member dead, we always
-    /// ask others to ping it and to report if they get no answer.
+    /// Whether this node requests a nack when it asks other members to ping a target (Lifeguard, LHA-Probe). A nack
+    /// reports that the target did not answer. This setting has no effect with the native protocol, where a node always
+    /// requests indirect pings and nacks before it marks a member as failed.
     pub nacks: bool,
     /// Whether a ping to a suspected member also tells it about the suspicion, so that the member can refute it
-    /// immediately (Lifeguard, Buddy System). With the native wire format, this is always done.
+    /// immediately (Lifeguard, Buddy System). The native protocol always does this.
     pub buddy: bool,
-    /// How many times an update is sent for each decimal digit of the cluster size. For example, with 4, an update is
-    /// sent 12 times in a cluster of 100 to 999 members.
+    /// How many times an update is sent for each decimal digit of the cluster size. For example, if this is 4, an
+    /// update is sent 12 times in a cluster of 100 to 999 members.
     pub retransmit_mult: u32,
-    /// Time between two rounds of gossip. Zero turns gossip off; updates are then sent only in the packets of probes.
+    /// Time between two rounds of gossip. Zero turns gossip off; updates are then sent only in probe packets.
     pub gossip_interval: Duration,
     /// Number of members to which each round of gossip is sent.
     pub gossip_nodes: usize,
     /// How long SWIM remembers dead members and gossips to them. The Serf layer remembers them for longer: see
     /// [`reconnect_timeout`](crate::serf::config::Config::reconnect_timeout).
     pub gossip_to_the_dead_time: Duration,
-    /// Time between two full state exchanges in clusters of up to 32 members. Each time the cluster size doubles, the
-    /// same time is added again. Zero turns the exchanges off. With the native wire format, members that can compare
-    /// digests (docs/protocol/repair.md) exchange full states only once an hour, unless this time is less than 15 s.
-    pub push_pull_interval: Duration,
-    /// Timeout for each part of an exchange over a stream: for connecting, for writing, and for reading. Not zero.
-    pub stream_timeout: Duration,
-    /// With Serf's wire format, how long a member must have been dead before a node with another address may take over
-    /// its name. With zero, the name becomes free only when the dead member is forgotten. With the native wire format,
-    /// the name of a dead member is free immediately.
-    pub dead_node_reclaim_time: Duration,
-    /// The networks to which the addresses of members must belong. `None` or an empty list allows all addresses. Pings
-    /// are answered wherever they come from.
-    pub allowed_networks: Option<Vec<Network>>,
-    /// Maximum number of members, including the local one and those that failed or left. Further members are refused
-    /// and counted.
+    /// Time between two full state exchanges in clusters of up to 32 members. The interval grows by this amount each
+    /// time the cluster size doubles. Zero turns the exchanges off.
     ///
-    /// A full state exchange is limited to 20 MiB, and members that do not fit are left out. Up to 18 000 members, or
-    /// 12 000 with Serf's wire format, always fit, even if an attacker invents members with the longest possible names
-    /// and tags.
+    /// With the native protocol, members that can compare digests (docs/protocol/repair.md) exchange full states only
+    /// once an hour, unless `push_pull_interval` is less than 15 s.
+    pub push_pull_interval: Duration,
+    /// Timeout for each step of an exchange over a stream: connecting, writing and reading. Must not be zero.
+    pub stream_timeout: Duration,
+    /// With Serf's protocol, how long a member must have been dead before a node with a different address may take over
+    /// its name. If this is zero, the name becomes free only when the dead member is forgotten. With the native
+    /// protocol, the name of a dead member is free immediately.
+    pub dead_node_reclaim_time: Duration,
+    /// The networks in which members' addresses must lie. `None` or an empty list allows all addresses. The node still
+    /// answers pings from any address.
+    pub allowed_networks: Option<Vec<Network>>,
+    /// Maximum number of members, including the local member and members that have failed or left. Further members are
+    /// refused and counted.
+    ///
+    /// A full state exchange is limited to 20 MiB, and omits members that do not fit. Up to 18 000 members always fit
+    /// (12 000 with Serf's protocol), even if an attacker invents members with the longest possible names and tags.
     pub members_max: usize,
-    /// The versions of memberlist's protocol that we announce.
+    /// The versions of memberlist's protocol that this node announces.
     pub protocol: crate::versions::VersionRange,
-    /// Behaviour of other implementations that can be turned on for measurements. By default, all of it is off.
+    /// Switches that imitate other implementations, for use in measurements. All are off by default.
     pub baseline: Baseline,
 }
 
-/// Behaviour of memberlist and of the Lifeguard paper that we deliberately do not copy. Turn it on only to reproduce
-/// published measurements, never in production. Later versions add fields, so end a value of this type with
-/// `..Baseline::default()`.
+/// Behaviour of memberlist and of the Lifeguard paper that this crate deliberately does not copy.
+///
+/// Turn it on only to reproduce published measurements, never in production. Later versions add fields, so end struct
+/// expressions with `..Baseline::default()`.
 ///
 /// ```
 /// use std::time::Duration;
@@ -118,39 +125,47 @@ pub struct Config {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Baseline {
-    /// If set, the timeout of a probe keeps running while its packets cannot be sent. If the time for an answer is over
-    /// when they are finally sent, the target is suspected immediately (memberlist: `state.go`, probeNode). If not set,
-    /// such a probe is dropped, and its target is not suspected.
+    /// If set, a probe's timeout keeps running while its packets cannot be sent. If the timeout has expired by the time
+    /// they are sent, the target is suspected immediately (memberlist: `state.go`, probeNode). If not set, such a probe
+    /// is dropped without suspecting its target.
     pub stale_probe_on_release: bool,
-    /// If set, a tick that comes while the previous probe or round of gossip is still running is not lost: the next
-    /// probe or round starts as soon as the previous one ends. At most one tick of each kind is kept (Go:
-    /// `time.Ticker`). If not set, such ticks are lost.
+    /// If set, a tick that fires while the previous probe or round of gossip is still running is buffered. The next
+    /// probe or round then starts as soon as the previous one ends. At most one tick of each kind is buffered
+    /// (Go: `time.Ticker`). If not set, such ticks are lost.
     pub buffered_ticks: bool,
-    /// If set, alive, suspect, dead and user messages are stored while a datagram is read, and handled afterwards. To
-    /// simulate a backlog, they can be stored for several datagrams (`Node::hold_handed_off`). The alive messages are
-    /// handled first, then the others, and in both groups the newest message first (memberlist: `net.go`,
-    /// packetHandler). If not set, each message is handled as soon as it is read.
-    pub newest_first_handoff: bool,
-    /// If set, the health score lengthens not only the whole probe, but also the timeout of the direct ack (Lifeguard,
-    /// LHA-Probe). If not set, it lengthens only the whole probe, as in memberlist.
-    pub scale_probe_timeout: bool,
-    /// How long this node waits for the answer to a ping that it sends on behalf of another member, before it reports
-    /// that there is none (Lifeguard: 80 % of the probe timeout). With `None`, it waits for the whole probe timeout, as
-    /// in memberlist.
-    pub nack_at: Option<Duration>,
-    /// If set, outdated messages about members are ignored, as in memberlist. If not set, we answer two kinds of them
-    /// by gossiping what we know: announcements by members that we list as suspected or dead, and claims that we are
-    /// suspected or dead ourselves (see memberlist issue 311).
-    pub ignore_stale: bool,
-    /// If set, all messages to the whole cluster wait for the next gossip tick, and failures are detected by probes and
-    /// suspicions, as in memberlist. If not set, members that use the native wire format immediately pass on user
-    /// events, queries, joins and leaves (docs/protocol/broadcast.md), detect failures as described in
-    /// docs/protocol/failures.md, and compare what they know (docs/protocol/repair.md). If not set, members that use
-    /// Serf's wire format immediately send a user event or query to a few members, but do so at most once per gossip
-    /// interval.
+    /// If set, alive, suspect, dead and user messages are queued while a datagram is read, and handled afterwards.
+    /// Alive messages are handled before the other kinds. Within each of these two groups, the newest message is
+    /// handled first (memberlist: `net.go`, packetHandler). To simulate a backlog, the messages of several datagrams
+    /// can be queued (`Node::hold_handed_off`).
     ///
-    /// In a trace (a recording of a node's inputs) without this field, it counts as set, because the builds that wrote
-    /// such traces always behaved this way.
+    /// If not set, each message is handled as soon as it is read.
+    pub newest_first_handoff: bool,
+    /// If set, the health score lengthens both the probe as a whole and the timeout for the direct ack (Lifeguard,
+    /// LHA-Probe). If not set, it lengthens only the probe as a whole, as in memberlist.
+    pub scale_probe_timeout: bool,
+    /// When this node pings a target on behalf of another member, how long it waits for an answer before it sends a
+    /// nack (Lifeguard: 80 % of the probe timeout). With `None`, it waits for the whole probe timeout, as in
+    /// memberlist.
+    pub nack_at: Option<Duration>,
+    /// If set, outdated messages about members are ignored, as in memberlist.
+    ///
+    /// If not set, this node responds to two kinds of outdated message by gossiping what it knows: announcements from
+    /// members that it lists as suspected or dead, and claims that this node itself is suspected or dead (see
+    /// memberlist issue 311).
+    pub ignore_stale: bool,
+    /// If set, the node behaves like memberlist: all messages to the whole cluster wait for the next gossip tick, and
+    /// failures are detected by probes and suspicions.
+    ///
+    /// If not set, the behaviour depends on the protocol:
+    ///
+    /// - With the native protocol, members immediately pass on user events, queries, joins and leaves
+    ///   (docs/protocol/broadcast.md). They detect failures as described in docs/protocol/failures.md, and compare
+    ///   their state with each other (docs/protocol/repair.md).
+    /// - With Serf's protocol, members immediately send a user event or query to a few members, at most once per gossip
+    ///   interval.
+    ///
+    /// If a recording of a node's inputs lacks this field, the field is treated as set, because the builds that wrote
+    /// such recordings always behaved this way.
     #[serde(default = "yes")]
     pub gossip_only: bool,
 }
@@ -218,8 +233,8 @@ impl Config {
         }
     }
 
-    /// How long a member may be silent in a cluster of this size without being declared failed: the
-    /// [`stall_tolerance`](Self::stall_tolerance) that applies.
+    /// Returns the effective [`stall_tolerance`](Self::stall_tolerance) in a cluster of this size: how long a member
+    /// may be silent without being marked as failed.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -231,9 +246,10 @@ impl Config {
         tolerance.max(TOLERANCE_MIN)
     }
 
-    /// How long it may take until all members of a cluster of this size know that one has failed. This applies to the
-    /// native wire format, and to networks that lose few packets. If a member has failed and come back several times
-    /// within two minutes, its stall tolerance is up to eight times as long.
+    /// Returns how long it may take until all members of a cluster of this size know that a member has failed.
+    ///
+    /// The result applies to the native protocol on networks with little packet loss. If a member has failed and
+    /// returned several times within two minutes, its stall tolerance is up to eight times as long.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -288,8 +304,8 @@ pub struct Network {
 }
 
 impl Network {
-    /// The block of all addresses that begin with the same `prefix_len` bits as `address`; `None` if the address has
-    /// fewer bits.
+    /// Creates the block of all addresses that share their first `prefix_len` bits with `address`. Returns `None` if
+    /// the address is shorter than `prefix_len` bits.
     ///
     /// # Examples
     ///

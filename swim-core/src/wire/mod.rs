@@ -1,18 +1,24 @@
-//! The two wire formats. Programs need only their settings, in [`Config`], the keys, and the types that occur in
-//! errors. docs.rs omits the rest.
+//! The two wire formats: the encodings of the native protocol and of Serf's protocol.
 //!
-//! This module encodes messages, and decodes received bytes into messages whose fields borrow from these bytes. The
+//! Applications need only the settings in [`Config`], the keys, and the types that appear in errors. docs.rs omits the
+//! rest.
+//!
+//! This module encodes messages, and decodes received bytes into messages whose fields borrow from those bytes. The
 //! layers above decide how a node reacts to a message.
 //!
-//! `message/` contains the messages of SWIM, and `serf/` those of Serf. Each file there defines some messages and
-//! their encoding in both formats. Serf's format uses `msgpack.rs` (HashiCorp's dialect of msgpack), and the native
-//! format uses `native.rs` (bincode). Read `message/mod.rs` first. `codec.rs` encodes messages, and chooses the
-//! decoder for a received message by its first byte, the kind.
+//! # Source layout
+//!
+//! `message/` contains SWIM's messages, and `serf/` contains Serf's messages. Each file in these directories defines
+//! some messages and their encoding in both formats. Serf's format uses `msgpack.rs` (HashiCorp's dialect of msgpack),
+//! and the native format uses `native.rs` (bincode). Read `message/mod.rs` first. `codec.rs` encodes messages. It also
+//! selects the decoder for a received message by the message's first byte, the kind.
 //!
 //! `envelope/` wraps messages in datagrams. From the outside in, the layers of a datagram are the label, the encryption
-//! and the checksum; a native datagram has either encryption or a checksum, but not both. Inside these layers, messages
-//! may be compressed or combined into compounds, which `unpack.rs` unwraps. `framing/` wraps messages for streams, and
-//! `scan.rs` finds the end of an unencrypted and uncompressed message in a stream.
+//! and the checksum. A native datagram carries either encryption or a checksum, but not both. Inside these layers,
+//! messages may be compressed or combined into compounds, which `unpack.rs` unwraps.
+//!
+//! `framing/` wraps messages for streams. `scan.rs` finds the end of an unencrypted and uncompressed message in a
+//! stream.
 
 #![warn(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 
@@ -66,31 +72,32 @@ use self::label::Label;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default = "Config::native")]
 pub struct Config {
-    /// The wire format: the native one or Serf's.
+    /// The protocol that the node uses: the native protocol or Serf's protocol.
     pub codec: Codec,
-    /// The cluster's label: a name that is sent at the start of datagrams and streams. It may have at most
-    /// [`Label::LEN_MAX`] bytes. If it is empty, no label is sent.
+    /// The cluster's label: a name that is sent at the start of datagrams and streams. It can be at most
+    /// [`Label::LEN_MAX`] bytes long. If it is empty, no label is sent.
     pub label: Label,
-    /// Another label that is accepted, while a running cluster changes its label. An empty one stands for none.
+    /// A second label to accept on incoming traffic. Use it while you change the label of a running cluster. An empty
+    /// second label accepts traffic without a label.
     pub second_label: Option<Label>,
-    /// Set this to true if a proxy removes the label from incoming traffic. The node then treats traffic without a
-    /// label as if it had the node's own label, and refuses traffic with a label, except for replies on streams that
-    /// the node has opened. Outgoing traffic still has the label.
+    /// Set this to true if a proxy removes the label from incoming traffic. The node then treats unlabelled traffic as
+    /// if it carried the node's own label. It refuses labelled traffic, except for replies on streams that it opened
+    /// itself. Outgoing traffic still carries the label.
     pub skip_inbound_label_check: bool,
     /// The encryption keys. Without keys, nothing is encrypted. Keys are never serialised.
     #[serde(skip)]
     pub keyring: Keyring,
-    /// Whether to refuse unencrypted traffic if there are keys. Set this to false only while you introduce keys into a
-    /// running cluster.
+    /// Whether to refuse unencrypted traffic when keys are installed. Set this to false only while you introduce keys
+    /// into a running cluster.
     pub verify_incoming: bool,
-    /// Whether to encrypt outgoing traffic if there are keys. Set this to false only while you introduce keys into a
-    /// running cluster.
+    /// Whether to encrypt outgoing traffic when keys are installed. Set this to false only while you introduce keys
+    /// into a running cluster.
     pub verify_outgoing: bool,
-    /// Whether to compress outgoing messages. In Serf's wire format, messages in streams are compressed even if that
-    /// makes them longer. All other messages are compressed only if that makes them shorter. If this is false,
-    /// compressed messages from other members are still accepted.
+    /// Whether to compress outgoing messages. A message is compressed only if that makes it shorter, except that Serf's
+    /// protocol compresses every message on a stream. If this is false, the node still accepts compressed messages from
+    /// other members.
     pub compression: bool,
-    /// The layout of encrypted data in Serf's wire format. The native wire format ignores this field.
+    /// The layout of encrypted data in Serf's wire format. The native protocol ignores this field.
     pub seal_version: SealVersion,
     /// Maximum length of a datagram before compression, in bytes (`UDPBufferSize` in memberlist). Must be at least 512
     /// and at most 65507.
@@ -103,8 +110,8 @@ impl Config {
         self.verify_incoming && !self.keyring.is_empty()
     }
 
-    /// A configuration for the native wire format, without a label and without keys. Messages are compressed if this
-    /// build supports compression.
+    /// Returns a configuration for the native protocol, without a label or keys. Messages are compressed if this build
+    /// supports compression.
     pub fn native() -> Self {
         Self {
             codec: Codec::Native,
@@ -120,13 +127,12 @@ impl Config {
         }
     }
 
-    /// A configuration for Serf's wire format, with the defaults of memberlist.
+    /// Returns a configuration for Serf's protocol, with memberlist's defaults.
     pub fn serf() -> Self {
         Self { codec: Codec::Serf, ..Self::native() }
     }
 
-    /// Checks whether a node can use this configuration. Some values are invalid although the types of the fields allow
-    /// them.
+    /// Checks whether a node can use this configuration. The types of the fields allow some values that are invalid.
     ///
     /// # Errors
     ///
@@ -181,11 +187,11 @@ impl Config {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// The label has more than 255 bytes.
+    /// The label or the second label is longer than 255 bytes.
     LabelTooLong,
-    /// The native wire format requires keys of 32 bytes, but one of the keys has another length.
+    /// The native protocol requires 32-byte keys, but a key has a different length.
     UnfitKey,
-    /// `compression` is set in the configuration, but this build was compiled without the feature `compression`.
+    /// `compression` is set in the configuration, but this build was compiled without the `compression` feature.
     NoCompression,
     /// `datagram_len_max` is less than 512 or greater than 65507.
     DatagramLen,
