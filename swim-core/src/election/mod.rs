@@ -35,10 +35,13 @@ use crate::time::{Instant, TimeOfDay};
 use crate::timers::Timer;
 use crate::wire::election::{Message, decode, encode};
 
-/// Where a node stands in an election. See [`Node::elect`](crate::Node::elect).
+/// A node's state in an election. See [`Node::elect`](crate::Node::elect).
 ///
-/// The methods take the time, so a lease ends on time even if the node is not being driven. A copy is safe to use until
-/// [`Node::poll_elections`](crate::Node::poll_elections) returns true: replace it before you send any further packet.
+/// [`lease`](Self::lease) and [`vote`](Self::vote) take the current time, so a lease expires on time even if the node
+/// is not being driven.
+///
+/// A copy of this value is safe to use until [`Node::poll_elections`](crate::Node::poll_elections) returns true. You
+/// must then replace the copy before you send another packet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     lease: Option<(u64, Instant)>,
@@ -54,18 +57,20 @@ impl Leadership {
         now + self.time_of_day.map_or(Duration::ZERO, |known| TimeOfDay { since_epoch, at: now }.ahead_of(known))
     }
 
-    /// If this node leads: its fencing token, and when its lease ends unless it is renewed.
+    /// If this node is the leader, returns its fencing token and the time at which its lease expires unless it is
+    /// renewed.
     pub fn lease(&self, now: Instant) -> Option<(u64, Instant)> {
         self.lease.filter(|(_, until)| now < *until)
     }
 
-    /// The member that has this node's vote. Usually that member leads or soon will, but a node that is cut off votes
-    /// for itself in vain.
+    /// Returns the member for which this node is voting. That member is usually the leader, or soon will be. However, a
+    /// node that is cut off from the other participants votes for itself and does not win.
     pub fn vote(&self, now: Instant) -> Option<&Name> {
         self.vote.as_ref().filter(|(_, until)| now < *until).map(|(name, _)| name)
     }
 
-    /// What is wrong with the setup of the election, as far as this node knows. The election goes on.
+    /// Returns the problem with the election's configuration, if this node has detected any. The election continues
+    /// despite the problem.
     pub fn problem(&self) -> Option<&ElectionProblem> {
         self.problem.as_ref()
     }

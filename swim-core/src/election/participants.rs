@@ -17,26 +17,26 @@ use crate::serf::member::Status;
 use crate::time::Instant;
 use crate::wire::election::{Message, Parameters};
 
-/// A mistake in how an election is set up. See [`Leadership::problem`](crate::Leadership::problem).
+/// A mistake in the configuration of an election. See [`Leadership::problem`](crate::Leadership::problem).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ElectionProblem {
-    /// This member has called `elect` with a size of 0, which is treated like 1.
+    /// This member called `elect` with a size of 0, which is treated as 1.
     SizeZero,
-    /// More members take part than the size allows. If they are cut off from each other, two may lead.
+    /// More members take part than the size allows. During a partition, two members may lead at the same time.
     TooMany {
         /// The number of members that take part, including this one.
         participants: usize,
-        /// The size that this member was given.
+        /// The size that was passed to `elect` on this member.
         size: usize,
     },
-    /// A participant has another size or stall tolerance than this member.
+    /// A participant uses a different size or stall tolerance from this member.
     Disagreement {
         /// The name of that participant.
         member: Name,
-        /// Its size.
+        /// The size that the participant uses.
         size: usize,
-        /// Its lease, which is its stall tolerance.
+        /// The duration of the participant's lease, which equals its stall tolerance.
         lease: Duration,
     },
 }

@@ -28,8 +28,10 @@ pub enum StreamAction {
         /// The bytes to write.
         data: Vec<u8>,
     },
-    /// Write all pending data, and then close the stream. With TCP, shut down only your direction, and read on until
-    /// the peer has closed its own: to drop a connection with unread bytes would reset it.
+    /// Write all pending data, and then close the stream.
+    ///
+    /// With TCP, shut down only the write side, and keep reading until the peer closes its side. Dropping a connection
+    /// with unread bytes would reset it.
     Finish {
         /// The stream.
         id: StreamId,

@@ -14,22 +14,24 @@ use crate::path::{Carrier, Transport};
 use crate::rate::Backoff;
 use crate::time::Instant;
 
-/// What passes between us and a member. See [`Node::check_path`](crate::Node::check_path).
+/// Which traffic gets through between this node and another member. See [`Node::check_path`](crate::Node::check_path).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PathReport {
-    /// The length of the longest datagram that has reached the member, in bytes, and at most
-    /// [`datagram_len_max`](crate::wire::Config::datagram_len_max). 0 if no datagram was answered.
+    /// The length in bytes of the longest datagram that reached the member, or 0 if no datagram was answered. It is at
+    /// most [`datagram_len_max`](crate::wire::Config::datagram_len_max).
     pub datagram_len: usize,
-    /// Whether the member has answered on a stream, which is usually a TCP connection.
-    /// `None` if that was not tried: the member runs a version before 0.1.2, or
+    /// Whether the member answered on a stream, which is usually a TCP connection. `None` if no stream was tried,
+    /// because the member runs a version older than 0.1.2 or because
     /// [`stream_probes`](crate::swim::config::Config::stream_probes) is off.
     pub stream: Option<bool>,
-    /// Whether the member's datagrams reach the address from which ours come, but not the one that we advertise.
-    /// Without datagrams: whether our neighbours cannot dial that address.
+    /// Whether this node's advertised address is unreachable.
+    ///
+    /// This is true if the member's datagrams reach the source address of this node's datagrams, but not the advertised
+    /// address. If no datagrams get through, it is true if this node's neighbours cannot dial the advertised address.
     pub advertise_unreachable: bool,
-    /// The member's transport. With [`Transport::Tcp`], it is no fault that no datagram passes. A member with
-    /// [`Transport::UdpOnly`] is reported as [`Transport::Udp`].
+    /// The member's transport. If it is [`Transport::Tcp`], no datagrams are expected to get through. A member that
+    /// uses [`Transport::UdpOnly`] is reported as [`Transport::Udp`].
     pub transport: Transport,
 }
 

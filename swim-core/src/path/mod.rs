@@ -33,17 +33,20 @@ use crate::time::Instant;
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Transport {
-    /// In datagrams. On the native wire, what does not pass as a datagram travels on a TCP connection.
+    /// Sends packets as datagrams. With the native protocol, packets that do not get through as datagrams are sent over
+    /// a TCP connection.
     #[default]
     Udp,
-    /// Only on TCP connections. The node needs no UDP socket.
+    /// Sends packets only over TCP connections. The node needs no UDP socket.
     Tcp,
-    /// Only in datagrams, which also carry the streams. The node needs no TCP, so a driver only has to pass packets and
-    /// time, and [`poll_stream`](crate::Node::poll_stream) never returns anything. All members of a cluster use this
+    /// Sends everything as datagrams, including streams.
+    ///
+    /// The node needs no TCP, so a driver only has to handle packets and time.
+    /// [`poll_stream`](crate::Node::poll_stream) never returns anything. Either all members of a cluster use this
     /// transport, or none does.
     ///
-    /// A crash then looks like silence, so it takes about 4 s to detect, and nothing takes over if UDP is blocked.
-    /// The manual lists all costs, in "Operating", under "Without TCP".
+    /// With this transport, a crash looks like silence and takes about 4 s to detect. There is also no fallback if UDP
+    /// is blocked. The manual lists all costs in "Operating", under "Without TCP".
     #[serde(rename = "udp-only")]
     UdpOnly,
 }

@@ -1,11 +1,12 @@
-//! Network coordinates: every node places itself in a space in which distances are round-trip times. From two
-//! coordinates, the round-trip time between their nodes can be estimated without measuring it.
+//! Network coordinates, which estimate the round-trip time between two nodes without measuring it.
 //!
-//! Sources: the basic algorithm, which moves nodes as if springs connected them, is Vivaldi (Dabek et al., SIGCOMM
-//! 2004). The adjustment term is from Lee et al., "On Suitability of Euclidean Embedding for Host-Based Network
-//! Coordinate Systems". The latency filter and gravity are from Ledlie et al., "Network Coordinates in the Wild", NSDI
-//! 2007. Constants and the order of operations are those of HashiCorp's Serf (`coordinate/client.go`), so that the same
-//! pings give the same floats.
+//! Every node places itself in a space in which distances are round-trip times.
+//!
+//! The basic algorithm is Vivaldi (Dabek et al., SIGCOMM 2004), which moves nodes as if springs connected them. The
+//! adjustment term is from Lee et al., "On Suitability of Euclidean Embedding for Host-Based Network Coordinate
+//! Systems". The latency filter and gravity are from Ledlie et al., "Network Coordinates in the Wild", NSDI 2007. The
+//! constants and the order of operations match HashiCorp's Serf (`coordinate/client.go`), so the same pings produce the
+//! same floating-point values.
 
 mod relay;
 
@@ -42,13 +43,13 @@ impl Coordinate {
     pub(crate) const ORIGIN: Self =
         Self { vec: [0.0; DIMENSIONS], error: ERROR_MAX, adjustment: 0.0, height: HEIGHT_MIN };
 
-    /// Builds a coordinate from its parts, as [`vec`](Self::vec), [`error`](Self::error),
-    /// [`adjustment`](Self::adjustment) and [`height`](Self::height) return them.
+    /// Builds a coordinate from the parts returned by [`vec`](Self::vec), [`error`](Self::error),
+    /// [`adjustment`](Self::adjustment) and [`height`](Self::height).
     ///
     /// # Errors
     ///
-    /// [`CoordinateError::Dimensions`] unless `vec` has 8 components, [`CoordinateError::InvalidValue`] if a part is
-    /// infinite or not a number.
+    /// Returns [`CoordinateError::Dimensions`] if `vec` does not have 8 components, and
+    /// [`CoordinateError::InvalidValue`] if any part is infinite or NaN.
     ///
     /// # Examples
     ///
@@ -91,27 +92,26 @@ impl Coordinate {
     }
 
     /// The node's position in an abstract space of eight dimensions, in seconds. The distance between two positions
-    /// estimates the latency between the nodes, without the delay of each node's own connection
+    /// estimates the latency between the nodes, excluding the delay of each node's access link
     /// ([`height`](Self::height)).
     pub fn vec(&self) -> &[f64; 8] {
         &self.vec
     }
 
-    /// The node's estimate of the relative error of its coordinate; 0 means exact. The value of the local node is at
-    /// most 1.5, but other nodes may claim any value.
+    /// The node's estimate of the relative error of its coordinate; 0 means exact. The local node's error is at most
+    /// 1.5, but other nodes may claim any value.
     pub fn error(&self) -> f64 {
         self.error
     }
 
-    /// Half of the average difference between the round-trip times that this node measured and those that its
-    /// coordinate predicted, in seconds. Negative if the measured times were shorter. The other nodes correct the other
-    /// half with their own adjustments.
+    /// Half of the average difference between this node's measured and predicted round-trip times, in seconds. It is
+    /// negative if the measured times were shorter. The other nodes correct the other half with their own adjustments.
     pub fn adjustment(&self) -> f64 {
         self.adjustment
     }
 
-    /// The part of each round trip that is due to the node's own access link, in seconds. The value of the local node
-    /// is at least 10 µs, but other nodes may claim any value.
+    /// The part of each round trip that is spent on the node's own access link, in seconds. The local node's height is
+    /// at least 10 µs, but other nodes may claim any value.
     pub fn height(&self) -> f64 {
         self.height
     }
@@ -180,7 +180,7 @@ impl Coordinate {
     }
 }
 
-/// The reason why a coordinate was rejected. The error messages are those of HashiCorp's Serf.
+/// Why a coordinate was rejected. The error messages are the same as in HashiCorp's Serf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CoordinateError {

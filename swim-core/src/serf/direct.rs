@@ -1,5 +1,7 @@
-//! Application messages that one member sends directly to another. Other members neither see them nor pass them on.
-//! They exist only in the native wire format; Serf has no such messages.
+//! Application messages that one member sends directly to another.
+//!
+//! Other members neither see these messages nor pass them on. They exist only in the native protocol; Serf has no such
+//! messages.
 //!
 //! If a message is sent over a stream, the receiver confirms it. The code that sends and confirms messages is in
 //! `node/commands/direct.rs`.
@@ -135,13 +137,13 @@ pub enum SendError {
         /// receiver's names.
         limit: usize,
     },
-    /// The node uses Serf's wire format, which has no messages to a single member.
+    /// The node uses Serf's protocol, which does not support messages to a single member.
     SerfWire,
     /// No member with this name is alive or suspected.
     NoMember,
     /// The node is leaving or has left.
     NotAlive,
-    /// Too many messages, or too many bytes of them, are waiting to be sent.
+    /// Too many messages, or too many bytes, are already waiting to be sent.
     Busy,
 }
 

@@ -16,8 +16,10 @@ use crate::wire::framing::StreamError;
 use crate::wire::key_text::KeyText;
 use crate::wire::serf::Refusal;
 
-/// A result of a command. All replies to one command come with its id, and the last one is a [`Reply::Done`]. See
-/// [`Node::poll_reply`](crate::Node::poll_reply), and the method that starts the command.
+/// A result of a command.
+///
+/// Every reply comes with the id of its command. The last reply to a command is a [`Reply::Done`]. See
+/// [`Node::poll_reply`](crate::Node::poll_reply) and the method that starts the command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Reply {
@@ -39,7 +41,8 @@ pub enum Reply {
         /// The member's answer.
         payload: Box<[u8]>,
     },
-    /// For a command that changes or lists keys, as the first reply: the number of members asked, including ourselves.
+    /// For a command that changes or lists keys: the number of members asked, including this node. This is the
+    /// command's first reply.
     Members(usize),
     /// For a command that changes or lists keys: the answer of a member.
     Key {
@@ -54,14 +57,14 @@ pub enum Reply {
         /// For a listing: the member's primary key in base64. Members that run older versions do not send it.
         primary: Option<KeyText>,
     },
-    /// For the check of a path: what passes it.
+    /// For a path check: which traffic gets through.
     Path(PathReport),
     /// The command has ended. A query ends at its timeout. A command that changes or lists keys also ends when all
     /// members have answered. For a join, `Ok` means that at least one seed was reached. For a message, see
     /// [`Node::send`](crate::Node::send).
     Done(Result<(), CommandError>),
-    /// For a query, and only after [`Node::track_answers`](crate::Node::track_answers): all live members to which it is
-    /// addressed have answered.
+    /// For a query: all live members that the query addresses have answered. This reply is sent only after a call to
+    /// [`Node::track_answers`](crate::Node::track_answers).
     AllAnswered,
 }
 
@@ -72,25 +75,26 @@ pub enum Reply {
 pub enum ExchangeError {
     /// The stream could not be opened, or it broke.
     Stream(StreamFailure),
-    /// The peer closed the stream without an answer. It may use a different label, wire format or version, or have too
-    /// many open streams.
+    /// The peer closed the stream without answering. It may use a different label, protocol or version, or it may have
+    /// too many open streams.
     Closed,
-    /// The peer did not answer in time. With [`Transport::UdpOnly`](crate::Transport::UdpOnly), a peer that has not
-    /// answered at all causes another error, whose text names that setting.
+    /// The peer did not answer in time. With [`Transport::UdpOnly`](crate::Transport::UdpOnly), a peer that never
+    /// answers at all causes a different error, whose message names that transport.
     TimedOut,
     /// The peer's answer could not be decoded.
     Frame(StreamError),
-    /// The peer could not read our message: the two sides have different encryption keys, or only one has a key.
+    /// The peer could not read this node's message. The two sides use different encryption keys, or only one side has a
+    /// key.
     Rejected,
     /// The peer sent a message of an unexpected kind.
     Unexpected,
-    /// The peer's state cannot be merged into ours.
+    /// The peer's state cannot be merged into this node's state.
     Merge(MergeError),
     /// Too many streams are open on this node.
     Busy,
-    /// The peer belongs to another cluster, and we have not been asked to join it.
+    /// The peer belongs to another cluster, which this node has not been asked to join.
     Foreign,
-    /// Another live member has our name. Contains its address.
+    /// Another live member is using this node's name. Contains that member's address.
     NameTaken(SocketAddr),
     /// A timeout with [`Transport::UdpOnly`](crate::Transport::UdpOnly), in which the peer has not even accepted the
     /// stream. It differs from `TimedOut` only so that its text can name the setting.
@@ -133,13 +137,13 @@ pub enum CommandError {
     NoSeed,
     /// No member has this name.
     NoMember,
-    /// The command did not complete in time. If it was a change of tags, the tags are set, but may not have reached the
-    /// other members. If it was a message sent by stream, the message may have arrived nevertheless.
+    /// The command did not complete in time. After a change of tags, the new tags are set locally but may not have
+    /// reached the other members. A message sent by stream may still have arrived.
     TimedOut,
     /// The receiver of a message sent by stream did not pass the message on to its application. Contains the reason.
     Refused(Refusal),
-    /// The receiver of a message sent by stream did not confirm the message. Contains the reason. The message may have
-    /// arrived nevertheless.
+    /// The receiver of a message sent by stream did not confirm the message. Contains the reason. The message may still
+    /// have arrived.
     Exchange(ExchangeError),
 }
 
@@ -171,7 +175,7 @@ pub enum StreamFailure {
     Reset,
     /// Any other failure.
     Other,
-    /// This machine has no free port to connect from, or does not have the address to connect from.
+    /// This machine has no free port to connect from, or the source address does not belong to this machine.
     NoLocalPort,
     /// This process, or this machine, has reached its limit of open files.
     TooManyFiles,

@@ -1,5 +1,7 @@
-//! The snapshot: a file that tells a restarted node how to reach its cluster, and up to which Lamport times it has
-//! already handled user events and queries (docs/protocol/serf.md 13; Serf: `serf/snapshot.go`).
+//! The snapshot: a file that tells a restarted node how to reach its cluster.
+//!
+//! The snapshot also records the Lamport times up to which the node has already handled user events and queries
+//! (docs/protocol/serf.md 13; Serf: `serf/snapshot.go`).
 //!
 //! [`Record`] is one line of the file, [`Restored`] is the state described by all lines, and `SnapshotLog` decides
 //! which lines a running node adds. The driver reads and writes the file.
@@ -10,11 +12,11 @@
 //! clock: N              the last time of the member clock; event-clock and query-clock likewise
 //! leave                 the local node has left: ignore all lines before this one, except `# wire:` and `# token:`
 //! coordinate: ...       in old files; ignored
-//! # cluster: ID         the identity of our cluster on the native wire: 16 hexadecimal digits
-//! # wire: NAME          the wire format of our cluster: `native` or `serf`
-//! # head: LOG N TIME    we are done with a sender's user events up to number N, which has this Lamport time
-//! # cursor: ID A B      the writer of the heads; before time A they may be incomplete; B was the event clock
-//! # token: N NAME       the highest fencing token that we know in this election
+//! # cluster: ID         the cluster's identity in the native protocol: 16 hexadecimal digits
+//! # wire: NAME          the cluster's protocol: `native` or `serf`
+//! # head: LOG N TIME    the node is done with a sender's user events up to number N, whose Lamport time is TIME
+//! # cursor: ID A B      process ID wrote the heads; they may be incomplete before time A; the event clock was B
+//! # token: N NAME       N is the highest fencing token that the node knows in the election NAME
 //! #...                  comment
 //! ```
 
@@ -70,14 +72,15 @@ pub enum Record<'a> {
     QueryClock(LamportTime),
     /// The local node has left the cluster.
     Leave,
-    /// The identity of our cluster on the native wire. Written as a comment, which other programs skip.
+    /// The cluster's identity in the native protocol. Written as a comment, which other programs skip.
     Cluster(u64),
-    /// The wire format of our cluster. Written as a comment, which other programs skip.
+    /// The cluster's protocol. Written as a comment, which other programs skip.
     Wire(Codec),
-    /// Our position in the user events on the native wire. Written as a comment, which other programs skip.
+    /// Part of this node's position in the user events, with the native protocol. Written as a comment, which other
+    /// programs skip.
     Cursor(Mark),
-    /// The highest fencing token that we know in an election. Written as a comment, which other programs skip. See
-    /// [`Node::sync_tokens`](crate::Node::sync_tokens).
+    /// The highest fencing token that this node knows in an election. Written as a comment, which other programs skip.
+    /// See [`Node::sync_tokens`](crate::Node::sync_tokens).
     Token {
         /// The name of the election.
         #[serde(borrow, with = "serde_bytes")]
@@ -89,7 +92,7 @@ pub enum Record<'a> {
 
 impl<'a> Record<'a> {
     /// Parses one line, which must not include the line feed. Returns `None` if the line contains nothing to restore:
-    /// if it is empty, a comment, or a coordinate in an old file.
+    /// an empty line, a comment, or a coordinate in an old file.
     ///
     /// # Errors
     ///
@@ -145,9 +148,9 @@ impl<'a> Record<'a> {
 
     /// Appends the record to `out` as one line that ends in a line feed.
     ///
-    /// Appends nothing if the member's name is empty or contains a line feed. Names come from the network, so a name
-    /// with a line feed could add further lines to the file. HashiCorp's Serf does not prevent this. Because nothing is
-    /// written, a restarted node does not know members with such names.
+    /// Appends nothing if the member's name is empty or contains a line feed, so a restarted node does not know members
+    /// with such names. Names come from the network, and a name with a line feed could otherwise inject lines into the
+    /// file. HashiCorp's Serf does not prevent this.
     ///
     /// # Examples
     ///
@@ -233,7 +236,7 @@ pub enum LineError<'a> {
     Unrecognized(&'a [u8]),
     /// An `alive:` line that does not end in a space and an address. Contains the whole line.
     Address(&'a [u8]),
-    /// A line about a member whose name is empty. Contains the whole line.
+    /// The member's name in the line is empty. Contains the whole line.
     Name(&'a [u8]),
     /// The text after `clock:` is not a decimal number that fits into 64 bits. Contains this text.
     Clock(&'a [u8]),
@@ -270,13 +273,13 @@ impl core::error::Error for LineError<'_> {}
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Restored {
-    /// The members that the snapshot last recorded as alive, including the local one, with their addresses.
+    /// The members that the snapshot last recorded as alive, including the local member, with their addresses.
     pub alive: BTreeMap<Name, SocketAddr>,
     /// The last recorded time of each Lamport clock, or 0 if the snapshot contains none.
     pub clocks: Clocks,
-    /// The identity of the cluster on the native wire; `None` if the snapshot contains none.
+    /// The cluster's identity in the native protocol; `None` if the snapshot does not contain it.
     pub cluster: Option<u64>,
-    /// The wire format of the cluster; `None` if the snapshot does not name it.
+    /// The cluster's protocol; `None` if the snapshot does not name it.
     pub wire: Option<Codec>,
     pub(crate) marks: Marks,
     /// The highest fencing token of each election.
@@ -284,9 +287,11 @@ pub struct Restored {
 }
 
 impl Restored {
-    /// Applies the next record of the file to this state. A node that has left has no cluster to return to, so a
-    /// [`Record::Leave`] discards everything that earlier records have set, except the wire format and the fencing
-    /// tokens. If `rejoin_after_leave` is set, the leave has no effect.
+    /// Applies the next record of the file to this state.
+    ///
+    /// A node that has left has no cluster to return to. A [`Record::Leave`] therefore discards everything that earlier
+    /// records have set, except the protocol and the fencing tokens. If `rejoin_after_leave` is set, the leave has no
+    /// effect.
     ///
     /// # Examples
     ///
@@ -333,8 +338,8 @@ impl Restored {
 pub enum Step {
     /// Append this record to the file.
     Append(Record<'static>),
-    /// Replace the content of the file with the records that [`Node::records`](crate::Node::records) returns. This is
-    /// necessary because the driver has polled too slowly, so some records were dropped. The records of later steps can
+    /// Replace the contents of the file with the records that [`Node::records`](crate::Node::records) returns. The node
+    /// requests this when it has dropped records because the driver polled too slowly. The records of later steps can
     /// be appended to the new file.
     Rewrite,
 }

@@ -92,7 +92,7 @@ impl Tags {
         meta
     }
 
-    /// Checks whether the tags fit into the metadata of a member that speaks version `protocol` of Serf's protocol.
+    /// Checks whether the tags fit into the metadata of a member whose Serf layer uses version `protocol`.
     ///
     /// # Errors
     ///
@@ -123,11 +123,11 @@ impl Tags {
         if len > max { Err(TagsTooLarge { len, max }) } else { Ok(()) }
     }
 
-    /// Decodes the tags in a member's metadata. If the metadata does not begin with the byte `ff`, all of it is the
-    /// value of the tag `role`, as in version 2 of Serf's protocol.
+    /// Decodes the tags in a member's metadata. If the metadata does not begin with the byte `ff`, the whole metadata
+    /// is read as the value of the `role` tag, as in version 2 of Serf's protocol.
     ///
-    /// Invalid UTF-8 is replaced. At the first other error, decoding stops, and the tags decoded so far are returned.
-    /// This is enough to display the tags and to match filters. The raw metadata remains available.
+    /// Invalid UTF-8 is replaced. Any other error stops the decoding, and the tags decoded so far are returned. This is
+    /// enough to display the tags and to match filters. The raw metadata remains available.
     ///
     /// # Examples
     ///
@@ -152,7 +152,7 @@ impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Tags {
     }
 }
 
-/// The value of one tag, without decoding the others. The result is the same as with [`Tags::decode`].
+/// Returns the value of one tag without decoding the other tags. The result is the same as with [`Tags::decode`].
 ///
 /// # Examples
 ///

@@ -1,3 +1,3 @@
-//! The errors of a full state exchange, by which a node joins a cluster.
+//! Errors in a full state exchange, which is how a node joins a cluster.
 
 pub use crate::swim::anti_entropy::push_pull::MergeError;

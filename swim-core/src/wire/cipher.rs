@@ -6,8 +6,8 @@
 //! version(u8)  nonce(12)  ciphertext  tag(16)      version 0: plaintext padded to blocks of 16 (PKCS#7)
 //! ```
 //!
-//! The native payloads are encrypted with XChaCha20-Poly1305, whose nonces are so long that they can be drawn at random
-//! for any number of messages with the same key:
+//! Native payloads are encrypted with XChaCha20-Poly1305. Its nonces are long enough to be chosen at random for any
+//! number of messages with the same key:
 //!
 //! ```text
 //! nonce(24)  ciphertext  tag(16)
@@ -23,8 +23,8 @@ use serde::{Deserialize, Serialize};
 
 use super::keyring::{Key, Keyring};
 
-/// The layout of encrypted payloads that a node writes in Serf's wire format. Serf has two layouts, and payloads in
-/// either of them are accepted. The native wire format has only one layout.
+/// The layout of encrypted payloads that a node writes in Serf's wire format. Serf defines two layouts, and a node
+/// accepts both. The native wire format has only one layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum SealVersion {
     /// The plaintext is padded to blocks of 16 bytes. Members that speak only version 1 of memberlist's protocol need

@@ -1,6 +1,6 @@
-//! Encodes and decodes messages, either in the native encoding or in Serf's.
+//! Encodes and decodes messages in the native wire format or in Serf's wire format.
 //!
-//! In both encodings, a message begins with a kind byte. In a datagram, all bytes after it are the body; in a stream,
+//! In both formats, a message begins with a kind byte. In a datagram, all remaining bytes are the body. In a stream,
 //! `Codec::scan_stream` has to find the end of the body.
 
 use alloc::vec::Vec;
@@ -17,12 +17,12 @@ pub use super::errors::MessageError;
 #[cfg_attr(docsrs, doc(hidden))]
 pub use super::scan::StreamScan;
 
-/// How the bodies of messages are encoded.
+/// Selects the protocol, and with it the encoding of message bodies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Codec {
-    /// Our own compact format. See `docs/wire-format.md`.
+    /// The native protocol, which uses this crate's own compact wire format. See `docs/wire-format.md`.
     Native,
-    /// HashiCorp's dialect of msgpack, which memberlist and Serf use.
+    /// Serf's protocol, which uses HashiCorp's dialect of msgpack, like memberlist and Serf.
     Serf,
 }
 

@@ -13,13 +13,13 @@ use super::reader::Truncated;
 pub enum DatagramError {
     /// The datagram is empty, or consists only of headers.
     Empty,
-    /// This node has a label, which is the name of its cluster, but the datagram has none.
+    /// This node uses a label (the name of its cluster), but the datagram carries no label.
     LabelMissing,
-    /// The datagram has a different label than this node, or has a label although it should have none.
+    /// The datagram's label differs from this node's label, or the datagram carries a label when none is expected.
     LabelWrong,
     /// The label header is truncated, or announces an empty label.
     LabelMalformed,
-    /// The datagram is in Serf's wire format although this node uses the native one, or the other way round.
+    /// The datagram uses Serf's protocol and this node uses the native protocol, or vice versa.
     ForeignWire,
     /// The datagram is in neither of the two wire formats, or one of its headers is malformed.
     Garbage,
@@ -29,13 +29,13 @@ pub enum DatagramError {
     NotOpened,
     /// The datagram is encrypted, but this node has no keys.
     SealedWithoutKeys,
-    /// The checksum is wrong, or is missing although it is required.
+    /// The checksum is wrong, or a required checksum is missing.
     Checksum,
     /// The compressed content is damaged.
     Decompression,
     /// The content would decompress to more bytes than are allowed for a datagram of this length.
     TooLarge,
-    /// The datagram has a version, a flag or a compression algorithm that this build does not support.
+    /// The datagram uses a version, a flag or a compression algorithm that this build does not support.
     Unsupported,
 }
 
@@ -90,8 +90,8 @@ impl From<PartError> for DatagramError {
     }
 }
 
-/// Why one part of a datagram was dropped although the datagram itself is valid. A part is a message, a compressed
-/// message, or a compound, which is several messages in one.
+/// Why one part of an otherwise valid datagram was dropped. A part is a message, a compressed message, or a compound
+/// (several messages in one).
 ///
 /// ```
 /// use swim_core::wire::envelope::{Envelope, PartError};
@@ -107,7 +107,7 @@ impl From<PartError> for DatagramError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum PartError {
-    /// The datagram ends before this part does. All parts after this one are lost, too.
+    /// The datagram ends in the middle of this part. All later parts are lost too.
     Truncated,
     /// The part is empty, or is a compound (several messages in one) whose table of lengths is incomplete.
     Malformed,
@@ -115,7 +115,7 @@ pub enum PartError {
     TooDeep,
     /// The part is a compressed message that is malformed or damaged.
     Decompression,
-    /// The datagram would decompress to more bytes than are allowed, or has too many compressed parts.
+    /// The datagram would decompress to more bytes than are allowed, or contains too many compressed parts.
     TooLarge,
     /// The part is compressed with an algorithm that this build does not support.
     Unsupported,
@@ -160,13 +160,13 @@ impl From<DecompressError> for PartError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StreamError {
-    /// This node has a label, which is the name of its cluster, but the stream has none.
+    /// This node uses a label (the name of its cluster), but the stream carries no label.
     LabelMissing,
-    /// The stream has a different label than this node, or has a label although it should have none.
+    /// The stream's label differs from this node's label, or the stream carries a label when none is expected.
     LabelWrong,
     /// The label header announces an empty label.
     LabelMalformed,
-    /// The stream is in Serf's wire format although this node uses the native one, or the other way round.
+    /// The stream uses Serf's protocol and this node uses the native protocol, or vice versa.
     ForeignWire,
     /// The stream is not encrypted, but this node requires encryption.
     NotSealed,
@@ -174,24 +174,24 @@ pub enum StreamError {
     NotOpened,
     /// The stream is encrypted, but this node has no keys.
     SealedWithoutKeys,
-    /// The checksum is wrong, or is missing although it is required.
+    /// The checksum is wrong, or a required checksum is missing.
     Checksum,
     /// The compressed content is damaged.
     Decompression,
     /// The announced length of a message, its length after decompression, or the number of received bytes exceeds the
     /// limit.
     TooLarge,
-    /// The stream has a version, a flag or a compression algorithm that this build does not support.
+    /// The stream uses a version, a flag or a compression algorithm that this build does not support.
     Unsupported,
-    /// The stream is in neither of the two wire formats, or one of its headers is malformed, or its content is empty.
+    /// The stream is in neither of the two wire formats, has a malformed header, or has no content.
     Malformed,
     /// The stream has valid headers, but contains an invalid message.
     Message(MessageError),
 }
 
 impl StreamError {
-    /// The error text that the accepting side of the stream sends to its peer. `None` if it closes the stream without
-    /// sending a text (memberlist: `net.go`, `handleConn`).
+    /// Returns the error text that the accepting side of the stream sends to its peer, or `None` if that side closes
+    /// the stream without sending a text (memberlist: `net.go`, `handleConn`).
     ///
     /// # Examples
     ///
@@ -290,8 +290,8 @@ impl From<DatagramError> for StreamError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MessageError {
-    /// The message's kind (the value in this variant) is unknown or not allowed. For example, a push/pull message is
-    /// not allowed in a datagram.
+    /// The message's kind is unknown or not allowed. Contains the kind. For example, a push/pull message is not allowed
+    /// in a datagram.
     UnknownKind(u8),
     /// The bytes end before the message does.
     Truncated,

@@ -11,8 +11,8 @@ use zeroize::{Zeroize, ZeroizeOnDrop};
 
 use super::cipher::Cipher;
 
-/// A symmetric encryption key. In Serf's wire format, a key has 16, 24 or 32 bytes, for AES-128, AES-192 or AES-256. In
-/// the native wire format, a key must have 32 bytes.
+/// A symmetric encryption key. With Serf's protocol, a key is 16, 24 or 32 bytes long, for AES-128, AES-192 or AES-256.
+/// The native protocol requires 32-byte keys.
 ///
 /// A key is secret: it cannot be serialised, `Debug` prints only its [`KeyId`], and it is wiped from memory when it is
 /// dropped.
@@ -23,7 +23,7 @@ pub struct Key {
 }
 
 impl Key {
-    /// Makes a key from a copy of `bytes`.
+    /// Creates a key from a copy of `bytes`.
     ///
     /// # Errors
     ///
@@ -56,8 +56,8 @@ impl Key {
         self.bytes.get(..self.len).unwrap_or(&self.bytes)
     }
 
-    /// An identifier that does not reveal the key: 8 bytes of a ChaCha20 stream that is generated with the key. Equal
-    /// keys have equal identifiers on every machine.
+    /// Returns an identifier that does not reveal the key: 8 bytes of a ChaCha20 stream that is generated with the key.
+    /// A key has the same identifier on every machine.
     ///
     /// # Examples
     ///
@@ -114,7 +114,7 @@ impl fmt::Debug for Key {
     }
 }
 
-/// Identifies a [`Key`] in logs and traces without revealing it.
+/// Identifies a [`Key`] in logs and recordings without revealing it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct KeyId(pub [u8; 8]);
 
@@ -142,7 +142,7 @@ impl fmt::Display for KeyLengthError {
 
 impl core::error::Error for KeyLengthError {}
 
-/// The installed encryption keys. The first one is the primary key, with which messages are encrypted. Without keys,
+/// The installed encryption keys. The first key is the primary key, which encrypts outgoing messages. Without keys,
 /// nothing is encrypted.
 ///
 /// The cipher for a key is prepared only once, when the key is added.
@@ -174,8 +174,8 @@ struct Entry {
 }
 
 impl Keyring {
-    /// Maximum number of installed keys. There is a limit because a node may have to try all keys to decrypt a message,
-    /// and because other members can add keys by a query.
+    /// Maximum number of installed keys. The number is limited because a node may have to try every key to decrypt a
+    /// message, and because other members can add keys with a query.
     pub const KEYS_MAX: usize = 64;
 
     /// Creates an empty keyring.
@@ -188,7 +188,7 @@ impl Keyring {
     ///
     /// # Errors
     ///
-    /// Returns an error if the maximum number of keys is already installed, if the wire format cannot use a key of this
+    /// Returns an error if the maximum number of keys is already installed, if the protocol cannot use a key of this
     /// length, or if this build does not support encryption.
     ///
     /// # Examples
@@ -221,7 +221,7 @@ impl Keyring {
         Ok(())
     }
 
-    /// Makes an installed key the primary key, with which messages are encrypted. The other keys keep their order.
+    /// Makes an installed key the primary key, which encrypts outgoing messages. The other keys keep their order.
     ///
     /// # Errors
     ///
@@ -288,7 +288,7 @@ impl Keyring {
         }
     }
 
-    /// The primary key, with which messages are encrypted; `None` if no key is installed.
+    /// The primary key, which encrypts outgoing messages; `None` if no key is installed.
     pub fn primary(&self) -> Option<&Key> {
         self.entries.first().map(|entry| &entry.key)
     }
@@ -345,7 +345,8 @@ impl fmt::Debug for Keyring {
     }
 }
 
-/// Why the keyring was not changed. The `Display` texts of `NotInstalled` and `Primary` are those of HashiCorp's Serf.
+/// Why the keyring was not changed. The `Display` texts of `NotInstalled` and `Primary` are the same as in HashiCorp's
+/// Serf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum KeyringError {
@@ -353,11 +354,11 @@ pub enum KeyringError {
     NotInstalled,
     /// The key cannot be removed, because it is the primary key.
     Primary,
-    /// The key cannot be installed, because the native wire format accepts only keys of 32 bytes.
+    /// The key cannot be installed, because the native protocol accepts only 32-byte keys.
     UnfitLength,
     /// The maximum number of keys, [`Keyring::KEYS_MAX`], is already installed.
     Full,
-    /// This build does not support encryption, because it was compiled without the feature `encryption`.
+    /// This build does not support encryption, because it was compiled without the `encryption` feature.
     NoCiphers,
 }
 

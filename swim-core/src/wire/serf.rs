@@ -1,15 +1,28 @@
 //! The messages of Serf, for both wire formats (Serf: `serf/messages.go`).
 //!
-//! Most of them are sent in SWIM's user messages, whose content SWIM itself does not read. This file defines the kinds
-//! of messages, the decoder for all kinds, and the two shortest messages: the intents to join and to leave.
-//! `user_event.rs`, `query.rs` and `relay.rs` define further messages, and `push_pull.rs` defines what Serf adds to a
-//! full state exchange. `direct.rs` defines messages from one member to another, and `values.rs` those by which members
-//! publish values; HashiCorp's Serf has neither, nor the confirmations of responses in `confirmation.rs`.
+//! Most of these messages are sent inside SWIM's user messages, whose content SWIM itself does not read.
 //!
-//! The other files encode and decode parts of messages. `filter.rs` is for the filters with which a query selects its
-//! members, `coordinate.rs` for the payload of SWIM's acks, and `tags.rs` for the metadata of members. Serf has
-//! built-in queries, too: `conflict.rs` is for the answers to a name conflict query, which is sent if two members use
-//! the same name, and `keys.rs` for the queries that change or list the encryption keys, and for their answers.
+//! # Source layout
+//!
+//! These files define messages:
+//!
+//! - `serf.rs`: the kinds of messages, the decoder for all kinds, and the two shortest messages, which are the join and
+//!   leave intents.
+//! - `user_event.rs`, `query.rs` and `relay.rs`: further messages.
+//! - `push_pull.rs`: what Serf adds to a full state exchange.
+//! - `direct.rs`: messages from one member to another.
+//! - `values.rs`: the messages with which members publish values.
+//! - `confirmation.rs`: confirmations of responses.
+//!
+//! The messages in the last three files do not exist in HashiCorp's Serf.
+//!
+//! The other files encode and decode parts of messages:
+//!
+//! - `filter.rs`: the filters with which a query selects its members.
+//! - `coordinate.rs`: the payload of SWIM's acks.
+//! - `tags.rs`: the metadata of members.
+//! - `conflict.rs`: the answers to Serf's built-in name conflict query, which is sent if two members use the same name.
+//! - `keys.rs`: Serf's built-in queries that change or list the encryption keys, and their answers.
 
 mod confirmation;
 mod conflict;

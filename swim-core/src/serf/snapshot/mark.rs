@@ -9,7 +9,7 @@ use super::{parse_cluster, parse_time};
 use crate::ids::LamportTime;
 use crate::wire::serf::event_log::{LogId, NUMBER_MAX};
 
-/// A part of the member's place in the user events. Only the node needs to look inside.
+/// Part of a member's position in the user events. The contents are opaque: only the node interprets them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark(pub(crate) Part);
 

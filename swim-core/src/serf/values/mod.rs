@@ -1,9 +1,13 @@
-//! Values: key-value pairs that each member publishes about itself, like its tags, but with room for much more data
-//! (docs/protocol/repair.md 8). Only the native wire format has them.
+//! Values: key-value pairs that each member publishes about itself (docs/protocol/repair.md 8).
 //!
-//! This file contains [`Values`], the type for applications, and the commands. `published.rs` holds the values of one
-//! member, and merges changes that may arrive in any order. `store.rs` holds the values of all members, compares them
-//! with those that other nodes know, and requests missing ones.
+//! Values are like tags, but can hold much more data. They exist only in the native protocol. Applications read them
+//! through [`Values`].
+//!
+//! # Source layout
+//!
+//! `mod.rs` contains [`Values`] and the commands. `published.rs` holds the values of one member, and merges changes
+//! that may arrive in any order. `store.rs` holds the values of all members, compares them with the values that other
+//! nodes know, and requests any that are missing.
 
 mod published;
 pub(crate) mod recorded;
@@ -313,7 +317,7 @@ impl Expiries {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ValueError {
-    /// The key is empty or longer than 128 bytes and `serf.value_key_size_limit`.
+    /// The key is empty or too long. The limit is 128 bytes or `serf.value_key_size_limit`, whichever is greater.
     Key {
         /// Length of the key in bytes.
         len: usize,
@@ -325,14 +329,14 @@ pub enum ValueError {
         /// The limit in bytes.
         limit: usize,
     },
-    /// All values of this member together would take more than `serf.values_size_limit`.
+    /// The total size of this member's values would exceed `serf.values_size_limit`.
     TooMuch {
         /// The total size in bytes: the lengths of all keys and values, plus 64 bytes of overhead for each key.
         len: usize,
         /// The limit in bytes.
         limit: usize,
     },
-    /// The node uses Serf's wire format, which has tags but no values.
+    /// The node uses Serf's protocol, which supports tags but not values.
     SerfWire,
     /// The node is leaving or has left.
     NotAlive,
@@ -364,5 +368,5 @@ const REQUESTED_WITHIN: Duration = Duration::from_millis(750);
 /// Maximum length of a key, in bytes.
 pub(crate) const KEY_LEN_MAX: usize = 128;
 /// Upper limit for the settings `value_size_limit` and `values_size_limit`, in bytes. Also limits the total size of the
-/// values that we accept from another member.
+/// values that a node accepts from another member.
 pub const VALUES_LEN_MAX: usize = 4 << 20;

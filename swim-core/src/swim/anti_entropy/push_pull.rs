@@ -20,14 +20,13 @@ use crate::wire::codec::Codec;
 use crate::wire::message::seeding::Seeding;
 use crate::wire::message::{Bytes, Entry, FromCluster, PushPull, PushPullHeader, State};
 
-/// Why the full state of another node was refused. No part of it was applied. See
-/// [`Admission`].
+/// Why the full state of another node was refused. No part of the state was applied. See [`Admission`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MergeError {
-    /// None of the live members in the received state has protocol versions that are compatible with ours.
+    /// No live member in the received state supports protocol versions that are compatible with this node's.
     Versions {
-        /// The protocol versions that we support.
+        /// The protocol versions that this node supports.
         ours: Versions,
         /// The protocol versions of the first live member in the received state.
         theirs: Versions,

@@ -1,9 +1,11 @@
-//! Wraps messages for streams, and unwraps them again. A stream carries one message in each direction. A wrapped
-//! message is called a frame, and has similar layers to those of a datagram: label, encryption and compression. A frame
-//! also contains its length, except for unencrypted frames in Serf's wire format.
+//! Wraps messages for streams, and unwraps them again.
 //!
-//! This file buffers the received bytes and defines the limits. `serf.rs` and `native.rs` read and write the frames of
-//! one wire format each.
+//! A stream carries one message in each direction. A wrapped message is called a frame. Its layers are similar to a
+//! datagram's: label, encryption and compression. A frame also contains its length, unless it is an unencrypted frame
+//! in Serf's wire format.
+//!
+//! `mod.rs` buffers the received bytes and defines the limits. `serf.rs` and `native.rs` each read and write the frames
+//! of one wire format.
 
 mod native;
 mod serf;

@@ -28,8 +28,8 @@ pub struct Alive<'a> {
     pub ip: Option<IpAddr>,
     /// The member's port. If it is 0, receivers assume that the member uses the same port as they do.
     pub port: u16,
-    /// The metadata that the application has given the member. Serf uses it for the member's tags. At most 512 bytes if
-    /// the sender follows the protocol.
+    /// The metadata that the application has given the member. Serf uses it for the member's tags. It is at most 512
+    /// bytes long if the sender follows the protocol.
     #[serde(borrow)]
     pub meta: Option<Bytes<'a>>,
     /// The versions that the member announces for the membership protocol and for the application: the lowest, the

@@ -17,7 +17,7 @@ use crate::wire::serf::event_log::Header;
 /// Asks a member whether it is alive (SWIM §3.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ping<'a> {
-    /// The number of the ping, which the ack repeats.
+    /// The sequence number of the ping, which the ack echoes.
     pub seq: SequenceNumber,
     /// The name of the member to probe. If it is empty, every member that receives the ping answers.
     #[serde(borrow, with = "serde_bytes")]
@@ -30,13 +30,12 @@ pub struct Ping<'a> {
 /// Asks the receiver to ping a third member (SWIM §3.1, ping-req).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndirectPing<'a> {
-    /// The number that the answer repeats. It is either the number of the requester's own ping to the same member, or a
-    /// number that only this request has.
+    /// The sequence number that the answer echoes. It is either the number of the requester's own ping to the same
+    /// member, or a number that is unique to this request.
     pub seq: SequenceNumber,
     /// Address of the member to ping.
     pub target: IpAddr,
-    /// Port of the member to ping. If it is 0, the receiver of the request assumes that the member uses the same port
-    /// as the receiver itself.
+    /// Port of the member to ping. If it is 0, the receiver of the request uses its own port number instead.
     pub port: u16,
     /// Name of the member to ping.
     #[serde(borrow, with = "serde_bytes")]
@@ -51,9 +50,9 @@ pub struct IndirectPing<'a> {
 /// The answer to a ping.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ack<'a> {
-    /// The number of the ping that this ack answers.
+    /// The sequence number of the ping that this ack answers.
     pub seq: SequenceNumber,
-    /// Data of the layer above the membership protocol, at most a few hundred bytes. Serf sends a network coordinate.
+    /// Data from the layer above the membership protocol, at most a few hundred bytes. Serf sends a network coordinate.
     #[serde(borrow)]
     pub payload: Option<Bytes<'a>>,
 }
@@ -61,13 +60,14 @@ pub struct Ack<'a> {
 /// The answer to an indirect ping if its target has not answered in time (Lifeguard).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Nack {
-    /// The number of the indirect ping that this nack answers.
+    /// The sequence number of the indirect ping that this nack answers.
     pub seq: SequenceNumber,
 }
 
-/// The sender of a direct or an indirect ping, and the address to which to send the answer. Versions of memberlist
-/// before 0.2.0 do not send these fields. In the native wire format, a ping without them asks for a short ack, which
-/// has neither a payload nor a digest of what its sender knows.
+/// The sender of a direct or an indirect ping, and the address to which to send the answer.
+///
+/// Versions of memberlist before 0.2.0 do not send these fields. In the native protocol, a ping without them requests a
+/// short ack, which contains neither a payload nor a digest of its sender's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Source<'a> {
     /// The IP address to which to send the answer; `None` if not given.

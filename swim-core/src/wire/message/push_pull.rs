@@ -18,10 +18,10 @@ use crate::wire::reader::{Reader, usize_of};
 /// A push/pull message, with which a member sends everything that it knows about the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PushPull<'a> {
-    /// True if one of the two members is joining the cluster, or if the exchange is to reunite a split cluster.
+    /// True if one of the two members is joining the cluster, or if the exchange is meant to heal a partition.
     /// Otherwise false, for example if the exchange only brings the two members up to date.
     pub join: bool,
-    /// The members that the sender knows, itself included, in the order in which it listed them.
+    /// The members that the sender knows, including itself, in the order in which it listed them.
     pub entries: Vec<Entry<'a>>,
     /// The state of the layer above the membership protocol; may be empty.
     pub user_state: &'a [u8],
@@ -30,8 +30,8 @@ pub struct PushPull<'a> {
 /// The first part of a push/pull message, which says how much follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PushPullHeader {
-    /// True if one of the two members is joining the cluster, or if the exchange is to reunite a split cluster.
-    /// Otherwise false, for example if the exchange only brings the two members up to date. The reply has the same
+    /// True if one of the two members is joining the cluster, or if the exchange is meant to heal a partition.
+    /// Otherwise false, for example if the exchange only brings the two members up to date. The reply carries the same
     /// value as the request.
     pub join: bool,
     /// Number of members that the message lists.
@@ -99,8 +99,7 @@ pub struct Entry<'a> {
     pub name: &'a [u8],
     /// The member's IP address, in the same form as [`Alive::ip`](super::Alive::ip).
     pub ip: Option<IpAddr>,
-    /// The member's port. If it is 0, the receiver of the message assumes that the member uses the same port as the
-    /// receiver itself.
+    /// The member's port. If it is 0, the receiver of the message uses its own port number instead.
     pub port: u16,
     /// The metadata that the application has given the member, as in [`Alive::meta`](super::Alive::meta). Serf uses it
     /// for the member's tags.
@@ -108,21 +107,21 @@ pub struct Entry<'a> {
     pub meta: Option<Bytes<'a>>,
     /// The member's incarnation, as the sender knows it.
     pub incarnation: Incarnation,
-    /// The member's state; `None` if the received number does not stand for any state.
+    /// The member's state; `None` if the received number is not a known state.
     #[serde(with = "state_number")]
     pub state: Option<State>,
     /// The versions that the member announced, as in [`Alive::versions`](super::Alive::versions).
     pub versions: Option<Versions>,
 }
 
-/// The state of a member in the membership protocol. Messages contain the number of the state.
+/// The state of a member in the membership protocol. Messages encode the state as its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum State {
     /// The member is believed to be alive.
     Alive = 0,
     /// The member is suspected of being dead, but may still refute this.
     Suspect = 1,
-    /// The member is believed to be dead, because it has not refuted a suspicion in time or, in the native wire format,
+    /// The member is believed to be dead. Either it did not refute a suspicion in time or, with the native protocol, it
     /// has not answered pings for some time.
     Dead = 2,
     /// The member has announced that it is leaving the cluster.
@@ -130,7 +129,7 @@ pub enum State {
 }
 
 impl State {
-    /// The state that `number` stands for; `None` if it does not stand for any state.
+    /// Returns the state that `number` encodes, or `None` if the number is not a known state.
     ///
     /// # Examples
     ///

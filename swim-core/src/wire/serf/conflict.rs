@@ -31,8 +31,8 @@ pub struct MemberView<'a, T = MemberTags<'a>> {
     /// The member's status in Serf: 0 for none, 1 for alive, 2 for leaving, 3 for left, 4 for failed. A received number
     /// that does not fit into a byte becomes 255.
     pub status: u8,
-    /// The protocol versions that the member announced. Serf's wire format does not contain their `features`, which are
-    /// then 0.
+    /// The protocol versions that the member announced. Serf's wire format does not encode `features`, so that field is
+    /// 0 in this format.
     pub versions: Versions,
 }
 

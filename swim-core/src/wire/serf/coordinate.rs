@@ -15,7 +15,7 @@ use crate::wire::reader::Reader;
 pub struct WireCoordinate {
     /// The position in the coordinate space, in seconds.
     pub vec: [f64; DIMENSIONS],
-    /// The member's estimate of the error of this coordinate, a number without a unit.
+    /// The member's estimate of the error of this coordinate. The number is dimensionless.
     pub error: f64,
     /// A correction in seconds, which is added to each distance from or to this coordinate.
     pub adjustment: f64,
@@ -27,9 +27,9 @@ pub struct WireCoordinate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CoordinateError {
-    /// The payload has this version, which is not supported.
+    /// The payload's version is not supported. Contains the version.
     Version(u8),
-    /// The coordinate has this number of dimensions instead of [`DIMENSIONS`].
+    /// The coordinate does not have [`DIMENSIONS`] dimensions. Contains the actual number.
     Dimensions(u32),
     /// The payload is malformed.
     Malformed(MessageError),

@@ -29,8 +29,8 @@ use crate::wire::reader::Reader;
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DirectMessage<'a> {
-    /// The name of the member that should get the message. If a member with another name now uses the address, it
-    /// receives the message and refuses it.
+    /// The name of the intended receiver. If a member with a different name now uses the address, that member receives
+    /// the message and refuses it.
     #[serde(borrow, with = "serde_bytes")]
     pub to: &'a [u8],
     /// The name of the sender.
@@ -72,9 +72,10 @@ impl DirectMessage<'_> {
         native::write(self, out);
     }
 
-    /// The maximum length of the payload, in bytes, if the whole encoded message may take `len_max` bytes. A `len_max`
-    /// above 65535 counts as 65535, the maximum length of a message in a datagram. `None` if the names alone are too
-    /// long.
+    /// Returns the maximum length of the payload, in bytes, for which the whole encoded message fits into `len_max`
+    /// bytes. Returns `None` if the names alone are too long.
+    ///
+    /// A `len_max` above 65535 is treated as 65535, the maximum length of a message in a datagram.
     ///
     /// # Examples
     ///

@@ -14,7 +14,7 @@ use crate::wire::msgpack::{self, Field, Kind, Value, field};
 use crate::wire::native;
 use crate::wire::reader::Reader;
 
-/// The payload of a key query. Such a query installs a key, makes an installed key the primary one, removes a key, or
+/// The payload of a key query. Such a query installs a key, makes an installed key the primary key, removes a key, or
 /// lists all keys.
 #[derive(Clone, PartialEq, Eq)]
 pub struct KeyRequest<'a> {
@@ -29,7 +29,7 @@ pub struct KeyRequest<'a> {
 /// over strings.
 #[derive(Clone, PartialEq, Eq)]
 pub struct KeyResponse<'a, K = Keys<'a>> {
-    /// Whether the member has done what the query asks for.
+    /// Whether the member has carried out the requested operation.
     pub result: bool,
     /// An error message or a warning; empty if there is neither.
     pub message: &'a [u8],

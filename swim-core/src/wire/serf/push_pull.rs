@@ -26,8 +26,8 @@ pub struct Clocks {
 
 /// The user state of a push/pull message, which is what Serf adds to SWIM's list of members.
 ///
-/// The lists are checked when the message is decoded, but their items are not stored. Each iteration over a list
-/// decodes its items again. No memory is allocated for the lists, however many items they have.
+/// The lists are validated when the message is decoded, but their items are not stored. Each iteration over a list
+/// decodes its items again. No memory is allocated for the lists, regardless of their length.
 #[derive(Clone, Debug)]
 pub struct PushPullState<'a> {
     /// The current times of the sender's clocks. Its next intent, user event and query will have these times.
@@ -35,8 +35,9 @@ pub struct PushPullState<'a> {
     /// The members that the sender knows, each with the Lamport time of the last accepted join or leave intent about
     /// it. If the sender lists a name twice, it also appears here twice.
     pub statuses: Statuses<'a>,
-    /// The names of members that have left. The sender may include itself while it is leaving. In the native wire
-    /// format, other members that are still leaving are included, too. `statuses` contains the times of their intents.
+    /// The names of members that have left. The sender may include itself while it is leaving. With the native
+    /// protocol, the list also includes other members that are still leaving. `statuses` contains the times of their
+    /// intents.
     pub left: Names<'a>,
     /// The recent user events. The sender keeps them in a ring buffer, whose empty slots are left out here.
     pub events: EventSlots<'a>,

@@ -35,12 +35,12 @@ pub struct Query<'a, F = Filters<'a>> {
     pub ltime: LamportTime,
     /// A random number. Together with `ltime`, it identifies the query.
     pub id: u32,
-    /// The IP address of the member that asks, to which the responses are sent. An IPv4 address that was received in 16
+    /// The IP address of the querying member, to which the responses are sent. An IPv4 address that was received in 16
     /// bytes stays an IPv4-mapped IPv6 address. `None` if the received address was neither 4 nor 16 bytes long.
     pub ip: Option<IpAddr>,
-    /// The port of the member that asks.
+    /// The port of the querying member.
     pub port: u16,
-    /// The name of the member that asks; empty if this member runs an older version of Serf.
+    /// The name of the querying member; empty if that member runs an older version of Serf.
     pub source_node: &'a [u8],
     /// The filters of the query. Only members that match all of them answer.
     pub filters: F,
@@ -49,7 +49,7 @@ pub struct Query<'a, F = Filters<'a>> {
     /// Number of other members that forward a copy of each response, in case the direct response is lost. If it is 0,
     /// responses are only sent directly.
     pub relay_factor: u8,
-    /// How long the member that asks waits for responses, in nanoseconds. Decoding does not check the value, which may
+    /// How long the querying member waits for responses, in nanoseconds. Decoding does not check the value, which may
     /// be negative or extremely large.
     pub timeout: i64,
     /// The query's name. Names that begin with `_serf_` are reserved for Serf.
@@ -65,7 +65,7 @@ pub struct QueryResponse<'a> {
     pub ltime: LamportTime,
     /// The `id` of the query to which this is a response.
     pub id: u32,
-    /// The name of the member that responds.
+    /// The name of the responding member.
     #[serde(borrow, with = "serde_bytes")]
     pub from: &'a [u8],
     /// The flags of the response. The module [`flag`] defines them.
@@ -93,7 +93,7 @@ impl<F> Query<'_, F> {
         fields::address(self.ip, self.port)
     }
 
-    /// Whether the member that asks wants an ack from each member.
+    /// Whether the querying member wants an ack from each member.
     pub const fn wants_ack(&self) -> bool {
         self.flags & flag::ACK != 0
     }

@@ -10,7 +10,7 @@ use crate::wire::reader::Reader;
 /// Encodes tags as the metadata of a member and appends them to `out`. In both wire formats, the metadata is the byte
 /// `ff` and a msgpack map.
 ///
-/// The caller must check the length: the metadata of a member may have at most 512 bytes.
+/// The caller must check the length: the metadata of a member can be at most 512 bytes long.
 ///
 /// # Examples
 ///
