@@ -10,8 +10,10 @@ use core::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A version number for what a member announces about itself. Only the member itself raises the number: to refute a
-/// suspicion or a report of its death, or to announce a change (SWIM §4.2).
+/// A version number for what a member announces about itself.
+///
+/// Only the member itself increases the number. It does so to refute a suspicion or a report of its death, or to
+/// announce a change (SWIM §4.2).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Incarnation(pub u32);
 
@@ -20,11 +22,11 @@ impl Incarnation {
     pub const NONE: Self = Self(0);
     /// The first incarnation that a node announces.
     pub const FIRST: Self = Self(1);
-    /// The highest incarnation. A claim that a member is suspected or dead cannot be refuted at this incarnation,
-    /// because a refutation needs a higher one.
+    /// The highest incarnation. At this incarnation, a claim that a member is suspected or dead cannot be refuted,
+    /// because a refutation needs a higher incarnation.
     pub const MAX: Self = Self(u32::MAX);
 
-    /// The next higher incarnation. After [`MAX`](Self::MAX) it stays the same.
+    /// Returns the next incarnation, saturating at [`MAX`](Self::MAX).
     ///
     /// # Examples
     ///
@@ -42,13 +44,13 @@ impl Incarnation {
     }
 }
 
-/// Identifies one process of a member, from its start to its end, and orders the processes that have had the same name.
-/// Only the native protocol has generations.
+/// Identifies one process of a member, from start to exit, and orders the processes that have used the same name. Only
+/// the native protocol uses generations.
 ///
-/// The lower 32 bits are random, and never change. The upper 32 bits are a count that begins at 1. A new process that
-/// learns of an earlier one with its name takes a higher count, usually while it joins. So if a member reports two
-/// processes, the later one has the higher generation, whatever the clocks of the machines say. The count begins again
-/// when no member remembers the name.
+/// The lower 32 bits are random and never change. The upper 32 bits are a counter that starts at 1. When a new process
+/// learns of an earlier process with the same name, usually while joining, it raises its counter above the earlier one.
+/// So if a member reports two processes, the later process has the higher generation, regardless of the machines'
+/// clocks. The counter starts again once no member remembers the name.
 ///
 /// ```
 /// use swim_core::Generation;
@@ -109,22 +111,22 @@ impl SequenceNumber {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct LamportTime(pub u64);
 
-/// The id by which a node and its driver refer to a stream. A node never uses an id twice. See
+/// The id that a node and its driver use to refer to a stream. A node never reuses an id. See
 /// [`Node::handle_stream`](crate::Node::handle_stream).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct StreamId(pub u64);
 
-/// Identifies a command of the application, and the replies to that command. A node never uses an id twice. See
+/// Identifies a command from the application, and the replies to that command. A node never reuses an id. See
 /// [`Node::poll_reply`](crate::Node::poll_reply).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CommandId(pub u64);
 
-/// The number of a change to a node's keyring. The first change has number 1; 0 means that there has been no change.
-/// See [`Node::keyring_stored`](crate::Node::keyring_stored).
+/// The sequence number of a change to a node's keyring. The first change is number 1, and 0 means that the keyring has
+/// not changed. See [`Node::keyring_stored`](crate::Node::keyring_stored).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct KeyringChange(pub u64);
 
-/// Identifies a received query that the application can answer. A node never uses an id twice. See
+/// Identifies a received query that the application can answer. A node never reuses an id. See
 /// [`Node::respond`](crate::Node::respond).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct QueryId(pub u64);

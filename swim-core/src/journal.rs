@@ -28,44 +28,44 @@ use serde::{Deserialize, Serialize};
 use crate::journal::carried::{Carried, ReadEffect};
 use crate::time::Instant;
 
-/// What is needed to read a segment alone. Times are in microseconds of the node's clock.
+/// The information needed to read a segment on its own. Times are in microseconds on the node's clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
     /// A random number that identifies the process.
     pub run: u64,
-    /// The segments of a process are numbered from 0.
+    /// The number of the segment. Each process numbers its segments from 0.
     pub number: u64,
     /// The member's name, escaped.
     pub member: String,
-    /// Its address at the start.
+    /// The member's address when it started.
     pub address: SocketAddr,
-    /// The version that has written the segment.
+    /// The version that wrote the segment.
     pub build: String,
     /// When the process started.
     pub born: u64,
-    /// What to add to a time to get the time since 1970, if that is known.
+    /// The offset that converts a time into the time since the Unix epoch, if known.
     pub origin: Option<i64>,
     /// The time that the segment covers.
     pub span: (u64, u64),
-    /// If the segment has an incident: from when on the journal is needed to explain it.
+    /// If the segment contains an incident, the time from which the journal is needed to explain the incident.
     pub incident: Option<u64>,
     /// Whether the member has begun to shut down.
     pub has_stopped: bool,
-    /// How many events the program has taken by the end of the segment.
+    /// The number of events that the program had taken by the end of the segment.
     pub events: u64,
 }
 
-/// A segment whose checksum is right.
+/// A segment with a valid checksum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Segment<'a> {
-    /// Its head.
+    /// The head of the segment.
     pub head: Head,
-    /// All its bytes.
+    /// The bytes of the whole segment.
     pub bytes: &'a [u8],
     pub(crate) entries: &'a [u8],
 }
 
-/// The intact segments of a journal. After damage, looks for the beginning of the next one.
+/// Returns the intact segments of a journal. Damaged data is skipped up to the start of the next segment.
 pub fn segments(mut journal: &[u8]) -> impl Iterator<Item = Segment<'_>> {
     core::iter::from_fn(move || {
         loop {
@@ -429,11 +429,12 @@ pub(crate) mod kind {
     pub(crate) const CARRIED: u8 = 7;
 }
 
-/// The first bytes of each segment. The last of them is the version of the format.
+/// The first bytes of each segment. The last byte is the format version.
 pub const MAGIC: &[u8; 8] = b"swimjrn1";
-/// In microseconds. Shorter delays are usual on a busy machine.
+/// The threshold for a stall, in microseconds. Shorter delays are normal on a busy machine.
 pub const STALL_MIN: u64 = 200_000;
-/// In this many microseconds, one packet from each tunnel is noted even if it is not about liveness.
+/// The sampling interval, in microseconds. In each interval, the journal keeps one packet from each tunnel, even if the
+/// packet is not about liveness.
 pub const SAMPLE_INTERVAL: u64 = 250_000;
 /// A stall of more than this many microseconds is an incident.
 const STALL_INCIDENT: u64 = 2_000_000;

@@ -1,16 +1,18 @@
 //! SWIM membership with Lifeguard and Serf's messages, as a pure state machine.
 //!
-//! [`Node`] is one member of a cluster. It reads no clock, opens no socket and starts no thread: time and packets go
-//! in, and packets, events and the next deadline come out. A node therefore runs on any runtime, in a simulator with
-//! thousands of other nodes, under a fuzzer or from a recording, and behaves the same everywhere.
+//! [`Node`] is one member of a cluster. It reads no clock, opens no socket and starts no thread. You pass it the time
+//! and the packets that you receive, and it returns packets to send, events and its next deadline. A node therefore
+//! behaves the same on any runtime, in a simulator with thousands of other nodes, under a fuzzer, or in the replay of a
+//! recording.
 //!
 //! Most programs should use an adapter such as `swim-tokio`, which connects a node to real sockets. To do that
 //! yourself, write a *driver*: a loop like the one below.
 //!
 //! # A complete driver
 //!
-//! This program joins the address in its argument, and prints the cluster's events. With [`Transport::UdpOnly`], it
-//! needs only one socket. All members must use that transport, such as `swim agent -dev -transport=udp-only`.
+//! This program joins the cluster at the address given as its argument, and prints the cluster's events. It uses
+//! [`Transport::UdpOnly`], so it needs only one socket. All other members must use the same transport. For example,
+//! start an agent with `swim agent -dev -transport=udp-only`.
 //!
 //! ````no_run
 //! use core::{error::Error, hash::BuildHasher, time::Duration};
@@ -53,12 +55,13 @@
 //! }
 //! ````
 //!
-//! [`Node`] lists all duties of a driver, including how to leave. The default transport also uses TCP, detects a crash
-//! sooner, and can join HashiCorp's Serf. The example [`bare`](#a-driver-with-tcp) is a driver for it.
+//! [`Node`] lists everything that a driver must do, including how to leave the cluster. The default transport uses TCP
+//! as well as UDP. It detects crashes sooner, and can join a cluster that runs HashiCorp's Serf. The
+//! [`bare`](#a-driver-with-tcp) example is a driver for the default transport.
 //!
 //! # A test in virtual time
 //!
-//! A test needs no socket and never waits. It passes the packets and the time itself:
+//! A test needs no sockets and never sleeps. It delivers the packets and advances the time itself:
 //!
 //! ```
 //! use std::net::SocketAddr;
@@ -94,14 +97,14 @@
 //!
 //! | To do this | Use |
 //! |---|---|
-//! | set a member up | [`Config`], [`Tags`], [`Key`] |
-//! | read what it reports | [`Event`], [`MemberInfo`], [`Status`], [`Values`], [`Stats`] |
+//! | configure a member | [`Config`], [`Tags`], [`Key`] |
+//! | read what a member reports | [`Event`], [`MemberInfo`], [`Status`], [`Values`], [`Stats`] |
 //! | divide keys among the members | [`Ring`] |
-//! | write a driver | [`Node`] and [`Transmit`]; with TCP also [`StreamAction`] and [`StreamInput`] |
+//! | write a driver | [`Node`] and [`Transmit`]; for TCP, also [`StreamAction`] and [`StreamInput`] |
 //! | record and replay a run | [`node::trace`] |
 //!
-//! [`wire`] has the settings of the wire format. Its encoders and decoders are only for tools that read or write
-//! packets themselves, so docs.rs omits them. `cargo doc` shows them.
+//! [`wire`] contains the settings of the wire format. It also contains the encoders and decoders, which are only for
+//! tools that read or write packets themselves. docs.rs omits them, but `cargo doc` shows them.
 //!
 //! # A driver with TCP
 //!

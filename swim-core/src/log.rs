@@ -134,7 +134,7 @@ use crate::time::Instant;
 
 include!(concat!(env!("OUT_DIR"), "/messages.rs"));
 
-/// The meaning of the log event with this name.
+/// Returns the meaning of the log event called `name`.
 pub fn meaning(name: &str) -> Option<&'static str> {
     MEANINGS.iter().find(|(known, _)| *known == name).map(|(_, meaning)| *meaning)
 }

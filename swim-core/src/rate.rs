@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use crate::time::Instant;
 
-/// The pauses between the attempts of a retry loop. The caller counts the attempts, and adds jitter if it needs any.
+/// The delays between the attempts of a retry loop. The caller counts the attempts, and adds jitter if needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
     first: Duration,
@@ -22,7 +22,7 @@ impl Backoff {
         Self { first: pause, max: pause }
     }
 
-    /// The pause that follows `earlier` other pauses.
+    /// Returns the length of the next pause, given the number of `earlier` pauses.
     pub fn pause(self, earlier: u32) -> Duration {
         let mut pause = self.first;
         for _ in 0..earlier {

@@ -6,15 +6,16 @@ use core::fmt;
 
 use crate::serf::member::MemberInfo;
 
-/// Assigns each key to one of the members, by rendezvous hashing: the owner of a key is the member whose name, hashed
-/// together with the key, gives the highest number.
+/// Assigns each key to a member by rendezvous hashing.
 ///
-/// Every process that builds a ring from the same members, in any order, gets the same owners. If a member joins, it
-/// takes over some keys; if it leaves, its keys go to the others. All other keys keep their owners. While a change
-/// spreads through the cluster, members may disagree for a moment. The assignment stays the same in all versions of
-/// this crate.
+/// The key is hashed together with each member's name, and the member with the highest hash owns the key. Every process
+/// that builds a ring from the same members, in any order, computes the same owners. The assignment is the same in all
+/// versions of this crate.
 ///
-/// To follow the members, build a new ring after each change that an adapter's `Cluster::watch` reports.
+/// When a member joins, it takes over some keys. When it leaves, its keys move to the other members. All other keys
+/// keep their owners. Members may briefly disagree while a change spreads through the cluster.
+///
+/// To keep up with the membership, build a new ring whenever an adapter's `Cluster::watch` reports a change.
 ///
 /// ```
 /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
@@ -35,14 +36,15 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// A ring on which all members get about the same number of keys.
+    /// Creates a ring that gives each member about the same number of keys.
     pub fn new(members: &[MemberInfo]) -> Self {
         Self::weighted(members, |_| 1)
     }
 
-    /// A ring on which each member gets keys in proportion to its weight, which is at most [`WEIGHT_MAX`]. A member of
-    /// weight 0 gets none. All members must use the same weights, so derive them from something that all members know,
-    /// such as tags.
+    /// Creates a ring that gives each member keys in proportion to its weight.
+    ///
+    /// Weights are capped at [`WEIGHT_MAX`]. A member with weight 0 gets no keys. All members must use the same
+    /// weights, so derive them from something that all members know, such as tags.
     ///
     /// The time to find an owner grows with the sum of all weights.
     ///
@@ -65,14 +67,16 @@ impl Ring {
         Self { members: members.to_vec(), hashes: hashes.collect() }
     }
 
-    /// The member that is responsible for `key`. `None` if there is no member.
+    /// Returns the member that is responsible for `key`, or `None` if the ring is empty or all weights are 0.
     pub fn owner(&self, key: impl AsRef<[u8]>) -> Option<&MemberInfo> {
         let ranked = self.ranked(key.as_ref()).max_by(Ranked::compare);
         ranked.map(|ranked| ranked.member)
     }
 
-    /// The `count` members that are responsible for `key`, with the owner first, or fewer if there are not enough
-    /// members. If the owner fails, the next member in this list becomes the owner, so it should already have a copy of
+    /// Returns the `count` members that are responsible for `key`, starting with the owner. The list is shorter if
+    /// there are not enough members.
+    ///
+    /// If the owner fails, the next member in the list becomes the owner, so that member should already hold a copy of
     /// the data.
     pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&MemberInfo> {
         let mut ranked: Vec<_> = self.ranked(key.as_ref()).collect();
@@ -80,10 +84,14 @@ impl Ring {
         ranked.into_iter().take(count).map(|ranked| ranked.member).collect()
     }
 
-    /// Like [`owners`](Self::owners), but from as many [zones](MemberInfo::zone) as possible: a zone gets a second copy
-    /// only when every zone has one. The members without a zone count as one zone. The first member is still the
-    /// [`owner`](Self::owner), and if its whole zone fails, the first member of another zone in this list becomes the
-    /// owner. If only the owner fails, the new owner may be a member of its zone that is not in this list.
+    /// Like [`owners`](Self::owners), but picks members from as many [zones](MemberInfo::zone) as possible.
+    ///
+    /// A zone gets a second copy only after every zone has received its first. Members without a zone count as one
+    /// zone.
+    ///
+    /// The first member is still the [`owner`](Self::owner). If the owner's whole zone fails, the first member in the
+    /// list from another zone becomes the owner. If only the owner fails, the new owner may be a member of the same
+    /// zone that is not in the list.
     pub fn owners_across_zones(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&MemberInfo> {
         let mut counts = BTreeMap::new();
         let mut owners = Vec::new();
@@ -96,7 +104,8 @@ impl Ring {
         owners.into_iter().take(count).map(|(_, member)| member).collect()
     }
 
-    /// Those of `keys` that have a different owner on the ring `next`, each with its owner on this ring and on `next`.
+    /// Returns the `keys` whose owner differs between this ring and `next`. Each item contains the key, its owner on
+    /// this ring, and its owner on `next`.
     pub fn moved<'a, K: AsRef<[u8]>>(
         &'a self,
         next: &'a Self,

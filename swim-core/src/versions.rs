@@ -4,8 +4,10 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The first eight digits of the commit from which this crate was built, if known. Release builds of a git checkout and
-/// published packages know it. For other builds, set the environment variable `SWIM_COMMIT`.
+/// The first eight digits of the commit from which this crate was built, if known.
+///
+/// The commit is known in published packages and in release builds of a git checkout. For other builds, set the
+/// environment variable `SWIM_COMMIT`.
 pub const COMMIT: Option<&str> = match option_env!("SWIM_COMMIT") {
     Some(commit) if !commit.is_empty() => Some(commit),
     Some(_) | None => None,
@@ -16,11 +18,12 @@ pub const COMMIT: Option<&str> = match option_env!("SWIM_COMMIT") {
 pub struct Versions {
     /// Versions of the membership protocol.
     pub protocol: VersionRange,
-    /// Versions of the protocol that the application uses on top of membership. memberlist calls it the delegate
-    /// protocol. In a Serf cluster it is Serf's own protocol, with the versions 2 to 5.
+    /// Versions of the protocol that the application runs on top of membership, which memberlist calls the delegate
+    /// protocol. In a Serf cluster, these are the versions of Serf's own messages, 2 to 5.
     pub application: VersionRange,
-    /// One bit for each extension that the member supports, and one bit that is set while the member is degraded: most
-    /// of its answers are lost or late. Used only on the native wire; always 0 on Serf's wire.
+    /// One bit for each extension that the member supports. A further bit is set while the member is degraded, which
+    /// means that most of its answers are lost or late. Only the native protocol uses this field. With Serf's protocol,
+    /// it is always 0.
     pub features: u32,
 }
 
@@ -42,7 +45,7 @@ impl fmt::Display for Versions {
     }
 }
 
-/// A range of supported versions, and the one in use.
+/// A range of supported versions, and the version in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct VersionRange {
     /// Lowest supported version.

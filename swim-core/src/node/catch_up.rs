@@ -109,10 +109,12 @@ impl CatchUp {
 
 /// # Readiness
 impl Node {
-    /// Whether this node has met a cluster, and has its live members and their values. Once true, it stays true.
+    /// Whether this node has met a cluster and received its live members and their values. Once true, the result stays
+    /// true.
     ///
-    /// The node learns this from the acks to its probes, within some seconds. To learn it as soon as possible,
-    /// [`ping`](Self::ping) the [`oldest_peer`](Self::oldest_peer) repeatedly. On Serf's wire, a join is enough.
+    /// The node learns that it is synced from the acks to its probes, within a few seconds. To speed this up,
+    /// repeatedly [`ping`](Self::ping) the [`oldest_peer`](Self::oldest_peer). With Serf's protocol, the node is synced
+    /// as soon as it has joined.
     ///
     /// # Examples
     ///
@@ -130,8 +132,10 @@ impl Node {
         self.core.catch_up.is_over
     }
 
-    /// Of the other live members that run the native protocol, the one that this node has known longest, unless members
-    /// have been forgotten since. See [`is_synced`](Self::is_synced) for an example.
+    /// Returns the live peer that this node has known longest, among the members that run the native protocol.
+    ///
+    /// If the node has forgotten members in the meantime, the result may be a newer peer. See
+    /// [`is_synced`](Self::is_synced) for an example.
     pub fn oldest_peer(&self) -> Option<Member<'_>> {
         let Core { roster, swim, serf, .. } = &self.core;
         Known { roster, swim, serf }.oldest_peer().map(|id| self.view(id))

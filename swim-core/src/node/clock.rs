@@ -19,9 +19,13 @@ use crate::time::{Instant, TimeOfDay};
 
 /// # The time of day
 impl Node {
-    /// Tells the node the time since 1970. It is the lower limit of a new fencing token, a replay shows it, and it
-    /// reveals that the machine was suspended or paused. Call this at the start, and whenever your driver wakes up,
-    /// before the other inputs. It has an effect only if the time of day has jumped.
+    /// Tells the node the time of day, as the time since the Unix epoch.
+    ///
+    /// The node uses it as the lower bound for new fencing tokens, and to detect that the machine was suspended or
+    /// paused. A replay also shows it.
+    ///
+    /// Call this method at startup, and whenever your driver wakes up, before any other input. After the first call, it
+    /// has an effect only if the time of day has jumped.
     pub fn note_time_of_day(&mut self, now: Instant, since_epoch: Duration) {
         let known = self.core.elections.time_of_day;
         let new = TimeOfDay { since_epoch, at: now };

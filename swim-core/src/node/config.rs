@@ -22,8 +22,10 @@ use crate::{serf, swim, wire};
 
 // Traces (`node/trace.rs`) contain this struct, so a new field needs `#[serde(default)]`. New fields of the nested
 // structs do not need it, because there the whole struct has this attribute.
-/// All settings of a node. Start from a preset and change individual fields. Do not list all fields, because later
-/// versions will add more, also to the nested structs.
+/// All settings of a node.
+///
+/// Start from a preset and change individual fields. Do not list every field in a struct literal: later versions will
+/// add fields, both here and in the nested structs.
 ///
 /// ```
 /// let mut config = swim_core::Config::lan("web-1", "10.0.0.7:7946".parse()?);
@@ -34,55 +36,58 @@ use crate::{serf, swim, wire};
 /// ```
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Config {
-    /// Our name, which must be unique in the cluster: 1 to 128 bytes of UTF-8.
+    /// The name of this node: 1 to 128 bytes of UTF-8. It must be unique in the cluster.
     pub name: Name,
-    /// Our address for datagrams and streams, as the other members see it. The IP address must not be `0.0.0.0` or
-    /// `::`.
+    /// The address at which other members reach this node, for both datagrams and streams. The IP address must not be
+    /// `0.0.0.0` or `::`.
     pub advertise: SocketAddr,
-    /// Our initial tags.
+    /// The initial tags of this node.
     pub tags: Tags,
-    /// Our initial [values](crate::Node::set_value), by key. They need the native wire format. The other members get
-    /// all of them at once, and [know](crate::Member::awaits_values) whether they are still on their way.
+    /// The initial [values](crate::Node::set_value) of this node, by key. Values require the native protocol. Other
+    /// members receive all initial values at once, and [can tell](crate::Member::awaits_values) whether they are still
+    /// in transit.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub values: BTreeMap<String, Vec<u8>>,
-    /// Where we run, such as a region or an availability zone: 1 to 64 visible ASCII characters. On the native wire, a
-    /// broadcast enters each zone only once. The zone is no tag, but counts towards the size limit of the tags.
+    /// Where this node runs, such as a region or an availability zone: 1 to 64 visible ASCII characters. With the
+    /// native protocol, a broadcast enters each zone only once. The zone is not a tag, but it counts towards the size
+    /// limit for tags.
     #[serde(default)]
     pub zone: Option<String>,
-    /// The wire format: encoding, label, keys, compression.
+    /// The protocol and the settings of its wire format: label, keys and compression.
     pub wire: wire::Config,
-    /// Whether to take over the wire format of the first member that we meet, no matter which of the two nodes joins
-    /// the other. Until then, we use the format in [`wire`](Self::wire). So if the first nodes of a new cluster are all
-    /// configured with the same format, the cluster keeps it. This setting has no effect with keys of 16 or 24 bytes,
-    /// which only Serf's wire format allows.
+    /// Whether to adopt the protocol of the first member that this node meets, regardless of which node joins the
+    /// other. Until then, the node uses the protocol set in [`wire`](Self::wire). A new cluster therefore keeps the
+    /// protocol of its first nodes, if they are all configured with the same protocol. This setting has no effect with
+    /// 16-byte or 24-byte keys, which only Serf's protocol allows.
     #[serde(default)]
     pub adopt_wire: bool,
-    /// Whether to take part when the running cluster changes from Serf's wire format to the native one.
-    /// [`adopt_wire`](Self::adopt_wire) includes this.
+    /// Whether to take part when the running cluster switches from Serf's protocol to the native protocol.
+    /// [`adopt_wire`](Self::adopt_wire) implies this setting.
     #[serde(default)]
     pub allow_wire_change: bool,
-    /// Whether the node uses UDP and TCP, only TCP, or only UDP. [`Transport::Tcp`] needs the native wire format, and
-    /// [`adopt_wire`](Self::adopt_wire) then has no effect. It can be mixed with the default, from 0.1.2 on. All
-    /// members of a cluster use [`Transport::UdpOnly`], or none does.
+    /// Whether the node uses UDP and TCP, only TCP, or only UDP. [`Transport::Tcp`] requires the native protocol, so
+    /// [`adopt_wire`](Self::adopt_wire) has no effect with it. From version 0.1.2, a cluster can mix `Transport::Tcp`
+    /// with the default transport. [`Transport::UdpOnly`] must be used by all members of a cluster or by none.
     #[serde(default)]
     pub transport: Transport,
     /// The membership protocol: probes, suspicion, gossip.
     pub swim: swim::config::Config,
     /// The Serf layer: events, queries, reconnecting to failed members.
     pub serf: serf::config::Config,
-    /// The function that decides whether a new member is admitted. A trace records only the function's name.
+    /// The function that decides whether a new member is admitted. A recording contains only the function's name.
     #[serde(skip)]
     pub admission: Option<Admission>,
-    /// Maximum number of incoming streams that are open at the same time. A further stream takes the place of an idle
-    /// one, or of one from the address that holds the most. As many again may wait with a complete request.
+    /// Maximum number of incoming streams that can be open at the same time. At the limit, a new stream replaces an
+    /// idle stream, or a stream from the address with the most streams. In addition, up to the same number of streams
+    /// can wait with a complete request.
     pub streams_max: usize,
-    /// Maximum number of bytes that are buffered for all streams together: received but not yet decoded, or waiting to
-    /// be sent. Incomplete messages on incoming streams may take up only half of this amount.
+    /// Maximum number of bytes buffered across all streams. This covers data that was received but not yet decoded, and
+    /// data that is waiting to be sent. Incomplete messages on incoming streams can use only half of this amount.
     pub stream_bytes_max: usize,
 }
 
 impl Config {
-    /// The preset for members in one data centre that use the native wire format. It combines
+    /// The preset for members in one data centre. It uses the native protocol, and combines
     /// [`swim::config::Config::lan`], [`serf::config::Config::default`] and [`wire::Config::native`].
     ///
     /// # Examples
@@ -130,7 +135,7 @@ impl Config {
     ///
     /// # Errors
     ///
-    /// Returns the first problem that is found.
+    /// Returns the first problem found.
     ///
     /// # Examples
     ///
@@ -233,12 +238,13 @@ pub(super) fn check_advertise(address: SocketAddr) -> Result<(), ConfigError> {
 /// Maximum length of a node's own name, in bytes.
 pub const NAME_LEN_MAX: usize = ids::NAME_LEN_MAX;
 
-/// Maximum value of `serf.event_buffer` and `serf.query_buffer`, the numbers of Lamport times for which events and
-/// queries are remembered. Higher values would take too much memory: the first query allocates the space for all
-/// `serf.query_buffer` times.
+/// Maximum value of `serf.event_buffer` and `serf.query_buffer`, which set for how many Lamport times the node
+/// remembers events and queries.
+///
+/// Higher values would use too much memory, because the first query allocates space for all `serf.query_buffer` times.
 pub const BUFFER_MAX: usize = 1 << 20;
 
-/// The lowest and the highest version of the Serf protocol that a node can use.
+/// The lowest and highest version that `serf.protocol` can be set to.
 pub const SERF_PROTOCOLS: (u8, u8) = (2, 5);
 
 /// Why a configuration is invalid.
@@ -250,13 +256,13 @@ pub enum ConfigError {
         /// The length of the name in bytes.
         len: usize,
     },
-    /// Other members could not reach us at this address: it is unspecified (`0.0.0.0` or `::`), or the port is 0.
+    /// Other members would be unable to reach this address: it is unspecified (`0.0.0.0` or `::`), or its port is 0.
     Advertise(SocketAddr),
     /// The tags are too long when encoded.
     Tags(TagsTooLarge),
     /// The settings of the wire format are invalid.
     Wire(wire::ConfigError),
-    /// `serf.protocol` is not a version of the Serf protocol that a node can use: see [`SERF_PROTOCOLS`].
+    /// `serf.protocol` is not a supported version. See [`SERF_PROTOCOLS`].
     Protocol(u8),
     /// A limit for published values exceeds [`VALUES_LEN_MAX`].
     ValueSizeLimit {
@@ -284,18 +290,18 @@ pub enum ConfigError {
     Transport,
     /// `serf.event_retention` is longer than a day.
     EventRetention(Duration),
-    /// This `zone` is empty, too long, or contains other than visible ASCII characters.
+    /// The `zone` is empty, is too long, or contains characters other than visible ASCII.
     Zone(String),
     /// A `zone` is set, but `serf.protocol` is too low to announce it.
     ZoneProtocol,
     /// One of the initial `values` cannot be published.
     Value {
-        /// Its key.
+        /// The key of the value.
         key: String,
         /// The reason.
         error: ValueError,
     },
-    /// With this setting, the node can be in no cluster.
+    /// A setting would prevent the node from being part of any cluster.
     Unusable {
         /// The name of the field.
         field: &'static str,

@@ -48,16 +48,20 @@ impl Drain {
 
 /// # Stopping
 impl Node {
-    /// Prepares the node to stop. Go on driving it until [`is_drained`](Self::is_drained) returns true, or until a
-    /// deadline of your own, and give it no further commands. This cannot be undone.
+    /// Prepares the node to stop. This cannot be undone.
     ///
-    /// From now on, the node gossips every 10 ms. It does not acknowledge messages that it would have to forward, so
-    /// their senders choose another member. If it has just sent a user event that is too long for a packet, it
-    /// exchanges its full state with up to eight members. It also announces on its open connections that it stops on
-    /// purpose. A node that stops without this call [counts as crashed](crate::swim::config::Config::crash_detection).
+    /// Keep driving the node until [`is_drained`](Self::is_drained) returns true or your own deadline passes. Do not
+    /// give it any more commands. While it drains, the node:
     ///
-    /// This does not leave the cluster. Complete a [`leave`](Self::leave) first, or the others declare the member
-    /// failed.
+    /// - gossips every 10 ms;
+    /// - does not acknowledge messages that it would have to forward, so that their senders choose another member;
+    /// - exchanges its full state with up to eight members, if it has just sent a user event that is too long for a
+    ///   packet;
+    /// - announces on its open connections that it is stopping on purpose. A node that stops without this call [counts
+    ///   as crashed](crate::swim::config::Config::crash_detection).
+    ///
+    /// Draining does not leave the cluster. Complete a [`leave`](Self::leave) first, or the other members mark this
+    /// member as failed.
     ///
     /// # Examples
     ///
@@ -95,12 +99,14 @@ impl Node {
         });
     }
 
-    /// Whether nothing that the node has accepted is still unsent or unacknowledged: user events, queries and their
-    /// answers, values, tags, messages, its leave, and what it has to forward for others.
+    /// Whether everything that the node has accepted has been sent, and no acknowledgement is outstanding.
     ///
-    /// A member that does not answer keeps the result false until it is declared failed, so do not wait without a
-    /// deadline. The result can also become true by the passing of time alone, without a timer of the node, so ask
-    /// again every few milliseconds. See [`drain`](Self::drain) for an example.
+    /// This covers user events, queries and their answers, values, tags, messages, the node's leave, and anything that
+    /// it must forward for other members.
+    ///
+    /// Always wait with a deadline: an unresponsive member keeps the result false until that member is marked as
+    /// failed. Poll every few milliseconds, because the result can become true as time passes, without any of the
+    /// node's timers firing. See [`drain`](Self::drain) for an example.
     ///
     /// # Examples
     ///

@@ -48,8 +48,8 @@ use crate::wire::segment::Segment;
 impl Node {
     /// Creates a node that knows no other members.
     ///
-    /// The seed determines all random choices, and tells this process from others with the same name. Take it from the
-    /// operating system's random number generator. Use fixed seeds only for tests and replays.
+    /// The seed determines all random choices, and distinguishes this process from other processes with the same name.
+    /// Take it from the operating system's random number generator. Use fixed seeds only for tests and replays.
     ///
     /// # Errors
     ///
@@ -190,10 +190,11 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// Returns an error if the whole datagram is dropped. The node then only counts the datagram, so the caller can
-    /// ignore the error. If the cause may be a configuration mismatch, the sender's address is also reported as
-    /// [`Event::Rejected`](crate::Event::Rejected). A bad message in a good datagram is not an error: it is counted,
-    /// and the other messages are processed.
+    /// Returns an error if the whole datagram is dropped. The node counts the dropped datagram, and the caller can
+    /// ignore the error. If the cause may be a configuration mismatch, the node also reports the sender's address as
+    /// [`Event::Rejected`](crate::Event::Rejected).
+    ///
+    /// An invalid message in a valid datagram is not an error. The node counts it and processes the other messages.
     ///
     /// # Examples
     ///
@@ -404,10 +405,11 @@ impl Node {
         });
     }
 
-    /// Accepts a stream that a peer has opened. Returns the stream's id, which [`handle_stream`](Self::handle_stream)
-    /// needs. If `streams_max` accepted streams are already open, the node aborts the one that least deserves its
-    /// place. If all deserve it, returns `None`; close the new stream then. With [`Transport::UdpOnly`], it always
-    /// returns `None`.
+    /// Accepts a stream that a peer has opened, and returns the id to pass to [`handle_stream`](Self::handle_stream).
+    ///
+    /// If [`streams_max`](Config::streams_max) accepted streams are already open, the node aborts one of them to make
+    /// room. If no stream can be replaced, this method returns `None`, and you must close the new stream. With
+    /// [`Transport::UdpOnly`], it always returns `None`.
     ///
     /// # Examples
     ///

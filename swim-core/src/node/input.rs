@@ -1,5 +1,5 @@
-//! Types for the inputs and outputs of a node. `Input` describes a call to one of the node's methods, so that a trace
-//! can record the call.
+//! Types for the inputs and outputs of a node. `Input` describes a call to one of the node's methods, so that the call
+//! can be stored in a recording.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -92,14 +92,13 @@ pub enum Input<'a> {
         /// The names of the members to ask. An empty list means all members.
         #[serde(borrow)]
         filter_nodes: Vec<&'a serde_bytes::Bytes>,
-        /// Only members with these tags are asked. Each entry is the key of a tag and a regular expression for its
+        /// The tags that a member must have to be asked. Each entry is a tag key and a regular expression for its
         /// value. An empty list means all members.
         #[serde(borrow)]
         filter_tags: Vec<(&'a str, &'a str)>,
         /// Whether to request acks.
         request_ack: bool,
-        /// Number of members through which each ack and each answer is sent once more, in case the direct copy gets
-        /// lost.
+        /// Number of members that relay an extra copy of each ack and answer, in case the direct copy is lost.
         relay_factor: u8,
         /// How long to wait for answers. `None` means the default, which depends on the size of the cluster.
         timeout: Option<Duration>,
@@ -207,7 +206,7 @@ pub enum Input<'a> {
     },
     /// A call to [`Node::track_answers`](crate::Node::track_answers).
     TrackAnswers {
-        /// The command that has sent the query.
+        /// The command that sent the query.
         query: CommandId,
     },
     /// A call to [`Node::drain`](crate::Node::drain).
@@ -216,7 +215,7 @@ pub enum Input<'a> {
     AnnounceLeave,
     /// A call to [`Node::note_time_of_day`](crate::Node::note_time_of_day).
     TimeOfDay {
-        /// The time since 1970.
+        /// The time since the Unix epoch.
         since_epoch: Duration,
     },
     /// A call to [`Node::elect`](crate::Node::elect).
@@ -269,9 +268,9 @@ pub enum Input<'a> {
         /// The name of the election.
         #[serde(borrow, with = "serde_bytes")]
         election: &'a [u8],
-        /// The token.
+        /// The fencing token.
         token: u64,
-        /// Whether it is on the disk.
+        /// Whether the token was stored on disk.
         is_stored: bool,
     },
 }
@@ -292,7 +291,7 @@ impl<'a> Input<'a> {
     }
 }
 
-/// Identifies a key without containing it, because inputs are recorded in traces, which must not contain keys.
+/// Identifies a key without containing it. Inputs are written to recordings, which must not contain keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyRef {
     /// The id of a valid key.
@@ -302,8 +301,8 @@ pub enum KeyRef {
 }
 
 impl KeyRef {
-    /// Creates the reference for the bytes that an application passed as a key. If they are not a valid key, the
-    /// reference contains only their length, or 65535 if they are longer.
+    /// Creates a reference to the bytes that an application passed as a key. If the bytes are not a valid key, the
+    /// reference contains only their length, capped at 65535.
     ///
     /// # Examples
     ///
@@ -327,16 +326,17 @@ impl KeyRef {
 /// What happened to a stream. See [`Node::handle_stream`](crate::Node::handle_stream).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StreamInput<'a> {
-    /// The stream that [`StreamAction::Open`] requested is open. An accepted stream needs no such report.
+    /// The stream that [`StreamAction::Open`] requested is open. Accepted streams do not need this report.
     Opened,
     /// Bytes arrived.
     #[serde(borrow)]
     Data(#[serde(with = "serde_bytes")] &'a [u8]),
-    /// All data of the last [`StreamAction::Send`] has been written, so the node may send more.
+    /// All data from the last [`StreamAction::Send`] has been written, so the node may send more.
     Sent,
-    /// The peer will send nothing more. Keep the stream until the node finishes or aborts it.
+    /// The peer has finished sending. Keep the stream open until the node finishes or aborts it.
     Finished,
-    /// The stream broke, or could not be opened. The node forgets it, so close it without waiting for an action.
+    /// The stream broke, or could not be opened. The node forgets the stream, so close it without waiting for an
+    /// action.
     Failed(StreamFailure),
 }
 

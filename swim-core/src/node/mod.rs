@@ -1,24 +1,28 @@
-//! The public state machine, [`Node`]. Only this module uses all layers.
+//! The public state machine, [`Node`].
 //!
 //! [`Node`] takes received datagrams, input from streams and the application's commands, each with the current time. It
-//! returns datagrams, stream actions, replies, events and the next deadline. Read this file first: every call that can
-//! change what the node sends passes through `Node::enter` or `Node::enter_with`.
+//! returns datagrams, stream actions, replies, events and the next deadline.
 //!
-//! - `config.rs` has the settings, and `input.rs` the inputs and outputs as data.
-//! - `driving.rs` creates a node and has what the driver passes in, and `outputs.rs` has what the driver takes.
-//! - `commands/` is what the application calls, and `views.rs` is read-only access.
+//! # Source layout
+//!
+//! This is the only module that uses all layers. Start with `mod.rs`: every call that can change what the node sends
+//! passes through `Node::enter` or `Node::enter_with`.
+//!
+//! - `config.rs` defines the settings, and `input.rs` defines the inputs and outputs as data.
+//! - `driving.rs` creates a node and handles the driver's input. `outputs.rs` returns output to the driver.
+//! - `commands/` contains the methods that the application calls. `views.rs` provides read-only access.
 //! - `datagram/` and `stream/` receive and send.
 //! - `paths.rs` decides whether a packet travels as a datagram or in a stream.
-//! - `anti_entropy.rs` finds and repairs the differences in what two members know.
-//! - `catch_up.rs` finds out when a node that has joined has all members and values.
-//! - `event_fetch.rs` fetches the user events that we lack.
+//! - `anti_entropy.rs` finds and repairs differences between the states of two members.
+//! - `catch_up.rs` detects when a newly joined node has received all members and values.
+//! - `event_fetch.rs` fetches missing user events.
 //! - `clock.rs` accounts for the time that a machine has slept.
-//! - `spread.rs` finds out when all members have our leave.
-//! - `drain.rs` sends what is left before the node stops.
-//! - `wire_change.rs` leaves Serf's wire format together with the cluster.
-//! - `identity.rs` holds packets while the identity of two merged clusters spreads.
-//! - `strays.rs` counts foreign packets, which come from other clusters.
-//! - `trace.rs` records the inputs, and replays them.
+//! - `spread.rs` detects when this node's leave has reached all members.
+//! - `drain.rs` sends the remaining messages before the node stops.
+//! - `wire_change.rs` switches from Serf's protocol to the native protocol, together with the cluster.
+//! - `identity.rs` holds packets back while the identity of two merged clusters spreads.
+//! - `strays.rs` counts packets from other clusters.
+//! - `trace.rs` records and replays the inputs.
 
 // The order matters, here and in `commands/mod.rs`: the API page of `Node` lists its methods in the order of the
 // modules, and those of a module after those of its submodules. The empty lines keep rustfmt from sorting them.
@@ -98,75 +102,82 @@ use crate::wire::envelope::{DatagramError, Envelope};
 ///
 /// # What every driver has to do
 ///
-/// With [`Transport::UdpOnly`](crate::Transport::UdpOnly), these are all duties. The
-/// [documentation of the crate](crate#a-complete-driver) begins with such a driver.
+/// With [`Transport::UdpOnly`](crate::Transport::UdpOnly), this list is complete. The [crate
+/// documentation](crate#a-complete-driver) begins with such a driver.
 ///
-/// - **Datagrams.** Receive UDP at the [advertised address](Config::advertise), and pass each datagram to
+/// - **Datagrams.** Receive UDP datagrams at the [advertised address](Config::advertise), and pass each datagram to
 ///   [`handle_datagram`](Self::handle_datagram). Send from the same socket.
-/// - **Seeds.** Pass them to [`set_seeds`](Self::set_seeds), and the node joins them by itself. Also call
-///   [`join`](Self::join) to join at once, and to learn why that fails. If seeds are host names, call
-///   [`poll_resolve`](Self::poll_resolve) to learn when to resolve them again.
-/// - **Time.** Pass the time of a clock that never goes back. If it can pause, as in a suspend, also call
-///   [`note_time_of_day`](Self::note_time_of_day) whenever you wake up, before any other input.
-/// - **Take events and replies first, and then packets.** After any input, take all that
-///   [`poll_event`](Self::poll_event) and [`poll_reply`](Self::poll_reply) have, and then all that
-///   [`poll_transmit`](Self::poll_transmit) has. A command in response to an event queues packets, which would
-///   otherwise wait for the next timer. Then wait for input, or until [`poll_timeout`](Self::poll_timeout). If you
-///   leave events for later, too many are dropped and counted.
-/// - **Input comes before timers.** Pass what has arrived before you call [`handle_timeout`](Self::handle_timeout).
-///   After a stall, the ack that saves a member may be waiting in the socket.
-/// - **Never block the loop.** A node that is not driven answers no probes, so the others declare it failed. Resolve
-///   names and do other slow work without blocking, or on other threads.
+/// - **Seeds.** Pass the seeds to [`set_seeds`](Self::set_seeds), and the node joins them automatically. To join
+///   immediately and learn why a join fails, also call [`join`](Self::join). If the seeds are host names,
+///   [`poll_resolve`](Self::poll_resolve) tells you when to resolve them again.
+/// - **Time.** Take the time from a monotonic clock. If that clock can pause, for example while the machine is
+///   suspended, also call [`note_time_of_day`](Self::note_time_of_day) whenever the driver wakes up, before any other
+///   input.
+/// - **Take events and replies before packets.** After any input, call [`poll_event`](Self::poll_event) and
+///   [`poll_reply`](Self::poll_reply) until they return `None`. Then do the same with
+///   [`poll_transmit`](Self::poll_transmit). In the opposite order, the packets of a command that responds to an event
+///   would wait for the next timer. Finally, wait for more input or until [`poll_timeout`](Self::poll_timeout). If you
+///   leave events for later and too many queue up, the node drops and counts the excess.
+/// - **Handle input before timers.** Pass in everything that has arrived before you call
+///   [`handle_timeout`](Self::handle_timeout). After a stall, the socket may hold an ack that proves that a member is
+///   alive.
+/// - **Never block the loop.** A node that is not being driven answers no probes, so the other members mark it as
+///   failed. Do slow work, such as resolving names, asynchronously or on other threads.
 /// - **Elections.** If you call [`elect`](Self::elect), also call [`poll_elections`](Self::poll_elections) before you
-///   send any output. If it returns true, read each [`leadership`](Self::leadership) again. No event reports a change.
-/// - **A snapshot.** If you keep one, store what [`poll_record`](Self::poll_record) returns. You may leave that for
-///   later: too many records become one request to rewrite the snapshot. To keep fencing tokens in it, see
-///   [`sync_tokens`](Self::sync_tokens).
-/// - **Leave, then drain.** To stop, call [`leave`](Self::leave), and go on driving the node until its
-///   [`life`](Self::life) is [`Left`](crate::Life::Left). Then call [`drain`](Self::drain), and drive it until
-///   [`is_drained`](Self::is_drained) or a deadline of your own. `drain` without `leave` ends as a failure: the others
-///   declare the member failed after the stall tolerance, unless it is back by then. With neither, they see a crash.
-/// - **Stop without `leave` after [`Event::NameLost`].** The name belongs to another member then.
+///   send any output. If it returns true, read each [`leadership`](Self::leadership) again. Changes of leadership are
+///   not reported as events.
+/// - **Snapshots.** If you keep a snapshot, store what [`poll_record`](Self::poll_record) returns. You can defer this:
+///   if too many records queue up, the node replaces them with one request to rewrite the snapshot. To keep fencing
+///   tokens in the snapshot, see [`sync_tokens`](Self::sync_tokens).
+/// - **Leave, then drain.** To stop, call [`leave`](Self::leave), and keep driving the node until its
+///   [`life`](Self::life) is [`Left`](crate::Life::Left). Then call [`drain`](Self::drain), and keep driving until
+///   [`is_drained`](Self::is_drained) returns true or your own deadline passes. If you drain without leaving, the other
+///   members mark the member as failed after the stall tolerance, unless it is back by then. If you do neither, they
+///   see a crash.
+/// - **After [`Event::NameLost`], stop without calling `leave`.** The name now belongs to another member.
 ///
 /// # What TCP adds
 ///
-/// With any other transport, including the default, **a node cannot join without TCP**. It uses TCP connections, which
-/// it calls streams, for joins and long messages. The example [`bare`](crate#a-driver-with-tcp) is such a driver.
+/// With any other transport, including the default, **a node cannot join without TCP**. The node uses TCP connections,
+/// which it calls streams, for joins and long messages. The [`bare`](crate#a-driver-with-tcp) example is a driver with
+/// TCP.
 ///
-/// - **Listen** for TCP at the advertised address. Pass each accepted connection to
-///   [`accept_stream`](Self::accept_stream), and all that happens on a connection to
+/// - **Listen** for TCP connections at the advertised address. Pass each accepted connection to
+///   [`accept_stream`](Self::accept_stream). Report everything that happens on a connection to
 ///   [`handle_stream`](Self::handle_stream).
-/// - **Carry out every [`StreamAction`](crate::StreamAction)**, and report its result. Take them from
-///   [`poll_stream`](Self::poll_stream) after the datagrams.
-/// - **Connect and write without blocking.** The node also dials members that do not answer, and a blocking `connect`
-///   to such a host can take minutes. The node may abort a stream before it is open.
-/// - **Set `TCP_NODELAY`** on dialled and on accepted connections. Streams also carry small packets, which would
-///   otherwise wait for each other. Before you connect, apply [`segment_len_max`](Self::segment_len_max).
-/// - **Dial from the advertised address if the host has it.** A peer assumes that a connection from another address
-///   comes through a proxy, and learns nothing from its end. Behind NAT, the host does not have that address, and
-///   binding to it fails, so let the system choose the source there.
-/// - **Report a refused dial** as [`StreamFailure::Refused`](crate::StreamFailure::Refused). Report no other error as
-///   that.
-/// - **Tell an orderly close from a reset.** A read of 0 bytes is
-///   [`StreamInput::Finished`](crate::StreamInput::Finished), and a reset is
-///   [`StreamFailure::Reset`](crate::StreamFailure::Reset). A closed connection and a refusing port together are how
-///   the node [knows of a crash](crate::swim::config::Config::crash_detection) without waiting for the stall tolerance.
-/// - **Streams are long-lived.** Some stay open and idle for as long as the node runs. Keep reading each, also while a
-///   write waits, and set no time limit of your own: the node ends them.
-/// - **Close a finished stream yourself if its peer never does.** After
-///   [`StreamAction::Finish`](crate::StreamAction::Finish), the node has forgotten the stream. Wait for the peer's end
-///   for a limited time, such as `swim.stream_timeout`, and then drop the connection.
+/// - **Carry out every [`StreamAction`](crate::StreamAction)**, and report its result. Take the actions from
+///   [`poll_stream`](Self::poll_stream) after you have taken the datagrams.
+/// - **Connect and write without blocking.** The node also dials unresponsive members, and a blocking `connect` to such
+///   a host can take minutes. The node may abort a stream before it is open.
+/// - **Set `TCP_NODELAY`** on both dialled and accepted connections. Streams also carry small packets, which would
+///   otherwise delay each other. Before you connect, apply [`segment_len_max`](Self::segment_len_max).
+/// - **Dial from the advertised address if the host owns it.** A peer assumes that a connection from any other address
+///   passes through a proxy, so it draws no conclusions when that connection closes. Behind NAT, the host does not own
+///   the advertised address, and binding to it fails. In that case, let the system choose the source address.
+/// - **Report a refused connection** as [`StreamFailure::Refused`](crate::StreamFailure::Refused). Do not use that
+///   variant for any other error.
+/// - **Distinguish an orderly close from a reset.** Report a read of 0 bytes as
+///   [`StreamInput::Finished`](crate::StreamInput::Finished), and a reset as
+///   [`StreamFailure::Reset`](crate::StreamFailure::Reset). When a member's connection closes and its port refuses new
+///   connections, the node [detects a crash](crate::swim::config::Config::crash_detection) without waiting for the
+///   stall tolerance.
+/// - **Expect long-lived streams.** Some streams stay open and idle for as long as the node runs. Keep reading from
+///   every stream, even while a write is pending. Do not set your own timeouts: the node ends its streams itself.
+/// - **Close a finished stream yourself if the peer never does.** After
+///   [`StreamAction::Finish`](crate::StreamAction::Finish), the node has forgotten the stream. Give the peer a limited
+///   time to close its side, such as `swim.stream_timeout`, and then drop the connection.
 ///
 /// # Determinism
 ///
-/// Two nodes with the same configuration and random seed that get the same calls at the same times produce the same
-/// outputs, byte for byte.
+/// Two nodes with the same configuration and random seed produce the same outputs, byte for byte, if they receive the
+/// same calls at the same times.
 ///
-/// See [`Node::join`] for an example. In the examples of the methods, hidden code delivers what `a` and `b` send to
-/// each other.
+/// The `Debug` output shows the node's name, address and state. It omits secrets, such as queued messages and the
+/// random numbers for nonces.
 ///
-/// `Debug` shows the node's name, address and state, but no secrets such as queued messages or the random numbers for
-/// nonces.
+/// # Examples
+///
+/// See [`Node::join`]. In the examples on this page, hidden code delivers the packets between the nodes `a` and `b`.
 pub struct Node {
     config: Config,
     envelope: Envelope,

@@ -11,11 +11,11 @@ use crate::time::Instant;
 
 /// # Taking output
 impl Node {
-    /// Clears `buf`, and writes the next datagram to send into it. `None` means that there is nothing to send.
+    /// Clears `buf` and writes the next outgoing datagram into it. Returns `None` if there is nothing to send.
     ///
-    /// A datagram is encoded only when this method returns it, so that it contains the latest updates and takes little
-    /// memory while it waits. Datagrams that are no longer needed by then, such as the ping of a probe that has ended,
-    /// are skipped.
+    /// The node encodes a datagram only when this method returns it. The datagram therefore contains the latest
+    /// updates, and uses little memory while it is queued. Datagrams that are no longer needed, such as the ping for a
+    /// probe that has ended, are skipped.
     ///
     /// # Examples
     ///
@@ -62,7 +62,8 @@ impl Node {
         transmit
     }
 
-    /// The next stream action for the driver. With [`Transport::UdpOnly`](crate::Transport::UdpOnly), there is none.
+    /// Returns the next stream action for the driver. With [`Transport::UdpOnly`](crate::Transport::UdpOnly), always
+    /// returns `None`.
     ///
     /// # Examples
     ///
@@ -90,7 +91,7 @@ impl Node {
         Some(action)
     }
 
-    /// The next reply to a command, with the id that the command returned.
+    /// Returns the next reply to a command, together with the command's id.
     ///
     /// # Examples
     ///
@@ -115,8 +116,8 @@ impl Node {
         self.core.commands.poll()
     }
 
-    /// The next event for the application. The node keeps up to `serf.event_queue_max` events until you fetch them.
-    /// Further events are dropped and counted.
+    /// Returns the next event for the application. The node queues up to `serf.event_queue_max` events. Further events
+    /// are dropped and counted.
     ///
     /// # Examples
     ///
@@ -143,8 +144,8 @@ impl Node {
         self.poll_event_with_origin().map(|(event, _)| event)
     }
 
-    /// Like [`poll_event`](Self::poll_event), but also says who has sent an [`Event::User`], or whose user events an
-    /// [`Event::Missed`] stands for.
+    /// Like [`poll_event`](Self::poll_event), but also returns the event's origin. For [`Event::User`], the origin is
+    /// the sender. For [`Event::Missed`], it is the member whose user events were missed.
     ///
     /// # Examples
     ///
@@ -171,8 +172,9 @@ impl Node {
         Some(event)
     }
 
-    /// The next change to the snapshot file; always `None` unless `serf.snapshot` is set. The node keeps up to 2048
-    /// changes until you fetch them. If there are more, a single [`Step::Rewrite`] replaces all of them.
+    /// Returns the next change to the snapshot file. Always returns `None` unless `serf.snapshot` is set.
+    ///
+    /// The node queues up to 2048 changes. If there are more, a single [`Step::Rewrite`] replaces all of them.
     ///
     /// # Examples
     ///
@@ -201,10 +203,12 @@ impl Node {
         self.core.serf.poll_record().or_else(|| self.core.elections.tokens.poll().map(Step::Append))
     }
 
-    /// Everything that the snapshot file should contain when it is rewritten: the members, the Lamport times, the wire
-    /// format and identity of the cluster, whether we have left, and the fencing tokens. The times are the latest ones
-    /// that were recorded for [`poll_record`](Self::poll_record), so our clocks may be slightly ahead. Without
-    /// `serf.snapshot`, the members are still listed, but the times are 0 and the rest is missing.
+    /// Returns everything that the snapshot file should contain when it is rewritten.
+    ///
+    /// The records cover the members, the Lamport times, the cluster's protocol and identity, whether this node has
+    /// left, and the fencing tokens. The times are the latest that were queued for [`poll_record`](Self::poll_record),
+    /// so the node's clocks may be slightly ahead of them. Without `serf.snapshot`, the members are still listed, but
+    /// the times are 0 and all other records are omitted.
     ///
     /// # Examples
     ///
@@ -222,9 +226,9 @@ impl Node {
         self.core.serf.snapshot_records(&self.core.roster).chain(self.core.elections.tokens.records())
     }
 
-    /// Whether the driver should resolve the host names of the seeds now, and pass the addresses to
-    /// [`set_seeds`](Self::set_seeds). The node requests this from time to time. For each request, this method returns
-    /// true only once.
+    /// Whether the driver should now resolve the seeds' host names, and pass the addresses to
+    /// [`set_seeds`](Self::set_seeds). The node requests this from time to time. This method returns true once per
+    /// request.
     ///
     /// # Examples
     ///
@@ -246,8 +250,10 @@ impl Node {
         self.core.serf.healer.poll_resolve()
     }
 
-    /// When to call [`handle_timeout`](Self::handle_timeout), unless the node gets other input before then. `None`
-    /// means that no call is necessary. This is possible only if the configuration turns off all periodic tasks.
+    /// Returns the time at which to call [`handle_timeout`](Self::handle_timeout), unless the node receives other input
+    /// first.
+    ///
+    /// `None` means that no call is needed. That is possible only if the configuration disables all periodic tasks.
     ///
     /// # Examples
     ///

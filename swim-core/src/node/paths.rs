@@ -22,12 +22,15 @@ use crate::wire::tunnel::Record;
 
 /// # Network paths
 impl Node {
-    /// Finds out what passes between us and a member: datagrams of which length, TCP connections, and the member's
-    /// datagrams to our advertised address. The replies are [`Reply::Path`] and [`Reply::Done`]. They come after a few
-    /// round trips if the path is good, and after about two seconds otherwise.
+    /// Tests the network path between this node and a member.
     ///
-    /// The command fails with [`NoMember`](CommandError::NoMember) unless another live member has this name and the
-    /// cluster runs the native protocol, and with [`TimedOut`](CommandError::TimedOut) if too many checks are running.
+    /// The check finds out how long a datagram can be, whether TCP connections work, and whether the member's datagrams
+    /// reach this node's advertised address. The replies are [`Reply::Path`] and [`Reply::Done`]. They arrive after a
+    /// few round trips if the path is healthy, and after about two seconds otherwise.
+    ///
+    /// The command fails with [`NoMember`](CommandError::NoMember) if no other live member has this name, or if the
+    /// cluster does not run the native protocol. It fails with [`TimedOut`](CommandError::TimedOut) if too many checks
+    /// are running.
     ///
     /// # Examples
     ///
@@ -59,8 +62,11 @@ impl Node {
         })
     }
 
-    /// The longest TCP segment for a stream that the node wants to open, if longer ones may not pass. A driver should
-    /// set it (`TCP_MAXSEG`) before it connects. Otherwise long messages stall behind an MTU black hole.
+    /// Returns the maximum TCP segment size for a stream that the node wants to open, if longer segments might not get
+    /// through.
+    ///
+    /// A driver should set this size (`TCP_MAXSEG`) before it connects. Otherwise, long messages stall behind an MTU
+    /// black hole.
     ///
     /// # Examples
     ///

@@ -8,16 +8,18 @@
 //!          far
 //! ```
 //!
-//! Later builds can read the traces of earlier ones: the configuration only gains named fields, the variants of
-//! [`Input`](super::input::Input) never change, and new variants are added at the end. The `3` in the header is
-//! the format version. Version 2, whose header is bincode like an input, can still be read.
+//! A recording contains everything that the node received, and the random seed from which every nonce is derived. Keep
+//! it confidential.
 //!
-//! If the header has a `run`, the record of each `Input::PollEvent` goes on with the event that the program got.
-//! Since 0.1.5, that of another input may go on with the changes of the live members (`lists.rs`). Earlier builds
-//! ignore all three.
+//! Later builds can read recordings from earlier builds: the configuration only gains named fields, the variants of
+//! [`Input`](super::input::Input) never change, and new variants are added at the end. The `3` in the header is the
+//! format version. Version 2 is still readable. Its header is encoded with bincode, like an input.
 //!
-//! A trace contains the seed, from which every nonce follows, and everything that the node received: keep it
-//! confidential.
+//! The format has three optional parts, which earlier builds ignore:
+//!
+//! - The header may contain a `run`.
+//! - If it does, the record of each `Input::PollEvent` ends with the event that the program received.
+//! - Since 0.1.5, the record of any other input may end with the changes to the live members (`lists.rs`).
 
 mod apply;
 #[doc(hidden)]
@@ -61,7 +63,8 @@ use crate::serf::values::ValueError;
 use crate::time::Instant;
 use crate::wire::envelope::DatagramError;
 
-/// Receives the bytes of a trace. [`write`](Self::write) must not block, because it is called while the node is locked.
+/// Receives the bytes of a recording. [`write`](Self::write) must not block, because it is called while the node is
+/// locked.
 ///
 /// ```
 /// use swim_core::node::trace::Sink;
@@ -81,13 +84,13 @@ use crate::wire::envelope::DatagramError;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub trait Sink {
-    /// Whether this sink records anything. If it returns `false` when the node starts, the node does not spend any time
-    /// on recording. See [`Traced`].
+    /// Whether this sink records anything. If it returns `false` when the node starts, the node spends no time on
+    /// recording. See [`Traced`].
     fn is_enabled(&self) -> bool {
         true
     }
 
-    /// Appends `bytes` to the trace. See [`Sink`].
+    /// Appends `bytes` to the recording. See [`Sink`].
     fn write(&mut self, bytes: &[u8]);
 }
 
@@ -119,9 +122,11 @@ impl<S: Sink> Sink for Option<S> {
     }
 }
 
-/// A node that records all of its inputs. It has all methods of [`Node`] that change a node, and dereferences to the
-/// node for those that only read. So to record a driver, create its node with [`Traced::new`], which also takes a
-/// sink. The driver cannot change the node without recording the change.
+/// A node that records all of its inputs.
+///
+/// To record a driver, create its node with [`Traced::new`], which also takes a sink. `Traced` provides every method of
+/// [`Node`] that changes the node, and dereferences to `Node` for the read-only methods. The driver therefore cannot
+/// change the node without recording the change.
 ///
 /// ```
 /// use swim_core::node::trace::{Replay, Traced};
@@ -150,11 +155,11 @@ pub struct Traced<S> {
 }
 
 impl<S: Sink> Traced<S> {
-    /// Like [`Node::new`], but also writes the header of the trace.
+    /// Like [`Node::new`], but also writes the header of the recording.
     ///
     /// # Errors
     ///
-    /// The errors are those of [`Node::new`].
+    /// Returns the same errors as [`Node::new`].
     pub fn new(config: Config, seed: [u8; 32], now: Instant, sink: S) -> Result<Self, ConfigError> {
         let run = Rng::new(seed, Stream::Identity).next_u64();
         let recorder = sink.is_enabled().then(|| Box::new(Recorder::new(&config, seed, run, now)));
@@ -170,7 +175,7 @@ impl<S: Sink> Traced<S> {
         Ok(traced)
     }
 
-    /// The node itself, for reading.
+    /// Returns a shared reference to the node.
     pub fn node(&self) -> &Node {
         &self.node
     }
@@ -181,9 +186,12 @@ impl<S: Sink> Traced<S> {
         &mut self.node
     }
 
-    /// Writes a checkpoint to the trace: the number and a hash of all outputs so far, which a replay compares with its
-    /// own. Checkpoints are also written automatically, after every 64 calls to [`Node::poll_transmit`] for which a
-    /// datagram was waiting. Call this method at the end of a recording, so that the last outputs are checked as well.
+    /// Writes a checkpoint to the recording. Call this method at the end of a recording, so that a replay also checks
+    /// the last outputs.
+    ///
+    /// A checkpoint contains the number of outputs so far and their hash, which a replay compares with its own.
+    /// Checkpoints are also written automatically, after every 64 calls to [`Node::poll_transmit`] for which a datagram
+    /// was waiting.
     pub fn checkpoint(&mut self) {
         if let Some(recorder) = &mut self.node.recorder {
             recorder.checkpoint();
@@ -191,7 +199,7 @@ impl<S: Sink> Traced<S> {
         self.flush();
     }
 
-    /// Ends the trace with a checkpoint and returns its sink.
+    /// Ends the recording with a checkpoint, and returns the sink.
     pub fn into_sink(mut self) -> S {
         self.checkpoint();
         self.sink
@@ -231,7 +239,7 @@ impl Traced<Option<Vec<u8>>> {
     }
 }
 
-/// Gives read access to the node, so that a driver can use a `Traced` wherever it has used a `Node`.
+/// Gives read access to the node, so that a driver can use a `Traced` in place of a `Node`.
 impl<S> Deref for Traced<S> {
     type Target = Node;
 

@@ -23,10 +23,10 @@ pub struct Summary {
     pub failed: usize,
     /// Number of members that have left.
     pub left: usize,
-    /// Health score of this node (Lifeguard, LHA-Probe). It is 0 if all is well, and rises if the node seems to process
-    /// messages too slowly.
+    /// Health score of this node (Lifeguard, LHA-Probe). It is 0 for a healthy node, and rises if the node appears to
+    /// process messages too slowly.
     pub health_score: u32,
-    /// Whether most of this node's answers to other members get lost or arrive late.
+    /// Whether most of this node's answers to other members are lost or arrive late.
     pub degraded: bool,
     /// Lamport clock of join and leave intents.
     pub member_time: LamportTime,
@@ -47,27 +47,32 @@ pub struct Summary {
     pub coordinate_resets: Option<u64>,
     /// Whether this node encrypts what it sends.
     pub sealed: bool,
-    /// Number of members to which the path has a fault that was reported in the log.
+    /// Number of members whose network path has a fault that was reported in the log.
     pub paths_degraded: usize,
-    /// Number of open tunnels: TCP connections that carry packets where datagrams do not pass.
+    /// Number of open tunnels: TCP connections that carry packets where datagrams do not get through.
     pub tunnels: usize,
-    /// How far the time of day of this node is from that of the members that it has last heard, in whole seconds.
+    /// The difference between this node's time of day and the closest clock among the members that it last heard from,
+    /// in whole seconds.
     pub clock_skew: Duration,
-    /// Number of other zones whose link is unconstrained: this node sees no queue on it.
+    /// Number of other zones whose link is unconstrained: this node observes no queueing on the link.
     pub borders_wide: usize,
-    /// Number of other zones whose link counts as a bottleneck. This node throttles what it sends there, because it
-    /// sees a queue or has not measured the link yet.
+    /// Number of other zones whose link counts as a bottleneck, because this node observes queueing or has not measured
+    /// the link yet. The node throttles its traffic to these zones.
     pub borders_narrow: usize,
-    /// Number of other zones whose link counts as congested. This node throttles more, after a long queue or an outage
-    /// at a bottleneck.
+    /// Number of other zones whose link counts as congested, after a long queue or an outage at a bottleneck. The node
+    /// throttles its traffic to these zones further.
     pub borders_strained: usize,
 }
 
 /// # State and statistics
 impl Node {
-    /// The configuration that was passed to [`new`](Self::new). It contains the initial tags and keys, not the current
-    /// ones. Only the wire format is updated, if the node takes over that of another member ([`Config::adopt_wire`]),
-    /// and the address, by [`set_advertise`](Self::set_advertise).
+    /// The configuration that was passed to [`new`](Self::new).
+    ///
+    /// It contains the initial tags and keys, not the current ones. Only two settings are kept up to date:
+    ///
+    /// - the protocol, if the node adopts another member's protocol ([`Config::adopt_wire`]) or switches together with
+    ///   the cluster ([`Config::allow_wire_change`]);
+    /// - the address, after [`set_advertise`](Self::set_advertise).
     ///
     /// # Examples
     ///
@@ -109,9 +114,10 @@ impl Node {
         &self.envelope.config().keyring
     }
 
-    /// The number of the latest change to this node's keys. After [`Event::Missed`](crate::Event::Missed), store the
-    /// keys and pass this number to [`keyring_stored`](Self::keyring_stored), because the event that reported this
-    /// change may have been dropped.
+    /// The number of the latest change to this node's keys.
+    ///
+    /// After [`Event::Missed`](crate::Event::Missed), the event that reported this change may have been dropped. Store
+    /// the keys in that case, and pass this number to [`keyring_stored`](Self::keyring_stored).
     pub fn last_keyring_change(&self) -> KeyringChange {
         self.core.serf.last_keyring_change()
     }
@@ -141,9 +147,10 @@ impl Node {
         self.core.serf.has_lost_name()
     }
 
-    /// The network coordinate of the member called `name`. For another member, this is the coordinate in its last
-    /// answer to one of our probes. `None` before the first answer, for members without coordinates, and if coordinates
-    /// are off.
+    /// The network coordinate of the member called `name`. For another member, this is the coordinate from its last
+    /// answer to a probe by this node.
+    ///
+    /// Returns `None` before the first answer, for members without coordinates, and if coordinates are off.
     ///
     /// # Examples
     ///
@@ -186,8 +193,10 @@ impl Node {
         &self.core.stats
     }
 
-    /// Whether user events are being sent faster than the network can deliver them. If so, another event might not
-    /// reach all members, so wait some milliseconds before you send it. Always `false` with Serf's wire format.
+    /// Whether user events are being sent faster than the network can deliver them.
+    ///
+    /// If so, another event might not reach all members, so wait a few milliseconds before you send it. Always `false`
+    /// with Serf's protocol.
     ///
     /// # Examples
     ///

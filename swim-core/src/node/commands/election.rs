@@ -7,16 +7,22 @@ use crate::time::Instant;
 
 /// # Elections
 impl Node {
-    /// Takes part in the election of a leader, with all members that use the same `name`. `size` is their number when
-    /// none is missing, and the member that has the votes of a majority leads. A second call changes the size.
+    /// Takes part in a leader election with all members that use the same `name`. Requires the native protocol.
     ///
-    /// There are never two leaders at the same time, as long as no more than `size` members take part, those whose size
-    /// or stall tolerance differ have heard from each other, and their clocks run at about the same speed. The first
-    /// election takes a little more than the stall tolerance. It needs the native wire format.
+    /// `size` is the number of participants when none is missing. The member that holds the votes of a majority is the
+    /// leader. The first election takes slightly longer than the stall tolerance. To change the size, call this method
+    /// again.
     ///
-    /// Call [`note_time_of_day`](Self::note_time_of_day) or [`sync_tokens`](Self::sync_tokens) first, or fencing
-    /// tokens begin anew when all members restart. The node takes part until it [resigns](Self::resign), begins to
-    /// leave, or [drains](Self::drain).
+    /// There are never two leaders at the same time, provided that:
+    ///
+    /// - no more than `size` members take part;
+    /// - participants with different sizes or stall tolerances have heard from each other;
+    /// - the participants' clocks run at about the same speed.
+    ///
+    /// Call [`note_time_of_day`](Self::note_time_of_day) or [`sync_tokens`](Self::sync_tokens) first. Otherwise,
+    /// fencing tokens start over when all members restart.
+    ///
+    /// The node takes part until it [resigns](Self::resign), starts to leave, or [drains](Self::drain).
     ///
     /// # Examples
     ///
@@ -39,8 +45,8 @@ impl Node {
         });
     }
 
-    /// Ceases to take part in an election. If this node leads, it gives its votes back, so that the next leader need
-    /// not wait until they expire.
+    /// Withdraws from an election. If this node is the leader, it releases its votes, so that the next leader does not
+    /// have to wait for them to expire.
     pub fn resign(&mut self, now: Instant, name: &str) {
         let input = || Input::Resign { name };
         self.enter(now, input, |core| {
@@ -49,13 +55,14 @@ impl Node {
         });
     }
 
-    /// Keeps the fencing tokens in the snapshot, so that they rise even if members restart with wrong clocks. This
-    /// applies to the elections that the node enters from now on, and only if `serf.snapshot` is set.
+    /// Stores fencing tokens in the snapshot, so that they keep increasing even if members restart with wrong clocks.
     ///
-    /// [`poll_record`](Self::poll_record) then also returns a [`Record::Token`] for each new token. Append it, sync the
-    /// file without blocking the node, and call [`token_synced`](Self::token_synced). The node votes for a token, or
-    /// leads with it, only after that. If the call does not come within a third of the stall tolerance, the node warns
-    /// and goes on without it.
+    /// This applies only to elections that the node enters after the call, and only if `serf.snapshot` is set.
+    ///
+    /// [`poll_record`](Self::poll_record) then also returns a [`Record::Token`] for each new token. Append the record,
+    /// sync the file without blocking the node, and call [`token_synced`](Self::token_synced). The node waits for that
+    /// call before it votes for the token or leads with it. If the call does not come within a third of the stall
+    /// tolerance, the node logs a warning and continues without it.
     ///
     /// [`Record::Token`]: crate::serf::snapshot::Record::Token
     ///
@@ -86,8 +93,9 @@ impl Node {
         self.enter(now, || Input::SyncTokens, |core| core.elections.syncs_tokens = core.serf.config().snapshot);
     }
 
-    /// Reports that the sync of a token's record has ended; see [`sync_tokens`](Self::sync_tokens). If the record or
-    /// the sync has failed, pass false for `is_stored`. The node then warns, and goes on.
+    /// Reports that the driver has finished syncing a token's record. See [`sync_tokens`](Self::sync_tokens).
+    ///
+    /// If writing or syncing the record failed, set `is_stored` to false. The node then logs a warning and continues.
     pub fn token_synced(&mut self, now: Instant, election: &[u8], token: u64, is_stored: bool) {
         let input = || Input::TokenSynced { election, token, is_stored };
         self.enter(now, input, |core| {
@@ -102,8 +110,10 @@ impl Node {
         self.core.elections.has_unstored_token(now)
     }
 
-    /// Whether a [`leadership`](Self::leadership) may have changed since the last call. If you keep a copy of one,
-    /// ask this before you send any output, and replace the copy: the output may give its votes back.
+    /// Whether a [`leadership`](Self::leadership) may have changed since the last call.
+    ///
+    /// If you keep a copy of a leadership, call this method and update the copy before you send any output. The output
+    /// may release the node's votes.
     pub fn poll_elections(&mut self) -> bool {
         self.core.elections.poll()
     }
@@ -114,7 +124,7 @@ impl Node {
         Some(self.core.elections.polled.as_ref()?.iter().filter_map(|name| core::str::from_utf8(name).ok()))
     }
 
-    /// Where this node stands in an election. `None` if it does not take part.
+    /// Returns this node's state in an election, or `None` if the node does not take part.
     pub fn leadership(&self, name: &str) -> Option<&Leadership> {
         self.core.elections.leadership(name.as_bytes())
     }

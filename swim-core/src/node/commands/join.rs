@@ -41,15 +41,17 @@ impl Join {
 
 /// # Joining
 impl Node {
-    /// Joins the seeds' cluster. To do so, the node exchanges full states with the seeds, with up to 8 of them at the
-    /// same time. There is one reply for each seed, [`Reply::SeedReached`] or [`Reply::SeedFailed`], and then
-    /// [`Reply::Done`]. With `replay`, the node reports the earlier user events that the seeds remember. Without
-    /// `replay`, it does not report them, even if another member sends them again later. Joining our own cluster once
-    /// more skips nothing.
+    /// Joins the seeds' cluster by exchanging full states with the seeds, up to 8 at a time.
     ///
-    /// The command fails with [`NoSeed`](CommandError::NoSeed) if no other node was reached, and with
-    /// [`NotAlive`](CommandError::NotAlive) if this node is leaving. In that case, it tries no further seeds, and gives
-    /// no replies for them.
+    /// The replies are a [`Reply::SeedReached`] or [`Reply::SeedFailed`] for each seed, followed by [`Reply::Done`].
+    ///
+    /// With `replay`, the node reports the earlier user events that the seeds remember. Without `replay`, it skips
+    /// these events, even if another member sends them again later. No events are skipped if the node is already a
+    /// member of the cluster.
+    ///
+    /// The command fails with [`NoSeed`](CommandError::NoSeed) if no other node was reached. It fails with
+    /// [`NotAlive`](CommandError::NotAlive) if this node is leaving. A leaving node does not try the remaining seeds,
+    /// and produces no replies for them.
     ///
     /// # Examples
     ///
@@ -79,17 +81,22 @@ impl Node {
         })
     }
 
-    /// Replaces the seeds: addresses that the node joins on its own, without a call to [`join`](Self::join). Call this
-    /// method whenever the names of the seeds have been resolved. This method gives no replies. If no member has the
-    /// address of a new seed, the node tries to reach the seed after about a second, and then again and again until it
-    /// succeeds (see `serf.heal_interval`).
+    /// Replaces the seeds: the addresses that the node joins automatically, without a call to [`join`](Self::join).
     ///
-    /// Seeds also show which clusters are meant to be one (docs/protocol/membership.md). So include our own address if
-    /// it is a seed, and an unspecified address (`0.0.0.0`) if some name has no address yet. Neither is dialled. Put
-    /// addresses that you could not confirm just now last, after `255.255.255.255:0`: they merge no clusters.
+    /// Call this method each time you resolve the seeds' host names. It produces no replies. If a new seed is not the
+    /// address of a member, the node tries to reach the seed after about a second, and retries until it succeeds (see
+    /// `serf.heal_interval`).
     ///
-    /// Only the first 256 seeds are used. Duplicates are ignored. If there are new seeds, the call
-    /// scans all members, so its cost grows with the size of the cluster.
+    /// Seeds also tell the node which clusters belong together (docs/protocol/membership.md), so follow these rules:
+    ///
+    /// - Include this node's own address if it is a seed. The node does not dial it.
+    /// - Include an unspecified address (`0.0.0.0`) if a host name does not resolve yet. The node does not dial this
+    ///   address either.
+    /// - If you could not confirm some addresses this time, put them last, after the marker `255.255.255.255:0`. These
+    ///   addresses never cause clusters to merge.
+    ///
+    /// Only the first 256 seeds are used. Duplicates are ignored. If there are new seeds, the call scans all members,
+    /// so its cost grows with the size of the cluster.
     ///
     /// # Examples
     ///
@@ -114,11 +121,13 @@ impl Node {
         });
     }
 
-    /// Like [`join`](Self::join), for addresses from the configuration, which should have been passed to
-    /// [`set_seeds`](Self::set_seeds). Such an address may belong to another cluster by now. `join` would merge the two
-    /// clusters; this method applies the rules for seeds, and fails with [`ExchangeError::Foreign`] for that address.
+    /// Like [`join`](Self::join), but for addresses from the configuration. Pass them to [`set_seeds`](Self::set_seeds)
+    /// first.
     ///
-    /// If the call fails, repeat it soon. Until one has succeeded, the node itself tries its seeds only once in
+    /// A configured address may belong to another cluster by now. `join` would merge the two clusters. This method
+    /// applies the rules for seeds instead, and reports [`ExchangeError::Foreign`] for that address.
+    ///
+    /// If the call fails, retry soon. Until a call succeeds, the node itself tries its seeds only once per
     /// `serf.heal_interval`.
     ///
     /// # Examples
@@ -142,9 +151,11 @@ impl Node {
         })
     }
 
-    /// Restores the snapshot of an earlier run, and rejoins the cluster of that run: the node contacts the members in
-    /// the snapshot one after the other, in random order, until one of them answers. Unlike [`join`](Self::join), this
-    /// method gives no replies. Call it once, before any other method. Without records, it has no effect.
+    /// Restores the snapshot of an earlier run, and rejoins that run's cluster. Call this method once, before any other
+    /// method.
+    ///
+    /// The node contacts the members in the snapshot one at a time, in random order, until one answers. Unlike
+    /// [`join`](Self::join), this method produces no replies. It has no effect if `records` is empty.
     ///
     /// # Examples
     ///

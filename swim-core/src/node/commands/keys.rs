@@ -13,25 +13,27 @@ use crate::wire::keyring::Key;
 
 /// # Encryption keys
 impl Node {
-    /// Installs an encryption key on every member, including ourselves. The key must have 32 bytes. With Serf's wire
-    /// format, it may also have 16 or 24 bytes. The replies are [`Reply::Members`](crate::Reply::Members), then a
-    /// [`Reply::Key`](crate::Reply::Key) from each member that answers, and at the end
-    /// [`Reply::Done`](crate::Reply::Done).
+    /// Installs an encryption key on every member, including this node.
     ///
-    /// Each [`Reply::Key`](crate::Reply::Key) says whether that member has installed the key. Members refuse bytes that
-    /// are not a valid key, with the error text of HashiCorp's Serf. (The invalid bytes themselves never leave this
-    /// node, which sends as many zeros instead.) Key changes run one after the other.
+    /// The key must be 32 bytes long. Serf's protocol also allows 16 or 24 bytes. Key changes run one at a time.
+    ///
+    /// The replies are [`Reply::Members`](crate::Reply::Members), then a [`Reply::Key`](crate::Reply::Key) from each
+    /// member that answers, and finally [`Reply::Done`](crate::Reply::Done). Each [`Reply::Key`](crate::Reply::Key)
+    /// says whether that member installed the key.
+    ///
+    /// Members refuse an invalid key with the same error text as HashiCorp's Serf. The invalid bytes never leave this
+    /// node: it sends the same number of zeros instead.
     ///
     /// # Errors
     ///
     /// Returns the errors of [`query`](Self::query), and [`QueryError::Busy`] if too many key changes are waiting. With
-    /// the native wire format, returns [`QueryError::NotEnforced`] if this node has keys but still sends or accepts
+    /// the native protocol, returns [`QueryError::NotEnforced`] if this node has keys but still sends or accepts
     /// unencrypted packets.
     ///
     /// # Examples
     ///
-    /// To rotate a key, complete each step on all members before the next: install the new key, use it, remove the old
-    /// one.
+    /// To rotate a key, install the new key, use it, and remove the old key. Complete each step on all members before
+    /// you start the next.
     ///
     /// ```
     /// use swim_core::{Key, Reply};
@@ -61,7 +63,7 @@ impl Node {
         self.key_command(now, KeyOperation::Install, key)
     }
 
-    /// Makes every member use this key to encrypt from now on. The key must already be installed. See
+    /// Makes every member encrypt with this key from now on. The key must already be installed. See
     /// [`install_key`](Self::install_key).
     ///
     /// # Errors
@@ -167,15 +169,19 @@ impl Node {
         self.key_command(now, KeyOperation::List, &[])
     }
 
-    /// Tells the node that the application has stored the keyring, or why it could not. If `serf.keyring_stored` is set
-    /// in the configuration, the node answers requests to change the keys only after this report. The report covers all
-    /// changes up to `change`, a number from [`Event::KeyringChanged`](crate::Event::KeyringChanged) or
-    /// [`last_keyring_change`](Self::last_keyring_change).
+    /// Reports that the application has stored the keyring, or why it could not.
     ///
-    /// A failure undoes nothing: the keys stay changed, and the member that requested the change gets the error text as
-    /// this member's answer, truncated if necessary. If the request is repeated, the application is asked to store the
-    /// keyring again. The report has no effect on changes that have already been answered or never happened, or if the
-    /// requester no longer waits. At most 64 answers can wait for a report; further changes are refused.
+    /// If `serf.keyring_stored` is set in the configuration, the node waits for this report before it answers a request
+    /// to change the keys. At most 64 answers can wait for a report. Further changes are refused.
+    ///
+    /// The report covers all changes up to `change`. Take that number from
+    /// [`Event::KeyringChanged`](crate::Event::KeyringChanged) or [`last_keyring_change`](Self::last_keyring_change).
+    /// The report has no effect on changes that were already answered or never happened, or if the requester has
+    /// stopped waiting.
+    ///
+    /// A failure does not undo the change. The member that requested the change receives the error text as this
+    /// member's answer, truncated if necessary. If the request is repeated, the node asks the application to store the
+    /// keyring again.
     ///
     /// # Examples
     ///

@@ -15,11 +15,11 @@ use crate::timers::Timer;
 
 /// # Members and tags
 impl Node {
-    /// All remembered members in any status, including the local member. As long as two members are remembered, they
-    /// are returned in the same order.
+    /// Returns all members that the node remembers, in any status, including the local member. The relative order of
+    /// two members stays the same for as long as both are remembered.
     ///
-    /// Each member is first in its own list, so the order differs from member to member. To agree on one member, use a
-    /// [`Ring`](crate::Ring) or [`elect`](Self::elect).
+    /// Each member is first in its own list, so the order differs from member to member. To make all members pick the
+    /// same member, use a [`Ring`](crate::Ring) or [`elect`](Self::elect).
     ///
     /// # Examples
     ///
@@ -36,7 +36,7 @@ impl Node {
         self.core.serf.records().iter().map(|(id, _)| self.view(id))
     }
 
-    /// The member called `name`, in any status; `None` if no such member is remembered.
+    /// Returns the member called `name`, in any status, or `None` if the node remembers no such member.
     pub fn member(&self, name: &[u8]) -> Option<Member<'_>> {
         let id = self.core.roster.find(name)?;
         let is_remembered = self.core.serf.records().get(id).status.is_some();
@@ -68,12 +68,14 @@ impl Node {
         self.core.serf.tags()
     }
 
-    /// Replaces our tags and announces them. The reply is [`Reply::Done`](crate::Reply::Done). It comes when the
-    /// announcement has been sent, or immediately if there are no other members.
+    /// Replaces this node's tags and announces them.
     ///
-    /// The reply contains an error in two cases. [`NotAlive`](CommandError::NotAlive) means that the node is leaving,
-    /// and that its tags have not changed. [`TimedOut`](CommandError::TimedOut) means that the tags have changed, but
-    /// that the announcement was not sent within `broadcast_timeout`.
+    /// The reply is [`Reply::Done`](crate::Reply::Done). It arrives when the announcement has been sent, or immediately
+    /// if there are no other members. The reply contains an error in two cases:
+    ///
+    /// - [`NotAlive`](CommandError::NotAlive): the node is leaving. The tags have not changed.
+    /// - [`TimedOut`](CommandError::TimedOut): the tags have changed, but the announcement was not sent within
+    ///   `broadcast_timeout`.
     ///
     /// # Errors
     ///
@@ -117,12 +119,12 @@ impl Node {
         })
     }
 
-    /// Changes the address that we advertise, because the host has got another one. Does nothing if the address is the
-    /// current one, or if the node has announced its leave.
+    /// Changes the address that this node advertises. Call this method when the host's address changes. It does nothing
+    /// if the address is unchanged, or if the node has announced its leave.
     ///
-    /// On the native wire, the other members take over the address at once, and report
-    /// [`MemberEvent::Update`](crate::MemberEvent::Update). Members on Serf's wire, and those before version 0.1.2,
-    /// treat the change like a restart: the member fails at its old address, and then joins at the new one.
+    /// With the native protocol, the other members switch to the new address immediately, and report
+    /// [`MemberEvent::Update`](crate::MemberEvent::Update). Members that use Serf's protocol or a version before 0.1.2
+    /// treat the change like a restart: the member fails at its old address, and then joins at the new address.
     ///
     /// # Errors
     ///
@@ -168,10 +170,11 @@ impl Node {
     /// [`Reply::Pong`](crate::Reply::Pong) and then [`Reply::Done`](crate::Reply::Done). The result does not affect the
     /// member's status.
     ///
-    /// If there is no such member, the command fails immediately, with [`NoMember`](CommandError::NoMember). If the
-    /// member does not answer, the command fails after the probe timeout, with [`TimedOut`](CommandError::TimedOut). If
-    /// too many datagrams are waiting to be sent, it also fails with [`TimedOut`](CommandError::TimedOut), but
-    /// immediately.
+    /// The command fails in three cases:
+    ///
+    /// - If there is no such member, it fails immediately with [`NoMember`](CommandError::NoMember).
+    /// - If the member does not answer, it fails with [`TimedOut`](CommandError::TimedOut) after the probe timeout.
+    /// - If too many datagrams are waiting to be sent, it fails immediately with [`TimedOut`](CommandError::TimedOut).
     ///
     /// # Examples
     ///

@@ -9,12 +9,14 @@ use crate::time::Instant;
 
 /// # Values
 impl Node {
-    /// Publishes a value about this member. All other members get [`Event::Values`](crate::Event::Values), and can read
-    /// the value with [`Member::values`](crate::Member::values). An earlier value with this key is replaced. With a
-    /// `lifetime`, the value is removed after this time.
+    /// Publishes a value about this member, replacing any earlier value with the same key. Requires the native
+    /// protocol.
     ///
-    /// Values are for data that changes now and then, such as a list of shards. A restarted node has no values, so
-    /// publish them again after each start. This works only with the native wire format.
+    /// All other members receive [`Event::Values`](crate::Event::Values), and can read the value with
+    /// [`Member::values`](crate::Member::values). If you pass a `lifetime`, the value is removed after that time.
+    ///
+    /// Values are meant for data that changes occasionally, such as a list of shards. They do not survive a restart, so
+    /// publish them again after each start.
     ///
     /// # Errors
     ///
@@ -48,11 +50,11 @@ impl Node {
         })
     }
 
-    /// Removes a value that this member has published. A key without a value is not an error.
+    /// Removes a value that this member has published. It is not an error if the key has no value.
     ///
     /// # Errors
     ///
-    /// Returns an error with Serf's wire format, and if the node is leaving or has left.
+    /// Returns an error if the node uses Serf's protocol, is leaving, or has left.
     ///
     /// # Examples
     ///

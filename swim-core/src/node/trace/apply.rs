@@ -11,12 +11,13 @@ use crate::wire::keyring::Key;
 
 /// # Replaying recorded input
 impl Node {
-    /// Calls the method of this node that `input` describes. This is for replay, fuzzing and simulation. For
-    /// [`Input::PollTransmit`], returns the result of [`poll_transmit`](Self::poll_transmit), which writes the datagram
-    /// into `buf`. The results and errors of all other methods are dropped. `buf` is also used as scratch space for
-    /// received datagrams.
+    /// Calls the method of this node that `input` describes. Intended for replay, fuzzing and simulation.
     ///
-    /// Inputs contain only the ids of keys, and this method finds only keys that are installed. To pass other keys, use
+    /// For [`Input::PollTransmit`], returns the result of [`poll_transmit`](Self::poll_transmit), which writes the
+    /// datagram into `buf`. The results and errors of all other methods are discarded. `buf` also serves as scratch
+    /// space for received datagrams.
+    ///
+    /// Inputs refer to keys only by id, and this method can look up only installed keys. To supply other keys, use
     /// [`apply_with_keys`](Self::apply_with_keys).
     ///
     /// # Examples
@@ -41,8 +42,8 @@ impl Node {
         self.apply_with_keys(now, input, &[], buf)
     }
 
-    /// Like [`apply`](Self::apply), but also looks up keys in `keys`, for inputs that contain the id of a key. If the
-    /// key is neither there nor installed, the input has no effect.
+    /// Like [`apply`](Self::apply), but also searches `keys` when an input refers to a key by id. If the key is neither
+    /// in `keys` nor installed, the input has no effect.
     ///
     /// # Examples
     ///

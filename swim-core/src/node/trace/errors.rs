@@ -7,15 +7,15 @@ use crate::node::config::ConfigError;
 use crate::node::trace::format::VERSION;
 use crate::wire::keyring::KeyId;
 
-/// The reason why a trace cannot be replayed.
+/// The reason why a recording cannot be replayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReplayError {
-    /// The bytes do not start with a valid trace header.
+    /// The bytes do not start with a valid recording header.
     NoTrace,
-    /// This build does not know the format version of the trace.
+    /// This build does not support the recording's format version.
     Version(u16),
-    /// The keys differ from those of the recorded node.
+    /// The keys differ from the recorded node's keys.
     Keys {
         /// The number of keys that the recorded node had.
         expected: usize,
@@ -23,8 +23,8 @@ pub enum ReplayError {
     /// The recorded application installed, used or removed a key that was not given to
     /// [`Replay::with_keys`](crate::node::trace::Replay::with_keys).
     UnknownKey(KeyId),
-    /// The admission function, which decides who may join, differs from that of the recorded node. Contains the name of
-    /// the recorded node's function, or `None` if it had none.
+    /// The admission function, which decides who may join, differs from the recorded node's function. Contains the name
+    /// of the recorded function, or `None` if the node had none.
     Admission(Option<String>),
     /// The recorded configuration is not valid in this build.
     Config(ConfigError),
@@ -33,8 +33,8 @@ pub enum ReplayError {
         /// Number of inputs before the record.
         inputs: u64,
     },
-    /// The outputs differ from the recorded ones. They are compared at checkpoints, each of which contains a hash of
-    /// all outputs so far.
+    /// The outputs differ from the recorded outputs. They are compared at each checkpoint, which contains a hash of all
+    /// outputs so far.
     Diverged {
         /// Number of inputs before the last checkpoint that matched. The outputs began to differ after this checkpoint.
         agreed: u64,

@@ -68,7 +68,7 @@ pub struct Packet {
 }
 
 impl<'a> Segment<'a> {
-    /// The entries that this version knows, each with its time.
+    /// Returns the entries that this version understands, each with its time.
     pub fn entries(&self) -> impl Iterator<Item = (u64, Entry<'a>)> + use<'a> {
         let (start, end) = self.head.span;
         split_entries(self.entries)
