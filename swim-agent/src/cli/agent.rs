@@ -16,7 +16,7 @@ pub(crate) const COMMAND: Command = Command {
     synopsis: "Runs an agent",
     usage: "[options]",
     about: "\
-Runs an agent, one member of a cluster, until it is stopped.",
+Runs an agent, which is one member of a cluster, until it is stopped.",
     flags: Some(FLAGS),
     prefix: "==> ",
     run,

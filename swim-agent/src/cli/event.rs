@@ -13,9 +13,9 @@ pub(crate) const COMMAND: Command = Command {
     synopsis: "Sends a user event to the cluster",
     usage: "[options] name payload",
     about: "\
-Sends a user event to all members, whose event handlers can react to it. The
-payload is optional. Name and payload together have at most 512 bytes,
-unless the agent is configured otherwise.
+Sends a user event to all members, where it can trigger event handlers. The
+payload is optional. By default, the encoded event, including its name and
+payload, is limited to 512 bytes.
 
 Example:  event deploy 1.2.3",
     flags: Some(&[
@@ -23,7 +23,7 @@ Example:  event deploy 1.2.3",
             name: "coalesce",
             kind: Kind::Bool,
             hint: "=true",
-            help: "If several events of one name follow each other closely, handle only\nthe last one.",
+            help: "If several events with the same name arrive in quick succession, handle\nonly the last one.",
         },
         FORMAT,
         RPC_ADDR,

@@ -13,8 +13,8 @@ pub(crate) const COMMAND: Command = Command {
     synopsis: "Marks a failed member as left",
     usage: "[options] name",
     about: "\
-Marks a failed member as left, so that the others no longer try to reach it.
-A member that is alive refutes this and stays.
+Marks a failed member as left, so that the other members stop trying to
+reach it. A live member refutes this and stays in the cluster.
 
 Example:  force-leave -prune web-7",
     flags: Some(&[
@@ -23,7 +23,9 @@ Example:  force-leave -prune web-7",
             name: "prune",
             kind: Kind::Bool,
             hint: "",
-            help: "Also remove the member from all lists. Not for a live member: the\nothers would not list it until it restarts, or on Serf's wire,\nuntil it has left or failed and come back.",
+            help: "Also remove the member from all member lists. Do not prune a live\n\
+                   member: the others would not list it until it restarts or, with Serf's\n\
+                   protocol, until it has left or failed and come back.",
         },
         RPC_ADDR,
         RPC_AUTH,

@@ -17,12 +17,12 @@ pub(crate) const COMMAND: Command = Command {
     synopsis: "Prints a value that a member has published",
     usage: "[options] [key]",
     about: "\
-Prints a value that a member has published with the command 'set'. Without a
-key, lists the member's keys with the lengths of their values in bytes.
+Prints a value that a member has published with the 'set' command. Without a
+key, lists the member's keys and the length of each value in bytes.
 
-Data that is not UTF-8 is written to files and pipes unchanged, except with
--format=json. Text that does not end with a line feed gets one, except with
--raw.
+Data that is not UTF-8 is written to files and pipes unchanged, except
+with -format=json. A line feed is appended to text that does not end with
+one, except with -raw.
 
 Examples:  get shards
            get -raw -member=web-1 cert > web-1.pem",
@@ -32,13 +32,13 @@ Examples:  get shards
             name: "member",
             kind: Kind::Text,
             hint: "=name",
-            help: "Name of the member. Default: the agent's own member.",
+            help: "Member whose values to read. Default: the agent's own member.",
         },
         Flag {
             name: "raw",
             kind: Kind::Bool,
             hint: "",
-            help: "Writes exactly the bytes of the value, and errors to standard error.",
+            help: "Write the exact bytes of the value. Errors go to standard error.",
         },
         RPC_ADDR,
         RPC_AUTH,

@@ -11,11 +11,11 @@ use crate::printable::shown;
 
 pub(crate) const COMMAND: Command = Command {
     name: "info",
-    synopsis: "Shows settings and statistics of the agent",
+    synopsis: "Shows the agent's settings and statistics",
     usage: "[options]",
     about: "\
-Prints the agent's name, tags and event handlers, the number of members, its
-health score (0 is healthy) and its queues.",
+Prints the agent's name, tags and event handlers, the number of members, the
+agent's health score (0 is healthy) and the lengths of its queues.",
     flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),
     prefix: "",
     run,

@@ -12,13 +12,13 @@ pub(crate) const COMMAND: Command = Command {
     synopsis: "Tells the agent to join a cluster",
     usage: "[options] address ...",
     about: "\
-Makes a running agent join a cluster through at least one of its members.
-The default port is the agent's own.
+Tells a running agent to join a cluster through one or more of the cluster's
+members. An address without a port uses the agent's own port.
 
 Example:  join 10.0.0.8 10.0.0.9:7947",
     flags: Some(&[
         FORMAT,
-        Flag { name: "replay", kind: Kind::Bool, hint: "", help: "Replay old user events of the cluster." },
+        Flag { name: "replay", kind: Kind::Bool, hint: "", help: "Replay the cluster's past user events." },
         RPC_ADDR,
         RPC_AUTH,
     ]),

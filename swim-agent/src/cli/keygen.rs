@@ -11,8 +11,8 @@ pub(crate) const COMMAND: Command = Command {
     synopsis: "Generates a new encryption key",
     usage: "",
     about: "\
-Generates a new key for the agents of a cluster, in the form that the
-agent's flag -encrypt takes.",
+Generates a new encryption key for a cluster, in the format that the
+agent's -encrypt flag expects.",
     flags: None,
     prefix: "",
     run: |parsed| {

@@ -20,16 +20,16 @@ pub(crate) const COMMAND: Command = Command {
     synopsis: "Lists or changes the encryption keys",
     usage: "[options]...",
     about: "\
-Lists or changes the encryption keys of all members. To replace a key,
-install the new one, then use it, then remove the old one. Go on only when a
-step has succeeded at all members.
+Lists or changes the encryption keys of all members. To rotate a key,
+install the new key, use it, and then remove the old key. Continue only
+after each step has succeeded on all members.
 
 Example:  keys -install=T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s=",
     flags: Some(&[
-        key("install", "Give this key to all members, for decryption."),
+        key("install", "Install this key on all members, so that they can decrypt with it."),
         key("use", "Make all members encrypt with this key, which must be installed."),
-        key("remove", "Remove this key from all members. Not possible while it is in use."),
-        Flag { name: "list", kind: Kind::Bool, hint: "", help: "List the keys, and how many members have each." },
+        key("remove", "Remove this key from all members. A key in use cannot be removed."),
+        Flag { name: "list", kind: Kind::Bool, hint: "", help: "List the keys, and how many members hold each key." },
         Flag {
             name: "primary",
             kind: Kind::Bool,

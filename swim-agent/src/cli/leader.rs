@@ -13,14 +13,19 @@ use crate::printable::shown;
 
 pub(crate) const COMMAND: Command = Command {
     name: "leader",
-    synopsis: "Tells whether the agent leads an election",
+    synopsis: "Shows whether the agent leads an election",
     usage: "[options] name",
     about: "\
-Tells who leads an election in which the agent takes part; see its flag
--election. Exits with 0 and prints the fencing token if this agent leads, with
-2 and the name if another member does, with 3 and the reason if nobody does,
-and with 1 after an error. This is no lock: a failover can skip or repeat a run.
-The reason and the error also go to standard error, so that cron mails them.
+Shows who leads an election in which the agent takes part (see the
+agent's -election flag).
+
+If this agent leads, the command prints the fencing token and exits with 0.
+If another member leads, it prints that member's name and exits with 2. If
+nobody leads, it prints the reason and exits with 3. After an error, it
+exits with 1. The reason and the error also go to standard error, so that
+cron mails them.
+
+An election is not a lock: a failover can skip or repeat a job.
 
 Example:  leader cron && ./job",
     flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),

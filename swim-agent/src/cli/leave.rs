@@ -9,11 +9,11 @@ use crate::config::flags::Parsed;
 
 pub(crate) const COMMAND: Command = Command {
     name: "leave",
-    synopsis: "Makes the agent leave its cluster and end",
+    synopsis: "Makes the agent leave its cluster and exit",
     usage: "",
     about: "\
-Makes the agent leave its cluster gracefully, so that the other members do
-not report a failure, and then end.",
+Makes the agent leave its cluster gracefully and exit. The other members do
+not report a failure.",
     flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),
     prefix: "",
     run,

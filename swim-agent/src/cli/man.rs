@@ -134,16 +134,17 @@ fn escaped(text: &str) -> String {
 }
 
 const DESCRIPTION: &str = "\
-Agents on many machines form a cluster. Each of them knows all members, learns within seconds when one fails, and
-passes on events and queries. The command agent runs an agent; the other commands connect to a running one.
+Agents on many machines form a cluster. Each agent knows all members, learns within seconds when a member fails, and
+relays events and queries. The 'agent' command runs an agent. Most other commands connect to a running agent.
 
-Flags come between the command and its arguments. They can be written with one dash or two, and the value can follow an
+Flags go between the command and its arguments. A flag can be written with one dash or two, and its value can follow an
 equals sign or a space. Boolean flags take a value only after an equals sign.";
 
 const CONFIGURATION: &str = "\
-The agent reads JSON objects from the files of -config-file, and from all files called *.json in -config-dir, which is
-/etc/swim for the service. Flags override files, and later files earlier ones; lists are joined. A duration is a string
-such as \"30s\". A key with a dot stands in an object, as in {\"mdns\": {\"interface\": \"eth0\"}}.
+The agent reads JSON objects from each -config-file, and from all files named *.json in each -config-dir. The service
+uses the directory /etc/swim. Flags override files, and later files override earlier files, but lists are concatenated.
+A duration is a string such as \"30s\". A key that contains a dot is nested in an object, as in
+{\"mdns\": {\"interface\": \"eth0\"}}.
 
 Example:  {\"retry_join\": [\"10.0.0.8\"], \"keyring_file\": \"/var/lib/swim/keyring\"}";
 
@@ -154,7 +155,7 @@ const LISTS: [(&str, &[(&str, &str)]); 3] = [
         &[
             ("SERF_RPC_ADDR", "Address of the agent to connect to, if -rpc-addr is not given."),
             ("SERF_RPC_AUTH", "RPC token of that agent, if -rpc-auth is not given."),
-            ("NOTIFY_SOCKET", "Socket at which the agent reports to systemd that it is ready, reloads or stops."),
+            ("NOTIFY_SOCKET", "Socket on which the agent tells systemd that it is ready, reloading or stopping."),
         ],
     ),
     (
@@ -162,18 +163,18 @@ const LISTS: [(&str, &[(&str, &str)]); 3] = [
         &[
             (
                 "SIGINT",
-                "The agent leaves the cluster gracefully, and ends with 0, or with 1 if that takes more than 3 seconds.",
+                "The agent leaves the cluster gracefully and exits with 0, or with 1 if leaving takes over 3 seconds.",
             ),
-            ("SIGTERM", "The agent ends at once, with 1. With leave_on_terminate, it does the same as on SIGINT."),
-            ("SIGHUP", "The agent reads its configuration again."),
-            ("SIGUSR1", "The agent writes the measurements of the last minute to standard error."),
+            ("SIGTERM", "The agent exits with 1, without leaving. With leave_on_terminate, it acts as on SIGINT."),
+            ("SIGHUP", "The agent reloads its configuration."),
+            ("SIGUSR1", "The agent writes the last minute's metrics to standard error."),
         ],
     ),
     (
         "EXIT STATUS",
         &[
             ("0", "Success."),
-            ("1", "Failure. The reason is on standard output, with -format=json on standard error."),
+            ("1", "Failure. The reason goes to standard output, or to standard error with -format=json."),
             ("127", "Unknown command."),
         ],
     ),

@@ -14,16 +14,21 @@ use crate::rpc::msgpack::Value;
 
 pub(crate) const COMMAND: Command = Command {
     name: "monitor",
-    synopsis: "Shows the log and the events of the agent",
+    synopsis: "Streams the agent's log and events",
     usage: "[options]",
     about: "\
-Prints the recent log lines of a running agent, and then new lines and
-events as they come, until the agent ends or the command is interrupted.
+Prints the recent log lines of a running agent, and then streams new lines
+and events until the agent exits or the command is interrupted.
 
 Example:  monitor -log-level=debug",
     flags: Some(&[
         FORMAT,
-        Flag { name: "log-level", kind: Kind::Text, hint: "=info", help: "trace, debug, info, warn or err." },
+        Flag {
+            name: "log-level",
+            kind: Kind::Text,
+            hint: "=info",
+            help: "Minimum log level: trace, debug, info, warn or err.",
+        },
         RPC_ADDR,
         RPC_AUTH,
     ]),

@@ -21,16 +21,17 @@ use crate::rpc::messages::Member;
 
 pub(crate) const COMMAND: Command = Command {
     name: "query",
-    synopsis: "Sends a query to the cluster, and shows the answers",
+    synopsis: "Sends a query to the cluster and shows the answers",
     usage: "[options] name payload",
     about: "\
-Sends a query to all members, whose event handlers can answer it, and prints
-acknowledgements and answers until the timeout. The payload is optional.
+Sends a query to all members, whose event handlers can answer it. Prints
+acknowledgements and answers until the timeout expires. The payload is
+optional.
 
 Example:  query -tag role=web -timeout=5s load",
     flags: Some(&[
         FORMAT,
-        Flag { name: "no-ack", kind: Kind::Bool, hint: "", help: "Do not ask for acknowledgements." },
+        Flag { name: "no-ack", kind: Kind::Bool, hint: "", help: "Do not request acknowledgements." },
         Flag {
             name: "node",
             kind: Kind::Text,
@@ -47,19 +48,23 @@ Example:  query -tag role=web -timeout=5s load",
             name: "tag",
             kind: Kind::Text,
             hint: " key=regexp",
-            help: "Ask only members whose tag contains a match; write ^prod$ for the whole\nvalue. May be given several times.",
+            help: "Ask only members whose tag contains a match. To match the whole value,\n\
+                   use anchors, as in ^prod$. May be given several times.",
         },
         Flag {
             name: "timeout",
             kind: Kind::Duration,
             hint: "=3s",
-            help: "How long to wait for answers. The default is about 3s with the profile\nlan, and grows with the cluster.",
+            help: "How long to wait for answers. The default is about 3s with the lan\n\
+                   profile, and grows with the size of the cluster.",
         },
         Flag {
             name: "until-answered",
             kind: Kind::Bool,
             hint: "",
-            help: "End when all asked members have answered. Fail if one that was named or\nhas acknowledged does not, if none acknowledges, or if a filter is\ninvalid.",
+            help: "Exit as soon as all addressed members have answered. Fail if a member\n\
+                   that was named or has acknowledged does not answer, if no member\n\
+                   acknowledges, or if a filter is invalid.",
         },
         RPC_ADDR,
         RPC_AUTH,

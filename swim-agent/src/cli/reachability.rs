@@ -22,15 +22,20 @@ pub(crate) const COMMAND: Command = Command {
     synopsis: "Tests whether all live members answer",
     usage: "[options]",
     about: "\
-Sends a query to all members, and compares those that answer with those that
-are listed as alive. On the native wire, also checks that TCP and long
-datagrams pass, and that the others can reach this agent. With -format=json,
-prints one document at the end.
+Sends a query to all members, and compares the members that answer with the
+members listed as alive. With the native protocol, also checks that TCP and
+long datagrams get through, and that the other members can reach this agent.
+With -format=json, prints one document at the end.
 
 Example:  reachability -verbose",
     flags: Some(&[
         FORMAT,
-        Flag { name: "verbose", kind: Kind::Bool, hint: "", help: "Show which members answer, and how long it takes." },
+        Flag {
+            name: "verbose",
+            kind: Kind::Bool,
+            hint: "",
+            help: "Show which members answer, and how long the answers take.",
+        },
         RPC_ADDR,
         RPC_AUTH,
     ]),

@@ -18,9 +18,10 @@ pub(crate) const COMMAND: Command = Command {
     synopsis: "Waits until the agent has joined its cluster",
     usage: "[options]",
     about: "\
-Succeeds once the agent has joined a cluster and has its members and values,
-or has found that it is its own only seed. It then stays ready, also if it is
-cut off later. Otherwise the command says why not, and fails.
+Succeeds once the agent has joined a cluster and received its members and
+values, or has found that it is the first member. The agent then stays
+ready, even if it is cut off later. If the agent is not ready in time, the
+command prints the reason and fails.
 
 Example:  ready -members=3 -timeout=1m",
     flags: Some(&[
@@ -29,7 +30,7 @@ Example:  ready -members=3 -timeout=1m",
             name: "members",
             kind: Kind::Int,
             hint: "=n",
-            help: "Also require this many live members, with the agent itself.",
+            help: "Also require this many live members, including the agent itself.",
         },
         RPC_ADDR,
         RPC_AUTH,
@@ -37,7 +38,7 @@ Example:  ready -members=3 -timeout=1m",
             name: "timeout",
             kind: Kind::Duration,
             hint: "=5s",
-            help: "How long to wait. With 0s, the agent is asked once.",
+            help: "How long to wait. With 0s, ask the agent only once.",
         },
     ]),
     prefix: "",

@@ -16,10 +16,13 @@ pub(crate) const COMMAND: Command = Command {
     synopsis: "Saves the agent's journal, which explains failures",
     usage: "[options] file",
     about: "\
-Saves what the agent has observed lately, and around the last failures, in a
-new file, or with - on standard output. It has names, addresses and tags, but
-no payloads or keys. `swim-sim replay` shows it as a timeline. To learn why a
-member was declared failed, use the command why.
+Saves the agent's journal to a new file, or to standard output if the file
+name is '-'. The journal holds what the agent has observed recently and
+around the latest failures. It contains names, addresses and tags, but no
+payloads or keys.
+
+'swim-sim replay' shows a journal as a timeline. To learn why a member was
+declared failed, use the 'why' command.
 
 Example:  record web-1.journal",
     flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),

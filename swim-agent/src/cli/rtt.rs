@@ -10,12 +10,12 @@ use crate::printable::shown;
 
 pub(crate) const COMMAND: Command = Command {
     name: "rtt",
-    synopsis: "Estimates the round trip between two members",
+    synopsis: "Estimates the round-trip time between two members",
     usage: "[options] node1 [node2]",
     about: "\
-Estimates the round trip time between two members from their network
-coordinates, without sending a packet. The default of the second member is
-the agent itself.
+Estimates the round-trip time between two members from their network
+coordinates, without sending a packet. The second member defaults to the
+agent itself.
 
 Example:  rtt web-1 db-1",
     flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),

@@ -16,21 +16,22 @@ pub(crate) const COMMAND: Command = Command {
     synopsis: "Publishes a value about this member",
     usage: "[options] key value",
     about: "\
-Publishes a value that all members can read with the command 'get'. An
-earlier value is replaced. Values are for data that is too long for tags: up
-to 48 KiB each, and 64 KiB together. They last until the agent stops,
-unless it has -values-file.
+Publishes a value that all members can read with the 'get' command,
+replacing any earlier value for the key. Values are for data that is too
+long for tags: up to 48 KiB each, and 64 KiB in total. They are lost when
+the agent stops, unless it runs with -values-file. Values require the native
+protocol.
 
-If the value begins with '@', it is read from the file of that name; '@@'
-stands for a single '@'. Needs the native wire format.
+A value that begins with '@' is read from the file of that name. Write '@@'
+for a literal '@'.
 
 Examples:  set shards 1-9
            set cert @cert.pem
            set -for=10m maintenance disk
            set -delete shards",
     flags: Some(&[
-        Flag { name: "delete", kind: Kind::Bool, hint: "", help: "Removes the value of the key." },
-        Flag { name: "for", kind: Kind::Text, hint: "=10m", help: "Removes the value after this time." },
+        Flag { name: "delete", kind: Kind::Bool, hint: "", help: "Remove the key's value." },
+        Flag { name: "for", kind: Kind::Text, hint: "=10m", help: "Remove the value after this time." },
         FORMAT,
         RPC_ADDR,
         RPC_AUTH,

@@ -11,10 +11,10 @@ use crate::config::parse_tag;
 
 pub(crate) const COMMAND: Command = Command {
     name: "tags",
-    synopsis: "Changes the tags of the agent",
+    synopsis: "Changes the agent's tags",
     usage: "[options] ...",
     about: "\
-Changes the tags of a running agent. All members see the new ones.
+Changes the tags of a running agent. All members see the new tags.
 
 Example:  tags -set role=web -set dc=east -delete draining",
     flags: Some(&[

@@ -11,13 +11,16 @@ use crate::config::table::FLAGS;
 
 pub(crate) const COMMAND: Command = Command {
     name: "validate",
-    synopsis: "Checks the settings of an agent",
+    synopsis: "Checks an agent's settings",
     usage: "[options] [path...]",
     about: "\
-Takes the flags of the command agent, and checks the settings, keys and
-certificates as a start would. Each path is read like -config-dir. It warns of
-paths, addresses and seeds that would not work on this host. It opens no port,
-takes no lock and writes no file, so it can run beside the agent.
+Checks the settings, keys and certificates as the agent would at startup.
+Takes the same flags as the 'agent' command, and reads each path argument
+like -config-dir. Warns about paths, addresses and seeds that would not work
+on this host.
+
+The command opens no port, takes no lock and writes no file, so it can run
+alongside the agent.
 
 Example:  validate /etc/swim",
     flags: Some(FLAGS),

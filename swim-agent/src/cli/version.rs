@@ -14,8 +14,8 @@ pub(crate) const COMMAND: Command = Command {
     synopsis: "Prints the version",
     usage: "",
     about: "\
-Prints the version of the program, and the versions of Serf's protocol that
-it supports. If the build knows its commit, prints that to standard error.",
+Prints the program's version, and the versions of Serf's protocol that it
+supports. If the build's commit is known, prints it to standard error.",
     flags: None,
     prefix: "",
     run: |parsed| {

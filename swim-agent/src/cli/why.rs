@@ -28,9 +28,10 @@ pub(crate) const COMMAND: Command = Command {
     synopsis: "Explains why a member was declared failed",
     usage: "[options] [name]",
     about: "\
-Explains the latest failure of a member, from the journals of the member, its
-accuser and a few others. Without a name, lists the last ten failures with
-their causes. It works on any agent, and says whom that could not ask.
+Explains a member's latest failure, using the journals of that member, its
+accuser and a few other members. Without a name, lists the last ten failures
+and their causes. The command works on any agent, and reports which members
+that agent could not ask.
 
 Example:  why web-2",
     flags: Some(&[
@@ -41,7 +42,7 @@ Example:  why web-2",
             name: "save",
             kind: Kind::Text,
             hint: "=path",
-            help: "Directory in which to save the journals, for `swim-sim replay`.",
+            help: "Directory in which to save the journals, for 'swim-sim replay'.",
         },
     ]),
     prefix: "",

@@ -11,13 +11,16 @@ use crate::printable::shown;
 
 pub(crate) const COMMAND: Command = Command {
     name: "wire",
-    synopsis: "Shows the wire format, or changes it to the native one",
+    synopsis: "Shows the protocol, or switches to the native protocol",
     usage: "[options] [native]",
     about: "\
-Shows the wire format of the cluster and, if that is Serf's, what stands in
-the way of the native one. With the argument native, changes the whole running
-cluster if every member agrees, and otherwise nothing. The only way back is to
-restart all members with -wire=serf, which splits the cluster meanwhile.
+Shows which protocol the cluster uses. For Serf's protocol, also lists what
+prevents a switch to the native protocol.
+
+With the argument 'native', switches the whole running cluster if every
+member agrees, and otherwise changes nothing. The only way back is to
+restart all members with -wire=serf, which partitions the cluster until the
+last member has restarted.
 
 Example:  wire native",
     flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),

@@ -23,13 +23,12 @@ use crate::program;
 
 pub(crate) const COMMAND: Command = Command {
     name: "completion",
-    synopsis: "Writes a completion script for a shell",
+    synopsis: "Prints a shell completion script",
     usage: "[options] bash|zsh|fish|members",
     about: "\
-Writes a script that lets bash, zsh or fish complete commands, flags, their
-values, and names of members. It gets these names from the command
-'completion members', which prints nothing if no agent answers within a
-second.
+Prints a script that lets bash, zsh or fish complete commands, flags, flag
+values and member names. The script gets the names from 'completion
+members', which prints nothing if no agent answers within a second.
 
 Example:  completion bash > /etc/bash_completion.d/swim",
     flags: Some(&[RPC_ADDR, RPC_AUTH]),

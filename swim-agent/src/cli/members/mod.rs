@@ -25,38 +25,42 @@ pub(crate) const COMMAND: Command = Command {
     synopsis: "Lists the members of the cluster",
     usage: "[options]",
     about: "\
-Lists the members that the agent knows, including those that have left or
-failed within the last day. Regular expressions must match the whole value,
-but as in Serf, a|b means ^a|b$: write (a|b).
+Lists the members that the agent knows, including members that have left or
+failed within the last day.
+
+A regular expression must match the whole value. As in Serf, a|b means
+^a|b$, so write (a|b) instead.
 
 Example:  members -watch -tag role=web",
     flags: Some(&[
-        Flag { name: "detailed", kind: Kind::Bool, hint: "", help: "Show protocol versions, too (text format only)." },
+        Flag { name: "detailed", kind: Kind::Bool, hint: "", help: "Also show protocol versions (text format only)." },
         FORMAT,
-        Flag { name: "name", kind: Kind::Text, hint: "=<regexp>", help: "Only members whose name matches." },
+        Flag { name: "name", kind: Kind::Text, hint: "=<regexp>", help: "List only members whose name matches." },
         Flag {
             name: "role",
             kind: Kind::Text,
             hint: "=<regexp>",
-            help: "Only members whose role matches (deprecated: use -tag role=<regexp>).",
+            help: "List only members whose role matches. Deprecated: use -tag instead, as\nin -tag role=<regexp>.",
         },
         Flag {
             name: "status",
             kind: Kind::Text,
             hint: "=<regexp>",
-            help: "Only members whose status matches: alive, leaving, left, failed.",
+            help: "List only members whose status matches: alive, leaving, left or failed.",
         },
         Flag {
             name: "tag",
             kind: Kind::Text,
             hint: " <key>=<regexp>",
-            help: "Only members whose tag matches. May be given several times.",
+            help: "List only members whose tag matches. May be given several times.",
         },
         Flag {
             name: "watch",
             kind: Kind::Bool,
             hint: "",
-            help: "Print the list again whenever something changes, until interrupted.\nIn a file or pipe, a line with the time precedes each list; in JSON,\neach list is one line.",
+            help: "Print the list again after every change, until interrupted. In a file or\n\
+                   pipe, a line with the time precedes each list. In JSON, each list is one\n\
+                   line.",
         },
         RPC_ADDR,
         RPC_AUTH,

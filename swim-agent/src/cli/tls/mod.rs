@@ -13,33 +13,40 @@ use crate::config::flags::{Flag, Kind, Parsed};
 
 pub(crate) const COMMAND: Command = Command {
     name: "tls",
-    synopsis: "Creates a CA and the certificates of members",
+    synopsis: "Creates a CA and member certificates",
     usage: "[options] member...",
     about: "\
-Writes a certificate MEMBER.pem and its key MEMBER-key.pem for each member,
-for the agent's flags -tls-cert and -tls-key. The first run also creates the
-CA: ca.pem for -tls-ca, crl.pem for -tls-crl, and ca-key.pem and index.txt,
-which members do not need. Everybody who has ca-key.pem can add members.
+Writes a certificate, MEMBER.pem, and its key, MEMBER-key.pem, for each
+member. Pass these files to the agent's -tls-cert and -tls-key flags.
+
+The first run also creates the CA: ca.pem for -tls-ca, crl.pem for -tls-crl,
+and ca-key.pem and index.txt, which members do not need. Anyone who holds
+ca-key.pem can add members.
 
 Examples:  tls web-1 web-2
            tls -renew web-1
            tls -revoke web-2",
     flags: Some(&[
-        Flag { name: "days", kind: Kind::Int, hint: "=365", help: "How long the members' certificates are valid." },
-        Flag { name: "dir", kind: Kind::Text, hint: "=tls", help: "Directory of the CA and the certificates." },
+        Flag {
+            name: "days",
+            kind: Kind::Int,
+            hint: "=365",
+            help: "Number of days for which the member certificates are valid.",
+        },
+        Flag { name: "dir", kind: Kind::Text, hint: "=tls", help: "Directory that holds the CA and the certificates." },
         FORMAT,
         Flag {
             name: "name",
             kind: Kind::Text,
             hint: "=swim",
-            help: "Cluster name, for -tls-name. Default: that of the CA's first run.",
+            help: "Cluster name, for -tls-name. Default: the name that was used when the CA\nwas created.",
         },
-        Flag { name: "renew", kind: Kind::Bool, hint: "", help: "Replaces the certificate and key of a member." },
+        Flag { name: "renew", kind: Kind::Bool, hint: "", help: "Replace a member's certificate and key." },
         Flag {
             name: "revoke",
             kind: Kind::Bool,
             hint: "",
-            help: "Adds all certificates that a member has had to crl.pem.",
+            help: "Add every certificate ever issued to a member to crl.pem.",
         },
     ]),
     prefix: "",

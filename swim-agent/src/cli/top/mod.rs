@@ -29,9 +29,9 @@ pub(crate) const COMMAND: Command = Command {
     synopsis: "Shows the cluster live in the terminal",
     usage: "[options]",
     about: "\
-Shows the members of the cluster with their round trips, and events and
-queries as they come. Press ? for the keys, q to quit. It needs a terminal;
-in scripts, use members -watch.
+Shows the members of the cluster with their round-trip times, and events and
+queries as they arrive. Press ? to list the key bindings, or q to quit. The
+command requires a terminal; in scripts, use 'members -watch'.
 
 Example:  top -rpc-addr=10.0.0.8:7373",
     flags: Some(&[RPC_ADDR, RPC_AUTH]),

@@ -31,11 +31,13 @@ pub(crate) const COMMAND: Command = Command {
     synopsis: "Runs a command whenever the live members change",
     usage: "[options] [-- command [args]]",
     about: "\
-Runs a command with the whole list of live members on its standard input, at
-the start and whenever that would differ. The list is sorted by name, and has
-the format of event handlers. A failed run is repeated. No list is passed on
-while the agent is down, has not joined, or may be cut off. Without a command,
-the lists are printed.
+Runs a command with the whole list of live members on its standard input,
+once at the start and again whenever that input would differ. The list is
+sorted by name and uses the input format of event handlers. A failed run is
+retried. Without a command, prints each list.
+
+No list is delivered while the agent is down, has not joined, or may be cut
+off.
 
 Example:  watch -tag role=web -- ./update-servers",
     flags: Some(&[
@@ -43,14 +45,15 @@ Example:  watch -tag role=web -- ./update-servers",
             name: "alone",
             kind: Kind::Bool,
             hint: "",
-            help: "Pass on the list even if the agent has lost all other members, or has\ncome back from a restart with half of them or fewer.",
+            help: "Deliver the list even if the agent has lost all other members, or has\n\
+                   come back from a restart with at most half of them.",
         },
         FORMAT,
-        filter("name", "=<regexp>", "Only members whose name matches."),
+        filter("name", "=<regexp>", "List only members whose name matches."),
         filter("role", "=<regexp>", "The same as -tag role=<regexp>."),
-        filter("status", "=<regexp>", "Members whose status matches, in place of the live ones."),
-        filter("tag", " <key>=<regexp>", "Only members whose tag matches. May be given several times."),
-        filter("value", "=key", "With -format=json, add this value of each member."),
+        filter("status", "=<regexp>", "List the members whose status matches, instead of the live members."),
+        filter("tag", " <key>=<regexp>", "List only members whose tag matches. May be given several times."),
+        filter("value", "=key", "With -format=json, include each member's value for this key."),
         RPC_ADDR,
         RPC_AUTH,
     ]),
