@@ -1,6 +1,7 @@
-//! The random numbers of the simulated world, for latencies, losses and the nodes' seeds. The generator is xoshiro256**
-//! (Blackman and Vigna), seeded by SplitMix64. It is separate from the core's generator, so that drawing a number here
-//! never changes the random numbers of a running node.
+//! Random numbers for the simulation's latencies, packet loss and node seeds.
+//!
+//! The generator is xoshiro256** (Blackman and Vigna), seeded by SplitMix64. It is separate from the core's generator,
+//! so drawing a number here never changes the random numbers of a running node.
 
 use core::time::Duration;
 
@@ -9,13 +10,13 @@ use core::time::Duration;
 pub struct Rng([u64; 4]);
 
 impl Rng {
-    /// Starts the stream of random numbers for `seed`.
+    /// Creates a generator from `seed`.
     pub fn new(seed: u64) -> Self {
         let mut state = seed;
         Self(core::array::from_fn(|_| split_mix(&mut state)))
     }
 
-    /// A random 64-bit number.
+    /// Returns a random 64-bit number.
     pub fn next_u64(&mut self) -> u64 {
         let [a, b, c, d] = self.0;
         let result = b.wrapping_mul(5).rotate_left(7).wrapping_mul(9);
@@ -24,27 +25,27 @@ impl Rng {
         result
     }
 
-    /// A random number, uniformly distributed in `0..bound`, or 0 if `bound` is 0. The bias is below 2⁻⁶⁴ times
-    /// `bound`, which no simulation can notice.
+    /// Returns a uniformly distributed number in `0..bound`, or 0 if `bound` is 0. The bias is below 2⁻⁶⁴ times
+    /// `bound`, which is too small to affect a simulation.
     pub fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// A random duration, uniformly distributed between `low` and `high`, inclusive.
+    /// Returns a uniformly distributed duration between `low` and `high`, inclusive.
     pub fn duration_between(&mut self, low: Duration, high: Duration) -> Duration {
         let span = high.saturating_sub(low).as_nanos() as u64;
         low + Duration::from_nanos(self.below(span.saturating_add(1)))
     }
 
-    /// Returns true with this probability.
+    /// Returns `true` with the given probability.
     pub fn chance(&mut self, probability: f64) -> bool {
         // 53 bits fit into the mantissa, so the product is exact and the same on every machine.
         const UNIT: f64 = 1.0 / (1_u64 << 53) as f64;
         ((self.next_u64() >> 11) as f64) * UNIT < probability
     }
 
-    /// A random number, exponentially distributed with mean 1. It is computed with `libm`, so that every machine gets
-    /// the same bits.
+    /// Returns an exponentially distributed number with mean 1. It is computed with `libm`, so the result is
+    /// bit-identical on every machine.
     pub fn exponential(&mut self) -> f64 {
         const UNIT: f64 = 1.0 / (1_u64 << 53) as f64;
         // `part` must not be 0, because the logarithm of 0 is infinite.
@@ -52,7 +53,7 @@ impl Rng {
         -libm::log(part)
     }
 
-    /// A random number, normally distributed with mean 0 and standard deviation 1 (Box and Muller's method).
+    /// Returns a normally distributed number with mean 0 and standard deviation 1, using the Box–Muller method.
     pub fn normal(&mut self) -> f64 {
         const UNIT: f64 = 1.0 / (1_u64 << 53) as f64;
         let radius = libm::sqrt(2.0 * self.exponential());
@@ -60,7 +61,7 @@ impl Rng {
         radius * libm::cos(angle)
     }
 
-    /// A random seed for a node.
+    /// Returns a random seed for a node.
     pub fn seed(&mut self) -> [u8; 32] {
         let mut seed = [0; 32];
         for chunk in seed.chunks_exact_mut(8) {

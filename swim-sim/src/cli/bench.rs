@@ -9,17 +9,19 @@ use std::time::Instant;
 use clap::Args as ClapArgs;
 use swim_sim::TestNet;
 
-/// Measures how many node-seconds of a quiet cluster one core simulates per second. A node-second is one virtual second
+/// Measure the simulator's speed
+///
+/// Reports how many node-seconds of a quiet cluster one core simulates per second. A node-second is one virtual second
 /// of one node.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Args {
-    /// Number of members of the cluster.
+    /// Number of members in the cluster.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(2..=20_000))]
     nodes: u32,
     /// Number of virtual seconds to measure, once the cluster has converged and is quiet.
     #[arg(long, default_value_t = 600)]
     seconds: u64,
-    /// Seed of the run.
+    /// Seed for the run.
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }

@@ -14,10 +14,10 @@ use swim_sim::report;
 use super::run::Output;
 use super::{Failure, at};
 
-/// Show how fast gossip reaches all members: according to Serf's formula, in the theoretical optimum, and in a
-/// simulation with real nodes
+/// Show how fast gossip reaches all members
 ///
-/// Replaces the convergence simulator on Serf's website, which plotted only the formula.
+/// Compares Serf's formula, the theoretical optimum, and a simulation with real nodes. This replaces the convergence
+/// simulator on Serf's website, which plotted only the formula.
 #[derive(Debug, Args)]
 pub(super) struct Convergence {
     /// Number of members
@@ -29,10 +29,10 @@ pub(super) struct Convergence {
     /// Milliseconds between two gossip ticks
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(20..=60_000))]
     interval: u64,
-    /// Percentage of the packets that are lost
+    /// Percentage of packets that are lost
     #[arg(long, default_value_t = 0.0, value_parser = percent)]
     loss: f64,
-    /// Percentage of the members that have failed, but to which the others still send gossip
+    /// Percentage of members that have failed but are still sent gossip
     #[arg(long, default_value_t = 0.0, value_parser = percent)]
     failed: f64,
     /// Latency of a packet in microseconds
@@ -44,7 +44,7 @@ pub(super) struct Convergence {
     /// Write an HTML page with the chart to this file
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Seed from which the seeds of the runs are derived
+    /// Base seed, from which each run's seed is derived
     #[arg(long, default_value_t = HELD_OUT)]
     seed: u64,
     /// Number of threads; the results do not depend on it

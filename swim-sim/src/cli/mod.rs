@@ -23,7 +23,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-/// Simulates whole swim clusters in virtual time.
+/// Simulate whole swim clusters in virtual time.
 #[derive(Debug, Parser)]
 #[command(name = "swim-sim", version)]
 struct Cli {

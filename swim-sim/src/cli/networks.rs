@@ -11,20 +11,20 @@ use swim_sim::experiments::{HELD_OUT, Options};
 use super::Failure;
 use super::run::Output;
 
-/// Compare our protocol with memberlist behind firewalls, tunnels, rate limits and narrow links
+/// Compare the native protocol with memberlist on networks with firewalls, tunnels, rate limits and narrow links
 ///
-/// The exit code is 2 if a figure of our protocol exceeds its bound.
+/// Exits with code 2 if a result for the native protocol exceeds its bound.
 #[derive(Debug, Args)]
 pub(super) struct Networks {
-    /// Run only the rows whose names begin with one of these, such as `mtu` or `udp-blocked-one`
+    /// Run only the rows whose names begin with one of these prefixes, such as `mtu` or `udp-blocked-one`
     rows: Vec<String>,
-    /// Seed from which the seeds of the rows are derived; use small numbers for trials
+    /// Base seed, from which each row's seed is derived; use small numbers for trials
     #[arg(long, default_value_t = HELD_OUT)]
     seed: u64,
     /// Number of threads; the results do not depend on it
     #[arg(long, default_value_t = 1)]
     jobs: usize,
-    /// Configurations to measure: "ours", "memberlist", or by default both
+    /// Configurations to measure: "ours", "memberlist", or both (the default)
     #[arg(long, value_delimiter = ',')]
     modes: Vec<Mode>,
     #[command(flatten)]

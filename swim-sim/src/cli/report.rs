@@ -11,15 +11,15 @@ use swim_sim::report;
 
 use super::{Failure, at};
 
-/// Make one page from the results written by `run --json`
+/// Create an HTML report from results written by `run --json`
 ///
-/// The page is self-contained: it needs neither network nor scripts.
+/// The report is a single self-contained file that needs no network access or scripts.
 #[derive(Debug, Args)]
 pub(super) struct Report {
-    /// Files with results, in the order in which they appear on the page
+    /// Result files, in the order in which they appear in the report
     #[arg(required = true)]
     results: Vec<PathBuf>,
-    /// The file to which the page is written
+    /// Write the report to this file
     #[arg(long, short, default_value = "report.html", value_name = "FILE")]
     output: PathBuf,
 }

@@ -16,7 +16,7 @@ use super::{Failure, at};
 
 /// Run an experiment and print its tables; `run list` lists the experiments
 ///
-/// The exit code is 2 if a result is outside its expected range.
+/// Exits with code 2 if a result is outside its expected range.
 #[derive(Debug, Args)]
 pub(super) struct Run {
     /// The experiment's name, or `list`
@@ -30,24 +30,23 @@ pub(super) struct Run {
 /// The options for the runs of an experiment, such as their number and the seed.
 #[derive(Debug, Args)]
 struct Amount {
-    /// Fraction of the full number of runs; there is always at least one run
+    /// Fraction of the full number of runs to perform; at least one run is always performed
     #[arg(long, default_value_t = 1.0, value_parser = fraction)]
     fraction: f64,
-    /// Seed from which the seeds of the runs are derived; use small numbers for trials, and the default for published
+    /// Base seed, from which each run's seed is derived; use small numbers for trials and the default for published
     /// figures
     #[arg(long, default_value_t = HELD_OUT)]
     seed: u64,
     /// Number of threads; the results do not depend on it
     #[arg(long, default_value_t = 1)]
     jobs: usize,
-    /// Sizes of the clusters, for experiments that let you choose them
+    /// Cluster sizes, for experiments that support this option
     #[arg(long, value_delimiter = ',')]
     nodes: Vec<usize>,
-    /// Configurations to compare, for experiments that let you choose them: "SWIM", "Lifeguard", "ours" and so on
+    /// Configurations to compare, for experiments that support this option: "SWIM", "Lifeguard", "ours" and so on
     #[arg(long, value_delimiter = ',')]
     modes: Vec<Mode>,
-    /// Microseconds that a member takes to read each datagram that arrived while the member was blocked, in Lifeguard's
-    /// experiments
+    /// In the Lifeguard experiments, the time a member takes to read each datagram that arrived while it was blocked
     #[arg(long, default_value_t = READING_TIME.as_micros() as u64, value_name = "MICROSECONDS")]
     reading_time: u64,
     /// Do not show progress
@@ -58,10 +57,10 @@ struct Amount {
 /// Where to write the results, in addition to the terminal.
 #[derive(Debug, Args)]
 pub(super) struct Output {
-    /// Write the tables as comma-separated values to this file
+    /// Write the tables to this file as CSV
     #[arg(long, value_name = "FILE")]
     csv: Option<PathBuf>,
-    /// Write everything as JSON to this file, for `swim-sim report`
+    /// Write all results to this file as JSON, for `swim-sim report`
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
 }

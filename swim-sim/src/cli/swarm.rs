@@ -17,49 +17,52 @@ use swim_sim::plan::{NetworkPlan, Plan};
 
 use super::case::{Case, Findings};
 
-/// Searches for a seed whose plan of faults makes the nodes break a rule. Shortens the plan and prints it as a test.
+/// Search for a seed whose faults make the nodes break a rule
+///
+/// Shrinks the failing plan of faults and prints it as a test.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Args {
-    /// Range of seeds. Its end is not included.
+    /// Range of seeds to run, excluding the end.
     #[arg(long, value_name = "A..B", default_value = "0..1000", value_parser = parse_seeds)]
     seeds: Range<u64>,
-    /// A single seed, instead of a range.
+    /// Run a single seed instead of a range.
     #[arg(long, conflicts_with = "seeds")]
     seed: Option<u64>,
-    /// A file with a plan of faults or a world in JSON, to run instead of those made from seeds.
+    /// Run the fault plan or world in this JSON file, instead of generating plans from seeds.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "seed"])]
     plan: Option<std::path::PathBuf>,
-    /// Plays what operators do, such as restarts and moves, and checks the guarantees that programs rely on.
+    /// Simulate operational events, such as restarts and moves, and check the guarantees that programs rely on.
     #[arg(long, conflicts_with_all = ["plan", "nodes"])]
     operations: bool,
-    /// Adds firewalls, small MTUs, rate limits, narrow links and address translation to the plans.
+    /// Add firewalls, small MTUs, rate limits, narrow links and address translation to the plans.
     #[arg(long, conflicts_with = "operations")]
     networks: bool,
-    /// Plays what operators do in a world drawn from the seed: transports, zones, loss, load, network faults and days.
+    /// Simulate operational events in a random world. The seed chooses the transports, zones, loss, load and network
+    /// faults. A world can last for days.
     #[arg(long, conflicts_with_all = ["nodes", "operations", "networks"])]
     worlds: bool,
-    /// Gives all members of each world the transport udp-only, which no seed draws.
+    /// Use the udp-only transport for all members of each world. Seeds never choose this transport.
     #[arg(long, requires = "worlds", conflicts_with = "plan")]
     udp_only: bool,
-    /// A file with known failures, which do not count. Each line has a seed and the rules that its world breaks.
+    /// Ignore the known failures in this file. Each line lists a seed and the rules that its world breaks.
     #[arg(long, value_name = "FILE", requires = "worlds", value_parser = read_known)]
     known: Option<BTreeSet<(u64, String)>>,
     /// Number of threads.
     #[arg(long, default_value = "2")]
     jobs: NonZeroUsize,
-    /// Stops after this many seconds, even if there are seeds left.
+    /// Stop after this many seconds, even if seeds remain.
     #[arg(long, value_name = "SECONDS")]
     time: Option<u64>,
-    /// Number of nodes in every plan, instead of the number drawn from the seed.
+    /// Number of nodes in every plan. By default, the seed chooses the number.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
     nodes: Option<u32>,
-    /// Prints each plan before running it.
+    /// Print each plan before running it.
     #[arg(long)]
     show: bool,
-    /// Maximum number of runs for shortening a failing plan.
+    /// Maximum number of runs to spend on shrinking a failing plan.
     #[arg(long, default_value_t = 300)]
     shrink: u32,
-    /// Continues after a failure until this many seeds have failed.
+    /// Keep running until this many seeds have failed.
     #[arg(long, default_value_t = 1)]
     failures: u32,
 }

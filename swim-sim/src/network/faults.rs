@@ -10,41 +10,44 @@ use swim_core::Instant;
 use super::bottleneck::{Bucket, SharedQueue};
 use super::{Bandwidth, Network, Route};
 
-/// What happens to the packets on a [`Route`]. See [`Network::impose`].
+/// A fault that affects the packets on a [`Route`]. See [`Network::impose`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fault {
     /// Datagrams are dropped. Streams work.
     UdpBlocked,
-    /// Dials hang and open streams stall, whichever side has opened them, because TCP needs both directions. Datagrams
-    /// pass.
+    /// Connection attempts hang and open streams stall. It does not matter which side opened them, because TCP needs
+    /// both directions. Datagrams pass.
     TcpBlocked,
-    /// Dials are refused, and what is written to an open stream is answered with a reset, as with nftables'
+    /// Connection attempts are refused, and writes to an open stream trigger a reset, as with nftables'
     /// `reject with tcp reset`. Datagrams pass.
     TcpRejected,
-    /// Datagrams are dropped silently if their IP packet, which is 28 bytes longer, exceeds this length. Streams work.
+    /// Datagrams are silently dropped if their IP packet exceeds this length. The IP packet is 28 bytes longer than the
+    /// datagram. Streams work.
     Mtu(usize),
     /// At most this many datagrams pass per second on the whole route, in bursts of up to 5, as with nftables'
     /// `limit rate over 50/second drop`. Streams are not limited.
     PacketRate(u32),
-    /// All packets on the route share one link with a drop-tail queue. Headers count: 28 bytes for a datagram, and 40
-    /// for a segment of a stream. A stream whose segment finds the queue full slows down, and sends it again.
+    /// All packets on the route share one link with a drop-tail queue. Headers count as 28 bytes per datagram and 40
+    /// bytes per stream segment. If a segment arrives at a full queue, its stream slows down and retransmits it.
     SharedLink(Bandwidth),
-    /// A service mesh's proxy accepts every dial. If the peer is dead or cannot be reached, nothing comes afterwards.
-    /// Otherwise the peer sees the dial come from a loopback address.
+    /// A service mesh proxy accepts every connection. If the peer is dead or unreachable, the connection then stays
+    /// silent. Otherwise the peer sees a connection from a loopback address.
     Sidecar,
-    /// Datagrams and dials appear to come from this address, at which nothing arrives: the sender has two addresses,
-    /// and its port is open only at the advertised one. Use it with [`Route::out_of`].
+    /// Datagrams and connections appear to come from this address, but nothing sent to it arrives. This models a sender
+    /// with two addresses whose port is open only on the advertised address. Use it with [`Route::out_of`].
     OtherSource(SocketAddr),
-    /// Datagrams and dials of `host` appear to come from `source`. Datagrams to `source` reach the host, but datagrams
-    /// and dials to its own address do not: it advertises a private address. Use it with [`Route::out_of`] that host.
+    /// Datagrams and connections from `host` appear to come from `source`. Datagrams to `source` reach the host, but
+    /// datagrams and connections to the host's own address do not. This models a host that advertises a private
+    /// address. Use it with [`Route::out_of`] for that host.
     BehindNat {
         /// The address at which the host was started.
         host: SocketAddr,
-        /// The address that its peers see.
+        /// The address that the host's peers see.
         source: SocketAddr,
     },
-    /// Like [`Mtu`](Self::Mtu), but longer segments vanish as well, and their stream stalls: nothing clamps the MSS.
+    /// Like [`Mtu`](Self::Mtu), but oversized segments are also dropped, which stalls their stream. This models a path
+    /// without MSS clamping.
     BlackHole(usize),
 }
 
@@ -52,15 +55,15 @@ pub enum Fault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FaultId(u64);
 
-/// The traffic that has met a fault. Bytes include headers.
+/// The traffic that has reached a fault. Byte counts include headers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Usage {
-    /// Datagrams on the fault's route, except those that were lost before they reached the fault.
+    /// The number of datagrams on the fault's route, excluding any that were lost before they reached the fault.
     pub datagrams: u64,
-    /// Bytes of these datagrams and, for a shared link, of streams.
+    /// The bytes in these datagrams. For a shared link, this also includes stream data.
     pub bytes_offered: u64,
-    /// The part of these bytes that the fault did not drop.
+    /// The offered bytes that the fault did not drop.
     pub bytes_passed: u64,
 }
 
@@ -82,8 +85,8 @@ struct Imposed {
 }
 
 impl Network {
-    /// Imposes a fault on a route until it is [lifted](Self::lift); [`heal`](Self::heal) does not end it. A packet
-    /// meets the faults in the order in which they were imposed.
+    /// Imposes a fault on a route until it is [lifted](Self::lift). [`heal`](Self::heal) does not end the fault. Faults
+    /// apply to a packet in the order in which they were imposed.
     ///
     /// ```
     /// use swim_sim::TestNet;
@@ -102,12 +105,12 @@ impl Network {
         id
     }
 
-    /// Ends a fault. Does nothing if it has ended already.
+    /// Ends a fault. Does nothing if the fault has already ended.
     pub fn lift(&mut self, id: FaultId) {
         self.faults.imposed.retain(|imposed| imposed.id != id);
     }
 
-    /// The traffic that has met a fault so far; `None` once the fault has been lifted.
+    /// Returns the traffic that has reached a fault so far, or `None` if the fault has been lifted.
     pub fn usage(&self, id: FaultId) -> Option<Usage> {
         self.faults.imposed.iter().find(|imposed| imposed.id == id).map(|imposed| imposed.usage)
     }

@@ -15,7 +15,7 @@ pub enum Latency {
     Constant(Duration),
     /// Uniformly distributed between two bounds, so that packets can overtake each other.
     Uniform(Duration, Duration),
-    /// Log-normally distributed: most packets take about the median, and some take many times as long. Never more than
+    /// Log-normally distributed: most packets take about the median, but some take many times as long. Capped at
     /// [`LATENCY_MAX`].
     LogNormal {
         /// The median: half of all packets take less time.
@@ -24,7 +24,7 @@ pub enum Latency {
         /// or longer.
         sigma: f64,
     },
-    /// Exponentially distributed above a minimum: most packets take little more than the minimum. Never more than
+    /// Exponentially distributed above a minimum: most packets take little more than the minimum. Capped at
     /// [`LATENCY_MAX`].
     Exponential {
         /// The minimum latency.
@@ -55,7 +55,7 @@ impl Latency {
     }
 }
 
-/// Sites, such as data centres, and the latencies between them, which are added to the latency of each link.
+/// The latencies between sites, such as data centres. They are added to each link's own latency.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Matrix {
     rows: Vec<Vec<Duration>>,
@@ -63,12 +63,12 @@ pub struct Matrix {
 }
 
 impl Matrix {
-    /// `rows[i][j]` is the latency from site `i` to site `j`. Missing entries are zero.
+    /// Creates a matrix in which `rows[i][j]` is the latency from site `i` to site `j`. Missing entries are zero.
     pub fn new(rows: Vec<Vec<Duration>>) -> Self {
         Self { rows, sites: BTreeMap::new() }
     }
 
-    /// Places an address at a site. Addresses that were not placed are at site 0.
+    /// Assigns an address to a site. Unassigned addresses are at site 0.
     pub fn put(&mut self, address: SocketAddr, site: usize) {
         self.sites.insert(address, site);
     }

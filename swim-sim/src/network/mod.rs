@@ -1,9 +1,12 @@
-//! The network: latency, loss, and which hosts can reach each other.
+//! The simulated network: latency, loss, and which hosts can reach each other.
 //!
-//! All links have the properties of the default link, except those that were given properties of their own.
-//! `latency.rs` has the distributions of latency. `queue.rs` has the state of one direction of a link: whether a burst
-//! of loss is going on, and how many bytes wait to be sent. `faults.rs` has firewalls, tunnels, rate limits, shared
-//! links and address translation. Each of these applies to a route (`route.rs`), and `bottleneck.rs` has their queues.
+//! Every link uses the properties of the default link, unless you override them with [`Network::link_mut`]. To add a
+//! firewall, tunnel, rate limit, shared link or address translation, [impose](Network::impose) a [`Fault`] on a
+//! [`Route`].
+//!
+//! In the source, `latency.rs` defines the latency distributions. `queue.rs` tracks bursts of loss and queued bytes for
+//! each direction of a link. `faults.rs` implements the faults, `route.rs` their routes, and `bottleneck.rs` their
+//! queues.
 
 mod bottleneck;
 mod faults;
@@ -33,11 +36,11 @@ pub struct Link {
     pub latency: Latency,
     /// The probability that a packet is lost, independently of other packets.
     pub loss: f64,
-    /// Bursts of loss, if there are any.
+    /// Bursts of loss, if any.
     pub bursts: Option<Bursts>,
-    /// The probability that a datagram that is not lost arrives twice. Each copy has its own latency.
+    /// The probability that a delivered datagram arrives twice. Each copy has its own latency.
     pub duplication: f64,
-    /// Random extra delays, which let later datagrams overtake earlier ones. `None` if there are none.
+    /// Random extra delays, if any, which let later datagrams overtake earlier datagrams.
     pub reordering: Option<Reordering>,
     /// The probability that a datagram arrives corrupted or truncated. Data on streams is never corrupted, because
     /// checksums protect it.
@@ -49,7 +52,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// A link with this latency that loses no packets.
+    /// Creates a lossless link with the given latency.
     pub fn new(latency: Latency) -> Self {
         Self {
             latency,
@@ -73,7 +76,7 @@ pub struct Reordering {
     pub by: Duration,
 }
 
-/// All links: the properties that they share, and the exceptions.
+/// The links between all hosts: their default properties, and any overrides.
 #[derive(Clone, Debug)]
 pub struct Network {
     default: Link,
@@ -95,7 +98,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// A network in which all links have this latency and lose no packets.
+    /// Creates a network in which all links are lossless and have the given latency.
     pub fn new(latency: Latency) -> Self {
         Self {
             default: Link::new(latency),
@@ -111,25 +114,24 @@ impl Network {
         }
     }
 
-    /// The properties of the default link. They apply to all links that have no properties of their own. The caller can
-    /// change them.
+    /// Returns a mutable reference to the default link, whose properties apply to every link that has no override.
     pub fn default_link_mut(&mut self) -> &mut Link {
         &mut self.default
     }
 
-    /// The properties of the link in the direction from `from` to `to`. The caller can change them. From now on,
-    /// changes to the default link do not affect this direction.
+    /// Returns a mutable reference to the link from `from` to `to`. After this call, changes to the default link no
+    /// longer affect this direction.
     pub fn link_mut(&mut self, from: SocketAddr, to: SocketAddr) -> &mut Link {
         self.exceptions.entry((from, to)).or_insert(self.default)
     }
 
-    /// Sets latencies between sites, which are added to the latencies of the links.
+    /// Sets the latencies between sites, which are added to each link's own latency.
     pub fn set_matrix(&mut self, matrix: Option<Matrix>) {
         self.matrix = matrix;
     }
 
-    /// Splits the network. Addresses reach each other only within a group. All addresses that are not listed form
-    /// another group.
+    /// Partitions the network, so that addresses can reach each other only within a group. All unlisted addresses form
+    /// one more group.
     pub fn partition<'a>(&mut self, groups: impl IntoIterator<Item = &'a [SocketAddr]>) {
         self.sides.clear();
         for (side, group) in (1..).zip(groups) {
@@ -138,26 +140,26 @@ impl Network {
         self.note_divisions();
     }
 
-    /// From now on, nothing that `from` sends to `to` arrives. The opposite direction is not affected.
+    /// Drops everything that `from` sends to `to`. The opposite direction is not affected.
     pub fn cut(&mut self, from: SocketAddr, to: SocketAddr) {
         self.cuts.insert((from, to));
         self.note_divisions();
     }
 
-    /// From now on, nothing arrives at this address.
+    /// Drops everything that is sent to this address.
     pub fn deafen(&mut self, address: SocketAddr) {
         self.deaf.insert(address);
         self.note_divisions();
     }
 
-    /// From now on, nothing sent by this address arrives.
+    /// Drops everything that this address sends.
     pub fn mute(&mut self, address: SocketAddr) {
         self.mute.insert(address);
         self.note_divisions();
     }
 
-    /// Undoes all partitions and cuts, and lets deaf and mute addresses receive and send again. Loss and latency do not
-    /// change.
+    /// Removes all partitions and cuts, and undoes [`deafen`](Self::deafen) and [`mute`](Self::mute). Loss and latency
+    /// do not change.
     pub fn heal(&mut self) {
         self.sides.clear();
         self.cuts.clear();
@@ -166,7 +168,7 @@ impl Network {
         self.note_divisions();
     }
 
-    /// Whether anything that `from` sends can arrive at `to`.
+    /// Returns whether packets from `from` can reach `to`.
     pub fn connects(&self, from: SocketAddr, to: SocketAddr) -> bool {
         if !self.divided {
             return true;

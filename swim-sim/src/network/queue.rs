@@ -7,8 +7,8 @@ use swim_core::Instant;
 
 use crate::rng::Rng;
 
-/// Bursts of loss. The lengths of the bursts, and the times between them, are exponentially distributed (the
-/// Gilbert–Elliott channel, in continuous time).
+/// Bursts of loss. The burst lengths and the times between bursts are exponentially distributed (a continuous-time
+/// Gilbert–Elliott channel).
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Bursts {
     /// Mean time between two bursts.
@@ -24,8 +24,7 @@ pub struct Bursts {
 pub struct Bandwidth {
     /// Bytes per second.
     pub rate: u64,
-    /// Maximum number of bytes that wait to be sent. A datagram that does not fit is dropped. Data on streams is always
-    /// queued.
+    /// Maximum number of queued bytes. A datagram that does not fit is dropped. Stream data is always queued.
     pub queue: u64,
 }
 

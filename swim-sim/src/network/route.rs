@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 /// The senders and receivers between which a [`Fault`](super::Fault) applies.
 ///
-/// Hosts are named by the addresses at which they were started, even if a fault translates these.
+/// Hosts are identified by the addresses at which they were started, even if a fault translates those addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
     /// `None` stands for all hosts, here and in `to`.
@@ -15,28 +15,28 @@ pub struct Route {
 }
 
 impl Route {
-    /// From every host to every other host.
+    /// Selects all traffic between different hosts.
     pub fn all() -> Self {
         Self { from: None, to: None, is_two_way: false }
     }
 
-    /// What `host` sends.
+    /// Selects the traffic that `host` sends.
     pub fn out_of(host: SocketAddr) -> Self {
         Self { from: Some([host].into()), ..Self::all() }
     }
 
-    /// What is sent to `host`.
+    /// Selects the traffic that is sent to `host`.
     pub fn towards(host: SocketAddr) -> Self {
         Self { to: Some([host].into()), ..Self::all() }
     }
 
-    /// What any host in `from` sends to any host in `to`.
+    /// Selects the traffic from any host in `from` to any host in `to`.
     pub fn between(from: &[SocketAddr], to: &[SocketAddr]) -> Self {
         let set = |hosts: &[SocketAddr]| Some(hosts.iter().copied().collect());
         Self { from: set(from), to: set(to), is_two_way: false }
     }
 
-    /// This route and the opposite direction.
+    /// Extends this route to include the opposite direction.
     #[must_use]
     pub fn and_back(self) -> Self {
         Self { is_two_way: true, ..self }

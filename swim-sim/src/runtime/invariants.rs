@@ -14,16 +14,20 @@ pub(super) struct Invariants {
 }
 
 impl Simulation {
-    /// Calls `check` from now on whenever the programs have done something, also while faults last. It asserts what
-    /// must never happen. It runs very often, so keep it cheap.
+    /// Registers an invariant that must hold at all times, even during faults.
+    ///
+    /// From now on, `check` is called whenever a program has run. It is called very often, so keep it cheap.
     pub fn always(&self, check: impl FnMut(&Self) + 'static) {
         self.invariants.always.borrow_mut().push(Box::new(check));
     }
 
-    /// Lets [`Schedule::play`](crate::schedule::Schedule::play) call `check` whenever the network has been whole, and
-    /// no machine has been disturbed, for this `time`. Machines may be down then: see [`is_running`](Self::is_running).
+    /// Registers an invariant that must hold once the programs have had time to recover.
     ///
-    /// After its last step, `play` then waits for such a calm twice: before and after it restarts the stopped programs.
+    /// [`Schedule::play`](crate::schedule::Schedule::play) calls `check` whenever `time` has passed with no network
+    /// fault and no disturbance to any machine. Some machines may still be down: see [`is_running`](Self::is_running).
+    ///
+    /// After its last step, `play` waits for such a calm period twice: before and after restarting the stopped
+    /// programs.
     pub fn when_calm(&self, time: Duration, check: impl FnMut(&Self) + 'static) {
         self.invariants.when_calm.borrow_mut().push((time, Box::new(check)));
     }

@@ -1,9 +1,9 @@
 //! Runs ordinary async programs on simulated machines, in virtual time.
 //!
-//! The programs use [`swim_driver::Cluster`] on the runtime [`Simulated`], as they would on tokio, and get any other
-//! connections and timers that they need from the same [`Runtime`](swim_driver::Runtime). So the program that is
-//! shipped can be tested with crashes, partitions and lost packets, many times faster than in real time. The same seed
-//! gives the same run.
+//! A program runs [`swim_driver::Cluster`] on the [`Simulated`] runtime, just as it would on tokio. It gets any other
+//! connections and timers from the same [`Runtime`](swim_driver::Runtime). You can therefore test the program that you
+//! ship against crashes, partitions and packet loss, many times faster than real time. The same seed always produces
+//! the same run.
 //!
 //! ```
 //! use swim_driver::{Cluster, Options, Runtime};
@@ -31,8 +31,8 @@
 //! });
 //! ```
 //!
-//! `kernel.rs` has the state of the machines, and `sockets.rs` the runtime with its sockets. `wire.rs` connects the
-//! machines to the network in `World`, and `tasks.rs` is the executor.
+//! In the source, `kernel.rs` holds the state of the machines, and `sockets.rs` implements the runtime and its sockets.
+//! `wire.rs` connects the machines to the network in `World`, and `tasks.rs` is the executor.
 
 mod invariants;
 mod kernel;
@@ -59,9 +59,9 @@ pub(crate) use self::tasks::run_silently;
 pub use self::tasks::{Simulation, block_on, run};
 use crate::network::Network;
 
-/// What a program may return: nothing, or a [`Result`].
+/// The return type of a program: either `()` or a [`Result`].
 pub trait Outcome {
-    /// The error, if there is one.
+    /// Returns the error as text, or `None` if the program succeeded.
     fn error(self) -> Option<String>;
 }
 
@@ -78,15 +78,16 @@ impl<E: core::fmt::Debug> Outcome for Result<(), E> {
 }
 
 impl Simulation {
-    /// Starts a program on a machine of its own. The name of the machine is also its host name, so that others can
-    /// [`join`](swim_driver::Cluster::join) it by that name.
+    /// Starts a program on a new machine. `name` is also the machine's host name, so other members can use it to
+    /// [`join`](swim_driver::Cluster::join).
     ///
     /// When the program's future completes, its process exits and all of its tasks are dropped, as at the end of
     /// `main`.
     ///
     /// # Panics
     ///
-    /// If there already is a machine with this name. If the program later returns an error, the simulation panics.
+    /// Panics if a machine with this name already exists. The simulation also panics if the program later returns an
+    /// error.
     pub fn node<F>(&self, name: &str, program: impl Fn(Simulated) -> F + 'static)
     where
         F: Future<Output: Outcome> + 'static,
@@ -105,29 +106,30 @@ impl Simulation {
         );
     }
 
-    /// The runtime of a machine. With it, the test can act on this machine, for example connect to others as a client.
+    /// Returns a machine's runtime. The test can use it to act from that machine, for example to connect to other
+    /// machines as a client.
     ///
     /// # Panics
     ///
-    /// If no program runs on the machine. If only the test is to act there, start the machine with a program that does
-    /// nothing: `|_| core::future::pending::<()>()`.
+    /// Panics if no program is running on the machine. If you need a machine only for the test's own use, start it with
+    /// a program that does nothing: `|_| core::future::pending::<()>()`.
     pub fn runtime(&self, name: &str) -> Simulated {
         let process = self.process(name).unwrap_or_else(|| panic!("nothing runs on {name:?}"));
         Simulated { process, ..self.outside() }
     }
 
-    /// Kills the program on a machine, as `kill -9` does. Destructors run, but nothing that they send arrives. If no
-    /// program runs there, this does nothing.
+    /// Kills the program on a machine, as `kill -9` does. Destructors run, but nothing that they send arrives. Does
+    /// nothing if no program is running there.
     ///
     /// The machine itself keeps running: it closes the program's connections and refuses new ones.
     pub fn crash(&self, name: &str) {
         self.end(self.process(name), tasks::End::Kill);
     }
 
-    /// Stops the program on a machine in good order, as a deploy does with `SIGTERM`, and waits until it has ended.
+    /// Stops the program on a machine gracefully, as `SIGTERM` does during a deploy, and waits until it has exited.
     ///
-    /// A program that has called [`Simulated::stop_requested`] gets 30 s for that, and is then killed. Any other ends
-    /// at once, as if its `main` had returned.
+    /// A program that has called [`Simulated::stop_requested`] gets 30 s to exit and is then killed. Any other program
+    /// exits immediately, as if its `main` had returned.
     pub async fn stop(&self, name: &str) {
         let Some(process) = self.process(name) else { return };
         let is_handled = self.outside().kernel.lock().machine(process).is_ok_and(|machine| {
@@ -150,21 +152,21 @@ impl Simulation {
         self.end(self.process(name), tasks::End::PowerOff);
     }
 
-    /// Starts the program on a machine again, after it has ended or crashed.
+    /// Restarts the program on a machine after it has exited or crashed.
     ///
     /// # Panics
     ///
-    /// If the program still runs.
+    /// Panics if the program is still running.
     pub fn restart(&self, name: &str) {
         self.start(name);
     }
 
-    /// Whether the program on this machine runs.
+    /// Returns whether the program on this machine is running.
     pub fn is_running(&self, name: &str) -> bool {
         self.process(name).is_some()
     }
 
-    /// Stops the program on a machine for some time, as `kill -STOP` and `kill -CONT` do. Data that arrives in the
+    /// Pauses the program on a machine for `time`, as `kill -STOP` and `kill -CONT` do. Data that arrives in the
     /// meantime waits in the machine's buffers.
     pub fn pause(&self, name: &str, time: Duration) {
         if let Some(process) = self.process(name) {
@@ -172,8 +174,9 @@ impl Simulation {
         }
     }
 
-    /// Like [`pause`](Self::pause), but the machine's monotonic clock stands still as well, as on a laptop that sleeps.
-    /// Its time of day goes on. To lose what arrives in the meantime, also [`partition`](Self::partition) the network.
+    /// Like [`pause`](Self::pause), but also stops the machine's monotonic clock, as when a laptop sleeps. The time of
+    /// day keeps advancing. To drop the data that arrives in the meantime, also [`partition`](Self::partition) the
+    /// network.
     pub fn suspend(&self, name: &str, time: Duration) {
         if let Some(process) = self.process(name) {
             self.pause_process(process, time);
@@ -181,8 +184,8 @@ impl Simulation {
         }
     }
 
-    /// Like [`suspend`](Self::suspend), but the time of day stands still too, as when a hypervisor pauses a machine. It
-    /// stays behind afterwards.
+    /// Like [`suspend`](Self::suspend), but also stops the time of day, as when a hypervisor pauses a machine. The time
+    /// of day does not catch up afterwards.
     pub fn freeze(&self, name: &str, time: Duration) {
         if let Some(process) = self.process(name) {
             self.suspend(name, time);
@@ -198,33 +201,33 @@ impl Simulation {
         }
     }
 
-    /// The virtual time, on the clock that programs see unless they have been suspended.
+    /// Returns the current virtual time. Programs see the same time, unless their machine has been suspended.
     pub fn clock(&self) -> std::time::Instant {
         self.outside().now()
     }
 
-    /// Lets virtual time pass.
+    /// Waits until `time` has passed in the simulation.
     pub async fn sleep(&self, time: Duration) {
         let (runtime, until) = (self.outside(), self.clock() + time);
         self.sleeps_until(runtime.kernel.time_of(until));
         runtime.sleep_until(until).await;
     }
 
-    /// Splits the network into groups of machines that reach only each other. All machines that are not listed form
-    /// another group.
+    /// Partitions the network, so that machines can reach each other only within a group. All unlisted machines form
+    /// one more group.
     pub fn partition(&self, groups: &[&[&str]]) {
         let groups: Vec<Vec<SocketAddr>> =
             groups.iter().map(|group| group.iter().map(|name| self.address(name)).collect()).collect();
         self.network().partition(groups.iter().map(Vec::as_slice));
     }
 
-    /// Undoes all partitions and cuts.
+    /// Removes all partitions and cuts.
     pub fn heal(&self) {
         self.network().heal();
     }
 
-    /// The network, for all other faults, such as latency, loss and cuts in one direction. It knows each machine by the
-    /// address that [`address`](Self::address) returns.
+    /// Returns the network, which provides all other faults, such as latency, loss and one-way cuts. The network
+    /// identifies each machine by its [`address`](Self::address).
     ///
     /// Drop the returned value before the next `await`, and before you call another method of the simulation. Otherwise
     /// the simulation may panic, because the network is still borrowed.
@@ -232,17 +235,17 @@ impl Simulation {
         RefMut::map(self.world(), crate::World::network_mut)
     }
 
-    /// The address of a machine in the [`network`](Self::network). Its port is 0, because the network does not
+    /// Returns a machine's address in the [`network`](Self::network). The port is 0, because the network does not
     /// distinguish ports.
     ///
     /// # Panics
     ///
-    /// If there is no machine with this name.
+    /// Panics if there is no machine with this name.
     pub fn address(&self, name: &str) -> SocketAddr {
         SocketAddr::new(self.ip(name), 0)
     }
 
-    /// A hash of everything sent so far. Two runs with the same hash are identical.
+    /// Returns a hash of everything sent so far. Two runs with the same hash are identical.
     pub fn digest(&self) -> u64 {
         self.world().digest()
     }

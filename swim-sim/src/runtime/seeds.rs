@@ -4,8 +4,10 @@ use core::ops::Range;
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::env;
 
-/// Calls `test` with each of the seeds, on all processors. Stops at the first seed that fails, and prints the command
-/// that repeats it. If the environment variable `SWIM_SEED` is set, only that seed runs.
+/// Calls `test` once per seed, in parallel on all processors.
+///
+/// Stops at the first seed that fails and prints the command that reproduces the failure. If the `SWIM_SEED`
+/// environment variable is set, only that seed runs.
 ///
 /// ```
 /// use swim_sim::{for_seeds, run, secs};
@@ -15,7 +17,7 @@ use std::env;
 ///
 /// # Panics
 ///
-/// If the test panics, or if `SWIM_SEED` is not a number.
+/// Panics if the test panics, or if `SWIM_SEED` is not a number.
 pub fn for_seeds(seeds: Range<u64>, test: impl Fn(u64) + Sync) {
     run_seeds(seeds, &test);
 }

@@ -22,8 +22,8 @@ use super::wire;
 
 /// The runtime of one simulated machine: its clock, sockets, tasks and random numbers.
 ///
-/// [`Cluster`](swim_driver::Cluster) runs on it as on any other runtime. A program that gets its connections and timers
-/// from its [`Runtime`] runs on it unchanged, too.
+/// [`Cluster`](swim_driver::Cluster) runs on it as on any other runtime. Your own code also runs unchanged if it gets
+/// its connections and timers from its [`Runtime`].
 #[derive(Clone)]
 pub struct Simulated {
     pub(super) kernel: Arc<Kernel>,
@@ -56,13 +56,15 @@ impl Simulated {
         self.kernel.lock().names.iter().find(|(_, ip)| **ip == own).map(|(name, _)| name.clone()).unwrap_or_default()
     }
 
-    /// The address of this machine.
+    /// Returns this machine's IP address.
     pub fn ip(&self) -> IpAddr {
         self.kernel.lock().machine(self.process).map_or(IpAddr::from([0; 4]), |machine| machine.ip)
     }
 
-    /// Completes when the test [stops](crate::Simulation::stop) this machine's program. Use it in place of `SIGTERM`.
-    /// From this call on, the program has to end by itself then.
+    /// Returns a future that completes when the test [stops](crate::Simulation::stop) this machine's program. Use it in
+    /// place of a `SIGTERM` handler.
+    ///
+    /// Once a program has called this method, a stop no longer ends it immediately: the program must exit by itself.
     pub fn stop_requested(&self) -> impl Future<Output = ()> + Send + use<> {
         let _ended = self.kernel.lock().machine(self.process).map(|machine| machine.stop.is_handled = true);
         let Self { kernel, process } = self.clone();
@@ -201,7 +203,7 @@ impl Runtime for Simulated {
         self.kernel.clock_of(self.process)
     }
 
-    /// Each simulation begins in 1970.
+    /// Every simulation begins in 1970.
     fn time_of_day(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH + self.kernel.time_of_day(self.process)
     }

@@ -22,7 +22,7 @@ use crate::network::{Latency, Link};
 use crate::world::HostId;
 use crate::{World, rng::Rng};
 
-/// Simulated machines with their programs and the network between them. See [`run`].
+/// A set of simulated machines, their programs, and the network between them. See [`run`].
 pub struct Simulation {
     kernel: Arc<Kernel>,
     world: RefCell<World>,
@@ -89,15 +89,17 @@ impl Wake for TaskWaker {
     }
 }
 
-/// Runs `test` in virtual time, which advances only when no task is ready to run. The test starts programs on simulated
-/// machines, causes faults, and checks the result. The same seed gives the same run.
+/// Runs `test` in virtual time, which advances only when no task is ready to run.
 ///
-/// Packets take 0.25 to 1 ms, and none is lost, unless the test changes this with [`Simulation::network`].
+/// The test starts programs on simulated machines, injects faults, and checks the result. The same seed always produces
+/// the same run.
+///
+/// By default, packets take 0.25 to 1 ms and are never lost. Use [`Simulation::network`] to change this.
 ///
 /// # Panics
 ///
-/// If the test or a program panics, if a program returns an error, or if the test waits for a day of virtual time for
-/// something that does not happen. The seed is printed.
+/// Panics if the test or a program panics, if a program returns an error, or if the test spends a day of virtual time
+/// waiting for something that does not happen. The seed is printed in each case.
 pub fn run<T>(seed: u64, test: impl AsyncFnOnce(&Simulation) -> T) -> T {
     let _report = ReportSeed(seed);
     run_silently(seed, test)
@@ -109,8 +111,8 @@ pub(crate) fn run_silently<T>(seed: u64, test: impl AsyncFnOnce(&Simulation) -> 
     simulation.run(pin!(test(&simulation)), &|poll| poll())
 }
 
-/// Runs `program` on a simulated machine until it ends. This is enough to test several members in one process; see
-/// [`run`] for several machines.
+/// Runs `program` to completion on a simulated machine. This is enough to test several members in one process. For
+/// several machines, use [`run`].
 ///
 /// ```
 /// use swim_driver::{Cluster, Options};

@@ -14,10 +14,11 @@ use core::time::Duration;
 use super::{Schedule, Step};
 use crate::ms;
 
-/// The machines and actions from which schedules are made.
+/// The machines and actions from which schedules are generated.
 ///
-/// A schedule has up to 32 faults or actions, each followed by a wait. Waits and pauses last up to 32 s, and half of
-/// them less than 4 s. A later version may make other schedules from the same input, also with new kinds of steps.
+/// A schedule contains up to 32 faults or actions, each followed by a wait. Waits and pauses last up to 32 s, and half
+/// of them are shorter than 4 s. A later version may generate different schedules from the same input, and may add new
+/// kinds of steps.
 #[derive(Clone, Debug)]
 pub struct Faults {
     machines: Vec<&'static str>,
@@ -29,22 +30,22 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// Faults of these machines, and of the network between them. Other machines of the simulation keep running, and
-    /// are outside of each partition.
+    /// Creates faults for these machines and the network between them. Any other machines in the simulation keep
+    /// running, and are never part of the group that a partition cuts off.
     ///
     /// # Panics
     ///
-    /// Unless there are 1 to 192 machines.
+    /// Panics unless there are 1 to 192 machines.
     pub fn new(machines: &[&'static str]) -> Self {
         assert!((1..=usize::from(KIND)).contains(&machines.len()), "faults need 1 to {KIND} machines");
         Self { machines: machines.to_vec(), actions: Vec::new(), has_bursts: false, has_stops: false, spares: None }
     }
 
-    /// Adds actions of the test's own, such as a request or a deployment: see [`Schedule::play_with`].
+    /// Adds custom actions, such as a request or a deployment. See [`Schedule::play_with`].
     ///
     /// # Panics
     ///
-    /// If that makes more than 192 actions.
+    /// Panics if the total exceeds 192 actions.
     #[must_use]
     pub fn with_actions(mut self, actions: &[&'static str]) -> Self {
         self.actions.extend(actions);
@@ -52,34 +53,35 @@ impl Faults {
         self
     }
 
-    /// Lets half of the steps follow the one before within 0.2 s, so that a program sees several changes as one. Also
-    /// adds [calms](Step::Settle), in which the result is checked.
+    /// Makes half of the steps follow the previous step within 0.2 s, so that a program sees several changes at once.
+    /// Also adds [calm periods](Step::Settle), in which the result is checked.
     #[must_use]
     pub fn with_bursts(self) -> Self {
         Self { has_bursts: true, ..self }
     }
 
-    /// Turns half of the crashes into [orderly stops](Step::Stop), and half of the pauses into
+    /// Turns half of the crashes into [graceful stops](Step::Stop), and half of the pauses into
     /// [suspends](Step::Suspend).
     #[must_use]
     pub fn with_stops(self) -> Self {
         Self { has_stops: true, ..self }
     }
 
-    /// Lets machines be added, replaced and moved to new addresses. The test creates the `spares` like the other
-    /// machines, and [powers them off](crate::Simulation::power_off) at once.
+    /// Enables steps that add machines, replace them, and move them to new addresses. The test must create the `spares`
+    /// like any other machine, then [power them off](crate::Simulation::power_off) immediately.
     ///
     /// # Panics
     ///
-    /// If that makes more than 192 machines.
+    /// Panics if the total exceeds 192 machines.
     #[must_use]
     pub fn with_churn(self, spares: &[&'static str]) -> Self {
         Self { machines: Self::new(&[&self.machines, spares].concat()).machines, spares: Some(spares.to_vec()), ..self }
     }
 
-    /// The schedule that a fuzzer's input stands for. Every input is valid. If a byte is changed, inserted or removed,
-    /// all but the seed or the steps at that place stay the same. With churn, later steps may then choose other
-    /// machines.
+    /// Converts a fuzzer's input into a schedule. Every input is valid.
+    ///
+    /// Changing, inserting or removing a byte affects only the seed or the steps at that position. With churn, later
+    /// steps may also choose different machines.
     pub fn schedule(&self, bytes: &[u8]) -> Schedule {
         let (seed, records) = bytes.split_at(bytes.iter().take_while(|byte| !is_kind(**byte)).count());
         let seed = seed.iter().take(4).rev().fold(0, |seed, byte| seed * u64::from(KIND) + u64::from(*byte));
@@ -108,8 +110,9 @@ impl Faults {
         Schedule::new(seed, steps)
     }
 
-    /// Random schedules for proptest (feature `proptest`). The strategy does not shrink them, because
-    /// [`Schedule::check`] does.
+    /// Returns a proptest strategy that generates random schedules. Requires the `proptest` feature.
+    ///
+    /// The strategy does not shrink schedules, because [`Schedule::check`] does that itself.
     #[cfg(feature = "proptest")]
     pub fn strategy(&self) -> impl proptest::strategy::Strategy<Value = Schedule> + use<> {
         use proptest::strategy::Strategy as _;

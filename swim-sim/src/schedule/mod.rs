@@ -1,5 +1,4 @@
-//! Lets a fuzzer or proptest choose the faults in a test of a program, and shrinks a failure to a test that can be
-//! pasted.
+//! Lets a fuzzer or proptest choose the faults for a test, and shrinks each failure to a test that you can paste.
 //!
 //! A test is an async function that starts its machines, [plays](Schedule::play) a [`Schedule`], and checks the result.
 //! [`Faults`] turns bytes into schedules, and [`Schedule::check`] runs the test with one of them.
@@ -28,8 +27,8 @@
 //! Faults::new(&MACHINES).schedule(bytes).check(no_member_stops);
 //! ```
 //!
-//! This file has the steps, and `player.rs` plays them. `faults.rs` reads them from bytes, `shrink.rs` shortens a
-//! schedule that fails, `failure.rs` catches and compares the panics, and `paste.rs` prints the test.
+//! In the source, this file defines the steps and `player.rs` plays them. `faults.rs` reads steps from bytes,
+//! `shrink.rs` shrinks a failing schedule, `failure.rs` catches and compares panics, and `paste.rs` prints the test.
 
 pub(crate) mod failure;
 mod faults;
@@ -45,85 +44,87 @@ use self::player::Player;
 use crate::Simulation;
 use crate::runtime::run_silently;
 
-/// What happens to the machines in one run of a test.
+/// The faults and actions in one run of a test.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Schedule {
     /// The seed of the simulation.
     pub seed: u64,
-    /// The steps, in their order. Any list is valid, so a test can remove the faults that its program is not meant to
-    /// survive.
+    /// The steps, in order. Any list is valid, so a test can remove faults that its program is not designed to survive.
     pub steps: Vec<Step>,
 }
 
-/// One step of a [`Schedule`]. Machines are given by their names. Only [`Wait`](Self::Wait), [`Settle`](Self::Settle),
-/// [`Stop`](Self::Stop) and perhaps an [`Action`](Self::Action) take time.
+/// One step of a [`Schedule`]. Machines are identified by name. Only [`Wait`](Self::Wait), [`Settle`](Self::Settle),
+/// [`Stop`](Self::Stop) and possibly [`Action`](Self::Action) take time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Step {
-    /// Time passes.
+    /// Waits for the given time.
     Wait(Duration),
-    /// The program is killed: see [`Simulation::crash`].
+    /// Kills the program. See [`Simulation::crash`].
     Crash(&'static str),
-    /// The machine falls silent: see [`Simulation::power_off`].
+    /// Powers the machine off, so that nothing answers at its address. See [`Simulation::power_off`].
     PowerOff(&'static str),
-    /// The program starts again. If it still runs, it is killed first.
+    /// Restarts the program, killing it first if it is still running.
     Restart(&'static str),
-    /// The program stands still for this time, while the next steps go on.
+    /// Pauses the program for the given time. The schedule continues in the meantime.
     Pause(&'static str, Duration),
-    /// These machines reach only each other. This replaces an earlier partition.
+    /// Partitions these machines from the rest. This replaces any earlier partition.
     Partition(Vec<&'static str>),
-    /// Nothing that the first machine sends reaches the second.
+    /// Drops everything that the first machine sends to the second.
     Cut(&'static str, &'static str),
-    /// Nothing reaches the machine.
+    /// Drops everything that is sent to the machine.
     Deafen(&'static str),
-    /// Nothing that the machine sends arrives.
+    /// Drops everything that the machine sends.
     Mute(&'static str),
-    /// The default link loses this percentage of the packets.
+    /// Sets the default link's packet loss to this percentage.
     Loss(u8),
-    /// All partitions and cuts end, as with [`Simulation::heal`], and the loss is as before the schedule.
+    /// Removes all partitions and cuts, like [`Simulation::heal`], and resets packet loss to its value before the
+    /// schedule.
     Heal,
-    /// An action of the test's own, and the machine for it: see [`Schedule::play_with`]. It is left out while the
-    /// program on that machine is stopped or paused.
+    /// Runs a custom action (the first field) on a machine (the second). See [`Schedule::play_with`]. The action is
+    /// skipped if the program on that machine is stopped or paused.
     Action(&'static str, &'static str),
-    /// The program starts on this machine, unless it runs there.
+    /// Starts the program on this machine, unless it is already running.
     Add(&'static str),
-    /// The first machine crashes, and is not restarted at the end. The second is added.
+    /// Crashes the first machine and adds the second. The first machine is not restarted at the end of the schedule.
     Replace(&'static str, &'static str),
-    /// The program is killed, and starts again at a new address, to which the machine's name then resolves.
+    /// Kills the program and restarts it at a new address. The machine's name then resolves to the new address.
     Move(&'static str),
-    /// The network is healed, and nothing happens until all checks of [`Simulation::when_calm`] have run.
+    /// Heals the network and waits until all [`Simulation::when_calm`] checks have run.
     Settle,
-    /// The program stops in good order: see [`Simulation::stop`]. The next step follows when it has ended.
+    /// Stops the program gracefully and waits until it has exited. See [`Simulation::stop`].
     Stop(&'static str),
-    /// Like [`Pause`](Self::Pause), but the machine's clock stands still too: see [`Simulation::suspend`].
+    /// Like [`Pause`](Self::Pause), but also stops the machine's monotonic clock. See [`Simulation::suspend`].
     Suspend(&'static str, Duration),
 }
 
 impl Schedule {
-    /// The schedule with this seed and these steps.
+    /// Creates a schedule from a seed and a list of steps.
     pub fn new(seed: u64, steps: impl IntoIterator<Item = Step>) -> Self {
         Self { seed, steps: steps.into_iter().collect() }
     }
 
-    /// Carries out the steps. Then ends all faults: heals the network, restarts the programs that the steps have
-    /// stopped, and waits for the end of all pauses. So after any schedule, a test can demand that its program
-    /// recovers. A restart may hide a bug, so also use [`Simulation::when_calm`] and [`Simulation::always`].
+    /// Plays the steps, then ends all faults.
+    ///
+    /// At the end, this method heals the network, restarts the programs that the steps stopped, and waits for all
+    /// pauses to finish. A test can therefore require its program to recover after any schedule. A restart may hide a
+    /// bug, so also use [`Simulation::when_calm`] and [`Simulation::always`].
     ///
     /// # Panics
     ///
-    /// If a step names a machine that does not exist, or is an action.
+    /// Panics if a step names a machine that does not exist, or if the schedule contains an action.
     pub async fn play(&self, sim: &Simulation) {
         self.play_with(sim, async |action, _| panic!("the action {action:?} needs `Schedule::play_with`")).await;
     }
 
-    /// Like [`play`](Self::play), but calls `act` with the action and the machine of each [`Step::Action`]. The next
-    /// step follows when `act` returns. To let faults interrupt an action, spawn it on the machine's
+    /// Like [`play`](Self::play), but calls `act` with the action and machine of each [`Step::Action`]. The schedule
+    /// continues when `act` returns. To let faults interrupt an action, spawn it on the machine's
     /// [runtime](Simulation::runtime).
     ///
     /// # Panics
     ///
-    /// If a step names a machine that does not exist.
+    /// Panics if a step names a machine that does not exist.
     pub async fn play_with(&self, sim: &Simulation, mut act: impl AsyncFnMut(&'static str, &'static str)) {
         let mut player = Player::new(sim);
         for step in &self.steps {
@@ -141,17 +142,18 @@ impl Schedule {
         run_silently(self.seed, async |sim| test(sim, self).await);
     }
 
-    /// Like [`run`](Self::run), but if the test fails, runs it up to 1000 more times to find the shortest schedule
-    /// with which it panics at the same place in the code. Then runs that one 20 times, and says so if it does not
-    /// always fail.
+    /// Like [`run`](Self::run), but shrinks the schedule if the test fails.
     ///
-    /// The first call wraps the process's panic hook, so that these panics are not printed and do not end a fuzzer.
-    /// All other panics, such as those of other threads, reach the hook as before. With `panic = "abort"`, nothing
-    /// is shrunk.
+    /// Shrinking runs the test up to 1000 more times to find the shortest schedule that panics at the same source
+    /// location. That schedule is then run 20 times, and the report says if it does not always fail.
+    ///
+    /// The first call wraps the process's panic hook, so that these panics are not printed and do not terminate a
+    /// fuzzer. All other panics, such as panics in other threads, reach the hook as before. Shrinking does not work
+    /// with `panic = "abort"`.
     ///
     /// # Panics
     ///
-    /// If the test fails. The message ends with the source code of a `#[test]` that runs the shortest schedule.
+    /// Panics if the test fails. The message ends with the source code of a `#[test]` that runs the shortest schedule.
     #[track_caller]
     pub fn check<T: AsyncFn(&Simulation, &Self)>(&self, test: T) {
         let attempt = |schedule: &Self| Failure::catch(|| schedule.run(&test));

@@ -6,7 +6,7 @@ use core::time::Duration;
 use super::{Schedule, Step};
 use crate::ms;
 
-/// Prints the expression that makes this schedule, with one step per line.
+/// Prints a Rust expression that constructs this schedule, with one step per line.
 impl fmt::Debug for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Schedule::new({}, {})", self.seed, list(&self.steps))

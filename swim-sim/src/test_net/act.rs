@@ -41,16 +41,17 @@ impl TestNet {
         puppet.will_say(id, said);
     }
 
-    /// Calls a method of a node with the time on the node's clock: `net.on("n1", |node, now| node.leave(now))`.
+    /// Calls a closure with a node and the time on that node's clock, as in
+    /// `net.on("n1", |node, now| node.leave(now))`.
     ///
     /// # Panics
     ///
-    /// If the node is not running.
+    /// Panics if the node is not running.
     pub fn on<T>(&mut self, name: &str, call: impl FnOnce(&mut Traced<Option<Vec<u8>>>, Instant) -> T) -> T {
         self.world.on(self.host(name), call)
     }
 
-    /// Makes `name` join through `via`.
+    /// Makes the node `name` join the cluster through the node `via`.
     pub fn join(&mut self, name: &str, via: &str) -> CommandId {
         let seed = self.address(via);
         self.on(name, |node, now| node.join(now, &[seed], false))
@@ -152,7 +153,7 @@ impl TestNet {
         self.world.pause(self.host(name), duration);
     }
 
-    /// Kills a node's process. Its host closes its connections, so the others usually know at once.
+    /// Kills a node's process. The host closes the node's connections, so the other nodes usually notice immediately.
     pub fn crash(&mut self, name: &str) {
         self.world.crash(self.host(name));
     }
@@ -169,13 +170,14 @@ impl TestNet {
         self.world.power_off(self.host(name));
     }
 
-    /// Restarts a crashed node at its old address. After the restart, the node knows no other member.
+    /// Restarts a crashed node at its old address. The restarted node knows no other members, so it must
+    /// [`join`](Self::join) again.
     pub fn restart(&mut self, name: &str) -> HostId {
         let address = self.address(name);
         self.start_at(name, address)
     }
 
-    /// Splits the network. Nodes reach each other only within a group. All nodes that are not listed form another
+    /// Partitions the network, so that nodes can reach each other only within a group. All unlisted nodes form one more
     /// group.
     pub fn partition(&mut self, groups: &[&[&str]]) {
         let groups: Vec<Vec<SocketAddr>> =
@@ -201,12 +203,12 @@ impl TestNet {
         self.world.network_mut().lift(fault);
     }
 
-    /// Undoes every partition and cut.
+    /// Removes all partitions and cuts.
     pub fn heal(&mut self) {
         self.world.network_mut().heal();
     }
 
-    /// Sets the probability that a packet is lost, on all links.
+    /// Sets the probability of packet loss on all links, from 0 to 1.
     pub fn set_loss(&mut self, loss: f64) {
         self.world.network_mut().default_link_mut().loss = loss;
     }

@@ -37,10 +37,10 @@ use crate::world::{HostId, Verdict, World};
 use observe::RawPacket;
 pub use observe::{Death, Packet, Told};
 
-/// Bare nodes of `swim-core`, called `n1`, `n2` and so on, on a simulated network in virtual time.
+/// A set of bare `swim-core` nodes, named `n1`, `n2` and so on, that run on a simulated network in virtual time.
 ///
-/// It carries their datagrams and streams, and fires their timers. [`on`](Self::on) gives a node a command, and
-/// `net["n1"]` reads its state. The same seed gives the same run.
+/// `TestNet` delivers the nodes' datagrams and streams and fires their timers. Use [`on`](Self::on) to send a node a
+/// command, and `net["n1"]` to read its state. The same seed always produces the same run.
 ///
 /// ```
 /// use swim_core::{Event, Status, UserEvent};
@@ -59,7 +59,7 @@ pub use observe::{Death, Packet, Told};
 /// assert_eq!(net["n3"].members().count(), 3);
 /// ```
 ///
-/// Methods that take a name panic if it is unknown, because that is an error in the test.
+/// Methods that take a node's name panic if the name is unknown, because that is a bug in the test.
 pub struct TestNet {
     world: World,
     seed: u64,
@@ -77,7 +77,8 @@ pub struct TestNet {
 }
 
 impl TestNet {
-    /// `n` nodes that do not know each other, with the LAN preset, on a network with latencies of 0.2 to 1 ms.
+    /// Creates `n` nodes with the LAN preset, on a network with latencies of 0.2 to 1 ms. The nodes do not know each
+    /// other yet.
     pub fn lan(n: usize, seed: u64) -> Self {
         Self::tuned(n, seed, |_| {})
     }
@@ -94,7 +95,7 @@ impl TestNet {
         Self::preset(n, seed, |name, at| Config::local(name, at), |_| {})
     }
 
-    /// Like [`TestNet::lan`], but `tune` changes the configuration of each node.
+    /// Like [`TestNet::lan`], but calls `tune` to adjust each node's configuration.
     pub fn tuned(n: usize, seed: u64, tune: impl Fn(&mut Config) + 'static) -> Self {
         Self::preset(n, seed, |name, at| Config::lan(name, at), tune)
     }
@@ -156,7 +157,7 @@ impl TestNet {
         net
     }
 
-    /// Joins all nodes and waits until they agree on the members and have nothing left to gossip.
+    /// Joins all nodes into one cluster, and waits until they agree on the members and have nothing left to gossip.
     #[must_use]
     pub fn converged(mut self) -> Self {
         self.join_all();
@@ -272,8 +273,8 @@ impl TestNet {
         puppet
     }
 
-    /// Lets time pass, then makes every node check its own consistency. To save time, this check is skipped if
-    /// `duration` is at most 10 ms (`LOOK_EVERY`).
+    /// Advances time by `duration`, then runs every node's consistency check. To save time, the check is skipped if
+    /// `duration` is 10 ms or less.
     pub fn run_for(&mut self, duration: Duration) {
         self.world.run_for(duration);
         if duration > LOOK_EVERY {
@@ -281,11 +282,11 @@ impl TestNet {
         }
     }
 
-    /// Lets time pass until `condition` holds, which is checked every 10 ms. Returns how long that took.
+    /// Advances time until `condition` holds, and returns the elapsed time. The condition is checked every 10 ms.
     ///
     /// # Panics
     ///
-    /// If the condition does not hold within `bound`.
+    /// Panics if the condition does not hold within `bound`.
     pub fn run_until(&mut self, mut condition: impl FnMut(&Self) -> bool, bound: Duration) -> Duration {
         let start = self.now();
         while !condition(self) {

@@ -103,7 +103,8 @@ impl TestNet {
         name.map_or_else(|| address.to_string(), |(name, _)| name.clone())
     }
 
-    /// The status of `member` in Serf's layer, as the node `observer` sees it.
+    /// Returns the status of `member` in Serf's layer, as seen by the node `observer`. Returns `None` if the observer
+    /// does not know the member.
     pub fn status_at(&self, observer: &str, member: &str) -> Option<Status> {
         self[observer].member(member.as_bytes()).map(|member| member.status())
     }
@@ -128,7 +129,7 @@ impl TestNet {
         self[name].stats()
     }
 
-    /// Every event that a node's application has received since the node was last started.
+    /// Returns every event that a node's application has received since the node was last started.
     pub fn events(&self, name: &str) -> &[(Instant, Event)] {
         self.world.events(self.host(name))
     }
@@ -195,7 +196,8 @@ impl TestNet {
         deaths
     }
 
-    /// Whether every running node considers exactly the running nodes alive, both in SWIM's and in Serf's layer.
+    /// Returns whether every running node lists all running nodes as alive, and no others, in both SWIM's layer and
+    /// Serf's layer.
     pub fn all_agree(&self) -> bool {
         self.agree(&self.names())
     }

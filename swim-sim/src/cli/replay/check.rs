@@ -15,13 +15,13 @@ use crate::cli::Failure;
 #[group(id = "check")]
 #[command(next_help_heading = "One recording, input by input")]
 pub(super) struct Check {
-    /// Print every input: what came from the network, what came from the application, and the passing of time.
+    /// Print every input: network traffic, calls from the application, and the passing of time.
     #[arg(long)]
     inputs: bool,
     /// Print every datagram that the member sent, and every action on a stream.
     #[arg(long)]
     outputs: bool,
-    /// After each input, print a hash of all outputs so far. It shows where the outputs of two builds begin to differ.
+    /// After each input, print a hash of all outputs so far. Use this to find where two builds diverge.
     #[arg(long)]
     hashes: bool,
     /// Stop the replay this many seconds after the start of the recording.
@@ -31,7 +31,7 @@ pub(super) struct Check {
     #[arg(long, value_name = "N")]
     until_input: Option<u64>,
     /// Stop the replay after the first event whose printed line contains this text, such as "member-failed web-2".
-    /// Fails if there is none.
+    /// Exits with an error if no event matches.
     #[arg(long, value_name = "TEXT")]
     until_event: Option<String>,
     /// Print the member's state at the end of the replay.

@@ -30,18 +30,21 @@ use super::Failure;
 
 /// Replay members' recordings (`swim agent -record=FILE`, `Options::trace`) and journals (`swim record`).
 ///
-/// With one recording, prints the events that the member's application received. With several, or with an option of the
-/// timeline, prints what the members sent, received and logged. Always checks that this build produces the same bytes
-/// as the recorded member. If it does not, reports where the difference begins, and goes on. If the member had an
-/// admission function, which decides whom a member accepts, the recording can be replayed only by a program with the
-/// same function.
+/// Given one recording, prints the events that the member's application received. Given several recordings or any
+/// timeline option, prints what the members sent, received and logged.
+///
+/// The replay always checks that this build produces the same bytes as the recorded member. If they differ, it reports
+/// where the difference begins and continues.
+///
+/// If the member used an admission function to decide which peers to accept, only a program with the same function can
+/// replay the recording.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The first file of each recording. Also reads FILE.1, FILE.2 and so on, and FILE.journal.
+    /// The first file of each recording. FILE.1, FILE.2 and so on, and FILE.journal, are read automatically.
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
-    /// File with all keys that the members had during the recordings: a JSON list of base64 strings, like an agent's
-    /// keyring file.
+    /// File containing every key that the members used during the recordings, as a JSON list of base64 strings (the
+    /// format of an agent's keyring file).
     #[arg(long, value_name = "FILE")]
     keyring: Option<PathBuf>,
     #[command(flatten)]

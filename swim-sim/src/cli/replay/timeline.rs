@@ -20,29 +20,31 @@ use crate::cli::Failure;
 #[group(id = "timeline_options", conflicts_with = "check")]
 #[command(next_help_heading = "The timeline")]
 pub(super) struct Timeline {
-    /// Print the decoded messages and the log events. The other options of the timeline imply this.
+    /// Print the decoded messages and log events. Implied by the other timeline options.
     #[arg(long)]
     timeline: bool,
-    /// Only what this member has recorded, what was sent to or by it, and what is about it. May be repeated.
+    /// Show only entries that were recorded by, sent to, sent by, or are about this member. May be repeated.
     #[arg(long, value_name = "NAME", value_parser = as_printed)]
     member: Vec<String>,
-    /// Only these kinds: of messages (ping, dead, user_event, ...), of log events (member_failed, ...), or packet,
-    /// lost, log, event, command, process.
+    /// Show only these kinds of entries: message types (ping, dead, user_event, ...), log events (member_failed, ...),
+    /// or the classes packet, lost, log, event, command and process.
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     kind: Vec<String>,
-    /// Only from this time on: seconds since the start, 14:05:09.5 in UTC, or 2026-12-26T15:05:09+01:00.
+    /// Show only entries from this time onwards: seconds since the start, a UTC time such as 14:05:09.5, or a timestamp
+    /// such as 2026-12-26T15:05:09+01:00.
     #[arg(long, value_name = "TIME")]
     from: Option<Moment>,
-    /// Only up to this time.
+    /// Show only entries up to this time.
     #[arg(long, value_name = "TIME")]
     to: Option<Moment>,
-    /// Print one JSON object on each line.
+    /// Print one JSON object per line.
     #[arg(long, conflicts_with = "html")]
     json: bool,
-    /// Instead of the timeline, print why this member was declared failed. Fails if it never was.
+    /// Explain why this member was marked as failed, instead of printing the timeline. Exits with an error if it never
+    /// was.
     #[arg(long, value_name = "NAME", value_parser = as_printed)]
     why: Option<String>,
-    /// Instead of printing the timeline, draw it in this file: one page, which needs no other.
+    /// Draw the timeline in this self-contained HTML file instead of printing it.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
 }

@@ -21,12 +21,12 @@ use super::Simulated;
 use super::kernel::{Executor, Process};
 use crate::schedule::failure::fail_on_any_panic;
 
-/// Lets a program use `tokio::spawn` and `tokio::time`, in virtual time (feature `tokio`).
+/// Lets a program use `tokio::spawn` and `tokio::time` in virtual time. Requires the `tokio` feature.
 ///
-/// A timer may fire up to 20 ms late. Virtual time waits for `spawn_blocking` and `tokio::fs`, but for at most 5 s of
-/// real time. The test fails if a spawned task panics, or if tasks keep running for 10 s of real time without waiting.
+/// Timers may fire up to 20 ms late. Virtual time waits for `spawn_blocking` and `tokio::fs` for at most 5 s of real
+/// time. The test fails if a spawned task panics, or if tasks keep running for 10 s of real time without waiting.
 ///
-/// `select!` and `watch` repeat their choices only if all is built with `--cfg tokio_unstable`. `tokio::net` and
+/// `select!` and `watch` are deterministic only if everything is built with `--cfg tokio_unstable`. `tokio::net` and
 /// `block_in_place` do not work.
 ///
 /// ```
@@ -43,7 +43,7 @@ use crate::schedule::failure::fail_on_any_panic;
 ///
 /// # Panics
 ///
-/// Outside of a simulated machine, and inside another tokio runtime, such as that of `#[tokio::test]`.
+/// Panics if called outside a simulated machine, or inside another tokio runtime, such as in a `#[tokio::test]`.
 pub async fn with_tokio<T>(program: impl Future<Output = T>) -> T {
     let mut outcome = None;
     Bridge::new(Box::pin(async { outcome = Some(program.await) })).run().await;
