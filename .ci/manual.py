@@ -51,14 +51,15 @@ def write_files(page: str, crate: Path) -> None:
 
 
 def own_port(crate: Path) -> None:
-    """Builds the service as the guide has it, and then runs it with the controls that the scene needs."""
-    write_files("swim-driver/GUIDE.md", crate)
-    manifest, program = crate / "Cargo.toml", crate / "src/main.rs"
-    write(manifest, PACKAGE.format("own-port") + manifest.read_text())
+    """Lints and builds a copy of the example, and then runs it with the controls that the scene needs."""
+    manifest, program = ((ROOT / "docs/own-port" / name).read_text() for name in ("Cargo.toml", "src/main.rs"))
+    write(crate / "Cargo.toml", manifest.replace('"../../', '"../swim/'))
+    write(crate / "src/main.rs", program)
+    cargo(crate, "clippy", "--", "-D", "warnings")
     cargo(crate, "build")
     shutil.copy(ROOT / ".ci/own-port/controls.rs", crate / "src")
-    controlled = program.read_text().replace("app.with_state", "controls::add(app, &cluster).with_state")
-    write(program, controlled + "mod controls;\n")
+    controlled = program.replace("app.with_state", "controls::add(app, &cluster).with_state")
+    write(crate / "src/main.rs", controlled + "mod controls;\n")
     cargo(crate, "build")
     subprocess.run([ROOT / ".ci/own-port/scene.py", TARGET / "debug/own-port"], check=True)
 

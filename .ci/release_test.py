@@ -152,8 +152,8 @@ class Release(unittest.TestCase):
             self.assertRegex(pages[f"{folder}/README.md"], rf"(?s)^# {crate}\n.*\ncargo {command} {crate}\s")
         self.assertIn("\ncargo install --locked swim-sim", pages["swim-sim/README.md"])
         self.assertIn("\ncargo add swim-tokio", pages["swim-driver/GUIDE.md"])
-        self.assertIn(f'\nswim-tokio = "{VERSION}"\n', pages["swim-driver/GUIDE.md"])
-        self.assertIn(f"](https://example.org/a/blob/v{VERSION}/docs/concepts.md)", pages["swim-driver/GUIDE.md"])
+        for file in "docs/concepts.md", "docs/own-port/src/main.rs":
+            self.assertIn(f"](https://example.org/a/blob/v{VERSION}/{file})", pages["swim-driver/GUIDE.md"])
         self.assertNotIn("](../", pages["swim-driver/GUIDE.md"])
         for name, text in pages.items():
             self.assertIn("`swim-gossip-core`", text, name)

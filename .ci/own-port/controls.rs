@@ -1,4 +1,4 @@
-//! What `scene.py` adds to the guide's service: it prints events, sends one, and can answer 503 to other members.
+//! What `scene.py` adds to `docs/own-port`: it prints events, sends one, and can answer 503 to other members.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs five processes of the guide's service that gossips on its HTTP port. .ci/manual.py builds it. Needs Linux.
+"""Runs five processes of docs/own-port, a service that gossips on its HTTP port. .ci/manual.py builds it. Needs Linux.
 
 Usage: scene.py PROGRAM
 """
