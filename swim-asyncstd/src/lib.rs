@@ -1,13 +1,12 @@
 //! Cluster membership, failure detection and cluster-wide messages on async-std.
 //!
-//! **Begin with [the library's guide](swim_driver)**: readiness, values, leaders and events.
+//! **Start with the [library guide](swim_driver)**, which covers readiness, values, leader election and events.
 //!
 //! async-std is discontinued in favour of smol. This crate is for programs that already use async-std. New programs
 //! should use `swim-smol`, which has the same API.
 //!
 //! [`Cluster`] is a running member. It runs on async-std's global executor ([`async_std::task::spawn`]), which starts
-//! its threads when it gets its first task. A program can therefore start a member on any thread, and need not poll
-//! anything to keep it running.
+//! its threads on first use. A member can therefore be started on any thread, and runs without being polled.
 //!
 //! ```no_run
 //! use swim_asyncstd::{Cluster, Event, Options};
@@ -84,7 +83,7 @@ static _COMPILED_DRIVER: fn(Options) -> Box<dyn Future<Output = ()>> = |options|
 /// The live members, and a way to wait until they change; see [`swim_driver::Watch`].
 pub type Watch = swim_driver::Watch<AsyncStd>;
 
-/// A handle with which a member takes part in the election of a leader; see [`swim_driver::Leader`].
+/// A member's handle to a leader election; see [`swim_driver::Leader`].
 pub type Leader = swim_driver::Leader<AsyncStd>;
 
 /// The answers to a query; see [`swim_driver::Answers`].
@@ -93,7 +92,7 @@ pub type Answers = swim_driver::Answers<AsyncStd>;
 /// The encryption keys of the whole cluster; see [`swim_driver::Keys`].
 pub type Keys<'a> = swim_driver::Keys<'a, AsyncStd>;
 
-/// The runtime async-std: its global executor, and the library `async-io`, on which its sockets and timers are based.
+/// The async-std runtime: its global executor, and the `async-io` library that provides its sockets and timers.
 #[derive(Clone, Copy, Debug)]
 pub struct AsyncStd(());
 
@@ -138,8 +137,8 @@ impl Runtime for AsyncStd {
     }
 }
 
-/// A datagram socket. Each attempt to receive or send is a system call and does not rely on cached readiness, as
-/// [`Udp`] requires.
+/// A datagram socket. As [`Udp`] requires, each attempt to receive or send makes a system call instead of relying on
+/// cached readiness.
 #[derive(Debug)]
 pub struct Datagrams(Async<std::net::UdpSocket>);
 

@@ -1,4 +1,5 @@
-//! [`Cluster`], a running member, on any [`Runtime`]. Adapters such as `swim-tokio` have an alias of it for theirs.
+//! Provides [`Cluster`], a running member, on any [`Runtime`]. Adapters such as `swim-tokio` define an alias of
+//! `Cluster` for their runtime.
 //!
 #![doc = include_str!("../GUIDE.md")]
 

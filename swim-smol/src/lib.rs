@@ -1,11 +1,11 @@
 //! Cluster membership, failure detection and cluster-wide messages on smol.
 //!
-//! **Begin with [the library's guide](swim_driver)**: readiness, values, leaders and events.
+//! **Start with the [library guide](swim_driver)**, which covers readiness, values, leader election and events.
 //!
-//! [`Cluster`] is a running member. It runs on smol's global executor ([`smol::spawn`]). When this executor gets its
-//! first task, it starts a background thread, or as many threads as the environment variable `SMOL_THREADS` says. An
-//! application only needs [`smol::block_on`] and can run its own tasks on any executor. A cluster can be started on any
-//! thread and runs without being polled.
+//! [`Cluster`] is a running member. It runs on smol's global executor ([`smol::spawn`]). That executor starts one
+//! background thread on first use; set the `SMOL_THREADS` environment variable for more. An application needs only
+//! [`smol::block_on`], and can run its own tasks on any executor. A member can be started on any thread, and runs
+//! without being polled.
 //!
 //! ```no_run
 //! use swim_smol::{Cluster, Event, Options};
@@ -78,7 +78,7 @@ static _COMPILED_DRIVER: fn(Options) -> Box<dyn Future<Output = ()>> = |options|
 /// The live members, and a way to wait until they change; see [`swim_driver::Watch`].
 pub type Watch = swim_driver::Watch<Smol>;
 
-/// A handle with which a member takes part in the election of a leader; see [`swim_driver::Leader`].
+/// A member's handle to a leader election; see [`swim_driver::Leader`].
 pub type Leader = swim_driver::Leader<Smol>;
 
 /// The answers to a query; see [`swim_driver::Answers`].
@@ -131,8 +131,8 @@ impl Runtime for Smol {
     }
 }
 
-/// A datagram socket. Each attempt to receive or send is a system call and does not rely on cached readiness, as
-/// [`Udp`] requires.
+/// A datagram socket. As [`Udp`] requires, each attempt to receive or send makes a system call instead of relying on
+/// cached readiness.
 #[derive(Debug)]
 pub struct Datagrams(Async<std::net::UdpSocket>);
 

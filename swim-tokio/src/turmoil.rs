@@ -1,10 +1,9 @@
-//! Members in a simulation with [`turmoil`] (feature `turmoil`), for programs that are tested with turmoil.
+//! Runs members in a [`turmoil`] simulation, for programs that are tested with turmoil. Requires the `turmoil` feature.
 //!
-//! A host does not learn its address from turmoil, so [`Options::advertise`](crate::Options::advertise) must be set. A
-//! program that is not bound to tokio can be tested with `swim-sim` instead, which is faster and can simulate more
-//! kinds of faults.
+//! Set [`Options::advertise`](crate::Options::advertise), because turmoil does not tell a host its address. If your
+//! program does not depend on tokio, consider `swim-sim` instead, which is faster and simulates more kinds of faults.
 //!
-//! With the same `rng_seed` and `epoch` in turmoil's builder, members do the same in each run.
+//! Runs are reproducible if turmoil's builder is given the same `rng_seed` and `epoch`.
 //!
 //! ```
 //! use std::time::Duration;

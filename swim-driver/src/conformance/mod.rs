@@ -1,4 +1,4 @@
-//! The tests that every runtime adapter, such as `swim-tokio`, has to pass. They start real nodes on the adapter's
+//! The tests that every runtime adapter, such as `swim-tokio`, must pass. They start real nodes on the adapter's
 //! runtime, with real sockets on the loopback interface.
 //!
 //! The tests check that the runtime fulfils the contract of [`Runtime`], that the driver works on this runtime, and
@@ -251,8 +251,8 @@ cases! { $
     }
 }
 
-/// Defines the tests of [`conformance`](crate::conformance) that need a process of their own, which each of them
-/// starts. The argument is the [`Harness`](crate::conformance::Harness) on which they run.
+/// Defines the [`conformance`](crate::conformance) tests that need a separate process. Each test starts its own
+/// process. The argument is the [`Harness`](crate::conformance::Harness) on which the tests run.
 #[macro_export]
 macro_rules! conformance_tests_alone {
     ($harness:ty) => {

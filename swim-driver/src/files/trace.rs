@@ -24,14 +24,16 @@ use crate::sync::lock::lock;
 /// Options for recording a node's inputs, which can later be replayed bit for bit
 /// ([`Replay`](swim_core::node::trace::Replay), `swim-sim replay`).
 ///
-/// A replay needs the trace from its first byte, so old parts are never deleted. When the file `path` is full, the
-/// trace continues in `path.1`, then in `path.2`, and so on. `Replay` takes the bytes of all files, one after the
-/// other. Beside them, `path.journal` has the member's [journal](crate::Cluster::journal), in an eighth of
-/// [`bytes_max`](Self::bytes_max) and at most 16 MiB. When the inputs have filled the rest, they end with a warning in
-/// the log, and [`IoStats`](crate::IoStats) counts that. They can still be replayed, and the journal goes on.
+/// A replay needs the recording from its first byte, so old parts are never deleted. When the file `path` is full, the
+/// recording continues in `path.1`, then in `path.2`, and so on. `Replay` takes the concatenated bytes of all files.
 ///
-/// To keep the cost low, inputs are gathered for up to five seconds before they are written to the files, or until the
-/// status of a member changes. If the process is killed, the inputs gathered since the last write are missing.
+/// The member's [journal](crate::Cluster::journal) is stored alongside them in `path.journal`. It uses an eighth of
+/// [`bytes_max`](Self::bytes_max), up to 16 MiB. When the inputs have filled the remaining space, the member stops
+/// recording them, logs a warning, and counts this in [`IoStats`](crate::IoStats). The recorded inputs can still be
+/// replayed, and the journal continues.
+///
+/// To keep the cost low, inputs are buffered for up to five seconds, or until a member's status changes. If the process
+/// is killed, the buffered inputs are lost.
 ///
 /// ```
 /// use swim_tokio::{Cluster, Options, TraceOptions};
@@ -52,28 +54,29 @@ use crate::sync::lock::lock;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceOptions {
     /// The path of the first file. Only its owner can read it (mode 0600 on Unix), because it contains addresses,
-    /// names, payloads and the seed, from which the nonces are derived.
+    /// names, payloads, and the seed from which the nonces are derived.
     pub path: PathBuf,
-    /// Maximum size of one file, in bytes. After that, the trace goes on in the next file.
+    /// Maximum size of one file, in bytes. The recording then continues in the next file.
     pub file_bytes_max: u64,
     /// Maximum total size of all files, in bytes.
     pub bytes_max: u64,
-    /// Whether to rename an existing trace to `path.old` (and `path.old.1`, …), replacing an older trace there. If this
-    /// is false, an existing trace is an error, so that no trace is overwritten by accident. Anything else at `path`,
-    /// such as a directory, is always an error, and so is anything else at `path.old`.
+    /// Whether to rename an existing recording to `path.old` (and `path.old.1`, …), replacing any older recording
+    /// there. If this is false, an existing recording is an error, so that none is overwritten by accident. Anything
+    /// other than a recording at `path` or `path.old`, such as a directory, is always an error.
     ///
-    /// The older trace becomes `path.crash` if it ends without a shutdown, unless there is one already and the process
-    /// had run for less than ten minutes. So a crash loop does not erase its first crash.
+    /// If the older recording at `path.old` ended without a shutdown, it is renamed to `path.crash` instead of being
+    /// replaced. It replaces an existing `path.crash` only if its process ran for at least ten minutes, so a crash loop
+    /// does not erase its first crash.
     ///
-    /// If only the first file of an old trace is missing, `path.1` is renamed to `path.1.old`, `path.2` to
-    /// `path.2.old`, and so on, before the new trace needs these paths. Other files in the way are renamed likewise,
-    /// and never replaced.
+    /// If only the first file of an old recording is missing, `path.1` is renamed to `path.1.old`, `path.2` to
+    /// `path.2.old`, and so on, before the new recording needs these paths. Other files in the way are renamed
+    /// likewise, and never replaced.
     pub move_old: bool,
 }
 
 impl TraceOptions {
-    /// Options for a trace at `path`, with files of 64 MiB and at most 1 GiB in total. That is enough for more than two
-    /// months in a quiet cluster. `docs/testing-programs.md` has the figures for busy ones.
+    /// Options for a recording at `path`, with files of 64 MiB and at most 1 GiB in total. In simulation, that lasts 80
+    /// days without user events, 4 days with 10 short events per second, and an hour with 1 000 per second.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into(), file_bytes_max: 64 << 20, bytes_max: 1 << 30, move_old: false }
     }

@@ -6,17 +6,17 @@ use crate::handle::watch::Watch;
 use crate::options::{Options, StartError};
 use crate::runtime::Runtime;
 
-/// # Starting, and watching the members
+/// # Starting and watching
 impl<R: Runtime> Cluster<R> {
-    /// Binds the sockets and starts a node that knows no other member. Call [`join`](Self::join) or set
-    /// [`Options::seeds`] to join a cluster.
+    /// Binds the sockets and starts a member that knows no other members. To join a cluster, call [`join`](Self::join)
+    /// or set [`Options::seeds`].
     ///
-    /// Call this method on the runtime that should run the member's tasks. The method is cancel-safe. It waits only to
-    /// resolve [`Options::advertise_host`].
+    /// Call this method on the runtime that should run the member's tasks. It is cancel-safe, and waits only to resolve
+    /// [`Options::advertise_host`].
     ///
     /// # Errors
     ///
-    /// See [`StartError`]. After an error, nothing keeps running, but an empty trace or snapshot file may be left.
+    /// See [`StartError`]. After an error, nothing is running, but an empty recording or snapshot file may remain.
     ///
     /// # Examples
     ///
@@ -42,20 +42,20 @@ impl<R: Runtime> Cluster<R> {
         Self::start_on(R::current().map_err(StartError::Runtime)?, options).await
     }
 
-    /// Like [`start`](Self::start), but on this `runtime`, and without a call of [`Runtime::current`]. So a runtime of
-    /// your own can bring state for one member, such as a listener that it shares with your service. With
+    /// Like [`start`](Self::start), but runs the member on `runtime` instead of calling [`Runtime::current`]. This lets
+    /// a custom runtime carry state for one member, such as a listener that it shares with your service. With
     /// `swim-tokio`, pass `handle.into()` for a tokio `Handle`, or `Tokio::own_thread()?`.
     ///
     /// # Errors
     ///
-    /// Those of [`start`](Self::start).
+    /// Returns the same errors as [`start`](Self::start).
     pub async fn start_on(runtime: R, options: Options) -> Result<Self, StartError> {
         // On the heap, because the future is large, and unoptimised builds copy it in each caller.
         Box::pin(start(runtime, options, None, None)).await
     }
 
-    /// Watches which members are alive. Use this instead of [`events`](Self::events) if you need the current members
-    /// or values, or want to keep something in step with them.
+    /// Watches the list of live members. Use this instead of [`events`](Self::events) if you need the current members
+    /// or values, or want to keep your own state in sync with them.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};
@@ -75,7 +75,7 @@ impl<R: Runtime> Cluster<R> {
         Watch::new(self.shared().clone())
     }
 
-    /// Waits until `count` members are alive, including this one. Returns false if this member stops before that.
+    /// Waits until `count` members are alive, including this one. Returns false if this member stops first.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};

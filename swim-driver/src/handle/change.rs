@@ -4,30 +4,30 @@ use std::collections::BTreeMap;
 
 use swim_core::{MemberInfo, Name};
 
-/// A change of a member or of a value. See [`Watch::changes`](crate::Watch::changes) and
+/// A change to a member or a value. See [`Watch::changes`](crate::Watch::changes) and
 /// [`Watch::value_changes`](crate::Watch::value_changes).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change<T> {
-    /// It was not there before.
+    /// The member or value is new.
     Added(T),
-    /// It is different now.
+    /// The member or value has changed.
     Changed {
-        /// As it was last reported.
+        /// The state that was last reported.
         old: T,
-        /// As it is now.
+        /// The current state.
         new: T,
     },
-    /// It is gone. Contains what was last reported.
+    /// The member or value was removed. Contains the state that was last reported.
     Removed(T),
 }
 
-/// One value of one member. See [`Watch::value_changes`](crate::Watch::value_changes).
+/// A value published by a member. See [`Watch::value_changes`](crate::Watch::value_changes).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemberValue {
-    /// The member that publishes it.
+    /// The member that publishes the value.
     pub member: Name,
-    /// The whole key, with its prefix.
+    /// The full key, including the prefix.
     pub key: String,
     /// The value.
     pub value: Vec<u8>,

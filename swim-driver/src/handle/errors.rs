@@ -30,13 +30,13 @@ pub enum SetTagsError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SetValueError {
-    /// The node has refused the value; nothing was changed.
+    /// The node refused the value; nothing was changed.
     Value(ValueError),
     /// This member has stopped.
     Stopped,
 }
 
-/// Why a ping, or the [check of a path](crate::Cluster::check_path), failed.
+/// Why a ping or a [path check](crate::Cluster::check_path) failed.
 ///
 /// Returned by [`Cluster::ping`](crate::Cluster::ping), whose example shows how to distinguish the errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,15 +60,15 @@ pub enum LeaveError {
     Stopped,
 }
 
-/// Why a message was not delivered to a member, or why it is not certain that it was.
+/// Why a message was not delivered to a member, or why its delivery is uncertain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MessageError {
     /// The message was not sent, for this reason.
     Send(SendError),
-    /// The message could not be delivered by stream, or its arrival was not confirmed.
+    /// The message could not be delivered over a stream, or its arrival was not confirmed.
     Command(CommandError),
-    /// This member has stopped. If the message had been sent before, it may have arrived.
+    /// This member has stopped. A message that was already sent may have arrived.
     Stopped,
 }
 
@@ -80,8 +80,8 @@ pub enum MessageError {
 pub enum UserEventError {
     /// The event is too large.
     TooLarge(EventTooLarge),
-    /// Too many events are waiting to be sent, so this one might not reach all members and was not sent. Try again a
-    /// few milliseconds later. Never returned with Serf's wire format.
+    /// The event was not sent: so many events are queued that it might not reach all members. Try again after a few
+    /// milliseconds. Never returned with Serf's protocol.
     TooFast,
     /// This member has stopped.
     Stopped,

@@ -19,20 +19,22 @@ use crate::state::shared::{CommandFailure, Shared};
 
 /// Changes and lists the encryption keys of the whole cluster. Returned by [`Cluster::keys`](crate::Cluster::keys).
 ///
-/// All members have the same keys. Each member encrypts with its primary key, and can decrypt with any of its keys.
-/// Replace a key in three steps: [`install`](Self::install) the new one, make it the primary one with
-/// [`use_key`](Self::use_key), and [`remove`](Self::remove) the old one. Begin a step only when the report of the
-/// previous step [`is_complete`](KeyReport::is_complete): a member without the new key cannot read what the others
-/// encrypt with it, and loses contact with them. An incomplete step can be repeated; members that have already made the
-/// change report success. With Serf's wire format and the preset [`Options::local`](crate::Options::local), a step may
-/// well be incomplete: in a small cluster, each member gossips a query only twice, so the query may miss a member.
+/// All members share the same keys. Each member encrypts with its primary key, and can decrypt with any of its keys.
+/// Replace a key in three steps: [`install`](Self::install) the new key, make it primary with
+/// [`use_key`](Self::use_key), and [`remove`](Self::remove) the old key.
+///
+/// Begin a step only when the previous step's report [`is_complete`](KeyReport::is_complete). A member without the new
+/// key cannot read traffic encrypted with it, and loses contact with the others. An incomplete step is safe to repeat:
+/// members that have already made the change report success. Expect incomplete steps with Serf's protocol and the
+/// [`Options::local`](crate::Options::local) preset: in a small cluster, each member gossips a query only twice, so the
+/// query may miss a member.
 ///
 /// Each method that returns a [`KeyReport`] sends a query to all members, including this one. The report is ready when
 /// all members have answered or the query has timed out, by default after a few seconds. Changes requested on this
-/// member run one after the other. They are not coordinated with changes requested on other members.
+/// member run one at a time. They are not coordinated with changes requested on other members.
 ///
-/// All methods are cancel-safe. Nothing happens before the first poll. After the first poll, the query has been sent, or
-/// waits until earlier changes have ended. Dropping the future then only loses the report.
+/// All methods are cancel-safe. Nothing happens before the first poll, which sends the query or queues it behind
+/// earlier changes. Dropping the future after that loses only the report.
 ///
 /// ```
 /// use swim_tokio::{Cluster, Key, Options};
@@ -67,8 +69,8 @@ impl<'a, R: Runtime> Keys<'a, R> {
     }
 
     /// Turns off the checks that this member makes before it sends a request. Methods that would return
-    /// [`KeysError::Length`] or [`KeysError::NotEncrypted`] then return a report with the refusal of each member. This
-    /// is meant for tools that show the members' messages, as Serf's tools do.
+    /// [`KeysError::Length`] or [`KeysError::NotEncrypted`] return a report with each member's refusal instead. This is
+    /// for tools that display the members' messages, as Serf's tools do.
     ///
     /// # Examples
     ///
@@ -86,12 +88,11 @@ impl<'a, R: Runtime> Keys<'a, R> {
         Self { checked: false, ..self }
     }
 
-    /// Installs a key on every member, as the last one of its keyring. Members that already have the key change
-    /// nothing.
+    /// Adds a key to the end of every member's keyring. Has no effect on members that already have the key.
     ///
     /// # Errors
     ///
-    /// See [`KeysError`]. Refusals and missing answers of members are in the report and are not an error.
+    /// See [`KeysError`]. Refusals and missing answers are not errors: they appear in the report.
     ///
     /// # Examples
     ///
@@ -121,7 +122,7 @@ impl<'a, R: Runtime> Keys<'a, R> {
     ///
     /// # Errors
     ///
-    /// As for [`install`](Self::install). Members without this key are listed in the report.
+    /// Returns the same errors as [`install`](Self::install). The report lists the members that lack this key.
     ///
     /// # Examples
     ///
@@ -147,7 +148,7 @@ impl<'a, R: Runtime> Keys<'a, R> {
     ///
     /// # Errors
     ///
-    /// As for [`install`](Self::install).
+    /// Returns the same errors as [`install`](Self::install).
     ///
     /// # Examples
     ///
@@ -175,7 +176,7 @@ impl<'a, R: Runtime> Keys<'a, R> {
     ///
     /// # Errors
     ///
-    /// As for [`install`](Self::install), except [`KeysError::Length`].
+    /// Returns the same errors as [`install`](Self::install), except [`KeysError::Length`].
     ///
     /// # Examples
     ///
@@ -199,8 +200,8 @@ impl<'a, R: Runtime> Keys<'a, R> {
         self.ask(None, |node, now| node.list_keys(now)).await
     }
 
-    /// The ids of the keys that this member has, with the primary key first. Empty if this member does not use
-    /// encryption. Does not ask other members.
+    /// Returns the IDs of this member's keys, primary key first, without asking other members. The list is empty if
+    /// this member does not use encryption.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};
@@ -220,10 +221,11 @@ impl<'a, R: Runtime> Keys<'a, R> {
         self.shared.read(|node| node.keyring().keys().map(Key::id).collect())
     }
 
-    /// The number of the latest change to this member's keys. An [`Event::Missed`](swim_core::Event::Missed) may mean
-    /// that the event about this change was lost. So store the keys after such an event, too, and pass this number to
-    /// [`stored`](Self::stored). Call this method before you read the keys, so that the keys are at least as new as the
-    /// change.
+    /// Returns the number of the latest change to this member's keys.
+    ///
+    /// The event for that change may be among those lost in an [`Event::Missed`](swim_core::Event::Missed). So store
+    /// the keys after `Missed` too, and pass this number to [`stored`](Self::stored). Call this method before you read
+    /// the keys, so that the keys are at least as new as the change.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};
@@ -240,14 +242,13 @@ impl<'a, R: Runtime> Keys<'a, R> {
         self.shared.read(|node| node.last_keyring_change())
     }
 
-    /// Reports that the application has stored this member's keys as they were after `change`, or why it could not
-    /// store them. If `config.serf.keyring_stored` is set, this member answers a request to change its keys only after
-    /// this report, even if the request was made on this member. Without the report, the request times out. In this
-    /// way, whoever requested the change learns that a member could not store its keys. After a restart, such a member
-    /// would have only the old keys and could not communicate with the others. See
-    /// [`Node::keyring_stored`](swim_core::Node::keyring_stored).
+    /// Reports that the application has stored this member's keys as of `change`, or why it could not store them. Use
+    /// this if you keep the keys somewhere other than [`Options::keyring_file`](crate::Options::keyring_file).
     ///
-    /// This is for keys that are kept elsewhere than in [`Options::keyring_file`](crate::Options::keyring_file).
+    /// If `config.serf.keyring_stored` is set, this member answers a key change request only after this call, even if
+    /// the request was made on this member. Without the call, the request times out. The requester thus learns when a
+    /// member could not store its keys. After a restart, such a member would have only the old keys and could not
+    /// communicate with the others. See [`Node::keyring_stored`](swim_core::Node::keyring_stored).
     ///
     /// # Examples
     ///
@@ -332,19 +333,19 @@ impl<R: Runtime> fmt::Debug for Keys<'_, R> {
 /// The members' answers to a request to change or list keys (Serf: `serf/keymanager.go`, KeyResponse).
 ///
 /// The methods of [`Keys`] return this report as `Ok` even if members refused or did not answer, because other members
-/// may have made the change. Check [`is_complete`](Self::is_complete) before the next step. `Display` gives a summary
-/// in Serf's words; `Debug` does not show keys. See the examples of [`Keys`].
+/// may have made the change. Check [`is_complete`](Self::is_complete) before the next step. `Display` prints a summary
+/// in Serf's wording; `Debug` does not show keys. See the examples of [`Keys`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 #[must_use = "members that refused or did not answer are in the report, they are no `Err`"]
 pub struct KeyReport {
-    /// Number of members that were asked: all those that seemed to be alive, including this one.
+    /// Number of members that were asked: all members believed to be alive, including this one.
     pub nodes: usize,
     /// Number of members that answered in time.
     pub responses: usize,
     /// Number of members that refused the request, could not carry it out, or sent an unreadable answer.
     pub errors: usize,
-    /// Errors and warnings, by member name. Has an entry for each member counted in `errors`.
+    /// Errors and warnings, by member name. Contains an entry for each member counted in `errors`.
     pub messages: BTreeMap<Name, String>,
     /// For a listing, the number of members that have each key.
     pub keys: BTreeMap<KeyText, usize>,
@@ -354,9 +355,9 @@ pub struct KeyReport {
 }
 
 impl KeyReport {
-    /// Whether every member that was asked has reported success. Members that had already failed were not asked, and
-    /// neither were new members that this one did not know yet. So also compare [`nodes`](Self::nodes) with the number
-    /// of members that you expect.
+    /// Whether every member that was asked reported success. Failed members are not asked, nor are new members that
+    /// this member does not know yet. So also compare [`nodes`](Self::nodes) with the number of members that you
+    /// expect.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Key, Options};
@@ -418,12 +419,12 @@ impl fmt::Display for KeyReport {
     }
 }
 
-/// Why a request about keys was not sent, or why its result is unknown. The example of [`Keys::install`] shows how to
+/// Why a key request was not sent, or why its result is unknown. The example of [`Keys::install`] shows how to
 /// distinguish the errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum KeysError {
-    /// A key of this length is invalid, or not supported by the wire format. Nothing was sent.
+    /// The key's length is invalid, or not supported by the protocol in use. Nothing was sent.
     Length {
         /// The length given, in bytes.
         len: usize,
@@ -435,7 +436,7 @@ pub enum KeysError {
     NotEncrypted,
     /// This member's node refused to send the query, with this error.
     Query(QueryError),
-    /// The request waited for another change and could not be sent afterwards.
+    /// The request was queued behind another change, and then could not be sent.
     NotAsked,
     /// The node accepted the request, but the request failed.
     Command(CommandError),

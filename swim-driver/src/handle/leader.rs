@@ -14,34 +14,35 @@ use crate::state::shared::Shared;
 
 /// # Elections
 impl<R: Runtime> Cluster<R> {
-    /// Elects one member to lead, for example to run a job that must not run twice. All members that call this method
-    /// with the same `name` take part, each with one vote. `size` is the number of members that take part when none is
-    /// missing. The member that has the votes of a majority leads. A second call changes the size, for all handles.
+    /// Elects one member as the leader, for example to run a job that must not run twice.
     ///
-    /// There are never two leaders at the same time, even if messages are lost or delayed or members are cut off, as
-    /// long as
+    /// All members that call this method with the same `name` take part, with one vote each. `size` is the number of
+    /// participants when none is missing. The member that wins a majority of the votes leads. Calling this method again
+    /// changes the size for all handles.
     ///
-    /// - no more than `size` members take part. So stop a member before you start the one that replaces it. A member
-    ///   that is only cut off from the others still counts;
-    /// - members whose `size` or stall tolerance (see `config.swim.stall_tolerance`) differ have heard from each other,
-    ///   which usually takes a round trip after the call. They then go by the largest size and the shortest tolerance.
-    ///   So change either on one member at a time, while none is cut off. Members of 0.1.1 do not tell their settings,
-    ///   and must have the same as all others;
-    /// - clocks run at speeds that differ by less than a tenth, and a machine that wakes from a suspend has the right
-    ///   time of day. Until it has, its member may believe for a moment that it still leads.
+    /// There are never two leaders at the same time, even with lost or delayed messages or a partition, provided that:
     ///
-    /// [`Leader::problem`] reports a size of 0, too many participants, and settings that differ.
+    /// - No more than `size` members take part. Stop a member before you start its replacement: a member that is merely
+    ///   cut off still counts.
+    /// - Members that differ in `size` or stall tolerance (`config.swim.stall_tolerance`) have heard from each other,
+    ///   which usually takes one round trip after the call. They then use the largest size and the shortest tolerance.
+    ///   So change either setting on one member at a time, while no member is cut off. Members that run 0.1.1 do not
+    ///   report their settings, and must use the same settings as all others.
+    /// - Clock rates differ by less than 10 %, and a machine that resumes from suspend has the correct time of day.
+    ///   Until its clock is corrected, its member may briefly believe that it still leads.
     ///
-    /// When a leader fails, the next one takes over after little more than the stall tolerance: on a LAN, after about
-    /// four seconds. The first election takes about as long, or longer if the cluster has more than 20 000 members.
-    /// When a leader leaves the cluster or drops its [`Leader`], the next one takes over within a second, even if the
-    /// network loses 5 % of the packets. With snapshots, it also waits for one sync of their disks.
+    /// [`Leader::problem`] reports a size of 0, too many participants, and mismatched settings.
     ///
-    /// This is not a lock. A leader's machine may stall in the middle of a write, and complete the write when another
-    /// member already leads. If that would do harm, send the [`token`](Leader::token) with each write, and let the
-    /// storage refuse a token that is lower than one that it has seen.
+    /// When a leader fails, the next leader takes over after slightly more than the stall tolerance: about four seconds
+    /// on a LAN. The first election takes about as long, or longer in a cluster of more than 20 000 members. When a
+    /// leader leaves the cluster or drops its [`Leader`], the next leader takes over within a second, even with 5 %
+    /// packet loss. With snapshots, the takeover also waits for one disk sync.
     ///
-    /// Elections need the native wire format. With Serf's wire format, nobody leads, and an error is logged.
+    /// An election is not a lock. A leader's machine may stall in the middle of a write, and complete the write after
+    /// another member has taken over. If that would do harm, send the fencing [`token`](Leader::token) with each write,
+    /// and have the storage reject any token lower than the highest it has seen.
+    ///
+    /// Elections require the native protocol. With Serf's protocol, no member leads, and an error is logged.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};
@@ -74,7 +75,7 @@ impl<R: Runtime> Cluster<R> {
     }
 }
 
-/// A handle with which a member takes part in the election of a leader. See [`Cluster::elect`].
+/// A member's handle to a leader election. See [`Cluster::elect`].
 ///
 /// The member takes part until this handle and its clones are dropped. The handle does not keep the member running.
 pub struct Leader<R: Runtime> {
@@ -84,25 +85,26 @@ pub struct Leader<R: Runtime> {
 }
 
 impl<R: Runtime> Leader<R> {
-    /// Whether this member leads at the moment.
+    /// Whether this member is currently the leader.
     pub fn is_local(&self) -> bool {
         self.token().is_some()
     }
 
-    /// The fencing token of this member, or `None` if it does not lead. It stays the same for as long as this member
-    /// leads without a break. Read it once when the work begins, and send it with each write.
+    /// Returns this member's fencing token, or `None` if it is not the leader. The token stays the same for as long as
+    /// this member leads without interruption. Read it once when the work begins, and send it with each write.
     ///
-    /// Whenever a member begins to lead, even if it has led before, its token is higher than that of every earlier
-    /// leader, provided that the conditions of [`Cluster::elect`] are met, and one of these two:
+    /// Each time a member becomes the leader, even if it has led before, its token is higher than every earlier token.
+    /// This requires the conditions of [`Cluster::elect`], and one of the following:
     ///
-    /// - The new leader or one of the majority that elects it knows the previous token. A majority knows a token before
-    ///   it is used, and all messages pass it on. **Give each participant a [`snapshot`](crate::Options::snapshot)**,
-    ///   so that it still knows the token after a restart. That needs a disk which syncs within a third of the stall
-    ///   tolerance. A participant that is new, or has restarted without a snapshot, must first hear the token.
-    /// - The previous token is lower than the new leader's time of day, in microseconds since 1970. A token is at least
-    ///   that time. So this holds if the new leader's clock is ahead of what every earlier leader's showed.
+    /// - The new leader, or a member of the majority that elects it, knows the previous token. A majority knows each
+    ///   token before it is used, and all messages pass it on. **Give each participant a
+    ///   [`snapshot`](crate::Options::snapshot)**, so that it remembers the token after a restart. The disk must sync
+    ///   within a third of the stall tolerance. A participant that is new, or has restarted without a snapshot, must
+    ///   first learn the token from another participant.
+    /// - The previous token is lower than the new leader's time of day, in microseconds since 1970, which is the
+    ///   minimum for a new token. This holds if the new leader's clock is ahead of every earlier leader's clock.
     ///
-    /// Tokens are not consecutive, and fit into an `i64`. A leader that runs 0.1.1 has none.
+    /// Tokens fit into an `i64`, and are not consecutive. A leader that runs 0.1.1 has no token.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};
@@ -121,29 +123,29 @@ impl<R: Runtime> Leader<R> {
         self.read(Leadership::lease)?.map(|(token, _)| token)
     }
 
-    /// What is wrong with the setup of this election at the moment, as far as this member knows. It is also logged as a
-    /// warning, once a minute. The election goes on.
+    /// Returns the current problem with this election's setup, if this member knows of one. The problem is also logged
+    /// as a warning once a minute. The election continues regardless.
     ///
-    /// A participant with other settings counts until it has left or been forced to, or has been alive without taking
-    /// part for ten times the stall tolerance. If it has failed for good, use [`Cluster::force_leave`].
+    /// A participant with different settings counts until it leaves, is forced to leave, or has been alive without
+    /// taking part for ten times the stall tolerance. If it has failed permanently, call [`Cluster::force_leave`].
     pub fn problem(&self) -> Option<ElectionProblem> {
         self.read(|leadership, _| leadership.problem().cloned())?
     }
 
-    /// The name of the member that has this member's vote. Usually that member leads or soon will, but a member that is
-    /// cut off votes for itself in vain. `None` while this member has given its vote to nobody.
+    /// Returns the name of the member that this member votes for, or `None` if it has not voted. That member usually
+    /// leads or soon will. The exception is a member that is cut off, which votes for itself but cannot win.
     pub fn name(&self) -> Option<Name> {
         self.read(|leadership, now| leadership.vote(now).cloned())?
     }
 
-    /// Waits until this member leads. Returns false if this member leaves the cluster or stops before that.
-    /// Cancel-safe.
+    /// Waits until this member is the leader. Returns false if this member leaves the cluster or stops first. This
+    /// method is cancel-safe.
     pub async fn elected(&self) -> bool {
         self.until(|token| token.is_some()).await
     }
 
-    /// Waits until this member ceases to lead, even if it soon leads again. Returns immediately if it does not lead.
-    /// Cancel-safe.
+    /// Waits until this member loses the leadership, even if it soon regains it. Returns immediately if this member is
+    /// not the leader. This method is cancel-safe.
     pub async fn deposed(&self) {
         let first = self.token();
         self.until(|token| token.is_none() || token != first).await;

@@ -18,22 +18,24 @@ use crate::tasks::streams::admit;
 
 /// # On your service's own port
 impl<R: Runtime> Cluster<R> {
-    /// Like [`start_on`](Self::start_on), but binds nothing, so that the member can share the port of your service. It
-    /// calls `dial` for each stream that it opens, and gets the others from [`accept_stream`](Self::accept_stream).
-    /// [The guide](crate#on-your-services-own-port) has an example with axum, and the rules for running it.
+    /// Like [`start_on`](Self::start_on), but binds no sockets, so that the member can share your service's port.
+    ///
+    /// The member calls `dial` for each outgoing stream. Pass it incoming streams with
+    /// [`accept_stream`](Self::accept_stream). [The guide](crate#on-your-services-own-port) links to an example with
+    /// axum, and explains how to deploy it.
     ///
     /// [`Options::bind`] is the address on which your service listens. The transport is always [`Transport::Tcp`]. The
-    /// member warns if it has neither a key nor TLS.
+    /// member logs a warning if it has neither a key nor TLS.
     ///
-    /// `dial` gets the address of a member or a seed, and runs on the `runtime`. Its future is dropped if it takes too
-    /// long. [`ConnectionRefused`](io::ErrorKind::ConnectionRefused) anywhere in the chain of its error is evidence of
-    /// a crash, so return that only if the peer's port is closed. The text of an error of your own is logged, and a
-    /// join returns it in [`SeedError::Dial`](crate::SeedError::Dial).
+    /// `dial` receives the address of a member or a seed, and runs on `runtime`. Its future is dropped if it takes too
+    /// long. [`ConnectionRefused`](io::ErrorKind::ConnectionRefused) anywhere in the error's source chain counts as
+    /// evidence of a crash, so return it only if the peer's port is closed. The message of a custom error is logged,
+    /// and a join returns it in [`SeedError::Dial`](crate::SeedError::Dial).
     ///
     /// # Errors
     ///
-    /// Those of [`start`](Self::start). [`StartError::Config`] also if the port of `bind` is 0, or with Serf's wire
-    /// format or [`Transport::UdpOnly`], which need datagrams.
+    /// Returns the same errors as [`start`](Self::start). Also returns [`StartError::Config`] if the port of `bind` is
+    /// 0, or if the options select Serf's protocol or [`Transport::UdpOnly`], both of which need datagrams.
     pub async fn start_without_sockets<F, S>(
         runtime: R,
         mut options: Options,
@@ -66,11 +68,11 @@ impl<R: Runtime> Cluster<R> {
         Ok(cluster)
     }
 
-    /// Hands the member a stream that another one has [dialled](Self::start_without_sockets). `from` is the peer of
-    /// the socket, and not an address from a header such as `X-Forwarded-For`.
+    /// Passes the member a stream that another member has [dialled](Self::start_without_sockets). `from` must be the
+    /// socket's peer address, not an address from a header such as `X-Forwarded-For`.
     ///
-    /// The stream is treated like one from a member's own socket, with the same limits, key and TLS. It is
-    /// dropped if the member refuses it or has stopped. This method does not wait, and works on any thread.
+    /// The same limits, key and TLS settings apply as to a stream from a member's own socket. The stream is dropped if
+    /// the member refuses it or has stopped. This method does not block, and can be called on any thread.
     pub fn accept_stream(&self, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, from: SocketAddr) {
         let shared = self.shared();
         if shared.stopping.is_raised() {

@@ -18,14 +18,15 @@ use crate::state::waiters::Wanted;
 
 /// # Queries
 impl<R: Runtime> Cluster<R> {
-    /// Sends a query to the members. Answers arrive until the query times out. By default, the timeout grows with the
-    /// number of members. This member may answer the query, too.
+    /// Sends a query to the members. This member may answer it too. Answers arrive until the query times out. By
+    /// default, the timeout grows with the number of members.
+    ///
+    /// At most 4096 queries run at a time, including those whose `Answers` have been dropped. At this limit, a new
+    /// query ends the oldest query early.
     ///
     /// # Errors
     ///
-    /// Returns [`AskError::Query`] if the query is too long, and then does not send it. At most 4096 queries run at the
-    /// same time, including those whose `Answers` have been dropped. When this limit is reached, a new query ends the
-    /// oldest one early.
+    /// Returns [`AskError::Query`] if the query is too long. The query is then not sent.
     ///
     /// # Examples
     ///
@@ -69,7 +70,7 @@ impl<R: Runtime> Cluster<R> {
     /// # Errors
     ///
     /// [`AnswerError::Respond`] contains the reason. The answer was not sent, unless the reason is `RelayTooLarge`. In
-    /// that case, the answer was sent directly, but not a second time through other members.
+    /// that case, the answer was sent directly, but no copies were relayed through other members.
     ///
     /// # Examples
     ///
@@ -105,10 +106,10 @@ impl<R: Runtime> Cluster<R> {
     }
 }
 
-/// The answers to one query: a stream that ends at the query's deadline or when this member stops. With
-/// [`until_all_answered`](Self::until_all_answered), it also ends when no answer is missing.
+/// The answers to one query, as a stream that ends at the query's deadline or when this member stops. With
+/// [`until_all_answered`](Self::until_all_answered), it also ends when all answers have arrived.
 ///
-/// Dropping it discards later answers; the query itself goes on.
+/// Dropping the stream discards later answers, but does not cancel the query.
 ///
 /// ```
 /// # use swim_tokio::{Cluster, Event, Options};
@@ -170,7 +171,7 @@ pub enum QueryAnswer {
         /// The answer.
         payload: Box<[u8]>,
     },
-    /// All addressed live members have answered. It comes only with [`Answers::until_all_answered`], as the last item.
+    /// All targeted live members have answered. Occurs only with [`Answers::until_all_answered`], as the last item.
     AllAnswered,
 }
 
@@ -179,12 +180,12 @@ impl<R: Runtime> Answers<R> {
         Self { shared, id }
     }
 
-    /// Ends the stream with [`QueryAnswer::AllAnswered`] as soon as each addressed live member has answered and, if the
-    /// query requests acks, acked. If the stream ends without that item, the deadline has passed or this member has
-    /// stopped.
+    /// Ends the stream with [`QueryAnswer::AllAnswered`] as soon as every targeted live member has answered, and has
+    /// also sent an ack if the query requests acks. If the stream ends without that item, the deadline has passed or
+    /// this member has stopped.
     ///
-    /// The addressed live members are those in this member's list that match the query's filters, which may include
-    /// this member. Members that fail or leave meanwhile are not waited for.
+    /// The targeted members are the members in this member's list that match the query's filters, possibly including
+    /// this member. The stream does not wait for members that fail or leave in the meantime.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Event, Options};
@@ -221,9 +222,9 @@ impl<R: Runtime> Answers<R> {
         self
     }
 
-    /// The next answer; `None` after the query's deadline.
+    /// Waits for the next answer. Returns `None` after the query's deadline.
     ///
-    /// Cancel-safe: no answer is lost.
+    /// This method is cancel-safe: no answer is lost.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};

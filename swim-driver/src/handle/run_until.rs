@@ -9,16 +9,16 @@ use crate::handle::cluster::Cluster;
 use crate::handle::errors::{LeaveError, STOPPED};
 use crate::runtime::Runtime;
 
-/// Why [`Cluster::run_until`] has ended before its signal, or without a complete leave.
+/// Why [`Cluster::run_until`] returned before its signal, or without completing the leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RunError {
-    /// Another member has the name of this one, and keeps it. This member has stopped without leaving the cluster. A
-    /// leave is announced by name, so the cluster would have taken the other member for the one that left.
+    /// Another member has the same name, and keeps it. This member has stopped without leaving the cluster: a leave is
+    /// announced by name, so the cluster would have marked the other member as left.
     NameLost,
-    /// The member has left, but the others may not know it yet.
+    /// The member has left, but the other members may not know that yet.
     Leave(CommandError),
-    /// The member has stopped before the signal.
+    /// The member stopped before the signal.
     Stopped,
 }
 

@@ -11,13 +11,13 @@ use crate::runtime::Runtime;
 
 /// # Readiness
 impl<R: Runtime> Cluster<R> {
-    /// Waits until this member has joined a cluster, and has its live members and their values. Use it to decide when a
-    /// service is ready. Returns false if the member stops before that. Once it has returned true, it always does so
-    /// immediately.
+    /// Waits until this member has joined a cluster and received the list of live members and their values. Use it to
+    /// decide when a service is ready. Returns false if the member stops first. Once it has returned true, later calls
+    /// return true immediately.
     ///
-    /// It does not matter how the member joins: by [`join`](Self::join), seeds or a snapshot, or because another one
-    /// joins it. **A member that is alone keeps waiting**, because it cannot know whether it is the first or is cut
-    /// off. If your service may run alone, limit the time.
+    /// Any kind of join counts: through [`join`](Self::join), seeds or a snapshot, or because another member joins this
+    /// one. **A member that is alone keeps waiting**, because it cannot tell whether it is the first member or is cut
+    /// off. If your service may run alone, add a timeout.
     ///
     /// This method is cancel-safe.
     ///

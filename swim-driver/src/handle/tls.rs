@@ -6,18 +6,20 @@ use crate::runtime::Runtime;
 
 /// # TLS
 impl<R: Runtime> Cluster<R> {
-    /// The counters of TLS, and the expiry of this member's certificate. `None` if the member has no TLS.
+    /// Returns the TLS counters and the expiry time of this member's certificate, or `None` if TLS is not configured.
     pub fn tls_stats(&self) -> Option<TlsStats> {
         self.shared().tls_stats()
     }
 
-    /// Reads the files of [`Tls`] now, instead of within five seconds. Open connections whose certificates are not
-    /// valid under the new files are closed. With [`Tls::from_rustls`], all connections are closed, so that the
-    /// program's verifiers see each peer again. Does nothing if the member has no TLS.
+    /// Reloads the files of [`Tls`] immediately, instead of within five seconds. Does nothing if TLS is not configured.
+    ///
+    /// Open connections are closed if their certificates are not valid under the new files. With [`Tls::from_rustls`],
+    /// all connections are closed, so that the program's verifiers check each peer again.
     ///
     /// # Errors
     ///
-    /// If a file cannot be used. Its earlier content then stays in force, and the other files still apply.
+    /// Returns an error if a file cannot be used. That file's previous content stays in effect, and the other files are
+    /// still applied.
     #[cfg(feature = "tls-no-provider")]
     ///
     /// [`Tls`]: crate::Tls

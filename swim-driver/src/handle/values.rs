@@ -8,14 +8,16 @@ use crate::runtime::Runtime;
 
 /// # Values
 impl<R: Runtime> Cluster<R> {
-    /// Publishes a value about this member: a list of shards, the hash of a certificate, or anything else that others
-    /// should know. All members can read it with [`MemberInfo::value`](swim_core::MemberInfo::value), and learn of
-    /// changes through [`Event::Values`](swim_core::Event::Values) or [`watch`](Self::watch). A new value usually
-    /// reaches all members within milliseconds.
+    /// Publishes a value about this member, such as a list of shards or the hash of a certificate. Replaces any earlier
+    /// value with this key.
     ///
-    /// An earlier value with this key is replaced. Values are lost when this member stops, so publish them again after
-    /// a restart, best in [`Config::values`](swim_core::Config::values). Each may be up to 1 KiB long, and all of them
-    /// together 64 KiB; see `serf.value_size_limit` and `serf.values_size_limit`.
+    /// All members can read the value with [`MemberInfo::value`](swim_core::MemberInfo::value), and learn of changes
+    /// through [`Event::Values`](swim_core::Event::Values) or [`watch`](Self::watch). A new value usually reaches all
+    /// members within milliseconds.
+    ///
+    /// Values are lost when this member stops, so publish them again after a restart, preferably through
+    /// [`Config::values`](swim_core::Config::values). By default, each value is limited to 1 KiB
+    /// (`serf.value_size_limit`), and all of a member's values to 64 KiB in total (`serf.values_size_limit`).
     ///
     /// # Errors
     ///
@@ -45,12 +47,12 @@ impl<R: Runtime> Cluster<R> {
         self.set_value(key, value.as_ref(), None)
     }
 
-    /// Like [`set`](Self::set), but removes the value after `lifetime`, by the clock of this member. To keep the value
-    /// for longer, set it again before that time.
+    /// Like [`set`](Self::set), but removes the value after `lifetime`, measured on this member's clock. To keep the
+    /// value longer, set it again before it expires.
     ///
     /// # Errors
     ///
-    /// As for [`set`](Self::set).
+    /// Returns the same errors as [`set`](Self::set).
     ///
     /// # Examples
     ///
@@ -73,7 +75,7 @@ impl<R: Runtime> Cluster<R> {
     ///
     /// # Errors
     ///
-    /// If this member has called `leave` or has stopped, or uses Serf's wire format.
+    /// Returns an error if this member has called `leave`, has stopped, or uses Serf's protocol.
     ///
     /// # Examples
     ///

@@ -18,14 +18,14 @@ use crate::state::shared::IoStats;
 
 /// # Members, state and statistics
 impl<R: Runtime> Cluster<R> {
-    /// All known members, including this one: alive, leaving, left or failed. Members keep their order from one call to
-    /// the next.
+    /// Returns all known members, including this one, whether alive, leaving, left or failed. The order is stable
+    /// between calls.
     ///
-    /// Each member is first in its own list, so `members()[0]` differs from member to member. To agree on one member,
-    /// use a [`Ring`](crate::Ring) or [`elect`](Self::elect).
+    /// Each member comes first in its own list, so `members()[0]` differs from member to member. To agree on one
+    /// member, use a [`Ring`](crate::Ring) or [`elect`](Self::elect).
     ///
-    /// Copies the whole list, which blocks the node for that time. With thousands of members, follow
-    /// [`events`](Self::events) instead of calling this often.
+    /// This method copies the whole list, and blocks the node while it does so. With thousands of members, follow
+    /// [`events`](Self::events) instead of calling it often.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};
@@ -43,8 +43,8 @@ impl<R: Runtime> Cluster<R> {
         self.shared().read(|node| node.members().map(|member| member.to_info()).collect())
     }
 
-    /// The live members that do not answer at the moment, and those that are degraded, which means that most of their
-    /// packets get lost or arrive late. Copies only these members and not the whole list.
+    /// Returns the live members that are silent (currently not answering) or degraded (most of their packets are lost
+    /// or late). Copies only these members, not the whole list.
     ///
     /// See [`Member::is_silent`](swim_core::serf::member::Member::is_silent) and
     /// [`Member::is_degraded`](swim_core::serf::member::Member::is_degraded).
@@ -114,9 +114,11 @@ impl<R: Runtime> Cluster<R> {
         self.shared().read(|node| node.electorate(now, election))
     }
 
-    /// Whether all that this member has accepted is sent and acknowledged. After [`shutdown`](Self::shutdown), `false`
-    /// means that the network or a receiver did not take it in time, so that some members may never get it. It is also
-    /// false after a user event, while this member is cut off or has not yet reached its seeds.
+    /// Whether everything that this member accepted for sending has been sent and acknowledged.
+    ///
+    /// After [`shutdown`](Self::shutdown), `false` means that the network or a receiver did not take the data in time,
+    /// so some members may never receive it. The result is also `false` if a user event was sent while this member was
+    /// cut off or had not yet reached its seeds, for as long as that lasts.
     ///
     /// ```no_run
     /// # async fn example(cluster: swim_driver::Cluster<impl swim_driver::Runtime>) {
@@ -130,9 +132,11 @@ impl<R: Runtime> Cluster<R> {
         self.shared().with(|node, now| node.node().is_drained(now) && !node.node().has_stranded_event())
     }
 
-    /// What this member has observed lately, and around the last failures, without payloads or keys. From a file with
-    /// these bytes, `swim-sim replay FILE --why NAME` tells why a member was declared failed. `None` unless
-    /// [`Options::journal_bytes_max`](crate::Options::journal_bytes_max) or a trace is set.
+    /// Returns the journal: what this member observed recently and around the latest failures, without payloads or
+    /// keys. Returns `None` unless [`Options::journal_bytes_max`](crate::Options::journal_bytes_max) or
+    /// [`Options::trace`](crate::Options::trace) is set.
+    ///
+    /// Save the bytes to a file, and run `swim-sim replay FILE --why NAME` to see why a member was marked as failed.
     ///
     /// ```no_run
     /// # use swim_tokio::{Cluster, Options};
@@ -147,7 +151,7 @@ impl<R: Runtime> Cluster<R> {
         self.shared().with(|node, now| node.save_journal(now))
     }
 
-    /// Socket errors since the member started.
+    /// Counters of socket and recording errors since the member started.
     pub fn io_stats(&self) -> IoStats {
         self.shared().io_stats()
     }
@@ -157,14 +161,14 @@ impl<R: Runtime> Cluster<R> {
         self.shared().read(|node| node.summary())
     }
 
-    /// The network coordinate of the member called `name`, which may be this member or one that it has probed. `None`
-    /// for all other members, and always if coordinates are switched off.
+    /// The network coordinate of the member called `name`, which must be this member or a member that it has probed.
+    /// Returns `None` for any other member, or if coordinates are disabled.
     pub fn coordinate(&self, name: &[u8]) -> Option<Coordinate> {
         self.shared().read(|node| node.coordinate(name))
     }
 
-    /// The round-trip time between two members, estimated from their coordinates without sending anything. One of them
-    /// may be this member. `None` if the [`coordinate`](Self::coordinate) of either is unknown.
+    /// Estimates the round-trip time between two members from their coordinates, without sending anything. Either of
+    /// them may be this member. Returns `None` if either [`coordinate`](Self::coordinate) is unknown.
     pub fn rtt(&self, a: &[u8], b: &[u8]) -> Option<Duration> {
         self.shared().read(|node| node.rtt(a, b))
     }
@@ -182,13 +186,13 @@ impl<R: Runtime> Cluster<R> {
         self.shared().read(|node| node.has_lost_name())
     }
 
-    /// The current encryption keys of this member, including those that other members have installed by a query. Use
+    /// This member's current encryption keys, including keys that other members have installed through a query. Use
     /// this method to save the keys to a file.
     pub fn keyring(&self) -> Keyring {
         self.shared().read(|node| node.keyring().clone())
     }
 
-    /// The configuration with which this member was started, but with the address that it advertises now.
+    /// The configuration that this member was started with, except that the advertised address is the current one.
     pub fn config(&self) -> Config {
         self.shared().read(|node| node.config().clone())
     }
@@ -222,8 +226,8 @@ impl<R: Runtime> Cluster<R> {
         self.shared().advertised()
     }
 
-    /// Removes the addresses that lead to this member itself: the advertised one and the bound one. If the member
-    /// listens on all interfaces, as with `0.0.0.0`, the addresses of all interfaces are removed.
+    /// Removes this member's own addresses from `addresses`: its advertised address and its bound address. If the
+    /// member listens on all interfaces, as with `0.0.0.0`, the addresses of all interfaces are removed.
     ///
     /// ```
     /// use swim_tokio::{Cluster, Options};

@@ -20,19 +20,20 @@ use crate::state::member_version::Changes;
 use crate::state::shared::Shared;
 use crate::sync::latch::Latch;
 
-/// The live members of the cluster, for code that needs the current list and not each event. See
+/// The live members of the cluster, for code that needs the current list rather than every event. See
 /// [`Cluster::watch`](crate::Cluster::watch).
 ///
-/// There is no queue that could fill up. A slow reader skips intermediate lists, but always gets the latest one. In a
-/// large cluster that changes all the time, a fast reader skips some lists as well, because copying a list blocks the
-/// member for a moment. The next list then arrives up to a second late. A `Watch` does not keep the member running.
+/// A `Watch` has no queue that could fill up. A slow reader skips intermediate lists, but always receives the latest
+/// list. In a large cluster that changes constantly, even a fast reader skips some lists, because copying a list
+/// briefly blocks the member. The next list then arrives up to a second late. A `Watch` does not keep the member
+/// running.
 ///
-/// A member that starts with [values](swim_core::Config::values) is listed only when these have arrived.
+/// A member that starts with [values](swim_core::Config::values) is listed only after those values have arrived.
 ///
 /// [`changed`](Self::changed), [`changes`](Self::changes) and [`value_changes`](Self::value_changes) all advance the
-/// same list, so use one `Watch` for each.
+/// same list, so use a separate `Watch` for each.
 ///
-/// As a [`Stream`], it gives a copy of the list whenever [`changed`](Self::changed) would return true.
+/// As a [`Stream`], a `Watch` yields a copy of the list whenever [`changed`](Self::changed) would return true.
 ///
 /// ```
 /// # use swim_tokio::{Cluster, Options};
@@ -128,21 +129,23 @@ impl<R: Runtime> Watch<R> {
         }
     }
 
-    /// Leaves out the members that have [announced their leave](crate::Cluster::announce_leave), so that they get no
-    /// new work.
-    /// Otherwise they are listed until they have left.
+    /// Excludes members that have [announced their leave](crate::Cluster::announce_leave), so that they receive no new
+    /// work. By default, they are listed until they have left.
     #[must_use]
     pub fn without_leaving(mut self) -> Self {
         self.with_leaving = false;
         self
     }
 
-    /// Watches only those members for which `is_wanted` returns true. All filters that are given before the first list
-    /// apply together. A later call replaces them, from the next change on.
+    /// Watches only the members for which `is_wanted` returns true.
     ///
-    /// The filters run again at each change, when a member becomes [degraded](MemberInfo::is_degraded) or recovers, and
-    /// when it ceases to be [silent](MemberInfo::is_silent). They see a new silence only with the next change of the
-    /// list. A change of `state`, of `incarnation`, or of your own data that a filter reads wakes nothing either.
+    /// A member must pass all filters that are added before the first list is read. A later call replaces those
+    /// filters, and takes effect at the next change.
+    ///
+    /// Filters run again when the list changes, when a member becomes [degraded](MemberInfo::is_degraded) or recovers,
+    /// and when a member stops being [silent](MemberInfo::is_silent). They do not run when a member becomes silent, so
+    /// they see that only at the next change to the list. Nor do they run when `state` or `incarnation` changes, or
+    /// when your own data that a filter reads changes.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};
@@ -166,19 +169,19 @@ impl<R: Runtime> Watch<R> {
         self
     }
 
-    /// Waits until the list of [`members`](Self::members) has changed since the last call: a member has come or gone,
-    /// or has a new address, new tags or new values. The first call returns immediately. Returns false if this member
-    /// has stopped.
+    /// Waits until the list of [`members`](Self::members) has changed since the last call: a member was added or
+    /// removed, or changed its address, tags or values. The first call returns immediately. Returns false if this
+    /// member has stopped.
     ///
-    /// Cancel-safe: a change that was not reported is reported by the next call.
+    /// This method is cancel-safe: the next call reports any change that was not yet reported.
     pub async fn changed(&mut self) -> bool {
         self.advance().await.is_some()
     }
 
     /// Like [`changed`](Self::changed), but returns what has changed, or `None` if this member has stopped.
     ///
-    /// The first call returns a snapshot immediately, in which every member is [`Added`](Change::Added). Each later one
-    /// returns the differences from the call before. So if you apply them all, you always have the current members,
+    /// The first call returns immediately, and reports every member as [`Added`](Change::Added). Each later call
+    /// returns the differences since the previous call. Applying them in order always yields the current members,
     /// however slowly you read. Changes that are undone between two calls are not reported.
     ///
     /// ```
@@ -206,8 +209,9 @@ impl<R: Runtime> Watch<R> {
         self.differences(change::of_members).await
     }
 
-    /// Like [`changes`](Self::changes), for the values of the watched members whose keys begin with `prefix`. Pass the
-    /// same prefix each time. When a member is gone, its values are [`Removed`](Change::Removed).
+    /// Like [`changes`](Self::changes), but for the watched members' values whose keys begin with `prefix`. Pass the
+    /// same prefix each time. When a member is removed from the list, its values are reported as
+    /// [`Removed`](Change::Removed).
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};

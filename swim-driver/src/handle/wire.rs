@@ -11,11 +11,11 @@ use crate::handle::cluster::Cluster;
 use crate::handle::query::QueryAnswer;
 use crate::runtime::Runtime;
 
-/// Why [`Cluster::use_native_wire`] has changed nothing.
+/// Why [`Cluster::use_native_wire`] made no change.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct WireError {
-    /// The members that stand in the way, each with a text for people: the reason and its remedy.
+    /// The members that block the change, each with a human-readable reason and remedy.
     pub obstacles: Vec<(Name, String)>,
 }
 
@@ -38,18 +38,20 @@ struct Heard {
     consent: Option<u8>,
 }
 
-/// # Changing the wire format
+/// # Changing the protocol
 impl<R: Runtime> Cluster<R> {
-    /// Changes the whole running cluster from Serf's wire format to the native one, if every member agrees. A program
-    /// agrees if it has set [`allow_wire_change`](swim_core::Config::allow_wire_change) or `adopt_wire`. No member is
-    /// reported as joined or gone, and user events go on. Queries that are running may lose answers.
+    /// Switches the whole running cluster from Serf's protocol to the native protocol, if every member agrees.
     ///
-    /// Returns when all live members have changed, or after some seconds. A member that has missed the change follows
-    /// when it next meets the cluster. If the future is dropped, either no member changes, or all do.
+    /// A program agrees by setting [`allow_wire_change`](swim_core::Config::allow_wire_change) or `adopt_wire`. The
+    /// switch does not report any member as joined or gone, and does not interrupt user events. Queries in progress may
+    /// lose answers.
+    ///
+    /// Returns when all live members have switched, or after a few seconds. A member that misses the switch follows
+    /// when it next contacts the cluster. If the future is dropped, either all members switch or none does.
     ///
     /// # Errors
     ///
-    /// If a member has failed, does not answer, or cannot change.
+    /// Returns an error if any member has failed, does not answer, or cannot switch.
     ///
     /// ```no_run
     /// # async fn example(cluster: swim_tokio::Cluster) -> Result<(), Box<dyn std::error::Error>> {

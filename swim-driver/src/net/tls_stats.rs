@@ -5,39 +5,41 @@ use std::time::SystemTime;
 
 use serde::Deserialize;
 
-/// How far a member relies on TLS. A running cluster moves to TLS in three rounds of restarts, one for each mode.
+/// How strictly a member uses TLS. A running cluster migrates to TLS in three rolling restarts, one for each mode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum TlsMode {
-    /// Accepts connections with and without TLS. Dials without it, and sends datagrams.
+    /// Accepts connections with and without TLS. Dials without TLS, and sends datagrams.
     Accept,
-    /// Accepts connections with and without TLS. Dials with it, and has no UDP socket.
+    /// Accepts connections with and without TLS. Dials with TLS, and opens no UDP socket.
     Dial,
-    /// Neither sends nor accepts anything outside TLS.
+    /// Sends and accepts only TLS traffic.
     #[default]
     Only,
 }
 
-/// The state of a member's TLS, and counters since its start. See [`Cluster::tls_stats`](crate::Cluster::tls_stats).
+/// A member's TLS state, and counters since its start. See [`Cluster::tls_stats`](crate::Cluster::tls_stats).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TlsStats {
-    /// The mode with which the member has started.
+    /// The TLS mode that the member was started with.
     pub mode: TlsMode,
-    /// When this member's certificate expires, or another one of its chain if that is earlier. `None` if the
-    /// program has passed its own configurations of rustls.
+    /// The earliest expiry time in this member's certificate chain. `None` if the program supplied its own rustls
+    /// configurations.
     pub expires: Option<SystemTime>,
-    /// Completed handshakes, in both directions.
+    /// Completed TLS handshakes, incoming and outgoing.
     pub handshakes: u64,
-    /// Accepted connections that were closed because their handshake took too long, or to make room for another.
+    /// Incoming connections that were closed because their TLS handshake took too long, or to make room for another
+    /// connection.
     pub handshakes_dropped: u64,
-    /// Connections that one side has refused or ended because of a certificate, or for lack of TLS.
+    /// Connections that either side refused or closed because of a certificate, or because TLS was not used.
     pub refusals: u64,
-    /// Connections counted in `refusals` that went to a seed: from this member, or to it if it is listed as one.
+    /// TLS refusals of connections to a seed: outgoing connections to a seed, and incoming connections if this member
+    /// is itself listed as a seed. Also counted in `refusals`.
     pub refusals_at_seeds: u64,
-    /// Connections without TLS, in both directions. Always 0 with [`TlsMode::Only`].
+    /// Connections without TLS, incoming and outgoing. Always 0 with [`TlsMode::Only`].
     pub plain_connections: u64,
-    /// Attempts to reload the files in which one of them could not be used. It grows as long as the fault lasts.
+    /// Attempts to reload the TLS files that found an unusable file. Keeps growing until the file is fixed.
     pub reload_errors: u64,
 }

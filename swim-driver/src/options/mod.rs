@@ -14,8 +14,8 @@ use swim_core::{Config, ConfigError};
 
 use crate::files::trace::TraceOptions;
 
-/// The options of [`Cluster::start`](crate::Cluster::start). Create them with [`lan`](Self::lan), [`wan`](Self::wan) or
-/// [`local`](Self::local) and then change individual fields, because later versions may add fields.
+/// The options for [`Cluster::start`](crate::Cluster::start). Create them with [`lan`](Self::lan), [`wan`](Self::wan)
+/// or [`local`](Self::local) and then change individual fields, because later versions may add fields.
 ///
 /// ```
 /// use swim_tokio::{Cluster, Key, Options};
@@ -35,9 +35,8 @@ use crate::files::trace::TraceOptions;
 /// # }
 /// ```
 ///
-/// Options can be read from a configuration file in any format that serde supports. Only `name` is required. The
-/// sections `wire`, `swim` and `serf` change settings of the preset, which is `lan`, `wan` or `local`; `keys` are in
-/// base64.
+/// Options can be read from a configuration file in any format that serde supports. Only `name` is required. `preset`
+/// is `lan`, `wan` or `local`, and the `wire`, `swim` and `serf` sections override its settings. `keys` are in base64.
 ///
 /// ```
 /// use swim_driver::Options;
@@ -55,65 +54,64 @@ use crate::files::trace::TraceOptions;
 /// ```
 #[derive(Clone)]
 pub struct Options {
-    /// The protocol's configuration. When the member starts, the options `bind` and `advertise` overwrite
-    /// `config.advertise`, and the options `snapshot` and `rejoin_after_leave` overwrite `config.serf.snapshot` and
-    /// `config.serf.rejoin_after_leave`.
+    /// The protocol configuration. At startup, `bind` and `advertise` overwrite `config.advertise`, `snapshot`
+    /// overwrites `config.serf.snapshot`, and `rejoin_after_leave` overwrites `config.serf.rejoin_after_leave`.
     pub config: Config,
-    /// The address to listen on for datagrams and streams. Port 0 picks a free port, the same for both.
+    /// The address to listen on for datagrams and streams. Port 0 picks one free port for both.
     pub bind: SocketAddr,
-    /// The address at which other members reach this one. Port 0 stands for the port on which this member listens. If
-    /// this is `None`, the member advertises the address on which it listens. If that is unspecified (`0.0.0.0`), it
-    /// advertises the private address from which it reaches its seeds and members, and changes to another one when the
-    /// host loses it.
+    /// The address at which other members reach this member. Port 0 means the listening port. Defaults to the listening
+    /// address. If that is unspecified (`0.0.0.0`), the member advertises the private address from which it reaches its
+    /// seeds and other members, and switches to another address if the host loses this one.
     pub advertise: Option<SocketAddr>,
-    /// A host name, as `host` or `host:port`, whose address is advertised in place of [`advertise`](Self::advertise).
-    /// The default port is the one on which this member listens. The member does not start unless the name can be
-    /// resolved. It resolves the name again every ten seconds, and follows it to a new address.
+    /// A host name, as `host` or `host:port`, whose address is advertised instead of [`advertise`](Self::advertise).
+    /// The port defaults to the listening port. Startup fails if the name cannot be resolved. The member resolves the
+    /// name again every ten seconds, and follows it to a new address.
     ///
-    /// It can also be a network, such as `10.8.0.0/16`. The member then advertises its host's address in that network.
+    /// The value can also be a network, such as `10.8.0.0/16`. The member then advertises its host's address in that
+    /// network.
     pub advertise_host: Option<String>,
-    /// Seeds that this member joins on its own, in the format of [`join`](crate::Cluster::join). Their names are
-    /// resolved in the background, at the start and again later. A seed address at which there is no known member is
-    /// tried after about a second and then less and less often, down to once per `config.serf.heal_interval_max`. So
-    /// there is no need to call `join`, a seed may start later than this member, and the cluster recovers from
-    /// partitions and outages of any length. User events from before the join are not reported, unless another member
-    /// contacts this one before it has reached a seed. The attempts do not slow down while a seed is listed as left and
-    /// no other seed is a member.
+    /// Seeds that this member joins automatically, in the format that [`join`](crate::Cluster::join) accepts. With
+    /// seeds, you need not call `join`, a seed may start later than this member, and the cluster recovers from
+    /// partitions and outages of any length. Seeds are not used if `config.serf.heal_interval` is zero.
     ///
-    /// The first attempt follows at once when the program waits in [`synced`](crate::Cluster::synced), on a
-    /// [`Watch`](crate::Watch) or on [`Events`](crate::Events). To see every join, subscribe before that.
+    /// Give all members the same seeds. Matching seeds let two parts of a cluster recognise each other after the seeds
+    /// have been restarted or replaced. The member logs a warning if no seed answers, or if a seed belongs to another
+    /// cluster.
     ///
-    /// Give all members the same seeds. Equal seeds are how two parts of a cluster recognise each other after the seeds
-    /// have restarted or were replaced. If no seed answers, or one belongs to another cluster, a warning is logged.
+    /// Seed names are resolved in the background, at startup and again later. A seed address with no known member is
+    /// tried after about a second, and then with a backoff of up to `config.serf.heal_interval_max`. There is no
+    /// backoff while a seed is listed as left and no other seed is a member.
     ///
-    /// If `config.serf.heal_interval` is zero, the seeds are not used.
+    /// The first attempt is made immediately if the program waits in [`synced`](crate::Cluster::synced), on a
+    /// [`Watch`](crate::Watch) or on [`Events`](crate::Events). To see every join, subscribe before that. User events
+    /// from before the join are not reported, unless another member contacts this member before it has reached a seed.
     pub seeds: Vec<String>,
-    /// The seed of all random numbers. `None` draws 32 bytes from the operating system, which is the only safe choice
-    /// in production: the seed tells this process from others with the same name, and goes into the nonces.
-    /// Set it only for tests and replays.
+    /// The seed for all random numbers. Set it only for tests and replays. `None` draws 32 bytes from the operating
+    /// system, which is the only safe choice in production: the seed distinguishes this process from others with the
+    /// same name, and is used to derive the nonces.
     pub seed: Option<[u8; 32]>,
-    /// Where to record all inputs of the node, so that the run can be replayed. `None` records nothing.
+    /// Where to write a recording of all the node's inputs, so that the run can be replayed. `None` disables recording.
     pub trace: Option<TraceOptions>,
-    /// How much memory the [journal](crate::Cluster::journal) may take, in bytes. Less than 128 KiB counts as that.
-    /// With 0, the default, only a member with a `trace` has a journal.
+    /// The memory limit for the [journal](crate::Cluster::journal), in bytes. Non-zero values below 128 KiB are rounded
+    /// up to 128 KiB. With 0, the default, the member keeps a journal only if `trace` is set.
     pub journal_bytes_max: usize,
-    /// Do not give parts of the journal to other members, which ask for them for `swim why`.
+    /// Whether to refuse other members' requests for parts of the journal, which they make for `swim why`.
     pub disable_journal_sharing: bool,
-    /// The snapshot file, in which this member keeps a list of the other members, so that it can rejoin them after a
-    /// restart. It also keeps the fencing tokens. The file is created if it is missing. Each member needs its own file.
+    /// The snapshot file, which stores the list of other members so that this member can rejoin them after a restart.
+    /// It also stores fencing tokens. The file is created if it is missing. Each member needs its own file.
     pub snapshot: Option<PathBuf>,
-    /// The file in which this member keeps its encryption keys, so that it has the current ones after a restart. The
-    /// format is the agent's: a JSON list of keys in base64, the primary one first, of at most 64 KiB.
+    /// The file that stores this member's encryption keys, so that key changes survive a restart. The format is the
+    /// same as the agent's: a JSON list of base64 keys, primary key first, at most 64 KiB long.
     ///
-    /// If the file exists, its keys replace those in `config.wire.keyring`. If not, it is created with these, and there
-    /// must be at least one. After each [change of the keys](crate::Keys), the member replaces the file atomically,
-    /// with one that only its owner can read, before it confirms the change. A file that is not a keyring is never
+    /// If the file exists, its keys replace `config.wire.keyring`. Otherwise it is created from that keyring, which
+    /// must contain at least one key. After each [key change](crate::Keys), the member replaces the file atomically
+    /// before it confirms the change. Only the owner can read the new file. A file that is not a keyring is never
     /// overwritten.
     pub keyring_file: Option<PathBuf>,
     /// Whether to rejoin the members in the snapshot even if this member called [`leave`](crate::Cluster::leave) before
     /// the restart.
     pub rejoin_after_leave: bool,
-    /// Mutual TLS for all traffic. It needs the native wire format, and overwrites `config.transport` with
+    /// Mutual TLS for all traffic. Requires the native protocol. Overwrites `config.transport` with
     /// [`Transport::Tcp`](crate::Transport::Tcp), except in [`TlsMode::Accept`](crate::TlsMode::Accept).
     #[cfg(feature = "tls-no-provider")]
     pub tls: Option<crate::net::tls::Tls>,
@@ -230,23 +228,24 @@ pub enum StartError {
         /// The operating system's error.
         source: io::Error,
     },
-    /// The member listens on an unspecified address, and this host has no address that others could reach. Set
+    /// The member listens on an unspecified address, and this host has no address that other members could reach. Set
     /// [`Options::advertise`].
     Advertise,
     /// The configuration is invalid.
     Config(ConfigError),
-    /// The trace file could not be created.
+    /// The recording file could not be created.
     Trace(PathBuf, io::Error),
     /// The snapshot file could not be opened or read.
     Snapshot(PathBuf, io::Error),
     /// The operating system did not supply random numbers.
     Random,
-    /// The caller does not run on the async runtime that the member needs, such as Tokio.
+    /// The caller is not running on the async runtime that the member needs, such as tokio.
     Runtime(io::Error),
-    /// The settings or the files of TLS cannot be used.
+    /// The TLS settings or files cannot be used.
     #[cfg(feature = "tls-no-provider")]
     Tls(crate::net::tls::TlsError),
-    /// [`Options::advertise_host`] could not be resolved to a usable address, or the host is not in that network.
+    /// [`Options::advertise_host`] is a name that did not resolve to a usable address, or a network that this host is
+    /// not in.
     AdvertiseHost(String, io::Error),
     /// The keyring file could not be read or created.
     KeyringFile(PathBuf, io::Error),

@@ -8,12 +8,12 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::runtime::sockets::{retransmit_soon, route_source};
 
-/// A connection to open, and how. See [`Runtime::dial`](crate::Runtime::dial).
+/// The parameters of an outgoing connection. See [`Runtime::dial`](crate::Runtime::dial).
 #[derive(Clone, Copy, Debug)]
 pub struct Dial {
     /// The address to connect to.
     pub peer: SocketAddr,
-    /// The longest TCP segment, if longer ones may not pass.
+    /// The maximum TCP segment size. Set if longer segments might not get through.
     pub segment_len_max: Option<usize>,
     pub(crate) source: Source,
 }
@@ -30,12 +30,12 @@ pub(crate) enum Source {
 }
 
 impl Dial {
-    /// Returns a non-blocking socket that has begun to connect. It becomes writable when that has ended, and
-    /// [`take_error`](TcpStream::take_error) then tells whether it has failed.
+    /// Returns a non-blocking socket that has begun to connect. The socket becomes writable when the attempt ends, and
+    /// [`take_error`](TcpStream::take_error) then reports whether it failed.
     ///
     /// # Errors
     ///
-    /// If the attempt fails at once.
+    /// Returns an error if the attempt fails immediately.
     pub fn start(self) -> io::Result<TcpStream> {
         match self.source {
             Source::Bound(ip) => match self.start_from(Some(ip)) {

@@ -10,7 +10,7 @@ use std::time::{Instant, SystemTime};
 
 use futures_io::{AsyncRead, AsyncWrite};
 
-/// A runtime: sockets, a timer, tasks and name resolution. It knows nothing of the protocol.
+/// An async runtime, which provides sockets, a timer, tasks and name resolution. It is independent of the protocol.
 ///
 /// `now`, `host_addresses`, `resolve`, `sleep_until`, `spawn` and `fill_random` must work on any thread, even outside
 /// the runtime, and so must the futures that they return. This is because applications may call methods such as
@@ -18,10 +18,10 @@ use futures_io::{AsyncRead, AsyncWrite};
 /// [`Cluster::start`](crate::Cluster::start) and from tasks started with `spawn`.
 ///
 /// The default methods use the operating system. A runtime with its own network or clock, such as a simulation,
-/// overrides them, and a runtime that wraps another one forwards the calls to it.
+/// overrides them. A runtime that wraps another runtime forwards the calls to it.
 ///
-/// An application can get its member's runtime from [`Cluster::runtime`](crate::Cluster::runtime). If it also opens its
-/// own connections through this trait, it runs unchanged on any runtime, and in a simulation.
+/// An application can get its member's runtime from [`Cluster::runtime`](crate::Cluster::runtime). If the application
+/// also opens its own connections through this trait, it runs unchanged on any runtime and in a simulation.
 ///
 /// This example wraps another runtime and counts its tasks:
 ///
@@ -108,8 +108,7 @@ use futures_io::{AsyncRead, AsyncWrite};
 /// # }
 /// ```
 ///
-/// The module `conformance` contains the tests that an adapter must pass. It exists only with the feature
-/// `conformance`.
+/// The `conformance` module, enabled by the feature of the same name, contains the tests that an adapter must pass.
 pub trait Runtime: Sized + Send + Sync + 'static {
     /// A datagram socket.
     type Udp: Udp;
@@ -119,33 +118,33 @@ pub trait Runtime: Sized + Send + Sync + 'static {
     /// halves.
     type Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static;
 
-    /// The runtime that the caller runs on.
+    /// Returns the runtime that the caller is running on.
     ///
     /// # Errors
     ///
-    /// If the caller does not run on a runtime of this type.
+    /// Returns an error if the caller is not running on a runtime of this type.
     fn current() -> io::Result<Self>;
 
     /// Takes over a bound, non-blocking socket.
     ///
     /// # Errors
     ///
-    /// If the runtime cannot register the socket for notifications.
+    /// Returns an error if the runtime cannot register the socket for notifications.
     fn udp(&self, socket: std::net::UdpSocket) -> io::Result<Self::Udp>;
 
     /// Takes over a listening, non-blocking socket.
     ///
     /// # Errors
     ///
-    /// If the runtime cannot register the socket for notifications.
+    /// Returns an error if the runtime cannot register the socket for notifications.
     fn listener(&self, listener: std::net::TcpListener) -> io::Result<Self::Listener>;
 
     /// Opens a connection, with no timeout other than the operating system's. Dropping the future cancels the attempt.
     fn connect(&self, peer: SocketAddr) -> impl Future<Output = io::Result<Self::Stream>> + Send;
 
-    /// Like [`connect`](Self::connect), which is the default, but with the socket of
-    /// [`Dial::start`](dial::Dial::start). That leaves from the member's own address, so that its peers can tell its
-    /// crash from that of a proxy.
+    /// Like [`connect`](Self::connect), but uses the socket from [`Dial::start`](dial::Dial::start). That socket
+    /// connects from the member's own address, so that peers can distinguish a crash of the member from a crash of a
+    /// proxy. The default implementation calls `connect`.
     fn dial(&self, dial: dial::Dial) -> impl Future<Output = io::Result<Self::Stream>> + Send {
         async move {
             dial.check_without_source()?;
@@ -159,25 +158,25 @@ pub trait Runtime: Sized + Send + Sync + 'static {
     /// Runs `task` to completion, unless the runtime shuts down first.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);
 
-    /// The addresses of a host name, each with `port`, in the order in which to try them.
+    /// Resolves a host name. Returns its addresses, each with `port`, in the order in which to try them.
     fn resolve(&self, host: &str, port: u16) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + Send;
 
-    /// The current time, on the clock by which [`sleep_until`](Self::sleep_until) waits. It never goes back.
+    /// The current time on the clock that [`sleep_until`](Self::sleep_until) uses. It never goes backwards.
     fn now(&self) -> Instant {
         Instant::now()
     }
 
-    /// The time of day. It is the lower limit of a new [fencing token](crate::Leader::token). If it jumps ahead of
-    /// [`now`](Self::now), the machine may have been suspended.
+    /// The time of day, which is the lower bound for a new [fencing token](crate::Leader::token). If it jumps ahead
+    /// relative to [`now`](Self::now), the machine may have been suspended.
     fn time_of_day(&self) -> SystemTime {
         SystemTime::now()
     }
 
-    /// Binds a datagram socket to `address`, where port 0 stands for any free port. Returns the socket and its address.
+    /// Binds a datagram socket to `address`, where port 0 means any free port. Returns the socket and its address.
     ///
     /// # Errors
     ///
-    /// If the address cannot be bound.
+    /// Returns an error if the address cannot be bound.
     fn bind_udp(&self, address: SocketAddr) -> impl Future<Output = io::Result<(Self::Udp, SocketAddr)>> + Send {
         async move {
             let socket = sockets::bind_udp(address)?;
@@ -186,12 +185,12 @@ pub trait Runtime: Sized + Send + Sync + 'static {
         }
     }
 
-    /// Listens for connections at `address`, where port 0 stands for any free port. Returns the listening socket and
-    /// its address.
+    /// Listens for connections at `address`, where port 0 means any free port. Returns the listening socket and its
+    /// address.
     ///
     /// # Errors
     ///
-    /// If the address cannot be bound.
+    /// Returns an error if the address cannot be bound.
     fn listen(&self, address: SocketAddr) -> impl Future<Output = io::Result<(Self::Listener, SocketAddr)>> + Send {
         async move {
             let listener = sockets::listen(address)?;
@@ -213,17 +212,16 @@ pub trait Runtime: Sized + Send + Sync + 'static {
         true
     }
 
-    /// The addresses of this host. If several of them are equally suitable to be advertised to other members, the first
-    /// one is used.
+    /// The addresses of this host. If several are equally suitable for advertising, the member uses the first.
     fn host_addresses(&self) -> Vec<IpAddr> {
         sockets::host_addresses()
     }
 
-    /// Fills `bytes` with random bytes that nobody can predict. The nonces of the encryption are derived from them.
+    /// Fills `bytes` with unpredictable random bytes. Encryption nonces are derived from them.
     ///
     /// # Errors
     ///
-    /// If no random bytes are available.
+    /// Returns an error if no random bytes are available.
     fn fill_random(&self, bytes: &mut [u8]) -> io::Result<()> {
         getrandom::fill(bytes).map_err(|error| io::Error::other(error.to_string()))
     }
@@ -268,33 +266,33 @@ pub trait Udp: Send + Sync + 'static {
     /// Resolves when there may be room to send a datagram.
     fn writable(&self) -> impl Future<Output = io::Result<()>> + Send;
 
-    /// Receives the next datagram; [`WouldBlock`](io::ErrorKind::WouldBlock) if there is none.
+    /// Receives the next datagram. Returns [`WouldBlock`](io::ErrorKind::WouldBlock) if there is none.
     ///
     /// # Errors
     ///
-    /// The operating system's error.
+    /// Returns the operating system's error.
     fn try_recv_from(&self, buf: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
 
-    /// Sends one datagram; [`WouldBlock`](io::ErrorKind::WouldBlock) if there is no room.
+    /// Sends one datagram. Returns [`WouldBlock`](io::ErrorKind::WouldBlock) if there is no room.
     ///
     /// # Errors
     ///
-    /// The operating system's error.
+    /// Returns the operating system's error.
     fn try_send_to(&self, datagram: &[u8], to: SocketAddr) -> io::Result<usize>;
 
-    /// The operating system's socket, if the driver may use it in place of the two methods above. On Linux, the driver
-    /// then sends and receives datagrams in batches. A socket that filters, counts or simulates datagrams keeps the
-    /// default, `None`.
+    /// Returns the operating system's socket, if the driver may use it directly instead of `try_recv_from` and
+    /// `try_send_to`. On Linux, the driver then sends and receives datagrams in batches. A socket that filters, counts
+    /// or simulates datagrams should keep the default, `None`.
     fn system_socket(&self) -> Option<&std::net::UdpSocket> {
         None
     }
 
-    /// Calls `read`, which reads from the [`system_socket`](Self::system_socket), exactly once. A runtime that caches
-    /// readiness overrides this, to clear it if the result is [`WouldBlock`](io::ErrorKind::WouldBlock).
+    /// Calls `read` exactly once. `read` reads from the [`system_socket`](Self::system_socket). A runtime that caches
+    /// readiness overrides this method to clear the cached readiness on [`WouldBlock`](io::ErrorKind::WouldBlock).
     ///
     /// # Errors
     ///
-    /// The error of `read`.
+    /// Returns the error from `read`.
     fn try_read<T>(&self, mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         read()
     }
@@ -331,8 +329,8 @@ pub trait Listener: Send + 'static {
     /// connection.
     fn accept(&mut self) -> impl Future<Output = io::Result<(Self::Stream, SocketAddr)>> + Send;
 
-    /// The address that the peer of an accepted connection has dialled, if that is known. On a host with several
-    /// networks, it shows the member at which address it is reached.
+    /// The address that the peer of an accepted connection dialled, if known. On a host with several networks, this
+    /// tells the member at which address its peers reach it.
     fn dialled_address(_stream: &Self::Stream) -> Option<SocketAddr> {
         None
     }

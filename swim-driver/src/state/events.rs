@@ -18,25 +18,26 @@ use crate::files::backlog::{Backlog, Consumer};
 use crate::sync::latch::Latch;
 use crate::sync::lock::lock;
 
-/// Maximum number of events queued for one consumer. Further events are dropped and counted.
+/// Maximum number of events queued for one subscription, per 1024 members. Further events are dropped and counted.
 ///
+/// The limit grows with the cluster, up to 16 times this value, because a join produces events for all members at once.
 /// See the example of [`Events`].
-///
-/// It counts once for each 1024 members, up to 16 times, because a join brings events for all members at once.
 pub const EVENTS_MAX: usize = 4096;
 
-/// Maximum total size, in bytes, of the direct messages ([`Event::Message`]) queued for one consumer. A single message
-/// that exceeds this limit is accepted if no other message is queued.
+/// Maximum total size, in bytes, of the direct messages ([`Event::Message`]) queued for one subscription. A single
+/// message that exceeds this limit is accepted if no other message is queued.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// The cluster's events since the call to [`Cluster::events`](crate::Cluster::events), in order.
+/// A subscription to the cluster's events. It yields the events since the call to
+/// [`Cluster::events`](crate::Cluster::events), in order.
 ///
-/// The queue holds at most [`EVENTS_MAX`] events, with at most [`MESSAGE_BYTES_MAX`] bytes of direct messages. When it
-/// is full, new events are dropped and an [`Event::Missed`] takes their place; the consumer should then read
-/// [`Cluster::members`](crate::Cluster::members) again. The member never waits for a consumer.
+/// Each subscription has its own queue and receives every event. The queue holds at most [`EVENTS_MAX`] events,
+/// including at most [`MESSAGE_BYTES_MAX`] bytes of direct messages. The member never waits for a reader: when the
+/// queue is full, new events are dropped and replaced by one [`Event::Missed`]. The reader should then call
+/// [`Cluster::members`](crate::Cluster::members) again.
 ///
 /// Once the member has stopped, the stream ends after the last queued event. The stream does not keep the member
-/// running. Each consumer has its own queue and gets every event.
+/// running.
 ///
 /// ```
 /// use swim_tokio::{Cluster, EVENTS_MAX, Event, Options};
@@ -70,9 +71,9 @@ pub struct Events {
 }
 
 impl Events {
-    /// Waits for the next event; `None` once the member has stopped and the queue is empty.
+    /// Waits for the next event. Returns `None` once the member has stopped and the queue is empty.
     ///
-    /// Cancel-safe: an event leaves the queue only when it is returned.
+    /// This method is cancel-safe: an event leaves the queue only when it is returned.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};
@@ -92,8 +93,8 @@ impl Events {
         self.next_with_origin().await.map(|(event, _)| event)
     }
 
-    /// Like [`next`](Self::next), but also says who has sent an [`Event::User`], or whose user events an
-    /// [`Event::Missed`] stands for.
+    /// Like [`next`](Self::next), but also returns the sender of an [`Event::User`], or the sender whose lost user
+    /// events an [`Event::Missed`] reports.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Event, Options};

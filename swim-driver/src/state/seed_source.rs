@@ -9,7 +9,7 @@ use futures_lite::FutureExt as _;
 
 use crate::sync::lock::lock;
 
-/// A function that a member calls when it needs fresh seeds, such as a request to an inventory. See
+/// A function that a member calls when it needs fresh seeds, for example to query an inventory service. See
 /// [`Cluster::set_seed_sources`](crate::Cluster::set_seed_sources).
 #[derive(Clone)]
 pub struct SeedSource {
@@ -27,9 +27,11 @@ struct Answer {
 }
 
 impl SeedSource {
-    /// `find` returns names or addresses as in [`Options::seeds`](crate::Options::seeds), or `None` if it has failed.
-    /// After a failure, the last seeds are still tried, but they merge no clusters. A panic counts as a failure, and a
-    /// slow source holds no other one up.
+    /// Creates a source from `find`, which returns names or addresses as in [`Options::seeds`](crate::Options::seeds),
+    /// or `None` on failure.
+    ///
+    /// After a failure, the member still tries the previous seeds, but does not merge clusters through them. A panic
+    /// counts as a failure. A slow source does not delay other sources.
     pub fn new<F>(find: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Option<Vec<String>>> + Send + 'static,

@@ -24,15 +24,15 @@ use crate::state::shared::Shared;
 #[non_exhaustive]
 pub struct Joined {
     /// Number of successful full state exchanges with other members. As in memberlist, a host name with several
-    /// addresses counts once for each address that answered. The addresses of a name are tried a few at a time, until
-    /// one of them has answered.
+    /// addresses counts once for each address that answered. A name's addresses are tried a few at a time, until one of
+    /// them answers.
     pub reached: usize,
     /// The seeds that were not reached at any address. A seed has one entry for each of its addresses that was tried or
     /// belongs to this member, or a single entry if no address was found.
     pub failed: Vec<SeedFailure>,
 }
 
-/// The error of a join that has reached no seed.
+/// The error from a join that reached no seed.
 ///
 /// See the example of [`Cluster::join`](crate::Cluster::join).
 #[derive(Clone, Debug)]
@@ -52,7 +52,7 @@ pub struct JoinError {
 pub enum JoinErrorKind {
     /// None of the seeds could be reached.
     NoSeed,
-    /// The node is leaving the cluster or has left it. It cannot join again; start a new one.
+    /// This member is leaving the cluster or has left it. It cannot join again; start a new member.
     NotAlive,
     /// This member stopped before or during the join.
     Stopped,
@@ -66,7 +66,7 @@ pub enum JoinErrorKind {
 pub struct SeedFailure {
     /// The seed, as it was passed to `join`.
     pub seed: String,
-    /// The address at which the seed was not reached; `None` if no address was found for the seed.
+    /// The address that was tried, or `None` if no address was found for the seed.
     pub address: Option<SocketAddr>,
     /// Why the attempt failed.
     pub error: SeedError,
@@ -89,14 +89,14 @@ pub enum SeedError {
     Exchange(ExchangeError),
     /// The address leads back to this member.
     Itself,
-    /// The node is leaving the cluster or has left it.
+    /// This member is leaving the cluster or has left it.
     NotAlive,
     /// This member has stopped.
     Stopped,
-    /// One side has refused the other's certificate, or only one uses TLS. The text says which side refused what.
+    /// One side refused the other's certificate, or only one side uses TLS. The message says which side refused what.
     Tls(String),
-    /// The function for dialling of a [member without sockets](crate::Cluster::start_without_sockets) has failed with
-    /// this text. The usual errors of the system, such as a refused connection, are an [`Exchange`](Self::Exchange).
+    /// The `dial` function of a [member without sockets](crate::Cluster::start_without_sockets) failed with this
+    /// message. Common system errors, such as a refused connection, are reported as [`Exchange`](Self::Exchange).
     Dial(String),
 }
 

@@ -11,14 +11,14 @@
 //!
 //! | name | level | fields | meaning |
 //! |---|---|---|---|
-//! | `tls_refused` | WARN | `direction`, `peer`, `reason` | a connection `to` or `from` the peer was refused |
-//! | `tls_not_enforced` | WARN | `mode` | traffic without TLS is accepted too |
-//! | `tls_reloaded` | INFO | `expires` | changed files are in use |
-//! | `tls_reload_failed`, `tls_reload_restored` | WARN, INFO | `error` | a file cannot be used; all can again |
-//! | `tls_certificate_expiring` | WARN | `expires` | our certificate is in the last tenth of its life |
-//! | `tls_certificate_invalid` | ERROR | `reason` | other members refuse our certificate |
-//! | `tls_list_foreign` | WARN | `path` | no CA that we know has signed a revocation list |
-//! | `tls_list_older` | WARN | `path`, `count` | an older or missing list readmits this many certificates |
+//! | `tls_refused` | WARN | `direction`, `peer`, `reason` | a TLS connection `to` or `from` the peer was refused |
+//! | `tls_not_enforced` | WARN | `mode` | this member also accepts traffic without TLS |
+//! | `tls_reloaded` | INFO | `expires` | changed TLS files were loaded |
+//! | `tls_reload_failed`, `tls_reload_restored` | WARN, INFO | `error` | a TLS file is unusable; all are usable again |
+//! | `tls_certificate_expiring` | WARN | `expires` | this member's certificate is in the last tenth of its lifetime |
+//! | `tls_certificate_invalid` | ERROR | `reason` | other members refuse this member's certificate |
+//! | `tls_list_foreign` | WARN | `path` | a CRL is not signed by any known CA |
+//! | `tls_list_older` | WARN | `path`, `count` | an older or missing CRL readmits `count` revoked certificates |
 
 pub(crate) mod credentials;
 pub(crate) mod explain;

@@ -23,8 +23,8 @@ pub(super) const CLUSTER_NAME: &str = "swim";
 /// # Ok::<(), std::net::AddrParseError>(())
 /// ```
 ///
-/// In a configuration file, this is the section `tls`, with `ca`, `cert` and `key`, and optionally `crl`, `name` and
-/// `mode`.
+/// In a configuration file, this is the `tls` section. It requires `ca`, `cert` and `key`, and also accepts `crl`,
+/// `name` and `mode`.
 #[derive(Clone, Debug)]
 pub struct Tls {
     pub(crate) source: Source,
@@ -41,15 +41,18 @@ pub(crate) enum Source {
 }
 
 impl Tls {
-    /// TLS with PEM files, which are read again when they change. `ca` has the certificates of all CAs to trust, `cert`
-    /// this member's certificate followed by any intermediate ones, and `key` its private key.
+    /// Configures TLS from PEM files, which are reloaded when they change. `ca` contains the certificates of all
+    /// trusted CAs. `cert` contains this member's certificate, followed by any intermediate certificates. `key`
+    /// contains its private key.
     pub fn new(ca: impl Into<PathBuf>, cert: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         Self::of(Source::Files { ca: ca.into(), cert: cert.into(), key: key.into() })
     }
 
-    /// TLS with the program's own configurations. Their verifiers alone decide who is a member, except that a peer
-    /// without a certificate is always refused. Sessions are never resumed, and a connection ends when the peer's
-    /// certificate expires. Call [`reload_tls`](crate::Cluster::reload_tls) after revoking one.
+    /// Configures TLS from your own rustls configurations.
+    ///
+    /// Their verifiers alone decide who is a member, except that a peer without a certificate is always refused.
+    /// Sessions are never resumed, and a connection closes when the peer's certificate expires. Call
+    /// [`reload_tls`](crate::Cluster::reload_tls) after you revoke a certificate.
     pub fn from_rustls(client: ClientConfig, server: ServerConfig) -> Self {
         Self::of(Source::Rustls(Arc::new(client), Arc::new(server)))
     }
@@ -58,30 +61,30 @@ impl Tls {
         Self { source, crl: None, provider: None, name: CLUSTER_NAME.into(), mode: TlsMode::Only }
     }
 
-    /// Refuses the certificates in this file of revocation lists, which is read again when it changes.
+    /// Refuses certificates that are revoked by the CRLs in this file. The file is reloaded when it changes.
     #[must_use]
     pub fn crl(self, path: impl Into<PathBuf>) -> Self {
         Self { crl: Some(path.into()), ..self }
     }
 
-    /// Sets the cluster name, which every member's certificate must have among its subject alternative names; by
-    /// default `swim`. It is never resolved, and addresses are not verified.
+    /// Sets the cluster name, which every member's certificate must include as a subject alternative name. The default
+    /// is `swim`. The name is never resolved, and addresses are not verified.
     ///
-    /// This is a DNS name, a pattern for one label (`*.db.example`), or a URI (`spiffe://example/db`). Of several names
-    /// that are separated by commas, a certificate needs one.
+    /// The name can be a DNS name, a wildcard for one label (`*.db.example`), or a URI (`spiffe://example/db`). If you
+    /// give several comma-separated names, a certificate must match one of them.
     #[must_use]
     pub fn name(self, name: impl Into<String>) -> Self {
         Self { name: name.into(), ..self }
     }
 
-    /// Sets the mode, while a running cluster moves to TLS.
+    /// Sets the mode. Use this to migrate a running cluster to TLS.
     #[must_use]
     pub fn mode(self, mode: TlsMode) -> Self {
         Self { mode, ..self }
     }
 
-    /// Sets the cryptography to use with the files. The default is the provider that the process has installed, or
-    /// else *ring*, which the feature `tls` brings.
+    /// Sets the cryptography provider to use with the PEM files. The default is the provider that the process has
+    /// installed, or otherwise *ring*, which the `tls` feature includes.
     #[must_use]
     pub fn provider(self, provider: Arc<CryptoProvider>) -> Self {
         Self { provider: Some(provider), ..self }
@@ -106,7 +109,7 @@ impl<'de> Deserialize<'de> for Tls {
     }
 }
 
-/// Why the settings or the files of [`Tls`] cannot be used. The text names the file, and what is wrong with it.
+/// Why the settings or files of [`Tls`] cannot be used. The message names the file and the problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsError(pub(crate) String);
 
