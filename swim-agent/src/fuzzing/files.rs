@@ -17,7 +17,7 @@ use crate::handle::values;
 /// # Panics
 ///
 /// If the decoded contents change when they are encoded and decoded again; if the agent and the driver find different
-/// keys in a keyring; if a limit is exceeded; and as the functions of [`swim_driver::fuzzing`].
+/// keys in a keyring; if a limit is exceeded; and as the functions of `swim_driver::fuzzing`.
 pub fn files(bytes: &[u8]) {
     let Some((first, text)) = bytes.split_first() else { return };
     match first % 6 {

@@ -13,7 +13,7 @@ use crate::cli::tls::index::Index;
 ///
 /// # Panics
 ///
-/// If the index changes when it is written and read again; and as [`swim_driver::fuzzing::credentials`].
+/// If the index changes when it is written and read again; and as `swim_driver::fuzzing::credentials`.
 pub fn tls(bytes: &[u8]) {
     load(bytes);
 }
