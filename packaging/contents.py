@@ -29,14 +29,40 @@ MANUAL = (
     "docs/**/*.svg",
     "docs/*.png",
     "docs/*.txt",
-    "swim-driver/GUIDE.md",
+    "swim-*/*.md",
+    "bench/README.md",
+    "README.md",
     "CHANGELOG.md",
+    "CONTRIBUTING.md",
     "SECURITY.md",
 )
+# The text and the file of a link in Markdown. Addresses with a scheme, and links within a page, do not match.
+LINK = re.compile(r"\[([^\[\]]+)\]\(([\w./-]+)(?:#[^)]*)?\)")
 
 
 def manual(root: Path) -> list[Path]:
     return [path for pattern in MANUAL for path in root.glob(pattern)]
+
+
+def write_manual(folder: Path) -> None:
+    """Copies the manual. A link to a file that is not part of it becomes text that gives the path in the repository."""
+    shipped = set(manual(ROOT))
+    for path in shipped:
+        destination = folder / path.relative_to(ROOT)
+        copy(path, destination)
+        if path.suffix == ".md":
+            destination.write_bytes(without_links_outside(shipped, path).encode())
+
+
+def without_links_outside(shipped: set[Path], page: Path) -> str:
+    def replace(link: re.Match[str]) -> str:
+        text, name = link.groups()
+        target = (page.parent / name).resolve()
+        return link[0] if target in shipped else f"{text} (`{target.relative_to(ROOT).as_posix()}` in the repository)"
+
+    parts = page.read_text(encoding="utf-8").split("```")
+    parts[::2] = [LINK.sub(replace, prose) for prose in parts[::2]]
+    return "```".join(parts)
 
 
 def gather(folder: Path, program: Path, target: str, native: Path) -> None:
@@ -48,8 +74,7 @@ def gather(folder: Path, program: Path, target: str, native: Path) -> None:
     shipped = ["alerts.yaml", "swim.service", "swim.json"] if "linux" in target else ["alerts.yaml"]
     for name in shipped:
         copy(ROOT / "swim-agent/dist" / name, folder / name)
-    for path in manual(ROOT):
-        copy(path, folder / path.relative_to(ROOT))
+    write_manual(folder)
     licences.write(folder / "licences", target)
 
 
