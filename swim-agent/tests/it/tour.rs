@@ -15,21 +15,19 @@ struct Step {
     prints: String,
 }
 
-/// The commands and their output, from the `console` blocks of a page in docs.
+/// The commands of a page in docs: each `sh` block as a whole, and the commands of `console` blocks with their output.
 fn steps(page: &str) -> Vec<Step> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(page);
     let text = std::fs::read_to_string(path).unwrap();
     let mut steps: Vec<Step> = Vec::new();
-    for block in text.split("```console\n").skip(1) {
-        for line in block.split("```").next().unwrap().lines() {
-            if let Some(command) = line.strip_prefix("$ ") {
-                steps.push(Step { command: command.to_owned(), prints: String::new() });
-                continue;
-            }
-            let step = steps.last_mut().unwrap();
-            match line.strip_prefix("> ") {
-                Some(more) => step.command += &format!("\n{more}"),
-                None => step.prints += &format!("{line}\n"),
+    for block in text.split("```").skip(1).step_by(2) {
+        if let Some(script) = block.strip_prefix("sh\n") {
+            steps.push(Step { command: script.to_owned(), prints: String::new() });
+        }
+        for line in block.strip_prefix("console\n").unwrap_or_default().replace("\\\n", "").lines() {
+            match line.strip_prefix("$ ") {
+                Some(command) => steps.push(Step { command: command.to_owned(), prints: String::new() }),
+                None => steps.last_mut().unwrap().prints += &format!("{line}\n"),
             }
         }
     }
@@ -44,16 +42,24 @@ fn comparable(text: &str) -> Vec<String> {
     lines
 }
 
+/// Whether a command has printed what the page shows. After its first words, `swim why` prints what depends on timing.
+fn is_as_shown(command: &str, printed: &str, shown: &str) -> bool {
+    if command.starts_with("swim why") {
+        return printed.starts_with(shown.split_inclusive(" at ").next().unwrap());
+    }
+    comparable(printed) == comparable(shown)
+}
+
 #[test]
 fn getting_started() {
-    follow("start.md", 12);
+    follow("start.md", 20);
 }
 
 /// Runs the commands of a page, and checks that there are at least `least` of them.
 fn follow(page: &str, least: usize) {
     let directory = Directory::new("tour");
     // The usual ports may be in use.
-    let addresses = [7373, 7374, 7946, 7947].map(|port| (format!("127.0.0.1:{port}"), reserved().to_string()));
+    let addresses = [7373, 7374, 7946, 7947, 7980].map(|port| (format!("127.0.0.1:{port}"), reserved().to_string()));
     let swap = |text: &str| addresses.iter().fold(text.to_owned(), |text, (usual, ours)| text.replace(usual, ours));
     let program = Path::new(env!("CARGO_BIN_EXE_swim")).parent().unwrap();
     let shell = |script: &str| {
@@ -72,11 +78,16 @@ fn follow(page: &str, least: usize) {
             agents.push(Running::spawn(shell(&format!("exec {agent}"))));
             continue;
         }
+        if script == "kill -9 $!" {
+            // This kills the process.
+            drop(agents.pop());
+            continue;
+        }
         let deadline = Instant::now() + PATIENCE;
         loop {
             let finished = run(shell(&script));
             let found = finished.stdout;
-            if comparable(&found) == comparable(&swap(&prints)) && finished.stderr.is_empty() {
+            if is_as_shown(&script, &found, &swap(&prints)) && finished.stderr.is_empty() {
                 break;
             }
             // Try again, because the agent may still be starting: unlike a user, this test does not need time to type
