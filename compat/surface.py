@@ -22,8 +22,8 @@ def flags(program):
 
 
 def configuration_keys(program, documentation):
-    """The keys in the tables of the released documentation that the program accepts."""
-    keys = re.findall(r"^\|[^|]*\| `(\w+)`", documentation, re.M)
+    """The keys in the tables and headings of the released documentation that the program accepts."""
+    keys = re.findall(r"^(?:\|[^|]*\||###) `(\w+)`", documentation, re.M)
     with tempfile.NamedTemporaryFile("w", suffix=".json") as file:
         # No key accepts this value, so the program reports each key as either unknown or wrong.
         json.dump(dict.fromkeys(keys, [[]]), file)

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use swim_driver::Options;
 use swim_driver::metric_table::{COUNTERS, GAUGES, Known, queues};
 
+use crate::cli::reference::markdown;
 use crate::config::table::{FLAGS, Field, SETTINGS, Settings};
 use crate::metrics::prometheus::{ELECTIONS, OWN};
 
@@ -15,8 +16,14 @@ const UPDATE: &str = "UPDATE_DOCS=1 cargo test --workspace --lib reference";
 
 #[test]
 fn the_committed_pages_are_the_generated_ones() {
-    let pages =
-        [("settings", settings()), ("options", options()), ("metrics", metrics()), ("log-events", log_events())];
+    let pages = [
+        ("settings", settings()),
+        ("options", options()),
+        ("metrics", metrics()),
+        ("log-events", log_events()),
+        #[cfg(all(feature = "tls", feature = "top"))]
+        ("commands", crate::cli::reference::page()),
+    ];
     for (name, page) in pages {
         let file = format!("docs/reference/{name}.md");
         let page = format!("<!-- Generated. Change the code, and run: {UPDATE} -->\n\n{page}");
@@ -28,14 +35,15 @@ fn the_committed_pages_are_the_generated_ones() {
 }
 
 fn settings() -> String {
-    let mut page =
-        "# Settings of the agent\n\n[The agent](../agent.md#configuration) says how flags and files combine. \
-        Another page lists\n[those that Serf has](../protocol/agent-rpc.md#3-configuration).\n"
-            .to_owned();
-    page += &head(&["Flag", "Key", "Default", "Meaning"]);
+    let mut page = "# Settings of the agent\n\nMost settings are both a key in a configuration file and a flag of \
+        `swim agent`. [The agent](../agent.md#configuration)\nexplains how flags and files combine. \
+        The specification lists [Serf's own settings](../protocol/agent-rpc.md#3-configuration).\n\n\
+        ## Flags without a key\n"
+        .to_owned();
     for flag in FLAGS.iter().filter(|flag| SETTINGS.iter().all(|setting| setting.flag != Some(flag.name))) {
-        page += &row(&[&code(&format!("-{}", flag.name)), "", "", flag.help]);
+        page += &entry(&format!("-{}", flag.name), &[], &markdown(flag.help));
     }
+    page += "\n## Configuration keys\n";
     let [Options { config, .. }, ..] = presets();
     let library: BTreeMap<_, _> =
         [values(&config.wire), values(&config.swim), values(&config.serf)].into_iter().flatten().collect();
@@ -53,10 +61,10 @@ fn settings() -> String {
             Field::Texts(_) | Field::Tags(_) => String::new(),
         };
         let flag = FLAGS.iter().find(|flag| setting.flag == Some(flag.name));
-        let meaning = flag.map_or("", |flag| flag.help).replace('_', "\\_") + setting.doc;
+        let meaning = markdown(flag.map_or("", |flag| flag.help)) + setting.doc;
         assert!(!meaning.is_empty(), "{key} needs a doc comment");
-        let flag = flag.map(|flag| format!("-{}", flag.name)).unwrap_or_default();
-        page += &row(&[&code(&flag), &code(key), &default, &meaning]);
+        let flag = flag.map(|flag| format!("-{}{}", flag.name, flag.hint)).unwrap_or_default();
+        page += &entry(key, &[("Flag", code(&flag)), ("Default", code(&default))], &meaning);
     }
     page
 }
@@ -70,17 +78,18 @@ fn options() -> String {
         ("options.config.swim", "swim-core/src/swim/config.rs", "Config", |options| &options.config.swim),
         ("options.config.serf", "swim-core/src/serf/config.rs", "Config", |options| &options.config.serf),
     ];
-    let mut page = "# Options of the library\n\nStart from `Options::lan`, `wan` or `local`, and change single fields. \
-        Where these presets differ, the table has all\nthree defaults. In a [file](../../swim-driver/GUIDE.md#start-and-stop), \
-        the keyring is called `keys`, and `seed` and\n`admission` cannot be set.\n"
+    let mut page = "# Options of the library\n\nStart from `Options::lan`, `wan` or `local`, and change individual \
+        fields. In an\n[options file](../../swim-driver/GUIDE.md#start-and-stop), the keyring is called `keys`, and \
+        `seed` and `admission` cannot\nbe set.\n"
         .to_owned();
     for (title, file, name, part) in parts {
-        page += &format!("\n## `{title}`\n{}", head(&["Field", "Default", "Meaning"]));
+        page += &format!("\n## `{title}`\n");
         let presets = presets().map(|preset| values(part(&preset)));
         for (field, doc) in fields(file, name) {
             let all = presets.each_ref().map(|values| values.get(&field).map_or("", String::as_str));
-            let default = if all == [all[0]; 3] { all[0].to_owned() } else { all.join(" / ") };
-            page += &row(&[&code(&field), &default, &doc]);
+            let [lan, wan, local] = all.map(code);
+            let default = if all == [all[0]; 3] { lan } else { format!("{lan} (lan), {wan} (wan), {local} (local)") };
+            page += &entry(&field, &[("Default", default)], &doc);
         }
     }
     page
@@ -92,9 +101,9 @@ fn metrics() -> String {
     let tls = fields("swim-driver/src/net/tls_stats.rs", "TlsStats");
     docs.extend(tls.into_iter().map(|(field, doc)| (format!("tls_{field}"), doc)));
 
-    let mut page = "# Metrics\n\n[Monitoring](../operating.md#monitoring) says how to collect them. \
+    let mut page = "# Metrics\n\n[Monitoring](../operating.md#monitoring) explains how to collect the metrics. \
         A program reads the fields from `stats()`,\n`io_stats()`, `tls_stats()` and `summary()`. In statsd, \
-        a counter is called `swim.FIELD`, unless the table has\nanother name in parentheses.\n\n## Counters\n"
+        a counter is called `swim.FIELD`, unless the table gives\nanother name in parentheses.\n\n## Counters\n"
         .to_owned();
     let field = |field: &str, key: &str| {
         if key.is_empty() || key == format!("swim.{field}") { code(field) } else { format!("`{field}` (`{key}`)") }
@@ -118,9 +127,9 @@ fn metrics() -> String {
 }
 
 fn log_events() -> String {
-    let mut page = "# Log events\n\nThese names and fields are stable. \"We\" is the member that logs. \
-        Events that others can cause are\n[limited](../limits.md#a-member), \
-        and [Troubleshooting](../troubleshooting.md) has the remedies.\n"
+    let mut page = "# Log events\n\nThese names and fields are stable. \"We\" means the member that logs the event. \
+        Events that other members can cause are\n[rate-limited](../limits.md#a-member). \
+        [Troubleshooting](../troubleshooting.md) explains what to do about the warnings.\n"
         .to_owned();
     page += &head(&["Name", "Level", "Fields", "Meaning"]);
     let source = read("swim-core/src/log.rs") + &read("swim-driver/src/net/tls/mod.rs");
@@ -149,7 +158,7 @@ fn fields(file: &str, name: &str) -> Vec<(String, String)> {
     let mut found = Vec::new();
     let mut doc = String::new();
     for line in body.lines().take_while(|line| *line != "}").map(str::trim) {
-        doc.extend(line.strip_prefix("///"));
+        doc.extend(line.strip_prefix("///").map(|text| text.strip_prefix(' ').unwrap_or(text).to_owned() + "\n"));
         if let Some((field, _)) = line.strip_prefix("pub ").and_then(|line| line.split_once(':')) {
             found.push((field.to_owned(), without_links(&core::mem::take(&mut doc))));
         }
@@ -166,6 +175,13 @@ fn without_links(doc: &str) -> String {
     };
     let after = after.strip_prefix('(').and_then(|rest| rest.split_once(')')).map_or(after, |(_, after)| after);
     format!("{before}{text}{}", without_links(after))
+}
+
+/// A heading for a setting, a line with those of its `facts` that are not empty, and its description.
+fn entry(name: &str, facts: &[(&str, String)], description: &str) -> String {
+    let facts = facts.iter().filter(|(_, value)| !value.is_empty()).map(|(title, value)| format!("{title}: {value}."));
+    let parts = [format!("### `{name}`"), Vec::from_iter(facts).join(" "), description.trim().to_owned()];
+    parts.iter().filter(|part| !part.is_empty()).flat_map(|part| ["\n", part, "\n"]).collect()
 }
 
 fn head(titles: &[&str]) -> String {

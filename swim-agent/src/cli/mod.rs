@@ -28,6 +28,8 @@ mod query;
 mod reachability;
 mod ready;
 mod record;
+#[cfg(test)]
+pub(crate) mod reference;
 mod rtt;
 mod set;
 mod tags;
