@@ -1,5 +1,5 @@
 # A demo: an encrypted cluster on one machine, whose web page is at http://127.0.0.1:7980. Start it with
-# `docker compose up --detach`. docs/operating.md has the other commands.
+# `docker compose up --detach`. docs/install.md has the other commands.
 
 name: swim
 

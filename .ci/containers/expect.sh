@@ -39,14 +39,14 @@ lists() { # members by status such as "2 alive 1 left", command that enters a co
     [[ $found == "$1" ]]
 }
 
-# Prints the one block of shell commands in docs/operating.md that has these words.
+# Prints the one block of shell commands in docs/install.md that has these words.
 block() { # words
     awk -v words="$1" '
         /^```sh$/ { is_inside = 1; text = ""; next }
         /^```$/ && is_inside { is_inside = 0; if (index(text, words)) { printf "%s", text; found++ } }
         is_inside { text = text $0 "\n" }
         END { if (found != 1) { print found + 0, "blocks have", words > "/dev/stderr"; exit 1 } }
-    ' docs/operating.md
+    ' docs/install.md
 }
 
 follow() { # words of a block

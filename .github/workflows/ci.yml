@@ -32,7 +32,7 @@ jobs:
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
 
-  # Publishes the manual, once the owner has switched that on: see CONTRIBUTING.md.
+  # Publishes the manual, once the owner has switched that on: see docs/releasing.md.
   site:
     if: vars.PUBLISH_SITE == 'true' && github.event_name == 'push'
     needs: gate

@@ -1,4 +1,4 @@
-# Publishes a tagged version. CONTRIBUTING.md has the procedure, and what to set up once.
+# Publishes a tagged version. docs/releasing.md has the procedure, and what to set up once.
 name: Release
 
 on:

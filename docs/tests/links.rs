@@ -88,11 +88,11 @@ fn how_it_works_names_tests_that_exist() {
 }
 
 #[test]
-fn the_summary_lists_every_page() {
+fn the_summary_or_the_internals_list_every_page() {
     let manual = root().join("docs");
-    let summary = fs::read_to_string(manual.join("SUMMARY.md")).unwrap();
+    let lists = ["SUMMARY.md", "internals.md"].map(|page| fs::read_to_string(manual.join(page)).unwrap()).concat();
     for (path, _) in texts(&manual).iter().filter(|(path, _)| is_page(path) && !path.ends_with("SUMMARY.md")) {
         let link = path.strip_prefix(&manual).unwrap().display().to_string().replace('\\', "/");
-        assert!(summary.contains(&format!("({link})")), "{link}");
+        assert!(lists.contains(&format!("({link})")), "{link}");
     }
 }

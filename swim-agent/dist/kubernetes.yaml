@@ -1,5 +1,5 @@
 # Agents on Kubernetes, which find each other by the name of a headless service. Set your image before you apply this
-# file. docs/operating.md explains how to create the secret, and how to operate the agents.
+# file. docs/install.md explains how to create the secret, and how to operate the agents.
 
 apiVersion: v1
 kind: Service

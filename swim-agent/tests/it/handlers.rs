@@ -160,10 +160,10 @@ fn in_order(line: &str) -> String {
     }
 }
 
-/// The script in `docs/agent.md` writes a line for each web server that joins, and none for other members.
+/// The script in `docs/handlers.md` writes a line for each web server that joins, and none for other members.
 #[test]
 fn the_script_in_the_manual() {
-    let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/agent.md")).unwrap();
+    let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/handlers.md")).unwrap();
     let script = manual.split("```").find_map(|block| block.strip_prefix("sh\n#!/bin/sh\n")).unwrap();
     let directory = Directory::new("manual");
     let path = directory.write("members.sh", script);

@@ -100,7 +100,7 @@ fn the_first_configuration_works() {
     assert!(directory.path().join("snapshot").exists());
 }
 
-/// The unit has the settings on which the promises in its comments and in docs/operating.md depend (systemd.kill(5),
+/// The unit has the settings on which the promises in its comments and in docs/install.md depend (systemd.kill(5),
 /// systemd.exec(5)).
 #[test]
 fn the_unit_keeps_its_promises() {

@@ -398,7 +398,7 @@ fn the_end_of_a_recording_is_counted() {
     });
 }
 
-/// The figures of docs/testing-programs.md.
+/// The figures of docs/troubleshooting.md.
 #[test]
 #[ignore = "slow"]
 fn the_growth_of_a_recording() {
