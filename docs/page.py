@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes docs/page.png: the agent's page after a deploy, a flapping host and the loss of a zone.
+"""Writes docs/page.png: the agent's web UI after a deploy, a flapping host and the loss of a zone.
 
     docs/page.py SWIM
 
