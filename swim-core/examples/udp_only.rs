@@ -30,7 +30,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             _ = node.handle_datagram(now(), from, &mut incoming[..len]);
         }
         node.handle_timeout(now());
-        // Take events and replies before packets, because a command in response to one queues more packets.
+        // Handle events and replies before packets, because reacting to them may queue more packets.
         core::iter::from_fn(|| node.poll_event()).for_each(|event| println!("{event:?}"));
         while let Some((_, reply)) = node.poll_reply() {
             if let Reply::SeedFailed(seed, error) = reply {
