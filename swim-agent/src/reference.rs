@@ -102,40 +102,49 @@ fn metrics() -> String {
     docs.extend(tls.into_iter().map(|(field, doc)| (format!("tls_{field}"), doc)));
 
     let mut page = "# Metrics\n\n[Monitoring](../operating.md#monitoring) explains how to collect the metrics. \
-        A program reads the fields from `stats()`,\n`io_stats()`, `tls_stats()` and `summary()`. In statsd, \
-        a counter is called `swim.FIELD`, unless the table gives\nanother name in parentheses.\n\n## Counters\n"
+        Each heading is a name in Prometheus.\nA program reads the same numbers from the fields of `stats()`, \
+        `io_stats()`, `tls_stats()` and `summary()`. In statsd,\na counter is called `swim.FIELD`, \
+        unless another name is given.\n\n## Counters\n"
         .to_owned();
-    let field = |field: &str, key: &str| {
-        if key.is_empty() || key == format!("swim.{field}") { code(field) } else { format!("`{field}` (`{key}`)") }
-    };
-    let series = |name: &str, label: &str| if label.is_empty() { code(name) } else { format!("`{name}{{{label}}}`") };
-    page += &head(&["Prometheus", "Field", "Counts"]);
     for family in COUNTERS {
-        for it in family.counters {
-            page += &row(&[&series(family.name, it.label), &field(it.field, &it.key()), &docs[it.field]]);
-        }
+        let items = family.counters.iter().map(|it| {
+            let key = Some(it.key().to_string()).filter(|key| *key != format!("swim.{}", it.field));
+            series(it.label, &docs[it.field], it.field, &key.unwrap_or_default())
+        });
+        page += &entry(family.name, &[], &String::from_iter(items));
     }
-    page += &format!("\n## Gauges\n{}", head(&["Prometheus", "Field", "statsd", "Meaning"]));
-    for it in GAUGES {
-        page += &row(&[&series(it.name, it.label), &code(it.field), &code(it.key), it.help]);
+    page += "\n## Gauges\n";
+    for family in GAUGES.chunk_by(|a, b| a.name == b.name) {
+        let items = String::from_iter(family.iter().map(|it| series(it.label, "", it.field, it.key)));
+        page += &entry(family[0].name, &[], &format!("{}\n\n{items}", family[0].help));
     }
     let queues = queues(&Known::default().summary).map(|(name, _)| code(name)).join(", ");
-    page += &format!("\nEvery 30 s, statsd also gets {queues}.\n");
-    page += &format!("\n## Only in the agent\n{}", head(&["Prometheus", "Meaning"]));
-    page.extend(OWN.into_iter().chain(ELECTIONS).map(|(name, help)| row(&[&code(name), help])));
-    page + &row(&["`swim_build_info`", "Always 1, with the label `version`."])
+    page += &format!("\nEvery 30 s, statsd also gets {queues}.\n\n## Only in the agent\n");
+    page.extend(OWN.into_iter().chain(ELECTIONS).map(|(name, help)| entry(name, &[], help)));
+    page + &entry("swim_build_info", &[], "Always 1, with the label `version`.")
+}
+
+/// The item of a list for one series of a metric.
+fn series(label: &str, meaning: &str, field: &str, statsd: &str) -> String {
+    let label = if label.is_empty() { String::new() } else { format!("`{label}`:") };
+    let names = facts(&[("Field", code(field)), ("statsd", code(statsd))]);
+    Vec::from_iter(format!("- {label} {meaning} {names}").split_whitespace()).join(" ") + "\n"
 }
 
 fn log_events() -> String {
     let mut page = "# Log events\n\nThese names and fields are stable. \"We\" means the member that logs the event. \
         Events that other members can cause are\n[rate-limited](../limits.md#a-member). \
-        [Troubleshooting](../troubleshooting.md) explains what to do about the warnings.\n"
+        [Troubleshooting](../troubleshooting.md) explains what to do about the warnings.\n\n## Events\n"
         .to_owned();
-    page += &head(&["Name", "Level", "Fields", "Meaning"]);
     let source = read("swim-core/src/log.rs") + &read("swim-driver/src/net/tls/mod.rs");
     let mut rows: Vec<_> = source.lines().filter_map(|line| line.strip_prefix("//! | `")).collect();
     rows.sort_unstable();
-    page.extend(rows.iter().map(|row| format!("| `{row}\n")));
+    for row in rows {
+        let cells: Vec<_> = row.split('|').map(str::trim).collect();
+        let [names, level, fields, meaning, ""] = cells[..] else { panic!("not four cells: {row}") };
+        let known = [("Level", level.to_owned()), ("Fields", fields.to_owned()), ("Meaning", meaning.to_owned())];
+        page += &entry(names.trim_end_matches('`'), &known, "");
+    }
     page
 }
 
@@ -177,20 +186,16 @@ fn without_links(doc: &str) -> String {
     format!("{before}{text}{}", without_links(after))
 }
 
-/// A heading for a setting, a line with those of its `facts` that are not empty, and its description.
-fn entry(name: &str, facts: &[(&str, String)], description: &str) -> String {
-    let facts = facts.iter().filter(|(_, value)| !value.is_empty()).map(|(title, value)| format!("{title}: {value}."));
-    let parts = [format!("### `{name}`"), Vec::from_iter(facts).join(" "), description.trim().to_owned()];
+/// A heading, a line of facts, and a description.
+fn entry(name: &str, known: &[(&str, String)], description: &str) -> String {
+    let parts = [format!("### `{name}`"), facts(known), description.trim().to_owned()];
     parts.iter().filter(|part| !part.is_empty()).flat_map(|part| ["\n", part, "\n"]).collect()
 }
 
-fn head(titles: &[&str]) -> String {
-    format!("\n{}{}|\n", row(titles), "|---".repeat(titles.len()))
-}
-
-fn row(cells: &[&str]) -> String {
-    let cells: Vec<_> = cells.iter().map(|cell| cell.trim().replace('\n', " ").replace('|', "\\|")).collect();
-    format!("| {} |\n", cells.join(" | "))
+/// The values that are not empty, each after its title.
+fn facts(known: &[(&str, String)]) -> String {
+    let facts = known.iter().filter(|(_, value)| !value.is_empty()).map(|(title, value)| format!("{title}: {value}."));
+    Vec::from_iter(facts).join(" ")
 }
 
 fn code(text: &str) -> String {
