@@ -1,4 +1,4 @@
-"""A host with an agent that is set up as docs/operating.md says, with its handlers and RPC clients."""
+"""A host with an agent that is set up as the manual says, with its handlers and RPC clients."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""A host with the files of the recipes, an agent that is set up as docs/install.md says, and no systemd."""
+"""A host with the files of the recipes, an agent that is set up as the manual says, and no systemd."""
 
 import json
 import os

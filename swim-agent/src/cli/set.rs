@@ -22,8 +22,8 @@ long for tags: up to 48 KiB each, and 64 KiB in total. They are lost when
 the agent stops, unless it runs with -values-file. Values require the native
 protocol.
 
-A value that begins with '@' is read from the file of that name. Write '@@'
-for a literal '@'.
+A value that begins with '@' is read from the file of that name. To begin a
+value with a literal '@', write '@@'.
 
 Examples:  set shards 1-9
            set cert @cert.pem

@@ -179,8 +179,8 @@ settings! {
         "File in which to record all of this member's inputs, so that 'swim-sim\nreplay' can replay them.";
     rejoin_after_leave: Flag, flag "rejoin" "" "Rejoin the members in the snapshot, even after a graceful leave.";
     replay_on_join: Flag, flag "replay" "" "Replay past user events when joining.";
-    /// The key has the opposite meaning to the flag. A later `true` does not override an earlier `false`.
-    disable_compression: Not, key "enable_compression", flag "disable-compression" "" "Do not compress messages.";
+    /// To do so in a file, set the key to `false`. A later `true` does not override an earlier `false`.
+    disable_compression: Not, key "enable_compression", flag "disable-compression" "" "Turn off compression.";
     broadcast_timeout: Duration = Some(Duration::from_secs(5)), flag "broadcast-timeout" "=5s"
         "Maximum time that a leave or a similar command waits for its message to\nspread.";
     role: Text, flag "role" "=foo" "Deprecated: sets the 'role' tag.";
@@ -233,9 +233,9 @@ settings! {
     values_file: Text, is Written(&[".new"]), flag "values-file" "=path"
         "File in which to save the values published with the 'set' command, so\nthat they survive a restart.";
     wire: Text = "auto", is OneOf(&["auto", "native", "serf"]), flag "wire" "=auto"
-        "Protocol to use: native, serf or auto. serf lets the agent join a\n\
-         cluster of Serf agents. auto adopts the protocol of the first member\n\
-         that the agent meets.";
+        "Protocol to use: auto, native or serf. auto adopts the protocol of the\n\
+         first member that the agent meets, which may be a Serf agent. serf\n\
+         prevents a later switch with 'wire native'.";
     zone: Text, flag "zone" "=name"
         "Region or availability zone of this member. A broadcast enters each zone\nonly once.";
 
@@ -287,7 +287,7 @@ settings! {
     syslog_facility: Text = "LOCAL0";
     /// How long a member that has left is remembered.
     tombstone_timeout: Duration;
-    /// Maximum size of an outgoing user event, in bytes. The limit can be raised to 9216.
+    /// Maximum encoded size of an outgoing user event, in bytes. The limit can be raised to 9216.
     user_event_size_limit: Number;
     /// Reject members whose names contain anything but letters, digits, dashes and dots.
     validate_node_names: Flag;

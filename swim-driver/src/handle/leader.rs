@@ -102,7 +102,8 @@ impl<R: Runtime> Leader<R> {
     ///   within a third of the stall tolerance. A participant that is new, or has restarted without a snapshot, must
     ///   first learn the token from another participant.
     /// - The previous token is lower than the new leader's time of day, in microseconds since 1970, which is the
-    ///   minimum for a new token. This holds if the new leader's clock is ahead of every earlier leader's clock.
+    ///   minimum for a new token. This holds if the new leader's clock is past the latest time that any earlier
+    ///   leader's clock has ever shown.
     ///
     /// Tokens fit into an `i64`, and are not consecutive. A leader that runs 0.1.1 has no token.
     ///
@@ -132,8 +133,9 @@ impl<R: Runtime> Leader<R> {
         self.read(|leadership, _| leadership.problem().cloned())?
     }
 
-    /// Returns the name of the member that this member votes for, or `None` if it has not voted. That member usually
-    /// leads or soon will. The exception is a member that is cut off, which votes for itself but cannot win.
+    /// Returns the name of the member that this member votes for, or `None` if it currently votes for nobody. That
+    /// member usually leads or soon will. The exception is a member that is cut off, which votes for itself but cannot
+    /// win.
     pub fn name(&self) -> Option<Name> {
         self.read(|leadership, now| leadership.vote(now).cloned())?
     }

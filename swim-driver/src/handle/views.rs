@@ -192,7 +192,7 @@ impl<R: Runtime> Cluster<R> {
         self.shared().read(|node| node.keyring().clone())
     }
 
-    /// The configuration that this member was started with, except that the advertised address is the current one.
+    /// The configuration that this member was started with, but with the current advertised address and protocol.
     pub fn config(&self) -> Config {
         self.shared().read(|node| node.config().clone())
     }

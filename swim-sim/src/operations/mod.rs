@@ -39,7 +39,7 @@ pub use self::script::{Back, Fault, Script, Step, Stop};
 pub use self::world::World;
 use crate::shrink::drop_steps;
 
-/// The names of the rules. Each has a row in `docs/reference/rules.md`.
+/// The names of the rules. `docs/reference/rules.md` describes each.
 pub const RULES: [&str; 24] = [
     "one-cluster",
     "clusters-apart",

@@ -212,7 +212,7 @@ impl World {
         self
     }
 
-    /// The names of the rules that are checked: [`RULES`], and more. Each has a row in `docs/reference/rules.md`.
+    /// The names of the rules that are checked: [`RULES`], and more. `docs/reference/rules.md` describes each.
     pub fn rules() -> impl Iterator<Item = &'static str> {
         RULES.into_iter().chain([
             "true-failed",
