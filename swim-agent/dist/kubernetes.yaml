@@ -45,7 +45,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: swim
-          image: registry.example.org/swim:0.1.8
+          image: registry.example.org/swim:0.2.0
           # Without a host in -bind, the agent listens on IPv4 and IPv6.
           args: [agent, -config-dir=/etc/swim, "-bind=:7946", -advertise=$(POD_IP), "-metrics-addr=:9100"]
           ports:
