@@ -1,6 +1,28 @@
-//! The name of the program, which may be installed as `serf`.
+//! The name of the program, and what it changes. Scripts that were written for Serf call a program named `serf`, so
+//! under that name the program keeps some of Serf's defaults, although they are worse.
 
 use std::path::Path;
+
+/// The behaviour that depends on the program's name. No other code compares the name. `docs/migrating.md` lists the
+/// differences for users.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Conventions {
+    /// Whether `-wire=auto` starts with Serf's wire format if nothing else suggests a format.
+    pub(crate) guesses_serfs_wire: bool,
+}
+
+impl Conventions {
+    /// The conventions under any name but `serf`.
+    pub(crate) const OWN: Self = Self { guesses_serfs_wire: false };
+
+    /// The conventions under the name `serf`.
+    pub(crate) const SERF: Self = Self { guesses_serfs_wire: true };
+
+    /// The conventions of this process.
+    pub(crate) fn current() -> Self {
+        if name() == "serf" { Self::SERF } else { Self::OWN }
+    }
+}
 
 /// The name under which the program was started, without directory and extension.
 pub(crate) fn name() -> String {

@@ -10,7 +10,8 @@ use swim_tokio::swim_core::serf::snapshot::Record;
 use swim_tokio::swim_core::wire::codec::Codec;
 use tracing::info;
 
-use crate::{program, whole_file};
+use crate::program::Conventions;
+use crate::whole_file;
 
 /// Chooses a wire format if the setting is `auto` and one of these suggests a format: a key that only Serf's format
 /// accepts, a snapshot that names a format, or `serf` as the name of the program.
@@ -25,7 +26,7 @@ pub(super) fn settle(config: &mut Config, snapshot: Option<&Path>) {
         (Codec::Serf, false, "a key has fewer than 32 bytes")
     } else if let Some(codec) = snapshot.and_then(remembered) {
         (codec, false, "the snapshot names it")
-    } else if program::name() == "serf" {
+    } else if Conventions::current().guesses_serfs_wire {
         (Codec::Serf, true, "the program is called serf")
     } else {
         return;
