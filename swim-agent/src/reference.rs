@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use swim_driver::Options;
-use swim_driver::metric_table::{COUNTERS, GAUGES, Known, queues};
+use swim_driver::internal::metric_table::{COUNTERS, GAUGES, Known, queues};
 
 use crate::cli::reference::markdown;
 use crate::config::table::{FLAGS, Field, SETTINGS, Settings};

@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
-use swim_driver::files::open_shared;
+use swim_driver::internal::files::open_shared;
 
 use crate::platform::open_stream;
 

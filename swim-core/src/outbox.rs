@@ -76,8 +76,8 @@ pub(crate) enum AckForm {
     Rounded,
     /// The same, and the coordinates of some other members, for a member that probes only its neighbours.
     Relaying,
-    /// Our coordinate in 64-bit numbers, for Serf and for members of 0.1.0. With the native wire format,
-    /// also a digest.
+    /// Our coordinate in 64-bit numbers, for members without the native protocol. With the native wire format, also a
+    /// digest.
     Exact,
 }
 

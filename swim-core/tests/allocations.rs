@@ -7,10 +7,10 @@ mod scene;
 
 use allocation_counter::measure;
 use swim_core::ids::LamportTime;
+use swim_core::internal::message::Bytes;
+use swim_core::internal::serf::UserEvent;
 use swim_core::node::trace::{Replay, ReplayError, Traced};
 use swim_core::wire::codec::Codec;
-use swim_core::wire::message::Bytes;
-use swim_core::wire::serf::UserEvent;
 use swim_core::{Config, Instant};
 
 /// Runs a node for ten thousand steps and checks that it allocates no memory. The steps consist of probes, acks, gossip

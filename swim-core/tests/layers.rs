@@ -39,8 +39,8 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("node", &["node"]),
 ];
 
-/// Files that may import from all layers: the crate root, and modules that exist only for tests and fuzzing.
-const EXEMPT: &[&str] = &["lib.rs", "testing.rs", "fuzzing"];
+/// Files that may import from all layers: those that only re-export, and modules that exist only for tests and fuzzing.
+const EXEMPT: &[&str] = &["lib.rs", "internal.rs", "testing.rs", "fuzzing"];
 
 #[test]
 fn imports_point_downward() {

@@ -5,17 +5,21 @@
 use core::net::IpAddr;
 use std::collections::BTreeMap;
 
-use swim_core::ids::{Incarnation, LamportTime, SequenceNumber};
-use swim_core::versions::{VersionRange, Versions};
-use swim_core::wire::codec::{Codec, StreamScan};
-use swim_core::wire::message::{
-    Accusation, Ack, Alive, Bytes, Entry, IndirectPing, Message, Nack, Ping, PushPull, PushPullHeader, Source, State,
+use swim_core::ids::{Incarnation, LamportTime};
+use swim_core::internal::SequenceNumber;
+use swim_core::internal::StreamScan;
+use swim_core::internal::message::{
+    Accusation, Ack, Alive, Bytes, Entry, IndirectPing, Message, Nack, Ping, PushPull, PushPullHeader, Source,
     StreamMessage,
 };
-use swim_core::wire::serf::{
-    Clocks, Destination, DirectAnswer, DirectMessage, Filter, Join, KeyResponse, Leave, MemberView, Query,
-    QueryResponse, Refusal, Relay, SerfMessage, UserEvent, WireCoordinate, decode_tags, encode_tags, flag,
+use swim_core::internal::serf::{
+    Destination, DirectAnswer, DirectMessage, Filter, Join, KeyResponse, Leave, MemberView, Query, QueryResponse,
+    Relay, SerfMessage, UserEvent, WireCoordinate, decode_tags, encode_tags, flag,
 };
+use swim_core::versions::{VersionRange, Versions};
+use swim_core::wire::codec::Codec;
+use swim_core::wire::message::State;
+use swim_core::wire::serf::{Clocks, Refusal};
 
 /// Reads the examples in `docs/wire-format.md`, which are the lines of the form `name = hex`.
 fn examples() -> BTreeMap<String, Vec<u8>> {
@@ -96,8 +100,7 @@ fn datagram_messages() {
 }
 
 /// A `dead` message may end with an additional field, which says how long the member had been silent, in milliseconds.
-/// Checks that `Codec::decode` ignores this field. Decoders that do not know it, such as the one in 0.1.0,
-/// ignore it too.
+/// Checks that `Codec::decode` ignores this field.
 #[test]
 fn a_death_with_the_length_of_the_silence() {
     let death = Message::Dead(Accusation { incarnation: Incarnation(3), node: b"b", from: b"a" });

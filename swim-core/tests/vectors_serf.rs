@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use swim_core::internal::message::{Bytes, Message};
+use swim_core::internal::serf::{Filter, KeyResponse, MemberView, Query, QueryResponse, SerfMessage, WireCoordinate};
 use swim_core::wire::codec::Codec;
-use swim_core::wire::message::{Bytes, Message};
-use swim_core::wire::serf::{Filter, KeyResponse, MemberView, Query, QueryResponse, SerfMessage, WireCoordinate};
 
 macro_rules! vectors {
     ($name:literal) => {

@@ -10,10 +10,11 @@ use std::rc::Rc;
 
 use swim_core::Instant;
 use swim_core::ids::{LamportTime, StreamId};
+use swim_core::internal;
+use swim_core::internal::{FrameReader, Side};
 use swim_core::node::input::{StreamFailure, StreamInput};
 use swim_core::versions::Versions;
 use swim_core::wire;
-use swim_core::wire::framing::{FrameReader, Side};
 use swim_core::wire::message::State;
 
 use crate::script::{Scene, Script};
@@ -276,7 +277,7 @@ impl Puppet {
     /// A query with a timeout of ten seconds. For the flags see [`wire::serf::flag`].
     pub fn query(&self, name: &str, time: u64, id: u32, flags: u32) -> Said {
         let shared = self.shared.borrow();
-        shared.speech.query(&wire::serf::Query {
+        shared.speech.query(&internal::serf::Query {
             ltime: LamportTime(time),
             id,
             ip: Some(shared.address.ip()),

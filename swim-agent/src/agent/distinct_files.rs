@@ -1,7 +1,7 @@
 //! Checks that no two settings name the same file. The content cannot show this while the file is missing or empty, and
 //! a configuration file may read like a tags file.
 
-use swim_driver::files::replace::{followed, suffixed};
+use swim_driver::internal::files::replace::{followed, suffixed};
 
 use crate::agent::plan::Launch;
 use crate::config::table::{Field, Meaning, SETTINGS};

@@ -4,7 +4,7 @@ use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 use std::path::Path;
 
-use swim_driver::files::replace::followed;
+use swim_driver::internal::files::replace::followed;
 use swim_tokio::Options;
 use tokio::net::lookup_host;
 use tokio::time::timeout;

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::net::UdpSocket;
 use std::path::Path;
 
-use swim_driver::files::{Claim, Predecessor};
+use swim_driver::internal::files::{Claim, Predecessor};
 use swim_tokio::{Tokio, Transport};
 
 use crate::agent::plan::Plan;

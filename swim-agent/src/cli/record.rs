@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, Write as _, stdout};
 use std::path::Path;
 use std::process::ExitCode;
 
-use swim_driver::files::create_private;
+use swim_driver::internal::files::create_private;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};

@@ -7,13 +7,13 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use serde_json::json;
-use swim_driver::explain::Source;
-use swim_driver::explain::clock::{Clock, Time};
-use swim_driver::explain::entry::printable;
-use swim_driver::explain::merged::Merged;
-use swim_driver::explain::survey::Survey;
-use swim_driver::explain::why::{Explanation, Inquiry};
-use swim_driver::files::create_private;
+use swim_driver::internal::explain::Source;
+use swim_driver::internal::explain::clock::{Clock, Time};
+use swim_driver::internal::explain::entry::printable;
+use swim_driver::internal::explain::merged::Merged;
+use swim_driver::internal::explain::survey::Survey;
+use swim_driver::internal::explain::why::{Explanation, Inquiry};
+use swim_driver::internal::files::create_private;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};

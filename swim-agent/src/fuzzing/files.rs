@@ -2,8 +2,8 @@ use core::str;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use swim_driver::files::keyring;
 use swim_driver::fuzzing as driver;
+use swim_driver::internal::files::keyring;
 use swim_tokio::swim_core::serf::tags::Tags;
 
 use crate::discovery::list;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use swim_tokio::swim_core::node::standing::{Electorate, Voter};
+use swim_tokio::swim_core::internal::{Electorate, Voter};
 use swim_tokio::swim_core::{Codec, ElectionProblem};
 use swim_tokio::{Cluster, Leader};
 

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use swim_driver::files::keyring::{self, Fault};
-use swim_driver::files::replace::{self, Readers};
+use swim_driver::internal::files::keyring::{self, Fault};
+use swim_driver::internal::files::replace::{self, Readers};
 use swim_tokio::swim_core::serf::tags::Tags;
 use swim_tokio::swim_core::wire::keyring::Keyring;
 use tracing::{error, info};

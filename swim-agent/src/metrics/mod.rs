@@ -18,7 +18,7 @@ use std::io::Write as _;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use jiff::{Timestamp, Zoned};
-use swim_driver::metric_table::{self as table, Known};
+use swim_driver::internal::metric_table::{self as table, Known};
 use swim_tokio::Cluster;
 use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, spawn_blocking};

@@ -2,7 +2,7 @@
 
 use core::fmt::{Display, Write as _};
 
-use swim_driver::metric_table::{COUNTERS, GAUGES, Known};
+use swim_driver::internal::metric_table::{COUNTERS, GAUGES, Known};
 
 use crate::VERSION;
 use crate::metrics::Own;

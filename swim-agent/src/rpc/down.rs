@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
-use swim_driver::explain::why::Dialled;
+use swim_driver::internal::explain::why::Dialled;
 use swim_tokio::swim_core::Transport;
 use swim_tokio::{Cluster, Status};
 use tokio::net::TcpStream;

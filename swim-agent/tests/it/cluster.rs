@@ -175,7 +175,7 @@ fn a_chosen_wire_format_is_shown() {
 }
 
 /// If the program is installed under the name `serf`, the agent expects a cluster with Serf's wire format, but can
-/// still join a native one. It finds the cluster with `-join`, or with a snapshot like those of 0.1.0,
+/// still join a native one. It finds the cluster with `-join`, or with a snapshot like those of Serf,
 /// which do not name the wire format.
 #[test]
 fn an_agent_called_serf_joins_a_native_cluster() {

@@ -19,7 +19,7 @@ use super::wrapping::NONCE;
 use crate::node::input::{StreamFailure, StreamInput};
 use crate::node::trace::Replay;
 use crate::stats::Stats;
-use crate::wire::framing::frame_with_nonce;
+use crate::wire::frames::frame_with_nonce;
 use crate::wire::tunnel::Record;
 
 /// Sends datagrams, streams and commands to one node, and lets time pass. After each step, checks the invariants that
@@ -42,7 +42,7 @@ use crate::wire::tunnel::Record;
 /// bit 11  the node starts with the native wire format, and adopts that of the others
 /// bit 12  a label, short datagrams, and little room for user events
 /// bit 13  the node hands off messages about members, as memberlist does
-/// bit 14  `d` runs memberlist's protocol, as 0.1.0 does
+/// bit 14  `d` runs memberlist's protocol
 /// bit 15  the transport of the other nodes is TCP
 /// ```
 ///

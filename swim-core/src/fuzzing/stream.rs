@@ -7,7 +7,7 @@ use super::restate::Form;
 use super::wrapping::{NONCE, Wrapping};
 use crate::wire::codec::{Codec, StreamScan};
 use crate::wire::envelope::Envelope;
-use crate::wire::framing::{FrameReader, Side, StreamError, frame_with_nonce};
+use crate::wire::frames::{FrameReader, Side, StreamError, frame_with_nonce};
 use crate::wire::message::kind;
 
 /// Reads one direction of a stream twice: in pieces, and as a whole.

@@ -66,8 +66,8 @@ pub struct Config {
     #[serde(default)]
     pub allow_wire_change: bool,
     /// Whether the node uses UDP and TCP, only TCP, or only UDP. [`Transport::Tcp`] requires the native protocol, so
-    /// [`adopt_wire`](Self::adopt_wire) has no effect with it. From version 0.1.2, a cluster can mix `Transport::Tcp`
-    /// with the default transport. [`Transport::UdpOnly`] must be used by all members of a cluster or by none.
+    /// [`adopt_wire`](Self::adopt_wire) has no effect with it. A cluster can mix `Transport::Tcp` with the default
+    /// transport. [`Transport::UdpOnly`] must be used by all members of a cluster or by none.
     #[serde(default)]
     pub transport: Transport,
     /// The membership protocol: probes, suspicion, gossip.

@@ -22,7 +22,7 @@ pub struct PathReport {
     /// most [`datagram_len_max`](crate::wire::Config::datagram_len_max).
     pub datagram_len: usize,
     /// Whether the member answered on a stream, which is usually a TCP connection. `None` if no stream was tried,
-    /// because the member runs a version older than 0.1.2 or because
+    /// because the member does not run the native protocol, or because
     /// [`stream_probes`](crate::swim::config::Config::stream_probes) is off.
     pub stream: Option<bool>,
     /// Whether this node's advertised address is unreachable.

@@ -78,7 +78,7 @@ pub struct Config {
     /// 1 MiB.
     pub event_retention_bytes: usize,
     /// How far back user events are remembered for full state exchanges, measured in Lamport time. With Serf's
-    /// protocol, and with members older than 0.1.2, a missed event can be recovered only while it is in this buffer.
+    /// protocol, a missed event can be recovered only while it is in this buffer.
     /// Must be between 1 and [`BUFFER_MAX`](crate::node::config::BUFFER_MAX). HashiCorp's Serf uses 512.
     pub event_buffer: usize,
     /// Maximum number of remembered user events with the same Lamport time. Further events with this time are refused

@@ -230,8 +230,7 @@ impl<'a> Member<'a> {
         self.swim.incarnation(self.id)
     }
 
-    /// Which process of the member this is, or was last. `None` with Serf's wire format, and for members of versions
-    /// before 0.1.2.
+    /// Which process of the member this is, or was last. `None` with Serf's wire format.
     ///
     /// # Examples
     ///

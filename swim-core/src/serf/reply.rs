@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::Name;
 use crate::path::discovery::PathReport;
 use crate::swim::anti_entropy::push_pull::MergeError;
-use crate::wire::framing::StreamError;
+use crate::wire::frames::StreamError;
 use crate::wire::key_text::KeyText;
 use crate::wire::serf::Refusal;
 

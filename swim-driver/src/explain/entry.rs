@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use serde_json::{Map, Value, json};
 use swim_core::Event;
-use swim_core::node::trace::describe::Description;
+use swim_core::internal::describe::Description;
 
 use super::clock::{Clock, SECOND, Time, length};
 

@@ -34,7 +34,7 @@ impl Claim {
         let is_locked = claim.lock_file.is_some() || claim.data_lock.is_some();
         if !is_locked && path.is_file() && OpenOptions::new().write(true).open(path).is_ok() {
             warn!(
-                target: "swim_driver::files", path = %path.display(),
+                target: "swim_driver::internal::files", path = %path.display(),
                 "the file cannot be locked; make sure that no other member writes it"
             );
         }

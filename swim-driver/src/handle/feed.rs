@@ -3,7 +3,7 @@
 use core::fmt;
 use std::sync::{Arc, Mutex};
 
-use swim_core::node::trace::lists::{Change, List};
+use swim_core::internal::lists::{Change, List};
 use swim_core::{Event, MemberInfo, Status};
 
 use crate::handle::watch::{Signals, Watch, Watched};

@@ -26,8 +26,7 @@ impl<R: Runtime> Cluster<R> {
     ///   cut off still counts.
     /// - Members that differ in `size` or stall tolerance (`config.swim.stall_tolerance`) have heard from each other,
     ///   which usually takes one round trip after the call. They then use the largest size and the shortest tolerance.
-    ///   So change either setting on one member at a time, while no member is cut off. Members that run 0.1.1 do not
-    ///   report their settings, and must use the same settings as all others.
+    ///   So change either setting on one member at a time, while no member is cut off.
     /// - Clock rates differ by less than 10 %, and a machine that resumes from suspend has the correct time of day.
     ///   Until its clock is corrected, its member may briefly believe that it still leads.
     ///
@@ -105,7 +104,7 @@ impl<R: Runtime> Leader<R> {
     ///   minimum for a new token. This holds if the new leader's clock is past the latest time that any earlier
     ///   leader's clock has ever shown.
     ///
-    /// Tokens fit into an `i64`, and are not consecutive. A leader that runs 0.1.1 has no token.
+    /// Tokens fit into an `i64`, and are not consecutive.
     ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};

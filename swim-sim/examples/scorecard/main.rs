@@ -4,7 +4,7 @@
 //!
 //! Read `deployments.rs` and `scenes.rs` first: they say what is played. `stage.rs` runs the machines on the network of
 //! `topology.rs`. `book.rs` turns what their programs see into the measurements of `row.rs`, and `table.rs` prints and
-//! compares those. Only API that 0.1.3 has is used, so that this folder also builds in a checkout of an older release.
+//! compares those.
 
 mod book;
 mod deployments;

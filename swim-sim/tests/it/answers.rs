@@ -5,12 +5,13 @@ use core::time::Duration;
 use std::rc::Rc;
 
 use swim_core::ids::CommandId;
+use swim_core::internal::serf::{flag, kind};
 use swim_core::wire::codec::Codec;
-use swim_core::wire::serf::{flag, kind};
 use swim_core::{Instant, Query, Reply};
+use swim_sim::internal::{Puppet, Said, VERSIONS};
 use swim_sim::network::{Bandwidth, Fault, Route};
 use swim_sim::world::Verdict;
-use swim_sim::{Puppet, Said, TestNet, VERSIONS, ms, secs};
+use swim_sim::{TestNet, ms, secs};
 
 use crate::queries::{cluster, outcome};
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use swim_core::wire::message::State;
-use swim_sim::puppet::StreamNews;
-use swim_sim::{Puppet, Said, ms, secs};
+use swim_sim::internal::StreamNews;
+use swim_sim::internal::{Puppet, Said};
+use swim_sim::{ms, secs};
 
 use crate::probing;
 

@@ -2,7 +2,7 @@
 
 use swim_core::node::trace::{Output, Replay, ReplayError, Step};
 use swim_core::wire::keyring::Keyring;
-use swim_sim::digest::Digest;
+use swim_sim::internal::Digest;
 use swim_sim::world::Verdict;
 use swim_sim::{TestNet, ms, secs};
 

@@ -6,18 +6,20 @@ use core::time::Duration;
 
 use swim_core::Event;
 use swim_core::ids::CommandId;
+use swim_core::internal::serf::{DirectAnswer, DirectMessage};
 use swim_core::node::input::{CommandError, ExchangeError, Reply, StreamFailure};
 use swim_core::node::trace::Replay;
 use swim_core::serf::direct::{Delivery, SendError};
 use swim_core::wire;
 use swim_core::wire::keyring::{Key, Keyring};
-use swim_core::wire::serf::{DirectAnswer, DirectMessage, Refusal};
+use swim_core::wire::serf::Refusal;
 use swim_driver::{Cluster, MessageError, Options};
+use swim_sim::internal::Manner;
+use swim_sim::internal::{Puppet, Said, StreamSaid};
 use swim_sim::network::{Fault, Route};
-use swim_sim::puppet::Manner;
 use swim_sim::rng::Rng;
 use swim_sim::world::Verdict;
-use swim_sim::{Latency, Puppet, Said, Simulated, StreamSaid, TestNet, ms, secs};
+use swim_sim::{Latency, Simulated, TestNet, ms, secs};
 
 use crate::members::{Members, NAMES, stories};
 

@@ -13,9 +13,9 @@ use swim_core::Instant;
 use swim_core::ids::StreamId;
 use swim_core::node::input::{StreamFailure, StreamInput};
 use swim_driver::{Listener, Runtime};
+use swim_sim::internal::{Scene, Script};
 use swim_sim::network::{Bandwidth, Fault, FaultId, Route};
 use swim_sim::runtime::SimulatedStream;
-use swim_sim::script::{Scene, Script};
 use swim_sim::world::HostId;
 use swim_sim::{Latency, Simulated, World, ms, run, secs};
 

@@ -6,8 +6,9 @@ use core::net::SocketAddr;
 use swim_core::Config;
 use swim_core::swim::config::Baseline;
 use swim_core::wire::message::State;
-use swim_sim::test_net::Packet;
-use swim_sim::{Said, TestNet, ms, secs};
+use swim_sim::internal::Packet;
+use swim_sim::internal::Said;
+use swim_sim::{TestNet, ms, secs};
 
 const SEED: u64 = 11;
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use swim_core::Instant;
-use swim_sim::test_net::Packet;
-use swim_sim::{Puppet, Said, TestNet, ms, secs};
+use swim_sim::internal::Packet;
+use swim_sim::internal::{Puppet, Said};
+use swim_sim::{TestNet, ms, secs};
 
 const SEED: u64 = 9;
 
@@ -142,9 +143,9 @@ fn news_go_before_what_was_sent_already() {
 #[test]
 fn longer_updates_go_first() {
     let (mut net, puppets) = quiet(4, false);
-    let short = puppets[0].alive_with(2, b"", Some(swim_sim::VERSIONS));
-    let long = puppets[1].alive_with(2, &[b'x'; 100], Some(swim_sim::VERSIONS));
-    let middle = puppets[2].alive_with(2, &[b'x'; 50], Some(swim_sim::VERSIONS));
+    let short = puppets[0].alive_with(2, b"", Some(swim_sim::internal::VERSIONS));
+    let long = puppets[1].alive_with(2, &[b'x'; 100], Some(swim_sim::internal::VERSIONS));
+    let middle = puppets[2].alive_with(2, &[b'x'; 50], Some(swim_sim::internal::VERSIONS));
     net.tell_all(&puppets[0], "n1", &[short.clone(), long.clone(), middle.clone()]);
     net.run_until(|net| !net.packets_from("n1").is_empty(), secs(1));
     assert_eq!(net.packets_from("n1")[0].said, [long, middle, short]);
@@ -159,7 +160,13 @@ fn packets_keep_to_the_budget() {
     net.record();
     for chunk in 0..20 {
         let said: Vec<Said> = (0..10)
-            .map(|i| net.puppet(&format!("member-{chunk}-{i}")).alive_with(1, &[b'm'; 40], Some(swim_sim::VERSIONS)))
+            .map(|i| {
+                net.puppet(&format!("member-{chunk}-{i}")).alive_with(
+                    1,
+                    &[b'm'; 40],
+                    Some(swim_sim::internal::VERSIONS),
+                )
+            })
             .collect();
         net.tell_all(&listener, "n1", &said);
     }
@@ -183,8 +190,9 @@ fn packets_keep_to_the_budget() {
 #[test]
 fn what_does_not_fit_waits() {
     let (mut net, puppets) = quiet(2, false);
-    let said: Vec<Said> =
-        (0..5).map(|i| net.puppet(&format!("big-{i}")).alive_with(1, &[b'm'; 500], Some(swim_sim::VERSIONS))).collect();
+    let said: Vec<Said> = (0..5)
+        .map(|i| net.puppet(&format!("big-{i}")).alive_with(1, &[b'm'; 500], Some(swim_sim::internal::VERSIONS)))
+        .collect();
     for said in said {
         net.tell(&puppets[0], "n1", said);
     }

@@ -3,9 +3,10 @@
 //! learn when sending fails.)
 
 use swim_core::versions::{VersionRange, Versions};
-use swim_sim::puppet::Manner;
-use swim_sim::speech::VERSIONS;
-use swim_sim::{Relay, TestNet, ms, secs};
+use swim_sim::internal::Manner;
+use swim_sim::internal::Relay;
+use swim_sim::internal::VERSIONS;
+use swim_sim::{TestNet, ms, secs};
 
 use crate::probing;
 

@@ -1,7 +1,8 @@
 //! Tests the setting that restricts members to allowed networks: `docs/protocol/swim.md` section 12.
 
 use swim_core::wire::message::State;
-use swim_sim::{Puppet, Said, StreamSaid, TestNet, ms};
+use swim_sim::internal::{Puppet, Said, StreamSaid};
+use swim_sim::{TestNet, ms};
 
 const SEED: u64 = 12;
 

@@ -2,8 +2,9 @@
 
 use swim_core::versions::{VersionRange, Versions};
 use swim_core::wire::message::State;
-use swim_sim::speech::VERSIONS;
-use swim_sim::{EntrySaid, Said, StreamSaid, TestNet, ms, secs};
+use swim_sim::internal::VERSIONS;
+use swim_sim::internal::{EntrySaid, Said, StreamSaid};
+use swim_sim::{TestNet, ms, secs};
 
 const SEED: u64 = 5;
 

@@ -9,8 +9,8 @@ use std::rc::Rc;
 use swim_core::Instant;
 use swim_core::ids::StreamId;
 use swim_core::node::input::{StreamFailure, StreamInput};
+use swim_sim::internal::{Scene, Script};
 use swim_sim::network::Latency;
-use swim_sim::script::{Scene, Script};
 use swim_sim::world::{HostId, SOCKET_BUFFER, Verdict, World};
 use swim_sim::{ms, secs};
 

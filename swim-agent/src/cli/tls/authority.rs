@@ -13,7 +13,7 @@ use rcgen::{
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber,
     date_time_ymd,
 };
-use swim_driver::files::NewVersion;
+use swim_driver::internal::files::NewVersion;
 use swim_tokio::rustls::pki_types::pem::PemObject as _;
 use swim_tokio::rustls::pki_types::{CertificateDer, DnsName};
 use zeroize::Zeroizing;
@@ -217,7 +217,7 @@ fn read_key(directory: &Path) -> Result<KeyPair, String> {
     KeyPair::from_pem(&key).ok().filter(is_ours).ok_or_else(|| about(directory, foreign))
 }
 
-/// Each CA has a name of its own, because 0.1.2 matches revocation lists by name. It follows from the key, so that
+/// Each CA has a name of its own, because revocation lists are matched by name. It follows from the key, so that
 /// signing needs no parser for certificates.
 fn name_of_ca(key: &KeyPair) -> String {
     let end = key.public_key_raw().iter().rev().take(8);

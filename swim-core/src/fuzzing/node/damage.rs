@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use crate::fuzzing::bytes::Bytes;
 use crate::fuzzing::wrapping::NONCE;
 use crate::wire::envelope::Envelope;
-use crate::wire::framing::{FrameReader, Side, frame_with_nonce};
+use crate::wire::frames::{FrameReader, Side, frame_with_nonce};
 use crate::wire::tunnel::Record;
 
 /// The changes that wait for their message.

@@ -14,7 +14,7 @@ use crate::node::input::{StreamAction, StreamFailure, StreamInput};
 use crate::wire;
 use crate::wire::codec::Codec;
 use crate::wire::envelope::{DatagramError, Envelope};
-use crate::wire::framing::Side;
+use crate::wire::frames::Side;
 use crate::wire::message::{Ack, Message, Nack, kind};
 use crate::wire::serf::kind::WIRE_NOTICE;
 use crate::wire::tunnel::Record;

@@ -123,8 +123,8 @@ impl Node {
     /// if the address is unchanged, or if the node has announced its leave.
     ///
     /// With the native protocol, the other members switch to the new address immediately, and report
-    /// [`MemberEvent::Update`](crate::MemberEvent::Update). Members that use Serf's protocol or a version before 0.1.2
-    /// treat the change like a restart: the member fails at its old address, and then joins at the new address.
+    /// [`MemberEvent::Update`](crate::MemberEvent::Update). Members that use Serf's protocol treat the change like a
+    /// restart: the member fails at its old address, and then joins at the new address.
     ///
     /// # Errors
     ///

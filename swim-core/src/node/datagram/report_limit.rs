@@ -9,7 +9,7 @@ use core::time::Duration;
 use crate::stats::Refusals;
 use crate::time::Instant;
 use crate::wire::envelope::DatagramError;
-use crate::wire::framing::StreamError;
+use crate::wire::frames::StreamError;
 
 /// The senders that have been reported within the last minute because their datagrams were unreadable or refused.
 /// Nothing is reported while the list contains `sources_max` senders.

@@ -12,7 +12,7 @@ use crate::ids::StreamId;
 use crate::node::stream::limit::Source;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
-use crate::wire::framing::Frame;
+use crate::wire::frames::Frame;
 use crate::wire::message::{FromCluster, StreamMessage, kind};
 use crate::wire::serf;
 

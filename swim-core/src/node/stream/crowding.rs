@@ -17,7 +17,7 @@ use crate::node::stream::table::{Stream, Streams};
 use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::codec::Codec;
-use crate::wire::framing::Frame;
+use crate::wire::frames::Frame;
 
 impl Stream {
     /// Counts `len` received bytes as progress. They move `busy_until` on by their [`transfer_time`], but not beyond

@@ -24,7 +24,7 @@ use crate::rate::Backoff;
 use crate::serf::config::Life;
 use crate::time::Instant;
 use crate::timers::Timer;
-use crate::wire::framing::StreamError;
+use crate::wire::frames::StreamError;
 
 /// What has to be remembered between the streams of full state exchanges.
 #[derive(Debug, Default)]

@@ -54,7 +54,7 @@ use crate::time::Instant;
 use crate::timers::Timer;
 use crate::wire::codec::Codec;
 use crate::wire::envelope::Envelope;
-use crate::wire::framing::{Frame, Side, StreamError, frame};
+use crate::wire::frames::{Frame, Side, StreamError, frame};
 use crate::wire::tunnel::Greeting;
 
 impl Core {

@@ -25,7 +25,7 @@ use crate::time::Instant;
 use crate::wire;
 use crate::wire::codec::Codec;
 use crate::wire::envelope::Envelope;
-use crate::wire::framing::StreamError;
+use crate::wire::frames::StreamError;
 use crate::wire::message::{FromCluster, StreamMessage};
 
 /// Whether our wire format can still change.

@@ -16,7 +16,7 @@ use crate::rng::Rng;
 use crate::time::Instant;
 use crate::timers::{Timer, Timers};
 use crate::wire::codec::Codec;
-use crate::wire::framing::{Frame, FrameReader, Side};
+use crate::wire::frames::{Frame, FrameReader, Side};
 
 /// The open streams.
 #[derive(Debug)]

@@ -46,7 +46,7 @@ fn a_member_with_the_same_name_does_not_fail_as_well() {
 fn a_rejoin_does_not_take_serf_for_ourselves() {
     use crate::ids::Incarnation;
     use crate::wire::envelope::Envelope;
-    use crate::wire::framing::{Side, frame_with_nonce};
+    use crate::wire::frames::{Side, frame_with_nonce};
     use crate::wire::message::{Entry, PushPullHeader};
 
     for state in [State::Left, State::Alive] {

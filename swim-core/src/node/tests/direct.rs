@@ -192,7 +192,7 @@ fn messages_under_way_are_bounded() {
 /// different error for each.
 #[test]
 fn unanswered_streams() {
-    use crate::wire::framing::{Side, StreamError, frame};
+    use crate::wire::frames::{Side, StreamError, frame};
     use ExchangeError::{Closed, Frame, Rejected, Stream, Unexpected};
     let envelope = Envelope::new(wire::Config::native()).unwrap();
     let answer = |message: Vec<u8>| {

@@ -4,7 +4,7 @@ use super::*;
 use crate::ids::Generation;
 use crate::node::input::StreamFailure;
 use crate::node::stream::role::Role;
-use crate::wire::framing::{Side, frame_with_nonce};
+use crate::wire::frames::{Side, frame_with_nonce};
 use crate::wire::tunnel::{self, Greeting};
 
 fn tcp(n: u8, wire: wire::Config) -> Config {

@@ -16,7 +16,7 @@ use crate::wire::serf::{Entry, ValuesUpdate};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Published {
     /// The [`Generation`](crate::Generation) of the process that has published the values. Values of a higher
-    /// generation replace all values of a lower one. Members of 0.1.1 choose such a number for their values alone.
+    /// generation replace all values of a lower one.
     pub(super) generation: u64,
     /// We know all changes up to this version.
     pub(super) complete: u64,

@@ -20,8 +20,8 @@ pub(crate) struct MemberFingerprints {
     /// The fingerprint of each member, indexed by the member's ID; 0 if the member is neither alive nor suspected.
     by_member: Vec<u32>,
     sum: u32,
-    /// The sum of the fingerprints of their generations. It is kept apart, because members before 0.1.2 compute the
-    /// other sum without knowing generations.
+    /// The sum of the fingerprints of their generations. It is kept apart, because the digest carries the two sums
+    /// separately.
     generations: u32,
 }
 

@@ -1,5 +1,5 @@
 //! The native format of datagrams. In the layout below, the label in brackets is optional, and the part in braces is
-//! encrypted. The frames of streams have similar headers: see `framing/native.rs`.
+//! encrypted. The frames of streams have similar headers: see `frames/native.rs`.
 //!
 //! ```text
 //! [f4 size label] f5 flags nonce(24) { content } tag(16)                     sealed

@@ -51,8 +51,6 @@ pub(crate) struct Item<'a> {
 }
 
 /// The hashes from `low` to `high`, both included. Stands for the members in `zones` whose names have such a hash.
-///
-/// Members of 0.1.1 do not read `zones`. They send the message to more members than needed, but to none too few.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Range {
     pub(crate) low: u32,

@@ -18,7 +18,7 @@ use crate::wire::reader::Reader;
 ///
 /// ```
 /// use swim_core::Codec;
-/// use swim_core::wire::serf::{DirectMessage, SerfMessage};
+/// use swim_core::internal::serf::{DirectMessage, SerfMessage};
 ///
 /// let mut bytes = Vec::new();
 /// DirectMessage { to: b"b", from: b"a", payload: b"psst" }.encode(&mut bytes);
@@ -80,7 +80,7 @@ impl DirectMessage<'_> {
     /// # Examples
     ///
     /// ```
-    /// use swim_core::wire::serf::DirectMessage;
+    /// use swim_core::internal::serf::DirectMessage;
     ///
     /// let message = DirectMessage { to: b"b", from: b"a", payload: b"" };
     /// assert_eq!(message.payload_len_max(100), Some(94));
@@ -114,7 +114,8 @@ impl DirectAnswer {
     ///
     /// ```
     /// use swim_core::Codec;
-    /// use swim_core::wire::serf::{DirectAnswer, Refusal, SerfMessage};
+    /// use swim_core::internal::serf::{DirectAnswer, SerfMessage};
+    /// use swim_core::wire::serf::Refusal;
     ///
     /// let mut bytes = Vec::new();
     /// DirectAnswer { refusal: Some(Refusal::Full) }.encode(&mut bytes);

@@ -15,7 +15,7 @@ use crate::wire::reader::Reader;
 /// # Examples
 ///
 /// ```
-/// use swim_core::wire::serf::encode_tags;
+/// use swim_core::internal::serf::encode_tags;
 ///
 /// let mut meta = Vec::new();
 /// encode_tags([(&b"role"[..], &b"web"[..])].into_iter(), &mut meta);
@@ -40,7 +40,7 @@ pub fn encode_tags<'t>(tags: impl ExactSizeIterator<Item = (&'t [u8], &'t [u8])>
 ///
 /// ```
 /// use swim_core::wire::codec::MessageError;
-/// use swim_core::wire::serf::decode_tags;
+/// use swim_core::internal::serf::decode_tags;
 ///
 /// let tags: Vec<_> = decode_tags(b"\xff\x82\xa4role\xa3web\xa2dc").collect();
 /// assert_eq!(tags, [Ok((&b"role"[..], &b"web"[..])), Err(MessageError::Truncated)]);

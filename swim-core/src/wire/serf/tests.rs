@@ -2,7 +2,11 @@ use alloc::vec::Vec;
 
 use proptest::prelude::*;
 
+use super::decoded::{JOIN, LEAVE};
 use super::*;
+use crate::ids::LamportTime;
+use crate::wire::codec::{Codec, MessageError};
+use crate::wire::msgpack;
 
 const BOTH: [Codec; 2] = [Codec::Native, Codec::Serf];
 

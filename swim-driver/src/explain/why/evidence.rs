@@ -3,7 +3,7 @@
 use core::fmt::Write as _;
 use std::collections::BTreeSet;
 
-use swim_core::node::trace::describe::Description;
+use swim_core::internal::describe::Description;
 
 use super::{Explanation, list};
 use crate::explain::clock::{SECOND, Time, length};

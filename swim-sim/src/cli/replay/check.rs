@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use swim_core::node::input::{Input, StreamAction, StreamInput};
 use swim_core::node::trace::{Output, Replay, ReplayError, Step};
 use swim_core::versions::COMMIT;
-use swim_driver::explain::entry::{event_text, printable};
+use swim_driver::internal::explain::entry::{event_text, printable};
 
 use crate::cli::Failure;
 

@@ -6,9 +6,9 @@ use std::io::{Read as _, Write as _};
 use std::path::Path;
 
 use serde_json::{Value, json};
-use swim_driver::explain::entry::{Class, Entry, Fate, Fields as _, Note, What};
-use swim_driver::explain::survey::Survey;
-use swim_driver::explain::why::Explanation;
+use swim_driver::internal::explain::entry::{Class, Entry, Fate, Fields as _, Note, What};
+use swim_driver::internal::explain::survey::Survey;
+use swim_driver::internal::explain::why::Explanation;
 
 use crate::cli::{Failure, at};
 

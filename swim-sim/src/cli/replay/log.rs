@@ -3,7 +3,7 @@
 use core::cell::RefCell;
 use core::fmt;
 
-use swim_driver::explain::entry::{Class, Note, printable};
+use swim_driver::internal::explain::entry::{Class, Note, printable};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};

@@ -1,7 +1,7 @@
 //! `swim-sim replay`: shows and checks what recorded members received and did.
 //!
 //! `check.rs` goes through one recording input by input. `timeline.rs` makes a timeline of any number of them with
-//! `swim_driver::explain`, and prints it or passes it to `html.rs`. For that, `replayed.rs` turns the inputs of a
+//! `swim_driver::internal::explain`, and prints it or passes it to `html.rs`. For that, `replayed.rs` turns the inputs of a
 //! recording into entries, with the log events from `log.rs`.
 
 mod check;
@@ -17,10 +17,10 @@ use std::process::ExitCode;
 
 use swim_core::node::trace::journal::segments;
 use swim_core::node::trace::{Replay, ReplayError};
-use swim_driver::explain::clock::Time;
-use swim_driver::explain::lane::Inputs;
-use swim_driver::explain::{self, Source as _};
-use swim_driver::files::Claim;
+use swim_driver::internal::explain::clock::Time;
+use swim_driver::internal::explain::lane::Inputs;
+use swim_driver::internal::explain::{self, Source as _};
+use swim_driver::internal::files::Claim;
 use swim_sim::Recording;
 
 use self::check::Check;

@@ -5,15 +5,15 @@ use core::net::SocketAddr;
 use std::collections::{BTreeMap, VecDeque};
 
 use foldhash::quality::FixedState;
+use swim_core::internal::describe::Describer;
+use swim_core::internal::tap::{Content, Traffic};
 use swim_core::node::input::Input;
-use swim_core::node::trace::describe::Describer;
 use swim_core::node::trace::journal::{self, fingerprint};
-use swim_core::node::trace::tap::{Content, Traffic};
 use swim_core::node::trace::{Output, Replay, ReplayError, Step};
 use swim_core::{Instant, Member, Node, Status};
-use swim_driver::explain::clock::{Time, micros};
-use swim_driver::explain::entry::{Class, Entry, Fate, Name, Note, Packet, What, event_text, printable};
-use swim_driver::explain::lane::{Inputs, Summary, clock_jump, hash_of, stall};
+use swim_driver::internal::explain::clock::{Time, micros};
+use swim_driver::internal::explain::entry::{Class, Entry, Fate, Name, Note, Packet, What, event_text, printable};
+use swim_driver::internal::explain::lane::{Inputs, Summary, clock_jump, hash_of, stall};
 
 use crate::cli::Failure;
 use crate::cli::replay::check::{build, cut_off_text, damage_text};

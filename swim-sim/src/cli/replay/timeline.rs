@@ -5,12 +5,12 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use swim_core::versions::COMMIT;
-use swim_driver::explain::Source as _;
-use swim_driver::explain::clock::{Moment, Time};
-use swim_driver::explain::entry::{Entry, printable};
-use swim_driver::explain::merged::Merged;
-use swim_driver::explain::survey::Survey;
-use swim_driver::explain::why::{Explanation, Inquiry};
+use swim_driver::internal::explain::Source as _;
+use swim_driver::internal::explain::clock::{Moment, Time};
+use swim_driver::internal::explain::entry::{Entry, printable};
+use swim_driver::internal::explain::merged::Merged;
+use swim_driver::internal::explain::survey::Survey;
+use swim_driver::internal::explain::why::{Explanation, Inquiry};
 
 use super::html::Page;
 use super::{Source, log};

@@ -38,7 +38,7 @@ pub(crate) struct ReceivedPing {
     /// Whether the sender has already sent a ping with this number, and got no answer in time.
     pub(crate) is_repeat: bool,
     /// How many pings of its probe were sent before this one. Known if the ping is a datagram from the probe of a
-    /// member of 0.1.2 or later.
+    /// member with the native protocol.
     pub(crate) earlier: Option<EarlierPings>,
 }
 

@@ -10,7 +10,7 @@
 mod native;
 mod serf;
 
-pub use super::errors::StreamError;
+pub(crate) use super::errors::StreamError;
 
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
@@ -26,7 +26,6 @@ use crate::rng::Rng;
 
 /// One of the two sides of a stream. A [`FrameReader`] has to know which side has written the bytes that it reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[doc(hidden)]
 pub enum Side {
     /// The side that opened the stream.
     Dialler = 0,
@@ -37,7 +36,6 @@ pub enum Side {
 /// Collects the bytes that one side of a stream sends, until its message is complete. Reserves memory only for bytes
 /// that have arrived, and not for the length that the sender announces.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct FrameReader {
     side: Side,
     buf: Vec<u8>,
@@ -144,8 +142,8 @@ impl FrameReader {
     /// use swim_core::Codec;
     /// use swim_core::wire::Config;
     /// use swim_core::internal::Envelope;
-    /// use swim_core::wire::framing::{FrameReader, Side};
-    /// use swim_core::wire::message::StreamMessage;
+    /// use swim_core::internal::{FrameReader, Side};
+    /// use swim_core::internal::message::StreamMessage;
     ///
     /// let envelope = Envelope::new(Config { compression: false, ..Config::serf() })?;
     /// let mut message = Vec::new();
@@ -197,7 +195,7 @@ impl FrameReader {
     /// # Examples
     ///
     /// ```
-    /// # use swim_core::wire::framing::{FrameReader, Side};
+    /// # use swim_core::internal::{FrameReader, Side};
     /// # use swim_core::wire::Config;
     /// # use swim_core::internal::Envelope;
     /// # let envelope = Envelope::new(Config::native())?;
@@ -270,7 +268,6 @@ pub(crate) fn frame(envelope: &Envelope, side: Side, message: Vec<u8>, nonces: &
 ///
 /// Only for tests that compare the result with captured bytes. Using a nonce twice with the same key breaks the
 /// encryption.
-#[doc(hidden)]
 pub fn frame_with_nonce(envelope: &Envelope, side: Side, message: Vec<u8>, nonce: &[u8; 24]) -> Vec<u8> {
     seal(envelope, side, message, Nonce::Fixed(nonce))
 }
