@@ -22,7 +22,7 @@ from threading import Event, Thread
 
 sys.dont_write_bytecode = True
 
-from rig.agent import Cli, LoopbackAgent, new_key
+from rig.agent import Agent, Cli, new_key
 from rig.cleanup import isolate, scratch
 from rig.waiting import block_until
 
@@ -31,7 +31,7 @@ BARE = "--bare" in sys.argv[2:]
 ORDER = [*MEMBERS[1:], 1] if BARE else [*MEMBERS]
 SHORT, LONG = new_key(16), new_key(32)
 HANDLER = "echo $SERF_EVENT ${SERF_USER_EVENT:--} $(date +%s.%N) >>$SERF_SELF_NAME.events"
-agents: dict[int, LoopbackAgent] = {}
+agents: dict[int, Agent] = {}
 sent: list[str] = []
 sent_at: dict[str, float] = {}
 # Serf gossips an event for about a second. The rest allows for a busy machine.
@@ -48,12 +48,12 @@ def wait(what: str, holds: Callable[[], bool]) -> None:
 
 def start(member: int, program: str, *flags: str) -> None:
     if member in agents:
-        agents[member].send_signal(signal.SIGTERM if agents[member].program == "serf" else signal.SIGINT)
-        agents[member].wait()
+        agents[member].stop(signal.SIGTERM if agents[member].program == "serf" else signal.SIGINT)
     line = [*flags, f"-encrypt={SHORT}" if BARE and program == "serf" else f"-keyring-file=m{member}.keys"]
     line += [f"-event-handler=*={HANDLER}", *([] if BARE else [f"-snapshot=m{member}.snapshot", "-rejoin"])]
     ip = f"127.0.0.{member}"
-    agents[member] = LoopbackAgent(program, f"m{member}", ip, f"{ip}:7373", [*line, "-retry-join=127.0.0.1"])
+    agents[member] = Agent(f"m{member}", ip, f"{ip}:7373", [*line, "-retry-join=127.0.0.1"])
+    agents[member].launch(program)
     wait("one cluster", lambda: all(swim(it, "members", check=False).count("alive") == len(agents) for it in agents))
 
 

@@ -25,8 +25,8 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 sys.dont_write_bytecode = True
 sys.path.insert(1, str(ROOT / ".ci"))
 
+import rig.agent
 from rig import firewall
-from rig.agent import LoopbackAgent
 from rig.cleanup import isolate, scratch
 from rig.rpc import BlockingRpc
 from rig.waiting import Stuck as Unusable
@@ -70,17 +70,17 @@ FIGURES = {
 }
 
 
-class Agent:
+class Agent(rig.agent.Agent):
     """An agent that this script has started, with its own addresses."""
 
     def __init__(self, bench, kind, ip, arguments=()):
-        self.kind, self.ip, self.name = kind, ip, ip
+        self.kind, self.ip = kind, ip
         self.rpc = None
         flags = ["-log-level=warn", *KINDS[kind], *arguments]
         # Start the agent in its own session, so that Ctrl-C reaches only this script, which then ends the agent.
-        self.process = LoopbackAgent(bench.programs[kind], self.name, f"{ip}:{PORT}", f"{ip}:{RPC_PORT}", flags,
-                                     cwd=bench.directory, log=bench.directory / f"{ip}.log", start_new_session=True)
-        self.started = self.process.started
+        super().__init__(ip, f"{ip}:{PORT}", f"{ip}:{RPC_PORT}", flags,
+                         folder=bench.directory, log=bench.directory / f"{ip}.log", start_new_session=True)
+        self.started = self.launch(bench.programs[kind]).started
 
     def wait_for_rpc(self):
         """Connects as soon as the agent listens. Returns the seconds from its start to its first answer."""
@@ -90,27 +90,19 @@ class Agent:
     def said(self, last: int = 2000) -> str:
         return self.process.logged()[-last:]
 
-    def read(self, name):
-        return pathlib.Path(f"/proc/{self.process.pid}/{name}").read_text()
-
-    def kibibytes(self, name, field):
-        (line,) = [line for line in self.read(name).splitlines() if line.startswith(field + ":")]
-        return int(line.split()[1])
-
     def cpu_seconds(self):
         """The processor time of all threads so far. Exact to the nanosecond if the kernel provides that."""
         try:
             tasks = pathlib.Path(f"/proc/{self.process.pid}/task").iterdir()
             return sum(int((task / "schedstat").read_text().split()[0]) for task in tasks) / 1e9
         except OSError:
-            fields = self.read("stat").rpartition(")")[2].split()
+            fields = pathlib.Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
             return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
     def kill(self):
         if self.rpc:
             self.rpc.close()
-        self.process.kill()
-        self.process.wait()
+        super().kill()
 
 
 class Udp:
@@ -323,7 +315,7 @@ class Bench:
             for kind, agents in clusters.items():
                 cpu = used(agents)
                 self.note("idle of 10: CPU", kind, cpu * 60 / seconds)
-                mean = lambda name, field: statistics.mean(agent.kibibytes(name, field) for agent in agents) / 1024
+                mean = lambda name, field: statistics.mean(agent.process.kibibytes(name, field) for agent in agents) / 1024
                 self.note("idle of 10: resident memory", kind, mean("status", "VmRSS"))
                 self.note("idle of 10: proportional share", kind, mean("smaps_rollup", "Pss"))
                 if sent := udp.sent(agent.ip for agent in agents):
@@ -342,7 +334,7 @@ class Bench:
             self.kill_all()
             return
         self.note(f"{size} members, start to all see {size}", kind, seconds * 1e3)
-        memory = sum(agent.kibibytes("smaps_rollup", "Pss") for agent in agents)
+        memory = sum(agent.process.kibibytes("smaps_rollup", "Pss") for agent in agents)
         self.note(f"{size} members, memory of all", kind, memory / 1024)
         self.kill_all()
 

@@ -63,7 +63,8 @@ def measure(bench: Bench, kind: str, samples: Samples, is_first: bool) -> None:
         spent, sent = sum(map(process_seconds, agents)) - spent, loopback_bytes() - sent
         samples["idle member of 30: share of a core (%)"][kind].append(spent / 30 / IDLE * 100)
         samples["idle member of 30: sent, with all headers (B/s)"][kind].append(sent / 30 / IDLE)
-        samples["idle member of 30: resident (MiB)"][kind] += [it.kibibytes("status", "VmRSS") / 1024 for it in agents]
+        resident = [it.process.kibibytes("status", "VmRSS") for it in agents]
+        samples["idle member of 30: resident (MiB)"][kind] += [it / 1024 for it in resident]
     victim = agents.pop(random.randrange(1, 30))
     killed = time.perf_counter()
     bench.kill(victim)
@@ -85,7 +86,7 @@ def figures(bench: Bench) -> None:
 def loss(bench: Bench) -> None:
     """Needs nftables."""
     for percent in (1, 5, 30):
-        for kind in ["key", "TLS"] + ["older TLS"] * bool(bench.options.old):
+        for kind in "key", "TLS":
             agents, _, _ = bench.cluster(kind, 20)
             for number in range(40):
                 bench.user_event(agents, number)  # This opens the connections.
@@ -110,23 +111,21 @@ def tcp_counter(name: str) -> int:
 
 def repeats(bench: Bench) -> None:
     """Counts retransmissions on a path that loses nothing, so that all are needless."""
-    pairs = [("TLS", "TLS")] + [("TLS", "older TLS"), ("older TLS", "older TLS")] * bool(bench.options.old)
     path = DelayedPath()
     for path.delay in (0.0, 0.04, 0.08):
-        for pair in pairs:
-            agents = []
-            for host, kind in enumerate(pair, 1):
-                agents.append(bench.start(kind, f"-bind=10.9.0.{host}", f"-advertise=10.9.1.{host}", "-retry-join=10.9.1.1"))
-                agents[-1].wait_for_rpc()
-            bench.until(agents, lambda member: member.rpc.serf("members") == 2)
-            time.sleep(2)
-            before, sent = tcp_counter("RetransSegs"), path.packets
-            for number in range(40):
-                time.sleep(0.2)
-                bench.user_event(random.sample(agents, 2), number)
-            repeated, sent = tcp_counter("RetransSegs") - before, path.packets - sent
-            print(f"{path.delay * 1e3:.0f} ms each way, {' and '.join(pair)}: {repeated} of {sent} repeated", flush=True)
-            bench.kill_all()
+        agents = []
+        for host in 1, 2:
+            agents.append(bench.start("TLS", f"-bind=10.9.0.{host}", f"-advertise=10.9.1.{host}", "-retry-join=10.9.1.1"))
+            agents[-1].wait_for_rpc()
+        bench.until(agents, lambda member: member.rpc.serf("members") == 2)
+        time.sleep(2)
+        before, sent = tcp_counter("RetransSegs"), path.packets
+        for number in range(40):
+            time.sleep(0.2)
+            bench.user_event(random.sample(agents, 2), number)
+        repeated, sent = tcp_counter("RetransSegs") - before, path.packets - sent
+        print(f"{path.delay * 1e3:.0f} ms each way: {repeated} of {sent} repeated", flush=True)
+        bench.kill_all()
 
 
 def starved(bench: Bench) -> None:
@@ -167,8 +166,7 @@ def capture(bench: Bench) -> None:
         agents, _, _ = bench.cluster("TLS", 10)
         bench.user_event(agents, 0)
         for command in (["query", "-timeout=1s", "load"], ["set", "long", "value " * 5000], ["reachability"]):
-            call = [bench.programs["TLS"], command[0], f"-rpc-addr={agents[1].ip}:{RPC_PORT}", *command[1:]]
-            subprocess.run(call, check=True, stdout=subprocess.DEVNULL)
+            agents[1].ask(*command)
         bench.kill(agents.pop())
         bench.until(agents, lambda member: member.rpc.serf("failed") == 1)
         bench.kill_all()
@@ -213,7 +211,6 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", action="append", choices=parts, help="only this part; may be given several times")
     parser.add_argument("--swim", default=ROOT / "target/release/swim", metavar="PATH", help="path of swim")
-    parser.add_argument("--old", type=os.path.abspath, metavar="PATH", help="an older swim, for loss and repeats")
     options = parser.parse_args()
     if not os.access(options.swim, os.X_OK):
         raise Unusable(f"there is no {options.swim}. Build it: cargo build --release; or: --swim=PATH")
@@ -222,10 +219,10 @@ def main() -> None:
     if os.geteuid() != 0:
         raise Unusable("this needs root, to capture packets")
     isolate()
-    agent.KINDS.update(KINDS | {"older TLS": KINDS["TLS"]})
+    agent.KINDS.update(KINDS)
     program = os.path.abspath(options.swim)
     with scratch("swim-bench-") as directory:
-        bench = Bench(dict.fromkeys(KINDS, program) | {"older TLS": options.old}, options, directory)
+        bench = Bench(dict.fromkeys(KINDS, program), options, directory)
         subprocess.run([program, "tls", "member"], cwd=bench.directory, check=True, stdout=subprocess.DEVNULL)
         for part in options.only or parts:
             parts[part](bench)

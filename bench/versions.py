@@ -25,7 +25,7 @@ def latency(bench: Bench, kind: str) -> Figures:
     agents, seconds, _ = bench.cluster(kind, 30)
     yield "30 agents form (ms)", seconds * 1e3
     time.sleep(1)
-    yield "idle of 30: resident (MiB)", statistics.mean(it.kibibytes("status", "VmRSS") for it in agents) / 1024
+    yield "idle of 30: resident (MiB)", statistics.mean(it.process.kibibytes("status", "VmRSS") for it in agents) / 1024
     for percent in (0, 30):
         firewall.set_on_loopback(f"meta l4proto udp numgen random mod 100 < {percent} drop")
         for number in range(percent, percent + 25):
@@ -76,7 +76,7 @@ def cost(bench: Bench, kind: str) -> Figures:
     for sent in (0, half, 2 * half):
         if sent:
             send(bytes(8), half)
-        yield f"resident after {sent} events of 8 bytes (MiB)", receiver.kibibytes("status", "VmRSS") / 1024
+        yield f"resident after {sent} events of 8 bytes (MiB)", receiver.process.kibibytes("status", "VmRSS") / 1024
     for _ in range(5):
         yield "processor time of an event by RPC, text (us)", send(os.urandom(100).hex().encode(), 2000)
         yield "the same, binary (us)", send(os.urandom(200), 2000)

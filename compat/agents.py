@@ -3,17 +3,17 @@
 import base64
 import json
 import os
-import signal
-import subprocess
+import sys
 import time
 from pathlib import Path
 
-PATIENCE = 60  # seconds; longer than anything here takes on a busy machine
+sys.path.insert(1, str(Path(__file__).resolve().parents[1] / ".ci"))
+
+import rig.agent
+from rig.waiting import PATIENCE
+from rig.waiting import Stuck as Broken
+
 KEYS = [base64.b64encode(bytes([n] * 32)).decode() for n in (1, 2)]
-
-
-class Broken(Exception):
-    """A promise of compatibility is broken. The text says how."""
 
 
 def until(what, true, patience=PATIENCE):
@@ -33,54 +33,13 @@ def address(cluster, member):
     return f"127.{64 + os.getpid() % 128}.{cluster}.{member}"
 
 
-class Agent:
-    """One member. After it has been stopped, it can be started again with another program."""
+class Agent(rig.agent.Agent):
+    """One member, with its files and its log in a folder of its own."""
 
-    def __init__(self, directory, name, ip, settings):
-        self.directory, self.name, self.ip = Path(directory), name, ip
-        self.settings = [f"-node={name}", f"-bind={ip}:7946", f"-rpc-addr={ip}:7373", *settings]
-        self.process = self.program = None
-        self.directory.mkdir(parents=True, exist_ok=True)
-        self.log = self.directory / "log"
-
-    def __str__(self):
-        return f"{self.name} ({self.program})"
-
-    def start(self, program, *more):
-        """Starts this member with the given program, and waits until it answers."""
-        self.program = program
-        with self.log.open("ab") as log:
-            command = [program, "agent", *self.settings, *more]
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory)
-        until(f"{self} does not start", lambda: self.process.poll() is not None or self.ask("info").returncode == 0)
-        if self.process.poll() is not None:
-            last = self.log.read_text(errors="replace").strip().splitlines()[-1:]
-            raise Broken(f"{self} does not start: {''.join(last)}")
-
-    def stop(self, how=signal.SIGTERM):
-        self.process.send_signal(how)
-        self.process.wait(PATIENCE)
-        self.process = None
-
-    def end(self):
-        """Kills the agent if it is running."""
-        if self.process:
-            self.process.kill()
-            self.process.wait()
-
-    def ask(self, command, *arguments):
-        """Runs a command on this agent, with the program that the agent runs."""
-        line = [self.program, command, f"-rpc-addr={self.ip}:7373", *arguments]
-        return subprocess.run(line, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE)
-
-    def must(self, *command):
-        done = self.ask(*command)
-        if done.returncode:
-            raise Broken(f"{self}: {' '.join(command)}: {done.stdout}{done.stderr}".strip())
-        return done.stdout
-
-    def json(self, command, *arguments):
-        return json.loads(self.must(command, "-format=json", *arguments))
+    def __init__(self, folder, name, ip, flags):
+        folder, self.ip = Path(folder), ip
+        folder.mkdir(parents=True, exist_ok=True)
+        super().__init__(name, f"{ip}:7946", f"{ip}:7373", flags, folder=folder, log=folder / "log")
 
     def query(self, is_complete, *arguments):
         """Repeats a query until its responses are complete, and returns whether they were.
@@ -96,5 +55,5 @@ class Agent:
 
     def keys(self):
         """The number of members that have each key. Empty if a member has not answered."""
-        done = self.ask("keys", "-list", "-format=json")
+        done = self.run("keys", "-list", "-format=json")
         return {} if done.returncode else json.loads(done.stdout)["keys"]

@@ -37,14 +37,14 @@ def hand_over(first: Path, second: Path) -> list[str]:
             seed.start(first)
             for agent in others:
                 # Without the list, a revoked member starts, and only the seed can refuse it.
-                agent.settings = [flag for flag in agent.settings if not flag.startswith("-tls-crl")]
+                agent.flags = [flag for flag in agent.flags if not flag.startswith("-tls-crl")]
                 agent.start(second)
-                joined = agent.ask("join", seed.ip)
+                joined = agent.run("join", seed.ip)
                 if bool(joined.returncode) != (agent.name in "cd"):
                     raise Broken(f"swim tls: c and d are revoked, but {agent} says: {joined.stdout.strip()}")
         finally:
             for agent in (seed, *others):
-                agent.end()
+                agent.kill()
         return said + sorted(path.name for path in (place / "tls").iterdir())
 
 

@@ -1,4 +1,4 @@
-"""Keeps and opens the formats that came after release 0.1.3: backlogs in snapshots, saved worlds and full journals."""
+"""Keeps and opens backlogs in snapshots, saved worlds and full journals."""
 
 import json
 import re
@@ -31,13 +31,13 @@ def unread(snapshot: Path) -> int:
 
 def leave_backlog(program: Path, reader: Agent, sender: Agent) -> None:
     """Stops the reader while its handler is busy with the first event, and the others wait."""
-    folder = reader.directory
+    folder = reader.folder
     (folder / "busy").touch()
     sender.start(program)
     reader.start(program, f"-join={sender.ip}")
     until(f"{reader} does not join", lambda: len(sender.members()) == 2)
     for event in EVENTS:
-        sender.must("event", "-coalesce=false", event)
+        sender.ask("event", "-coalesce=false", event)
     until(f"{reader} does not get the events", lambda: f"user-event: {EVENTS[-1]}" in reader.log.read_text())
     until(f"{reader} does not start its handler", lambda: words(folder / "handled"))
     reader.stop()
@@ -58,9 +58,9 @@ def keep_backlog(program: Path, kept: Path) -> None:
         try:
             leave_backlog(program, reader, sender)
         finally:
-            reader.end()
-            sender.end()
-        lines = (reader.directory / "snapshot").read_text().splitlines(keepends=True)
+            reader.kill()
+            sender.kill()
+        lines = (reader.folder / "snapshot").read_text().splitlines(keepends=True)
         kept.write_text("".join(line for line in lines if address(11, "") not in line))
 
 
@@ -68,18 +68,18 @@ def open_backlog(program: Path, kept: Path) -> str:
     """The sender has restarted, and no member has the events of the backlog. The agent must report them as missed."""
     with tempfile.TemporaryDirectory() as scratch:
         reader, sender = pair(scratch)
-        shutil.copy(kept, reader.directory / "snapshot")
+        shutil.copy(kept, reader.folder / "snapshot")
 
         def missed() -> int:
-            return sum(int(count) for count in words(reader.directory / "missed"))
+            return sum(int(count) for count in words(reader.folder / "missed"))
 
         try:
             sender.start(program)
             reader.start(program, f"-join={sender.ip}")
             until(lambda: f"backlog: {reader} reports {missed()} events as missed", lambda: missed() == unread(kept))
         finally:
-            reader.end()
-            sender.end()
+            reader.kill()
+            sender.kill()
     return f"the backlog of {kept.parent.name} opens today"
 
 
@@ -93,13 +93,13 @@ def hand_over_backlog(released: Path, today: Path) -> str:
                 reader.start(after)
                 expect_events(reader)
             finally:
-                reader.end()
-                sender.end()
+                reader.kill()
+                sender.kill()
     return "events that wait for a handler survive an upgrade and a rollback"
 
 
 def expect_events(reader: Agent) -> None:
-    handled = reader.directory / "handled"
+    handled = reader.folder / "handled"
     until(lambda: f"backlog: the handler of {reader} has got {words(handled)}", lambda: words(handled) == EVENTS)
 
 
@@ -158,7 +158,7 @@ def keep_full_journal(program: Path, kept: Path) -> None:
         a = Agent(Path(scratch, "a"), "a", address(12, 1), ["-config-file=settings.json"])
         b = Agent(Path(scratch, "b"), "b", address(12, 2), [f"-join={a.ip}"])
         c = Agent(Path(scratch, "c"), "c", address(12, 3), [f"-join={a.ip}", f"-tag=fill={'x' * 400}"])
-        (a.directory / "settings.json").write_text(json.dumps({"journal_size_limit": 128 << 10}))
+        (a.folder / "settings.json").write_text(json.dumps({"journal_size_limit": 128 << 10}))
 
         def last_event() -> str:
             return "".join(re.findall(r"Received event: (\S+)", a.log.read_text())[-1:])
@@ -167,10 +167,10 @@ def keep_full_journal(program: Path, kept: Path) -> None:
             c.start(program, *settings)
             until(f"{a} does not report the join of c", lambda: last_event() == "member-join")
             until(f"{a} does not list c", lambda: "c" in a.members())
-            c.end()
+            c.kill()
             until(f"{a} does not report the crash of c", lambda: last_event() == "member-failed")
             kept.unlink(missing_ok=True)
-            a.must("record", str(kept))
+            a.ask("record", str(kept))
             return kept.read_bytes()
 
         try:
@@ -182,4 +182,4 @@ def keep_full_journal(program: Path, kept: Path) -> None:
             until(f"the journal of {a} does not fill up", lambda: b"the-first" not in crash(), patience=600)
         finally:
             for agent in a, b, c:
-                agent.end()
+                agent.kill()

@@ -45,7 +45,7 @@ def told(program):
             groups = agent.json("info")
             return {f"info {group}.{key}" for group in groups for key in groups[group]} | {f"metric {name}" for name in metrics}
         finally:
-            agent.end()
+            agent.kill()
 
 
 def compare(released, today, tree):

@@ -11,7 +11,8 @@ from pathlib import Path
 from threading import Thread
 
 from rig import firewall
-from rig.agent import Cli, LoopbackAgent
+from rig.agent import Agent, Cli
+from rig.process import Process
 
 RULES = Path(__file__).resolve().parents[2] / "swim-agent/dist/alerts.yaml"
 SELECTORS = re.findall(r"\b(swim_\w+)(\{.*?\})?", RULES.read_text())
@@ -35,7 +36,7 @@ def repeat(action: Callable[[], object], pause: float) -> None:
 class Scene:
     def __init__(self, swim: str) -> None:
         self.swim = swim
-        self.agents: dict[int, LoopbackAgent] = {}
+        self.agents: dict[int, Process] = {}
         self.scrapes: list[Scrape] = []
         setup = "ip link set lo mtu 1500 gso_max_segs 1; for n in $(seq 9); do ip address add 10.9.0.$n dev lo; done"
         subprocess.run(["sh", "-ec", setup], check=True)
@@ -45,7 +46,7 @@ class Scene:
         ip = f"10.9.0.{number}"
         Path(f"{number}.json").write_text(json.dumps(settings))
         line = [f"-retry-join=10.9.0.{seed}", *flags, f"-metrics-addr={ip}:9100", f"-config-file={number}.json"]
-        self.agents[number] = LoopbackAgent(self.swim, f"m{number}", ip, f"unix:{number}.rpc", line)
+        self.agents[number] = Agent(f"m{number}", ip, f"unix:{number}.rpc", line).launch(self.swim)
 
     def cluster(self, count: int, *flags: str, **settings: object) -> None:
         for number in range(1, count + 1):

@@ -4,7 +4,7 @@ A script puts `.ci` on its path, and calls `cleanup.isolate` before it builds a 
 
     cleanup.py    namespaces and a folder that end with the script
     process.py    a program that runs beside the script
-    agent.py      the agent's settings and commands, and an agent on the loopback interface
+    agent.py      an agent that a script starts, asks and stops, and its settings
     rpc.py        clients of the agent's RPC, whose encoding is in msgpack.py
     hosts.py      hosts with any interfaces, and the bridges between them
     networks.py   two ready-made networks of such hosts

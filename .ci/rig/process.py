@@ -68,5 +68,11 @@ class Process(subprocess.Popen[bytes]):
     def is_running(self) -> bool:
         return self.poll() is None
 
+    def kibibytes(self, file: str, field: str) -> int:
+        """A figure of memory from a file in /proc, such as `VmRSS` in `status`."""
+        lines = Path(f"/proc/{self.pid}/{file}").read_text().splitlines()
+        (line,) = [line for line in lines if line.startswith(f"{field}:")]
+        return int(line.split()[1])
+
     def logged(self) -> str:
         return self.log.read_text(errors="replace") if self.log else ""
