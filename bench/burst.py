@@ -9,17 +9,14 @@ Only anonymous memory counts, because the kernel loads and drops the pages of th
 
 import asyncio
 import json
-import re
 import sys
-import tempfile
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from pathlib import Path
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, str(Path(__file__).resolve().parents[1] / ".ci"))
 
+from rig.agent import Agent
+from rig.cleanup import scratch
 from rig.rpc import Rpc
 
 EVENTS = 70_000
@@ -28,74 +25,58 @@ AT_ONCE = 100
 RETENTION_SECONDS = 90
 
 
-@dataclass
-class Agent:
-    pid: int
-    rpc: Rpc
-    address: str
-    peak: float = 0
-
-    def mebibytes(self) -> float:
-        (kibibytes,) = re.findall(r"^RssAnon:\s*(\d+)", Path(f"/proc/{self.pid}/status").read_text(), re.MULTILINE)
-        return int(kibibytes) / 1024
-
-    async def watch_peak(self) -> None:
-        while True:
-            self.peak = max(self.peak, self.mebibytes())
-            await asyncio.sleep(0.1)
+def mebibytes(agent: Agent) -> float:
+    return agent.process.kibibytes("status", "RssAnon") / 1024
 
 
-@asynccontextmanager
-async def agent(program: str, name: str, *flags: str) -> AsyncIterator[Agent]:
-    with tempfile.TemporaryDirectory() as folder:
-        config, socket = Path(folder, "config.json"), Path(folder, "rpc")
-        config.write_text(json.dumps({"event_retention": f"{RETENTION_SECONDS}s", "log_level": "warn"}))
-        flags += (f"-node={name}", "-bind=127.0.0.1:0", f"-rpc-addr=unix://{socket}", f"-config-file={config}")
-        process = await asyncio.create_subprocess_exec(program, "agent", *flags, stdout=asyncio.subprocess.DEVNULL)
-        try:
-            async with asyncio.timeout(30):
-                while not socket.exists():
-                    await asyncio.sleep(0.1)
-            rpc = await Rpc.connect(socket)
-            members = (await rpc.call("members"))["Members"]
-            port = next(it["Port"] for it in members if it["Name"] == name)
-            yield Agent(process.pid, rpc, f"127.0.0.1:{port}")
-        finally:
-            process.kill()
-            await process.wait()
+async def watch_peaks(peaks: dict[Agent, float]) -> None:
+    while True:
+        for agent, peak in peaks.items():
+            peaks[agent] = max(peak, mebibytes(agent))
+        await asyncio.sleep(0.1)
 
 
-async def send_burst(sender: Agent) -> None:
+async def send_burst(sender: Rpc) -> None:
     sent = 0
     async with asyncio.timeout(RETENTION_SECONDS):
         while sent < EVENTS:
-            calls = [sender.rpc.call("event", Name="burst", Payload=PAYLOAD, Coalesce=False) for _ in range(AT_ONCE)]
+            calls = [sender.call("event", Name="burst", Payload=PAYLOAD, Coalesce=False) for _ in range(AT_ONCE)]
             sent += sum(not reply["Error"] for reply in await asyncio.gather(*calls))
 
 
-async def measure(program: str) -> list[str]:
-    async with agent(program, "sender") as sender, agent(program, "receiver", f"-join={sender.address}") as receiver:
-        agents = {"sender": sender, "receiver": receiver}
-        await asyncio.sleep(5)
-        idle = {name: it.mebibytes() for name, it in agents.items()}
-        watchers = [asyncio.create_task(it.watch_peak()) for it in agents.values()]
-        await send_burst(sender)
-        await asyncio.sleep(RETENTION_SECONDS + 5)
-        for watcher in watchers:
-            watcher.cancel()
-        return [
-            f"{idle[name]:6.1f} {it.peak:6.1f} {it.mebibytes():8.1f}  {name:8}  {program}"
-            for name, it in agents.items()
-        ]
+async def measure(program: str, folder: Path) -> list[str]:
+    folder.mkdir()
+    config = folder / "config.json"
+    config.write_text(json.dumps({"event_retention": f"{RETENTION_SECONDS}s", "log_level": "warn"}))
+    agents = [
+        Agent(name, "127.0.0.1:0", f"unix:{folder / name}", [f"-config-file={config}"])
+        for name in ("sender", "receiver")
+    ]
+    sender, receiver = agents
+    sender.launch(program)
+    rpc = await sender.connect()
+    (member,) = (await rpc.call("members"))["Members"]
+    receiver.launch(program, f"-join=127.0.0.1:{member['Port']}")
+    await receiver.connect()
+    await asyncio.sleep(5)
+
+    idle = {agent: mebibytes(agent) for agent in agents}
+    peaks = dict(idle)
+    watcher = asyncio.create_task(watch_peaks(peaks))
+    await send_burst(rpc)
+    await asyncio.sleep(RETENTION_SECONDS + 5)
+    watcher.cancel()
+    return [f"{idle[it]:6.1f} {peaks[it]:6.1f} {mebibytes(it):8.1f}  {it.name:8}  {program}" for it in agents]
 
 
-async def main(programs: list[str]) -> None:
+async def main(programs: list[str], folder: Path) -> None:
     print("  idle   peak  expired  (MiB)")
-    for rows in await asyncio.gather(*map(measure, programs)):
+    for rows in await asyncio.gather(*(measure(it, folder / str(number)) for number, it in enumerate(programs))):
         print(*rows, sep="\n")
 
 
 if __name__ == "__main__":
     if len(sys.argv) < 2:
         sys.exit(__doc__)
-    asyncio.run(main(sys.argv[1:]))
+    with scratch("swim-burst-") as place:
+        asyncio.run(main(sys.argv[1:], place))

@@ -10,9 +10,10 @@ from pathlib import Path
 sys.path.insert(1, str(Path(__file__).resolve().parents[1] / ".ci"))
 
 import rig.agent
-from rig.waiting import PATIENCE
-from rig.waiting import Stuck as Broken
+from rig.waiting import PATIENCE, Stuck
 
+# A promise of compatibility is broken. The text says how. An agent that does not start or answer breaks one, too.
+Broken = Stuck
 KEYS = [base64.b64encode(bytes([n] * 32)).decode() for n in (1, 2)]
 
 
@@ -35,6 +36,9 @@ def address(cluster, member):
 
 class Agent(rig.agent.Agent):
     """One member, with its files and its log in a folder of its own."""
+
+    folder: Path
+    log: Path
 
     def __init__(self, folder, name, ip, flags):
         folder, self.ip = Path(folder), ip

@@ -6,7 +6,6 @@
 Runs nine agents on loopback addresses for about two minutes. Needs Linux and chromium.
 """
 
-import base64
 import os
 import signal
 import subprocess
@@ -15,27 +14,32 @@ import tempfile
 import time
 from pathlib import Path
 
+sys.dont_write_bytecode = True
+sys.path.insert(1, str(Path(__file__).resolve().parents[1] / ".ci"))
+
+from rig.agent import Agent, new_key
+
 ZONES = {"lb-1": "a", "web-1": "a", "web-2": "a", "web-3": "a", "web-4": "a", "cache-1": "b"}
 ZONES |= {"db-1": "c", "db-2": "c", "db-3": "c"}
 VOTERS = ["lb-1", "cache-1", "db-1"]
 SEED = "127.0.7.1"
-KEY = base64.b64encode(os.urandom(32)).decode()
+KEY = new_key()
 
 
 class Cluster:
     def __init__(self, swim: str) -> None:
         self.swim = swim
-        self.agents: dict[str, subprocess.Popen[bytes]] = {}
+        self.agents: dict[str, Agent] = {}
 
     def start(self, name: str) -> None:
         ip = f"127.0.7.{list(ZONES).index(name) + 1}"
-        line = [self.swim, "agent", f"-node={name}", f"-bind={ip}", f"-rpc-addr={ip}:7373", f"-metrics-addr={ip}:7980"]
+        line = [f"-metrics-addr={ip}:7980"]
         line += [f"-retry-join={SEED}", f"-encrypt={KEY}", f"-zone=eu-west-1{ZONES[name]}", f"-tag=role={name[:-2]}"]
         if name in VOTERS:
             line.append("-election=cron:3")
-        self.agents[name] = subprocess.Popen(line, stdout=subprocess.DEVNULL)
-        ready = [self.swim, "ready", f"-rpc-addr={ip}:7373", "-timeout=1m"]
-        subprocess.run(ready, check=True, stdout=subprocess.DEVNULL)
+        agent = self.agents[name] = Agent(name, ip, f"{ip}:7373", line)
+        agent.launch(self.swim)
+        agent.ask("ready", "-timeout=1m")
 
 
 def play(cluster: Cluster) -> None:
@@ -43,15 +47,14 @@ def play(cluster: Cluster) -> None:
         cluster.start(name)
     time.sleep(10)
     for name in "web-1", "web-2", "web-3", "web-4":
-        cluster.agents[name].send_signal(signal.SIGINT)
-        cluster.agents[name].wait()
+        cluster.agents[name].stop(signal.SIGINT)
         time.sleep(6)
         cluster.start(name)
         time.sleep(1)
     for _ in range(4):
-        cluster.agents["cache-1"].send_signal(signal.SIGSTOP)
+        cluster.agents["cache-1"].process.signal(signal.SIGSTOP)
         time.sleep(8)
-        cluster.agents["cache-1"].send_signal(signal.SIGCONT)
+        cluster.agents["cache-1"].process.signal(signal.SIGCONT)
         time.sleep(3)
     for name in "db-1", "db-2", "db-3":
         cluster.agents[name].kill()
@@ -76,7 +79,6 @@ def main(swim: str) -> None:
     finally:
         for agent in cluster.agents.values():
             agent.kill()
-            agent.wait()
 
 
 if len(sys.argv) != 2:

@@ -4,15 +4,14 @@ import asyncio
 import json
 import os
 import signal
-import subprocess
 import sys
-from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from pathlib import Path
 from random import Random
 from time import time as now
 
+import rig.agent
 import rig.process
 from history import TOLERANCE, VOTERS, Fault, History, Process
 from host import SEEDS, VERSION_LEN, Host
@@ -81,35 +80,33 @@ class Agent(Host):
     async def start(self) -> None:
         address = [f"-advertise={self.address}"] if self.old else []
         flags = [*self.flags, *address, *([f"-election=job:{VOTERS}"] if self.votes else [])]
-        await self.launch(self.programs[self.old], "agent", "-config-file=swim.json", *flags)
-        subscriber = await self.connect()
+        prefix = self.begin_process()
+        agent = self.configured(prefix, self.process.file("log"))
+        self.child = agent.launch(self.programs[self.old], *flags)
+        subscriber = await agent.connect()
         if self.votes:
-            self.reporting = asyncio.create_task(report_leads(self.process, await self.connect()))
+            self.reporting = asyncio.create_task(report_leads(self.process, await agent.connect()))
         await asyncio.sleep(self.random.random())
         await subscriber.call("stream", partial(note_event, self.process), Type="user,missed", Origins=True)
-        rpc = self.rpc = await self.connect()
+        rpc = self.rpc = await agent.connect()
         await rpc.call("stream", partial(note_value, self.process), Type="value")
         await rpc.call("stream", lambda query: rpc.call("respond", ID=query["ID"], Payload=b"here"), Type="query")
-        self.writer, self.ready = await self.connect(), True
+        self.writer, self.ready = await agent.connect(), True
 
     def start_on_serfs_wire(self) -> rig.process.Process:
         """Starts a process that only leaves a snapshot behind. A program with this name guesses Serf's wire."""
         Path(self.name, "serf").symlink_to(self.programs[0])
-        line = [*self.machine.prefix(), "env", "PROCESS=before", "./serf", "agent", "-config-file=swim.json"]
-        line += [f"-advertise={self.address}"]
-        return rig.process.Process(line, cwd=self.name, stdout=subprocess.DEVNULL)
+        agent = self.configured([*self.machine.prefix(), "env", "PROCESS=before"], None)
+        return agent.launch("./serf", f"-advertise={self.address}")
 
-    async def connect(self) -> Rpc:
-        while self.child.is_running():
-            with suppress(OSError):
-                return await Rpc.connect(f"{self.name}/rpc")
-            await asyncio.sleep(0.02)
-        raise RuntimeError(f"{self.process} did not start: {self.process.lines('log')[-1:]}")
+    def configured(self, prefix: list[str], log: Path | None) -> rig.agent.Agent:
+        flags = ["-config-file=swim.json"]
+        return rig.agent.Agent(self.name, None, self.cli.address, flags, folder=Path(self.name), log=log, prefix=prefix)
 
     async def run_stranger(self, host: Host, seconds: float) -> None:
         """Runs this program at the address of a stopped member, as a member of another cluster."""
-        line = [*host.machine.prefix(), self.programs[self.old], "agent", "-node=stranger", "-label=other"]
-        stranger = rig.process.Process([*line, *self.flags], cwd=host.name, stdout=subprocess.DEVNULL)
+        flags, place = ["-label=other", *self.flags], {"folder": Path(host.name), "prefix": host.machine.prefix()}
+        stranger = rig.agent.Agent("stranger", "0.0.0.0:7946", "127.0.0.1:7373", flags, **place).launch(self.programs[self.old])
         await asyncio.sleep(seconds)
         stranger.signal(signal.SIGKILL)
         await stranger.ended()

@@ -55,18 +55,21 @@ class Host(ABC):
     @abstractmethod
     async def versions(self, member: str) -> dict[str, int]: ...
 
-    async def launch(self, *command: str) -> None:
+    def begin_process(self) -> list[str]:
+        """Adds a process to the history. Returns the words with which its command must begin."""
         name = f"{self.name}.{len(self.history.lives(self.name))}"
         self.process = Process(self.name, name, self.is_agent, self.old, self.consumers, now())
         self.history.processes.append(self.process)
         slept = self.process.file("slept").resolve()
         slept.write_bytes(struct.pack("q", 0))
         environment = [f"PROCESS={name}", f"CHAOS_SLEPT={slept}", "LD_PRELOAD=../clock.so"]
-        line = [*self.machine.prefix(), "env", *environment, *command]
-        log, output = self.process.file("log"), None if self.is_agent else subprocess.PIPE
-        self.child = rig.process.Process(line, cwd=self.name, log=log, stdin=subprocess.PIPE, stdout=output)
-        if not self.is_agent:
-            self.stdin, self.stdout = await self.child.pipes()
+        return [*self.machine.prefix(), "env", *environment]
+
+    async def launch(self, *command: str) -> None:
+        """Starts a program that embeds the library, and is controlled through pipes."""
+        line, pipe = [*self.begin_process(), *command], subprocess.PIPE
+        self.child = rig.process.Process(line, cwd=self.name, log=self.process.file("log"), stdin=pipe, stdout=pipe)
+        self.stdin, self.stdout = await self.child.pipes()
 
     async def stop(self, kill: bool = False) -> None:
         self.ready, self.process.stop, self.process.killed = False, now(), kill

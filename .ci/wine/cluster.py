@@ -20,8 +20,14 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+sys.dont_write_bytecode = True
+sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
+
+import rig.agent
+from rig.process import Process
+from rig.waiting import PATIENCE, block_until
+
 LINUX, WINDOWS, CONSOLE = sys.argv[1:]
-PATIENCE = 60  # seconds
 OLD_KEY, NEW_KEY = (base64.b64encode(bytes([n] * 32)).decode() for n in (1, 2))
 CTRL_C, CTRL_BREAK, CLOSE = b"0", b"1", b"2"
 
@@ -45,10 +51,7 @@ goto again
 
 def until(what: str, true: Callable[[], object]) -> None:
     """Waits until `true()` returns a true value."""
-    end = time.monotonic() + PATIENCE
-    while not true():
-        assert time.monotonic() < end, f"timed out: {what}"
-        time.sleep(0.1)
+    block_until(repr(what), true, PATIENCE)
 
 
 def free_address() -> str:
@@ -65,65 +68,54 @@ def run(command: list[str], **variables: str) -> tuple[int, str]:
         return done.returncode, output.read()
 
 
-class Agent:
-    """A Linux agent, which keeps its files in a directory of its own."""
+class Agent(rig.agent.Agent):
+    """A Linux agent, which keeps its files in a folder of its own."""
 
-    program = [LINUX]
+    command = [LINUX]
 
     def __init__(self, parent: Path, name: str) -> None:
-        self.name, self.bind, self.rpc = name, free_address(), free_address()
-        self.directory = parent / name
-        self.directory.mkdir(mode=0o700)
-        (self.directory / "keyring").write_text(json.dumps([OLD_KEY]))
-        self.process: subprocess.Popen[bytes] | None = None
+        folder = parent / name
+        folder.mkdir(mode=0o700)
+        (folder / "keyring").write_text(json.dumps([OLD_KEY]))
+        super().__init__(name, free_address(), free_address(), ["-keyring-file=keyring"], folder=folder, log=folder / "log")
 
-    def start(self, *flags: str) -> None:
-        own = [f"-node={self.name}", f"-bind={self.bind}", f"-rpc-addr={self.rpc}", "-keyring-file=keyring"]
-        command, variables = self.launch(["agent", *own, *flags])
-        with (self.directory / "log").open("wb") as log:
-            streams = {"stdin": subprocess.PIPE, "stdout": log, "stderr": log}
-            self.process = subprocess.Popen(command, bufsize=0, cwd=self.directory, env=os.environ | variables, **streams)
-        until(f"{self.name} starts", lambda: "Log data will now stream in" in self.read("log"))
+    def boot(self, *flags: str) -> None:
+        """Starts the agent with an empty log."""
+        self.log.unlink(missing_ok=True)
+        self.start(self.command[-1], *flags)
 
-    def launch(self, arguments: list[str]) -> tuple[list[str], dict[str, str]]:
-        """The command that starts the agent, and its environment variables."""
-        return [LINUX, *arguments], {}
-
-    def kill(self) -> None:
-        if self.process:
-            self.process.kill()
-            self.process.wait(PATIENCE)
-
-    def ask(self, command: str, *arguments: str) -> str:
-        code, output = run([*self.program, command, f"-rpc-addr={self.rpc}", *arguments])
-        assert code == 0, f"{self.name}: {command} {arguments}: {output}"
-        return output
+    def is_up(self) -> bool:
+        return "Log data will now stream in" in self.read("log")
 
     def members(self) -> dict[str, str]:
-        return {member["name"]: member["status"] for member in json.loads(self.ask("members", "-format=json"))["members"]}
+        return {member["name"]: member["status"] for member in self.json("members")["members"]}
 
     def read(self, name: str) -> str:
-        path = self.directory / name
+        path = self.folder / name
         return path.read_text(errors="replace") if path.exists() else ""
 
 
 class WindowsAgent(Agent):
     """A Windows agent. Its commands use the Windows program too."""
 
-    program = ["wine", WINDOWS]
+    command = ["wine", WINDOWS]
 
-    def launch(self, arguments: list[str]) -> tuple[list[str], dict[str, str]]:
-        return ["wine", CONSOLE], {"COMMAND": subprocess.list2cmdline(["Z:" + WINDOWS.replace("/", "\\"), *arguments])}
+    def spawn(self, line: list[str]) -> Process:
+        variables = {"COMMAND": subprocess.list2cmdline(["Z:" + line[0].replace("/", "\\"), *line[1:]])}
+        return Process(["wine", CONSOLE], cwd=self.folder, env=os.environ | variables, log=self.log, stdin=subprocess.PIPE)
+
+    def run(self, name: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+        line = [*self.command, name, f"-rpc-addr={self.rpc_address}", *arguments]
+        return subprocess.CompletedProcess(line, *run(line), "")
 
     def kill(self) -> None:
-        if self.process and self.process.stdin:
+        if self.is_running():
             self.process.stdin.close()
             self.process.wait(PATIENCE)
 
     def end(self, event: bytes) -> int:
         """Sends an event of the console, and returns the exit code."""
-        assert self.process and self.process.stdin
-        self.process.stdin.write(event)
+        os.write(self.process.stdin.fileno(), event)
         return self.process.wait(PATIENCE)
 
 
@@ -131,7 +123,7 @@ def top(agent: Agent, expected: str) -> None:
     """Runs `top` on a terminal until it shows `expected`, and ends it with its key."""
     operator, terminal = pty.openpty()
     fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("4H", 24, 100, 0, 0))
-    command = ["setsid", "--ctty", "--wait", *agent.program, "top", f"-rpc-addr={agent.rpc}"]
+    command = ["setsid", "--ctty", "--wait", *agent.command, "top", f"-rpc-addr={agent.rpc_address}"]
     process = subprocess.Popen(command, stdin=terminal, stdout=terminal, stderr=terminal)
     screen = bytearray()
 
@@ -155,7 +147,7 @@ def story(first: Agent, second: Agent, windows: WindowsAgent) -> None:
         for agent in [first, second, windows] if status == "alive" else [first, second]:
             until(f"{agent.name} sees {expected}", lambda: agent.members() == expected)
 
-    directory = windows.directory
+    directory = windows.folder
     (directory / "my scripts").mkdir()
     (directory / "my scripts/deploy.cmd").write_text(DEPLOY, newline="\r\n")
     (directory / "hang.cmd").write_text(HANG, newline="\r\n")
@@ -163,9 +155,9 @@ def story(first: Agent, second: Agent, windows: WindowsAgent) -> None:
     flags = ["-config-file=agent.json", "-snapshot=snapshot", "-tags-file=tags", "-record=recording"]
 
     print("forms a cluster")
-    first.start()
-    second.start(f"-join={first.bind}")
-    windows.start(*flags, f"-join={first.bind}")
+    first.boot()
+    second.boot(f"-join={first.bind}")
+    windows.boot(*flags, f"-join={first.bind}")
     seen("alive")
 
     print("runs handlers")
@@ -174,7 +166,7 @@ def story(first: Agent, second: Agent, windows: WindowsAgent) -> None:
     until("the handler for events runs", lambda: windows.read("deployed.txt") == "deploy,first argument,v1 & echo v2\n")
 
     print("answers a query")
-    answers = json.loads(second.ask("query", "-format=json", "-timeout=5s", "load"))["Responses"]
+    answers = second.json("query", "-timeout=5s", "load")["Responses"]
     assert {name: text.strip() for name, text in answers.items()} == {"windows": "load of windows"}, answers
 
     print("kills a handler that hangs, and the process that it has started")
@@ -210,7 +202,7 @@ def story(first: Agent, second: Agent, windows: WindowsAgent) -> None:
     seen("failed")
     # At another address, the others cannot find the agent: it has to find them.
     windows.bind = free_address()
-    windows.start(*flags)
+    windows.boot(*flags)
     seen("alive")
     until("the tags are back", lambda: "windows" in first.ask("members", "-tag", "role=web", "-status=alive"))
 
@@ -218,7 +210,7 @@ def story(first: Agent, second: Agent, windows: WindowsAgent) -> None:
         print(f"leaves at {name}")
         assert windows.end(event) == 0
         seen("left")
-        windows.start(*flags, f"-join={first.bind}")
+        windows.boot(*flags, f"-join={first.bind}")
         seen("alive")
 
     print("shuts down when its console is closed")
@@ -227,18 +219,18 @@ def story(first: Agent, second: Agent, windows: WindowsAgent) -> None:
     seen("failed")
 
     print("leaves when it is told to")
-    windows.start(*flags, f"-join={first.bind}")
+    windows.boot(*flags, f"-join={first.bind}")
     seen("alive")
     windows.ask("leave")
     assert windows.end(b"") == 0
     seen("left")
 
     print("explains what Windows does not have")
-    start = [*windows.program, "agent", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0"]
+    start = [*windows.command, "agent", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0"]
     for (code, output), expected in [
         (run([*start, "-syslog"]), "Windows has no syslog"),
         (run([*start, "-rpc-addr=unix:rpc"]), "no Unix sockets on Windows"),
-        (run([*windows.program, "members", "-rpc-addr=unix:rpc"]), "no Unix sockets on Windows"),
+        (run([*windows.command, "members", "-rpc-addr=unix:rpc"]), "no Unix sockets on Windows"),
         (run(start, NOTIFY_SOCKET="/run/notify"), "Windows has no sd_notify"),
     ]:
         assert code == 1 and expected in output, output

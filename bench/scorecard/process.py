@@ -10,8 +10,8 @@ from pathlib import Path
 from time import time as now
 from typing import NamedTuple
 
-import rig.process
-from connection import Connection
+from connection import RPC_ADDRESS, Connection
+from rig.agent import Agent
 from rig.hosts import Host
 from rig.rpc import Record
 
@@ -40,7 +40,7 @@ class LogLine(NamedTuple):
 
 
 class Process:
-    def __init__(self, number: int, name: str, host: Host, is_throttled: bool, command: list[str]) -> None:
+    def __init__(self, number: int, name: str, host: Host, is_throttled: bool, program: str, flags: list[str]) -> None:
         self.number = number
         self.name = name
         self.host = host
@@ -53,7 +53,9 @@ class Process:
         self.replies: list[tuple[float, asyncio.Future[Record]]] = []
         self.arrivals: dict[Message, float] = {}
         self.missed: list[tuple[float, int]] = []
-        self.child = rig.process.Process([*host.prefix(), *command], log=Path(f"{number}-{name}.log").resolve())
+        log, rpc_address = Path(f"{number}-{name}.log").resolve(), ":".join(map(str, RPC_ADDRESS))
+        self.agent = Agent(name, "0.0.0.0:7946", rpc_address, flags, log=log, prefix=host.prefix())
+        self.child = self.agent.launch(program)
 
     async def subscribe(self) -> None:
         """Waits until the agent is ready, and opens its stream."""
@@ -67,7 +69,7 @@ class Process:
             await self.wait_for_start(deadline)
         reply = await self.connection.rpc.call("stream", self.receive, Type="user,value,missed")
         if reply["Error"]:
-            raise self.failure(f"gives no stream ({reply['Error']})")
+            raise self.agent.failure(f"gives no stream ({reply['Error']})")
         self.ready = now()
 
     def try_to_connect(self) -> bool:
@@ -79,13 +81,13 @@ class Process:
 
     async def wait_for_start(self, deadline: float) -> None:
         if not self.child.is_running() or now() > deadline:
-            raise self.failure("did not become ready")
+            raise self.agent.failure("did not become ready")
         await asyncio.sleep(0.02)
 
     async def wait_for_exit(self) -> None:
         while self.child.is_running():
             if now() > self.ended + PATIENCE:
-                raise self.failure("did not exit")
+                raise self.agent.failure("did not exit")
             await asyncio.sleep(0.01)
 
     def send(self, kind: str) -> None:
@@ -129,6 +131,3 @@ class Process:
             for record in records
             if "member" in record.get("fields", {})
         ]
-
-    def failure(self, what: str) -> RuntimeError:
-        return RuntimeError(f"{self.name} {what}; its log ends with {self.child.logged().splitlines()[-3:]}")

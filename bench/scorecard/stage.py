@@ -35,8 +35,8 @@ class Setup:
     throttled: int
     seed: int
 
-    def command(self, slot: int, name: str) -> list[str]:
-        line = [self.program, "agent", f"-node={name}", "-bind=0.0.0.0:7946", "-log-format=json", *MODES[self.mode]]
+    def flags(self, slot: int) -> list[str]:
+        line = ["-log-format=json", *MODES[self.mode]]
         line += [f"-retry-join={networks.routed_address(host)}" for host in range(SEEDS)]
         if self.has_zones:
             line.append(f"-zone=zone-{slot % ZONES}")
@@ -58,7 +58,8 @@ class Stage:
         for slot in slots:
             name, host = self.successor(slot)
             is_throttled = slot >= self.setup.members - self.setup.throttled
-            self.slots[slot] = Process(len(self.processes), name, host, is_throttled, self.setup.command(slot, name))
+            flags = self.setup.flags(slot)
+            self.slots[slot] = Process(len(self.processes), name, host, is_throttled, self.setup.program, flags)
             self.processes.append(self.slots[slot])
             # Starting a process blocks, and the load must go on.
             await asyncio.sleep(0)
@@ -111,7 +112,7 @@ class Stage:
     def check_alive(self) -> None:
         for process in self.slots.values():
             if not process.child.is_running():
-                raise process.failure("has exited by itself")
+                raise process.agent.failure("has exited by itself")
 
     async def leader(self) -> int:
         """The slot of the leader, or the first while there is none."""

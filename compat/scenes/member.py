@@ -8,7 +8,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
 
-from rig.agent import Cli, packaged_settings
+from rig.agent import Agent, Cli, packaged_settings
 from rig.hosts import Host
 from rig.process import Process
 from rig.rpc import Rpc
@@ -53,8 +53,9 @@ class Member:
         self.file("json").write_text(json.dumps(self.settings))
 
     def launch(self) -> None:
-        line = [*self.host.prefix(), str(self.program), "agent", f"-config-file={self.file('json')}"]
-        self.child = Process(line, cwd=self.folder, log=self.file("log"))
+        log, prefix = self.file("log"), self.host.prefix()
+        agent = Agent(self.name, None, self.cli.address, folder=self.folder, log=log, prefix=prefix)
+        self.child = agent.launch(self.program, f"-config-file={self.file('json')}")
 
     async def start(self) -> None:
         """Starts the agent, and waits until it answers or has ended."""
