@@ -4,7 +4,7 @@
 use swim_core::{Instant, Node};
 
 use crate::Options;
-use crate::files::snapshot;
+use crate::files::snapshot::read::Contents;
 use crate::files::snapshot::recognition::is_snapshot;
 use crate::net::seed;
 #[cfg(feature = "tls")]
@@ -52,7 +52,7 @@ pub fn seed(text: &str) {
 pub fn snapshot(bytes: &[u8]) {
     assert!(is_snapshot(bytes, true) || !is_snapshot(bytes, false), "a snapshot only if more follows");
     let mut written = Vec::new();
-    for record in snapshot::parse(bytes) {
+    for record in Contents::read(bytes, b"own", false).expect("a slice can be read").records {
         record.write_line(&mut written);
     }
     if written.contains(&0) || written.windows(2).any(|pair| pair[0].is_ascii_whitespace() && pair[1] == b'\n') {

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use crate::client::Client;
 use crate::metrics::{ask, value};
-use crate::support::{Agent, Directory};
+use crate::support::{Agent, Directory, at_once, reserved};
 
 /// While `c` stands still, `a` sends more events than the members retain.
 #[test]
@@ -49,13 +49,18 @@ fn senders_and_lost_events_are_reported() {
 /// One handler is stuck at its first event when the agent ends. The client connects after the catch-up.
 #[test]
 fn each_consumer_gets_each_event_once_across_a_restart() {
-    let directory = Directory::new("consumers");
+    at_once(["TERM", "INT", "KILL"], restart_with_waiting_events);
+}
+
+/// `INT` makes the agent leave.
+fn restart_with_waiting_events(signal: &str) {
+    let directory = Directory::new(&format!("consumers-{signal}"));
     let (quick, slow, gate) = (directory.write("quick", ""), directory.write("slow", ""), directory.write("gate", ""));
-    let a = Agent::start("a", &[]);
+    let (a, snapshot) = (Agent::start("a", &[]), directory.write("snapshot", ""));
     let flags = [
         format!("-join={}", a.bind),
-        format!("-bind={}", crate::support::reserved()),
-        format!("-snapshot={}", directory.write("snapshot", "")),
+        format!("-bind={}", reserved()),
+        format!("-snapshot={snapshot}"),
         format!("-event-handler=user=printf $SERF_USER_EVENT >> {quick}"),
         format!("-event-handler=user=printf $SERF_USER_EVENT >> {slow}; while [ -e {gate} ]; do sleep 0.1; done"),
         "-handlers-at-once=2".to_owned(),
@@ -73,7 +78,9 @@ fn each_consumer_gets_each_event_once_across_a_restart() {
     assert_eq!(client.ask("stream", 1, &json!({ "Type": "user" })), Ok(None));
     ["w", "x", "y"].into_iter().for_each(send);
     b.members_until(|_| read(&quick) == "wxy" && read(&slow) == "w");
-    b.signal("TERM");
+    // Until the agent has noted that the last command runs, a kill has its event reported as missed.
+    b.members_until(|_| read(&snapshot).rsplit_once(" 65536 ").is_some_and(|(_, rest)| rest.starts_with("0\n")));
+    b.signal(signal);
     b.ended();
     std::fs::remove_file(&gate).unwrap();
     send("z");
@@ -82,6 +89,54 @@ fn each_consumer_gets_each_event_once_across_a_restart() {
     assert_eq!([read(&quick), read(&slow)], ["wxyz"; 2]);
     assert_eq!(subscribe(&b).record().1["Name"], "z");
     assert_eq!(subscribe(&b).record().1, json!({ "Event": "missed", "Count": 1 }));
+}
+
+/// A run can be lost only if a kill comes just as its command starts, and is then reported.
+#[test]
+fn two_handlers_get_each_of_500_events_once_through_25_kills() {
+    let directory = Directory::new("kills");
+    let [quick, slow, missed] = ["quick", "slow", "missed"].map(|name| directory.write(name, ""));
+    let a = Agent::start("a", &[]);
+    let flags = [
+        format!("-join={}", a.bind),
+        format!("-bind={}", reserved()),
+        format!("-snapshot={}", directory.write("snapshot", "")),
+        format!("-event-handler=user=echo $SERF_USER_EVENT >> {quick}"),
+        format!("-event-handler=user=echo $SERF_USER_EVENT >> {slow}; sleep 0.01"),
+        format!("-event-handler=missed=echo $SWIM_MISSED_COUNT >> {missed}"),
+        "-handlers-at-once=2".to_owned(),
+    ];
+    let start = || {
+        let mut agent = Agent::start("b", &flags.each_ref().map(String::as_str));
+        agent.wait_for("Join completed");
+        agent
+    };
+    let numbers = |path: &str| -> Vec<u64> {
+        std::fs::read_to_string(path).unwrap().lines().map(|line| line.parse().unwrap()).collect()
+    };
+    let mut sender = Client::shaken(&a);
+    let mut send = |number: u64| {
+        assert_eq!(sender.ask("event", number, &json!({ "Name": number.to_string(), "Coalesce": false })), Ok(None));
+    };
+
+    for round in 0..25 {
+        let b = start();
+        let before = numbers(&quick).len();
+        (1..=20).for_each(|number| send(round * 20 + number));
+        b.members_until(|_| numbers(&quick).len() > before + round as usize % 10);
+    }
+    let b = start();
+    send(501);
+    b.members_until(|_| [&quick, &slow].iter().all(|path| numbers(path).contains(&501)));
+
+    let mut lost = 0;
+    for mut runs in [numbers(&quick), numbers(&slow)] {
+        runs.sort_unstable();
+        assert!(runs.is_sorted_by(|a, b| a < b), "a run is repeated: {runs:?}");
+        lost += 501 - runs.len() as u64;
+    }
+    let reported: u64 = numbers(&missed).iter().sum();
+    assert!(lost <= reported && reported <= 2 * 25, "{lost} runs are lost, and {reported} reported");
 }
 
 #[test]

@@ -189,13 +189,12 @@ fn one_of_two_that_cannot_keep_its_keys_is_named() {
     assert_eq!(fs::read_to_string(&files[1]).unwrap(), format!("[\n  \"{OLD}\",\n  \"{NEW}\"\n]"));
 }
 
-/// The snapshot has an event while its handler still runs.
+/// The snapshot notes an event before its handler starts.
 #[test]
 fn an_event_whose_handler_kills_the_agent_does_not_return() {
     let (directory, seed) = (Directory::new("crash-loop"), Agent::start("seed", &[]));
     let join = format!("-join={}", seed.bind);
-    let handler = "-event-handler=user=until grep -q '^# head' snap; do sleep 0.1; done; echo $SERF_USER_EVENT >> got; \
-                   kill -9 $PPID";
+    let handler = "-event-handler=user=echo $SERF_USER_EVENT >> got; kill -9 $PPID";
     for event in ["first", "second"] {
         let mut agent = Agent::start_in(directory.path(), &["-node=a", "-snapshot=snap", &join, handler]);
         agent.wait_for("Join completed");

@@ -227,7 +227,7 @@ impl Operator<'_> {
         self.setting.transfer(self.script.traffic.map_or(0, |traffic| traffic.count) * PADDING * 2)
     }
 
-    /// The next process with the snapshot of this one, which has stopped in good order, must go on exactly where it is.
+    /// The next process with the snapshot of this one, which has stopped or is killed, must go on exactly where it is.
     pub(super) async fn hand_down(&self, machine: &str) {
         if self.setting.is_drawn {
             self.sim.sleep(ms(1)).await; // The program reads its last events.

@@ -38,7 +38,7 @@ pub(super) struct Observers {
     pub(super) waits_until: Option<Instant>,
     /// When each process has sent each of its events.
     pub(super) sent_by: BTreeMap<Sender, Vec<Instant>>,
-    /// For each snapshot, when its first process started, and what its last one was told, if it stopped in good order.
+    /// For each snapshot, when its first process started, and what its last one was told, unless the power failed.
     pub(super) disks: BTreeMap<PathBuf, (Instant, Inbox)>,
     /// The machines on one side of each cut, one that reaches both sides, and when its effects end.
     pub(super) cuts: Vec<(BTreeSet<String>, Option<String>, Instant)>,

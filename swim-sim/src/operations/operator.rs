@@ -557,7 +557,7 @@ impl<'a> Operator<'a> {
                 cluster.shutdown().await;
             }
         }
-        if matches!(stop, Stop::Shutdown | Stop::Leave) {
+        if stop != Stop::PowerOff {
             self.hand_down(machine).await;
         }
         self.kill(machine);

@@ -1,4 +1,4 @@
-//! A second reader of each program's events, which takes its time as real ones do. Across orderly restarts, it must get
+//! A second reader of each program's events, which takes its time as real ones do. Across restarts, it must get
 //! exactly the user events that the prompt reader of `observer.rs` has got.
 
 use core::cell::RefCell;

@@ -17,6 +17,7 @@ mod cursor;
 mod delivery;
 mod determinism;
 mod direct;
+mod durable;
 mod elections;
 mod everyday;
 mod experiments;

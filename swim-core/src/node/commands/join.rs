@@ -181,21 +181,11 @@ impl Node {
         let input = || Input::Restore { records: records.to_vec() };
         self.enter(now, input, |core| {
             let rejoin_after_leave = core.serf.config().rejoin_after_leave;
-            let mut restored = Restored::default();
-            for record in records {
-                restored.apply(record, rejoin_after_leave);
-                // Each process that uses the file lists itself as alive, even if its version writes no cursor. So each
-                // such line after the last cursor counts as one more process.
-                if let (Record::Alive { name, .. }, Some(writer)) = (record, &mut restored.marks.writer)
-                    && core.roster.is_called(core.swim.local(), name)
-                {
-                    writer.count = writer.count.saturating_add(1);
-                }
-            }
+            let name = core.roster.slot(core.swim.local()).name.as_bytes();
+            let mut restored = Restored::of(records, name, rejoin_after_leave);
 
             // A snapshot lists its writer, until that leaves. So if it lists only other members, and we have not left,
             // it was written under another name.
-            let name = core.roster.slot(core.swim.local()).name.as_bytes();
             let lists_us = restored.alive.remove(name).is_some();
             let name_hash = Origin::of(name).bytes();
             let may_be_ours = restored.marks.writer.is_none_or(|writer| writer.member == name_hash);

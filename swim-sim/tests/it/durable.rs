@@ -1,0 +1,230 @@
+//! Tests that a member with a snapshot, and otherwise the default options, loses no event however it restarts:
+//! `docs/protocol/repair.md` 7.
+#![allow(clippy::unwrap_used, reason = "a test may fail")]
+
+use core::time::Duration;
+use std::fs;
+use std::path::PathBuf;
+
+use futures_lite::future::poll_once;
+use swim_driver::{Cluster, Event, Options};
+use swim_sim::rng::Rng;
+use swim_sim::{Simulated, Simulation, ms, run, secs};
+
+use crate::readers::take;
+
+struct Scene<'a> {
+    sim: &'a Simulation,
+    disks: PathBuf,
+}
+
+fn story(name: &str, play: impl AsyncFn(&Scene<'_>)) {
+    for seed in 0..3 {
+        let disks = std::env::temp_dir().join(format!("swim-durable-{name}-{}-{seed}", std::process::id()));
+        fs::create_dir_all(&disks).unwrap();
+        run(seed, async |sim| {
+            ["a", "b", "c", "d", "e"].iter().for_each(|name| sim.node(name, |_| core::future::pending::<()>()));
+            play(&Scene { sim, disks: disks.clone() }).await;
+        });
+        fs::remove_dir_all(disks).unwrap();
+    }
+}
+
+impl Scene<'_> {
+    async fn start(&self, name: &str, seeds: &[&str]) -> Cluster<Simulated> {
+        let cluster = self.launch(name, seeds).await;
+        self.sim.sleep(secs(10)).await;
+        cluster
+    }
+
+    async fn launch(&self, name: &str, seeds: &[&str]) -> Cluster<Simulated> {
+        let mut options = Options::lan(name, ([0, 0, 0, 0], 7946).into());
+        options.snapshot = Some(self.disks.join(name));
+        options.seeds = seeds.iter().map(ToString::to_string).collect();
+        options.config.serf.user_coalesce_period = secs(3);
+        options.config.serf.user_quiescent_period = secs(1);
+        Cluster::start_on(self.sim.runtime(name), options).await.unwrap()
+    }
+
+    /// Sends an event for each letter.
+    async fn send(&self, from: &Cluster<Simulated>, names: &str) {
+        names.bytes().for_each(|name| _ = from.user_event(&[name], None, false).unwrap());
+        self.sim.sleep(secs(1)).await;
+    }
+
+    fn kill(&self, name: &str) {
+        self.sim.crash(name);
+        self.sim.restart(name);
+    }
+
+    fn copy(&self, from: &str, to: &str) {
+        fs::copy(self.disks.join(from), self.disks.join(to)).unwrap();
+    }
+
+    /// What the first reader has got when even the longest gap has ended.
+    async fn heard(&self, cluster: &Cluster<Simulated>) -> String {
+        let mut events = cluster.events();
+        self.sim.sleep(secs(40)).await;
+        take(&mut events, 99).await
+    }
+}
+
+/// Reads the events, and leaves as a program does for a deploy.
+async fn deploy(cluster: Cluster<Simulated>, expected: &str) {
+    assert_eq!(take(&mut cluster.events(), 99).await, expected);
+    cluster.run_until(async {}).await.unwrap();
+}
+
+/// A member that is one of its own seeds dials itself, and gets identity checks, before it meets its cluster.
+#[test]
+fn a_member_that_has_left_gets_the_events_of_its_absence() {
+    for seeds in [&["a"][..], &["c", "a", "b"]] {
+        story("deploy", async |scene| {
+            let (a, _b) = (scene.start("a", seeds).await, scene.start("b", seeds).await);
+            let c = scene.start("c", seeds).await;
+            scene.send(&a, "x").await;
+            deploy(c, "x").await;
+            scene.send(&a, "y").await;
+            scene.sim.partition(&[&["c"]]);
+            let c = scene.start("c", seeds).await;
+            scene.sim.heal();
+            scene.sim.sleep(secs(30)).await;
+            scene.send(&a, "z").await;
+            assert_eq!(scene.heard(&c).await, "yz");
+        });
+    }
+}
+
+#[test]
+fn a_member_that_has_left_dials_nobody_and_keeps_its_place_while_it_is_alone() {
+    story("alone", async |scene| {
+        let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
+        scene.send(&a, "x").await;
+        deploy(c, "x").await;
+        scene.send(&a, "y").await;
+        let c = scene.start("c", &[]).await;
+        assert_eq!((c.members().len(), c.stats().push_pulls_started), (1, 0));
+        deploy(c, "").await;
+        assert_eq!(scene.heard(&scene.start("c", &["a"]).await).await, "y");
+    });
+}
+
+#[test]
+fn a_member_that_moves_to_another_cluster_brings_no_events_and_gets_no_old_ones() {
+    story("moved", async |scene| {
+        let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
+        let (d, e) = (scene.start("d", &[]).await, scene.start("e", &["d"]).await);
+        let mut others = [d.events(), e.events()];
+        scene.send(&d, "o").await;
+        scene.send(&a, "xy").await;
+        c.run_until(async {}).await.unwrap();
+
+        let c = scene.start("c", &["d"]).await;
+        scene.send(&d, "n").await;
+        assert_eq!(scene.heard(&c).await, "[2]n", "the unread events cannot be fetched here");
+        for events in &mut others {
+            assert_eq!(take(events, 99).await, "on");
+        }
+        assert!(d.member(b"a").is_none());
+    });
+}
+
+#[test]
+fn a_restored_backup_repeats_no_event() {
+    story("backup", async |scene| {
+        let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
+        scene.send(&a, "xy").await;
+        scene.copy("c", "backup");
+        c.shutdown().await;
+        let c = scene.start("c", &["a"]).await;
+        scene.send(&a, "z").await;
+        assert_eq!(scene.heard(&c).await, "xyz");
+        c.shutdown().await;
+
+        scene.copy("backup", "c");
+        let c = scene.start("c", &["a"]).await;
+        scene.send(&a, "n").await;
+        assert_eq!(scene.heard(&c).await, "[2]n");
+    });
+}
+
+/// The cluster then has a new identity.
+#[test]
+fn all_members_may_have_left() {
+    story("all", async |scene| {
+        let (a, b) = (scene.start("a", &[]).await, scene.start("b", &["a"]).await);
+        scene.send(&a, "x").await;
+        deploy(b, "x").await;
+        deploy(a, "x").await;
+        let a = scene.start("a", &[]).await;
+        scene.send(&a, "y").await;
+        let b = scene.start("b", &["a"]).await;
+        assert_eq!([scene.heard(&a).await, scene.heard(&b).await], ["y", "y"]);
+    });
+}
+
+#[test]
+fn a_snapshot_under_a_new_name_reports_what_its_writer_has_missed() {
+    for (is_gone, meanwhile, expected) in [(true, "yz", "[2]n"), (true, "", "n"), (false, "yz", "n")] {
+        story("renamed", async |scene| {
+            let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
+            scene.send(&a, "x").await;
+            assert_eq!(scene.heard(&c).await, "x");
+            if is_gone {
+                c.run_until(async {}).await.unwrap();
+            }
+            scene.sim.sleep(ms(1)).await;
+            scene.copy("c", "d");
+            scene.send(&a, meanwhile).await;
+            let d = scene.start("d", &["a"]).await;
+            scene.send(&a, "n").await;
+            assert_eq!(scene.heard(&d).await, expected);
+        });
+    }
+}
+
+#[test]
+fn a_kill_loses_no_event_that_waits_for_coalescing() {
+    story("coalesced", async |scene| {
+        let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
+        a.user_event(b"x", None, true).unwrap();
+        scene.sim.sleep(ms(500)).await;
+        assert_eq!(take(&mut c.events(), 99).await, "");
+        scene.kill("c");
+        assert_eq!(scene.heard(&scene.start("c", &["a"]).await).await, "x");
+    });
+}
+
+#[test]
+fn two_readers_get_each_of_500_events_once_through_25_kills() {
+    story("kills", async |scene| {
+        let (a, mut c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
+        let (mut rng, mut numbers) = (Rng::new(7), 0..500_u16);
+        let mut got = [Vec::new(), Vec::new()];
+        for kills_left in (0..=25).rev() {
+            let mut readers = [c.events(), c.events()];
+            for number in numbers.by_ref().take(20) {
+                a.user_event(&number.to_be_bytes(), None, false).unwrap();
+                scene.sim.sleep(Duration::from_micros(rng.below(20_000))).await;
+            }
+            if kills_left == 0 {
+                scene.sim.sleep(secs(40)).await;
+            }
+
+            let limits = if kills_left == 0 { [u64::MAX; 2] } else { [rng.below(60), rng.below(20)] };
+            for ((reader, got), limit) in readers.iter_mut().zip(&mut got).zip(limits) {
+                for _ in 0..limit {
+                    match poll_once(reader.next()).await.flatten() {
+                        Some(Event::User { name, .. }) => got.push(u16::from_be_bytes([name[0], name[1]])),
+                        Some(event) => assert!(!matches!(event, Event::Missed { .. }), "{event:?}"),
+                        None => break,
+                    }
+                }
+            }
+            scene.sim.sleep(ms(1)).await;
+            scene.kill("c");
+            c = scene.launch("c", &["a"]).await;
+        }
+        assert_eq!(got, [(); 2].map(|()| Vec::from_iter(0..500)));
+    });
+}
