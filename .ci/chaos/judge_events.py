@@ -50,18 +50,18 @@ class EventJudge:
         earlier = [it for it in self.history.lives(process.host) if it.start < process.start]
         return (self.waiting_since[earlier[-1]] if earlier else 0) <= self.sent[event] <= process.end
 
-    def excuse(self, event: str, processes: list[Process]) -> str:
+    def excuse(self, event: str, processes: list[Process], kills_count: bool = True) -> str:
         for process in processes:
-            if process.killed and self.waiting_since[process] <= self.sent[event] <= process.end:
+            if kills_count and process.killed and self.waiting_since[process] <= self.sent[event] <= process.end:
                 return "killed"
             if process.old and self.is_due_in(process, event):
                 return "last release"
         return ""
 
-    def excuse_between(self, event: str, first: Process, second: Process) -> str:
+    def excuse_between(self, event: str, first: Process, second: Process, consumer: Consumer) -> str:
         """The excuse for two deliveries that contradict each other. How the second process ends is none."""
         between = [it for it in self.history.lives(first.host) if first.start <= it.start < second.start]
-        return "last release" if second.old else self.excuse(event, between)
+        return "last release" if second.old else self.excuse(event, between, not consumer.is_handler())
 
     def has_left_sender(self, event: str) -> bool:
         return any(process.host != self.sender[event].host for process in self.receivers[event])
@@ -102,16 +102,20 @@ class EventJudge:
             number, place = int(event.rpartition("-")[2]), f"{consumer.kind} of {process} got"
             highest, receiver = newest.get(self.sender[event], (0, process))
             if event in got:
-                excuse = self.excuse_between(event, got[event], process)
+                excuse = self.excuse_between(event, got[event], process, consumer)
                 self.wrong["event-once", f"after {got[event]}, {place}", excuse].append(event)
             elif number < highest:
-                self.wrong["event-order", f"{place} late", self.excuse_between(event, receiver, process)].append(event)
+                excuse = self.excuse_between(event, receiver, process, consumer)
+                self.wrong["event-order", f"{place} late", excuse].append(event)
             else:
                 newest[self.sender[event]] = number, process
             got[event] = process
 
     def check_complete(self, consumer: Consumer) -> None:
-        lives, queued = self.history.lives(consumer.host), self.queued_at_kills(consumer)
+        lives, is_stream = self.history.lives(consumer.host), consumer.kind == "rpc"
+        queued = self.queued_at_kills(consumer) if is_stream else set()
+        # A kill may hit a reader between taking an event and writing it down.
+        reading = [it for it in lives if it.killed and not is_stream and not consumer.is_handler()]
         named = {event: report.process for report in consumer.reports for event in self.named_in(report)}
         # A report without an origin stands for as many events as it counts, of those that were due in its process.
         counted = {it: sum(r.events for r in consumer.reports if r.process is it and not r.first) for it in lives}
@@ -119,12 +123,16 @@ class EventJudge:
             is_own = self.sender[event].host == consumer.host
             if not is_own and not self.has_left_sender(event):
                 continue
-            excuse = "reported" if event in named else "killed" if event in queued else self.excuse(event, lives)
+            excuse = "reported" if event in named else "killed" if event in queued else ""
+            excuse = excuse or self.excuse(event, lives, kills_count=is_stream or is_own)
             if not excuse and not is_own and not self.has_survived(event):
                 excuse = "all who had it have ended"
             if not excuse and (told := [it for it in lives if counted[it] and self.is_due_in(it, event)]):
                 counted[told[0]] -= 1
                 excuse, named[event] = "reported as a count", told[0]
+            if not excuse and (hit := [it for it in reading if self.excuse(event, [it])]):
+                reading.remove(hit[0])
+                excuse = "killed while reading it"
             process = next((it for it in lives if self.sent[event] < it.end), lives[-1])
             place = f"{consumer.kind} of {process} lacks"
             if excuse and self.history.play == "restarts":  # Here, the sender outlives each restart.

@@ -126,6 +126,25 @@ class Judges(unittest.TestCase):
                 doctor(run := Run())
                 self.assertIn(rule, run.broken())
 
+    def test_a_kill_excuses_only_what_the_snapshot_cannot_follow(self) -> None:
+        # The consumer, the numbers that it gets before the kill and after it, and the rules that this breaks.
+        table = [
+            ("rpc", "12", "", set()),
+            ("reader", "1234", "", set()),
+            ("reader", "123", "", {"event-or-missed"}),
+            ("reader", "12345", "5", set()),
+            ("quick-handler", "12", "345", set()),
+            ("quick-handler", "1234", "", {"event-or-missed"}),
+            ("quick-handler", "12345", "5", {"event-once"}),
+        ]
+        for kind, before, after, expected in table:
+            with self.subTest(kind=kind, before=before, after=after):
+                run = Run()
+                for process, numbers in (run.m1, before), (run.again, after):
+                    process.consumers = [kind]
+                    run.files[process, kind] = [f"user m0.0-{number} m0 1 {number}" for number in numbers]
+                self.assertEqual(run.broken(), expected)
+
     def test_each_rule_has_a_doctored_history(self):
         text = "".join(path.read_text() for path in HERE.glob("judge_*.py"))
         rules = set(re.findall(r'(?:findings.add\(|wrong\[|rule(?:, excuse)? = )"([a-z-]+)"', text))
