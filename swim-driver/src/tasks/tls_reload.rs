@@ -103,7 +103,7 @@ pub(crate) async fn reload<R: Runtime>(runtime: &R, endpoint: &Arc<Endpoint>) ->
             let expires = date(loaded.validity.not_after);
             info!(name: "tls_reloaded", target: TARGET, expires = %expires,
                 "Reloaded the TLS files; the certificate expires at {expires}");
-            new.warn_of_lists(old.loaded.as_ref());
+            new.warn_of_lists();
             check_own(loaded, false);
         }
         *lock(&endpoint.credentials) = Arc::new(new);
@@ -117,7 +117,7 @@ pub(crate) async fn reload<R: Runtime>(runtime: &R, endpoint: &Arc<Endpoint>) ->
 fn read(endpoint: &Endpoint, settle: Duration) -> (Option<Credentials>, Result<(), TlsError>) {
     let Endpoint { settings, names, .. } = endpoint;
     let current = endpoint.credentials();
-    let (Some(Loaded { files: old, .. }), Some(mut new)) = (&current.loaded, Files::read(settings)) else {
+    let (Some(loaded @ Loaded { files: old, .. }), Some(mut new)) = (&current.loaded, Files::read(settings)) else {
         return (None, Ok(()));
     };
     if new == *old {
@@ -140,7 +140,7 @@ fn read(endpoint: &Endpoint, settle: Duration) -> (Option<Credentials>, Result<(
         let files =
             Files { cert: identity.cert.clone(), key: identity.key.clone(), crl: crl.crl.clone(), ca: ca.ca.clone() };
         if files != *old {
-            match Credentials::build(settings, names, files, Some(old)) {
+            match Credentials::build(settings, names, files, Some(old)).and_then(|built| built.following(loaded)) {
                 Ok(credentials) => return (Some(credentials), result),
                 Err(error) => result = result.and(Err(error)),
             }

@@ -57,16 +57,19 @@ fn reload(agents: &mut [Agent]) {
 }
 
 #[test]
-fn an_older_list_is_reported() {
+fn an_older_list_is_rejected() {
     let ca = authority(&["a", "b"]);
     let older = fs::read_to_string(ca.path().join("crl.pem")).unwrap();
     let mut agents = [agent("a", &flags(ca.path(), "a"), &[])];
     assert_eq!(tls(ca.path(), &["-revoke", "b"]).code, Some(0));
     reload(&mut agents);
     ca.write("crl.pem", &older);
-    reload(&mut agents);
-    agents[0].wait_for("or older than the one before; no longer revoked: 1\n");
-    assert_eq!(agents[0].output.matches("older than").count(), 1);
+    agents[0].signal("HUP");
+    agents[0].wait_for("or older than the one in use (revoked certificates that it lacks: 1)");
+
+    let unaware = Vec::from_iter(flags(ca.path(), "b").into_iter().filter(|flag| !flag.contains("crl")));
+    let revoked = agent("b", &unaware, &[]);
+    assert_eq!(revoked.swim("join", &[&agents[0].bind.to_string()]).code, Some(1));
 }
 
 #[test]

@@ -50,7 +50,7 @@ impl Credentials {
             return Ok(Self::new(ClientConfig::clone(client), ServerConfig::clone(server), None));
         }
         let files = Files::read(settings).ok_or_else(|| TlsError("no files are set".into()))?;
-        Self::build(settings, names, files, None).inspect(|it| it.warn_of_lists(None))
+        Self::build(settings, names, files, None).inspect(Self::warn_of_lists)
     }
 
     fn new(mut client: ClientConfig, mut server: ServerConfig, loaded: Option<Loaded>) -> Self {
@@ -114,24 +114,26 @@ impl Credentials {
         Ok(Self::new(client, server.with_cert_resolver(identity), Some(loaded)))
     }
 
-    /// Logs what may be wrong with the revocation lists, which replace those of the `old` credentials.
-    pub(crate) fn warn_of_lists(&self, old: Option<&Loaded>) {
-        let Some(new @ Loaded { files: Files { crl: Some(file), .. }, .. }) = &self.loaded else { return };
-        let path = file.path.display();
-        let lists = &new.verifier.lists;
-        if new.has_foreign_list {
+    /// Logs a revocation list that may have no effect.
+    pub(crate) fn warn_of_lists(&self) {
+        if let Some(Loaded { files: Files { crl: Some(file), .. }, has_foreign_list: true, .. }) = &self.loaded {
             let text = file.error("a list is from none of our CAs, and may have no effect");
-            warn!(name: "tls_list_foreign", target: TARGET, path = %path, "TLS {text}");
+            warn!(name: "tls_list_foreign", target: TARGET, path = %file.path.display(), "TLS {text}");
         }
+    }
 
-        let Some(old) = old else { return };
+    /// Fails if replacing the `old` credentials with these would readmit a revoked certificate.
+    pub(crate) fn following(self, old: &Loaded) -> Result<Self, TlsError> {
+        let Some(new @ Loaded { files: Files { crl: Some(file), .. }, .. }) = &self.loaded else { return Ok(self) };
+        let lists = &new.verifier.lists;
         // A list may go together with its CA.
         let stays = |list: &&List| old.files.ca == new.files.ca || lists.of(&list.issuer).next().is_some();
-        if let count @ 1.. = old.verifier.lists.0.iter().filter(stays).map(|list| lists.readmitted(list)).sum::<usize>()
-        {
-            let text = file.error("a list is missing, or older than the one before");
-            warn!(name: "tls_list_older", target: TARGET, path = %path, count,
-                "TLS {text}; no longer revoked: {count}");
+        match old.verifier.lists.0.iter().filter(stays).map(|list| lists.readmitted(list)).sum::<usize>() {
+            0 => Ok(self),
+            count => Err(file.error(format!(
+                "a list is missing, or older than the one in use (revoked certificates that it lacks: {count}). \
+                 Install the newest list, or restart this member to readmit them"
+            ))),
         }
     }
 

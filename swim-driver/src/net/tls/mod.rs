@@ -18,7 +18,6 @@
 //! | `tls_certificate_expiring` | WARN | `expires` | this member's certificate is in the last tenth of its lifetime |
 //! | `tls_certificate_invalid` | ERROR | `reason` | other members refuse this member's certificate |
 //! | `tls_list_foreign` | WARN | `path` | a CRL is not signed by any known CA |
-//! | `tls_list_older` | WARN | `path`, `count` | an older or missing CRL readmits `count` revoked certificates |
 
 pub(crate) mod credentials;
 pub(crate) mod explain;
