@@ -110,10 +110,10 @@ pub fn create_private(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)
 }
 
-/// Options for reading and appending. If they create a file, only its owner can write to it.
+/// Options for reading and appending. If they create a file, only its owner can read it.
 pub(crate) fn options_for_append() -> OpenOptions {
     let mut options = OpenOptions::new();
-    options.read(true).append(true).mode(0o644);
+    options.read(true).append(true).mode(0o600);
     options
 }
 
