@@ -11,27 +11,24 @@ use crate::options::Options;
 /// Refuses settings with which the member can be in no cluster. Warns of those that only disable one function.
 pub(crate) fn check(config: &Config) -> Result<(), ConfigError> {
     check_usable(config)?;
-    warn_of(harmful(config));
-    Ok(())
-}
-
-/// Warns of options that have been put in a place where they do not work.
-pub(crate) fn check_places(options: &Options) {
-    warn_of(misplaced(options));
-}
-
-fn warn_of(found: impl Iterator<Item = (&'static str, &'static str)>) {
-    for (setting, effect) in found {
+    for (setting, effect) in harmful(config) {
         warn!(target: "swim_driver::settings", %setting, "check this setting: {effect}");
     }
+    Ok(())
 }
 
 /// Like [`check`], but without the warnings.
 pub(crate) fn check_usable(config: &Config) -> Result<(), ConfigError> {
-    match fatal(config).next() {
-        Some((field, reason)) => Err(ConfigError::Unusable { field, reason }),
-        None => Ok(()),
-    }
+    refuse(fatal(config))
+}
+
+/// Refuses options that have been put in a place where they do not work.
+pub(crate) fn check_places(options: &Options) -> Result<(), ConfigError> {
+    refuse(misplaced(options))
+}
+
+fn refuse(mut found: impl Iterator<Item = (&'static str, &'static str)>) -> Result<(), ConfigError> {
+    found.next().map_or(Ok(()), |(field, reason)| Err(ConfigError::Unusable { field, reason }))
 }
 
 fn fatal(config: &Config) -> impl Iterator<Item = (&'static str, &'static str)> {
@@ -87,28 +84,30 @@ fn harmful(config: &Config) -> impl Iterator<Item = (&'static str, &'static str)
 /// In TOML, a line belongs to the last section above it. So an option that is added at the end of a file can become a
 /// tag or a value, and those may have any name.
 fn misplaced(options: &Options) -> impl Iterator<Item = (&'static str, &'static str)> {
-    const KEY_IS_PUBLISHED: &str = "it holds an encryption key, which is sent to all members and encrypts nothing; \
-        in a TOML file, move `keys` above the first section, and replace the key";
-    const KEYRING_IS_UNUSED: &str = "it does not turn encryption on; in a TOML file, move `keyring_file` above the \
-        first section";
+    const KEY_IS_PUBLISHED: &str = "it holds an encryption key, which would be sent to all members and encrypt \
+        nothing; remove it. It belongs at the top level, in a TOML file above the first section. If a member has run \
+        with it, the key has leaked";
+    const KEYRING_IS_UNUSED: &str = "it does not turn encryption on; remove it. It belongs at the top level, in a \
+        TOML file above the first section";
 
     let Config { tags, values, serf, wire, .. } = &options.config;
     let is_key = |text: &[u8]| KeyText::from(String::from_utf8_lossy(text).into_owned()).key().is_some();
     let has_no_keys = wire.keyring.is_empty() && options.keyring_file.is_none();
     found([
         (tags.get("keys").is_some_and(|tag| is_key(tag.as_bytes())), "tags.keys", KEY_IS_PUBLISHED),
+        (tags.get("encrypt_key").is_some_and(|tag| is_key(tag.as_bytes())), "tags.encrypt_key", KEY_IS_PUBLISHED),
         (values.get("keys").is_some_and(|value| is_key(value)), "values.keys", KEY_IS_PUBLISHED),
         (has_no_keys && tags.get("keyring_file").is_some(), "tags.keyring_file", KEYRING_IS_UNUSED),
         (has_no_keys && values.contains_key("keyring_file"), "values.keyring_file", KEYRING_IS_UNUSED),
         (
             serf.rejoin_after_leave && !options.rejoin_after_leave,
             "serf.rejoin_after_leave",
-            "it is ignored; set the option `rejoin_after_leave`, in a TOML file above the first section",
+            "it has no effect; set the option `rejoin_after_leave`, in a TOML file above the first section",
         ),
         (
             serf.snapshot && options.snapshot.is_none(),
             "serf.snapshot",
-            "it is ignored; set the option `snapshot` to a path, in a TOML file above the first section",
+            "it has no effect; set the option `snapshot` to a path, in a TOML file above the first section",
         ),
     ])
 }
@@ -148,10 +147,11 @@ mod tests {
     }
 
     #[test]
-    fn options_below_a_section_of_a_toml_file_cause_a_warning() {
+    fn options_below_a_section_of_a_toml_file_are_refused() {
         const KEY: &str = "q6urq6urq6urq6urq6urq6urq6urq6urq6urq6urq6s=";
         let table = [
             ("[tags]\nrole = 'web'\nkeys = 'KEY'", Some("tags.keys")),
+            ("[tags]\nencrypt_key = 'KEY'", Some("tags.encrypt_key")),
             ("[values]\nkeys = 'KEY'", Some("values.keys")),
             ("[tags]\nkeyring_file = 'keyring'", Some("tags.keyring_file")),
             ("[values]\nkeyring_file = 'keyring'", Some("values.keyring_file")),
@@ -163,8 +163,9 @@ mod tests {
         ];
         for (lines, expected) in table {
             let options = toml::from_str(&format!("name = 'a'\n{}", lines.replace("KEY", KEY))).unwrap();
-            let warned = Vec::from_iter(misplaced(&options).map(|(setting, _)| setting));
-            assert_eq!(warned, Vec::from_iter(expected), "{lines}");
+            let refused = check_places(&options).err().map(|error| error.to_string());
+            assert_eq!(refused.is_some(), expected.is_some(), "{lines}");
+            assert!(refused.zip(expected).is_none_or(|(text, field)| text.contains(field) && !text.contains(KEY)));
         }
     }
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use futures_lite::future::or;
-use swim_core::node::input::{ExchangeError, Reply};
+use swim_core::node::input::{ExchangeError, Reply, StreamFailure};
 use tracing::warn;
 
 use crate::net::bind::from_socket;
@@ -133,6 +133,9 @@ impl fmt::Display for SeedError {
         match self {
             Self::Syntax(what) => f.write_str(what),
             Self::Resolve(what) => write!(f, "cannot resolve the name: {what}"),
+            Self::Exchange(error @ (ExchangeError::Closed | ExchangeError::Stream(StreamFailure::Reset))) => {
+                write!(f, "{error}; the seed's log may give the reason")
+            }
             Self::Exchange(error) => error.fmt(f),
             Self::Tls(what) => write!(f, "TLS: {what}"),
             Self::Dial(what) => write!(f, "cannot dial: {what}"),
