@@ -28,7 +28,8 @@ services:
   # The agent that serves the page. The page has no password, so only this machine may reach it.
   web:
     <<: *agent
-    command: [agent, -node=web, -encrypt-file=/run/secrets/key, -retry-join=agent, "-metrics-addr=:7980"]
+    command: [agent, -node=web, -encrypt-file=/run/secrets/key, -retry-join=agent, "-metrics-addr=:7980",
+              -web-host=127.0.0.1, -web-host=localhost]
     ports:
       - 127.0.0.1:7980:7980
 

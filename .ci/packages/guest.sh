@@ -97,6 +97,10 @@ on_a_fresh_host() { # deb or rpm
     echo '{"no_such_setting": 1}' >/etc/swim/typo.json
     fails systemctl reload swim
     rm /etc/swim/typo.json
+    echo '{"allowed_networks": ["10.0.0.0/8"]}' >/etc/swim/networks.json
+    fails systemctl reload swim
+    rm /etc/swim/networks.json
+    systemctl reload swim
     systemctl is-active swim
 }
 

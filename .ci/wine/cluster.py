@@ -29,6 +29,7 @@ from rig.waiting import PATIENCE, block_until
 
 LINUX, WINDOWS, CONSOLE = sys.argv[1:]
 OLD_KEY, NEW_KEY = (base64.b64encode(bytes([n] * 32)).decode() for n in (1, 2))
+TOKEN = "token"
 CTRL_C, CTRL_BREAK, CLOSE = b"0", b"1", b"2"
 
 HANDLERS = [
@@ -100,13 +101,18 @@ class WindowsAgent(Agent):
 
     command = ["wine", WINDOWS]
 
+    def boot(self, *flags: str) -> None:
+        # On Windows, the key commands need a token.
+        (self.folder / "token.json").write_text(json.dumps({"rpc_auth": TOKEN}))
+        super().boot("-config-file=token.json", *flags)
+
     def spawn(self, line: list[str]) -> Process:
         variables = {"COMMAND": subprocess.list2cmdline(["Z:" + line[0].replace("/", "\\"), *line[1:]])}
         return Process(["wine", CONSOLE], cwd=self.folder, env=os.environ | variables, log=self.log, stdin=subprocess.PIPE)
 
     def run(self, name: str, *arguments: str) -> subprocess.CompletedProcess[str]:
         line = [*self.command, name, f"-rpc-addr={self.rpc_address}", *arguments]
-        return subprocess.CompletedProcess(line, *run(line), "")
+        return subprocess.CompletedProcess(line, *run(line, SERF_RPC_AUTH=TOKEN), "")
 
     def kill(self) -> None:
         if self.is_running():
@@ -123,7 +129,7 @@ def top(agent: Agent, expected: str) -> None:
     """Runs `top` on a terminal until it shows `expected`, and ends it with its key."""
     operator, terminal = pty.openpty()
     fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("4H", 24, 100, 0, 0))
-    command = ["setsid", "--ctty", "--wait", *agent.command, "top", f"-rpc-addr={agent.rpc_address}"]
+    command = ["setsid", "--ctty", "--wait", *agent.command, "top", f"-rpc-addr={agent.rpc_address}", f"-rpc-auth={TOKEN}"]
     process = subprocess.Popen(command, stdin=terminal, stdout=terminal, stderr=terminal)
     screen = bytearray()
 
@@ -188,7 +194,7 @@ def story(first: Agent, second: Agent, windows: WindowsAgent) -> None:
     assert json.loads(windows.read("tags")) == {"role": "web"}
     assert not list(directory.glob("*.new*")), "nothing is left beside the files"
     # Wine translates access control lists to modes. A file without its own list has the mode 0644.
-    for name in "tags", "recording":
+    for name in "tags", "recording", "snapshot":
         assert (directory / name).stat().st_mode & 0o007 == 0, f"others can read the file {name}"
 
     print("shows the cluster with top")

@@ -9,14 +9,20 @@ use std::path::Path;
 pub(crate) struct Conventions {
     /// Whether `-wire=auto` starts with Serf's wire format if nothing else suggests a format.
     pub(crate) guesses_serfs_wire: bool,
+    /// Whether text in the settings that has no effect is only a warning, unless it names a key or a token.
+    pub(crate) tolerates_ignored_settings: bool,
+    /// Whether `keys -use` changes the key without checking that it locks no member out.
+    pub(crate) uses_keys_unchecked: bool,
 }
 
 impl Conventions {
     /// The conventions under any name but `serf`.
-    pub(crate) const OWN: Self = Self { guesses_serfs_wire: false };
+    pub(crate) const OWN: Self =
+        Self { guesses_serfs_wire: false, tolerates_ignored_settings: false, uses_keys_unchecked: false };
 
     /// The conventions under the name `serf`.
-    pub(crate) const SERF: Self = Self { guesses_serfs_wire: true };
+    pub(crate) const SERF: Self =
+        Self { guesses_serfs_wire: true, tolerates_ignored_settings: true, uses_keys_unchecked: true };
 
     /// The conventions of this process.
     pub(crate) fn current() -> Self {

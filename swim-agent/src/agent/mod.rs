@@ -11,6 +11,7 @@ mod notify;
 mod obstacles;
 pub(crate) mod plan;
 mod predecessor;
+mod protections;
 mod reload;
 mod retry_join;
 pub(crate) mod run;

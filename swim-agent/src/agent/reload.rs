@@ -3,27 +3,62 @@
 use core::mem;
 use std::sync::Arc;
 
+use swim_driver::Runtime as _;
+use swim_tokio::Tokio;
+use swim_tokio::swim_core::Config;
+use tokio::runtime::Handle;
 use tokio::task::{JoinError, JoinSet};
 use tracing::warn;
 
-use crate::agent::plan;
+use crate::agent::plan::{self, Launch, Plan};
 use crate::agent::run::Running;
 use crate::config::table::SETTINGS;
 use crate::config::{Settings, tls};
 use crate::events::handlers::Handler;
+use crate::handle::failure;
 use crate::log::Level;
+use crate::log::console::Console;
 
 /// The reload in progress, if there is one.
 #[derive(Default)]
 pub(super) struct Reload {
     /// Reads the configuration files. Contains at most one task.
-    pub(super) reading: JoinSet<Fresh>,
+    pub(super) reading: JoinSet<Result<Fresh, String>>,
     /// Whether another reload was requested while the files were being read.
     again: bool,
 }
 
-/// The event handlers and all settings, newly read from the configuration files, or an error text.
-type Fresh = Result<(Vec<Arc<Handler>>, Settings), String>;
+/// Settings that have been read again, and with which an agent could start.
+pub(super) struct Fresh {
+    settings: Settings,
+    handlers: Vec<Arc<Handler>>,
+    log_level: Level,
+    /// The keys of the changed settings that a reload does not apply.
+    needing_restart: Vec<&'static str>,
+}
+
+impl Fresh {
+    /// Reads and checks the settings. Blocks. The error text is ready to print.
+    fn read(launch: &Launch, mut current: Settings, console: &Console) -> Result<Self, String> {
+        let mut settings = plan::load(launch)?;
+        plan::correct(&mut settings, |warning| console.say(warning));
+        let handlers = Handler::parse_all(&settings.event_handlers)?;
+        let log_level = Level::from_name(&settings.log_level).map_err(|error| error.to_string())?;
+        if !settings.tags_file.is_empty() && !settings.tags.is_empty() {
+            return Err(plan::TAGS_TWICE.to_owned());
+        }
+
+        // Unchanged settings have passed the checks at the start. Since then, a key's file or an interface may be gone.
+        let needing_restart = needing_restart(&mut current, &mut settings);
+        if !needing_restart.is_empty() {
+            let mut plan = Plan::of(launch, settings.clone(), |_| {})?;
+            plan.add_files_and_keys()?;
+            let runtime = Tokio::current().map_err(|error| error.to_string())?;
+            Handle::current().block_on(plan.options.check(&runtime)).map_err(|error| failure::start_text(&error))?;
+        }
+        Ok(Self { settings, handlers, log_level, needing_restart })
+    }
+}
 
 impl Running<'_> {
     /// Starts to read the configuration files. If an earlier reload is still reading them, the new reload waits for it.
@@ -50,17 +85,20 @@ impl Running<'_> {
             });
         }
 
-        let launch = self.launch.clone();
+        let (launch, current, console) = (self.launch.clone(), self.settings.clone(), self.console.clone());
         // Read the files in another thread, because a slow disk must not delay probes.
-        self.reload.reading.spawn_blocking(move || {
-            let fresh = plan::load(&launch)?;
-            Ok((Handler::parse_all(&fresh.event_handlers)?, fresh))
-        });
+        self.reload.reading.spawn_blocking(move || Fresh::read(&launch, current, &console));
     }
 
     /// Must be called with the result when the configuration files have been read.
-    pub(super) fn end_reload(&mut self, fresh: Result<Fresh, JoinError>) {
-        self.apply(fresh.unwrap_or_else(|error| Err(error.to_string())));
+    pub(super) fn end_reload(&mut self, fresh: Result<Result<Fresh, String>, JoinError>) {
+        let fresh = fresh.unwrap_or_else(|error| Err(error.to_string()));
+        if let Err(error) = fresh.and_then(|fresh| self.apply(fresh)) {
+            self.console.fail(&error);
+            self.console.fail("Failed to reload configs");
+            // Unlike the console, the log also reaches syslog and `monitor`.
+            warn!(target: "agent", "failed to reload the settings, so the earlier ones stay in use: {error}");
+        }
         if self.is_ready {
             self.supervisor.ready();
         }
@@ -69,34 +107,25 @@ impl Running<'_> {
         }
     }
 
-    /// Applies changes to the log level, the event handlers, the tags, and the settings that decide whether a signal
-    /// makes the agent leave the cluster. A new list of members to join
-    /// applies as well. If the configuration cannot be read or has an invalid event handler, nothing changes. An
-    /// unknown log level is reported, and the other settings still apply.
-    fn apply(&mut self, fresh: Fresh) {
+    /// Applies the settings in [`RELOADED`]. If this fails, nothing has changed.
+    fn apply(
+        &mut self,
+        Fresh { settings: fresh, handlers: list, log_level, needing_restart }: Fresh,
+    ) -> Result<(), String> {
         let Self { settings: current, console, log, agent, handlers, retry_join, .. } = self;
-        let (list, mut fresh) = match fresh {
-            Ok(fresh) => fresh,
-            Err(error) => {
-                console.fail(&error);
-                console.fail("Failed to reload configs");
-                // Unlike the console, the log also reaches syslog and `monitor`.
-                warn!(target: "agent", "failed to reload the settings, so the earlier ones stay in use: {error}");
-                return;
-            }
-        };
-        plan::correct(&mut fresh, |warning| console.say(warning));
+        if current.tags_file.is_empty() {
+            let config = Config { tags: fresh.tags.clone().into_iter().collect(), ..agent.cluster.config() };
+            config.validate().map_err(|error| format!("Failed to update tags: {error}"))?;
+        }
         plan::warn_of_oddities(&fresh);
         handlers.replace(list, agent.cluster.members());
-        match Level::from_name(&fresh.log_level) {
-            Ok(level) => log.set_level(level),
-            Err(error) => console.fail(&error.to_string()),
-        }
+        log.set_level(log_level);
+        agent.rpc_auth.send_replace(fresh.rpc_auth.clone());
         if tls::fixed(&fresh) != tls::fixed(current) {
             console.say("Warning: changed tls_* settings apply only after a restart");
         }
 
-        for key in needing_restart(current, &mut fresh) {
+        for key in needing_restart {
             console.say(&format!("Warning: the changed setting {key} applies only after a restart"));
         }
         current.leave_on_terminate = fresh.leave_on_terminate;
@@ -122,7 +151,7 @@ impl Running<'_> {
             if !fresh.tags.is_empty() {
                 console.fail(plan::TAGS_TWICE);
             }
-            return;
+            return Ok(());
         }
 
         // As in Serf, this replaces all tags, including those set over RPC. `set_tags` waits until the change has
@@ -138,6 +167,7 @@ impl Running<'_> {
                 warn!(target: "agent", "failed to update tags: {error}");
             }
         });
+        Ok(())
     }
 }
 
@@ -147,7 +177,7 @@ fn needing_restart(current: &mut Settings, fresh: &mut Settings) -> Vec<&'static
     fixed.filter(|setting| (setting.field)(current) != (setting.field)(fresh)).map(|setting| setting.key).collect()
 }
 
-const RELOADED: [&str; 11] = [
+const RELOADED: [&str; 12] = [
     "event_handlers",
     "leave_on_terminate",
     "log_level",
@@ -155,6 +185,7 @@ const RELOADED: [&str; 11] = [
     "retry_join",
     "retry_max_attempts",
     "role",
+    "rpc_auth",
     "seeds_command",
     "seeds_file",
     "skip_leave_on_interrupt",

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use swim_driver::Runtime as _;
 use swim_tokio::Tokio;
 
-use crate::agent::obstacles;
 use crate::agent::plan::{Launch, Plan};
+use crate::agent::{obstacles, protections};
 use crate::handle::failure;
 use crate::handle::values::ValuesFile;
 use crate::io_text::io_text;
@@ -30,6 +30,7 @@ fn check(launch: &Launch, console: &Console, warn: fn(&str)) -> Result<(), Strin
     let mut plan = Plan::new(launch, console)?;
     Log::new(console.clone(), Level::Warn, plan.log_format, None).install();
     plan.complete()?;
+    protections::check(&plan.settings)?;
     ValuesFile::check(&plan.settings.values_file)?;
     let failed = |error| format!("Failed to start the runtime: {}", io_text(&error));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;

@@ -24,9 +24,7 @@ Runs an agent, which is one member of a cluster, until it is stopped.",
 
 fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let mut launch = launch(parsed)?;
-    if !parsed.rest.is_empty() {
-        launch.flags.oddities.push(Oddity::Arguments);
-    }
+    launch.flags.oddities.extend(Oddity::of_arguments(&parsed.rest));
     Ok(run::run(&launch))
 }
 
@@ -42,8 +40,8 @@ fn settings(parsed: &Parsed) -> Result<Settings, String> {
     let mut settings = Settings::default();
     for (flag, setting) in SETTINGS.iter().filter_map(|setting| Some((setting.flag?, setting))) {
         let Some(text) = parsed.text(flag) else { continue };
-        if text.is_empty() && setting.turns_on_encryption() {
-            settings.oddities.push(Oddity::Unsecured(format!("-{flag}")));
+        if let (Some(protection), "") = (setting.protection(), text) {
+            settings.oddities.push(Oddity::Empty(protection, format!("-{flag}")));
         }
         match (setting.field)(&mut settings) {
             Field::Text(field) | Field::Secret(field) => text.clone_into(field),

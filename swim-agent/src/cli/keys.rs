@@ -1,5 +1,7 @@
 //! The command `keys`.
 
+mod lockout;
+
 use std::process::ExitCode;
 
 use crate::cli::columns::columns;
@@ -8,6 +10,7 @@ use crate::cli::format::{FORMAT, report, wants_json};
 use crate::cli::{Command, Failure, listed, say, warn};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::printable::shown;
+use crate::program::Conventions;
 use crate::rpc::client::{Client, Stream};
 use crate::rpc::messages::KeyReply;
 
@@ -24,10 +27,19 @@ Lists or changes the encryption keys of all members. To rotate a key,
 install the new key, use it, and then remove the old key. Continue only
 after each step has succeeded on all members.
 
+-use first checks that no member is failed, lacks the new key, or would
+forget it at a restart.
+
 Example:  keys -install=T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s=",
     flags: Some(&[
         key("install", "Install this key on all members, so that they can decrypt with it."),
         key("use", "Make all members encrypt with this key, which must be installed."),
+        Flag {
+            name: "force",
+            kind: Kind::Bool,
+            hint: "",
+            help: "With -use, change the key even if that locks members out.",
+        },
         key("remove", "Remove this key from all members. A key in use cannot be removed."),
         Flag { name: "list", kind: Kind::Bool, hint: "", help: "List the keys, and how many members hold each key." },
         Flag {
@@ -54,6 +66,8 @@ struct Change {
     failed: &'static str,
 }
 
+const USE_FAILED: &str = "Error changing primary key";
+
 const CHANGES: [Change; 3] = [
     Change {
         flag: "install",
@@ -67,7 +81,7 @@ const CHANGES: [Change; 3] = [
         command: "use-key",
         doing: "==> Changing primary key on all members...",
         done: "==> Successfully changed primary key!",
-        failed: "Error changing primary key",
+        failed: USE_FAILED,
     },
     Change {
         flag: "remove",
@@ -92,6 +106,11 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
 
 fn apply(parsed: &Parsed, change: &Change, key: &str) -> Result<ExitCode, Failure> {
     let json = wants_json(parsed)?;
+    let checks = change.flag == "use" && !parsed.is_on("force") && !Conventions::current().uses_keys_unchecked;
+    if checks {
+        // Serf's agent closes the connection when it is asked who stores keys, so the check has its own.
+        lockout::check(&mut connect(parsed)?, key)?;
+    }
     let mut client = connect(parsed)?;
     if !json {
         say(change.doing);
@@ -101,7 +120,9 @@ fn apply(parsed: &Parsed, change: &Change, key: &str) -> Result<ExitCode, Failur
         Ok((reply, error)) if error.is_empty() => {
             let result = serde_json::json!({ "messages": reply.messages, "nodes": reply.nodes });
             report(json, &result, change.done)?;
-            warn_of_unstored_keys(&mut client);
+            if !checks {
+                warn_of_unstored_keys(&mut client);
+            }
             Ok(ExitCode::SUCCESS)
         }
         Ok((reply, error)) => failed(&reply, &error),

@@ -7,6 +7,7 @@ use crate::agent::validate::validate;
 use crate::cli::agent::launch;
 use crate::cli::{Command, Failure, warn};
 use crate::config::flags::Parsed;
+use crate::config::oddity::Oddity;
 use crate::config::table::FLAGS;
 
 pub(crate) const COMMAND: Command = Command {
@@ -20,7 +21,8 @@ like -config-dir. Warns about paths, addresses and seeds that would not work
 on this host.
 
 The command opens no port, takes no lock and writes no file, so it can run
-alongside the agent.
+alongside the agent. As the ExecReload of a systemd unit, it also fails if a
+setting that protects the running agent has changed and needs a restart.
 
 Example:  validate /etc/swim",
     flags: Some(FLAGS),
@@ -30,13 +32,8 @@ Example:  validate /etc/swim",
 
 fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let mut launch = launch(parsed)?;
-    // An agent starts with `-rejoin true -node=a`, although it ignores the last two words.
     let paths = Vec::from_iter(parsed.rest.iter().take_while(|word| is_path(word)).map(PathBuf::from));
-    if let Some(word) = parsed.rest.get(paths.len()) {
-        // The value may be a key.
-        let name = word.split('=').next().unwrap_or_default();
-        warn(&format!("'{name}' and all that follows is ignored. Put flags first, and write booleans as -flag=true."));
-    }
+    launch.flags.oddities.extend(Oddity::of_arguments(&parsed.rest[paths.len()..]));
     launch.sources.extend(paths);
     Ok(validate(&launch, warn))
 }

@@ -8,8 +8,8 @@ use serde_json::Value;
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::config::duration::parse_duration;
-use crate::config::oddity::{Oddity, RepeatedKeys};
-use crate::config::table::{Field, SETTINGS};
+use crate::config::oddity::{Oddity, RepeatedKeys, names_secret};
+use crate::config::table::{Field, SETTINGS, Setting};
 use crate::config::{Settings, json};
 use crate::io_text::io_text;
 use crate::whole_file;
@@ -65,7 +65,7 @@ const FILES_MAX: usize = 4096;
 /// Decodes the contents of the file at `path`.
 pub(crate) fn decode(bytes: &[u8], path: &Path) -> Result<Settings, String> {
     let text = json::decode(bytes)?;
-    // As in Serf, whatever follows the first JSON value in the file is ignored.
+    // As in Serf, only the first JSON value is read. `oddities` finds what follows it.
     let value = Value::deserialize(&mut serde_json::Deserializer::from_str(&text)).map_err(|error| {
         match json::mistake(&text, &error) {
             // For a truncated or an empty file, begin with Serf's error text. For other errors, use the text of
@@ -100,21 +100,22 @@ pub(crate) fn decode(bytes: &[u8], path: &Path) -> Result<Settings, String> {
     Err(format!("{} error(s) decoding:\n\n{}", faults.len(), list.join("\n")))
 }
 
-/// Finds likely mistakes in the `text` of a file, whose first value is the object with these `entries`.
+/// Finds what has no effect in the `text` of a file, whose first value is the object with these `entries`.
 fn oddities(text: &str, entries: &serde_json::Map<String, Value>, path: &Path) -> Vec<Oddity> {
     let mut found = Vec::new();
-    let mut deserializer = serde_json::Deserializer::from_str(text);
-    let RepeatedKeys(mut repeated) = RepeatedKeys::deserialize(&mut deserializer).unwrap_or_default();
-    if deserializer.end().is_err() {
-        found.push(Oddity::Trailing(path.to_owned()));
+    let mut values = serde_json::Deserializer::from_str(text).into_iter();
+    let RepeatedKeys(mut repeated) = values.next().and_then(Result::ok).unwrap_or_default();
+    let rest = text.get(values.byte_offset()..).unwrap_or_default().trim();
+    if !rest.is_empty() {
+        found.push(Oddity::Trailing { path: path.to_owned(), names_secret: names_secret(rest) });
     }
 
     let mut seen = BTreeSet::new();
     for (name, value) in entries {
         let key = name.to_lowercase();
-        let turns_on_encryption = SETTINGS.iter().any(|setting| setting.key == key && setting.turns_on_encryption());
-        if turns_on_encryption && text_or_null(value) == Some("") {
-            found.push(Oddity::Unsecured(key.clone()));
+        let protection = SETTINGS.iter().find(|setting| setting.key == key).and_then(Setting::protection);
+        if let (Some(protection), Some("")) = (protection, text_or_null(value)) {
+            found.push(Oddity::Empty(protection, key.clone()));
         }
         repeated.extend(seen.replace(key));
     }
@@ -283,7 +284,7 @@ mod tests {
             "query_response_size_limit": 7, "user_event_size_limit": 8, "reconnect_interval": "3s",
             "event_retention": "5m", "event_retention_bytes": 4096,
             "log_format": "json", "enable_syslog": true, "syslog_facility": "i", "statsd_addr": "j",
-            "statsite_addr": "k", "metrics_addr": "l", "dns_servers": ["m"], "discover": "o",
+            "statsite_addr": "k", "metrics_addr": "l", "web_hosts": ["w"], "dns_servers": ["m"], "discover": "o",
             "mdns": {"Interface": "p", "disable_ipv4": true, "disable_ipv6": true},
             "values_file": "f",
             "seeds_command": "m",
@@ -369,6 +370,7 @@ mod tests {
             statsd_addr: "j".into(),
             statsite_addr: "k".into(),
             metrics_addr: "l".into(),
+            web_hosts: vec!["w".into()],
             record_path: "q".into(),
             record_size_limit: 9,
             journal_size_limit: 8,

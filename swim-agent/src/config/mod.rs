@@ -4,7 +4,7 @@
 //! override earlier ones. A single value overrides the earlier one only if it is set (see `table`). Tags are
 //! merged by key. Lists are appended (Serf: `config.go`, MergeConfig). `file` reads settings from files, `json` decodes
 //! the text of JSON files, `duration` and `key` read durations and encryption keys as Go does, `address` resolves
-//! addresses, `oddity` finds likely mistakes, and `secret` keeps keys out of debug output.
+//! addresses, `oddity` finds settings without effect, and `secret` keeps keys out of debug output.
 
 pub(crate) mod address;
 pub(crate) mod duration;

@@ -19,7 +19,7 @@ pub(crate) struct Setting {
 }
 
 /// A field of [`Settings`], by the kind that says how it is read and merged. Empty, zero and false mean "not set".
-#[derive(PartialEq, Eq)]
+#[derive(PartialEq, Eq, Hash)]
 pub(crate) enum Field<'a> {
     Text(&'a mut String),
     /// A text that no error shows.
@@ -159,7 +159,8 @@ settings! {
     log_level: Text = "INFO", is OneOf(LOG_LEVELS), flag "log-level" "=info"
         "Minimum log level: trace, debug, info, warn or err.";
     metrics_addr: Text, flag "metrics-addr" "=addr:port"
-        "Address at which to serve Prometheus metrics (/metrics) and the web UI\nwith the member list (/).";
+        "Address at which to serve Prometheus metrics (/metrics). On\n\
+         loopback, or with -web-host, it also serves the web UI (/).";
     /// The default is the host name.
     node_name: Text, flag "node" "=hostname" "Name of this member, which must be unique in the cluster.";
     heal_interval: Interval, flag "heal-interval" "=30s"
@@ -232,6 +233,10 @@ settings! {
          udp-only uses no TCP, and must be set on all members or on none.";
     values_file: Text, is Written(&[".new"]), flag "values-file" "=path"
         "File in which to save the values published with the 'set' command, so\nthat they survive a restart.";
+    /// The name is no secret, so everyone who reaches the port can then read the members and their tags.
+    web_hosts: Texts, flag "web-host" "=name"
+        "Host name or IP address in the URLs under which -metrics-addr\n\
+         serves the web UI and the members. May be given several times.";
     wire: Text = "auto", is OneOf(&["auto", "native", "serf"]), flag "wire" "=auto"
         "Protocol to use: auto, native or serf. auto adopts the protocol of the\n\
          first member that the agent meets, which may be a Serf agent. serf\n\
@@ -239,7 +244,8 @@ settings! {
     zone: Text, flag "zone" "=name"
         "Region or availability zone of this member. A broadcast enters each zone\nonly once.";
 
-    /// Networks to which member addresses must belong, such as `["10.0.0.0/8"]`. By default, all addresses are allowed.
+    /// Networks to which member addresses must belong, such as `["10.0.0.0/8"]`. Without a key or TLS, the agent
+    /// uses and hears public addresses only within these networks.
     allowed_networks: Texts;
     /// Maximum length of a datagram in bytes, from 512 to 65507. It must not exceed the path's MTU minus 28 bytes, or
     /// minus 48 bytes with IPv6.
@@ -275,7 +281,8 @@ settings! {
     reconnect_timeout: Duration;
     /// Maximum size of the recording, in bytes. The default is 1 GiB.
     record_size_limit: Number;
-    /// Token that RPC clients must send. Commands take it from `-rpc-auth` or `SERF_RPC_AUTH`.
+    /// Token that RPC clients must send. Commands take it from `-rpc-auth` or `SERF_RPC_AUTH`. A reload applies it
+    /// to new connections.
     rpc_auth: Secret;
     /// Do not leave gracefully on SIGINT.
     skip_leave_on_interrupt: Flag;

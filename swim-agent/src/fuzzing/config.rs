@@ -13,6 +13,7 @@ use crate::config::{Settings, file, key, parse_tag};
 use crate::events::filter::Filter;
 use crate::events::handlers::Handler;
 use crate::log::{Format, Level};
+use crate::program::Conventions;
 
 /// Parses the input as a configuration file, and as each kind of text that such a file may contain: a duration, a key,
 /// a tag, an event filter, a handler and a network.
@@ -54,7 +55,8 @@ pub fn config(bytes: &[u8]) {
 /// Leaves out the oddities, which depend on how the settings are written.
 fn decode(bytes: &[u8]) -> Result<Settings, String> {
     let settings = file::decode(bytes, "fuzzed.json".as_ref())?;
-    assert!(settings.warnings().all(|warning| !warning.contains(char::is_control)), "warnings are plain text");
+    let texts = settings.check_oddities(Conventions::SERF).unwrap_or_else(|error| vec![error]);
+    assert!(!texts.concat().contains(char::is_control), "the messages are plain text");
     Ok(Settings { oddities: Vec::new(), ..settings })
 }
 

@@ -9,6 +9,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
 
 use crate::handle::Agent;
+use crate::http::hosts::Hosts;
 use crate::http::{self, server};
 
 /// Sends the input, and nothing else, to an agent's HTTP server for metrics and members.
@@ -45,7 +46,9 @@ async fn ask(agent: &Arc<Agent>, bytes: &[u8]) -> Vec<u8> {
     };
     let mut answer = Vec::new();
     let turns = Semaphore::new(1);
-    let exchange = server::exchange(far, &turns, |request| http::answer(Arc::clone(agent), request));
+    let hosts = Hosts::new(true, &["a".to_owned()]);
+    let exchange =
+        server::exchange(far, &turns, |request| http::answer(Arc::clone(agent), hosts.check(request.host()), request));
     let (read, ..) = tokio::join!(reader.read_to_end(&mut answer), client, exchange);
     read.expect("the agent closes the connection");
     answer
@@ -76,9 +79,10 @@ fn check(answer: &[u8], has_no_body: bool) {
 }
 
 const BUFFER: usize = 1 << 20;
-const STATUSES: [&str; 8] = [
+const STATUSES: [&str; 9] = [
     "200 OK",
     "400 Bad Request",
+    "403 Forbidden",
     "404 Not Found",
     "405 Method Not Allowed",
     "408 Request Timeout",

@@ -3,18 +3,19 @@
 
 /// The parts of a request on which the answer depends.
 ///
-/// Headers are not even checked, although RFC 9112 demands it: health checks in shell scripts often lack `Host`. Each
-/// connection carries one request, so a malformed header cannot smuggle in another.
+/// Only the header `Host` is read. It may be missing, although RFC 9112 demands it, because health checks in shell
+/// scripts often omit it. Each connection carries one request, so a malformed header cannot smuggle in another.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Request {
     method: String,
     path: String,
     /// The part of the target after the question mark, not yet decoded.
     query: String,
+    host: String,
 }
 
 impl Request {
-    /// Reads the first line of a request. The error is the status with which to answer.
+    /// Reads the head of a request. The error is the status with which to answer.
     pub(super) fn parse(head: &[u8]) -> Result<Self, &'static str> {
         let line = head.split(|byte| *byte == b'\n').next().unwrap_or_default();
         let line = core::str::from_utf8(line).map_err(|_| BAD_REQUEST)?;
@@ -33,11 +34,17 @@ impl Request {
             // A path that cannot be decoded stays unchanged. No page has such a path, so the answer is 404.
             path: percent_decoded(path).unwrap_or_else(|| path.to_owned()),
             query: query.to_owned(),
+            host: host(&String::from_utf8_lossy(head)).unwrap_or_default().to_owned(),
         })
     }
 
     pub(super) fn method(&self) -> &str {
         &self.method
+    }
+
+    /// The value of `Host`. Empty if the header is missing.
+    pub(crate) fn host(&self) -> &str {
+        &self.host
     }
 
     /// The decoded path, such as `/members`.
@@ -63,6 +70,12 @@ impl Request {
         }
         Ok(Parameters(parameters))
     }
+}
+
+fn host(head: &str) -> Option<&str> {
+    let headers = head.lines().skip(1).take_while(|line| !line.is_empty());
+    let mut fields = headers.filter_map(|line| line.split_once(':'));
+    fields.find(|(name, _)| name.eq_ignore_ascii_case("host")).map(|(_, value)| value.trim())
 }
 
 /// Whether `text` can be a method (RFC 9110, section 5.6.2).

@@ -1,5 +1,5 @@
-//! Runs commands whose output was captured from Serf. Our program must print the same to stdout and stderr, and exit
-//! with the same code.
+//! Runs commands whose output was captured from Serf. Under the name `serf`, our program must print the same to stdout
+//! and stderr, and exit with the same code.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -8,7 +8,8 @@ use std::time::Instant;
 use serde_json::Value;
 
 use crate::support::{
-    Agent, Directory, Finished, PATIENCE, Running, at_once, command, on_localhost, run, swim, vectors,
+    Agent, Directory, Finished, PATIENCE, Running, TOKEN, at_once, command, on_localhost, run, serf_command, swim,
+    vectors,
 };
 
 /// A captured run of one of Serf's commands: its arguments and its result.
@@ -59,7 +60,7 @@ fn whole(argument: &str) -> String {
 /// troubleshooting tips, the version, and statistics of the language runtime. Returns two lists: the lines whose order
 /// is fixed, and all lines in sorted order, because members, keys and answers may come in any order.
 fn comparable(text: &str) -> (Vec<String>, Vec<String>) {
-    let text = text.replace("Usage: swim", "Usage: serf").replace("0.8.2-dev", env!("CARGO_PKG_VERSION"));
+    let text = text.replace("0.8.2-dev", env!("CARGO_PKG_VERSION"));
     let help = text.find("Usage: serf").and_then(|at| text[at..].find('\n').map(|len| at + len));
     let text = help.map_or(text.as_str(), |end| &text[..end]);
     let mut lines: Vec<String> = Vec::new();
@@ -124,13 +125,13 @@ const VARYING: [&str; 8] =
 /// in `SERF_RPC_ADDR`.
 fn compare(captured: &Captured, environment: Option<&Agent>) {
     let call = captured.call();
-    let mut command = command(&captured.arguments.iter().map(String::as_str).collect::<Vec<_>>());
+    let mut command = serf_command(&captured.arguments.iter().map(String::as_str).collect::<Vec<_>>());
     command.envs(environment.map(|agent| ("SERF_RPC_ADDR", &agent.rpc)));
     let (found, expected) = (run(command).without_key_warning(), &captured.finished);
     if call == "help members" {
         // Serf has no such command. Our program prints the help of `members`.
         assert_eq!(found.code, Some(0), "{call}: {found:?}");
-        assert!(found.stderr.starts_with("Usage: swim members [options]\n"), "{call}: {found:?}");
+        assert!(found.stderr.starts_with("Usage: serf members [options]\n"), "{call}: {found:?}");
         return;
     }
     assert_eq!(found.code, expected.code, "{call}: {found:?}");
@@ -241,6 +242,10 @@ fn outputs_as_captured() {
             at_once(runs, |captured| compare(&captured.map(swap), None));
             continue;
         };
+        // The captured commands send no token, which the key commands need on other systems.
+        if !cfg!(target_os = "linux") && captured.call().starts_with("keys") {
+            continue;
+        }
         let captured = captured.map(swap);
         let expected = &captured.finished;
         if captured.call().starts_with("reachability") && expected.code == Some(1) {
@@ -287,7 +292,7 @@ fn long_lists_of_names() {
 #[test]
 fn columns_of_keys() {
     let key = "HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=";
-    let agent = Agent::start("a", &[&format!("-encrypt={key}")]);
+    let agent = Agent::start("a", &[TOKEN, &format!("-encrypt={key}")]);
     let last = |arguments: &[&str]| agent.swim("keys", arguments).stdout.lines().last().unwrap().to_owned();
     assert_eq!(last(&["-list"]), format!("{key}  [1/1]"));
     assert_eq!(last(&["-list", "-primary"]), format!("{key}  [1/1]  primary on [1/1]"));

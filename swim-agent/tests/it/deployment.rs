@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::support::{Agent, Directory};
+use crate::support::{Agent, Directory, TOKEN};
 
 /// Copies the configuration directories `name` and `swim` from `tests/deployment` into one new directory. Agents need a
 /// copy, because they write files into the directory.
@@ -134,7 +134,7 @@ fn errors_name_settings_of_the_agent() {
 
     let key = "HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=";
     let file = directory.write("a.json", r#"{"record_path": "recording", "record_size_limit": 1}"#);
-    let flags = ["-encrypt", key, "-encrypt-verify-incoming=false", "-config-file", &file];
+    let flags = [TOKEN, "-encrypt", key, "-encrypt-verify-incoming=false", "-config-file", &file];
     let mut agent = Agent::start_in(directory.path(), &flags);
     let refused = agent.swim("keys", &["-install", key]);
     assert!(refused.stdout.contains("(encrypt_verify_incoming, encrypt_verify_outgoing)"), "{refused:?}");

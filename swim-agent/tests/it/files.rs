@@ -9,7 +9,7 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Instant;
 
-use crate::support::{Agent, Directory, PATIENCE, UNHURRIED, swim};
+use crate::support::{Agent, Directory, PATIENCE, TOKEN, UNHURRIED, swim};
 
 const OLD: &str = "HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=";
 const NEW: &str = "T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s=";
@@ -97,7 +97,7 @@ fn keys_are_written_and_restored() {
     let directory = Directory::new("keyring-file");
     let file = directory.write("keys.json", &format!("[\"{OLD}\"]"));
     fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).unwrap();
-    let arguments = ["-keyring-file", &*file];
+    let arguments = [TOKEN, "-keyring-file", &*file];
     let mut agent = Agent::start("a", &arguments);
     assert!(agent.output.contains("Encrypted: true\n"), "{}", agent.output);
     let file_is = |keys: &[&str]| {
@@ -136,7 +136,7 @@ fn keys_that_cannot_be_kept_are_reported() {
     // not empty, so that even root cannot replace it.
     let obstacle = directory.path().join("keys.json.new");
     fs::create_dir_all(obstacle.join("in-the-way")).unwrap();
-    let mut agent = Agent::start("a", &[UNHURRIED, "-keyring-file", &file]);
+    let mut agent = Agent::start("a", &[TOKEN, UNHURRIED, "-keyring-file", &file]);
     agent.wait_for(&format!(
         "[WARN] agent: Cannot replace keyring file {file}: open {file}.new: file exists. Changes of keys will be reported as \
          failed, as the next start would not know them\n"
@@ -166,9 +166,9 @@ fn one_of_two_that_cannot_keep_its_keys_is_named() {
     let directory = Directory::new("half-kept-keys");
     let files = ["a", "b"].map(|name| directory.write(&format!("{name}.json"), &format!("[\"{OLD}\"]")));
     let obstacle = directory.path().join("b.json.new");
-    let a = Agent::start("a", &[UNHURRIED, "-keyring-file", &files[0]]);
+    let a = Agent::start("a", &[TOKEN, UNHURRIED, "-keyring-file", &files[0]]);
     let join = format!("-join={}", a.bind);
-    let b = Agent::start("b", &[UNHURRIED, "-keyring-file", &files[1], &join]);
+    let b = Agent::start("b", &[TOKEN, UNHURRIED, "-keyring-file", &files[1], &join]);
     a.members_until(|members| members.matches(" alive").count() == 2);
     // Block the file of `b` only now, as if the disk had become full while the agent was running.
     fs::create_dir_all(obstacle.join("in-the-way")).unwrap();

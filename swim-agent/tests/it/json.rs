@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, Finished, Running, UNHURRIED, swim};
+use crate::support::{Agent, Finished, Running, TOKEN, UNHURRIED, swim};
 
 /// Parses the output of a command, which must be a single JSON document. Also checks the command's exit code.
 fn document(found: &Finished, code: i32) -> Value {
@@ -15,7 +15,7 @@ fn every_command_has_a_document() {
     let key = "HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=";
     let other = "T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s=";
     let encrypt = format!("-encrypt={key}");
-    let a = Agent::start("alpha", &[&encrypt, UNHURRIED, "-event-handler=query:up=echo yes"]);
+    let a = Agent::start("alpha", &[TOKEN, &encrypt, UNHURRIED, "-event-handler=query:up=echo yes"]);
     let b = Agent::start("bravo", &[&encrypt, UNHURRIED]);
     let ask = |name: &str, arguments: &[&str]| document(&a.swim(name, &[&["-format=json"], arguments].concat()), 0);
 
@@ -43,7 +43,7 @@ fn every_command_has_a_document() {
     assert!(reached["query_seconds"].as_f64() >= reached["last_ack_seconds"].as_f64(), "{reached}");
 
     let changed = json!({ "messages": {}, "nodes": 2 });
-    let change = |flag: String| document(&a.swim("keys", &["-format=json", &flag]).without_key_warning(), 0);
+    let change = |flag: String| document(&a.swim("keys", &["-format=json", "-force", &flag]).without_key_warning(), 0);
     assert_eq!(change(format!("-install={other}")), changed);
     assert_eq!(change(format!("-use={other}")), changed);
     assert_eq!(ask("keys", &["-list"])["keys"], json!({ key: 2, other: 2 }));
@@ -74,15 +74,15 @@ fn commands_without_an_agent() {
 /// the same as without the flag.
 #[test]
 fn errors_stay_out_of_the_way() {
-    let a = Agent::start("alpha", &[]);
-    let rpc = format!("-rpc-addr={}", a.rpc);
+    let [a, guarded] = [&[][..], &[TOKEN]].map(|flags| Agent::start("alpha", flags));
+    let [rpc, guarded] = [&a, &guarded].map(|agent| format!("-rpc-addr={}", agent.rpc));
     #[rustfmt::skip]
     let table: [(&[&str], &str); 7] = [
         (&["members", "-format=json", "-rpc-addr=127.0.0.1:1"],     "Error connecting to Serf agent: dial tcp 127.0.0.1:1: connect: connection refused\n"),
         (&["rtt", "-format=json", &rpc, "nobody"],                  "Could not find a coordinate for node \"nobody\"\n"),
         (&["query", "-format=json", &rpc, "_serf_conflict"],        "Error sending query: Queries cannot contain the '_serf_' prefix\n"),
         (&["join", "-format=json", &rpc, "127.0.0.1:1"],            "Error joining the cluster: "),
-        (&["keys", "-format=json", &rpc, "-list"],                  "failed:  alpha  Keyring is empty"),
+        (&["keys", "-format=json", &guarded, "-rpc-auth=token", "-list"], "failed:  alpha  Keyring is empty"),
         (&["tags", "-format=json", &rpc, "-set", "bad"],            "Error: Invalid tag: 'bad'\n"),
         (&["event", "-format=json", &rpc],                          "An event name must be specified.\n"),
     ];

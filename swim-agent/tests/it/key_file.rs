@@ -1,8 +1,8 @@
-//! Tests of `-encrypt-file`, and of the warning about a key that is empty.
+//! Tests of `-encrypt-file`.
 
 use std::fs;
 
-use crate::support::{Agent, Directory, swim};
+use crate::support::{Agent, Directory, TOKEN, swim};
 
 const KEY: &str = "HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=";
 
@@ -12,7 +12,7 @@ fn a_key_in_a_file_acts_as_one_in_the_flag_and_is_never_written() {
     let text = format!("\u{feff}{KEY}\r\n");
     let path = directory.write("key", &text);
     let mut a = Agent::start("a", &["-encrypt-file", &path]);
-    let b = Agent::start("b", &["-encrypt", KEY, "-join", &a.bind.to_string()]);
+    let b = Agent::start("b", &[TOKEN, "-encrypt", KEY, "-join", &a.bind.to_string()]);
     b.members_until(|members| members.matches("alive").count() == 2);
 
     let new = swim(&["keygen"]).stdout;
@@ -51,21 +51,4 @@ fn a_wrong_file_is_an_error_that_shows_no_key() {
     }
     let beside_an_empty_flag = swim(&["validate", "-bind=127.0.0.1", "-encrypt=", &good]);
     assert!(beside_an_empty_flag.code == Some(0) && !beside_an_empty_flag.stdout.contains("empty"));
-}
-
-#[test]
-fn an_empty_key_leaves_the_agent_open_with_a_warning() {
-    let warning = "-encrypt is empty, so nothing is encrypted";
-    let said = swim(&["validate", "-bind=127.0.0.1", "-encrypt="]);
-    assert!(said.code == Some(0) && said.stdout.contains(warning), "{said:?}");
-    Agent::start("a", &["-encrypt="]).wait_for(warning);
-}
-
-#[test]
-fn a_reload_warns_of_a_key_that_stands_twice() {
-    let directory = Directory::new("twice");
-    let mut a = Agent::start("a", &["-config-file", &directory.write("a.json", "{}")]);
-    directory.write("a.json", r#"{"retry_join": ["127.0.0.1:1"], "retry_join": []}"#);
-    a.signal("HUP");
-    a.wait_for("'retry_join' stands more than once");
 }

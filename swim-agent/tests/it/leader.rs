@@ -10,7 +10,7 @@ use crate::support::{Agent, Directory, PATIENCE, Running};
 const FLAGS: [&str; 2] = ["-election=cron:3", "-metrics-addr=127.0.0.1:0"];
 
 fn get(agent: &Agent, path: &str) -> String {
-    ask(agent.banner("Metrics"), &format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n"))
+    ask(agent.banner("Metrics"), &format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n"))
 }
 
 /// Waits until one agent leads, and all others name it. Returns its place and its token.
@@ -125,10 +125,10 @@ fn the_default_check_of_haproxy_is_answered() {
 fn a_reload_names_what_needs_a_restart() {
     let directory = Directory::new("reload");
     let mut a = Agent::start("a", &["-config-file", &directory.write("a.json", r#"{"broadcast_timeout": "1ms"}"#)]);
-    let changed = r#"{"broadcast_timeout": "1ms", "elections": ["cron:3"], "rpc_auth": "secret", "tags": {"a": "b"}}"#;
+    let changed = r#"{"broadcast_timeout": "1ms", "elections": ["cron:3"], "label": "secret", "tags": {"a": "b"}}"#;
     directory.write("a.json", changed);
     a.signal("HUP");
     a.wait_for("setting elections applies only after a restart");
-    a.wait_for("setting rpc_auth applies only after a restart");
+    a.wait_for("setting label applies only after a restart");
     assert!(a.output.matches("after a restart").count() == 2 && !a.output.contains("secret"), "{}", a.output);
 }

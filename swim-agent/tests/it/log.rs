@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 
 use serde_json::Value;
 
-use crate::support::{Agent, Directory, reserved, swim};
+use crate::support::{Agent, Directory, TOKEN, reserved, swim};
 
 /// With `-log-format=json`, everything that the agent prints consists of JSON objects, each on a line of its own.
 #[test]
@@ -65,7 +65,7 @@ fn lines_that_others_depend_on() {
         let debug = ["-profile=lan", "-log-level=debug", "-wire=serf", "-keyring-file", &keys];
         Agent::start(name, &[&debug, arguments].concat())
     };
-    let mut a = start("a", &["-tags-file", &tags, "-config-file", &file]);
+    let mut a = start("a", &[TOKEN, "-tags-file", &tags, "-config-file", &file]);
     let seed = a.bind.to_string();
     let mut b = start("b", &["-retry-join", &seed]);
     let address = format!("-bind={}", reserved());
@@ -314,7 +314,7 @@ fn accusations() {
 #[test]
 fn changes_of_keys() {
     let key = format!("-encrypt={}", KEYS[0]);
-    let mut agent = Agent::start("a", &["-wire=serf", &key]);
+    let mut agent = Agent::start("a", &[TOKEN, "-wire=serf", &key]);
     for (command, code, lines) in [
         (format!("-install={}", KEYS[1]), 0, &["[INFO] serf: Received install-key query (from: a)"][..]),
         (format!("-use={}", KEYS[1]), 0, &["[INFO] serf: Received use-key query (from: a)"]),
@@ -336,10 +336,10 @@ fn changes_of_keys() {
         ("-list".to_owned(), 0, &["[INFO] serf: Received list-keys query (from: a)"]),
     ] {
         agent.forget();
-        assert_eq!(agent.swim("keys", &[&command]).code, Some(code), "{command}");
+        assert_eq!(agent.swim("keys", &["-force", &command]).code, Some(code), "{command}");
         lines.iter().for_each(|line| agent.wait_for(line));
     }
-    let mut open = Agent::start("b", &["-wire=serf"]);
+    let mut open = Agent::start("b", &[TOKEN, "-wire=serf"]);
     assert_eq!(open.swim("keys", &["-list"]).code, Some(1));
     open.wait_for("[ERR] serf: Keyring is empty (encryption not enabled)\n");
     assert_eq!(open.swim("keys", &[&format!("-install={}", KEYS[0])]).code, Some(1));

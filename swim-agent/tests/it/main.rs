@@ -55,6 +55,8 @@ mod pages;
 mod paths;
 #[cfg(unix)]
 mod printable;
+#[cfg(unix)]
+mod protections;
 mod ready;
 #[cfg(unix)]
 mod record;
@@ -70,6 +72,8 @@ mod saved;
 mod seed_lists;
 mod srv;
 mod startup;
+#[cfg(target_os = "linux")]
+mod strangers;
 mod support;
 mod systemd;
 #[cfg(unix)]

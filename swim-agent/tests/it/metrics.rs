@@ -33,7 +33,7 @@ fn prometheus_can_ask() {
     let address = a.banner("Metrics");
     let deadline = Instant::now() + PATIENCE;
     let text = loop {
-        let answer = ask(address, "GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n");
+        let answer = ask(address, "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n");
         let (head, text) = answer.split_once("\r\n\r\n").unwrap();
         assert!(head.starts_with("HTTP/1.1 200 OK\r\n"), "{head}");
         assert!(head.contains(&format!("Content-Length: {}", text.len())), "{head}");
@@ -58,11 +58,11 @@ fn prometheus_can_ask() {
     assert!(value(&text, "swim_rpc_clients_total").unwrap() >= 2.0);
     assert!(value(&text, "swim_rpc_commands_total").unwrap() >= 4.0);
 
-    assert!(ask(address, "GET /nothing HTTP/1.1\r\nHost: a\r\n\r\n").starts_with("HTTP/1.1 404 "));
-    assert!(ask(address, "DELETE /metrics HTTP/1.1\r\nHost: a\r\n\r\n").starts_with("HTTP/1.1 405 "));
+    assert!(ask(address, "GET /nothing HTTP/1.1\r\nHost: localhost\r\n\r\n").starts_with("HTTP/1.1 404 "));
+    assert!(ask(address, "DELETE /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n").starts_with("HTTP/1.1 405 "));
     // Even if many clients connect and send no request, others are served.
     let silent: Vec<_> = (0..40).map(|_| TcpStream::connect(address).unwrap()).collect();
-    assert!(ask(address, "GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n").starts_with("HTTP/1.1 200 OK"));
+    assert!(ask(address, "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n").starts_with("HTTP/1.1 200 OK"));
     drop(silent);
     drop(b);
 }

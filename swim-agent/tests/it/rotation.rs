@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::support::{Agent, Directory, UNHURRIED, run};
+use crate::support::{Agent, Directory, TOKEN, UNHURRIED, run};
 
 #[test]
 fn the_documented_rotation() {
@@ -42,13 +42,36 @@ fn members_that_would_lose_a_new_key_are_named() {
     const OLD: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
     const NEW: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=";
     let directory = Directory::new("unstored");
-    let a = Agent::start("a", &[UNHURRIED, "-keyring-file", &directory.write("keys", &format!("[\"{OLD}\"]"))]);
+    let a = Agent::start("a", &[TOKEN, UNHURRIED, "-keyring-file", &directory.write("keys", &format!("[\"{OLD}\"]"))]);
     let _b = Agent::start("b", &[UNHURRIED, "-encrypt", OLD, "-join", &a.bind.to_string()]);
     a.members_until(|members| members.matches("alive").count() == 2);
     assert_eq!(a.swim("wire", &[]).stderr, "");
     for finished in [a.swim("keys", &["-install", NEW]), a.swim("wire", &[])] {
         assert!(finished.code == Some(0) && finished.stderr.contains("locks them out: b. "), "{finished:?}");
     }
+}
+
+#[test]
+fn a_key_is_not_used_if_that_would_lock_a_member_out() {
+    const OLD: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
+    const NEW: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=";
+    let directory = Directory::new("lockout");
+    let keyring = directory.write("a", &format!("[\"{OLD}\", \"{NEW}\"]"));
+    let a = Agent::start("a", &[TOKEN, UNHURRIED, "-keyring-file", &keyring]);
+    let b = Agent::start("b", &[UNHURRIED, "-encrypt", OLD, "-join", &a.bind.to_string()]);
+    a.members_until(|members| members.matches("alive").count() == 2);
+    let is_refused = |reason: &str| {
+        let said = a.swim("keys", &["-use", NEW]);
+        assert!(said.code == Some(1) && said.stdout.contains(reason) && said.stdout.contains("-force"), "{said:?}");
+        assert!(std::fs::read_to_string(&keyring).unwrap().split('"').nth(1) == Some(OLD));
+    };
+    is_refused("Only 1 of 2 members have this key");
+    assert_eq!(a.swim("keys", &["-install", NEW]).code, Some(0));
+    is_refused("would restart with the old key: b.");
+    drop(b);
+    a.members_until(|members| members.contains("failed"));
+    is_refused("would come back with the old key: b.");
+    assert_eq!(a.swim("keys", &["-force", "-use", NEW]).code, Some(0));
 }
 
 #[test]

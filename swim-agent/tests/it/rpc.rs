@@ -292,7 +292,10 @@ fn two_agents_as_captured() {
         driver.play(driver.steps.len()); // Sends an event that the stopped stream would have received.
         stream.play(stream.steps.len());
         for session in ["query", "keys_unencrypted", "forceleave_tags", "stats"] {
-            Replay::run(session, &both);
+            // The captured client sends no token, which the key commands need on other systems.
+            if cfg!(target_os = "linux") || session != "keys_unencrypted" {
+                Replay::run(session, &both);
+            }
         }
         rpca.rtt_known("rpcb");
         Replay::run("get_coordinate", &both);
@@ -301,6 +304,8 @@ fn two_agents_as_captured() {
     assert_eq!(rpca.ended(), Some(0));
 }
 
+/// The captured client sends no token, which the key commands need on other systems.
+#[cfg(target_os = "linux")]
 #[test]
 fn keys_as_captured() {
     let key = "-encrypt=T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s=";

@@ -48,7 +48,6 @@ fn odd_configurations_of_serf() {
     let directory = Directory::new("odd");
     for (text, expected) in [
         ("{\"tags\": {\"a\": \"x\"}}\n\n", "a=x"),
-        ("{\"tags\": {\"a\": \"x\"}}\n{\"tags\": {\"b\": \"y\"}}\n", "a=x"),
         ("{\"tags\": {\"a\": \"x\"}, \"protocol\": 4.0, \"query_size_limit\": 2e3}", "a=x"),
         ("{\"tags\": {\"a\": null}, \"MsgpackUseNewTimeFormat\": true}", "a="),
         ("null\n", ""),

@@ -31,6 +31,9 @@ const ASK_AGAIN: Duration = Duration::from_secs(3);
 /// are 3.5 and 1.6 seconds.
 pub(crate) const UNHURRIED: &str = "-profile=wan";
 
+/// Gives an agent an RPC token, which the key commands need except on Linux. [`Agent::swim`] then sends it.
+pub(crate) const TOKEN: &str = concat!("-config-file=", env!("CARGO_MANIFEST_DIR"), "/tests/it/token.json");
+
 /// Calls `work` for all `items` at once, each on its own thread, so that their waits overlap. Returns the results in
 /// the order of the items.
 pub(crate) fn at_once<I: Send, T: Send>(items: impl IntoIterator<Item = I>, work: impl Fn(I) -> T + Sync) -> Vec<T> {
@@ -127,6 +130,32 @@ pub(crate) fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_swim"));
     command.args(arguments).env_remove("SERF_RPC_ADDR").env_remove("SERF_RPC_AUTH");
     command
+}
+
+/// Like [`command`], but the program has the name `serf`.
+pub(crate) fn serf_command(arguments: &[&str]) -> Command {
+    let mut command = command(arguments);
+    name_serf(&mut command);
+    command
+}
+
+/// Gives the program the name `serf`. Fits the argument `how` of [`Agent::start_with`].
+#[cfg(unix)]
+pub(crate) fn name_serf(command: &mut Command) {
+    std::os::unix::process::CommandExt::arg0(command, "serf");
+}
+
+/// Windows takes the name from the file, so this runs a copy.
+#[cfg(windows)]
+pub(crate) fn name_serf(command: &mut Command) {
+    static COPY: LazyLock<PathBuf> = LazyLock::new(|| {
+        let copy = Path::new(env!("CARGO_BIN_EXE_swim")).with_file_name("serf.exe");
+        std::fs::copy(env!("CARGO_BIN_EXE_swim"), &copy).unwrap();
+        copy
+    });
+    let mut renamed = Command::new(&*COPY);
+    renamed.args(command.get_args());
+    *command = renamed;
 }
 
 pub(crate) fn run(mut command: Command) -> Finished {
@@ -305,6 +334,8 @@ pub(crate) struct Agent {
     pub(crate) bind: SocketAddr,
     /// The RPC address, in the format of the flag `-rpc-addr`.
     pub(crate) rpc: String,
+    /// Whether the agent was started with [`TOKEN`].
+    has_token: bool,
     running: Running,
     /// The directory of the RPC socket, if RPC uses a Unix socket. The directory is removed when the agent is dropped.
     _directory: Option<Directory>,
@@ -344,21 +375,23 @@ impl Agent {
         let mut command = command(&all);
         command.args(arguments);
         how(&mut command);
-        Self::await_banner(Running::spawn(command))
+        Self::spawn(command)
     }
 
     /// Starts an agent with `directory` as its working directory.
     pub(crate) fn start_in(directory: &Path, arguments: &[&str]) -> Self {
         let mut command = command(&["agent", "-profile=local", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0"]);
         command.current_dir(directory).args(arguments);
-        Self::await_banner(Running::spawn(command))
+        Self::spawn(command)
     }
 
-    fn await_banner(mut running: Running) -> Self {
+    fn spawn(command: Command) -> Self {
+        let has_token = command.get_args().any(|argument| argument == TOKEN);
+        let mut running = Running::spawn(command);
         running.wait_for("Log data will now stream in");
         let name = running.said("Node name").to_owned();
         let (bind, rpc) = (running.said("Bind addr").parse().unwrap(), running.said("RPC addr").to_owned());
-        Self { name, bind, rpc, running, _directory: None }
+        Self { name, bind, rpc, has_token, running, _directory: None }
     }
 
     /// The quoted address in the line of the output that contains `what`.
@@ -368,8 +401,9 @@ impl Agent {
 
     /// Runs a command of `swim`, such as `members`, with the RPC address of this agent.
     pub(crate) fn swim(&self, name: &str, arguments: &[&str]) -> Finished {
-        let rpc = format!("-rpc-addr={}", self.rpc);
-        swim(&[&[name, &rpc], arguments].concat())
+        let mut command = command(&[&[name, &format!("-rpc-addr={}", self.rpc)], arguments].concat());
+        command.envs(self.has_token.then_some(("SERF_RPC_AUTH", "token")));
+        run(command)
     }
 
     /// Runs `swim members` again and again until `enough` accepts the output, and returns that output.

@@ -52,14 +52,19 @@ fn arguments_are_read_as_settings() {
     };
     passes_with(&[path], "no file called *.json");
     assert_eq!(swim(&["validate", "-bind=127.0.0.1", &directory.write("good.json", "{}")]).stderr, "");
-    passes_with(&[path, "-node=a"], "'-node' and all that follows is ignored");
-    passes_with(&["-replay", "true"], "'true' and all that follows is ignored");
-    passes_with(&["-tag", "a=b", "c=/d"], "'c' and all that follows is ignored");
-    passes_with(&["-retry-join", "127.0.0.1", "127.0.0.2"], "'127.0.0.2' and all that follows is ignored");
+    let strays: [&[&str]; 4] = [
+        &[path, "-node=a"],
+        &["-replay", "true"],
+        &["-tag", "a=b", "c=/d"],
+        &["-retry-join", "127.0.0.1", "127.0.0.2"],
+    ];
+    for arguments in strays {
+        let said = swim(&[&["validate", "-bind=127.0.0.1"], arguments].concat());
+        assert!(said.code == Some(1) && said.stdout.contains("that is not a flag"), "{said:?}");
+    }
     assert_eq!(swim(&["validate", &format!("{path}/typo")]).code, Some(1));
     directory.write("bad.json", "{");
     assert_eq!(swim(&["validate", path]).code, Some(1));
-    Agent::start("a", &[path]).wait_for("The first word that is no flag");
 }
 
 #[cfg(unix)]

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::process::Command;
 
-use crate::support::{Agent, Directory, Finished, after, at_once, command, run, swim};
+use crate::support::{Agent, Directory, Finished, TOKEN, after, at_once, command, run, swim};
 
 const KEYRING: &str = "[\"HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=\"]";
 
@@ -43,7 +43,7 @@ fn files_beside_ours_stay_as_they_are() {
     let keyring = directory.write("keyring", KEYRING);
     let others = [("keyring.new", KEYRING), ("tags.new", "notes")];
     let others = others.map(|(name, text)| (directory.write(name, text), text));
-    let agent = Agent::start_in(directory.path(), &["-keyring-file=keyring", "-tags-file=tags"]);
+    let agent = Agent::start_in(directory.path(), &[TOKEN, "-keyring-file=keyring", "-tags-file=tags"]);
     assert_eq!(agent.swim("keys", &["-install=T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s="]).code, Some(0));
     assert_eq!(agent.swim("tags", &["-set", "a=1"]).code, Some(0));
     assert!(fs::read_to_string(keyring).unwrap().contains("T9jn"));

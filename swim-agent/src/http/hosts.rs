@@ -1,0 +1,72 @@
+//! Decides who may see the members and their tags (docs/security.md, "The web UI").
+//!
+//! A loopback listener is not enough: a web page can make its own host name resolve to 127.0.0.1, and then read the
+//! answers. The browser still sends that name in `Host`.
+
+use core::net::IpAddr;
+use std::sync::Arc;
+
+/// The values of `Host` for which the members are served.
+#[derive(Clone, Debug)]
+pub(crate) struct Hosts {
+    is_loopback: bool,
+    listed: Arc<[String]>,
+}
+
+impl Hosts {
+    /// `listed` is the setting `web_hosts`.
+    pub(crate) fn new(is_loopback: bool, listed: &[String]) -> Self {
+        Self { is_loopback, listed: listed.iter().map(|host| name_of(host)).filter(|name| !name.is_empty()).collect() }
+    }
+
+    /// Fails with the text of the refusal if a request with this `Host` may not see the members.
+    pub(crate) fn check(&self, host: &str) -> Result<(), String> {
+        let name = name_of(host);
+        let is_unspoofable = name.is_empty() || name == "localhost" || name.parse::<IpAddr>().is_ok();
+        if self.is_loopback && is_unspoofable || self.listed.contains(&name) {
+            return Ok(());
+        }
+        Err(format!(
+            "the members are not served to the host name {name:?}. To serve them to everyone who reaches this port, \
+             add that name to the setting web_hosts, or to the flag -web-host"
+        ))
+    }
+}
+
+/// A host without its port, its brackets and a final dot, in lower case.
+fn name_of(host: &str) -> String {
+    let name = match host.strip_prefix('[') {
+        Some(rest) => rest.split(']').next(),
+        None if host.parse::<IpAddr>().is_ok() => Some(host),
+        None => host.split(':').next(),
+    };
+    name.unwrap_or_default().trim_end_matches('.').to_ascii_lowercase()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_sees_the_members() {
+        let listed = ["Web-1.example", "10.0.0.7:7980", "fd00::7", ""].map(String::from);
+        #[rustfmt::skip]
+        let table = [
+            // Host                     on loopback  elsewhere
+            ("",                        true,        false),
+            ("localhost:7980",          true,        false),
+            ("127.0.0.1:7980",          true,        false),
+            ("[::1]:7980",              true,        false),
+            ("other.example:7980",      false,       false),
+            ("localhost.other.example", false,       false),
+            ("127.0.0.1.other.example", false,       false),
+            ("web-1.EXAMPLE.:80",       true,        true),
+            ("10.0.0.7",                true,        true),
+            ("[fd00::7]:7980",          true,        true),
+        ];
+        for (host, on_loopback, elsewhere) in table {
+            let found = [true, false].map(|is_loopback| Hosts::new(is_loopback, &listed).check(host).is_ok());
+            assert_eq!(found, [on_loopback, elsewhere], "{host}");
+        }
+    }
+}
