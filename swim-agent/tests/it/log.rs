@@ -125,7 +125,7 @@ fn lines_that_others_depend_on() {
     // by gossip. So repeat the command until that happens.
     let rpc = format!("-rpc-addr={}", a.rpc);
     a.wait_for_asking("[DEBUG] serf: messageLeaveType: c", || {
-        assert_eq!(swim(&["force-leave", &rpc, "c"]).code, Some(0));
+        assert_eq!(swim(&["force-leave", &rpc, "-rpc-auth=token", "c"]).code, Some(0));
     });
     a.wait_for("[INFO] agent: Force leaving node: c");
     a.wait_for("[INFO] serf: EventMemberLeave (forced): c 127.0.0.1");
