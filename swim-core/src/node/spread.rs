@@ -1,10 +1,10 @@
-//! Ends a step of the leave when the tree has spread its message (docs/protocol/broadcast.md 6).
+//! Ends a step of the leave, or a change of tags, when the tree has spread its message (docs/protocol/broadcast.md 6).
 //!
-//! The step also waits for gossip, which takes several ticks. Whichever is first ends it. A change of tags waits for
-//! gossip alone: its caller relies on the slowest member, of which the acks of our own receivers say nothing.
+//! Both also wait for gossip, which takes several ticks. Whichever is first ends the wait.
 
 use core::time::Duration;
 
+use crate::node::commands::Commands;
 use crate::node::drain::Drain;
 use crate::path::Paths;
 use crate::serf::Serf;
@@ -21,9 +21,9 @@ pub(super) enum Spread {
 }
 
 impl Spread {
-    /// Whether the tree can end the current step of a leave.
-    pub(super) fn is_awaited(swim: &Swim, serf: &Serf) -> bool {
-        serf.is_spreading_leave() && swim.reach_of(Path::Tree) == Reach::All
+    /// Whether the tree can end the current step of a leave, or the wait for new tags.
+    pub(super) fn is_awaited(swim: &Swim, serf: &Serf, commands: &Commands) -> bool {
+        (serf.is_spreading_leave() || commands.has_updates()) && swim.reach_of(Path::Tree) == Reach::All
     }
 
     /// Returns whether the step can end.
@@ -36,11 +36,9 @@ impl Spread {
                 false
             }
             // An asker stops waiting for a member that has left, so our answers to open queries have to arrive first.
-            Self::Acknowledged(_) if serf.owes_answer() => false,
-            Self::Acknowledged(at) => {
-                swim.dissemination.has_settled(now, at, paths.has_datagrams())
-                    && !has_sent_beside_tree(now, serf, drain)
-            }
+            Self::Acknowledged(_) if serf.is_spreading_leave() && serf.owes_answer() => false,
+            Self::Acknowledged(_) if serf.is_spreading_leave() && has_sent_beside_tree(now, serf, drain) => false,
+            Self::Acknowledged(at) => swim.dissemination.has_settled(now, at, paths.has_datagrams()),
         }
     }
 }

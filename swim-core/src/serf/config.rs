@@ -32,9 +32,10 @@ pub struct Config {
     /// intent, to the SWIM announcement of its leave, and to a change of its tags.
     ///
     /// If another member is pruned (forgotten on request) while it is leaving, this node forgets it after
-    /// `broadcast_timeout` plus `leave_propagate_delay`.
+    /// `broadcast_timeout` plus `leave_propagate_delay`. With the native protocol, it also waits until the member is gone.
     pub broadcast_timeout: Duration,
     /// How long a node keeps running after it announces its leave, so that other members can pass the announcement on.
+    /// A node that is alone does not wait.
     pub leave_propagate_delay: Duration,
     /// How often the node checks for members that it can forget. If this is zero, members are never forgotten.
     pub reap_interval: Duration,
@@ -93,6 +94,10 @@ pub struct Config {
     /// If no new member event arrives for this long, the delayed member events are reported without waiting for the end
     /// of `coalesce_period`.
     pub quiescent_period: Duration,
+    /// If set, replaces `coalesce_period` while the node uses the native protocol, where changes spread much faster.
+    pub native_coalesce_period: Option<Duration>,
+    /// If set, replaces `quiescent_period` while the node uses the native protocol.
+    pub native_quiescent_period: Option<Duration>,
     /// Maximum time that user events are delayed if they allow coalescing. If several delayed events have the same
     /// name, only the last is reported. If `user_coalesce_period` or `user_quiescent_period` is zero, events are
     /// reported immediately.
@@ -189,6 +194,8 @@ impl Default for Config {
             event_bytes_max: 4 << 20,
             coalesce_period: Duration::ZERO,
             quiescent_period: Duration::ZERO,
+            native_coalesce_period: None,
+            native_quiescent_period: None,
             user_coalesce_period: Duration::ZERO,
             user_quiescent_period: Duration::ZERO,
             queue_depth_max: 4096,

@@ -20,7 +20,9 @@ use crate::swim::members::suspicion::Bounds;
 pub struct Config {
     /// How long a member may be unresponsive without being marked as failed. When a member really fails, all other
     /// members usually know about one second after this time has passed. Values below 50 ms are treated as 50 ms.
-    /// Applies only to the native protocol.
+    ///
+    /// With Serf's protocol, a suspicion lasts at least this long. HashiCorp's agents in the cluster keep their own
+    /// times, and may declare a member failed sooner.
     ///
     /// With `None`, the tolerance depends on `probe_interval`, `probe_timeout` and `suspicion_mult`. It is 3 s if they
     /// match the [`lan`](Self::lan) preset, 6 s if they match [`wan`](Self::wan), and 0.5 s if they match
@@ -273,8 +275,11 @@ impl Config {
         ];
         let timing = |config: &Self| (config.probe_interval, config.probe_timeout, config.suspicion_mult);
         let preset = presets.iter().find(|(preset, _)| timing(preset) == timing(self));
-        let given = self.stall_tolerance.map(|tolerance| tolerance.min(TOLERANCE_MAX));
-        given.or_else(|| preset.map(|(_, tolerance)| *tolerance))
+        self.explicit_tolerance().or_else(|| preset.map(|(_, tolerance)| *tolerance))
+    }
+
+    pub(crate) fn explicit_tolerance(&self) -> Option<Duration> {
+        self.stall_tolerance.map(|tolerance| tolerance.min(TOLERANCE_MAX))
     }
 
     /// Whether members may have the address `ip`.

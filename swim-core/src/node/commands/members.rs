@@ -70,8 +70,9 @@ impl Node {
 
     /// Replaces this node's tags and announces them.
     ///
-    /// The reply is [`Reply::Done`](crate::Reply::Done). It arrives when the announcement has been sent, or immediately
-    /// if there are no other members. The reply contains an error in two cases:
+    /// The reply is [`Reply::Done`](crate::Reply::Done). It arrives when the announcement has had time to spread, or
+    /// immediately if there are no other members. With the native protocol, that takes about 60 ms on a LAN. A member
+    /// that is paused or unusually distant may get the tags later. The reply contains an error in two cases:
     ///
     /// - [`NotAlive`](CommandError::NotAlive): the node is leaving. The tags have not changed.
     /// - [`TimedOut`](CommandError::TimedOut): the tags have changed, but the announcement was not sent within
@@ -112,6 +113,7 @@ impl Node {
             if serf.set_tags(&mut cx, swim, tags.clone(), id) {
                 cx.timers.arm(Timer::Update, now + timeout);
                 core.commands.updates.push_back(id);
+                core.await_spread(now);
             } else {
                 core.commands.done(id, Ok(()));
             }

@@ -106,7 +106,10 @@ impl Bounds {
         let thousandths = (scale * 1000.0) as u32;
         let timeout_min =
             config.probe_interval.saturating_mul(config.suspicion_mult).saturating_mul(thousandths) / 1000;
-        Self { timeout_min, timeout_max: timeout_min.saturating_mul(config.suspicion_max_timeout_mult) }
+        let timeout_max = timeout_min.saturating_mul(config.suspicion_max_timeout_mult);
+        // An explicit tolerance never shortens a suspicion, because a refutation needs time to spread by gossip.
+        let tolerance = config.explicit_tolerance().unwrap_or_default();
+        Self { timeout_min: timeout_min.max(tolerance), timeout_max: timeout_max.max(tolerance) }
     }
 }
 

@@ -19,7 +19,7 @@ fn parse_keyring(bytes: &[u8]) -> Result<Vec<Key>, Failure> {
     let json = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     let texts: Vec<String> = serde_json::from_slice(json).map_err(|error| {
         // Do not use serde_json's error message, because it may quote a key.
-        format!("not a keyring: not a list of texts at line {} column {}", error.line(), error.column())
+        format!("not a keyring: expected a JSON list of keys at line {} column {}", error.line(), error.column())
     })?;
     let decode = |text: &String| {
         let text: String = text.split_whitespace().collect();
@@ -51,6 +51,6 @@ mod tests {
             assert!(!error.contains("HvY"), "{error}");
         }
         let error = parse_keyring(format!("\n\"{KEY}\"").as_bytes()).unwrap_err();
-        assert_eq!(error, "not a keyring: not a list of texts at line 2 column 46");
+        assert_eq!(error, "not a keyring: expected a JSON list of keys at line 2 column 46");
     }
 }

@@ -1,9 +1,9 @@
-//! Members leave and join.
+//! Members leave, change their tags and join.
 
 use core::time::Duration;
 
 use futures_lite::future::zip;
-use swim_core::MemberEvent;
+use swim_core::{MemberEvent, Tags};
 use swim_driver::{Event, Query, QueryAnswer};
 use swim_sim::network::Latency;
 use swim_sim::{ms, secs};
@@ -25,6 +25,32 @@ async fn leave(rig: &Rig<'_>, name: &str, others: &[String], is_last: fn(&Event)
         let is_in_order = rig.told(other, began).iter().take_while(|it| !is_leave(it)).any(is_last);
         assert!(is_in_order, "at {other}, the leave of {name} has overtaken its last message");
     }
+}
+
+/// Changes the tags of a member, checks that the `others` have them, and returns how long the call took.
+async fn set_tags(rig: &Rig<'_>, name: &str, others: &[String]) -> Duration {
+    let (began, tags) = (rig.sim.clock(), Tags::from_iter([("state", "draining")]));
+    rig.at(name).set_tags(tags.clone()).await.expect("they are announced");
+    for other in others {
+        assert_eq!(rig.at(other).member(name.as_bytes()).expect("it is listed").tags(), tags, "of {name} at {other}");
+    }
+    rig.sim.clock() - began
+}
+
+#[test]
+fn tags_wait_for_acks_and_not_for_gossip() {
+    with_both_transports(0..1, async |rig, rng| {
+        let names = rig.start(12, rng, |_| {}).await;
+        rig.sim.sleep(secs(20)).await;
+        let took = set_tags(rig, &names[0], &names).await;
+        // A young member without datagrams allows for TCP's slow repair of a loss.
+        let has_datagrams = rig.at(&names[0]).stats().datagrams_sent > 0;
+        assert!(took < ms(100) || !has_datagrams, "the tags took {took:?}");
+
+        // The sender sees only the acks of its own receivers, so pause all that could be among them.
+        names[..11].iter().for_each(|name| rig.sim.pause(name, ms(150)));
+        set_tags(rig, &names[11], &names).await;
+    });
 }
 
 #[test]

@@ -4,4 +4,5 @@ mod busy;
 mod deploys;
 mod rig;
 mod values;
+mod waits;
 mod zones;
