@@ -28,7 +28,8 @@ pub struct Joined {
     /// them answers.
     pub reached: usize,
     /// The seeds that were not reached at any address. A seed has one entry for each of its addresses that was tried or
-    /// belongs to this member, or a single entry if no address was found.
+    /// belongs to this member, or a single entry if no address was found. A seed that has not answered within a second
+    /// of the first success is listed as timed out.
     pub failed: Vec<SeedFailure>,
 }
 
