@@ -11,7 +11,7 @@ use std::time::Instant;
 use serde_json::json;
 
 use crate::client::Client;
-use crate::support::{Agent, Directory, PATIENCE, UNHURRIED, at_once, kill, on_localhost, vectors};
+use crate::support::{Agent, Directory, PATIENCE, Running, UNHURRIED, at_once, on_localhost, vectors};
 
 /// Reads a file repeatedly until `enough` accepts its text, and returns the text.
 pub(crate) fn file_until(path: &Path, enough: impl Fn(&str) -> bool) -> String {
@@ -326,16 +326,33 @@ fn children_in_the_background_are_listened_to() {
     scene.log_until(|log| log == "done\n");
 }
 
-/// Processes that a script leaves in the background keep the script's output open. Neither the response nor the next
-/// event waits for them.
+/// The answer waits for the script's background processes, but the next script does not.
 #[test]
-fn children_in_the_background_hold_nothing_up() {
-    let scene = Scene::new("background", &["query:q=sleep 60 & echo $! >> LOG; echo answer"], &[]);
-    assert_eq!(answers(&scene.agent, "q"), ["Response from 'a': answer"]);
-    assert_eq!(answers(&scene.agent, "q"), ["Response from 'a': answer"]);
-    for child in scene.log_until(|log| log.lines().count() == 2).lines() {
-        // The background process is still running.
-        kill("TERM", child.parse().unwrap());
+fn children_in_the_background_add_to_the_answer() {
+    let checks = format!("query:q=echo disk ok; echo asked >> LOG; ({UNTIL_TOLD}; echo database DOWN) &");
+    let scene = Scene::new("background", &[&checks, "user=echo next >> LOG"], &[]);
+    let mut query = Running::start(&["query", &format!("-rpc-addr={}", scene.agent.rpc), "-timeout=1h", "q"]);
+    scene.log_until(|log| log == "asked\n");
+    event(&scene.agent, "go", "");
+    scene.log_until(|log| log == "asked\nnext\n");
+    scene.tell();
+    assert_eq!(query.ended(), Some(0));
+    assert!(query.output.contains("Response from 'a': disk ok\ndatabase DOWN\n"), "{}", query.output);
+}
+
+#[test]
+fn an_agent_that_stops_sends_the_answers_that_wait() {
+    let script = format!("query:q=echo stopping; ({UNTIL_TOLD}) &");
+    for signal in ["INT", "TERM"] {
+        let scene = Scene::new("stopping", &[&script, "user=echo next >> LOG"], &[UNHURRIED]);
+        let asker = Agent::start("b", &[UNHURRIED, &format!("-join={}", scene.agent.bind)]);
+        let mut query = Running::start(&["query", &format!("-rpc-addr={}", asker.rpc), "-node=a", "-timeout=1h", "q"]);
+        query.wait_for("Ack from 'a'");
+        // The next script runs only when the first has ended.
+        event(&scene.agent, "go", "");
+        scene.log_until(|log| log == "next\n");
+        scene.agent.signal(signal);
+        query.wait_for("Response from 'a': stopping");
     }
 }
 
@@ -345,7 +362,7 @@ fn output_that_comes_too_late_for_the_answer_causes_a_warning() {
     let script = format!("({UNTIL_TOLD}; echo late; sleep 0.2; echo later; echo done >> LOG) & echo early");
     let mut scene = Scene::new("late", &[&format!("query:q,user:go={script}")], &[]);
     event(&scene.agent, "go", "");
-    assert_eq!(answers(&scene.agent, "q"), ["Response from 'a': early"]);
+    assert_eq!(query(&scene.agent, "q", &["-timeout=8s"]), ["Response from 'a': early"]);
     scene.tell();
     scene.log_until(|log| log.matches("done").count() == 2);
     scene.agent.wait_for("printed more after it had ended");
