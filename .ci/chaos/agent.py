@@ -58,7 +58,7 @@ class Agent(Host):
         super().__init__(history, number)
         self.programs, self.random = programs, Random(f"{seed} {number}")
         self.consumers, self.flags = ["rpc", *handlers], SECURITY[history.security]
-        # As `swim event` does by default. The names differ, so no event may be merged with another.
+        # As `swim event -coalesce` does. The names differ, so no event may be merged with another.
         self.coalesces = number % 3 == 2
         self.votes = False  # Whether it takes part in the election of the embedded members.
         self.cli = Cli(programs[0], f"unix:{Path(self.name, 'rpc').resolve()}")

@@ -44,7 +44,7 @@ play_recipes() { # folder with their files, key
 
     page=$(printf /index.html | sha256sum | cut -c1-64)
     touch "/var/cache/pages/$page" /var/cache/pages/kept
-    swim event -coalesce=false purge /index.html
+    swim event purge /index.html
     within 90 prints kept ls /var/cache/pages
     echo 'right: the cache'
 

@@ -13,16 +13,38 @@ pub(crate) struct Conventions {
     pub(crate) tolerates_ignored_settings: bool,
     /// Whether `keys -use` changes the key without checking that it locks no member out.
     pub(crate) uses_keys_unchecked: bool,
+    /// The default of `event -coalesce`.
+    pub(crate) coalesces_events: bool,
+    /// Whether `query -tag` also selects members where only a part of the tag matches.
+    pub(crate) matches_parts_of_tags: bool,
+    /// Whether a reload replaces all tags, including those that were set over RPC.
+    pub(crate) reload_replaces_tags: bool,
+    /// Whether the errors for an unusable keyring and an invalid filter have Serf's words, which omit the cause.
+    pub(crate) has_terse_errors: bool,
 }
 
 impl Conventions {
     /// The conventions under any name but `serf`.
-    pub(crate) const OWN: Self =
-        Self { guesses_serfs_wire: false, tolerates_ignored_settings: false, uses_keys_unchecked: false };
+    pub(crate) const OWN: Self = Self {
+        guesses_serfs_wire: false,
+        tolerates_ignored_settings: false,
+        uses_keys_unchecked: false,
+        coalesces_events: false,
+        matches_parts_of_tags: false,
+        reload_replaces_tags: false,
+        has_terse_errors: false,
+    };
 
     /// The conventions under the name `serf`.
-    pub(crate) const SERF: Self =
-        Self { guesses_serfs_wire: true, tolerates_ignored_settings: true, uses_keys_unchecked: true };
+    pub(crate) const SERF: Self = Self {
+        guesses_serfs_wire: true,
+        tolerates_ignored_settings: true,
+        uses_keys_unchecked: true,
+        coalesces_events: true,
+        matches_parts_of_tags: true,
+        reload_replaces_tags: true,
+        has_terse_errors: true,
+    };
 
     /// The conventions of this process.
     pub(crate) fn current() -> Self {

@@ -16,8 +16,10 @@ use crate::config::table::SETTINGS;
 use crate::config::{Settings, tls};
 use crate::events::handlers::Handler;
 use crate::handle::failure;
+use crate::handle::tags::TagChange;
 use crate::log::Level;
 use crate::log::console::Console;
+use crate::program::Conventions;
 
 /// The reload in progress, if there is one.
 #[derive(Default)]
@@ -113,9 +115,18 @@ impl Running<'_> {
         Fresh { settings: fresh, handlers: list, log_level, needing_restart }: Fresh,
     ) -> Result<(), String> {
         let Self { settings: current, console, log, agent, handlers, retry_join, .. } = self;
+        // Only the tags that have changed in the files apply, so that other tags keep the values set over RPC.
+        let old_tags = match Conventions::current().reload_replaces_tags {
+            true => agent.cluster.tags().iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+            false => current.tags.clone(),
+        };
+        let tag_change = TagChange::between(&old_tags, &fresh.tags);
         if current.tags_file.is_empty() {
+            // The tags must fit both after a restart and now.
             let config = Config { tags: fresh.tags.clone().into_iter().collect(), ..agent.cluster.config() };
-            config.validate().map_err(|error| format!("Failed to update tags: {error}"))?;
+            let checked =
+                config.validate().map_err(|error| error.to_string()).and_then(|()| agent.tags_after(&tag_change));
+            checked.map_err(|error| format!("Failed to update tags: {error}"))?;
         }
         plan::warn_of_oddities(&fresh);
         handlers.replace(list, agent.cluster.members());
@@ -154,13 +165,15 @@ impl Running<'_> {
             return Ok(());
         }
 
-        // As in Serf, this replaces all tags, including those set over RPC. `set_tags` waits until the change has
-        // spread, so call it in a task: the agent must handle further signals meanwhile.
+        current.tags = fresh.tags;
+        if tag_change == TagChange::default() {
+            return Ok(());
+        }
+        // Use a task, because the agent must handle further signals while the change spreads.
         let agent = Arc::clone(agent);
         let console = console.clone();
-        let tags = fresh.tags;
         tokio::spawn(async move {
-            if let Err(error) = agent.set_tags(tags.into_iter().collect()).await {
+            if let Err(error) = agent.change_tags(tag_change).await {
                 // Report the error twice: the console shows it at every log level, and the log also reaches syslog and
                 // `monitor`.
                 console.fail(&format!("Failed to update tags: {error}"));

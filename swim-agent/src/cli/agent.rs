@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use crate::agent::plan::Launch;
 use crate::agent::run;
-use crate::cli::{Command, Failure};
+use crate::cli::{Arguments, Command, Failure};
 use crate::config::duration::parse_duration;
 use crate::config::flags::Parsed;
 use crate::config::oddity::Oddity;
@@ -17,7 +17,8 @@ pub(crate) const COMMAND: Command = Command {
     usage: "[options]",
     about: "\
 Runs an agent, which is one member of a cluster, until it is stopped.",
-    flags: Some(FLAGS),
+    flags: FLAGS,
+    arguments: Arguments::Any,
     prefix: "==> ",
     run,
 };
@@ -69,7 +70,7 @@ mod tests {
 
     fn parse(arguments: &[&str]) -> Result<Settings, String> {
         let arguments: Vec<_> = arguments.iter().map(|&argument| argument.to_owned()).collect();
-        settings(&Parsed::new(COMMAND.flags.unwrap(), &arguments).unwrap())
+        settings(&Parsed::new(COMMAND.flags, &arguments).unwrap())
     }
 
     #[test]

@@ -4,9 +4,10 @@ use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure, warn_of_late_flag};
+use crate::cli::{Arguments, Command, Failure};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::printable::shown;
+use crate::program::Conventions;
 
 pub(crate) const COMMAND: Command = Command {
     name: "event",
@@ -18,17 +19,19 @@ payload is optional. By default, the encoded event, including its name and
 payload, is limited to 512 bytes.
 
 Example:  event deploy 1.2.3",
-    flags: Some(&[
+    flags: &[
         Flag {
             name: "coalesce",
             kind: Kind::Bool,
-            hint: "=true",
-            help: "If several events with the same name arrive in quick succession, handle\nonly the last one.",
+            hint: "",
+            help: "If several events with the same name arrive in quick succession, handle\n\
+                   only the last one. The default if the program is named serf.",
         },
         FORMAT,
         RPC_ADDR,
         RPC_AUTH,
-    ]),
+    ],
+    arguments: Arguments::Words,
     prefix: "",
     run,
 };
@@ -43,8 +46,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         }
     };
     let json = wants_json(parsed)?;
-    warn_of_late_flag(&COMMAND, payload);
-    let coalesce = parsed.text("coalesce").is_none() || parsed.is_on("coalesce");
+    let coalesce = parsed.choice("coalesce").unwrap_or(Conventions::current().coalesces_events);
     let sent = connect(parsed)?.event(name, payload, coalesce);
     sent.map_err(|error| Failure::Message(format!("Error sending event: {error}")))?;
     let result = serde_json::json!({ "name": name, "coalesce": coalesce });

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, render, wants_json};
-use crate::cli::{Command, Failure, complain, say};
+use crate::cli::{Arguments, Command, Failure, complain, say};
 use crate::config::flags::{Flag, Kind, Parsed};
 
 pub(crate) const COMMAND: Command = Command {
@@ -17,19 +17,19 @@ Marks a failed member as left, so that the other members stop trying to
 reach it. A live member refutes this and stays in the cluster.
 
 Example:  force-leave -prune web-7",
-    flags: Some(&[
+    flags: &[
         FORMAT,
         Flag {
             name: "prune",
             kind: Kind::Bool,
             hint: "",
-            help: "Also remove the member from all member lists. Do not prune a live\n\
-                   member: the others would not list it until it restarts or, with Serf's\n\
-                   protocol, until it has left or failed and come back.",
+            help: "Also remove the member from all member lists. With Serf's protocol, this\n\
+                   hides even a live member, until it has left or failed and come back.",
         },
         RPC_ADDR,
         RPC_AUTH,
-    ]),
+    ],
+    arguments: Arguments::Words,
     prefix: "",
     run,
 };

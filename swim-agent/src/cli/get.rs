@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
 use crate::cli::output::say;
-use crate::cli::{Command, Failure, complain};
+use crate::cli::{Arguments, Command, Failure, complain};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::io_text::io_text;
 use crate::printable::{shown, shown_lines};
@@ -26,7 +26,7 @@ one, except with -raw.
 
 Examples:  get shards
            get -raw -member=web-1 cert > web-1.pem",
-    flags: Some(&[
+    flags: &[
         FORMAT,
         Flag {
             name: "member",
@@ -42,7 +42,8 @@ Examples:  get shards
         },
         RPC_ADDR,
         RPC_AUTH,
-    ]),
+    ],
+    arguments: Arguments::Words,
     prefix: "",
     run,
 };

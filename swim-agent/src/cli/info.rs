@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, render};
-use crate::cli::{Command, Failure, say};
+use crate::cli::{Arguments, Command, Failure, say};
 use crate::config::flags::Parsed;
 use crate::printable::shown;
 
@@ -16,7 +16,8 @@ pub(crate) const COMMAND: Command = Command {
     about: "\
 Prints the agent's name, tags and event handlers, the number of members, the
 agent's health score (0 is healthy) and the lengths of its queues.",
-    flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),
+    flags: &[FORMAT, RPC_ADDR, RPC_AUTH],
+    arguments: Arguments::None,
     prefix: "",
     run,
 };

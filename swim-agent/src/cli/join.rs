@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure};
+use crate::cli::{Arguments, Command, Failure};
 use crate::config::flags::{Flag, Kind, Parsed};
 
 pub(crate) const COMMAND: Command = Command {
@@ -16,12 +16,13 @@ Tells a running agent to join a cluster through one or more of the cluster's
 members. An address without a port uses the agent's own port.
 
 Example:  join 10.0.0.8 10.0.0.9:7947",
-    flags: Some(&[
+    flags: &[
         FORMAT,
         Flag { name: "replay", kind: Kind::Bool, hint: "", help: "Replay the cluster's past user events." },
         RPC_ADDR,
         RPC_AUTH,
-    ]),
+    ],
+    arguments: Arguments::Words,
     prefix: "",
     run,
 };

@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-use crate::cli::format::{report, wants_json};
-use crate::cli::{Command, Failure};
+use crate::cli::format::{FORMAT, report, wants_json};
+use crate::cli::{Arguments, Command, Failure};
 use crate::config::key;
 
 pub(crate) const COMMAND: Command = Command {
@@ -13,7 +13,8 @@ pub(crate) const COMMAND: Command = Command {
     about: "\
 Generates a new encryption key for a cluster, in the format that the
 agent's -encrypt flag expects.",
-    flags: None,
+    flags: &[FORMAT],
+    arguments: Arguments::None,
     prefix: "",
     run: |parsed| {
         let json = wants_json(parsed)?;

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use crate::cli::columns::columns;
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure, listed, say, warn};
+use crate::cli::{Arguments, Command, Failure, listed, say, warn};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::printable::shown;
 use crate::program::Conventions;
@@ -31,7 +31,7 @@ after each step has succeeded on all members.
 forget it at a restart.
 
 Example:  keys -install=T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s=",
-    flags: Some(&[
+    flags: &[
         key("install", "Install this key on all members, so that they can decrypt with it."),
         key("use", "Make all members encrypt with this key, which must be installed."),
         Flag {
@@ -51,7 +51,8 @@ Example:  keys -install=T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s=",
         FORMAT,
         RPC_ADDR,
         RPC_AUTH,
-    ]),
+    ],
+    arguments: Arguments::None,
     prefix: "",
     run,
 };
@@ -166,7 +167,12 @@ fn list(parsed: &Parsed) -> Result<ExitCode, Failure> {
         "primary_keys": reply.primary_keys,
     });
     report(json, &result, table(&reply, parsed.is_on("primary")).trim())?;
-    Ok(ExitCode::SUCCESS)
+    // A member that succeeds adds a message only if its keys do not fit into one answer.
+    if reply.messages.is_empty() {
+        Ok(ExitCode::SUCCESS)
+    } else {
+        Err(failure(&reply, "The list is incomplete", TOO_MANY_KEYS))
+    }
 }
 
 /// One row for each key, which shows how many members have the key. With `primary`, the row also shows how many members
@@ -187,6 +193,9 @@ fn failure(reply: &KeyReply, what: &str, error: &str) -> Failure {
     let table = if rows.is_empty() { String::new() } else { columns(&rows) + "\n" };
     Failure::Message(format!("{table}\n{what}: {error}"))
 }
+
+const TOO_MANY_KEYS: &str =
+    "the keys do not fit into one answer. Remove unused keys; a member's keyring file lists all";
 
 #[cfg(test)]
 mod tests {

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure, complain, warn};
+use crate::cli::{Arguments, Command, Failure, complain, warn};
 use crate::config::flags::Parsed;
 use crate::platform::outputs_are_one;
 use crate::printable::shown;
@@ -28,7 +28,8 @@ cron mails them.
 An election is not a lock: a failover can skip or repeat a job.
 
 Example:  leader cron && ./job",
-    flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),
+    flags: &[FORMAT, RPC_ADDR, RPC_AUTH],
+    arguments: Arguments::Words,
     prefix: "",
     run,
 };

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure};
+use crate::cli::{Arguments, Command, Failure};
 use crate::config::flags::Parsed;
 
 pub(crate) const COMMAND: Command = Command {
@@ -14,7 +14,8 @@ pub(crate) const COMMAND: Command = Command {
     about: "\
 Makes the agent leave its cluster gracefully and exit. The other members do
 not report a failure.",
-    flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),
+    flags: &[FORMAT, RPC_ADDR, RPC_AUTH],
+    arguments: Arguments::None,
     prefix: "",
     run,
 };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use crate::VERSION;
-use crate::cli::{COMMANDS, Command, say};
+use crate::cli::{Arguments, COMMANDS, Command, say};
 use crate::config::Settings;
 use crate::config::flags::Flag;
 use crate::config::table::{Field, SETTINGS, Setting};
@@ -18,7 +18,8 @@ pub(crate) const COMMAND: Command = Command {
 Prints the manual page, which describes all commands.
 
 Example:  man > /usr/local/share/man/man1/swim.1",
-    flags: None,
+    flags: &[],
+    arguments: Arguments::None,
     prefix: "",
     run: |_| {
         say(page(&program::name()).trim_end());
@@ -45,7 +46,7 @@ fn page(program: &str) -> String {
         page.synopsis(program, command);
         page.request(".PP");
         page.paragraphs(command.about);
-        for flag in command.flags.unwrap_or_default() {
+        for flag in command.flags {
             page.flag(flag);
         }
     }
@@ -190,7 +191,7 @@ mod tests {
         for command in COMMANDS {
             let (_, about) = page.split_once(&format!("\n.SS {}\n", command.name)).unwrap();
             let about = about.split("\n.S").next().unwrap();
-            for flag in command.flags.unwrap_or_default() {
+            for flag in command.flags {
                 assert!(
                     about.contains(&format!("\n\\fB\\-{}\\fR", escaped(flag.name))),
                     "{} -{}",

@@ -63,11 +63,21 @@ pub(crate) struct Command {
     usage: &'static str,
     /// Description of the command, wrapped to 76 columns.
     about: &'static str,
-    /// The flags of the command. `None` means that the command takes only `-format` and ignores other arguments.
-    flags: Option<&'static [Flag]>,
+    flags: &'static [Flag],
+    arguments: Arguments,
     /// Text printed before an error message of this command.
     prefix: &'static str,
     run: fn(&Parsed) -> Result<ExitCode, Failure>,
+}
+
+/// What may follow the flags of a command.
+#[derive(Clone, Copy)]
+enum Arguments {
+    None,
+    /// Names, addresses or a payload, which the command counts itself. A flag among them is an error.
+    Words,
+    /// The command checks all of them itself.
+    Any,
 }
 
 /// Why a command failed. As in Serf, the text is printed to standard output. With `-format=json`, it is printed to
@@ -159,18 +169,15 @@ fn dispatch(program: &str, arguments: &[String]) -> ExitCode {
 }
 
 fn run(program: &str, command: &Command, arguments: &[String]) -> ExitCode {
-    let parsed = match command.flags {
-        None => Parsed::lenient(NO_FLAGS, arguments),
-        Some(flags) => match Parsed::new(flags, arguments) {
-            Ok(parsed) => parsed,
-            Err(error) => {
-                complain(&error.to_string());
-                say(&format!("{}{}", command.prefix, help(program, command)));
-                return ExitCode::FAILURE;
-            }
-        },
+    let parsed = match Parsed::new(command.flags, arguments) {
+        Ok(parsed) => parsed,
+        Err(error) => {
+            complain(&error.to_string());
+            say(&format!("{}{}", command.prefix, help(program, command)));
+            return ExitCode::FAILURE;
+        }
     };
-    (command.run)(&parsed).unwrap_or_else(|failure| {
+    check_arguments(command, &parsed).and_then(|()| (command.run)(&parsed)).unwrap_or_else(|failure| {
         let text = match failure {
             Failure::Message(text) => format!("{}{text}", command.prefix),
             Failure::Usage("") => help(program, command),
@@ -188,6 +195,19 @@ fn run(program: &str, command: &Command, arguments: &[String]) -> ExitCode {
     })
 }
 
+/// Refuses arguments that the command would ignore or misread. As in Serf, flags end at the first other argument, so a
+/// flag after a name would become a payload or an address.
+fn check_arguments(command: &Command, parsed: &Parsed) -> Result<(), Failure> {
+    match (command.arguments, parsed.late_flag(command.flags)) {
+        // Do not quote the argument, because it may be a key.
+        (Arguments::None, _) if !parsed.rest.is_empty() => Err(Failure::Usage(NO_ARGUMENTS)),
+        (Arguments::Words, Some(flag)) => Err(Failure::Message(format!(
+            "The flag -{flag} must come before the arguments. If it is meant as text, put -- before the arguments."
+        ))),
+        (Arguments::None | Arguments::Words | Arguments::Any, _) => Ok(()),
+    }
+}
+
 /// The action that the arguments select.
 enum Call<'a> {
     Version,
@@ -199,15 +219,15 @@ enum Call<'a> {
 
 impl<'a> Call<'a> {
     fn new(arguments: &'a [String]) -> Self {
-        // `-v` and `--version` take effect anywhere in the arguments, even after `--`, because Serf looks for them
-        // first. But the command that `watch` runs keeps its own.
+        // As in Serf, `-v` and `--version` take effect anywhere among the flags and arguments. But the command that
+        // `watch` runs keeps its own.
+        let before_dashes = arguments.iter().take_while(|argument| *argument != "--");
         let is_watch = arguments.first().is_some_and(|first| first == "watch");
-        if !is_watch && arguments.iter().any(|argument| argument == "-v" || argument == "--version") {
+        if !is_watch && before_dashes.clone().any(|argument| argument == "-v" || argument == "--version") {
             return Self::Version;
         }
 
         let is_flag = |argument: &String| argument.starts_with('-');
-        let before_dashes = arguments.iter().take_while(|argument| *argument != "--");
         let help = before_dashes.clone().any(|argument| matches!(argument.as_str(), "-h" | "-help" | "--help"));
         let at = before_dashes.clone().position(|argument| !is_flag(argument) && !argument.is_empty());
         let command = at.and_then(|at| COMMANDS.iter().copied().find(|command| command.name == arguments[at]));
@@ -250,8 +270,10 @@ fn help(program: &str, command: &Command) -> String {
     for line in about.lines() {
         text += &if line.is_empty() { "\n".to_owned() } else { format!("  {line}\n") };
     }
-    text += "\nOptions:\n\n";
-    text += &flags::describe(flags.unwrap_or(NO_FLAGS));
+    if !flags.is_empty() {
+        text += "\nOptions:\n\n";
+    }
+    text += &flags::describe(flags);
     text.trim_end().to_owned()
 }
 
@@ -267,15 +289,6 @@ fn warn(text: &str) {
     complain(&format!("Warning: {text}"));
 }
 
-/// Flags end at the first other argument, as in Serf. So one behind a name becomes the `payload`.
-fn warn_of_late_flag(command: &Command, payload: Option<&str>) {
-    let Some(word) = payload.filter(|word| word.starts_with('-')) else { return };
-    let name = word.trim_start_matches('-').split('=').next();
-    if command.flags.unwrap_or_default().iter().any(|flag| Some(flag.name) == name) {
-        warn(&format!("'{}' is sent as the payload. To use it as a flag, put it before the name.", shown(word)));
-    }
-}
-
 /// Names for a message. Of many, only the first are shown.
 fn listed(names: &[String]) -> String {
     let first = Vec::from_iter(names.iter().take(LISTED_MAX).map(|name| shown(name))).join(", ");
@@ -287,8 +300,8 @@ fn listed(names: &[String]) -> String {
 
 const LISTED_MAX: usize = 20;
 
-/// The flags of commands that define none. These commands take only `-format`.
-const NO_FLAGS: &[Flag] = &[format::FORMAT];
+const NO_ARGUMENTS: &str =
+    "This command takes no arguments. Repeat a flag for each of its values, and write booleans as -flag=false.";
 
 const FLAGS_FIRST: &str = "Invalid flags before the subcommand. If these flags are for
 the subcommand, please put them after the subcommand.";
@@ -324,7 +337,7 @@ mod tests {
             (&["members", "-x", "-h"],          "help members"),
             (&["members", "--", "-h"],          "run members -- -h"),
             (&["-v"],                           "version"),
-            (&["members", "--", "-v"],          "version"),
+            (&["members", "--", "-v"],          "run members -- -v"),
             (&["watch", "--", "grep", "-v"],    "run watch -- grep -v"),
             (&["members", "-version"],          "run members -version"),
             (&["-version"],                     "version"),

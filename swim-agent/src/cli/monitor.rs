@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, wants_json};
 use crate::cli::interrupt::exit_on_interrupt;
-use crate::cli::{Command, Failure, say};
+use crate::cli::{Arguments, Command, Failure, say};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::printable::{shown_json, shown_lines};
 use crate::rpc::messages::Fields;
@@ -21,7 +21,7 @@ Prints the recent log lines of a running agent, and then streams new lines
 and events until the agent exits or the command is interrupted.
 
 Example:  monitor -log-level=debug",
-    flags: Some(&[
+    flags: &[
         FORMAT,
         Flag {
             name: "log-level",
@@ -31,7 +31,8 @@ Example:  monitor -log-level=debug",
         },
         RPC_ADDR,
         RPC_AUTH,
-    ]),
+    ],
+    arguments: Arguments::None,
     prefix: "",
     run,
 };

@@ -1,5 +1,6 @@
 //! The command `reachability`.
 
+use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::Instant;
@@ -9,7 +10,7 @@ use serde::Serialize;
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, render, wants_json};
 use crate::cli::interrupt::exit_on_interrupt;
-use crate::cli::{Command, Failure, say};
+use crate::cli::{Arguments, Command, Failure, say};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::printable::shown;
 use crate::rpc::client::{ClientError, Question};
@@ -28,7 +29,7 @@ long datagrams get through, and that the other members can reach this agent.
 With -format=json, prints one document at the end.
 
 Example:  reachability -verbose",
-    flags: Some(&[
+    flags: &[
         FORMAT,
         Flag {
             name: "verbose",
@@ -38,7 +39,8 @@ Example:  reachability -verbose",
         },
         RPC_ADDR,
         RPC_AUTH,
-    ]),
+    ],
+    arguments: Arguments::None,
     prefix: "",
     run,
 };
@@ -80,6 +82,10 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
                 return Err(Failure::Message(text));
             }
             duplicates.insert(answer.from);
+        }
+        // Members that are not listed as alive get a moment to answer too.
+        if heard.is_superset(&alive) && !client.has_record_within(start.elapsed() + GRACE).map_err(failed)? {
+            break;
         }
     }
     let whole = start.elapsed().as_secs_f64();
@@ -189,6 +195,9 @@ fn describe(paths: &Paths) -> String {
     }
     text
 }
+
+/// How long to wait for further acks after those of all live members, beyond the time that these have taken.
+const GRACE: Duration = Duration::from_millis(100);
 
 /// Each fault, with its symptom and its remedy.
 const FAULTS: &[(&str, &str, &str)] = &[

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, address, token};
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure};
+use crate::cli::{Arguments, Command, Failure};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::printable::shown_lines;
 use crate::rpc::client::{Client, ClientError};
@@ -24,7 +24,7 @@ ready, even if it is cut off later. If the agent is not ready in time, the
 command prints the reason and fails.
 
 Example:  ready -members=3 -timeout=1m",
-    flags: Some(&[
+    flags: &[
         FORMAT,
         Flag {
             name: "members",
@@ -40,7 +40,8 @@ Example:  ready -members=3 -timeout=1m",
             hint: "=5s",
             help: "How long to wait. With 0s, ask the agent only once.",
         },
-    ]),
+    ],
+    arguments: Arguments::None,
     prefix: "",
     run,
 };
@@ -49,10 +50,6 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let json = wants_json(parsed)?;
     let members = u64::try_from(parsed.int("members").unwrap_or(0))
         .map_err(|_| Failure::Usage("The number of members cannot be negative."))?;
-    if !parsed.rest.is_empty() {
-        return Err(Failure::Usage("This command takes no arguments."));
-    }
-
     let address = address(parsed);
     let token = token(parsed);
     let (sender, answers) = mpsc::channel();
@@ -90,4 +87,4 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
 }
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE: Duration = Duration::from_millis(20);

@@ -8,7 +8,7 @@ use swim_driver::internal::files::create_private;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure, complain};
+use crate::cli::{Arguments, Command, Failure, complain};
 use crate::config::flags::Parsed;
 
 pub(crate) const COMMAND: Command = Command {
@@ -25,7 +25,8 @@ payloads or keys.
 declared failed, use the 'why' command.
 
 Example:  record web-1.journal",
-    flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),
+    flags: &[FORMAT, RPC_ADDR, RPC_AUTH],
+    arguments: Arguments::Words,
     prefix: "",
     run,
 };

@@ -1,6 +1,6 @@
 //! Generates `docs/reference/commands.md` from the help texts.
 
-use crate::cli::{COMMANDS, Command, NO_FLAGS};
+use crate::cli::{COMMANDS, Command};
 
 /// These commands take the agent's flags, which have their own page.
 const WITH_SETTINGS: [&str; 2] = ["agent", "validate"];
@@ -42,7 +42,7 @@ fn section(command: &Command) -> String {
         return text + "\n[Settings of the agent](settings.md) lists the flags.\n";
     }
     text += "\n";
-    for flag in flags.unwrap_or(NO_FLAGS) {
+    for flag in *flags {
         text += &format!("- `-{}{}`: {}\n", flag.name, flag.hint, markdown(flag.help));
     }
     text

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure};
+use crate::cli::{Arguments, Command, Failure};
 use crate::config::flags::Parsed;
 use crate::printable::shown;
 
@@ -14,11 +14,12 @@ pub(crate) const COMMAND: Command = Command {
     usage: "[options] node1 [node2]",
     about: "\
 Estimates the round-trip time between two members from their network
-coordinates, without sending a packet. The second member defaults to the
-agent itself.
+coordinates. The agent first pings a member whose coordinate it lacks. The
+second member defaults to the agent itself.
 
 Example:  rtt web-1 db-1",
-    flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),
+    flags: &[FORMAT, RPC_ADDR, RPC_AUTH],
+    arguments: Arguments::Words,
     prefix: "",
     run,
 };

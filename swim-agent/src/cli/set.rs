@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use crate::agent::plan::VALUE_LEN_MAX;
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure};
+use crate::cli::{Arguments, Command, Failure};
 use crate::config::duration::parse_duration;
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::whole_file;
@@ -29,13 +29,14 @@ Examples:  set shards 1-9
            set cert @cert.pem
            set -for=10m maintenance disk
            set -delete shards",
-    flags: Some(&[
+    flags: &[
         Flag { name: "delete", kind: Kind::Bool, hint: "", help: "Remove the key's value." },
         Flag { name: "for", kind: Kind::Text, hint: "=10m", help: "Remove the value after this time." },
         FORMAT,
         RPC_ADDR,
         RPC_AUTH,
-    ]),
+    ],
+    arguments: Arguments::Words,
     prefix: "",
     run,
 };

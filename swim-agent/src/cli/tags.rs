@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure};
+use crate::cli::{Arguments, Command, Failure};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::config::parse_tag;
 
@@ -17,13 +17,14 @@ pub(crate) const COMMAND: Command = Command {
 Changes the tags of a running agent. All members see the new tags.
 
 Example:  tags -set role=web -set dc=east -delete draining",
-    flags: Some(&[
+    flags: &[
         Flag { name: "delete", kind: Kind::Text, hint: " key", help: "Tag to delete. May be given several times." },
         FORMAT,
         Flag { name: "set", kind: Kind::Text, hint: " key=value", help: "Tag to set. May be given several times." },
         RPC_ADDR,
         RPC_AUTH,
-    ]),
+    ],
+    arguments: Arguments::None,
     prefix: "",
     run,
 };

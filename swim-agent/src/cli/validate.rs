@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use crate::agent::validate::validate;
 use crate::cli::agent::launch;
-use crate::cli::{Command, Failure, warn};
+use crate::cli::{Arguments, Command, Failure, warn};
 use crate::config::flags::Parsed;
 use crate::config::oddity::Oddity;
 use crate::config::table::FLAGS;
@@ -25,7 +25,8 @@ alongside the agent. As the ExecReload of a systemd unit, it also fails if a
 setting that protects the running agent has changed and needs a restart.
 
 Example:  validate /etc/swim",
-    flags: Some(FLAGS),
+    flags: FLAGS,
+    arguments: Arguments::Any,
     prefix: "==> ",
     run,
 };

@@ -6,8 +6,8 @@ use swim_tokio::swim_core::node::config::SERF_PROTOCOLS;
 use swim_tokio::swim_core::versions::COMMIT;
 
 use crate::VERSION;
-use crate::cli::format::{report, wants_json};
-use crate::cli::{Command, complain, say};
+use crate::cli::format::{FORMAT, report, wants_json};
+use crate::cli::{Arguments, Command, complain, say};
 
 pub(crate) const COMMAND: Command = Command {
     name: "version",
@@ -16,7 +16,8 @@ pub(crate) const COMMAND: Command = Command {
     about: "\
 Prints the program's version, and the versions of Serf's protocol that it
 supports. If the build's commit is known, prints it to standard error.",
-    flags: None,
+    flags: &[FORMAT],
+    arguments: Arguments::None,
     prefix: "",
     run: |parsed| {
         let (oldest, newest) = SERF_PROTOCOLS;

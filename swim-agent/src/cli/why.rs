@@ -17,7 +17,7 @@ use swim_driver::internal::files::create_private;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure};
+use crate::cli::{Arguments, Command, Failure};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::io_text::io_text;
 use crate::printable::shown;
@@ -34,7 +34,7 @@ and their causes. The command works on any agent, and reports which members
 that agent could not ask.
 
 Example:  why web-2",
-    flags: Some(&[
+    flags: &[
         FORMAT,
         RPC_ADDR,
         RPC_AUTH,
@@ -44,7 +44,8 @@ Example:  why web-2",
             hint: "=path",
             help: "Directory in which to save the journals, for 'swim-sim replay'.",
         },
-    ]),
+    ],
+    arguments: Arguments::Words,
     prefix: "",
     run,
 };

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
 use crate::cli::keys::warn_of_unstored_keys;
-use crate::cli::{Command, Failure};
+use crate::cli::{Arguments, Command, Failure};
 use crate::config::flags::Parsed;
 use crate::printable::shown;
 
@@ -23,7 +23,8 @@ restart all members with -wire=serf, which partitions the cluster until the
 last member has restarted.
 
 Example:  wire native",
-    flags: Some(&[FORMAT, RPC_ADDR, RPC_AUTH]),
+    flags: &[FORMAT, RPC_ADDR, RPC_AUTH],
+    arguments: Arguments::Words,
     prefix: "",
     run,
 };

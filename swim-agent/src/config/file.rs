@@ -61,13 +61,18 @@ fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
 
 /// Maximum number of configuration files in one directory.
 const FILES_MAX: usize = 4096;
+/// Maximum number of faults that an error lists, and of characters in each.
+const FAULTS_MAX: usize = 20;
+const FAULT_LEN_MAX: usize = 200;
+/// The length of the shortest encryption key in base64, without padding. Errors quote only shorter values.
+const KEY_LEN_MIN: usize = 22;
 
 /// Decodes the contents of the file at `path`.
 pub(crate) fn decode(bytes: &[u8], path: &Path) -> Result<Settings, String> {
     let text = json::decode(bytes)?;
     // As in Serf, only the first JSON value is read. `oddities` finds what follows it.
     let value = Value::deserialize(&mut serde_json::Deserializer::from_str(&text)).map_err(|error| {
-        match json::mistake(&text, &error) {
+        match json::mistake_in_object(&text, &error) {
             // For a truncated or an empty file, begin with Serf's error text. For other errors, use the text of
             // serde_json, which names the line and column.
             None if error.is_eof() => "unexpected EOF".to_owned(),
@@ -91,13 +96,18 @@ pub(crate) fn decode(bytes: &[u8], path: &Path) -> Result<Settings, String> {
             text.zeroize();
         }
     }
-    applied?;
+    applied.map_err(|fault| brief(&fault))?;
     if faults.is_empty() {
         return Ok(settings);
     }
     faults.sort();
-    let list: Vec<_> = faults.iter().map(|fault| format!("* {fault}")).collect();
+    let list: Vec<_> = faults.iter().take(FAULTS_MAX).map(|fault| format!("* {}", brief(fault))).collect();
     Err(format!("{} error(s) decoding:\n\n{}", faults.len(), list.join("\n")))
+}
+
+/// Shortens an error text, which may quote a name or a duration of any length.
+fn brief(fault: &str) -> String {
+    fault.char_indices().nth(FAULT_LEN_MAX).map_or_else(|| fault.to_owned(), |(end, _)| format!("{}...", &fault[..end]))
 }
 
 /// Finds what has no effect in the `text` of a file, whose first value is the object with these `entries`.
@@ -202,11 +212,9 @@ fn text_or_null(value: &Value) -> Option<&str> {
 }
 
 fn wrong_type(name: &str, expected: &str, value: &Value) -> String {
-    let shown = match value.as_str() {
-        _ if is_secret(name) => "(not shown)".to_owned(),
-        Some(text) => format!("'{text}'"),
-        None => format!("'{value}'"),
-    };
+    let text = Zeroizing::new(value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+    let shown =
+        if is_secret(name) || text.len() >= KEY_LEN_MIN { "(not shown)".to_owned() } else { format!("'{}'", *text) };
     format!("'{name}' expected type '{expected}', got unconvertible type '{}', value: {shown}", go_type(value))
 }
 
@@ -387,6 +395,19 @@ mod tests {
     }
 
     #[test]
+    fn errors_are_brief() {
+        let (long, many) = ("é".repeat(100_000), "1,".repeat(100_000));
+        for text in [
+            format!(r#"{{"protocol": "{long}"}}"#),
+            format!(r#"{{"{long}": 1}}"#),
+            format!(r#"{{"retry_interval": "{long}"}}"#),
+            format!(r#"{{"start_join": [{many} 1]}}"#),
+        ] {
+            assert!(decode(text.as_bytes()).unwrap_err().len() < 2500);
+        }
+    }
+
+    #[test]
     fn faults_are_named() {
         #[rustfmt::skip]
         let table = [
@@ -410,6 +431,9 @@ mod tests {
             (r#"{"node_name": "#, "unexpected EOF"),
             ("\r\n", "EOF: the file is empty"),
             ("{\n\"node_name\": \"x\",\n}", "trailing comma at line 3 column 1: there is a comma after the last item"),
+            ("node_name: a", r#"expected ident at line 1 column 2: the file must be a JSON object, as in {"name": "value"}, and not YAML, TOML or HCL"#),
+            (r#"{"keyring_file": ["HvY8ubRZMgafUOWvrOadwA=="]}"#, "1 error(s) decoding:\n\n\
+                * 'keyring_file' expected type 'string', got unconvertible type '[]interface {}', value: (not shown)"),
             ("[1]", "expected an object, got []interface {}"),
         ];
         for (text, error) in table {

@@ -37,6 +37,8 @@ pub(crate) struct Parsed {
     given: Vec<(&'static str, String)>,
     /// The arguments after the flags.
     pub(crate) rest: Vec<String>,
+    /// Whether `--` has ended the flags.
+    has_dashes: bool,
 }
 
 impl Parsed {
@@ -50,6 +52,7 @@ impl Parsed {
             arguments.next();
             let name = name.strip_prefix('-').unwrap_or(name);
             if name.is_empty() {
+                parsed.has_dashes = true;
                 break;
             }
             if name.starts_with(['-', '=']) {
@@ -84,16 +87,11 @@ impl Parsed {
         Ok(parsed)
     }
 
-    /// Parses the flags in `flags` and ignores all other arguments, as Serf does for some commands.
-    pub(crate) fn lenient(flags: &'static [Flag], arguments: &[String]) -> Self {
-        let mut parsed = Self::default();
-        for at in 0..arguments.len() {
-            // The value may follow `=` in the same argument, or be the next argument. So try to parse this argument
-            // alone, then together with the next one.
-            let alone = |len| Self::new(flags, arguments.get(at..at + len)?).ok()?.given.pop();
-            parsed.given.extend(alone(1).or_else(|| alone(2)));
-        }
-        parsed
+    /// The first of `flags` that appears among the other arguments, unless `--` has marked those as text.
+    pub(crate) fn late_flag(&self, flags: &[Flag]) -> Option<&'static str> {
+        let words = self.rest.iter().filter(|_| !self.has_dashes);
+        let mut names = words.filter_map(|word| word.strip_prefix("--").or(word.strip_prefix('-'))?.split('=').next());
+        names.find_map(|name| flags.iter().map(|flag| flag.name).find(|known| *known == name))
     }
 
     /// The value of the flag `name`. If the flag was given several times, the last value is used.
@@ -283,21 +281,20 @@ mod tests {
     }
 
     #[test]
-    fn a_lenient_command_sees_its_flags_and_nothing_else() {
+    fn flags_after_arguments() {
         #[rustfmt::skip]
-        let table: [(&[&str], &[&str]); 6] = [
-            (&[],                               &[]),
-            (&["-bogus", "x"],                  &[]),
-            (&["-text"],                        &[]),
-            (&["-bogus", "-text=a", "-more"],   &["text=a"]),
-            (&["x", "--text", "a", "-bogus"],   &["text=a"]),
-            (&["-text=a", "-text=b", "-n=zz"],  &["text=a", "text=b"]),
+        let table: [(&[&str], Option<&str>); 7] = [
+            (&["-on", "x", "on"],       None),
+            (&["x", "-on"],             Some("on")),
+            (&["x", "y", "--text=a=b"], Some("text")),
+            (&["x", "-other", "-5"],    None),
+            (&["x", "--", "-on"],       Some("on")),
+            (&["--", "x", "-on"],       None),
+            (&["-text", "--", "x", "-n"], Some("n")),
         ];
         for (arguments, expected) in table {
             let arguments: Vec<_> = arguments.iter().map(|&argument| argument.to_owned()).collect();
-            let parsed = Parsed::lenient(FLAGS, &arguments);
-            let found: Vec<_> = parsed.iter().map(|(name, value)| format!("{name}={value}")).collect();
-            assert_eq!(found, expected, "{arguments:?}");
+            assert_eq!(Parsed::new(FLAGS, &arguments).unwrap().late_flag(FLAGS), expected, "{arguments:?}");
         }
     }
 

@@ -74,6 +74,13 @@ pub(crate) fn mistake(text: &str, error: &serde_json::Error) -> Option<String> {
     Some(mistake.to_owned())
 }
 
+/// Like [`mistake`], for a file that must contain an object. Also recognises files in other formats.
+pub(crate) fn mistake_in_object(text: &str, error: &serde_json::Error) -> Option<String> {
+    let is_other_format = !text.trim_start().starts_with('{');
+    mistake(text, error).or_else(|| is_other_format.then(|| NO_OBJECT.to_owned()))
+}
+
+const NO_OBJECT: &str = r#"the file must be a JSON object, as in {"name": "value"}, and not YAML, TOML or HCL"#;
 const SAVE_AS: &str = "save it as UTF-8";
 const DAMAGED_UTF16: &str = "the file is in UTF-16, but damaged: save it as UTF-8";
 

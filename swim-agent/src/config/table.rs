@@ -173,7 +173,7 @@ settings! {
     /// The minimum is 1s.
     retry_interval: Duration, flag "retry-interval" "=30s"
         "Time between -retry-join attempts. If neither this flag nor -retry-max\n\
-         is set, the first retries use a backoff of 1s, 2s, 4s and so on.";
+         is set, the pause doubles from 0.1s to 5s (30s with -seeds-command).";
     retry_max_attempts: Number, flag "retry-max" "=0"
         "Maximum number of retries after the first attempt. 0 means no limit.";
     record_path: Text, is Written(&[".1", ".old", ".old.1"]), flag "record" "=path"
@@ -206,8 +206,9 @@ settings! {
     /// The default depends on the profile.
     stall_tolerance: Duration, flag "stall-tolerance" "=3s"
         "How long a member may pause without being declared failed. Failures are\n\
-         reported about a second after this time. Ignored with -wire=serf.";
-    /// Without this file, a restart or reload restores the configured tags. Cannot be combined with configured tags.
+         reported about a second after this time. With Serf's protocol, this is\n\
+         the minimum length of a suspicion.";
+    /// Without this file, a restart restores the configured tags. Cannot be combined with configured tags.
     tags_file: Text, is Written(&[".new"]), flag "tags-file" "=path"
         "File in which to save tags that are set while the agent runs.";
     /// In a configuration file, the tags are a JSON object.
@@ -232,7 +233,7 @@ settings! {
          UDP is blocked. tcp uses no UDP, and requires the native protocol.\n\
          udp-only uses no TCP, and must be set on all members or on none.";
     values_file: Text, is Written(&[".new"]), flag "values-file" "=path"
-        "File in which to save the values published with the 'set' command, so\nthat they survive a restart.";
+        "File in which to save the values published with the 'set' command, so\nthat they survive a restart. Default: the -snapshot path plus .values.";
     /// The name is no secret, so everyone who reaches the port can then read the members and their tags.
     web_hosts: Texts, flag "web-host" "=name"
         "Host name or IP address in the URLs under which -metrics-addr\n\

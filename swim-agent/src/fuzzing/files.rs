@@ -31,8 +31,11 @@ pub fn files(bytes: &[u8]) {
 }
 
 fn tags_and_values(text: &[u8]) {
-    if let Ok(kept) = values::decode(text) {
-        assert_eq!(values::decode(&values::encode(&kept).expect("keys are text")), Ok(kept));
+    if let Ok((kept, member)) = values::decode(text) {
+        assert_eq!(
+            values::decode(&values::encode(&kept, member.as_deref()).expect("keys are text")),
+            Ok((kept, member))
+        );
     }
     let Ok(read) = parse_tags(text) else { return };
     let tags: Tags = read.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();

@@ -17,6 +17,7 @@ use zeroize::Zeroizing;
 
 use crate::config::{json, key};
 use crate::io_text::io_text;
+use crate::program::Conventions;
 use crate::whole_file;
 
 /// Reads a tags file. Returns `None` if the file does not exist.
@@ -35,7 +36,15 @@ pub(crate) fn read_tags(path: &Path) -> Result<Option<BTreeMap<String, String>>,
 pub(crate) fn parse_tags(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
     let text = json::decode(bytes)?;
     let tags: Option<BTreeMap<String, Option<String>>> = serde_json::from_str(&text).map_err(|error| {
-        let mistake = json::mistake(&text, &error).map(|mistake| format!(": {mistake}"));
+        if error.is_data() {
+            // The text of such an error quotes the value, which may be long or secret.
+            return format!(
+                r#"expected tags as in {{"role": "web"}} at line {} column {}"#,
+                error.line(),
+                error.column()
+            );
+        }
+        let mistake = json::mistake_in_object(&text, &error).map(|mistake| format!(": {mistake}"));
         format!("{error}{}", mistake.unwrap_or_default())
     })?;
     Ok(tags.into_iter().flatten().map(|(key, value)| (key, value.unwrap_or_default())).collect())
@@ -66,17 +75,29 @@ pub(crate) fn read_keyring(path: &Path) -> Result<Keyring, String> {
 pub(crate) fn parse_keyring(path: &Path, bytes: &[u8]) -> Result<Keyring, String> {
     let undecodable = |why: String| format!("Failed to decode keyring file {}: {why}", path.display());
     let text = json::decode(bytes).map_err(undecodable)?;
+    let placed =
+        |fault: String, place: String| if Conventions::current().has_terse_errors { fault } else { fault + &place };
+    let unusable = |number, why| {
+        placed(format!("Failed to restore keyring: {why}"), format!(" (key {number} in {})", path.display()))
+    };
     keyring::parse(text.as_bytes()).map_err(|fault| match fault {
         Fault::NoList(error) => {
-            let mistake = json::mistake(&text, &error).map(|mistake| format!(": {mistake}")).unwrap_or_default();
-            undecodable(format!("not a list of texts at line {} column {}{mistake}", error.line(), error.column()))
+            let (line, column) = (error.line(), error.column());
+            let advice = match key::decode(text.trim().trim_matches('"')) {
+                Ok(key) if !key.is_empty() => Some("a file with nothing but a key belongs in -encrypt-file".to_owned()),
+                Ok(_) | Err(_) => json::mistake(&text, &error),
+            };
+            let advice = advice.map(|advice| format!(": {advice}")).unwrap_or_default();
+            undecodable(format!(
+                r#"expected a JSON list of keys, as in ["KEY"], at line {line} column {column}{advice}"#
+            ))
         }
-        Fault::Empty => "Keyring file contains no keys".to_owned(),
-        Fault::NoKey(_, text) => {
-            let why = key::decode(text.as_str()).err().unwrap_or("key size must be 16, 24 or 32 bytes".to_owned());
-            format!("Failed to restore keyring: {why}")
-        }
-        Fault::Refused(_, why) => format!("Failed to restore keyring: {why}"),
+        Fault::Empty => placed("Keyring file contains no keys".to_owned(), format!(": {}", path.display())),
+        Fault::NoKey(number, text) => unusable(
+            number,
+            key::decode(text.as_str()).err().unwrap_or("key size must be 16, 24 or 32 bytes".to_owned()),
+        ),
+        Fault::Refused(number, why) => unusable(number, why),
     })
 }
 
@@ -95,9 +116,10 @@ pub(crate) fn write_keyring(path: &Path, ring: &Keyring, earlier: Option<&str>) 
     written
 }
 
-/// Checks whether `replace` could write to a file, without changing the file. If not, the error text says why.
-pub(crate) fn check_replaceable(path: &Path) -> Result<(), String> {
-    check_is_like(path, b"[").map_err(|error| io_text(&error))?;
+/// Checks whether `replace` could write JSON that begins with `start`, without changing the file. If not, the error text
+/// says why.
+pub(crate) fn check_replaceable(path: &Path, start: &[u8]) -> Result<(), String> {
+    check_is_like(path, start).map_err(|error| io_text(&error))?;
     replace::check(path).map_err(|(temporary, error)| format!("open {}: {}", temporary.display(), io_text(&error)))
 }
 
@@ -189,7 +211,7 @@ mod tests {
                     }
                 });
             }
-            scope.spawn(|| (0..100).for_each(|_| assert_eq!(check_replaceable(&path), Ok(()))));
+            scope.spawn(|| (0..100).for_each(|_| assert_eq!(check_replaceable(&path, b"["), Ok(()))));
         });
         assert_eq!(fs::read_dir(&directory.0).unwrap().count(), 1, "nothing else is left");
     }
@@ -296,7 +318,13 @@ mod tests {
             read_keyring(&missing).unwrap_err(),
             format!("stat {}: no such file or directory", missing.display())
         );
-        assert_eq!(read_keyring(&directory.file("a", "[]")).unwrap_err(), "Keyring file contains no keys");
+        assert_eq!(
+            read_keyring(&directory.file("a", "[]")).unwrap_err(),
+            format!("Keyring file contains no keys: {}", directory.0.join("a").display())
+        );
+        let short = directory.file("c", r#"["T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s=", "AAAA"]"#);
+        let expected = format!("key size must be 16, 24 or 32 bytes (key 2 in {})", short.display());
+        assert!(read_keyring(&short).unwrap_err().ends_with(&expected));
         for bad in ["", "{}", "[1]", "[\"zz\"]", "[\"AAAA\"]"] {
             let error = read_keyring(&directory.file("b", bad)).unwrap_err();
             assert!(error.starts_with("Failed to "), "{error}");
@@ -314,6 +342,9 @@ mod tests {
         }
         let directory = Directory::new("bare");
         let error = read_keyring(&directory.file("bare", &format!("\n\"{key}\""))).unwrap_err();
-        assert!(error.ends_with(": not a list of texts at line 2 column 46"), "{error}");
+        assert!(error.contains(r#": expected a JSON list of keys, as in ["KEY"], at line 2 column 46"#), "{error}");
+        assert!(error.ends_with("-encrypt-file"), "{error}");
+        assert!(!parse_tags(format!("\"{key}\"").as_bytes()).unwrap_err().contains("T9j"));
+        assert!(parse_tags(b"role: web").unwrap_err().contains("not YAML"));
     }
 }

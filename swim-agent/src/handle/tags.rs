@@ -25,36 +25,43 @@ impl TagsFile {
     }
 }
 
+/// A change of tags. If a tag is both set and deleted, it ends up set.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct TagChange {
+    pub(crate) set: BTreeMap<String, String>,
+    pub(crate) delete: Vec<String>,
+}
+
+impl TagChange {
+    /// The change that turns `old` into `new`, and leaves all other tags alone.
+    pub(crate) fn between(old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> Self {
+        let mut set = new.clone();
+        set.retain(|key, value| old.get(key) != Some(value));
+        Self { set, delete: old.keys().filter(|key| !new.contains_key(*key)).cloned().collect() }
+    }
+}
+
 impl Agent {
-    /// Deletes the tags in `delete`, then sets the tags in `set`. If a tag is in both, it ends up set.
-    pub(crate) async fn change_tags(
-        self: &Arc<Self>,
-        set: BTreeMap<String, String>,
-        delete: Vec<String>,
-    ) -> Result<(), String> {
-        let change = move |current: &Tags| {
-            let kept = current.iter().filter(|(key, _)| !delete.iter().any(|deleted| deleted == key));
-            kept.chain(set.iter().map(|(key, value)| (key.as_str(), value.as_str()))).collect()
-        };
-        self.replace_tags(change).await
+    /// The tags that this member would have after `change`, or why the cluster would refuse them.
+    pub(crate) fn tags_after(&self, TagChange { set, delete }: &TagChange) -> Result<Tags, String> {
+        let current = self.cluster.tags();
+        let kept = current.iter().filter(|(key, _)| !delete.iter().any(|deleted| deleted == key));
+        let tags = kept.chain(set.iter().map(|(key, value)| (key.as_str(), value.as_str()))).collect();
+        let config = Config { tags, ..self.cluster.config() };
+        config.validate().map_err(|error| error.to_string())?;
+        Ok(config.tags)
     }
 
-    /// Replaces all tags of this member.
-    pub(crate) async fn set_tags(self: &Arc<Self>, tags: Tags) -> Result<(), String> {
-        self.replace_tags(|_| tags).await
-    }
-
-    async fn replace_tags(self: &Arc<Self>, change: impl FnOnce(&Tags) -> Tags + Send + 'static) -> Result<(), String> {
+    /// Changes this member's tags, and waits until the change has spread.
+    pub(crate) async fn change_tags(self: &Arc<Self>, change: TagChange) -> Result<(), String> {
         // If this future is dropped while it waits for the lock, no tags change.
         let file = Arc::clone(&self.tags_file.0).lock_owned().await;
         let agent = Arc::clone(self);
         // Change the tags in a separate task. Then both the file and the cluster get the change, even if this future is
         // dropped.
         let replaced = tokio::spawn(async move {
-            let tags = change(&agent.cluster.tags());
             // Check the tags first, because the file must not get tags that the cluster refuses.
-            let config = Config { tags: tags.clone(), ..agent.cluster.config() };
-            config.validate().map_err(|error| error.to_string())?;
+            let tags = agent.tags_after(&change)?;
             if let Some(path) = file.clone() {
                 let kept = tags.clone();
                 // Write the file in another thread, because a slow disk must not delay probes.

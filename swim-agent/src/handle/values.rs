@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use swim_driver::internal::files::replace::followed;
 use swim_driver::internal::files::{Claim, Predecessor, create_private};
-use swim_tokio::{Cluster, SetValueError, Tokio};
+use swim_tokio::{Cluster, Name, SetValueError, Tokio};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tracing::{error, info, warn};
@@ -31,11 +31,16 @@ pub(crate) struct ValuesFile(Option<(PathBuf, Arc<Mutex<Stored>>)>);
 #[derive(Debug)]
 struct Stored {
     kept: Kept,
-    _claim: Claim,
+    /// The member's name, if the file applies only under that name.
+    member: Option<String>,
+    /// `None` if the claim on the snapshot covers the file.
+    _claim: Option<Claim>,
 }
 
 /// The values in the file, by key.
 pub(crate) type Kept = BTreeMap<String, Value>;
+/// The values in a file, and the name of the member that has written it, if the file records one.
+type Contents = (Kept, Option<String>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Value {
@@ -51,11 +56,34 @@ impl ValuesFile {
             return Ok(Self::default());
         }
         let claim = predecessor.outwait(runtime, || Claim::take(path.as_ref())).await;
-        let _claim = claim.map_err(|error| format!("Failed to use values file {path}: {error}"))?;
+        let _claim = Some(claim.map_err(|error| format!("Failed to use values file {path}: {error}"))?);
         // If it cannot be created, the first change reports that.
         _ = create_private(&followed(path.as_ref()));
-        let kept = read_kept(path)?;
-        Ok(Self(Some((path.into(), Arc::new(Mutex::new(Stored { kept, _claim }))))))
+        let (kept, _) = read_kept(path)?;
+        Ok(Self(Some((path.into(), Arc::new(Mutex::new(Stored { kept, member: None, _claim }))))))
+    }
+
+    /// Unless a file is configured, uses one beside the `snapshot`, which must have been claimed. If that file is
+    /// unusable, values are not stored, because the user has not asked for it.
+    pub(crate) fn or_beside(self, snapshot: &str, name: &Name) -> Self {
+        if self.0.is_some() || snapshot.is_empty() {
+            return self;
+        }
+        let path = format!("{snapshot}.values");
+        let (mut kept, writer) = match files::check_replaceable(path.as_ref(), b"{").and_then(|()| read_kept(&path)) {
+            Ok(contents) => contents,
+            Err(error) => {
+                warn!(target: "agent", "Values will not survive a restart, because {path} is unusable: {error}. Set -values-file");
+                return self;
+            }
+        };
+        // The snapshot's directory may have been copied from another host.
+        let member = name.to_string();
+        if let Some(writer) = writer.filter(|writer| *writer != member) {
+            info!(target: "agent", "Ignoring the values in {path}, which belong to '{}'", printable(&writer));
+            kept.clear();
+        }
+        Self(Some((path.into(), Arc::new(Mutex::new(Stored { kept, member: Some(member), _claim: None })))))
     }
 
     /// Only reads the file, if there is one.
@@ -85,10 +113,10 @@ impl ValuesFile {
     }
 }
 
-fn read_kept(path: &str) -> Result<Kept, String> {
+fn read_kept(path: &str) -> Result<Contents, String> {
     match whole_file::read(path.as_ref()) {
         Ok(bytes) => decode(&bytes).map_err(|error| format!("Failed to decode values file {path}: {error}")),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Kept::new()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Contents::default()),
         Err(error) => Err(format!("Failed to read values file: open {path}: {}", io_text(&error))),
     }
 }
@@ -115,7 +143,7 @@ impl Agent {
         let cluster = self.cluster.clone();
         // Use another thread, because a slow disk must not delay probes. It goes on if this future is dropped.
         let changed = spawn_blocking(move || {
-            let kept = &mut stored.kept;
+            let Stored { kept, member, .. } = &mut *stored;
             let now = Timestamp::now();
             let mut changed = kept.clone();
             changed.retain(|other, value| *other != key && value.lives_at(now));
@@ -124,9 +152,9 @@ impl Agent {
                 changed.insert(key.clone(), Value { bytes, expires });
             }
             // The file comes first, because what others have seen cannot be taken back.
-            write(&path, &changed)?;
+            write(&path, &changed, member.as_deref())?;
             if let Err(refusal) = publish(&cluster, &key, bytes.as_deref(), lifetime) {
-                write(&path, kept).unwrap_or_else(|error| error!(target: "agent", "{error}"));
+                write(&path, kept, member.as_deref()).unwrap_or_else(|error| error!(target: "agent", "{error}"));
                 return Err(refusal.to_string());
             }
             *kept = changed;
@@ -149,14 +177,16 @@ fn publish(
     }
 }
 
-fn write(path: &Path, kept: &Kept) -> Result<(), String> {
-    let written = encode(kept).map_err(io::Error::from).and_then(|text| files::replace(path, &text));
+fn write(path: &Path, kept: &Kept, member: Option<&str>) -> Result<(), String> {
+    let written = encode(kept, member).map_err(io::Error::from).and_then(|text| files::replace(path, &text));
     written.map_err(|error| format!("Failed to write values file {}: {}", path.display(), io_text(&error)))
 }
 
 #[derive(Serialize, Deserialize)]
 struct Document {
     swim_values: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    member: Option<String>,
     values: BTreeMap<String, Entry>,
 }
 
@@ -168,20 +198,20 @@ struct Entry {
     expires: Option<String>,
 }
 
-pub(crate) fn encode(kept: &Kept) -> serde_json::Result<Vec<u8>> {
+pub(crate) fn encode(kept: &Kept, member: Option<&str>) -> serde_json::Result<Vec<u8>> {
     let entry = |Value { bytes, expires }: &Value| Entry {
         base64: STANDARD.encode(bytes),
         expires: expires.map(|time| time.to_string()),
     };
     let values = kept.iter().map(|(key, value)| (key.clone(), entry(value))).collect();
-    serde_json::to_vec_pretty(&Document { swim_values: VERSION, values })
+    serde_json::to_vec_pretty(&Document { swim_values: VERSION, member: member.map(str::to_owned), values })
 }
 
 /// Decodes the contents of a values file. An empty file has no values: it may have been created to be mounted.
-pub(crate) fn decode(bytes: &[u8]) -> Result<Kept, String> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<Contents, String> {
     let text = json::decode(bytes)?;
     if text.trim().is_empty() {
-        return Ok(Kept::new());
+        return Ok(Contents::default());
     }
     // Check the version first: later ones may have another form, and errors about other files might quote secrets.
     let document: serde_json::Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
@@ -190,14 +220,14 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Kept, String> {
         Some(version) => return Err(format!("it has version {version}, and this agent knows only {VERSION}")),
         None => return Err("not a values file".to_owned()),
     }
-    let Document { values, .. } = Document::deserialize(document).map_err(|error| error.to_string())?;
+    let Document { values, member, .. } = Document::deserialize(document).map_err(|error| error.to_string())?;
     let value = |(key, Entry { base64, expires }): (String, Entry)| {
         let bytes = STANDARD.decode(base64).map_err(|error| format!("value {key:?}: {error}"))?;
         let expires =
             expires.map(|time| time.parse()).transpose().map_err(|error| format!("value {key:?}: {error}"))?;
         Ok((key, Value { bytes, expires }))
     };
-    values.into_iter().map(value).collect()
+    Ok((values.into_iter().map(value).collect::<Result<_, String>>()?, member))
 }
 
 /// The version of the file's format.
@@ -212,15 +242,15 @@ mod tests {
     fn the_documented_format() {
         let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/agent.md")).unwrap();
         let example = manual.split("```json\n").nth(1).unwrap().split("\n```").next().unwrap();
-        let kept = decode(example.as_bytes()).unwrap();
+        let (kept, _) = decode(example.as_bytes()).unwrap();
         assert_eq!(kept["shards"], Value { bytes: b"1-9".to_vec(), expires: None });
         assert_eq!(kept["maintenance"].expires, Some("2027-01-31T12:00:00Z".parse().unwrap()));
-        assert_eq!(encode(&kept).unwrap(), example.as_bytes());
+        assert_eq!(encode(&kept, None).unwrap(), example.as_bytes());
     }
 
     #[test]
     fn other_files_are_refused() {
-        assert_eq!(decode(b"\n"), Ok(Kept::new()));
+        assert_eq!(decode(b"\n"), Ok(Contents::default()));
         for (text, expected) in [
             (r#"{"role": "web"}"#, "not a values file"),
             (r#"["a key"]"#, "not a values file"),

@@ -198,6 +198,8 @@ impl Agent {
     /// Prepares to run `program command` with this agent as the RPC server.
     pub(crate) fn client(&self, program: Kind, command: &str) -> Command {
         let mut client = program.command();
+        // Scripts that were written for Serf call the program by this name.
+        std::os::unix::process::CommandExt::arg0(&mut client, "serf");
         client
             .arg(command)
             .arg(format!("-rpc-addr={}", self.rpc))

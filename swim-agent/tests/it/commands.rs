@@ -345,7 +345,7 @@ fn silence_is_no_answer() {
 #[test]
 fn versions() {
     let expected = format!("{}\nAgent Protocol: 5 (Understands back to: 2)\n", env!("CARGO_PKG_VERSION"));
-    for arguments in [&["version"][..], &["version", "-x", "y"], &["-v"], &["--version"], &["members", "-v"]] {
+    for arguments in [&["version"][..], &["-v"], &["--version"], &["members", "-v"]] {
         let found = swim(arguments);
         assert_eq!((found.code, found.stdout), (Some(0), expected.clone()), "{arguments:?}");
         assert_eq!(found.stderr, commit_line(), "{arguments:?}");
@@ -354,7 +354,7 @@ fn versions() {
 
 #[test]
 fn keys_are_new_each_time() {
-    let (one, two) = (swim(&["keygen"]), swim(&["keygen", "-bogus", "x"]));
+    let (one, two) = (swim(&["keygen"]), swim(&["keygen"]));
     assert_eq!((one.code, two.code, one.stdout.len()), (Some(0), Some(0), 45));
     assert_ne!(one.stdout, two.stdout);
 }

@@ -100,7 +100,9 @@ fn settings_turn_the_signals_round() {
 #[test]
 fn a_second_signal_stops_waiting() {
     let ends_early = || {
-        let mut agent = Agent::start("a", &[]);
+        // An agent that is alone would not wait.
+        let other = Agent::start("b", &[]);
+        let mut agent = Agent::start("a", &[&format!("-join={}", other.bind)]);
         agent.signal("INT");
         agent.wait_for("Gracefully shutting down agent...");
         agent.signal("INT");
@@ -113,7 +115,7 @@ fn a_second_signal_stops_waiting() {
 #[test]
 fn leave_command_ends_the_agent_well() {
     let mut agent = Agent::start("a", &[]);
-    let left = agent.swim("leave", &["ignored"]);
+    let left = agent.swim("leave", &[]);
     assert_eq!((left.code, &*left.stdout), (Some(0), "Graceful leave complete\n"));
     assert_eq!(agent.ended(), Some(0), "{}", agent.output);
 }

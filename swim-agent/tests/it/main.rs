@@ -30,6 +30,8 @@ mod handlers;
 #[cfg(unix)] // Its floods take so long under Wine that the agent gives up on the clients.
 mod hostile;
 #[cfg(unix)]
+mod intentions;
+#[cfg(unix)]
 mod joining;
 #[cfg(unix)]
 mod json;

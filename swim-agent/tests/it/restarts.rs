@@ -51,8 +51,8 @@ fn a_stranger_at_the_address_of_a_seed_stays_apart_until_it_is_joined() {
 fn the_first_retries_are_quick_and_a_lone_agent_warns() {
     let address = reserved();
     let mut early = Agent::start("early", &[&format!("-retry-join={address}")]);
-    early.wait_for("retrying in 1s");
-    early.wait_for("retrying in 2s");
+    early.wait_for("retrying in 100ms");
+    early.wait_for_several(2, "retrying in");
     let mut warned = Agent::start("warned", &[&format!("-retry-join={}", reserved()), "-heal-interval=1s"]);
     let _late = start_at(address, "late", &[]);
     warned.wait_for("None of the seeds answers");

@@ -2,7 +2,7 @@
 
 use std::net::{TcpListener, UdpSocket};
 
-use crate::support::{Agent, Directory, Finished, on_localhost, reserved, swim, vectors};
+use crate::support::{self, Agent, Directory, Finished, on_localhost, reserved, serf_command, swim, vectors};
 
 /// The files that Serf's agent read in the captured runs (`agent-start-errors.json`), without the parts that do not
 /// matter here.
@@ -54,7 +54,11 @@ fn messages_as_captured() {
             run["argv"].as_array().unwrap()[1..].iter().map(|text| swap(text.as_str().unwrap(), &bind, &rpc)).collect();
         // Serf's agent took its name from the host on which its output was captured, `vm`.
         arguments.push("-node=vm".into());
-        let found = swim(&arguments.iter().map(String::as_str).collect::<Vec<_>>()).without_waiting();
+        let arguments = Vec::from_iter(arguments.iter().map(String::as_str));
+        // Under its own name, the program adds the name of the keyring file.
+        let is_keyring = name.starts_with("keyring");
+        let found =
+            if is_keyring { support::run(serf_command(&arguments)) } else { swim(&arguments) }.without_waiting();
         let (bind, rpc) =
             (banner(&found.stdout, "Bind addr").unwrap_or(&bind), banner(&found.stdout, "RPC addr").unwrap_or(&rpc));
         let expected = swap(run["stdout"].as_str().unwrap(), bind, rpc);

@@ -406,6 +406,11 @@ impl Agent {
         run(command)
     }
 
+    /// Like [`swim`](Self::swim), but the program has the name `serf`.
+    pub(crate) fn serf(&self, name: &str, arguments: &[&str]) -> Finished {
+        run(serf_command(&[&[name, &format!("-rpc-addr={}", self.rpc)], arguments].concat()))
+    }
+
     /// Runs `swim members` again and again until `enough` accepts the output, and returns that output.
     pub(crate) fn members_until(&self, enough: impl Fn(&str) -> bool) -> String {
         self.swim_until("members", &[], |members| enough(&members.stdout)).stdout

@@ -95,8 +95,9 @@ fn what_is_wrong_is_told() {
         assert_eq!(found.code, Some(1), "{found:?}");
         found
     };
-    assert_eq!(wrong(&["-status=("]).stdout, "Error retrieving members: client closed\n");
+    let invalid = "Error retrieving members: invalid filter: \"^($\" is not in RE2's syntax, or nests too deep\n";
+    assert_eq!(wrong(&["-status=("]).stdout, invalid);
     let found = wrong(&["-status=(", "-format=json"]);
-    assert_eq!((&*found.stdout, &*found.stderr), ("", "Error retrieving members: client closed\n"));
+    assert_eq!((&*found.stdout, &*found.stderr), ("", invalid));
     assert_eq!(wrong(&["-format=xml"]).stdout, "Encoding error: Invalid output format \"xml\"\n");
 }

@@ -133,13 +133,16 @@ fn the_files_of_a_running_agent_are_refused() {
         let directory = Directory::new("claimed");
         let flag = format!("{flag}={}", directory.path().join("file").display());
         let first = Agent::start("a", &[&flag]);
-        let files = directory.path().read_dir().unwrap().count();
+        // The first agent stores its values beside its snapshot.
+        let count =
+            || directory.path().read_dir().unwrap().flatten().filter(|it| it.file_name() != "file.values").count();
+        let files = count();
         for value in ["before any change", "after one"] {
             let second = swim(&["agent", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", &flag]);
             assert!(second.code == Some(1) && second.stdout.contains("another running member writes"), "{second:?}");
             assert_eq!(first.swim("set", &["key", value]).code, Some(0));
         }
-        assert_eq!(directory.path().read_dir().unwrap().count(), files, "nothing is moved or added");
+        assert_eq!(count(), files, "nothing is moved or added");
         drop(first);
         Agent::start("b", &[&flag]);
     });

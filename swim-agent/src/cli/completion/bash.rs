@@ -1,19 +1,19 @@
 //! The completion script for bash. It does not need the package bash-completion.
 
 use crate::cli::COMMANDS;
-use crate::cli::completion::{Values, argument_values, flag_values, flags, function_name, quoted};
+use crate::cli::completion::{Values, argument_values, flag_values, function_name, quoted};
 
 pub(super) fn script(program: &str) -> String {
     let names: Vec<_> = COMMANDS.iter().map(|command| command.name).collect();
     let mut table = String::new();
     for command in COMMANDS {
-        let words = flags(command).iter().map(|flag| match flag_values(command.name, flag) {
+        let words = command.flags.iter().map(|flag| match flag_values(command.name, flag) {
             Some(_) => format!("-{}=", flag.name),
             None => format!("-{}", flag.name),
         });
         let words: Vec<_> = words.collect();
         table += &format!("    {})\n        flags={}\n        case $2 in\n", command.name, quoted(&words.join(" ")));
-        for flag in flags(command) {
+        for flag in command.flags {
             if let Some(offer) = flag_values(command.name, flag).and_then(offer) {
                 table += &format!("        -{}) {offer} ;;\n", flag.name);
             }

@@ -1,7 +1,7 @@
 //! The completion script for fish.
 
 use crate::cli::COMMANDS;
-use crate::cli::completion::{Values, argument_values, flag_values, flags, function_name};
+use crate::cli::completion::{Values, argument_values, flag_values, function_name};
 
 pub(super) fn script(program: &str) -> String {
     let function = function_name(program);
@@ -16,7 +16,7 @@ pub(super) fn script(program: &str) -> String {
 
     for command in COMMANDS {
         let start = format!("complete -c {program} -n 'contains -- {} (__{function}_command)'", command.name);
-        for flag in flags(command) {
+        for flag in command.flags {
             let help = flag.help.split_whitespace().collect::<Vec<_>>().join(" ");
             let values = flag_values(command.name, flag).map(|values| format!(" -r{}", offer(values, &function)));
             lines += &format!("{start} -o {}{} -d {}\n", flag.name, values.unwrap_or_default(), quoted(&help));

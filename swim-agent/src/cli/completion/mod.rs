@@ -15,7 +15,7 @@ use std::sync::mpsc::channel;
 use std::thread;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
-use crate::cli::{Command, Failure, say};
+use crate::cli::{Arguments, Command, Failure, say};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::config::table::{LOG_LEVELS, Meaning, SETTINGS};
 use crate::printable::is_printable;
@@ -31,7 +31,8 @@ values and member names. The script gets the names from 'completion
 members', which prints nothing if no agent answers within a second.
 
 Example:  completion bash > /etc/bash_completion.d/swim",
-    flags: Some(&[RPC_ADDR, RPC_AUTH]),
+    flags: &[RPC_ADDR, RPC_AUTH],
+    arguments: Arguments::Words,
     prefix: "",
     run,
 };
@@ -113,11 +114,6 @@ fn argument_values(command: &str) -> Values {
     }
 }
 
-/// The flags of a command. The list is empty if the command defines none.
-fn flags(command: &Command) -> &'static [Flag] {
-    command.flags.unwrap_or_default()
-}
-
 /// Converts the program's name to a valid name for a shell function.
 fn function_name(program: &str) -> String {
     program.chars().map(|char| if char.is_ascii_alphanumeric() { char } else { '_' }).collect()
@@ -138,7 +134,7 @@ mod tests {
     fn values_are_those_of_the_help() {
         let mut with_values = 0;
         for command in COMMANDS {
-            for flag in flags(command) {
+            for flag in command.flags {
                 if let Some(Values::Of(values)) = flag_values(command.name, flag) {
                     with_values += 1;
                     for value in values {
@@ -165,7 +161,7 @@ mod tests {
                         body.split_once(";;").unwrap().0.to_owned()
                     }
                 };
-                for flag in flags(command) {
+                for flag in command.flags {
                     let form = if shell == "fish" { format!("-o {} ", flag.name) } else { format!("-{}", flag.name) };
                     let found = about.split(&form).skip(1).any(|rest| !rest.starts_with(|c: char| c.is_alphanumeric()));
                     assert!(found, "{shell}: {} -{}", command.name, flag.name);

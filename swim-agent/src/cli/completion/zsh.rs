@@ -2,7 +2,7 @@
 //! sourced.
 
 use crate::cli::COMMANDS;
-use crate::cli::completion::{Values, argument_values, flag_values, flags, function_name, quoted};
+use crate::cli::completion::{Values, argument_values, flag_values, function_name, quoted};
 use crate::config::flags::Flag;
 
 pub(super) fn script(program: &str) -> String {
@@ -13,7 +13,7 @@ pub(super) fn script(program: &str) -> String {
         names +=
             &format!("        {}\n", quoted(&format!("{}:{}", command.name, command.synopsis.replace(':', r"\:"))));
         cases += &format!("    {})\n        _arguments", command.name);
-        for flag in flags(command) {
+        for flag in command.flags {
             cases += &format!(" \\\n            {}", quoted(&flag_spec(command.name, flag, &function)));
         }
         // Leave out arguments without known values: in the script, they would keep zsh from completing flags.

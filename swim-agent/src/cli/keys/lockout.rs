@@ -27,8 +27,11 @@ pub(super) fn check(client: &mut Client<Box<dyn Stream>>, key: &str) -> Result<(
     if !error.is_empty() {
         return Err(super::failure(&reply, super::USE_FAILED, &error));
     }
-    let KeyReply { keys, nodes, .. } = reply;
+    let KeyReply { keys, nodes, messages, .. } = reply;
     let holders = keys.into_iter().flatten().find(|(text, _)| decode(text).as_ref() == Ok(&key)).map_or(0, |it| it.1);
+    if holders < nodes && !messages.is_empty() {
+        return Err(unchecked(super::TOO_MANY_KEYS.to_owned()));
+    }
     if holders < nodes {
         return Err(refusal(&format!("Only {holders} of {nodes} members have this key. Run 'keys -install' first")));
     }

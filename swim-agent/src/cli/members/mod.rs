@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::cli::columns::columns;
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, render};
-use crate::cli::{Command, Failure, complain, say};
+use crate::cli::{Arguments, Command, Failure, complain, say};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::config::parse_tag;
 use crate::printable::printable;
@@ -32,7 +32,7 @@ A regular expression must match the whole value. As in Serf, a|b means
 ^a|b$, so write (a|b) instead.
 
 Example:  members -watch -tag role=web",
-    flags: Some(&[
+    flags: &[
         Flag { name: "detailed", kind: Kind::Bool, hint: "", help: "Also show protocol versions (text format only)." },
         FORMAT,
         Flag { name: "name", kind: Kind::Text, hint: "=<regexp>", help: "List only members whose name matches." },
@@ -64,7 +64,8 @@ Example:  members -watch -tag role=web",
         },
         RPC_ADDR,
         RPC_AUTH,
-    ]),
+    ],
+    arguments: Arguments::None,
     prefix: "",
     run,
 };

@@ -190,7 +190,7 @@ pub(super) fn check_name(member: &str) -> Result<(), String> {
     let is_plain = member.starts_with(|first: char| first.is_ascii_alphanumeric())
         && member.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
     if !is_plain || member.len() > 64 {
-        Err(format!("{member:?} must have 1 to 64 letters, digits, dashes, dots or underscores; flags come first"))
+        Err(format!("{member:?} must have 1 to 64 letters, digits, dashes, dots or underscores"))
     } else if lower == "ca" || lower == "crl" || lower.ends_with("-key") {
         Err(format!("the files of {member:?} would have the names of others"))
     } else {

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use self::authority::Authority;
 use crate::cli::format::{FORMAT, report, wants_json};
-use crate::cli::{Command, Failure, complain};
+use crate::cli::{Arguments, Command, Failure, complain};
 use crate::config::flags::{Flag, Kind, Parsed};
 
 pub(crate) const COMMAND: Command = Command {
@@ -26,7 +26,7 @@ ca-key.pem can add members.
 Examples:  tls web-1 web-2
            tls -renew web-1
            tls -revoke web-2",
-    flags: Some(&[
+    flags: &[
         Flag {
             name: "days",
             kind: Kind::Int,
@@ -48,7 +48,8 @@ Examples:  tls web-1 web-2
             hint: "",
             help: "Add every certificate ever issued to a member to crl.pem.",
         },
-    ]),
+    ],
+    arguments: Arguments::Words,
     prefix: "",
     run,
 };

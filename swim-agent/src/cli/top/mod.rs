@@ -21,7 +21,7 @@ use source::Source;
 use state::{Flow, News, State};
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, address};
-use crate::cli::{Command, Failure};
+use crate::cli::{Arguments, Command, Failure};
 use crate::config::flags::Parsed;
 
 pub(crate) const COMMAND: Command = Command {
@@ -34,7 +34,8 @@ queries as they arrive. Press ? to list the key bindings, or q to quit. The
 command requires a terminal; in scripts, use 'members -watch'.
 
 Example:  top -rpc-addr=10.0.0.8:7373",
-    flags: Some(&[RPC_ADDR, RPC_AUTH]),
+    flags: &[RPC_ADDR, RPC_AUTH],
+    arguments: Arguments::None,
     prefix: "",
     run,
 };

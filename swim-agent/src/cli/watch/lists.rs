@@ -63,7 +63,7 @@ pub(super) fn follow(address: String, token: String, wanted: Wanted, format: For
             let Err(error) = follower.listen(&address, &token);
             match error {
                 // The token or a filter is wrong, or the agent does not know the command.
-                ClientError::Refused(_) | ClientError::Decode(_) => {
+                ClientError::TooLong(_) | ClientError::Refused(_) | ClientError::Decode(_) => {
                     return drop(follower.news.send_replace(News::Error(error.to_string())));
                 }
                 ClientError::Dial(_) | ClientError::Closed | ClientError::TimedOut => {

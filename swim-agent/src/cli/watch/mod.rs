@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use self::lists::{Format, News};
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, address, token};
 use crate::cli::format::{FORMAT, wants_json};
-use crate::cli::{Command, Failure, say};
+use crate::cli::{Arguments, Command, Failure, say};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::config::parse_tag;
 use crate::io_text::io_text;
@@ -40,7 +40,7 @@ No list is delivered while the agent is down, has not joined, or may be cut
 off.
 
 Example:  watch -tag role=web -- ./update-servers",
-    flags: Some(&[
+    flags: &[
         Flag {
             name: "alone",
             kind: Kind::Bool,
@@ -56,7 +56,8 @@ Example:  watch -tag role=web -- ./update-servers",
         filter("value", "=key", "With -format=json, include each member's value for this key."),
         RPC_ADDR,
         RPC_AUTH,
-    ]),
+    ],
+    arguments: Arguments::Any,
     prefix: "",
     run,
 };

@@ -52,7 +52,7 @@ fn a_refusal_changes_no_file() {
     refuses(&ca, &["-renew", "web"], "web has no certificate of this CA");
     refuses(&ca, &["-revoke", "a", "b"], "b has no certificate of this CA");
     refuses(&ca, &["../b"], "must have 1 to 64 letters");
-    refuses(&ca, &["b", "-renew"], "flags come first");
+    refuses(&ca, &["b", "-renew"], "must come before the arguments");
     refuses(&ca, &["CA"], "would have the names of others");
     refuses(&ca, &["-days=0", "b"], "from 1 to 3650");
     refuses(&ca, &["-name=a b", "b"], "is no DNS name");

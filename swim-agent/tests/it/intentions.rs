@@ -1,0 +1,148 @@
+//! Commands do what their user has meant, or fail and change nothing.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
+use crate::handlers::Scene;
+use crate::support::{Agent, Directory, UNHURRIED, name_serf, swim};
+
+#[test]
+fn events_with_one_name_all_arrive() {
+    let scene = Scene::new("purge", &["user:purge=cat >> LOG"], &[]);
+    for path in ["/a", "/b", "/c"] {
+        scene.agent.swim("event", &["purge", path]);
+    }
+    assert_eq!(scene.log_until(|log| log.contains("/c")), "/a\n/b\n/c\n");
+    assert!(scene.agent.serf("event", &["x"]).stdout.ends_with("Coalescing enabled: true\n"));
+}
+
+#[test]
+fn surplus_arguments_and_late_flags_are_refused() {
+    let agent = Agent::start("a", &[]);
+    let (surplus, late) = ("This command takes no arguments.", "must come before the arguments");
+    #[rustfmt::skip]
+    let table: [(&str, &[&str], &str); 11] = [
+        ("leave",        &["m2"],                      surplus),
+        ("tags",         &["-set", "a=1", "b=2"],      surplus),
+        ("members",      &["m2"],                      surplus),
+        ("info",         &["m2"],                      surplus),
+        ("monitor",      &["debug"],                   surplus),
+        ("reachability", &["m2"],                      surplus),
+        ("keys",         &["-list", "x"],              surplus),
+        ("event",        &["deploy", "-coalesce"],     late),
+        ("set",          &["key", "-delete"],          late),
+        ("join",         &["127.0.0.1:1", "--replay"], late),
+        ("rtt",          &["a", "-format=json"],       late),
+    ];
+    for (name, arguments, words) in table {
+        for said in [agent.swim(name, arguments), agent.serf(name, arguments)] {
+            assert!(said.code == Some(1) && said.stdout.contains(words), "{name}: {said:?}");
+        }
+    }
+    for name in ["keygen", "version", "man"] {
+        assert!(swim(&[name, "file"]).stdout.starts_with(surplus), "{name}");
+    }
+    assert!(agent.swim("members", &[]).stdout.ends_with("alive\n"));
+    for payload in [&["deploy", "-5"][..], &["--", "deploy", "-coalesce"], &["--", "deploy", "-v"]] {
+        assert!(agent.swim("event", payload).stdout.contains("dispatched"), "{payload:?}");
+    }
+}
+
+#[test]
+fn a_reload_applies_the_tags_that_have_changed() {
+    for (is_serf, state) in [(false, "state=draining"), (true, "state=serving")] {
+        let files = Directory::new("reload-tags");
+        let write = |tags: &str| files.write("a.json", &format!(r#"{{"tags": {{"state": "serving", {tags}}}}}"#));
+        let config = format!("-config-file={}", write(r#""role": "web", "old": "1""#));
+        let how = |command: &mut _| {
+            if is_serf {
+                name_serf(command)
+            }
+        };
+        let mut agent = Agent::start_with(how, "127.0.0.1", "a", &[&config]);
+        agent.swim("tags", &["-set=state=draining", &format!("-set=note={}", "x".repeat(300))]);
+        if !is_serf {
+            // These tags fit only without the note. The next reload must still change the role.
+            write(&format!(r#""role": "db", "long": "{}""#, "x".repeat(300)));
+            agent.signal("HUP");
+            agent.wait_for("Failed to update tags");
+        }
+        write(r#""role": "db""#);
+        agent.signal("HUP");
+        let members = agent.members_until(|members| members.contains("role=db"));
+        assert!(members.contains(state) && !members.contains("old="), "{members}");
+        assert_eq!(members.contains("note="), !is_serf, "{members}");
+    }
+}
+
+#[test]
+fn values_are_stored_beside_the_snapshot_for_one_name() {
+    let files = Directory::new("default-values");
+    let snapshot = format!("-snapshot={}", files.path().join("snapshot").display());
+    assert_eq!(Agent::start("a", &[&snapshot]).swim("set", &["maintenance", "disk"]).code, Some(0));
+    for (name, has_value) in [("clone", false), ("a", true)] {
+        let said = Agent::start(name, &[&snapshot]).swim("get", &["maintenance"]);
+        assert_eq!(said.stdout.contains("disk"), has_value, "{name}: {said:?}");
+    }
+
+    let other = files.write("snapshot.values", "somebody's notes");
+    let mut agent = Agent::start("a", &[&snapshot]);
+    agent.wait_for("Values will not survive a restart");
+    assert_eq!(agent.swim("set", &["maintenance", "disk"]).code, Some(0));
+    assert_eq!(std::fs::read_to_string(other).unwrap(), "somebody's notes");
+}
+
+#[test]
+fn an_incomplete_list_of_keys_is_an_error() {
+    let files = Directory::new("many-keys");
+    let keys = Vec::from_iter((0..31).map(|n| STANDARD.encode([n; 32])));
+    let keyring = files.write("keys.json", &serde_json::to_string(&keys).unwrap());
+    let agent = Agent::start("a", &["-keyring-file", &keyring]);
+    let said = agent.swim("keys", &["-use", &keys[30]]);
+    assert!(said.code == Some(1) && said.stdout.contains("do not fit into one answer"), "{said:?}");
+    let said = agent.swim("keys", &["-list"]);
+    assert!(said.code == Some(1) && said.stdout.contains(&keys[0]), "{said:?}");
+    assert!(said.stdout.contains("of 31 keys") && said.stdout.contains("The list is incomplete"), "{said:?}");
+}
+
+#[test]
+fn oversized_requests_name_the_limit() {
+    let agent = Agent::start("a", &[]);
+    let long = format!("a={}", "x".repeat(70_000));
+    #[rustfmt::skip]
+    let table: [(&str, &[&str], &str); 5] = [
+        ("event",   &["deploy", &long],         "at most 65536"),
+        ("query",   &["deploy", &long],         "at most 65536"),
+        ("tags",    &["-set", &long],           "at most 65536"),
+        ("members", &["-tag", &long],           "more than 32768 bytes"),
+        ("members", &["-tag", &long[..40_000]], "more than 32768 bytes"),
+    ];
+    for (name, arguments, words) in table {
+        let said = agent.swim(name, arguments);
+        assert!(said.code == Some(1) && said.stdout.contains(words), "{name}: {said:?}");
+    }
+}
+
+#[test]
+fn a_join_outlives_its_command_for_a_slow_seed() {
+    let [a, live, slow] = ["a", "live", "slow"].map(|name| Agent::start(name, &[UNHURRIED]));
+    slow.signal("STOP");
+    let said = a.swim("join", &[&slow.bind.to_string(), &live.bind.to_string()]);
+    assert!(said.stdout.contains("contacting 1 nodes"), "{said:?}");
+    // If the command had waited for the timeout, nothing would dial this seed again.
+    slow.signal("CONT");
+    a.members_until(|members| members.matches("alive").count() == 3);
+}
+
+#[test]
+fn rtt_and_reachability_wait_for_no_timer() {
+    let a = Agent::start("a", &[UNHURRIED]);
+    let others = ["b", "c", "d"].map(|name| Agent::start(name, &[UNHURRIED, &format!("-join={}", a.bind)]));
+    a.members_until(|members| members.matches("alive").count() == 4);
+    for other in &others {
+        assert_eq!(a.swim("rtt", &[&other.name]).code, Some(0), "{}", other.name);
+    }
+    let found: serde_json::Value = serde_json::from_str(&a.swim("reachability", &["-format=json"]).stdout).unwrap();
+    // With this profile, the query itself lasts eight seconds.
+    assert!(found["reached"] == true && found["query_seconds"].as_f64().unwrap() < 8.0, "{found}");
+}
