@@ -1,0 +1,202 @@
+#!/usr/bin/env python3
+"""Measures how long everyday commands take with default settings, for `swim` and HashiCorp's `serf` in one run.
+
+Runs real agents on loopback addresses. bench/README.md explains the rows.
+"""
+
+import argparse
+import contextlib
+import os
+import random
+import shutil
+import socket
+import statistics
+import sys
+import threading
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+
+sys.dont_write_bytecode = True
+
+from agent import PATIENCE, PORT, ROOT, Agent, Bench, Unusable
+from rig.agent import new_key
+from rig.cleanup import scratch
+
+KINDS = ("serf", "swim")
+SIZE = 12
+SEED_DELAY = 40  # seconds
+HANDLERS = [
+    "-event-handler=user=echo >> events",
+    "-event-handler=member-failed=echo >> failures",
+    "-event-handler=query:load=echo ok",
+]
+Rows = Iterator[tuple[str, float]]
+
+
+def timed(work: Callable[[], object]) -> float:
+    started = time.perf_counter()
+    work()
+    return time.perf_counter() - started
+
+
+def wait(what: str, is_true: Callable[[], bool]) -> None:
+    deadline = time.perf_counter() + PATIENCE
+    while not is_true():
+        if time.perf_counter() > deadline:
+            raise Unusable(f"waited in vain until {what}")
+        time.sleep(0.001)
+
+
+def command(agent: Agent, name: str, *arguments: str) -> float:
+    """The seconds that a command takes, including the start of its process. It must succeed."""
+    return timed(lambda: agent.ask(name, *arguments))
+
+
+def start(bench: Bench, kind: str, *flags: str) -> Agent:
+    agent = bench.start(kind, *flags)
+    agent.wait_for_rpc()
+    return agent
+
+
+def cluster(bench: Bench, kind: str, size: int, flags: Callable[[int], list[str]]) -> list[Agent]:
+    agents = [start(bench, kind, *flags(0))]
+    agents += [start(bench, kind, *flags(number), f"-join={agents[0].ip}:{PORT}") for number in range(1, size)]
+    bench.until(agents, lambda agent: agent.rpc.alive() == size)
+    return agents
+
+
+def until_handled(bench: Bench, file: str, members: int, cause: Callable[[], object]) -> float:
+    """The seconds from the start of `cause` until so many handlers have added a line to the file."""
+    path = bench.directory / file
+    path.write_text("")
+    return timed(cause) + timed(lambda: wait("all handlers have run", lambda: path.stat().st_size >= members))
+
+
+@contextlib.contextmanager
+def changing_tags(agent: Agent) -> Iterator[None]:
+    stop = threading.Event()
+
+    def change() -> None:
+        while not stop.wait(0.05):
+            agent.rpc.call("tags", {"Tags": {"load": str(random.random())}})
+
+    thread = threading.Thread(target=change)
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join()
+
+
+def in_a_cluster(bench: Bench, kind: str) -> Rows:
+    first, *others, last = cluster(bench, kind, SIZE, lambda _: HANDLERS)
+    other = random.choice(others)
+    has_rtt = lambda: last.run("rtt", other.name).returncode == 0
+    yield "`rtt`, from a member that has just joined, until it succeeds", timed(lambda: wait("rtt succeeds", has_rtt))
+    time.sleep(5 + random.random())
+    yield "`event`, until all handlers have run", until_handled(bench, "events", SIZE, lambda: command(first, "event", "x"))
+    yield "`query` that all members answer", command(first, "query", "load")
+    yield "`reachability`", command(first, "reachability")
+    yield "`tags`", command(first, "tags", "-set", "state=draining")
+    with changing_tags(first):
+        time.sleep(1 + 3 * random.random())
+        seconds = until_handled(bench, "failures", SIZE - 1, lambda: bench.kill(last))
+    yield "`kill -9` while tags keep changing, until all handlers have run", seconds
+
+
+def with_a_silent_seed(bench: Bench, kind: str) -> Rows:
+    # The kernel accepts connections to this socket, but nothing answers.
+    with socket.create_server((bench.ip(), PORT)) as silent:
+        seeds = [f"{silent.getsockname()[0]}:{PORT}", f"{start(bench, kind).ip}:{PORT}"]
+        yield "`join` with one silent and one live seed", command(start(bench, kind), "join", *seeds)
+        agent = bench.start(kind, *(f"-join={seed}" for seed in seeds))
+        wait("the agent has started", lambda: "Join completed" in agent.said())
+        yield "`agent -join` with the same seeds, until it has started", time.perf_counter() - agent.started
+
+
+def with_a_late_seed(bench: Bench, kind: str) -> Rows:
+    ip = bench.ip()
+    early = start(bench, kind, f"-retry-join={ip}:{PORT}")
+    time.sleep(SEED_DELAY)
+    bench.agents.append(Agent(bench, kind, ip))
+    seconds = timed(lambda: bench.until([early], lambda agent: agent.rpc.alive() == 2))
+    yield f"`-retry-join`, from the start of a seed that is {SEED_DELAY} s late", seconds
+
+
+def alone(bench: Bench, kind: str) -> Rows:
+    yield "`leave` of a member that is alone", command(start(bench, kind), "leave")
+
+
+def other_commands(bench: Bench, size: int) -> Rows:
+    key, new = new_key(), new_key()
+
+    def flags(number: int) -> list[str]:
+        (bench.directory / f"keys-{number}").write_text(f'["{key}"]')
+        return [f"-keyring-file=keys-{number}", *["-election=cron:3"] * (number < 3)]
+
+    first, *others, last = cluster(bench, "swim", size, flags)
+    yield "`ready`", command(last, "ready")
+    time.sleep(10)
+    journal = bench.directory / f"journal-{first.name}"
+    lines = ["members", "info", "set k v", "get k", "wire", f"record {journal}", "keys -list"]
+    for line in [*lines, f"keys -install={new}", f"keys -use={new}", f"keys -remove={key}"]:
+        name, *arguments = line.split()
+        flag = f" {arguments[0].partition('=')[0]}" if name == "keys" else ""
+        yield f"`{name}{flag}`", command(first, name, *arguments)
+    key = new
+    # This fails on a member that does not lead.
+    yield "`leader`", timed(lambda: first.run("leader", "cron"))
+    yield "`join`", command(start(bench, "swim", *flags(size)), "join", f"{first.ip}:{PORT}")
+    yield "`leave`", command(others[0], "leave")
+    bench.kill(last)
+    bench.until([first], lambda agent: agent.rpc.alive() == size - 1)
+    yield "`why`", command(first, "why", last.name)
+    yield "`force-leave -prune`", command(first, "force-leave", "-prune", last.name)
+
+
+def shown(seconds: float) -> str:
+    return f"{seconds * 1e3:.0f} ms" if seconds < 1 else f"{seconds:.1f} s"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--runs", type=int, default=5, help="each takes three minutes (default: 5)")
+    parser.add_argument("--others", action="store_true", help="instead, time swim's other commands with 3 and 30 members")
+    parser.add_argument("--swim", default=ROOT / "target/release/swim", metavar="PATH", help="path of swim")
+    options = parser.parse_args()
+    if options.runs < 1:
+        parser.error("--runs must be at least 1")
+    if not options.others and not shutil.which("serf"):
+        raise Unusable("there is no serf. Debian, Ubuntu: apt-get install serf")
+    if not os.access(options.swim, os.X_OK):
+        raise Unusable(f"there is no {options.swim}. Build it: cargo build --release; or: --swim=PATH")
+
+    if options.others:
+        scenes = [(f"{size} members", other_commands, size) for size in (3, 30)]
+    else:
+        parts = (in_a_cluster, with_a_silent_seed, with_a_late_seed, alone)
+        scenes = [(kind, part, kind) for part in parts for kind in KINDS]
+    samples: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
+    with scratch("swim-bench-") as directory:
+        bench = Bench({"serf": "serf", "swim": os.path.abspath(options.swim)}, options, directory)
+        for column, scene, argument in scenes * options.runs:
+            for row, seconds in scene(bench, argument):
+                samples[row][column].append(seconds)
+                print(f"  {row}, {column}: {shown(seconds)}", file=sys.stderr)
+            bench.kill_all()
+
+    columns = dict.fromkeys(column for column, _, _ in scenes)
+    print(f"| Median of {options.runs} runs | {' | '.join(columns)} |\n|---|--:|--:|")
+    for row, cells in samples.items():
+        print(f"| {row} | {' | '.join(shown(statistics.median(cells[column])) for column in columns)} |")
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except Unusable as error:
+        sys.exit(f"bench/commands.py: {error}")
+    except KeyboardInterrupt:
+        sys.exit("bench/commands.py: interrupted; its agents have been ended")
