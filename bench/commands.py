@@ -19,9 +19,10 @@ from collections.abc import Callable, Iterator
 
 sys.dont_write_bytecode = True
 
-from agent import PATIENCE, PORT, ROOT, Agent, Bench, Unusable
+from agent import PATIENCE, PORT, ROOT, Agent, Bench
 from rig.agent import new_key
 from rig.cleanup import scratch
+from rig.waiting import Stuck
 
 KINDS = ("serf", "swim")
 SIZE = 12
@@ -44,7 +45,7 @@ def wait(what: str, is_true: Callable[[], bool]) -> None:
     deadline = time.perf_counter() + PATIENCE
     while not is_true():
         if time.perf_counter() > deadline:
-            raise Unusable(f"waited in vain until {what}")
+            raise Stuck(f"waited in vain until {what}")
         time.sleep(0.001)
 
 
@@ -54,7 +55,7 @@ def command(agent: Agent, name: str, *arguments: str) -> float:
 
 
 def start(bench: Bench, kind: str, *flags: str) -> Agent:
-    agent = bench.start(kind, *flags)
+    agent: Agent = bench.start(kind, *flags)
     agent.wait_for_rpc()
     return agent
 
@@ -75,11 +76,12 @@ def until_handled(bench: Bench, file: str, members: int, cause: Callable[[], obj
 
 @contextlib.contextmanager
 def changing_tags(agent: Agent) -> Iterator[None]:
-    stop = threading.Event()
+    stop, rpc = threading.Event(), agent.rpc
+    assert rpc is not None
 
     def change() -> None:
         while not stop.wait(0.05):
-            agent.rpc.call("tags", {"Tags": {"load": str(random.random())}})
+            rpc.call("tags", {"Tags": {"load": str(random.random())}})
 
     thread = threading.Thread(target=change)
     thread.start()
@@ -96,7 +98,8 @@ def in_a_cluster(bench: Bench, kind: str) -> Rows:
     has_rtt = lambda: last.run("rtt", other.name).returncode == 0
     yield "`rtt`, from a member that has just joined, until it succeeds", timed(lambda: wait("rtt succeeds", has_rtt))
     time.sleep(5 + random.random())
-    yield "`event`, until all handlers have run", until_handled(bench, "events", SIZE, lambda: command(first, "event", "x"))
+    seconds = until_handled(bench, "events", SIZE, lambda: command(first, "event", "x"))
+    yield "`event`, until all handlers have run", seconds
     yield "`query` that all members answer", command(first, "query", "load")
     yield "`reachability`", command(first, "reachability")
     yield "`tags`", command(first, "tags", "-set", "state=draining")
@@ -163,16 +166,17 @@ def shown(seconds: float) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--runs", type=int, default=5, help="each takes three minutes (default: 5)")
-    parser.add_argument("--others", action="store_true", help="instead, time swim's other commands with 3 and 30 members")
+    parser.add_argument("--others", action="store_true", help="time swim's other commands with 3 and 30 members")
     parser.add_argument("--swim", default=ROOT / "target/release/swim", metavar="PATH", help="path of swim")
     options = parser.parse_args()
     if options.runs < 1:
         parser.error("--runs must be at least 1")
     if not options.others and not shutil.which("serf"):
-        raise Unusable("there is no serf. Debian, Ubuntu: apt-get install serf")
+        raise Stuck("there is no serf. Debian, Ubuntu: apt-get install serf")
     if not os.access(options.swim, os.X_OK):
-        raise Unusable(f"there is no {options.swim}. Build it: cargo build --release; or: --swim=PATH")
+        raise Stuck(f"there is no {options.swim}. Build it: cargo build --release; or: --swim=PATH")
 
+    scenes: list[tuple[str, Callable[..., Rows], int | str]]
     if options.others:
         scenes = [(f"{size} members", other_commands, size) for size in (3, 30)]
     else:
@@ -196,7 +200,7 @@ def main() -> None:
 if __name__ == "__main__":
     try:
         main()
-    except Unusable as error:
+    except Stuck as error:
         sys.exit(f"bench/commands.py: {error}")
     except KeyboardInterrupt:
         sys.exit("bench/commands.py: interrupted; its agents have been ended")
