@@ -137,7 +137,8 @@ def other_commands(bench: Bench, size: int) -> Rows:
 
     def flags(number: int) -> list[str]:
         (bench.directory / f"keys-{number}").write_text(f'["{key}"]')
-        return [f"-keyring-file=keys-{number}", *["-election=cron:3"] * (number < 3)]
+        voter = ["-election=cron:3", f"-snapshot=snapshot-{size}-{number}"]
+        return [f"-keyring-file=keys-{number}", *voter * (number < 3)]
 
     first, *others, last = cluster(bench, "swim", size, flags)
     yield "`ready`", command(last, "ready")

@@ -27,8 +27,8 @@ KEY = new_key()
 
 
 class Cluster:
-    def __init__(self, swim: str) -> None:
-        self.swim = swim
+    def __init__(self, swim: str, snapshots: str) -> None:
+        self.swim, self.snapshots = swim, snapshots
         self.agents: dict[str, Agent] = {}
 
     def start(self, name: str) -> None:
@@ -36,7 +36,7 @@ class Cluster:
         line = [f"-metrics-addr={ip}:7980"]
         line += [f"-retry-join={SEED}", f"-encrypt={KEY}", f"-zone=eu-west-1{ZONES[name]}", f"-tag=role={name[:-2]}"]
         if name in VOTERS:
-            line.append("-election=cron:3")
+            line += ["-election=cron:3", f"-snapshot={self.snapshots}/{name}"]
         agent = self.agents[name] = Agent(name, ip, f"{ip}:7373", line)
         agent.launch(self.swim)
         agent.ask("ready", "-timeout=1m")
@@ -72,13 +72,15 @@ def photograph(path: Path) -> None:
 
 
 def main(swim: str) -> None:
-    cluster = Cluster(swim)
+    snapshots = tempfile.TemporaryDirectory()
+    cluster = Cluster(swim, snapshots.name)
     try:
         play(cluster)
         photograph(Path(__file__).resolve().with_suffix(".png"))
     finally:
         for agent in cluster.agents.values():
             agent.kill()
+        snapshots.cleanup()
 
 
 if len(sys.argv) != 2:

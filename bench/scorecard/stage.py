@@ -35,13 +35,13 @@ class Setup:
     throttled: int
     seed: int
 
-    def flags(self, slot: int) -> list[str]:
+    def flags(self, slot: int, name: str) -> list[str]:
         line = ["-log-format=json", *MODES[self.mode]]
         line += [f"-retry-join={networks.routed_address(host)}" for host in range(SEEDS)]
         if self.has_zones:
             line.append(f"-zone=zone-{slot % ZONES}")
         if slot < VOTERS:
-            line.append(f"-election=leader:{VOTERS}")
+            line += [f"-election=leader:{VOTERS}", f"-snapshot={name}.snapshot"]
         return line
 
 
@@ -58,7 +58,7 @@ class Stage:
         for slot in slots:
             name, host = self.successor(slot)
             is_throttled = slot >= self.setup.members - self.setup.throttled
-            flags = self.setup.flags(slot)
+            flags = self.setup.flags(slot, name)
             self.slots[slot] = Process(len(self.processes), name, host, is_throttled, self.setup.program, flags)
             self.processes.append(self.slots[slot])
             # Starting a process blocks, and the load must go on.

@@ -120,7 +120,7 @@ settings! {
         "Name server to ask for SRV records, instead of the system's servers. May\nbe given several times.";
     /// `swim leader NAME` shows who leads. A reload does not change the elections.
     elections: Texts, flag "election" "=name:size"
-        "Take part in the named election, where size is the number of\nparticipants. May be given several times.";
+        "Take part in the named election, where size is the number of\nparticipants. Needs -snapshot. May be given several times.";
     encrypt_key: Secret, flag "encrypt" "=key" "Key that encrypts the cluster's traffic. See the 'keygen' command.";
     /// White space is ignored. The agent never writes the file, so a key rotation does not update it. Cannot be
     /// combined with `-encrypt` or `-keyring-file`.

@@ -57,6 +57,17 @@ pub(crate) fn parse(texts: &[String], warn: impl Fn(&str)) -> Result<BTreeMap<St
     Ok(sizes)
 }
 
+/// Refuses elections without a place for their fencing tokens, except in a trial with `-dev`.
+pub(crate) fn check_snapshot(sizes: &BTreeMap<String, usize>, snapshot: &str, is_dev: bool) -> Result<(), String> {
+    match sizes.keys().next() {
+        Some(name) if snapshot.is_empty() && !is_dev => Err(format!(
+            "The election '{name}' needs a snapshot, or its fencing token may fall after a restart. Set -snapshot or \
+             snapshot_path"
+        )),
+        Some(_) | None => Ok(()),
+    }
+}
+
 impl Elections {
     pub(crate) fn enter(cluster: &Cluster, sizes: BTreeMap<String, usize>) -> Self {
         let enter = |(name, size): (String, usize)| {

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Instant;
 
 use crate::metrics::ask;
-use crate::support::{Agent, Directory, PATIENCE, Running};
+use crate::support::{Agent, Directory, PATIENCE, Running, swim};
 
 const FLAGS: [&str; 2] = ["-election=cron:3", "-metrics-addr=127.0.0.1:0"];
 
@@ -33,7 +33,7 @@ fn settled(agents: &[Agent]) -> (usize, u64) {
 
 #[test]
 fn one_agent_leads_and_another_takes_over_with_a_higher_token() {
-    let a = Agent::start("a", &FLAGS);
+    let a = Agent::start_with_snapshot("a", &FLAGS);
     let said = a.swim("leader", &["cron"]);
     assert!(said.code == Some(3) && said.stdout.contains("1 of 3"), "{said:?}");
     assert!(get(&a, "/leader/cron").starts_with("HTTP/1.1 503"));
@@ -43,7 +43,7 @@ fn one_agent_leads_and_another_takes_over_with_a_higher_token() {
 
     let join = format!("-join={}", a.bind);
     let mut agents = vec![a];
-    agents.extend(["b", "c"].map(|name| Agent::start(name, &[FLAGS[0], FLAGS[1], &join])));
+    agents.extend(["b", "c"].map(|name| Agent::start_with_snapshot(name, &[FLAGS[0], FLAGS[1], &join])));
     let (place, token) = settled(&agents);
     agents.remove(place);
     assert!(settled(&agents).1 > token);
@@ -51,14 +51,15 @@ fn one_agent_leads_and_another_takes_over_with_a_higher_token() {
 
 #[test]
 fn serfs_wire_is_named_as_the_reason() {
-    let said = Agent::start("a", &["-election=cron:1", "-wire=serf"]).swim("leader", &["-format=json", "cron"]);
+    let said =
+        Agent::start_with_snapshot("a", &["-election=cron:1", "-wire=serf"]).swim("leader", &["-format=json", "cron"]);
     let document: serde_json::Value = serde_json::from_str(&said.stdout).unwrap();
     assert!(said.code == Some(3) && document["reason"].as_str().unwrap().contains("Serf's wire"), "{said:?}");
 }
 
 #[test]
 fn why_the_job_does_not_run_is_said_once_on_each_output() {
-    let a = Agent::start("a", &FLAGS);
+    let a = Agent::start_with_snapshot("a", &FLAGS);
     for (election, code) in [("cron", 3), ("other", 1)] {
         let said = a.swim("leader", &[election]);
         assert!(said.code == Some(code) && said.stderr == said.stdout, "{said:?}");
@@ -71,10 +72,10 @@ fn why_the_job_does_not_run_is_said_once_on_each_output() {
 
 #[test]
 fn too_many_participants_are_reported_and_still_elect() {
-    let a = Agent::start("a", &["-election=cron:1", FLAGS[1]]);
+    let a = Agent::start_with_snapshot("a", &["-election=cron:1", FLAGS[1]]);
     assert_eq!(a.swim_until("leader", &["cron"], |said| said.code == Some(0)).stderr, "");
     assert!(get(&a, "/metrics").contains("swim_elections_with_problem 0\n"));
-    let b = Agent::start("b", &["-election=cron:1", &format!("-join={}", a.bind)]);
+    let b = Agent::start_with_snapshot("b", &["-election=cron:1", &format!("-join={}", a.bind)]);
     let problem = "2 members take part, but the size is 1";
     a.swim_until("leader", &["cron"], |said| {
         let is_served =
@@ -94,10 +95,10 @@ fn too_many_participants_are_reported_and_still_elect() {
 
 #[test]
 fn a_failed_member_with_a_larger_size_is_named_until_it_is_removed() {
-    let a = Agent::start("a", &FLAGS);
+    let a = Agent::start_with_snapshot("a", &FLAGS);
     let join = format!("-join={}", a.bind);
-    let spare = Agent::start("spare", &["-election=cron:5", &join]);
-    let agents = [a, Agent::start("b", &[FLAGS[0], FLAGS[1], &join])];
+    let spare = Agent::start_with_snapshot("spare", &["-election=cron:5", &join]);
+    let agents = [a, Agent::start_with_snapshot("b", &[FLAGS[0], FLAGS[1], &join])];
     for agent in &agents {
         agent.swim_until("leader", &["cron"], |said| said.stderr.contains("spare has other settings"));
     }
@@ -124,7 +125,10 @@ fn the_default_check_of_haproxy_is_answered() {
 #[test]
 fn a_reload_names_what_needs_a_restart() {
     let directory = Directory::new("reload");
-    let mut a = Agent::start("a", &["-config-file", &directory.write("a.json", r#"{"broadcast_timeout": "1ms"}"#)]);
+    let mut a = Agent::start_with_snapshot(
+        "a",
+        &["-config-file", &directory.write("a.json", r#"{"broadcast_timeout": "1ms"}"#)],
+    );
     let changed = r#"{"broadcast_timeout": "1ms", "elections": ["cron:3"], "label": "secret", "tags": {"a": "b"}}"#;
     directory.write("a.json", changed);
     a.signal("HUP");

@@ -337,7 +337,7 @@ pub(crate) struct Agent {
     /// Whether the agent was started with [`TOKEN`].
     has_token: bool,
     running: Running,
-    /// The directory of the RPC socket, if RPC uses a Unix socket. The directory is removed when the agent is dropped.
+    /// The directory of its RPC socket or its snapshot. The directory is removed when the agent is dropped.
     _directory: Option<Directory>,
 }
 
@@ -366,6 +366,14 @@ impl Agent {
         let directory = Directory::new("socket");
         let rpc = format!("-rpc-addr=unix:{}", directory.path().join("rpc").display());
         let agent = Self::start(name, &[&[&*rpc], arguments].concat());
+        Self { _directory: Some(directory), ..agent }
+    }
+
+    /// Like [`Agent::start`], but with a new snapshot.
+    pub(crate) fn start_with_snapshot(name: &str, arguments: &[&str]) -> Self {
+        let directory = Directory::new("snapshot");
+        let snapshot = format!("-snapshot={}", directory.write("snapshot", ""));
+        let agent = Self::start(name, &[&[&*snapshot], arguments].concat());
         Self { _directory: Some(directory), ..agent }
     }
 

@@ -108,8 +108,8 @@ fn silence_is_seen() {
 
 #[test]
 fn the_problem_of_an_election_is_seen() {
-    let a = Agent::start("a", &["-election=cron:1"]);
-    let _b = Agent::start("b", &["-election=cron:1", &format!("-join={}", a.bind)]);
+    let a = Agent::start_with_snapshot("a", &["-election=cron:1"]);
+    let _b = Agent::start_with_snapshot("b", &["-election=cron:1", &format!("-join={}", a.bind)]);
     a.swim_until("leader", &["cron"], |said| said.stderr.contains("two may lead in a partition"));
     top(&a.rpc).wait_for("partition");
 }
