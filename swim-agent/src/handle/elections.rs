@@ -116,13 +116,16 @@ impl Agent {
 
 fn too_few(voters: &[Voter], alive: usize, own_size: usize, majority: usize) -> String {
     let size = voters.iter().filter_map(|voter| voter.size).fold(own_size, usize::max);
-    let text = format!("too few participants: {alive} of {size} are there, and it takes {majority}");
-    let obstacles = voters.iter().filter(|voter| !voter.is_alive && voter.size > Some(own_size));
-    let names = Vec::from_iter(obstacles.take(NAMED_MAX).map(|voter| voter.name.to_string()));
-    if names.is_empty() {
-        return text;
-    }
-    format!("{text}. Failed members still count with their larger size: {}. {FORCE_LEAVE}", names.join(", "))
+    let has_surplus = majority > size / 2 + 1;
+    let obstacles = voters.iter().filter(|voter| !voter.is_alive && (has_surplus || voter.size > Some(own_size)));
+    let names = Vec::from_iter(obstacles.take(NAMED_MAX).map(|voter| voter.name.to_string())).join(", ");
+    let (all, why) = if has_surplus {
+        (voters.len(), "because more took part than the size allows")
+    } else {
+        (size, "with their larger size")
+    };
+    let text = format!("too few participants: {alive} of {all} are there, and it takes {majority}");
+    if names.is_empty() { text } else { format!("{text}. Failed members still count {why}: {names}. {FORCE_LEAVE}") }
 }
 
 fn with_remedy(problem: &ElectionProblem, voters: &[Voter]) -> String {

@@ -114,6 +114,24 @@ fn a_failed_member_with_a_larger_size_is_named_until_it_is_removed() {
 }
 
 #[test]
+fn failed_surplus_participants_are_named_until_they_are_removed() {
+    let a = Agent::start_with_snapshot("a", &["-election=cron:1"]);
+    let b = Agent::start_with_snapshot("b", &["-election=cron:1", &format!("-join={}", a.bind)]);
+    a.swim_until("leader", &["cron"], |said| matches!(said.code, Some(0 | 2)) && said.stderr.contains("2 members"));
+    drop(b);
+    let said = a.swim_until("leader", &["cron"], |said| said.stdout.contains("1 of 2"));
+    assert!(said.stdout.contains("than the size allows: b. Run 'swim force-leave'"), "{said:?}");
+    a.swim("force-leave", &["b"]);
+    a.swim_until("leader", &["cron"], |said| said.code == Some(0));
+}
+
+#[test]
+fn an_election_needs_a_snapshot() {
+    let said = swim(&["agent", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", FLAGS[0]]);
+    assert!(said.code == Some(1) && said.stdout.contains("'cron' needs a snapshot"), "{said:?}");
+}
+
+#[test]
 fn the_default_check_of_haproxy_is_answered() {
     let a = Agent::start("a", &["-dev", "-election=own:1", FLAGS[0], FLAGS[1]]);
     let check = |path: &str| ask(a.banner("Metrics"), &format!("OPTIONS {path} HTTP/1.0\r\n\r\n"));

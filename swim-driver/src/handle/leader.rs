@@ -22,8 +22,9 @@ impl<R: Runtime> Cluster<R> {
     ///
     /// There are never two leaders at the same time, even with lost or delayed messages or a partition, provided that:
     ///
-    /// - No more than `size` members take part. Stop a member before you start its replacement: a member that is merely
-    ///   cut off still counts.
+    /// - No more than `size` members take part. If more do, a leader needs a majority of all that were alive at once.
+    ///   That protects only participants that have met, and have not restarted since. If half of them then fail at
+    ///   once, nobody leads until you call [`force_leave`](Self::force_leave).
     /// - Members that differ in `size` or stall tolerance (`config.swim.stall_tolerance`) have heard from each other,
     ///   which usually takes one round trip after the call. They then use the largest size and the shortest tolerance.
     ///   So change either setting on one member at a time, while no member is cut off.

@@ -125,10 +125,81 @@ fn a_size_that_is_too_small_is_reported() {
         for leader in &leaders {
             assert_eq!(leader.problem(), Some(ElectionProblem::TooMany { participants: size + 1, size }));
         }
+        // If half of them resign, the others lead again when those have not answered for ten leases.
         leaders.pop();
-        assert!(watch(all, &leaders, secs(5)).await.is_some());
+        assert!(watch(all, &leaders, secs(if size == 1 { 35 } else { 5 })).await.is_some());
         assert_eq!(leaders[0].problem(), None);
     });
+}
+
+/// Deploys start a new name before or after they kill an old one.
+#[test]
+#[ignore = "heavy"]
+fn surplus_participants_survive_deploys_and_never_lead_in_both_halves() {
+    stories(10, async |all, rng| {
+        all.start(&NAMES[..2], rng, |_| {}).await;
+        let (mut names, mut leaders) = (Vec::new(), Vec::new());
+        let join = async |names: &mut Vec<String>, leaders: &mut Vec<_>, number: u64| {
+            let name = format!("p{number}");
+            all.launch(&name, |_| {});
+            all.sim.sleep(secs(2)).await;
+            leaders.push(all.at(&name).elect("job", 3));
+            names.push(name);
+            watch(all, leaders, secs(15)).await;
+        };
+        for number in 0..9 {
+            let overlaps = number < 3 || rng.below(2) == 0;
+            if overlaps {
+                join(&mut names, &mut leaders, number).await;
+            }
+            if number >= 3 {
+                all.sim.crash(&names.remove(0));
+                leaders.remove(0);
+            }
+            if !overlaps {
+                join(&mut names, &mut leaders, number).await;
+            }
+            assert!(watch(all, &leaders, secs(10)).await.is_some() || number == 0, "after the deploy of p{number}");
+        }
+
+        all.sim.sleep(secs(60)).await;
+        let victim = rng.below(3) as usize;
+        all.sim.crash(&names.remove(victim));
+        leaders.remove(victim);
+        assert!(watch(all, &leaders, secs(15)).await.is_some(), "the election survives a crash again");
+
+        for number in 9..11 + 2 * rng.below(2) {
+            join(&mut names, &mut leaders, number).await;
+        }
+        all.sim.partition(&[&Vec::from_iter(names[..names.len() / 2].iter().map(String::as_str))]);
+        assert_eq!(watch(all, &leaders, secs(120)).await, None);
+        all.sim.heal();
+        assert!(watch(all, &leaders, secs(60)).await.is_some());
+    });
+}
+
+#[test]
+fn half_of_an_oversized_election_leads_only_when_the_others_are_known_to_be_gone() {
+    for way in ["leave", "force-leave", "prune", "force-leave after the reap"] {
+        stories(1, async |all, rng| {
+            let kept = secs(if way.ends_with("reap") { 10 } else { 3600 });
+            all.start(&NAMES[..4], rng, |options| options.config.serf.reconnect_timeout = kept).await;
+            let mut leaders = elect(all, &NAMES[..4], 3);
+            assert!(watch(all, &leaders, secs(5)).await.is_some());
+            if way == "leave" {
+                all.at("c").leave().await.expect("it runs");
+            }
+            ["c", "d"].iter().for_each(|name| all.sim.crash(name));
+            leaders.truncate(2);
+            if way != "leave" {
+                assert_eq!(watch(all, &leaders, secs(45)).await, None, "{way}");
+                assert_eq!(leaders[0].problem(), Some(ElectionProblem::TooMany { participants: 4, size: 3 }));
+                all.at("a").force_leave(b"c", way == "prune").await.expect("a runs");
+            }
+            assert!(watch(all, &leaders, secs(10)).await.is_some(), "{way}");
+            assert_eq!(leaders[0].problem(), None, "{way}");
+        });
+    }
 }
 
 #[test]

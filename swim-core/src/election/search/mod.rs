@@ -22,7 +22,11 @@ use self::model::Faults;
 /// A cluster, and what can go wrong in it besides the network.
 #[derive(Clone, Copy, Debug)]
 struct Scenario {
+    /// The number of members.
     size: usize,
+    /// By how many they exceed the size that they are given. Less than ten leases then pass, because after that time, a
+    /// member that takes another for failed lowers its peak.
+    surplus: usize,
     /// The most faults of each kind on one path.
     faults: Faults,
     /// The lengths of time that can pass in one step.
@@ -33,6 +37,12 @@ struct Scenario {
     has_disks: bool,
     /// Whether `Seek` and `Here` are sent too. That multiplies the states.
     has_greetings: bool,
+}
+
+impl Scenario {
+    const fn given_size(&self) -> usize {
+        self.size - self.surplus
+    }
 }
 
 /// The time of day that the members see.
@@ -48,6 +58,7 @@ const NONE: Faults = Faults { restarts: 0, resignations: 0, views: 0, suspends: 
 
 const PLAIN: Scenario = Scenario {
     size: 3,
+    surplus: 0,
     faults: NONE,
     waits: &[520, 1040],
     clocks: Clocks::Unknown,
@@ -60,7 +71,7 @@ const RESTARTS: Faults = Faults { restarts: 2, ..NONE };
 const RESIGNATIONS: Faults = Faults { resignations: 2, ..NONE };
 
 /// Each scenario, with the depth of its short search. One more step takes ten to thirty times as long.
-const SCENARIOS: [(Scenario, u8); 10] = [
+const SCENARIOS: [(Scenario, u8); 12] = [
     (PLAIN, 4),
     (Scenario { size: 2, faults: RESIGNATIONS, ..PLAIN }, 6),
     (Scenario { size: 4, has_greetings: true, ..PLAIN }, 3),
@@ -71,6 +82,8 @@ const SCENARIOS: [(Scenario, u8); 10] = [
     (Scenario { fast: &[1, 2], waits: &[460, 920], ..PLAIN }, 4),
     (Scenario { faults: Faults { restarts: 3, ..NONE }, has_disks: true, clocks: Clocks::Wrong, ..PLAIN }, 4),
     (Scenario { size: 5, faults: Faults { restarts: 1, resignations: 1, ..NONE }, has_disks: true, ..PLAIN }, 3),
+    (Scenario { size: 2, surplus: 1, faults: Faults { views: 2, resignations: 1, ..NONE }, ..PLAIN }, 5),
+    (Scenario { size: 4, surplus: 1, faults: Faults { views: 4, ..NONE }, ..PLAIN }, 3),
 ];
 
 fn search(further: u8, walks: usize) {

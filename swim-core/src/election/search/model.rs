@@ -84,8 +84,9 @@ impl<'a> Model<'a> {
 
     /// All steps that can happen next.
     pub(super) fn steps(&self, state: &State) -> Vec<Step> {
-        let (Scenario { size, faults: allowed, waits, .. }, used) = (self.scenario, state.faults);
-        let mut steps = Vec::from_iter(waits.iter().copied().map(Step::Wait));
+        let (Scenario { size, surplus, faults: allowed, waits, .. }, used) = (self.scenario, state.faults);
+        let is_in_time = |wait: &Time| *surplus == 0 || state.time + wait < SURPLUS_END;
+        let mut steps = Vec::from_iter(waits.iter().copied().filter(is_in_time).map(Step::Wait));
         for index in 0..*size {
             let may_have_slept = state.active_at[index] + waits[0] <= state.time;
             let inputs = [
@@ -97,7 +98,9 @@ impl<'a> Model<'a> {
             ];
             steps.extend(inputs.into_iter().filter(|(_, may)| *may).map(|(input, _)| Step::At(index, input)));
             for peer in (0..*size).filter(|peer| *peer != index && used.views < allowed.views) {
-                steps.extend([Input::Doubt(peer), Input::Forget(peer)].map(|input| Step::At(index, input)));
+                steps.push(Step::At(index, Input::Doubt(peer)));
+                // To forget a surplus participant is to be told that it is gone for good.
+                steps.extend((*surplus == 0).then_some(Step::At(index, Input::Forget(peer))));
             }
             let inbox = self.inboxes.get(state.inboxes[index]);
             steps.extend(inbox.iter().map(|letter| Step::At(index, Input::Receive(*letter))));
@@ -239,3 +242,5 @@ pub(super) fn fingerprint(value: &impl Hash) -> u64 {
 const SIZE_MAX: usize = 5;
 /// By then, the first lease is over, and each member's turn has come.
 const START: Time = 1040;
+/// See [`Scenario::surplus`].
+const SURPLUS_END: Time = 10_000;

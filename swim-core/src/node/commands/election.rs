@@ -15,7 +15,7 @@ impl Node {
     ///
     /// There are never two leaders at the same time, provided that:
     ///
-    /// - no more than `size` members take part;
+    /// - no more than `size` members take part, or else all have met and none restarts during a partition;
     /// - participants with different sizes or stall tolerances have heard from each other;
     /// - the participants' clocks run at about the same speed.
     ///
