@@ -142,3 +142,15 @@ fn the_highest_possible_token_in_a_snapshot_stops_no_election() {
     run(&mut now, nodes.each_mut(), 4);
     assert_eq!(leader(&nodes, now).1, u64::MAX);
 }
+
+/// After a restart, the sync of the restored token waits behind other syncs. Each of them may meet the limit.
+#[test]
+fn the_restored_token_may_reach_the_disk_at_any_time_before_the_first_vote() {
+    let (mut now, mut nodes) = with_snapshots(&[Record::Token { election: b"job".into(), token: 7 }], true);
+    run(&mut now, nodes.each_mut(), 2);
+    assert!(nodes.iter().all(|node| !node.has_unstored_token(now)));
+    end_syncs(&mut now, &mut nodes, true);
+    run(&mut now, nodes.each_mut(), 1);
+    end_syncs(&mut now, &mut nodes, true);
+    assert!(leader(&nodes, now).1 > 7 && nodes.iter().all(|node| !node.has_unstored_token(now)));
+}

@@ -181,7 +181,7 @@ impl Elections {
             Participation {
                 name: name.into(),
                 election: if self.syncs_tokens { election.with_disk(self.tokens.get(name)) } else { election },
-                sync: self.syncs_tokens.then(TokenSync::default),
+                sync: self.syncs_tokens.then(|| TokenSync::new(now + lease)),
                 due: now,
                 leadership: Leadership::default(),
                 leader: None,

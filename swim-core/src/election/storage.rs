@@ -60,8 +60,10 @@ impl Tokens {
 }
 
 /// The wait for the disk in one election.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct TokenSync {
+    /// When the member may first vote. Until then, nothing waits for the disk, which is busy with the start.
+    begins: Instant,
     /// The highest token that we have asked the driver to sync.
     asked: u64,
     /// When the election goes on without the disk. It stays in the past while the disk hangs, so that later tokens do
@@ -70,19 +72,23 @@ pub(super) struct TokenSync {
 }
 
 impl TokenSync {
+    pub(super) const fn new(begins: Instant) -> Self {
+        Self { begins, asked: 0, deadline: None }
+    }
+
     /// Whether this token is new, and so has to be written.
     pub(super) fn ask(&mut self, now: Instant, lease: Duration, token: u64) -> bool {
         let is_new = token > self.asked;
         if is_new {
             self.asked = token;
-            self.deadline.get_or_insert(now + wait_max(lease));
+            self.deadline.get_or_insert(now.max(self.begins) + wait_max(lease));
         }
         is_new
     }
 
     /// Handles the end of a sync. If a later token waits, its sync begins only now.
     pub(super) fn on_done(&mut self, now: Instant, lease: Duration, token: u64) {
-        self.deadline = (token < self.asked).then(|| now + wait_max(lease));
+        self.deadline = (token < self.asked).then(|| now.max(self.begins) + wait_max(lease));
     }
 
     /// Whether we have asked for this token, and have not heard of the latest one yet.
@@ -130,12 +136,18 @@ mod tests {
     #[test]
     fn each_sync_gets_a_third_of_the_lease() {
         let (lease, at) = (Duration::from_secs(3), |millis| Instant::ZERO + Duration::from_millis(millis));
-        let mut sync = TokenSync::default();
+        let mut sync = TokenSync::new(at(0));
         assert!(sync.ask(at(0), lease, 1) && !sync.ask(at(0), lease, 1) && sync.ask(at(500), lease, 2));
         assert_eq!((sync.deadline(), sync.awaits(2), sync.awaits(3)), (Some(at(1000)), true, false));
         sync.on_done(at(800), lease, 1);
         assert_eq!(sync.deadline(), Some(at(1800)));
         sync.on_done(at(900), lease, 2);
         assert_eq!((sync.deadline(), sync.awaits(2)), (None, false));
+
+        let mut sync = TokenSync::new(at(3000));
+        assert!(sync.ask(at(0), lease, 1) && sync.ask(at(100), lease, 2));
+        assert_eq!(sync.deadline(), Some(at(4000)), "the wait begins when the member may first vote");
+        sync.on_done(at(1800), lease, 1);
+        assert_eq!(sync.deadline(), Some(at(4000)));
     }
 }
