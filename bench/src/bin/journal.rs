@@ -18,6 +18,7 @@ async fn main() -> Result<()> {
         if probes > 0 {
             options.config.swim.probe_interval = Duration::from_millis(50);
             options.config.swim.probe_timeout = Duration::from_millis(45);
+            options.config.swim.stall_tolerance = Some(Duration::from_millis(200));
         }
         options.seeds.extend(members.first().map(|first| first.advertised_address().to_string()));
         members.push(Cluster::start(options).await?);

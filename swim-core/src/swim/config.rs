@@ -29,7 +29,8 @@ pub struct Config {
     /// [`local`](Self::local). If they match no preset, the tolerance is the minimum length of a suspicion.
     ///
     /// Changing any of these three settings can therefore raise the tolerance sharply: with `wan` and 100 members, from
-    /// 6 s to about 60 s. If you change them, set `stall_tolerance` too.
+    /// 6 s to about 60 s. So if you change them, a `Cluster` that may use the native protocol refuses to start unless
+    /// you set `stall_tolerance` too.
     pub stall_tolerance: Option<Duration>,
     /// Whether a process that exits without notice is marked as failed immediately, instead of after the stall
     /// tolerance. To detect this, each member holds an idle TCP connection to one other member
@@ -41,12 +42,12 @@ pub struct Config {
     pub crash_detection: bool,
     /// Time from the start of one probe to the start of the next. Zero turns probes off. With Serf's protocol, this is
     /// also the maximum duration of a probe while the health score is 0 (see
-    /// [`awareness_max_multiplier`](Self::awareness_max_multiplier)). Changing `probe_interval` also changes the
-    /// default [`stall_tolerance`](Self::stall_tolerance).
+    /// [`awareness_max_multiplier`](Self::awareness_max_multiplier)). If you change `probe_interval`, also set
+    /// [`stall_tolerance`](Self::stall_tolerance).
     pub probe_interval: Duration,
     /// How long [`Node::ping`](crate::Node::ping) waits for an answer. With Serf's protocol, this is also how long a
-    /// probe waits for an ack before it asks other members to ping the target. Changing `probe_timeout` also changes
-    /// the default [`stall_tolerance`](Self::stall_tolerance).
+    /// probe waits for an ack before it asks other members to ping the target. If you change `probe_timeout`, also set
+    /// [`stall_tolerance`](Self::stall_tolerance).
     pub probe_timeout: Duration,
     /// Number of other members that this node asks to ping a member that has not answered (SWIM §3.1, k).
     pub indirect_checks: usize,

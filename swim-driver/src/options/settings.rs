@@ -3,6 +3,7 @@
 
 use core::net::IpAddr;
 
+use swim_core::swim::config::Config as SwimConfig;
 use swim_core::{Codec, Config, ConfigError, KeyText};
 use tracing::warn;
 
@@ -35,6 +36,9 @@ fn fatal(config: &Config) -> impl Iterator<Item = (&'static str, &'static str)> 
     let swim = &config.swim;
     let ip = config.advertise.ip().to_canonical();
     let versions = swim.protocol;
+    let may_be_native = config.wire.codec == Codec::Native || config.allow_wire_change || config.adopt_wire;
+    let timing = |it: &SwimConfig| (it.probe_interval, it.probe_timeout, it.suspicion_mult);
+    let presets = [SwimConfig::lan(), SwimConfig::wan(), SwimConfig::local()];
     found([
         (
             ip.is_multicast() || matches!(ip, IpAddr::V4(ip) if ip.is_broadcast()),
@@ -52,6 +56,12 @@ fn fatal(config: &Config) -> impl Iterator<Item = (&'static str, &'static str)> 
             config.wire.codec == Codec::Serf && swim.probe_timeout.is_zero() && !swim.probe_interval.is_zero(),
             "swim.probe_timeout",
             "with zero, no failure is detected on Serf's wire",
+        ),
+        (
+            may_be_native && swim.stall_tolerance.is_none() && presets.iter().all(|it| timing(it) != timing(swim)),
+            "swim.stall_tolerance",
+            "set it if you change swim.probe_interval, swim.probe_timeout or swim.suspicion_mult, because the default \
+             applies only to the timing of a preset",
         ),
     ])
 }
@@ -140,9 +150,33 @@ mod tests {
         for (change, field) in table {
             let mut config = Config::lan("a", OWN);
             assert_eq!(harmful(&config).count(), 0);
+            config.swim.stall_tolerance = Some(Duration::from_secs(3));
             change(&mut config);
             assert_eq!(harmful(&config).map(|(field, _)| field).collect::<Vec<_>>(), [field]);
             assert_eq!(check(&config), Ok(()));
+        }
+    }
+
+    #[test]
+    fn changed_probe_timing_needs_a_stall_tolerance_on_the_native_protocol() {
+        let changes: [fn(&mut SwimConfig); 3] =
+            [|it| it.probe_timeout /= 2, |it| it.probe_interval /= 5, |it| it.suspicion_mult += 1];
+        for preset in [SwimConfig::lan(), SwimConfig::wan(), SwimConfig::local()] {
+            for change in changes {
+                let mut config = Config { swim: preset.clone(), ..Config::lan("a", OWN) };
+                assert_eq!(check(&config), Ok(()));
+                change(&mut config.swim);
+                let error = check(&config).unwrap_err().to_string();
+                assert!(error.contains("swim.stall_tolerance") && error.contains("swim.probe_timeout"), "{error}");
+                assert_eq!(config.validate(), Ok(()), "recordings contain such settings");
+
+                config.wire.codec = Codec::Serf;
+                assert_eq!(check(&config), Ok(()));
+                config.allow_wire_change = true;
+                assert!(check(&config).is_err());
+                config.swim.stall_tolerance = Some(Duration::from_secs(3));
+                assert_eq!(check(&config), Ok(()));
+            }
         }
     }
 
