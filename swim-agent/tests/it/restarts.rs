@@ -155,3 +155,31 @@ fn a_handler_that_prints_outlives_its_agent() {
     directory.write("go", "");
     wait_for("done");
 }
+
+#[test]
+fn a_seed_of_another_cluster_than_that_of_the_snapshot_causes_a_warning() {
+    at_once(["-join", "-retry-join"], move_host);
+}
+
+fn move_host(flag: &str) {
+    let directory = Directory::new("moved-host");
+    let pair = |name: &str| {
+        let seed = Agent::start(name, &[]);
+        let other = Agent::start(&format!("{name}-2"), &[&format!("-join={}", seed.bind)]);
+        alive(&other, 2);
+        [seed, other]
+    };
+    let (shop, lab, address) = (pair("shop"), pair("lab"), reserved());
+    let snapshot = format!("-snapshot={}", directory.write("snapshot", ""));
+    let warns = |seed: &Agent| {
+        let mut spare = start_at(address, "spare", &[&snapshot, "-rejoin", &format!("{flag}={}", seed.bind)]);
+        spare.wait_for("Join completed");
+        spare.signal("INT");
+        spare.ended();
+        spare.output.contains("in another cluster than the snapshot")
+    };
+    assert!(!warns(&shop[0]) && !warns(&shop[1]));
+    // If its former cluster answered first, the agent would refuse the seed.
+    drop(shop);
+    assert!(warns(&lab[0]) && !warns(&lab[1]));
+}

@@ -205,6 +205,7 @@ impl Node {
             let members: Vec<_> = restored.alive.iter().map(|(name, address)| (name.clone(), *address)).collect();
             if let Some(id) = restored.cluster {
                 core.swim.restore_cluster(id);
+                core.serf.healer.seeds.has_restored_identity = id != 0;
                 core.drop_borrowed_identity();
             }
             if core.serf.config().snapshot {
