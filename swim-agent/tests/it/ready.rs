@@ -1,6 +1,6 @@
 //! `swim ready`.
 
-use crate::support::{Agent, reserved};
+use crate::support::{Agent, Directory, reserved};
 
 #[test]
 fn ready_means_joined() {
@@ -29,6 +29,18 @@ fn an_agent_among_its_seeds_is_the_first_if_no_other_seed_runs() {
     assert_eq!(Agent::start("trial", &["-dev"]).swim("ready", &["-timeout=1m"]).code, Some(0));
     let said = Agent::start("seedless", &[]).swim("ready", &["-timeout=0s"]);
     assert!(said.code == Some(1) && said.stdout.contains("no seeds"), "{said:?}");
+}
+
+#[test]
+fn a_seed_says_that_it_waits_for_the_members_of_its_snapshot() {
+    let ([own, other], directory) = ([reserved(), reserved()], Directory::new("ordered-start"));
+    let snapshot = directory.write("snapshot", &format!("alive: a {own}\nalive: b {other}\n"));
+    let seeds = [own, other].map(|seed| format!("-retry-join={seed}"));
+    let a = Agent::start("a", &[&format!("-bind={own}"), &seeds[0], &seeds[1], &format!("-snapshot={snapshot}")]);
+    let said = a.swim_until("ready", &["-timeout=0s"], |said| said.stdout.contains("Its snapshot lists members"));
+    assert!(said.code == Some(1) && said.stdout.contains("Start one of them"), "{said:?}");
+    let _b = Agent::start("b", &[&format!("-bind={other}"), &seeds[0], &seeds[1]]);
+    assert_eq!(a.swim("ready", &["-timeout=1m"]).code, Some(0));
 }
 
 #[test]
