@@ -88,7 +88,7 @@ play_kubernetes() {
     step 'kubernetes.yaml: replaces the manifest of the last release'
     quietly kubectl apply --filename=/released.yaml
     pods_list '3 alive'
-    quietly kubectl apply --filename=swim-agent/dist/kubernetes.yaml
+    quietly bash -e -o pipefail -c "$(block label-mode | sed s/kubernetes-snapshot/kubernetes/)"
     pods_list '3 alive'
     operate kubernetes.yaml
 

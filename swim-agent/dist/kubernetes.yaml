@@ -47,7 +47,10 @@ spec:
         - name: swim
           image: registry.example.org/swim:0.2.0
           # Without a host in -bind, the agent listens on IPv4 and IPv6.
-          args: [agent, -config-dir=/etc/swim, "-bind=:7946", -advertise=$(POD_IP), "-metrics-addr=:9100"]
+          # The label keeps a clone of this namespace out of the cluster. docs/install.md explains how to add it to
+          # running pods.
+          args: [agent, -config-dir=/etc/swim, "-bind=:7946", -advertise=$(POD_IP), "-metrics-addr=:9100",
+                 -label=$(POD_NAMESPACE)]
           ports:
             - name: metrics
               containerPort: 9100
@@ -60,6 +63,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
           # A pod stops the rollout if the others cannot read it, or are silent. If all refuse its connections, as with
           # a network policy that rejects packets, it takes itself for the first, and is ready. Add -members=2 to rule
           # that out. Without it, a pod that has been ready stays so, also in a partition.

@@ -183,3 +183,34 @@ fn move_host(flag: &str) {
     drop(shop);
     assert!(warns(&lab[0]) && !warns(&lab[1]));
 }
+
+/// A namespace is cloned with its volumes, and the clone of a pod starts while the original is being replaced.
+#[test]
+fn a_cloned_pod_takes_no_name_in_the_original_namespace() {
+    for manifest in ["kubernetes.yaml", "kubernetes-snapshot.yaml"] {
+        let text = std::fs::read_to_string(format!("{}/dist/{manifest}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+        let words = Vec::from_iter(text.split_whitespace()).join(" ");
+        assert!(words.contains(" -label=$(POD_NAMESPACE)"), "{manifest}");
+        assert!(words.contains("POD_NAMESPACE valueFrom: fieldRef: fieldPath: metadata.namespace"), "{manifest}");
+    }
+
+    let directory = Directory::new("cloned");
+    let (volume, copy) = (directory.write("volume", ""), directory.write("copy", ""));
+    let pod = |namespace: &str, volume: &str, seed: SocketAddr| {
+        let flags = [format!("-label={namespace}"), format!("-snapshot={volume}"), format!("-retry-join={seed}")];
+        Agent::start("swim-1", &[&flags[0], &flags[1], &flags[2], "-rejoin"])
+    };
+    let first = Agent::start("swim-0", &["-label=shop"]);
+    let mut original = pod("shop", &volume, first.bind);
+    original.wait_for("Join completed");
+    original.signal("INT");
+    original.ended();
+    std::fs::copy(&volume, &copy).unwrap();
+
+    let mut clone = pod("copy", &copy, reserved());
+    clone.wait_for("Failed to re-join any previously known node");
+    let replacement = pod("shop", &volume, first.bind);
+    first.members_until(|members| {
+        members.lines().any(|it| it.contains(&format!("{} ", replacement.bind)) && it.contains("alive"))
+    });
+}
