@@ -6,7 +6,7 @@
 use core::mem;
 use core::time::Duration;
 use std::io::{self, Write as _};
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 
 use event_listener::{Listener as _, listener};
 use tracing::warn;
@@ -25,7 +25,7 @@ impl Drop for Hold {
     fn drop(&mut self) {
         let mut waiting = lock(&self.0.waiting);
         waiting.notes.holds -= 1;
-        self.0.pass_on(&mut waiting);
+        self.0.pass_on(waiting);
     }
 }
 
@@ -94,7 +94,7 @@ impl SnapshotFile {
 
     /// The changes that `change` makes are appended to the file, even after the writer has ended.
     pub(crate) fn with_ledger<T>(&self, change: impl FnOnce(&mut Ledger) -> T) -> T {
-        let waiting = &mut *lock(&self.waiting);
+        let mut waiting = lock(&self.waiting);
         let Notes { ledger, version, .. } = &mut waiting.notes;
         let result = change(ledger);
         *version += u64::from(ledger.unwritten() > 0);
@@ -142,7 +142,7 @@ impl SnapshotFile {
     }
 
     /// Has the waiting lines written, unless they are held.
-    pub(super) fn pass_on(&self, waiting: &mut Waiting) {
+    pub(super) fn pass_on(&self, mut waiting: MutexGuard<'_, Waiting>) {
         if waiting.notes.is_held() {
             return;
         }
@@ -158,6 +158,8 @@ impl SnapshotFile {
         let starts_sync = waiting.syncs_asked > waiting.syncs_done && !waiting.is_syncing;
         let has_work = has_lines && !is_deferred || starts_sync || waiting.rewrite.is_some();
         if has_work && !mem::replace(&mut waiting.is_woken, true) {
+            // Otherwise the writer may wake only to wait for the lock, which costs two more thread switches.
+            drop(waiting);
             self.wake_writer();
         }
     }
