@@ -1,8 +1,7 @@
-"""Keeps and opens backlogs in snapshots, saved worlds and full journals."""
+"""Keeps and opens backlogs and fencing tokens in snapshots, saved worlds and full journals."""
 
 import json
 import re
-import shutil
 import subprocess
 import tempfile
 from pathlib import Path
@@ -17,6 +16,9 @@ BACKLOG_SETTINGS = [
     "-event-handler=user=echo $SERF_USER_EVENT >> handled; while [ -e busy ]; do sleep 0.1; done",
     "-event-handler=missed=echo $SWIM_MISSED_COUNT >> missed",
 ]
+TOKEN_SETTINGS = ["-snapshot=snapshot", "-election=job:1"]
+# A token is at least the time of day, in microseconds.
+CENTURY = 100 * 365 * 24 * 3600 * 10**6
 WORLDS_DRAWN = 500
 
 
@@ -65,10 +67,19 @@ def keep_backlog(program: Path, kept: Path) -> None:
 
 
 def open_backlog(program: Path, kept: Path) -> str:
+    """Opens a backlog as an orderly exit leaves it and, if it is of format 2, also as a kill does."""
+    text = kept.read_text()
+    expect_report(program, text, unread(kept))
+    if "# waits:" in text:
+        expect_report(program, re.sub(r"(?m)^# unread:.*\n", "", text), unread(kept))
+    return f"the backlog of {kept.parent.name} opens today"
+
+
+def expect_report(program: Path, snapshot: str, count: int) -> None:
     """The sender has restarted, and no member has the events of the backlog. The agent must report them as missed."""
     with tempfile.TemporaryDirectory() as scratch:
         reader, sender = pair(scratch)
-        shutil.copy(kept, reader.folder / "snapshot")
+        (reader.folder / "snapshot").write_text(snapshot)
 
         def missed() -> int:
             return sum(int(count) for count in words(reader.folder / "missed"))
@@ -76,31 +87,90 @@ def open_backlog(program: Path, kept: Path) -> str:
         try:
             sender.start(program)
             reader.start(program, f"-join={sender.ip}")
-            until(lambda: f"backlog: {reader} reports {missed()} events as missed", lambda: missed() == unread(kept))
+            until(lambda: f"backlog: {reader} reports {missed()} events as missed", lambda: missed() == count)
         finally:
             reader.kill()
             sender.kill()
-    return f"the backlog of {kept.parent.name} opens today"
 
 
 def hand_over_backlog(released: Path, today: Path) -> str:
-    """After an upgrade, and after a rollback, the handler gets each waiting event once."""
-    for before, after in (released, today), (today, released):
-        with tempfile.TemporaryDirectory() as scratch:
-            reader, sender = pair(scratch)
-            try:
-                leave_backlog(before, reader, sender)
-                reader.start(after)
-                expect_events(reader)
-            finally:
-                reader.kill()
-                sender.kill()
-    return "events that wait for a handler survive an upgrade and a rollback"
+    """Upgrades a cluster and rolls it back. Each member is stopped while events wait, and must handle each once."""
+    with tempfile.TemporaryDirectory() as scratch:
+        agents = [Agent(Path(scratch, f"m{n}"), f"m{n}", address(11, n), BACKLOG_SETTINGS) for n in (1, 2, 3)]
+        sent: list[str] = []
+        try:
+            for agent in agents:
+                agent.start(released, *([f"-join={agents[0].ip}"] if agent is not agents[0] else []))
+            until("backlog: the agents do not join", lambda: all(len(it.members()) == 3 for it in agents))
+            for program in today, released:
+                for reader, sender in zip(agents, agents[1:] + agents[:1], strict=True):
+                    restart_with_backlog(program, reader, sender, sent)
+                    for agent in agents:
+                        expect_events(agent, sent)
+        finally:
+            for agent in agents:
+                agent.kill()
+    return "events that wait for handlers survive a rolling upgrade and a rollback"
 
 
-def expect_events(reader: Agent) -> None:
-    handled = reader.folder / "handled"
-    until(lambda: f"backlog: the handler of {reader} has got {words(handled)}", lambda: words(handled) == EVENTS)
+def restart_with_backlog(program: Path, reader: Agent, sender: Agent, sent: list[str]) -> None:
+    """Sends events while the reader's handler is busy, and one while the reader is down. Adds them to `sent`."""
+
+    def send() -> None:
+        sent.append(f"event-{len(sent)}")
+        sender.ask("event", "-coalesce=false", sent[-1])
+
+    (reader.folder / "busy").touch()
+    for _ in EVENTS:
+        send()
+    until(f"{reader} does not get the events", lambda: f"user-event: {sent[-1]}" in reader.log.read_text())
+    reader.stop()
+    if sent[-1] in words(reader.folder / "handled"):
+        raise Broken(f"backlog: no events have waited in {reader}")
+    (reader.folder / "busy").unlink()
+    send()
+    reader.start(program)
+
+
+def expect_events(reader: Agent, sent: list[str]) -> None:
+    def got() -> list[str]:
+        return words(reader.folder / "handled") + words(reader.folder / "missed")
+
+    until(lambda: f"backlog: the handlers of {reader} have got {got()}", lambda: got() == sent)
+
+
+def lead(program: Path, snapshot: str) -> tuple[int, str]:
+    """Starts an agent with this snapshot. Returns the token with which it leads, and the snapshot that it leaves."""
+    with tempfile.TemporaryDirectory() as scratch:
+        agent = Agent(scratch, "a", address(11, 1), TOKEN_SETTINGS)
+        (agent.folder / "snapshot").write_text(snapshot)
+        try:
+            agent.start(program)
+            until(f"tokens: {agent} does not lead", lambda: agent.run("leader", "job").returncode == 0)
+            token = int(agent.ask("leader", "job"))
+            agent.stop()
+        finally:
+            agent.kill()
+        return token, (agent.folder / "snapshot").read_text()
+
+
+def keep_tokens(program: Path, kept: Path) -> None:
+    """Keeps a snapshot with a fencing token."""
+    token, snapshot = lead(program, "")
+    if f"# token: {token} job\n" not in snapshot:
+        raise Broken(f"tokens: {program} has not stored its token {token}")
+    kept.write_text(snapshot)
+
+
+def open_tokens(program: Path, kept: Path) -> str:
+    """Moves the stored tokens into the future, so that the time of day cannot make the next token higher."""
+    pattern = re.compile(r"(?m)(?<=^# token: )\d+")
+    snapshot = pattern.sub(lambda found: str(int(found[0]) + CENTURY), kept.read_text())
+    stored = max(map(int, pattern.findall(snapshot)))
+    token, _ = lead(program, snapshot)
+    if token <= stored:
+        raise Broken(f"tokens: {program} leads with {token}, although its snapshot has {stored}")
+    return f"the fencing tokens of {kept.parent.name} count today"
 
 
 def shown_world(simulator: Path, *options: str) -> Any:
