@@ -54,7 +54,7 @@ fn each_consumer_gets_each_event_once_across_a_restart() {
 
 /// `INT` makes the agent leave.
 fn restart_with_waiting_events(signal: &str) {
-    let directory = Directory::new(&format!("consumers-{signal}"));
+    let directory = Directory::new("consumers");
     let (quick, slow, gate) = (directory.write("quick", ""), directory.write("slow", ""), directory.write("gate", ""));
     let (a, snapshot) = (Agent::start("a", &[]), directory.write("snapshot", ""));
     let flags = [
