@@ -23,11 +23,13 @@ impl Stream {
     /// Counts `len` received bytes as progress. They move `busy_until` on by their [`transfer_time`], but not beyond
     /// `now`. So a peer that sends slowly becomes idle, and one that sends quickly cannot save up time.
     pub(super) fn note_received(&mut self, now: Instant, len: usize) {
+        self.moved = Some(now);
         self.busy_until = (self.busy_until + transfer_time(len)).min(now).max(self.busy_until);
     }
 
     /// Gives the peer time to read `len` bytes, and to react.
     pub(super) fn note_sending(&mut self, now: Instant, len: usize) {
+        self.moved = Some(now);
         self.busy_until = now + transfer_time(len) + REACTION;
     }
 

@@ -51,9 +51,21 @@ impl Fetches {
     /// Asks other members for the values that we lack.
     pub(super) fn request_due(&mut self, env: &mut Env<'_>) {
         while self.open.len() < FETCHES_MAX {
-            let due = env.serf.take_wants(env.cx.now, WANTS_MAX);
+            let mut due = env.serf.take_wants(env.cx.now, WANTS_MAX);
             if due.is_empty() {
                 break;
+            }
+            // A second request would only compete with the first for the link. `end` asks again for missing values.
+            due.retain(|(owner, _)| !self.is_coming(env, *owner));
+            if due.is_empty() {
+                continue;
+            }
+            // A single stream leaves a narrow link idle while it opens, and while it waits for its last lost segment.
+            // So two requests share the owners that an earlier answer has left out.
+            if self.open.is_empty() && due[0].1.tries > 0 {
+                for (id, want) in due.split_off(due.len().div_ceil(2)) {
+                    env.serf.put_want_back(id, want);
+                }
             }
             let Some(peer) = choose_source(&mut env.cx, env.swim, &due) else {
                 // There is no member to ask, so give up. Once there is one, comparing values with it finds the missing
@@ -71,6 +83,15 @@ impl Fetches {
         if self.open.len() < FETCHES_MAX {
             env.serf.arm_values_fetch(&mut env.cx);
         }
+    }
+
+    /// Whether a running request asks for the values of `owner`, and its source has not fallen silent. A request that
+    /// is still dialling counts too, because it has a short deadline.
+    fn is_coming(&self, env: &Env<'_>, owner: MemberId) -> bool {
+        let silence = FETCH_SILENCE + env.swim.dissemination.rto() * 2;
+        let mut moving = env.streams.open.values().filter(|it| it.moved.is_none_or(|at| env.cx.now - at < silence));
+        let asks = |number| self.open.get(&number).is_some_and(|wants| wants.iter().any(|(id, _)| *id == owner));
+        moving.any(|stream| matches!(stream.role, Role::Fetch(number) if asks(number)))
     }
 
     fn request(&mut self, env: &mut Env<'_>, peer: SocketAddr, wants: Vec<(MemberId, Want)>) {
@@ -187,3 +208,5 @@ const HELD_MAX: usize = 1024;
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 /// How long the first request for values waits for its connection, in addition to a few round trips.
 const FETCH_DIAL: Duration = Duration::from_millis(500);
+/// After a source has been silent for this time and a few round trips, another one may be asked as well.
+const FETCH_SILENCE: Duration = Duration::from_secs(1);

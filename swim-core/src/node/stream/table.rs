@@ -53,6 +53,8 @@ pub(in crate::node) struct Stream {
     pub(super) challenge: u64,
     /// The time from which the stream counts as idle. Only for accepted streams.
     pub(super) busy_until: Instant,
+    /// When we last received bytes, or began to write. `None` until then.
+    pub(super) moved: Option<Instant>,
     /// The message to send once the stream is open, if it is an application message or a request for values. Empty for
     /// all other streams, because their messages are encoded only when the stream opens.
     pending_message: Vec<u8>,
@@ -180,6 +182,7 @@ impl Streams {
             request: None,
             challenge: 0,
             busy_until,
+            moved: None,
             pending_message: Vec::new(),
             sending: 0,
             opened: false,
