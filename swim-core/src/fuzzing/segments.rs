@@ -264,7 +264,7 @@ impl Run {
     }
 
     fn note(&mut self, progress: &Progress) {
-        let Progress { id, is_opened, is_sent, ref data, end: ended } = *progress;
+        let Progress { id, is_opened, is_sent, ref data, end: ended, .. } = *progress;
         let end = self.end(id);
         assert!(!end.is_gone && end.is_open != is_opened && (end.is_sending || !is_sent), "{progress:?}");
         let offset = end.received;

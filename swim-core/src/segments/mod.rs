@@ -71,6 +71,8 @@ struct Connection {
 pub(crate) struct Progress {
     pub(crate) id: StreamId,
     pub(crate) is_opened: bool,
+    /// The number of our bytes that the peer has acknowledged for the first time.
+    pub(crate) acknowledged: usize,
     /// Whether the peer has now acknowledged all that we had to send.
     pub(crate) is_sent: bool,
     /// The next bytes of the stream, if any.
@@ -274,7 +276,8 @@ impl Connection {
     }
 
     fn receive(&mut self, now: Instant, id: StreamId, segment: &Segment<'_>) -> Progress {
-        let mut progress = Progress { id, is_opened: false, is_sent: false, data: Vec::new(), end: None };
+        let mut progress =
+            Progress { id, is_opened: false, acknowledged: 0, is_sent: false, data: Vec::new(), end: None };
         if segment.kind == Kind::Offer {
             self.token = Some(segment.token);
             // An offer acknowledges the `Open`, whatever it says.
@@ -284,7 +287,7 @@ impl Connection {
         }
 
         let was_sending = !self.sender.is_done();
-        self.sender.on_ack(now, segment.ack);
+        progress.acknowledged = self.sender.on_ack(now, segment.ack);
         progress.is_sent = was_sending && self.sender.is_done();
 
         if segment.kind == Kind::Data {

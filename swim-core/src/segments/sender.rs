@@ -85,13 +85,16 @@ impl Sender {
         Some((number, &flight.data))
     }
 
-    pub(super) fn on_ack(&mut self, now: Instant, ack: Ack) {
+    /// Returns the number of bytes that were not acknowledged before.
+    pub(super) fn on_ack(&mut self, now: Instant, ack: Ack) -> usize {
+        let mut len = 0;
         // The time and the number of copies of the acknowledged segment that was sent last.
         let mut latest = None;
         self.flights.retain(|number, flight| {
             let has_arrived = ack.covers(*number);
             if has_arrived {
                 latest = latest.max(Some((flight.sent, flight.copies)));
+                len += flight.data.len();
                 self.window.grow();
             }
             !has_arrived
@@ -102,6 +105,7 @@ impl Sender {
             self.rtt.note(now - sent);
             self.losses = 0;
         }
+        len
     }
 
     /// When [`poll`](Self::poll) next has a segment to repeat.

@@ -90,6 +90,9 @@ pub struct Config {
     /// once an hour, unless `push_pull_interval` is less than 15 s.
     pub push_pull_interval: Duration,
     /// Timeout for each step of an exchange over a stream: connecting, writing and reading. Must not be zero.
+    ///
+    /// A join, a request for values or a direct message may take up to five minutes, provided that it moves at 1 kB/s
+    /// or more and never stalls for this time.
     pub stream_timeout: Duration,
     /// With Serf's protocol, how long a member must have been dead before a node with a different address may take over
     /// its name. If this is zero, the name becomes free only when the dead member is forgotten. With the native

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::runtime::sockets::{retransmit_soon, route_source};
+use crate::runtime::sockets::{limit_unsent, retransmit_soon, route_source};
 
 /// The parameters of an outgoing connection. See [`Runtime::dial`](crate::Runtime::dial).
 #[derive(Clone, Copy, Debug)]
@@ -61,6 +61,7 @@ impl Dial {
         let socket = Socket::new(Domain::for_address(self.peer), Type::STREAM, Some(Protocol::TCP))?;
         socket.set_nonblocking(true)?;
         retransmit_soon(&socket);
+        limit_unsent(&socket);
         #[cfg(unix)]
         if let Some(len) = self.segment_len_max {
             let _unsupported = socket.set_tcp_mss(len as u32);

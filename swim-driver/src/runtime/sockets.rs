@@ -17,6 +17,7 @@ pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     accept_both_families(&socket, address)?;
     socket.bind(&address.into())?;
     retransmit_soon(&socket);
+    limit_unsent(&socket);
     socket.listen(BACKLOG)?;
     socket.set_nonblocking(true)?;
     Ok(socket.into())
@@ -33,6 +34,16 @@ pub(super) fn retransmit_soon(socket: &Socket) {
 
 #[cfg(not(target_os = "linux"))]
 pub(super) fn retransmit_soon(_: &Socket) {}
+
+/// Makes a write wait while [`UNSENT_MAX`] bytes have not been sent yet. Otherwise the send buffer takes a long message
+/// at once, and its stream seems to stall while a slow link carries it. Accepted connections inherit the limit.
+#[cfg(target_os = "linux")]
+pub(super) fn limit_unsent(socket: &Socket) {
+    let _unsupported = socket.set_tcp_notsent_lowat(UNSENT_MAX as u32);
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn limit_unsent(_: &Socket) {}
 
 #[cfg(target_os = "linux")]
 mod option {
@@ -137,6 +148,9 @@ pub(crate) fn route_source(peer: SocketAddr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.as_socket()?.ip())
 }
 
+/// How many bytes a connection may take before it can send them.
+#[cfg(target_os = "linux")]
+const UNSENT_MAX: usize = 16 << 10;
 /// Maximum number of TCP connections that wait to be accepted.
 const BACKLOG: i32 = 1024;
 /// Requested size of each UDP socket buffer, in bytes (memberlist: `net_transport.go`, udpRecvBufSize).
@@ -149,7 +163,7 @@ const DOCUMENTATION_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 mod tests {
     #[cfg(target_os = "linux")]
     #[test]
-    fn both_ends_of_a_connection_retransmit_soon() {
+    fn both_ends_of_a_connection_retransmit_soon_and_buffer_little() {
         use crate::runtime::dial::{Dial, Source};
 
         let listener = super::listen(([127, 0, 0, 1], 0).into()).unwrap();
@@ -158,6 +172,7 @@ mod tests {
         for end in [dial.start().unwrap(), listener.accept().unwrap().0] {
             let micros = nix::sys::socket::getsockopt(&end, super::option::RtoMin);
             assert!(matches!(micros, Ok(..=20_000) | Err(nix::Error::ENOPROTOOPT)), "{micros:?}");
+            assert_eq!(socket2::SockRef::from(&end).tcp_notsent_lowat().unwrap() as usize, super::UNSENT_MAX);
         }
     }
 

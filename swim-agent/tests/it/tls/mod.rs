@@ -12,6 +12,7 @@ use swim_driver::conformance::support::{join, options, reaches, start_with};
 use swim_tokio::{Options, Tls};
 
 use crate::metrics::{ask, value};
+use crate::moving::on_two_hosts;
 use crate::support::{Agent, Directory, Finished, swim};
 
 /// Runs `swim tls` for the CA in `directory`.
@@ -244,4 +245,23 @@ fn settings_that_cannot_work_are_refused() {
         let finished = swim(&arguments);
         assert!(finished.code == Some(1) && finished.stdout.contains(expected), "{more}: {finished:?}");
     }
+}
+
+/// The link needs about 20 s for the joiner's state, of which the buffers of TLS and TCP could take most at once.
+#[test]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
+fn a_long_state_passes_a_narrow_link() {
+    on_two_hosts(
+        r#"
+"$swim" tls m
+echo '{"user_event_size_limit": 9216}' >long.json
+for n in 1 2; do
+    agent $n -bind=10.0.1.$n -config-file=long.json -tls-ca=tls/ca.pem -tls-cert=tls/m.pem -tls-key=tls/m-key.pem
+done
+for n in $(seq 40); do
+    "$swim" event -rpc-addr="unix:$PWD/m2" -coalesce=false report "x$(head -c 6600 /dev/urandom | base64 -w 0)"
+done
+tc -n h2 qdisc add dev overlay root tbf rate 128kbit burst 1600 latency 1s
+"$swim" join -rpc-addr="unix:$PWD/m2" -replay 10.0.1.1"#,
+    );
 }

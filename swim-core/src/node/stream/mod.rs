@@ -5,6 +5,7 @@
 //! Read `role.rs` first, which says what a stream can be for.
 //!
 //! - `table.rs` keeps the open streams and their timers.
+//! - `progress.rs` extends the deadline of a stream whose bytes keep moving.
 //! - `crowding.rs` chooses the accepted stream that has to go when one of the limits of `limit.rs` is reached.
 //! - `budget.rs` makes expensive requests wait when they have had their share of processor time.
 //! - `dispatch.rs` passes each complete message to the code for the stream's role.
@@ -28,6 +29,7 @@ pub(super) mod fetch;
 mod journal;
 mod limit;
 pub(super) mod negotiation;
+mod progress;
 mod push_pull;
 pub(super) mod request;
 pub(super) mod role;
@@ -161,6 +163,7 @@ impl Core {
             return None;
         }
 
+        self.note_progress(now, id, data.len());
         let stream = self.streams.open.get_mut(&id)?;
         stream.note_received(now, data.len());
         let before = stream.reader.buffered();

@@ -68,7 +68,9 @@ impl Node {
 
     /// Tells the node what a driver would report, one call at a time.
     fn report_progress(&mut self, now: Instant, progress: &Progress) {
-        let Progress { id, is_opened, is_sent, ref data, end } = *progress;
+        let Progress { id, is_opened, acknowledged, is_sent, ref data, end } = *progress;
+        self.core.note_progress(now, id, acknowledged);
+
         let inputs = [
             is_opened.then_some(StreamInput::Opened),
             is_sent.then_some(StreamInput::Sent),

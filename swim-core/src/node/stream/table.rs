@@ -53,6 +53,8 @@ pub(in crate::node) struct Stream {
     pub(super) challenge: u64,
     /// The time from which the stream counts as idle. Only for accepted streams.
     pub(super) busy_until: Instant,
+    /// When the stream was dialled or accepted.
+    pub(super) began: Instant,
     /// When we last received bytes, or began to write. `None` until then.
     pub(super) moved: Option<Instant>,
     /// The message to send once the stream is open, if it is an application message or a request for values. Empty for
@@ -115,7 +117,7 @@ impl Streams {
 
     /// Asks the driver to open a stream.
     pub(super) fn dial(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, role: Role, deadline: Instant) -> StreamId {
-        let id = self.insert(cx.outbox.streams.next_id(), peer, role, deadline);
+        let id = self.insert(cx.outbox.streams.next_id(), peer, role, cx.now);
         cx.timers.arm(Timer::Stream(id), deadline);
         cx.outbox.streams.push(StreamAction::Open { id, peer });
         id
@@ -172,7 +174,7 @@ impl Streams {
         Some(stream.role)
     }
 
-    fn insert(&mut self, id: StreamId, peer: SocketAddr, role: Role, busy_until: Instant) -> StreamId {
+    fn insert(&mut self, id: StreamId, peer: SocketAddr, role: Role, now: Instant) -> StreamId {
         let from = if role == Role::Accepted { Side::Dialler } else { Side::Acceptor };
         let stream = Stream {
             peer,
@@ -181,7 +183,8 @@ impl Streams {
             reader: FrameReader::new(from),
             request: None,
             challenge: 0,
-            busy_until,
+            busy_until: now,
+            began: now,
             moved: None,
             pending_message: Vec::new(),
             sending: 0,

@@ -143,6 +143,7 @@ impl Node {
             Input::Resign { name } => self.resign(now, name),
             Input::SyncTokens => self.sync_tokens(now),
             Input::TokenSynced { election, token, is_stored } => self.token_synced(now, election, token, is_stored),
+            Input::Written { id, len } => self.note_written(now, id, len.try_into().unwrap_or(usize::MAX)),
             Input::KeepValues => self.keep_values(now),
             Input::HurrySeeds => self.hurry_seeds(now),
             Input::RewindEvents { member, generation, first } => _ = self.rewind_events(now, member, generation, first),
