@@ -90,10 +90,12 @@ impl Sender {
         let mut len = 0;
         // The time and the number of copies of the acknowledged segment that was sent last.
         let mut latest = None;
+        let mut highest = None;
         self.flights.retain(|number, flight| {
             let has_arrived = ack.covers(*number);
             if has_arrived {
                 latest = latest.max(Some((flight.sent, flight.copies)));
+                highest = Some(*number);
                 len += flight.data.len();
                 self.window.grow();
             }
@@ -104,6 +106,11 @@ impl Sender {
         if let Some((sent, 1)) = latest {
             self.rtt.note(now - sent);
             self.losses = 0;
+        }
+        // Later segments probably wait in the same queue, so their timeouts begin anew (RFC 6298, 5.3).
+        if let Some(highest) = highest {
+            let due = now + self.timeout();
+            self.flights.range_mut(highest..).for_each(|(_, flight)| flight.due = flight.due.max(due));
         }
         len
     }
@@ -260,6 +267,17 @@ mod tests {
         assert!(!sender.is_done());
         sender.on_ack(at(101), up_to(6));
         assert!(sender.is_done() && sender.deadline().is_none());
+    }
+
+    #[test]
+    fn segments_that_wait_in_a_growing_queue_are_not_repeated() {
+        let mut sender = with_segments(10);
+        assert_eq!(polled(&mut sender, 0).len(), 10);
+        for number in 1..=10 {
+            let now = u64::from(number) * 60;
+            assert!(polled(&mut sender, now).is_empty(), "at {now} ms");
+            sender.on_ack(at(now), up_to(number + 1));
+        }
     }
 
     #[test]
