@@ -154,7 +154,7 @@ impl Node {
     /// Restores the snapshot of an earlier run, and rejoins that run's cluster. Call this method once, before any other
     /// method.
     ///
-    /// The node contacts the members in the snapshot one at a time, in random order, until one answers. Unlike
+    /// The node contacts the members in the snapshot in random order, until one answers. Unlike
     /// [`join`](Self::join), this method produces no replies. It has no effect if `records` is empty.
     ///
     /// # Examples

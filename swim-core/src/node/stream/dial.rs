@@ -3,7 +3,7 @@
 //! | Initiator | Tries next | Interval |
 //! |---|---|---|
 //! | `Join` | the application's next seed | none |
-//! | `Rejoin` | the next member of the snapshot | none |
+//! | `Rejoin` | the next member of the snapshot | none, or [`HEAD_START`] while the dials hang |
 //! | `Heal` | a random seed or former member | doubles from `heal_interval` to `heal_interval_max` |
 //! | `Reconnect` | a random failed member | `reconnect_interval` |
 //!
@@ -65,8 +65,10 @@ impl Dials {
 /// An attempt to rejoin the cluster of an earlier run through the members of its snapshot.
 #[derive(Debug)]
 struct Rejoin {
-    /// The member that is being dialled.
-    asked: Option<(Name, SocketAddr)>,
+    /// The members that are being dialled. Once a stream has opened, only its member is left.
+    asked: Vec<(Name, SocketAddr)>,
+    /// When to dial a further member, unless a stream has opened.
+    next_dial: Option<Instant>,
     /// Members that did not answer.
     unreached: Vec<(Name, SocketAddr)>,
     /// Members that have not been tried yet, in reverse order: the next one is last.
@@ -102,13 +104,14 @@ impl Core {
         self.dial(now, Dial::new(Initiator::Heal, peer));
     }
 
-    /// Tries the members of a snapshot one after the other, in random order, until one of them answers.
+    /// Tries the members of a snapshot in random order, until one of them answers. As in Happy Eyeballs (RFC 8305), a
+    /// dial that hangs does not hold up the next one, and the first stream that opens wins.
     pub(crate) fn start_rejoin(&mut self, now: Instant, mut waiting: Vec<(Name, SocketAddr)>) {
         for index in (1..waiting.len()).rev() {
             waiting.swap(index, self.targets.below(index + 1));
         }
         self.commands.skip_id();
-        self.dials.rejoin = Some(Rejoin { asked: None, unreached: Vec::new(), waiting });
+        self.dials.rejoin = Some(Rejoin { asked: Vec::new(), next_dial: None, unreached: Vec::new(), waiting });
         self.continue_rejoin(now);
     }
 
@@ -207,11 +210,15 @@ impl Core {
                 Some(_) | None => self.dial(now, dial),
             }
         }
+        if self.dials.rejoin.as_mut().is_some_and(|rejoin| rejoin.next_dial.take_if(|at| *at <= now).is_some()) {
+            self.continue_rejoin(now);
+        }
         self.arm_dial();
     }
 
     fn arm_dial(&mut self) {
-        if let Some(next) = self.dials.redials.iter().map(|(at, _)| *at).min() {
+        let rejoin = self.dials.rejoin.as_ref().and_then(|rejoin| rejoin.next_dial);
+        if let Some(next) = self.dials.redials.iter().map(|(at, _)| *at).chain(rejoin).min() {
             self.timers.arm(Timer::Dial, next);
         }
     }
@@ -260,9 +267,27 @@ impl Core {
 
     /// Whether we are still rejoining, and the snapshot contains this member.
     pub(super) fn is_rejoining(&self, name: &[u8], address: SocketAddr) -> bool {
-        let Some(Rejoin { asked, unreached, waiting }) = &self.dials.rejoin else { return false };
+        let Some(Rejoin { asked, unreached, waiting, .. }) = &self.dials.rejoin else { return false };
         let mut members = asked.iter().chain(unreached).chain(waiting);
         members.any(|(member, at)| member.as_bytes() == name && *at == address)
+    }
+
+    /// Handles the opening of a stream to a member from the snapshot. Aborts the other dials, so that only one exchange
+    /// runs at a time. Their members get another turn if this exchange fails.
+    pub(super) fn on_rejoin_opened(&mut self, now: Instant, peer: SocketAddr) {
+        let Some(rejoin) = &mut self.dials.rejoin else { return };
+        let Some(winner) = rejoin.asked.iter().position(|(_, address)| *address == peer) else { return };
+        let winner = rejoin.asked.swap_remove(winner);
+        rejoin.waiting.splice(..0, rejoin.asked.drain(..));
+        rejoin.asked.push(winner);
+        rejoin.next_dial = None;
+
+        let (mut cx, streams) = self.stream_parts(now);
+        let is_rejoin = |role| matches!(role, Role::PushPull { dial, .. } if dial.initiator == Initiator::Rejoin);
+        let losers = streams.open.iter().filter(|(_, stream)| !stream.opened && is_rejoin(stream.role));
+        for loser in losers.map(|(id, _)| *id).collect::<Vec<_>>() {
+            streams.abort(&mut cx, loser);
+        }
     }
 
     /// Handles the result of an exchange with a member from the snapshot. Like HashiCorp's Serf, we do not send a join
@@ -270,7 +295,8 @@ impl Core {
     fn on_rejoin_result(&mut self, now: Instant, peer: SocketAddr, result: Result<(), ExchangeError>) {
         let Some(rejoin) = &mut self.dials.rejoin else { return };
         // The exchange may belong to a rejoin that a second call of `restore` has replaced.
-        let Some((member, address)) = rejoin.asked.take_if(|(_, address)| *address == peer) else { return };
+        let Some(index) = rejoin.asked.iter().position(|(_, address)| *address == peer) else { return };
+        let (member, address) = rejoin.asked.swap_remove(index);
         if result.is_err() {
             rejoin.unreached.push((member, address));
             self.continue_rejoin(now);
@@ -290,13 +316,16 @@ impl Core {
 
     fn continue_rejoin(&mut self, now: Instant) {
         let staying = self.serf.life() == Life::Alive;
-        let Some(rejoin) = &mut self.dials.rejoin else { return };
+        let Some(rejoin) = self.dials.rejoin.as_mut().filter(|it| it.asked.len() < REJOIN_DIALS_MAX) else { return };
         match rejoin.waiting.pop() {
             Some((member, address)) if staying => {
                 log!(self, INFO, "rejoin_started", member = member, address = address);
-                rejoin.asked = Some((member, address));
+                rejoin.asked.push((member, address));
+                rejoin.next_dial = Some(now + HEAD_START);
                 self.dial(now, Dial::new(Initiator::Rejoin, address));
+                self.arm_dial();
             }
+            None if !rejoin.asked.is_empty() => {}
             Some(_) | None => {
                 log!(self, WARN, "rejoin_failed", leaving = !staying);
                 self.end_rejoin(now);
@@ -307,9 +336,9 @@ impl Core {
     /// Ends the rejoin. Members of the snapshot that we have neither reached nor seen since the restart are tried again
     /// later (`serf/partition/heal.rs`).
     fn end_rejoin(&mut self, now: Instant) {
-        let Some(Rejoin { unreached, waiting, .. }) = self.dials.rejoin.take() else { return };
+        let Some(Rejoin { asked, unreached, waiting, .. }) = self.dials.rejoin.take() else { return };
         let (mut cx, _, serf) = self.parts(now);
-        serf.remember_unmet(&mut cx, unreached.into_iter().chain(waiting));
+        serf.remember_unmet(&mut cx, unreached.into_iter().chain(asked).chain(waiting));
     }
 }
 
@@ -317,5 +346,57 @@ impl Core {
 const UNREADABLE_MAX: usize = 64;
 /// The backoff before we dial a busy seed again. Jitter makes each interval up to twice as long.
 const REDIAL: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::MAX);
+/// How long a dial to a member of the snapshot may hang before the next member is dialled as well.
+const HEAD_START: Duration = Duration::from_millis(250);
+/// Maximum number of members of the snapshot that are dialled at the same time.
+const REJOIN_DIALS_MAX: usize = 40;
 /// How often a busy seed is dialled again within one attempt.
 const REDIALS_MAX: u32 = 4;
+
+#[cfg(test)]
+mod tests {
+    use alloc::collections::BTreeSet;
+    use alloc::format;
+
+    use super::*;
+    use crate::StreamInput::{Failed, Opened};
+    use crate::{Config, Node};
+
+    /// A node that rejoins through so many members, none of which answers by itself.
+    fn rejoining(members: u8) -> Node {
+        let mut node = Node::new(Config::lan("a", ([10, 0, 1, 1], 7946).into()), [1; 32], Instant::ZERO).unwrap();
+        let members = (0..members).map(|n| (format!("m{n}").into(), ([10, 0, 0, n], 7946).into()));
+        node.core.start_rejoin(Instant::ZERO, members.collect());
+        node
+    }
+
+    /// Lets time pass in these steps of [`HEAD_START`], and returns the open streams of the rejoin.
+    fn dials_after(node: &mut Node, steps: core::ops::RangeInclusive<u32>) -> Vec<(StreamId, SocketAddr)> {
+        steps.for_each(|step| node.handle_timeout(Instant::after_origin(HEAD_START * step)));
+        let is_rejoin = |role| matches!(role, Role::PushPull { dial, .. } if dial.initiator == Initiator::Rejoin);
+        node.core.streams.open.iter().filter(|(_, it)| is_rejoin(it.role)).map(|(id, it)| (*id, it.peer)).collect()
+    }
+
+    #[test]
+    fn hanging_dials_of_a_rejoin_are_staggered_and_bounded() {
+        let mut node = rejoining(200);
+        node.core.streams.timeout = Duration::from_secs(30);
+        assert_eq!(dials_after(&mut node, 1..=3).len(), 4);
+        assert_eq!(dials_after(&mut node, 4..=100).len(), REJOIN_DIALS_MAX);
+
+        let tried: BTreeSet<_> = (0..=1000).flat_map(|n| dials_after(&mut node, 100 + n..=100 + n)).collect();
+        assert_eq!(tried.len(), 199, "all but the first, which had timed out before");
+        assert!(!node.core.dials.is_rejoining());
+    }
+
+    #[test]
+    fn the_first_stream_of_a_rejoin_wins_and_the_others_get_another_turn() {
+        let mut node = rejoining(4);
+        let (winner, now) = (dials_after(&mut node, 1..=2)[1], Instant::after_origin(HEAD_START * 2));
+        node.handle_stream(now, winner.0, Opened);
+        assert_eq!(dials_after(&mut node, 3..=8), [winner]);
+
+        node.handle_stream(now + HEAD_START * 6, winner.0, Failed(StreamFailure::Other));
+        assert_eq!(dials_after(&mut node, 9..=20).len(), 3);
+    }
+}
