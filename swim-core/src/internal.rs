@@ -8,6 +8,7 @@ pub use crate::serf::expression::Expression;
 pub use crate::wire::envelope::{Each, Envelope, Packet, PartError};
 pub use crate::wire::frames::{FrameReader, Side, frame_with_nonce};
 pub use crate::wire::scan::StreamScan;
+pub use crate::wire::segment::{answers_knock, knock};
 
 pub mod compound {
     pub use crate::wire::compound::*;

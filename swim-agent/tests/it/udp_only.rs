@@ -66,6 +66,17 @@ fn a_mistaken_mix_explains_itself() {
 }
 
 #[test]
+fn a_seed_that_lacks_the_flag_does_not_start_a_second_cluster() {
+    let (running, own) = (Agent::start_reserved("running", &[UDP_ONLY]), reserved());
+    let seeds = [own, running.bind].map(|seed| format!("-retry-join={seed}"));
+    let mut forgetful = Agent::start("forgetful", &[&format!("-bind={own}"), &seeds[0], &seeds[1]]);
+    let cause = format!("{} refuses TCP because it uses -transport=udp-only", running.bind);
+    forgetful.wait_for(&cause);
+    let ready = forgetful.swim_until("ready", &["-timeout=1s"], |it| it.stdout.contains(&cause));
+    assert_eq!(ready.code, Some(1));
+}
+
+#[test]
 fn the_driver_in_the_readme_says_why_it_cannot_join_an_ordinary_agent() {
     let seed = Agent::start("seed", &[]);
     let mut driver = readme_driver();

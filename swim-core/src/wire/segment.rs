@@ -114,6 +114,19 @@ impl<'a> Segment<'a> {
     }
 }
 
+/// A datagram that only a node with [`Transport::UdpOnly`](crate::Transport::UdpOnly) answers. That node keeps no state
+/// about it.
+pub fn knock() -> Vec<u8> {
+    let mut datagram = Vec::new();
+    Segment::bare(Kind::Open, Key(0), 0).write(&mut datagram);
+    datagram
+}
+
+/// Whether `datagram` is the answer to a [`knock`].
+pub fn answers_knock(datagram: &[u8]) -> bool {
+    Segment::read(datagram).is_ok_and(|segment| segment.kind == Kind::Offer)
+}
+
 impl Kind {
     fn of(byte: u8) -> Option<Self> {
         [Self::Open, Self::Offer, Self::Data, Self::End].into_iter().find(|kind| *kind as u8 == byte)
