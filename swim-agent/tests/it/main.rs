@@ -21,6 +21,8 @@ mod deployment;
 mod discovery;
 mod documented;
 #[cfg(target_os = "linux")]
+mod failed_joins;
+#[cfg(target_os = "linux")]
 mod faults;
 mod files;
 #[cfg(target_os = "linux")] // Reads CPU times from /proc.

@@ -163,6 +163,16 @@ impl Segments {
         Some(progress)
     }
 
+    /// Forgets the connections that still wait for an offer from `peer`, and returns their ids.
+    pub(crate) fn end_dials(&mut self, timers: &mut Timers, peer: SocketAddr) -> Vec<StreamId> {
+        let dials = self.connections.iter().filter(|(_, it)| it.peer == peer && it.token.is_none());
+        let ids: Vec<_> = dials.map(|(id, _)| *id).collect();
+        for id in &ids {
+            self.remove(timers, *id);
+        }
+        ids
+    }
+
     /// Handles [`Timer::Segments`].
     pub(crate) fn on_timeout(&mut self, id: StreamId) {
         self.ready.insert(id);

@@ -4,10 +4,11 @@ use core::cell::RefCell;
 use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::VecDeque;
-use std::io::{ErrorKind, IoSlice};
+use std::io::{self, ErrorKind, IoSlice};
 use std::time::Instant as StdInstant;
 
 use futures_lite::future::pending;
+use swim_core::StreamFailure;
 use tracing::{debug, warn};
 
 use crate::net::bind::for_socket;
@@ -15,6 +16,7 @@ use crate::net::offload::Offload;
 use crate::runtime::{Runtime, Udp};
 use crate::state::shared::Shared;
 use crate::sync::count;
+use crate::tasks::streams::by_kind;
 
 /// Sends the node's datagrams. If the socket has no room for a datagram, keeps that datagram and tries again later.
 /// Meanwhile, it takes no further datagrams from the node, so that the node can leave out those that become pointless.
@@ -64,6 +66,9 @@ impl Sender {
                 // datagrams to all others.
                 Err(error) => {
                     count(&shared.io.send_errors);
+                    if has_no_route(&error, shared.bound, to) {
+                        shared.with(|node, now| node.note_unreachable(now, to));
+                    }
                     // Remote peers can make this node send to addresses that cause errors, so the log must be
                     // rate-limited.
                     let now = shared.runtime.now();
@@ -158,6 +163,15 @@ pub(crate) fn drain_into_tunnels<R: Runtime>(shared: &Shared<R>) {
     let mut bytes = take_buffer();
     while shared.with(|node, now| node.poll_transmit(now, &mut bytes)).is_some() {}
     give_back(bytes);
+}
+
+/// Whether a send error means that no datagram gets from the socket to this address. Other errors, such as a lack of
+/// buffers, may be over at the next attempt.
+fn has_no_route(error: &io::Error, bound: SocketAddr, to: SocketAddr) -> bool {
+    // Linux reports invalid input for a blackhole route, and for another host if the socket is on loopback.
+    by_kind(error) == StreamFailure::Unreachable
+        || error.kind() == ErrorKind::InvalidInput
+        || (to.is_ipv6() && bound.is_ipv4())
 }
 
 fn take_buffer() -> Vec<u8> {

@@ -181,6 +181,27 @@ fn a_mistaken_mix_fails_in_both_directions() {
 }
 
 #[test]
+fn a_missing_route_ends_only_the_dials_to_that_address_and_is_recorded() {
+    let mut net = net(1, 1, |_| {});
+    let (host, seed, nowhere) = (net.start_recorded("new"), net.address("n1"), net.fresh_address());
+    let (failing, working) = (net.join_at("new", &[nowhere]), net.join("new", "n1"));
+    net.on("new", |node, now| node.note_unreachable(now, nowhere));
+    let unreachable = ExchangeError::Stream(StreamFailure::Unreachable);
+    assert_eq!(first_reply(&mut net, "new", failing), Reply::SeedFailed(nowhere, unreachable));
+    assert_eq!(first_reply(&mut net, "new", working), Reply::SeedReached(seed));
+
+    let command = net.send("new", "n1", &noise(200_000), Delivery::Stream).expect("n1 is alive");
+    net.run_for(ms(3));
+    net.on("new", |node, now| node.note_unreachable(now, seed));
+    assert_eq!(first_reply(&mut net, "new", command), Reply::Done(Ok(())), "an open stream survives");
+
+    let (stats, trace) = (net.stats("new").clone(), net.world_mut().take_trace(host));
+    let mut replay = Replay::new(&trace, Keyring::new(), None).expect("a trace of this build");
+    replay.run().expect("the node repeats its outputs");
+    assert_eq!(replay.node().stats(), &stats);
+}
+
+#[test]
 fn a_crash_is_detected_as_silence_without_any_stream_to_watch_it() {
     let mut net = net(5, 1, |_| {}).converged();
     assert!(net.names().iter().all(|name| net[name.as_str()].summary().tunnels == 0));

@@ -6,13 +6,30 @@ use core::net::SocketAddr;
 
 use crate::log::log;
 use crate::node::Node;
-use crate::node::input::{StreamFailure, StreamInput, Transmit};
+use crate::node::input::{Input, StreamFailure, StreamInput, Transmit};
+use crate::node::trace::recorder::Recorder;
 use crate::segments::{End, Progress, Segments};
 use crate::time::Instant;
 use crate::wire::envelope::DatagramError;
 use crate::wire::segment::Segment;
 
 impl Node {
+    /// Notes that a datagram could not be sent, because the host has no route to its destination. With
+    /// [`Transport::UdpOnly`](crate::Transport::UdpOnly), a join to that address then fails at once, with this reason.
+    /// The call is optional, and has no effect with other transports.
+    pub fn note_unreachable(&mut self, now: Instant, to: SocketAddr) {
+        if self.segments.is_none() {
+            return;
+        }
+        let record = |recorder: &mut Recorder, (): &()| recorder.input(now, &Input::Unreachable { to });
+        self.enter_with(now, (), record, |node, ()| {
+            let Some(segments) = &mut node.segments else { return };
+            for id in segments.end_dials(&mut node.core.timers, to) {
+                node.handle_any_stream(now, id, StreamInput::Failed(StreamFailure::Unreachable));
+            }
+        });
+    }
+
     /// Handles a datagram that has the mark of a segment. Returns `None` if it has to be treated like any other.
     #[inline(never)]
     pub(in crate::node) fn handle_segment(

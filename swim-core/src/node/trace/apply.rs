@@ -146,6 +146,7 @@ impl Node {
             Input::Written { id, len } => self.note_written(now, id, len.try_into().unwrap_or(usize::MAX)),
             Input::KeepValues => self.keep_values(now),
             Input::HurrySeeds => self.hurry_seeds(now),
+            Input::Unreachable { to } => self.note_unreachable(now, to),
             Input::RewindEvents { member, generation, first } => _ = self.rewind_events(now, member, generation, first),
             Input::FetchJournal { to, about, ages } => _ = self.fetch_journal(now, to, about, &ages),
             Input::AnswerJournal { id, excerpt } => self.answer_journal(now, id, excerpt),
