@@ -86,8 +86,9 @@ use crate::wire::tunnel::Record;
 /// |        |         |                        | if the target is one of them, otherwise with a nack.                 |
 /// | 9      | peer    |                        | The peer opens a stream to the node.                                 |
 /// | 10     | stream  | long string            | The string arrives on this open stream.                              |
-/// | 11     | stream  |                        | This open stream ends, fails, or makes progress. The high bits,      |
+/// | 11     | 0 to 14 |                        | This open stream ends, fails, or makes progress. The high bits,      |
 /// |        |         |                        | modulo 5, also select which of these happens.                        |
+/// | 11     | 15      | stream(u8), n(u8)      | The driver has written 2^(n mod 64) more bytes on this open stream.  |
 /// | 12     | peer    |                        | The node joins the peer.                                             |
 /// | 13     | 0 to 7  | string                 | The string becomes the value of the node's only tag.                 |
 /// | 13     | 8       | n(u8)                  | The node keeps a journal of 256n bytes, which is read at the end.    |
@@ -95,10 +96,12 @@ use crate::wire::tunnel::Record;
 /// | 13     | 10      | n(u8)                  | The time of day is 2^(n mod 32) seconds ahead, as after a suspend.   |
 /// | 13     | 11      |                        | The application reads all that the node shows.                       |
 /// | 13     | 12      | any(u8), how(u8)       | Any of the nodes restarts. By the bits of `how`, it has its snapshot |
-/// |        |         |                        | (0), coalesces events (1), and asks for its first event again (2).   |
+/// |        |         |                        | (0), coalesces events (1), asks for its first event again (2), and   |
+/// |        |         |                        | has the transport udp-only (3).                                      |
 /// | 13     | 13, 14  | any(u8)                | Its memory is saved (13) or restored (14), if the run is recorded.   |
 /// | 13     | 15      | n(u8)                  | Only n datagrams pass between nodes in each 64 ms. With 0, all do.   |
-/// | 14     | 0 to 11 | name                   | The node pings the member with this name.                            |
+/// | 14     | 0 to 10 | name                   | The node pings the member with this name.                            |
+/// | 14     | 11      | peer(u8)               | The host has no route to the peer.                                   |
 /// | 14     | 12      |                        | The cluster changes to the native wire format.                       |
 /// | 14     | 13      | name, about, ages      | It asks that member for its journal. Each byte of `ages` is one.     |
 /// | 14     | 14      | name, size(u8)         | The node takes part in this election, and stores its tokens.         |
@@ -207,6 +210,12 @@ impl Run {
             8 => network.elapse(Duration::from_millis(1 << (input.u8() % 20)), which),
             9 => _ = network.accept(0, peer(which), None),
             10 => self.write(which, input.long(), is_sealed),
+            11 if which == 15 => {
+                let (stream, len) = (network.stream(input.u8()), 1_usize.checked_shl((input.u8() % 64).into()));
+                if let Some(stream) = stream {
+                    network.hosts[0].node.note_written(now, stream.end.1, len.unwrap_or(usize::MAX));
+                }
+            }
             11 => {
                 let event = match which % 5 {
                     0 => StreamInput::Finished,
@@ -223,7 +232,12 @@ impl Run {
             13 if which >= 12 => {
                 let index = usize::from(input.u8()) % network.hosts.len();
                 match which {
-                    12 => network.restart(index, input.u8()),
+                    12 => {
+                        let how = input.u8();
+                        // A node with another transport finds segments malformed.
+                        self.has_forged |= how & 8 != 0;
+                        network.restart(index, how);
+                    }
                     13 => network.hosts[index].save_memory(),
                     _ => network.restore_memory(index),
                 }

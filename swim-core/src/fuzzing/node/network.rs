@@ -7,7 +7,6 @@ use core::time::Duration;
 use super::damage::Damages;
 use super::host::Host;
 use super::setting::{NAMES, STREAMS_MAX, Setting, peer};
-use crate::Instant;
 use crate::fuzzing::wrapping::NONCE;
 use crate::ids::StreamId;
 use crate::node::input::{StreamAction, StreamFailure, StreamInput};
@@ -18,6 +17,7 @@ use crate::wire::frames::Side;
 use crate::wire::message::{Ack, Message, Nack, kind};
 use crate::wire::serf::kind::WIRE_NOTICE;
 use crate::wire::tunnel::Record;
+use crate::{Instant, Transport};
 
 pub(super) struct Network {
     pub(super) setting: Setting,
@@ -107,6 +107,9 @@ impl Network {
         self.starts = self.starts.wrapping_add(1);
         let old = &self.hosts[index];
         let mut config = self.setting.config(index, old.address());
+        if how & 8 != 0 {
+            config.transport = Transport::UdpOnly;
+        }
         if how & 2 != 0 {
             let serf = &mut config.serf;
             let periods = (Duration::from_secs(3), Duration::from_secs(1));
