@@ -5,8 +5,9 @@
 //! out. `observer.rs` is the program, which checks each event as it comes. `checks.rs` has the rules with a bound,
 //! `delivery.rs` those for user events, and `alarms.rs` those against false alarms. `world.rs` draws the surroundings
 //! of a script, which `surroundings.rs` builds. `load.rs` keeps a load going through a fault, `spells.rs` lets faults
-//! overlap, `absence.rs` lets a member miss events, and `everyday.rs` has the short bounds of fast links. `ledger.rs`
-//! tells a late world from a broken one, and `saved.rs` writes and reads worlds.
+//! overlap, `absence.rs` lets a member miss events, `transfer.rs` sends much data over a narrow link, and `everyday.rs`
+//! has the short bounds of fast links. `ledger.rs` tells a late world from a broken one, and `saved.rs` writes and
+//! reads worlds.
 //!
 //! ```
 //! swim_sim::operations::Script::generate(1).run().expect("all rules hold");
@@ -28,6 +29,7 @@ mod saved;
 mod script;
 mod spells;
 mod surroundings;
+mod transfer;
 mod world;
 
 use core::fmt;

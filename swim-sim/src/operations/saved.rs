@@ -69,6 +69,7 @@ fn extent(act: &Act) -> (usize, Duration) {
         Act::CutRestart(place)
         | Act::Offline(place)
         | Act::Absence(place, _)
+        | Act::Transfer(place, _)
         | Act::Step(Step::Stranger(place, _) | Step::Join(place) | Step::Talk(place) | Step::Retire(place)) => {
             (place, Duration::ZERO)
         }

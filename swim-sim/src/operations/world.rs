@@ -15,6 +15,7 @@ use super::operator::Operator;
 use super::reader::Reader;
 use super::script::{pick, place, step};
 use super::spells::{self, Spell};
+use super::transfer::Transfer;
 use super::{Back, Broken, Checked, Fault, RULES, Script, Step, Stop, Traffic};
 use crate::rng::Rng;
 use crate::shrink::{drop_steps, panic_text};
@@ -147,6 +148,8 @@ pub(super) enum Act {
     Absence(usize, Absence),
     /// The member in this place sends an event while it is cut off, after all others have been replaced.
     Offline(usize),
+    /// The member in this place needs much data, and has a narrow link.
+    Transfer(usize, Transfer),
 }
 
 /// A fault of the network that overlaps with an act.
@@ -222,6 +225,7 @@ impl World {
             "idle-again",
             "reader-once",
             "jam-ends",
+            "transfer-ends",
             "has-leader",
             "quick-catch-up",
             "quick-events",
@@ -361,6 +365,10 @@ impl World {
         if error != 0 {
             world.set_clocks(Clocks { error, are_corrected });
         }
+        let transfer = dealer.deal("transfer", &[None, None, None, Some(Transfer::Values), Some(Transfer::State)]);
+        // It comes last, because its data would stretch the bounds of later acts.
+        let transfer = transfer.filter(|_| members <= 12).map(|it| Act::Transfer(seed as usize % members, it));
+        world.scenes.extend(transfer.map(|act| (act, None)));
         if EVERYDAY.contains(&dealer.scale) {
             world.make_everyday(rng);
             // It no longer has all the values that were dealt.

@@ -36,6 +36,7 @@ mod leave;
 mod machines;
 mod members;
 mod moved;
+mod narrow_links;
 mod networks;
 mod news;
 mod overload;
