@@ -15,9 +15,9 @@ fn versions(net: &mut Net, features: u32) -> Option<Versions> {
     Some(Versions { features, ..net.node(1).node().local().versions() })
 }
 
-/// Makes `n9` join `n1`. Returns the text of the answer, if it is an error.
-fn join_with(net: &mut Net, features: u32) -> Option<Vec<u8>> {
-    let (now, from, envelope) = (net.now, address(9), Envelope::new(wire::Config::native()).unwrap());
+/// The full state of `n9`.
+fn state_with(net: &mut Net, features: u32) -> Vec<u8> {
+    let from = address(9);
     let entry = Entry {
         name: b"n9",
         ip: Some(from.ip()),
@@ -30,7 +30,13 @@ fn join_with(net: &mut Net, features: u32) -> Option<Vec<u8>> {
     let mut state = Vec::new();
     Codec::Native.begin_push_pull(&PushPullHeader { join: true, entries: 1, user_state_len: 0 }, &mut state);
     Codec::Native.push_pull_entry(&entry, &mut state);
+    state
+}
 
+/// Makes `n9` join `n1`. Returns the text of the answer, if it is an error.
+fn join_with(net: &mut Net, features: u32) -> Option<Vec<u8>> {
+    let (now, from, envelope) = (net.now, address(9), Envelope::new(wire::Config::native()).unwrap());
+    let state = state_with(net, features);
     let node = net.node(1);
     let id = node.accept_stream(now, from).unwrap();
     node.handle_stream(now, id, StreamInput::Data(&frame_with_nonce(&envelope, Side::Dialler, state, &[0; 24])));
@@ -70,6 +76,23 @@ fn the_join_of_an_old_member_is_answered_with_an_error() {
         let mut net = Net::of(1, &wire::Config::native());
         assert_eq!(join_with(&mut net, features), None);
         assert_eq!(net.status(1, 9), Some(Status::Alive));
+    }
+}
+
+/// Otherwise the seed would count as absent, and the joiner would begin a cluster of its own.
+#[test]
+fn a_join_of_an_old_seed_fails() {
+    for features in TOO_OLD {
+        let mut net = Net::of(1, &wire::Config::native());
+        let (now, envelope) = (net.now, Envelope::new(wire::Config::native()).unwrap());
+        let answer = frame_with_nonce(&envelope, Side::Acceptor, state_with(&mut net, features), &[0; 24]);
+        let node = net.node(1);
+        node.join(now, &[address(9)], false);
+        let Some(StreamAction::Open { id, .. }) = node.poll_stream() else { panic!("no dial") };
+        node.handle_stream(now, id, StreamInput::Opened);
+        node.handle_stream(now, id, StreamInput::Data(&answer));
+        let Some((_, Reply::SeedFailed(_, error))) = node.poll_reply() else { panic!("the seed is accepted") };
+        assert!(alloc::format!("{error}").contains("upgrade it to 0.1.8"), "{error}");
     }
 }
 
