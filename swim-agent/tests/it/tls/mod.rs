@@ -58,6 +58,21 @@ fn reload(agents: &mut [Agent]) {
 }
 
 #[test]
+fn the_list_of_a_replaced_ca_may_go_later() {
+    let (old, new) = (authority(&["gone"]), authority(&["a"]));
+    assert_eq!(tls(old.path(), &["-revoke", "gone"]).code, Some(0));
+    let own = ["ca.pem", "crl.pem"].map(|name| (name, fs::read_to_string(new.path().join(name)).unwrap()));
+    for (name, text) in &own {
+        new.write(name, &(fs::read_to_string(old.path().join(name)).unwrap() + text));
+    }
+    let mut agents = [agent("a", &flags(new.path(), "a"), &[])];
+    for (name, text) in &own {
+        new.write(name, text);
+        reload(&mut agents);
+    }
+}
+
+#[test]
 fn an_older_list_is_rejected() {
     let ca = authority(&["a", "b"]);
     let older = fs::read_to_string(ca.path().join("crl.pem")).unwrap();

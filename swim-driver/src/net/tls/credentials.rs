@@ -35,6 +35,8 @@ pub(crate) struct Loaded {
     /// Of the certificate in `chain` that expires first.
     pub(crate) validity: Validity,
     has_foreign_list: bool,
+    /// The keys of the CAs in our own files.
+    ca_keys: Vec<Vec<u8>>,
 }
 
 impl Credentials {
@@ -109,7 +111,7 @@ impl Credentials {
         let has_foreign_list = check_lists(&verifier, &chain).map_err(|error| {
             files.crl.as_ref().unwrap_or(&files.cert).error(format!("the certificate {}", fault(&error)))
         })?;
-        let loaded = Loaded { files, verifier, chain, validity, has_foreign_list };
+        let loaded = Loaded { files, verifier, chain, validity, has_foreign_list, ca_keys: keys };
         let client = client.with_client_cert_resolver(identity.clone());
         Ok(Self::new(client, server.with_cert_resolver(identity), Some(loaded)))
     }
@@ -126,8 +128,11 @@ impl Credentials {
     pub(crate) fn following(self, old: &Loaded) -> Result<Self, TlsError> {
         let Some(new @ Loaded { files: Files { crl: Some(file), .. }, .. }) = &self.loaded else { return Ok(self) };
         let lists = &new.verifier.lists;
-        // A list may go together with its CA.
-        let stays = |list: &&List| old.files.ca == new.files.ca || lists.of(&list.issuer).next().is_some();
+        // A list may go together with its CA, or after it.
+        let stays = |list: &&List| match list.is_verified {
+            true => new.ca_keys.iter().any(|key| list.is_signed_by(key)),
+            false => lists.of(&list.issuer).next().is_some(),
+        };
         match old.verifier.lists.0.iter().filter(stays).map(|list| lists.readmitted(list)).sum::<usize>() {
             0 => Ok(self),
             count => Err(file.error(format!(

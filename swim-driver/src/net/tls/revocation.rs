@@ -127,7 +127,7 @@ impl List {
     }
 
     /// `key` is the content of a `SubjectPublicKeyInfo`.
-    fn is_signed_by(&self, key: &[u8]) -> bool {
+    pub(super) fn is_signed_by(&self, key: &[u8]) -> bool {
         *lock(&self.signers)
             .entry(key.to_vec())
             .or_insert_with(|| verify(&self.der, key, self.algorithms) == Some(true))
