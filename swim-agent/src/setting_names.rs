@@ -26,6 +26,7 @@ const PHRASES: &[(&str, &str)] = &[
     ("`bind` and", "-bind, -iface and"),
     (", or a task blocks its runtime: see `Tokio::own_thread`", ""),
     ("`advertise`", "-advertise"),
+    ("keep wire.verify_incoming", "keep encrypt_verify_incoming"),
     ("swim.members_max", "members_max"),
     ("serf.event_retention ", "event_retention "),
     ("(verify_incoming, verify_outgoing)", "(encrypt_verify_incoming, encrypt_verify_outgoing)"),

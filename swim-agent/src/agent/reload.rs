@@ -131,7 +131,10 @@ impl Running<'_> {
         plan::warn_of_oddities(&fresh);
         handlers.replace(list, agent.cluster.members());
         log.set_level(log_level);
-        agent.rpc_auth.send_replace(fresh.rpc_auth.clone());
+        let earlier_token = agent.rpc_auth.send_replace(fresh.rpc_auth.clone());
+        if fresh.rpc_auth.is_empty() && !earlier_token.is_empty() {
+            warn!(target: "agent", "rpc_auth was removed, so RPC no longer needs a token");
+        }
         if tls::fixed(&fresh) != tls::fixed(current) {
             console.say("Warning: changed tls_* settings apply only after a restart");
         }

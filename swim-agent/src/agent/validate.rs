@@ -30,7 +30,7 @@ fn check(launch: &Launch, console: &Console, warn: fn(&str)) -> Result<(), Strin
     let mut plan = Plan::new(launch, console)?;
     Log::new(console.clone(), Level::Warn, plan.log_format, None).install();
     plan.complete()?;
-    protections::check(&plan.settings)?;
+    protections::check(&plan.settings, &plan.options.config.wire.keyring)?;
     ValuesFile::check(&plan.settings.values_file)?;
     let failed = |error| format!("Failed to start the runtime: {}", io_text(&error));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;

@@ -220,7 +220,7 @@ const FAULTS: &[(&str, &str, &str)] = &[
     (NARROW, "Long datagrams do not pass to:", "Set datagram_len_max to that length (at least 512), or raise the MTU."),
     (
         NO_TUNNELS,
-        "UDP does not pass to these members, whose version cannot do without it:",
+        "UDP does not pass to these members, whose protocol cannot do without it:",
         "Upgrade them, or open the port for UDP in both directions and use -transport=udp.",
     ),
     (WITHOUT_STREAMS, "TCP does not pass, but UDP does, to:", "Open the port for TCP in both directions."),

@@ -4,7 +4,11 @@
 //! answers. The browser still sends that name in `Host`.
 
 use core::net::IpAddr;
-use std::sync::Arc;
+use core::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
+
+use tracing::warn;
 
 /// The values of `Host` for which the members are served.
 #[derive(Clone, Debug)]
@@ -30,6 +34,16 @@ impl Hosts {
             "the members are not served to the host name {name:?}. To serve them to everyone who reaches this port, \
              add that name to the setting web_hosts, or to the flag -web-host"
         ))
+    }
+}
+
+/// Logs at most one refusal a minute. Programs such as Prometheus show only the status of the answer.
+pub(super) fn log_refusal(refusal: &str) {
+    static LOGGED: Mutex<Option<Instant>> = Mutex::new(None);
+    let mut logged = LOGGED.lock().unwrap_or_else(PoisonError::into_inner);
+    if logged.is_none_or(|at| at.elapsed() >= Duration::from_secs(60)) {
+        *logged = Some(Instant::now());
+        warn!(target: "agent", "Refused a request: {refusal}");
     }
 }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 use crate::metrics::ask;
-use crate::support::{Agent, Directory, after, command, run, swim};
+use crate::support::{Agent, Directory, TOKEN, after, command, run, swim};
 
 const KEY: &str = "HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=";
 
@@ -53,6 +53,10 @@ fn a_reload_applies_the_token_to_new_connections() {
     a.wait_for("Failed to reload configs");
     assert_eq!(a.swim("members", &[]).code, Some(1));
     assert!(!a.output.contains("after a restart"), "{}", a.output);
+
+    directory.write("a.json", "{}");
+    a.signal("HUP");
+    a.wait_for("RPC no longer needs a token");
 }
 
 #[test]
@@ -101,9 +105,30 @@ fn the_reload_of_a_unit_fails_if_a_protection_needs_a_restart() {
 }
 
 #[test]
+fn the_reload_of_a_unit_fails_if_its_keys_were_replaced_but_not_after_a_rotation() {
+    let directory = Directory::new("unit-keys");
+    let keyring = format!("-keyring-file={}", directory.write("keyring", &format!(r#"["{KEY}"]"#)));
+    let in_unit = |command: &mut std::process::Command| _ = command.env("RUNTIME_DIRECTORY", directory.path());
+    let a = Agent::start_with(in_unit, "127.0.0.1", "a", &[TOKEN, &keyring]);
+    let reload = || {
+        let mut validate = command(&["validate", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", &keyring]);
+        in_unit(validate.env("MAINPID", a.pid().to_string()));
+        run(validate)
+    };
+    let new = swim(&["keygen"]).stdout;
+    assert_eq!(reload().code, Some(0));
+    assert_eq!(a.swim("keys", &["-install", new.trim()]).code, Some(0));
+    assert_eq!(reload().code, Some(0));
+    directory.write("keyring", &format!(r#"["{}"]"#, new.trim()));
+    let said = reload();
+    assert!(said.code == Some(1) && said.stdout.contains("the change of the encryption keys"), "{said:?}");
+}
+
+#[test]
 fn the_members_are_served_only_to_known_host_names() {
-    let a = Agent::start("a", &["-metrics-addr=127.0.0.1:0", "-web-host=web-1"]);
-    let get = |path, host| ask(a.banner("Metrics"), &format!("GET {path} HTTP/1.1\r\nhost: {host}:80\r\n\r\n"));
+    let mut a = Agent::start("a", &["-metrics-addr=127.0.0.1:0", "-web-host=web-1"]);
+    let address = a.banner("Metrics");
+    let get = |path, host| ask(address, &format!("GET {path} HTTP/1.1\r\nhost: {host}:80\r\n\r\n"));
     for path in ["/", "/members", "/status", "/targets?port=1"] {
         let refusal = get(path, "other.example");
         assert!(refusal.starts_with("HTTP/1.1 403 ") && refusal.contains("web_hosts"), "{refusal}");
@@ -114,6 +139,8 @@ fn the_members_are_served_only_to_known_host_names() {
     for path in ["/metrics", "/ready", "/leader/cron"] {
         assert!(!get(path, "other.example").starts_with("HTTP/1.1 403 "), "{path}");
     }
+    // Prometheus shows only the status.
+    a.wait_for(r#"Refused a request: the members are not served to the host name "other.example""#);
 }
 
 #[test]
