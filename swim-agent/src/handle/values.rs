@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 use std::collections::BTreeMap;
+use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -128,7 +129,8 @@ impl Value {
 }
 
 impl Agent {
-    /// Publishes a value of this member, or removes it if `bytes` is `None`. A change that cannot be stored is refused.
+    /// Publishes a value of this member, or removes it if `bytes` is `None`. A change that cannot be stored in a configured
+    /// file is refused.
     pub(crate) async fn set_value(
         &self,
         key: String,
@@ -152,7 +154,13 @@ impl Agent {
                 changed.insert(key.clone(), Value { bytes, expires });
             }
             // The file comes first, because what others have seen cannot be taken back.
-            write(&path, &changed, member.as_deref())?;
+            if let Err(error) = write(&path, &changed, member.as_deref()) {
+                // The user has not asked for the default file, so it stops no change, unless old values would return.
+                if member.is_none() || fs::remove_file(&path).is_err_and(|error| error.kind() != ErrorKind::NotFound) {
+                    return Err(error);
+                }
+                warn!(target: "agent", "Values will not survive a restart. {error}");
+            }
             if let Err(refusal) = publish(&cluster, &key, bytes.as_deref(), lifetime) {
                 write(&path, kept, member.as_deref()).unwrap_or_else(|error| error!(target: "agent", "{error}"));
                 return Err(refusal.to_string());

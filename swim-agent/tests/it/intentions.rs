@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::handlers::Scene;
-use crate::support::{Agent, Directory, UNHURRIED, name_serf, swim};
+use crate::support::{Agent, Directory, TOKEN, UNHURRIED, name_serf, swim};
 
 #[test]
 fn events_with_one_name_all_arrive() {
@@ -14,6 +14,13 @@ fn events_with_one_name_all_arrive() {
     }
     assert_eq!(scene.log_until(|log| log.contains("/c")), "/a\n/b\n/c\n");
     assert!(scene.agent.serf("event", &["x"]).stdout.ends_with("Coalescing enabled: true\n"));
+}
+
+#[test]
+fn a_member_that_leaves_alone_runs_all_handlers() {
+    let scene = Scene::new("last", &["member-leave=echo A >> LOG", "member-leave=echo B >> LOG"], &[]);
+    scene.agent.swim("leave", &[]);
+    scene.log_until(|log| log == "A\nB\n");
 }
 
 #[test]
@@ -85,6 +92,16 @@ fn values_are_stored_beside_the_snapshot_for_one_name() {
         assert_eq!(said.stdout.contains("disk"), has_value, "{name}: {said:?}");
     }
 
+    // The directory is in the way of the file's next version.
+    let mut agent = Agent::start("a", &[&snapshot]);
+    std::fs::create_dir_all(files.path().join("snapshot.values.new/full")).unwrap();
+    assert_eq!(agent.swim("set", &["maintenance", "over"]).code, Some(0));
+    agent.wait_for("Values will not survive a restart");
+    assert!(agent.swim("get", &["maintenance"]).stdout.contains("over"));
+    assert!(!files.path().join("snapshot.values").exists(), "the old value must not come back");
+    drop(agent);
+    std::fs::remove_dir_all(files.path().join("snapshot.values.new")).unwrap();
+
     let other = files.write("snapshot.values", "somebody's notes");
     let mut agent = Agent::start("a", &[&snapshot]);
     agent.wait_for("Values will not survive a restart");
@@ -97,7 +114,7 @@ fn an_incomplete_list_of_keys_is_an_error() {
     let files = Directory::new("many-keys");
     let keys = Vec::from_iter((0..31).map(|n| STANDARD.encode([n; 32])));
     let keyring = files.write("keys.json", &serde_json::to_string(&keys).unwrap());
-    let agent = Agent::start("a", &["-keyring-file", &keyring]);
+    let agent = Agent::start("a", &[TOKEN, "-keyring-file", &keyring]);
     let said = agent.swim("keys", &["-use", &keys[30]]);
     assert!(said.code == Some(1) && said.stdout.contains("do not fit into one answer"), "{said:?}");
     let said = agent.swim("keys", &["-list"]);

@@ -55,6 +55,17 @@ fn a_query_goes_to_whole_matches_and_ends_with_their_answers() {
 }
 
 #[test]
+fn a_query_waits_for_a_member_that_the_agent_does_not_list_yet() {
+    for filter in [&["-node=a", "-node=late"][..], &["-tag=role=late"]] {
+        let handler = "-event-handler=query=echo done";
+        let a = Agent::start("a", &[handler]);
+        let started = std::time::Instant::now();
+        let said = a.swim("query", &[filter, &["-timeout=2s", "deploy"]].concat());
+        assert!(said.code == Some(0) && started.elapsed().as_secs() >= 2, "{said:?}");
+    }
+}
+
+#[test]
 fn a_named_member_that_the_tags_leave_out_owes_no_answer() {
     let web = Agent::start("web", &["-tag=role=web", "-event-handler=query=echo done"]);
     let _db = Agent::start("db", &[&format!("-join={}", web.bind)]);
