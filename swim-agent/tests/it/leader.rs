@@ -104,7 +104,9 @@ fn a_failed_member_with_a_larger_size_is_named_until_it_is_removed() {
     }
     drop(spare);
     for agent in &agents {
-        let said = agent.swim_until("leader", &["-format=json", "cron"], |said| said.stdout.contains("2 of 5"));
+        // An agent also counts two if it has heard of the spare, but not yet of the other agent.
+        let is_failed = |text: &str| text.contains("2 of 5") && text.contains(r#""alive": false"#);
+        let said = agent.swim_until("leader", &["-format=json", "cron"], |said| is_failed(&said.stdout));
         let document: serde_json::Value = serde_json::from_str(&said.stdout).unwrap();
         assert!(document["reason"].as_str().unwrap().contains("spare. Run 'swim force-leave'"), "{said:?}");
         assert_eq!(document["voters"][2], serde_json::json!({"name": "spare", "alive": false, "size": 5}));
