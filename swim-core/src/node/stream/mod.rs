@@ -60,6 +60,12 @@ use crate::wire::frames::{Frame, Side, StreamError, frame};
 use crate::wire::tunnel::Greeting;
 
 impl Core {
+    /// Notes that `len` more bytes have passed a stream in either direction.
+    pub(in crate::node) fn note_progress(&mut self, now: Instant, id: StreamId, len: usize) {
+        let is_member = |peer| self.swim.member_at(&self.roster, peer).is_some();
+        self.streams.extend_deadline(&mut self.timers, now, id, len, is_member);
+    }
+
     pub(super) fn accept_stream(&mut self, now: Instant, from: SocketAddr) -> Option<StreamId> {
         let (mut cx, streams) = self.stream_parts(now);
         streams.make_place(&mut cx, from).then(|| streams.accept(&mut cx, from))

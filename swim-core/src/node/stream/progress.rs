@@ -1,40 +1,47 @@
 //! Lets the deadline of a stream follow its progress, so that a long message passes a narrow link
 //! (docs/protocol/paths.md 5). With a fixed deadline, each retry would start at the first byte and fail again.
 
+use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::ids::StreamId;
-use crate::node::Core;
 use crate::node::stream::role::{Dial, Initiator, Role};
-use crate::node::stream::table::Stream;
+use crate::node::stream::table::{Stream, Streams};
 use crate::time::Instant;
-use crate::timers::Timer;
+use crate::timers::{Timer, Timers};
 
-impl Core {
+impl Streams {
     /// Extends a stream's deadline, because `len` more bytes have passed in either direction.
     ///
     /// A stream cannot save up more than its timeout. So it ends if it stalls for that long, if it stays slower than
     /// one byte per [`TIME_PER_BYTE`], or after [`TRANSFER_TIME_MAX`].
-    pub(in crate::node) fn note_progress(&mut self, now: Instant, id: StreamId, len: usize) {
-        let Some(stream) = self.streams.open.get(&id).filter(|stream| self.may_take_long(stream)) else { return };
-        let Some(deadline) = self.timers.deadline(Timer::Stream(id)) else { return };
+    pub(super) fn extend_deadline(
+        &self,
+        timers: &mut Timers,
+        now: Instant,
+        id: StreamId,
+        len: usize,
+        is_member: impl Fn(SocketAddr) -> bool,
+    ) {
+        let Some(stream) = self.open.get(&id).filter(|stream| may_take_long(stream, is_member)) else { return };
+        let Some(deadline) = timers.deadline(Timer::Stream(id)) else { return };
 
         let earned = TIME_PER_BYTE.saturating_mul(u32::try_from(len).unwrap_or(u32::MAX));
-        let extended = (deadline + earned).min(now + self.streams.timeout).min(stream.began + TRANSFER_TIME_MAX);
+        let extended = (deadline + earned).min(now + self.timeout).min(stream.began + TRANSFER_TIME_MAX);
         if extended > deadline {
-            self.timers.arm(Timer::Stream(id), extended);
+            timers.arm(Timer::Stream(id), extended);
         }
     }
+}
 
-    fn may_take_long(&self, stream: &Stream) -> bool {
-        match stream.role {
-            Role::Accepted | Role::Message(_) | Role::Fetch(_) => true,
-            Role::PushPull { dial: Dial { initiator: Initiator::Join(_), .. }, .. } => true,
-            // Nobody waits for an automatic exchange with a live member. After a partition, such exchanges would keep a
-            // narrow link full for minutes.
-            Role::PushPull { .. } => self.swim.member_at(&self.roster, stream.peer).is_none(),
-            Role::Probe(_) | Role::PortCheck(_) | Role::Trial { .. } | Role::Events | Role::Journal(_) => false,
-        }
+fn may_take_long(stream: &Stream, is_member: impl Fn(SocketAddr) -> bool) -> bool {
+    match stream.role {
+        Role::Accepted | Role::Message(_) | Role::Fetch(_) => true,
+        Role::PushPull { dial: Dial { initiator: Initiator::Join(_), .. }, .. } => true,
+        // Nobody waits for an automatic exchange with a live member. After a partition, such exchanges would keep a
+        // narrow link full for minutes.
+        Role::PushPull { .. } => !is_member(stream.peer),
+        Role::Probe(_) | Role::PortCheck(_) | Role::Trial { .. } | Role::Events | Role::Journal(_) => false,
     }
 }
 
@@ -45,8 +52,6 @@ const TRANSFER_TIME_MAX: Duration = Duration::from_secs(300);
 
 #[cfg(test)]
 mod tests {
-    use core::net::SocketAddr;
-
     use super::*;
     use crate::{Config, Node, StreamAction, StreamInput};
 
