@@ -359,7 +359,7 @@ pub struct Stats {
     pub messages_direct_failed: u64,
     /// Direct messages received and reported to the application.
     pub messages_direct_received: u64,
-    /// Direct messages received, but addressed to a member with another name.
+    /// Direct messages received, but addressed to a member with another name, or to an earlier process.
     pub messages_direct_misaddressed: u64,
     /// Direct messages received and refused, because the sender is unknown or the message is too long. If the event
     /// queue is full, the message is counted in `events_dropped` instead.
@@ -368,7 +368,7 @@ pub struct Stats {
     // Queries received, and the results of our own queries.
     /// Queries seen for the first time, including this node's own queries.
     pub queries: u64,
-    /// Queries too old to tell whether they were seen before.
+    /// Queries too old to tell whether they were seen before, or from before the join.
     pub queries_old: u64,
     /// Internal Serf queries that this build does not support.
     pub queries_unhandled: u64,

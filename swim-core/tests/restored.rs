@@ -16,7 +16,7 @@ mod pair {
 use core::time::Duration;
 
 use pair::{run, two_with};
-use swim_core::{Event, Instant, Node, Tags, UserEvent};
+use swim_core::{Delivery, Event, Instant, Node, Query, Tags, UserEvent};
 
 fn send(now: Instant, node: &mut Node, name: &str) {
     node.user_event(now, UserEvent { name: name.as_bytes(), payload: None, coalesce: false }).unwrap();
@@ -86,6 +86,28 @@ fn values_and_tags_are_those_of_the_last_life() {
                 assert!(seen.values().iter().eq(own.values().iter()), "{len} {counts:?} {life}");
                 assert_eq!(seen.tags(), own.tags(), "{counts:?} {life}");
             }
+        }
+    }
+}
+
+#[test]
+fn each_life_gets_its_messages_and_named_queries_across() {
+    for does_clock_jump in [true, false] {
+        let (taken, _, mut peer) = snapshot();
+        let mut now = taken;
+        for life in 0..3 {
+            let (_, mut vm, _) = snapshot();
+            let mut woke = if does_clock_jump { now } else { taken };
+            vm.note_time_of_day(taken, Duration::ZERO);
+            vm.note_time_of_day(woke, now - taken);
+            vm.send(woke, b"b", b"hello", Delivery::Datagram).unwrap();
+            vm.query(woke, Query { name: b"get", filter_nodes: &[b"b"], ..Query::default() }).unwrap();
+            woke = woke.max(now);
+            run(&mut woke, [&mut vm, &mut peer], 20);
+            now = woke;
+            let got = core::iter::from_fn(|| peer.poll_event());
+            let got = got.filter(|event| matches!(event, Event::Message { .. } | Event::Query { .. }));
+            assert_eq!(got.count(), 2, "life {life}, {does_clock_jump}");
         }
     }
 }

@@ -109,8 +109,8 @@ use crate::wire::tunnel::Record;
 /// | 15     | 0       | name, payload          | The application sends a user event.                                  |
 /// | 15     | 1       | name, payload, how(u8) | The application sends a query. Bit 0 of `how` asks for acks, and     |
 /// |        |         |                        | bits 1 and 2 are the relay factor. If bit 3 is set, another string   |
-/// |        |         |                        | follows: the name of the only member that should answer. If bit 4 is |
-/// |        |         |                        | set, an expression for the tag follows.                              |
+/// |        |         |                        | follows: the name of a member that should answer. If bit 4 is set,   |
+/// |        |         |                        | an expression for the tag follows, and with bit 5 another name.      |
 /// | 15     | 2       | payload                | The application answers the oldest query that is still open.         |
 /// | 15     | 3       | name, prune(u8)        | The application marks the member as left and, if `prune` is odd, has |
 /// |        |         |                        | it removed from the list of members.                                 |

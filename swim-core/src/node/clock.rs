@@ -7,6 +7,7 @@
 //! |---|---|
 //! | our lease as a leader | is that much shorter |
 //! | the vote that we have given, and all timers | stay as they are |
+//! | the numbers in our stamps | skip ahead |
 //! | the members | are checked, as after a pause |
 //! | our join, and our user events | are that much older, once the cluster confirms it (`user_event/clock.rs`) |
 
@@ -45,6 +46,9 @@ impl Node {
 
             let (mut cx, swim, serf) = core.parts(now);
             serf.user_events.set_time_of_day(new);
+            if !slept.is_zero() {
+                serf.skip_stamps(now, slept);
+            }
             if swim.has_slept(now + slept) {
                 swim.wake_up(&mut cx, now + slept);
             }

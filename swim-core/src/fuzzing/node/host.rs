@@ -203,10 +203,11 @@ impl Host {
                 let how = input.u8();
                 let only = if how & 8 == 0 { None } else { Some(input.short()) };
                 let tag = (how & 16 != 0).then(|| ("tag", input.text()));
+                let names = Vec::from_iter(only.into_iter().chain((how & 32 != 0).then(|| input.short())));
                 let query = Query {
                     name,
                     payload: Some(payload),
-                    filter_nodes: only.as_slice(),
+                    filter_nodes: &names,
                     filter_tags: tag.as_slice(),
                     request_ack: how & 1 != 0,
                     relay_factor: how >> 1 & 3,

@@ -1,6 +1,8 @@
 //! Tells the application when all live members to which its query is addressed have answered (docs/protocol/serf.md
 //! 10.7).
 
+use alloc::collections::BTreeSet;
+
 use super::filter::retain_addressed;
 use super::{Asker, Queries, QueryParts, Running};
 use crate::cx::Cx;
@@ -41,6 +43,12 @@ impl Queries {
 }
 
 impl Running {
+    /// Whether all members that the query names, or all that we have awaited, have responded.
+    pub(super) fn is_complete(&self) -> bool {
+        let heard = if self.request_ack { self.answered.len().min(self.acked.len()) } else { self.answered.len() };
+        (1..=heard).contains(&self.named) || self.awaited.as_ref().is_some_and(BTreeSet::is_empty)
+    }
+
     /// Must be called after a response from this member has been accepted. Returns whether it was the last one that we
     /// awaited.
     pub(super) fn note_heard(&mut self, cx: &Cx<'_>, name: &Name) -> bool {

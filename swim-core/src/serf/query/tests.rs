@@ -296,7 +296,55 @@ fn queries_that_wait_are_bounded() {
     for n in 0..per_time + 1 {
         scene.receive(&encoded(&asked(100, n as u32)));
     }
-    assert_eq!(scene.parts.stats.queries_over_limit, 1 + per_time + 1, "one more of the same time is not heard");
+    // The answered query makes room without being counted.
+    assert_eq!(scene.parts.stats.queries_over_limit, 1 + per_time, "one more of the same time is not heard");
+}
+
+#[test]
+fn answered_queries_make_room_before_an_open_one() {
+    let mut scene = Scene::new();
+    scene.receive(&encoded(&asked(1, 1)));
+    let slow = scene.event().unwrap();
+    for time in 2..2 * PENDING_MAX as u64 {
+        scene.receive(&encoded(&asked(time, 1)));
+        let quick = scene.event().unwrap();
+        scene.respond(quick, b"").unwrap();
+    }
+    assert_eq!((scene.respond(slow, b""), scene.parts.stats.queries_over_limit), (Ok(()), 0));
+}
+
+/// A query from `b` with a stamp for this process. It must not overtake the event with the number `after`.
+fn stamped(scene: &Scene, number: u64, after: u64) -> Vec<u8> {
+    let receiver = scene.parts.roster.generation(scene.swim.local()).process();
+    let mut message = encoded(&asked(1, number as u32));
+    serf::Stamp { receiver, sender: 7, number }.write(&mut message);
+    serf::Progress { event: after, version: 0 }.write(&mut message);
+    message
+}
+
+#[test]
+fn held_queries_are_bounded() {
+    let mut scene = Scene::new();
+    for number in 1..=PENDING_MAX as u64 {
+        scene.receive(&stamped(&scene, number, 1));
+    }
+    assert_eq!(scene.event(), None);
+    assert!(scene.serf.owes_answer());
+    scene.receive(&stamped(&scene, PENDING_MAX as u64 + 1, 1));
+    assert_eq!(core::iter::from_fn(|| scene.event()).count(), PENDING_MAX + 1);
+    scene.serf.queries.check(&scene.parts.timers);
+}
+
+#[test]
+fn one_packet_brings_few_queries_with_a_stamp() {
+    let mut scene = Scene::new();
+    for number in 1..=17 {
+        let message = stamped(&scene, number, 0);
+        scene.serf.handle_message(&mut scene.parts.cx(), &mut scene.swim, &message, Path::Tree);
+    }
+    assert_eq!((scene.parts.stats.queries, scene.parts.stats.requests_over_limit), (16, 1));
+    scene.receive(&stamped(&scene, 17, 0));
+    assert_eq!((scene.parts.stats.queries, scene.gossiped().len()), (17, 0), "another copy is accepted");
 }
 
 /// A received query may be up to 9 KiB long, or up to `query_size_limit` if that is more.
