@@ -258,6 +258,9 @@ impl Operator<'_> {
         if !self.is_clear {
             return Ok(());
         }
+        if self.setting.asks_by_name {
+            self.ask_one(machine, text).await?;
+        }
         let began = self.sim.clock();
         let bound = self.setting.bound(secs(3)) + self.backlog();
         let query = Query { name: text, timeout: Some(bound * self.setting.grace(false)), ..Query::default() };

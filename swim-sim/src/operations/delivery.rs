@@ -11,6 +11,7 @@ use swim_driver::{Cluster, Event, EventOrigin, Name, Runtime as _};
 use super::checks::NEWS;
 use super::observer::{Observers, Process};
 use super::operator::Operator;
+use super::requests::ask_some;
 use super::world::Act;
 use super::{Checked, forbid, forbid_if};
 use crate::rng::Rng;
@@ -64,6 +65,7 @@ pub(super) async fn talk(
     cluster: &Cluster<Simulated>,
     runtime: &Simulated,
     (traffic, members): (Traffic, u32),
+    asks_by_name: bool,
 ) {
     loop {
         let left = all.borrow().events_left;
@@ -74,6 +76,9 @@ pub(super) async fn talk(
             all.events_left -= 1;
             let is_long = all.is_drawn;
             say(&mut all, cluster, runtime.clock(), is_long);
+            if asks_by_name {
+                ask_some(cluster, all.sent.len() as u64);
+            }
         }
     }
 }

@@ -6,8 +6,8 @@
 //! `delivery.rs` those for user events, and `alarms.rs` those against false alarms. `world.rs` draws the surroundings
 //! of a script, which `surroundings.rs` builds. `load.rs` keeps a load going through a fault, `spells.rs` lets faults
 //! overlap, `absence.rs` lets a member miss events, `transfer.rs` sends much data over a narrow link, and `everyday.rs`
-//! has the short bounds of fast links. `ledger.rs` tells a late world from a broken one, and `saved.rs` writes and
-//! reads worlds.
+//! has the short bounds of fast links. `requests.rs` sends queries to named members, `ledger.rs` tells a late world
+//! from a broken one, and `saved.rs` writes and reads worlds.
 //!
 //! ```
 //! swim_sim::operations::Script::generate(1).run().expect("all rules hold");
@@ -24,6 +24,7 @@ mod load;
 mod observer;
 mod operator;
 mod reader;
+mod requests;
 mod retirement;
 mod saved;
 mod script;

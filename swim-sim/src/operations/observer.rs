@@ -82,6 +82,8 @@ pub(super) struct Process {
     /// The members whose departure was reported after their process had ended.
     pub(super) buried: BTreeSet<Name>,
     pub(super) heard: BTreeSet<Box<[u8]>>,
+    /// The name and the payload of each query.
+    pub(super) asked: BTreeSet<(Name, Box<[u8]>)>,
     pub(super) snapshot: Option<PathBuf>,
     /// When the first process with this snapshot started.
     pub(super) first_started: Instant,
@@ -126,6 +128,7 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
         watched: Vec::new(),
         buried: BTreeSet::new(),
         heard: BTreeSet::new(),
+        asked: BTreeSet::new(),
         snapshot,
         first_started,
         inbox,
@@ -168,7 +171,7 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
             say(&mut all.borrow_mut(), &cluster, runtime.clock(), false);
         }
         match traffic {
-            Some(traffic) => talk(&all, &cluster, &runtime, traffic).await,
+            Some(traffic) => talk(&all, &cluster, &runtime, traffic, setting.asks_by_name).await,
             None => core::future::pending().await,
         }
     });
@@ -217,9 +220,10 @@ impl Observers {
         } else if let Event::User { name, payload, .. } = event {
             let name = if *name == *PURGE { payload.unwrap_or(name) } else { name };
             return forbid("event-once", (!process.heard.insert(name)).then(|| "got a user event twice".to_owned()));
-        } else if let Event::Query { id, .. } = event {
+        } else if let Event::Query { id, name, payload, .. } = event {
             // The member that has asked notices if the answer is missing.
             let _failed = process.cluster.respond(id, b"here");
+            return process.on_query(name, payload);
         } else if let Event::Isolated { .. } = event {
             process.buried.clear();
         }

@@ -69,6 +69,8 @@ pub(super) struct Setting {
     pub(super) excuses_lateness: bool,
     /// Whether [`Unequal::Tolerance`] leaves those bounds as they are that do not depend on the tolerance.
     pub(super) has_tight_bounds: bool,
+    /// Whether members also send queries that name their receivers.
+    pub(super) asks_by_name: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) clocks: Option<Clocks>,
 }
@@ -231,6 +233,7 @@ impl World {
             "quick-events",
             "quick-values",
             "quick-leave",
+            "query-once",
         ])
     }
 
@@ -311,6 +314,7 @@ impl World {
             all_vote: true,
             excuses_lateness: true,
             has_tight_bounds: true,
+            asks_by_name: true,
             ..Setting::default()
         };
         let every = dealer.deal("event-every", &[None, Some(secs(1)), Some(ms(20)), Some(ms(1))]);
@@ -454,6 +458,7 @@ const SIMPLIFICATIONS: &[fn(&mut World)] = &[
     |world| world.setting.is_from_serf = false,
     |world| world.setting.moves_disks = false,
     |world| world.setting.ends_with_burst = false,
+    |world| world.setting.asks_by_name = false,
     |world| world.setting.unequal = Unequal::Nothing,
 ];
 
