@@ -24,6 +24,8 @@ def pack(value: object) -> bytes:
         case str():
             text = value.encode()
             return (bytes([0xA0 | len(text)]) if len(text) < 32 else head(len(text), TEXTS)) + text
+        case list() if len(value) < 16:
+            return bytes([0x90 | len(value)]) + b"".join(map(pack, value))
         case dict() if len(value) < 16:
             return bytes([0x80 | len(value)]) + b"".join(pack(key) + pack(item) for key, item in value.items())
     raise TypeError(f"cannot encode {value!r}")
