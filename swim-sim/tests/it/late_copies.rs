@@ -11,9 +11,9 @@ use swim_sim::{TestNet, ms, secs};
 type Datagram = (SocketAddr, SocketAddr, Vec<u8>);
 
 fn encrypted(members: usize, seed: u64) -> TestNet {
-    let key = Key::new(&[7; 32]).unwrap();
+    let key = Key::new(&[7; 32]).expect("32 bytes are a key");
     let tuned = TestNet::tuned(members, seed, move |config| {
-        config.wire.keyring.add(key.clone()).unwrap();
+        config.wire.keyring.add(key.clone()).expect("there is room");
         config.serf.snapshot = true;
     });
     tuned.converged()
