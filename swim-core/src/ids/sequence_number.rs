@@ -12,7 +12,7 @@ impl SequenceNumber {
     /// # Examples
     ///
     /// ```
-    /// use swim_core::ids::SequenceNumber;
+    /// use swim_core::internal::SequenceNumber;
     ///
     /// assert_eq!(SequenceNumber(7).next(), SequenceNumber(8));
     /// assert_eq!(SequenceNumber(u32::MAX).next(), SequenceNumber(0));

@@ -73,7 +73,7 @@ impl Codec {
     ///
     /// ```
     /// use swim_core::Codec;
-    /// use swim_core::wire::serf::SerfMessage;
+    /// use swim_core::internal::serf::SerfMessage;
     ///
     /// let received = b"\x01\x82\xa5LTime\x07\xa4Node\xa1b";
     /// let SerfMessage::Join(join) = Codec::Serf.decode_serf(received)? else { panic!("it is one") };
