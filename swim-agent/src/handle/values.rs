@@ -248,7 +248,7 @@ mod tests {
     /// The example in the manual is what the agent writes.
     #[test]
     fn the_documented_format() {
-        let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/agent.md")).unwrap();
+        let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/agent.md")).unwrap();
         let example = manual.split("```json\n").nth(1).unwrap().split("\n```").next().unwrap();
         let (kept, _) = decode(example.as_bytes()).unwrap();
         assert_eq!(kept["shards"], Value { bytes: b"1-9".to_vec(), expires: None });
