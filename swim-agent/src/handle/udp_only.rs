@@ -19,7 +19,10 @@ pub(super) async fn seed_without_tcp(cluster: &Cluster, failed: &[SeedFailure]) 
         return None;
     }
     let bound = cluster.bound_address().ip();
-    let refusing = seeds_with(failed, ExchangeError::Stream(StreamFailure::Refused));
+    // A firewall may also drop TCP silently.
+    let failures = [StreamFailure::Refused, StreamFailure::TimedOut, StreamFailure::Unreachable];
+    let errors = failures.map(ExchangeError::Stream).into_iter().chain([ExchangeError::TimedOut]);
+    let refusing = errors.flat_map(|error| seeds_with(failed, error));
     let knocks: JoinSet<_> = refusing.take(KNOCKS_MAX).map(|seed| knock_at(bound, seed)).collect();
     let seed = knocks.join_all().await.into_iter().flatten().min()?;
     Some(format!("{seed} refuses TCP because it uses -transport=udp-only, but this agent does not"))

@@ -76,6 +76,21 @@ fn a_seed_that_lacks_the_flag_does_not_start_a_second_cluster() {
     assert_eq!(ready.code, Some(1));
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+#[ignore = "namespaces: needs a network namespace, iproute2 and nftables"]
+fn a_seed_without_the_flag_is_not_ready_behind_a_firewall_that_drops_tcp() {
+    let script = r#"
+nft 'add table ip t; add chain ip t in { type filter hook input priority 0; }; add rule ip t in tcp dport 8001 drop'
+"$swim" agent -node=running -bind=127.0.0.1:8001 -rpc-addr="unix:$PWD/running" -transport=udp-only >running.log 2>&1 &
+"$swim" agent -node=forgetful -bind=127.0.0.1:8002 -rpc-addr="unix:$PWD/forgetful" -profile=local \
+    -retry-join=127.0.0.1:8001 -retry-join=127.0.0.1:8002 >forgetful.log 2>&1 &
+until_said forgetful 'transport=udp-only, but this agent does not'
+"$swim" ready -rpc-addr="unix:$PWD/forgetful" >/dev/null || echo unready
+"#;
+    assert_eq!(crate::faults::in_a_network_of_its_own(script), ["unready"]);
+}
+
 #[test]
 fn the_driver_in_the_readme_says_why_it_cannot_join_an_ordinary_agent() {
     let seed = Agent::start("seed", &[]);
