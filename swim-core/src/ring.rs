@@ -15,7 +15,8 @@ use crate::serf::member::MemberInfo;
 /// When a member joins, it takes over some keys. When it leaves, its keys move to the other members. All other keys
 /// keep their owners. Members may briefly disagree while a change spreads through the cluster.
 ///
-/// To keep up with the membership, build a new ring whenever an adapter's `Cluster::watch` reports a change.
+/// Members that have left or failed get no keys. To keep up with the membership, build a new ring whenever an
+/// adapter's `Cluster::watch` reports a change.
 ///
 /// ```
 /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
@@ -36,12 +37,12 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// Creates a ring that gives each member about the same number of keys.
+    /// Creates a ring that gives each live member about the same number of keys.
     pub fn new(members: &[MemberInfo]) -> Self {
         Self::weighted(members, |_| 1)
     }
 
-    /// Creates a ring that gives each member keys in proportion to its weight.
+    /// Creates a ring that gives each live member keys in proportion to its weight.
     ///
     /// Weights are capped at [`WEIGHT_MAX`]. A member with weight 0 gets no keys. All members must use the same
     /// weights, so derive them from something that all members know, such as tags.
@@ -60,11 +61,12 @@ impl Ring {
     /// # assert!(ring.owner("key").is_some());
     /// ```
     pub fn weighted(members: &[MemberInfo], weight: impl Fn(&MemberInfo) -> u32) -> Self {
+        let members = Vec::from_iter(members.iter().filter(|member| member.status.is_there()).cloned());
         let hashes = members.iter().map(|member| {
             let name = hash(member.name.as_bytes());
             (0..u64::from(weight(member).min(WEIGHT_MAX))).map(|n| mix(name.wrapping_add(n))).collect()
         });
-        Self { members: members.to_vec(), hashes: hashes.collect() }
+        Self { hashes: hashes.collect(), members }
     }
 
     /// Returns the member that is responsible for `key`, or `None` if the ring is empty or all weights are 0.
@@ -80,8 +82,12 @@ impl Ring {
     /// the data.
     pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&MemberInfo> {
         let mut ranked: Vec<_> = self.ranked(key.as_ref()).collect();
+        if count < ranked.len() {
+            ranked.select_nth_unstable_by(count, |a, b| b.compare(a));
+            ranked.truncate(count);
+        }
         ranked.sort_unstable_by(|a, b| b.compare(a));
-        ranked.into_iter().take(count).map(|ranked| ranked.member).collect()
+        ranked.into_iter().map(|ranked| ranked.member).collect()
     }
 
     /// Like [`owners`](Self::owners), but picks members from as many [zones](MemberInfo::zone) as possible.
@@ -172,7 +178,7 @@ mod tests {
     use alloc::string::{String, ToString as _};
 
     use super::*;
-    use crate::{Config, Instant, Node};
+    use crate::{Config, Instant, Node, Status};
 
     fn members(names: &[&str]) -> Vec<MemberInfo> {
         let member = |name: &&str| {
@@ -199,6 +205,26 @@ mod tests {
         let ring = Ring::new(&members(&["a", "b", "c", "d"]));
         let owners = ["", "user:1", "user:2", "user:3", "x"].map(|key| ring.owner(key).unwrap().name.to_string());
         assert_eq!(owners, ["a", "c", "b", "a", "d"]);
+    }
+
+    #[test]
+    fn members_that_have_left_or_failed_own_nothing() {
+        let mut all = members(&["alive", "leaving", "left", "failed"]);
+        for (member, status) in all.iter_mut().zip([Status::Alive, Status::Leaving, Status::Left, Status::Failed]) {
+            member.status = status;
+        }
+        assert_eq!(shares(&Ring::new(&all)), shares(&Ring::new(&members(&["alive", "leaving"]))));
+        assert_eq!(Ring::weighted(&all, |_| 2).owners_across_zones("key", 4).len(), 2);
+    }
+
+    #[test]
+    fn a_few_owners_are_the_first_of_all() {
+        let names = Vec::from_iter((0..40).map(|n| n.to_string()));
+        let ring = Ring::new(&members(&Vec::from_iter(names.iter().map(String::as_str))));
+        let all = ring.owners("key", usize::MAX);
+        for count in 0..=40 {
+            assert_eq!(ring.owners("key", count), all[..count]);
+        }
     }
 
     #[test]
