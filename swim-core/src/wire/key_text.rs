@@ -5,12 +5,13 @@ use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::fmt;
 use core::hash::{Hash, Hasher};
+use core::str::FromStr;
 
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
 use base64::{Engine as _, alphabet};
 use zeroize::Zeroizing;
 
-use super::keyring::{KEY_LEN_MAX, Key};
+use super::keyring::{KEY_LEN_MAX, Key, ParseKeyError};
 
 /// An encryption key as text, as it appears in a member's list of keys. If the member follows the protocol, the text is
 /// the key in base64.
@@ -47,10 +48,31 @@ impl KeyText {
 
     /// Decodes the key. `None` if the text is not valid base64, or if the result does not have the length of a key.
     pub fn key(&self) -> Option<Key> {
-        let mut bytes = Zeroizing::new([0; KEY_LEN_MAX]);
-        let len = BASE64.decode_slice(self.as_str(), &mut *bytes).ok()?;
-        Key::new(bytes.get(..len)?).ok()
+        decode(self.as_str())
     }
+}
+
+/// Parses a key in base64, as `swim keygen` prints it. Surrounding whitespace is ignored.
+///
+/// ```
+/// use swim_core::Key;
+///
+/// let key: Key = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=\n".parse()?;
+/// assert_eq!(key, Key::new(&[1; 32])?);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+impl FromStr for Key {
+    type Err = ParseKeyError;
+
+    fn from_str(text: &str) -> Result<Self, ParseKeyError> {
+        decode(text.trim()).ok_or(ParseKeyError)
+    }
+}
+
+fn decode(text: &str) -> Option<Key> {
+    let mut bytes = Zeroizing::new([0; KEY_LEN_MAX]);
+    let len = BASE64.decode_slice(text, &mut *bytes).ok()?;
+    Key::new(bytes.get(..len)?).ok()
 }
 
 impl From<String> for KeyText {
@@ -115,6 +137,14 @@ mod tests {
         for len in [16, 24, 32] {
             let key = Key::new(&[0xfb, 0xff, 0xbf, 0].repeat(len / 4)).expect("a valid length");
             assert_eq!(KeyText::new(&key).key(), Some(key));
+        }
+    }
+
+    #[test]
+    fn a_key_is_parsed_from_a_line() {
+        assert_eq!(" AgICAgICAgICAgICAgICAg==\r\n".parse().ok(), Key::new(&[2; 16]).ok());
+        for text in ["", "AQEB", "a pass phrase that is 32 letters"] {
+            assert_eq!(text.parse::<Key>(), Err(ParseKeyError));
         }
     }
 

@@ -142,6 +142,19 @@ impl fmt::Display for KeyLengthError {
 
 impl core::error::Error for KeyLengthError {}
 
+/// The error for a text that is not a key. It omits the text, which may be secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ParseKeyError;
+
+impl fmt::Display for ParseKeyError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a key must be 16, 24 or 32 bytes in base64")
+    }
+}
+
+impl core::error::Error for ParseKeyError {}
+
 /// The installed encryption keys. The first key is the primary key, which encrypts outgoing messages. Without keys,
 /// nothing is encrypted.
 ///
