@@ -166,7 +166,12 @@ fn fields(file: &str, name: &str) -> Vec<(String, String)> {
     let (_, body) = source.split_once(&format!("pub struct {name} {{")).unwrap();
     let mut found = Vec::new();
     let mut doc = String::new();
-    for line in body.lines().take_while(|line| *line != "}").map(str::trim) {
+    let mut lines = body.lines().take_while(|line| *line != "}").map(str::trim);
+    while let Some(line) = lines.next() {
+        if line == "#[doc(hidden)]" {
+            lines.next();
+            doc.clear();
+        }
         doc.extend(line.strip_prefix("///").map(|text| text.strip_prefix(' ').unwrap_or(text).to_owned() + "\n"));
         if let Some((field, _)) = line.strip_prefix("pub ").and_then(|line| line.split_once(':')) {
             found.push((field.to_owned(), without_links(&core::mem::take(&mut doc))));

@@ -166,6 +166,8 @@ pub struct Stats {
     pub values_over_limit: u64,
     /// Events dropped because the application did not take them in time.
     pub events_dropped: u64,
+    /// Replies to commands that were dropped because the application did not take them in time.
+    pub replies_over_limit: u64,
     /// Snapshot records replaced by a rewrite of the whole snapshot, because the application did not take them in time.
     pub snapshot_records_over_limit: u64,
     /// Acks and answers to queries that were not sent because too many were already queued. Includes acks and answers

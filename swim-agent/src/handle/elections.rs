@@ -91,7 +91,8 @@ impl Agent {
         let alive = voters.iter().filter(|voter| voter.is_alive).count();
         // The core counts only those that it has just heard. Among many, that comes and goes, and would reset an alert.
         let surplus = (alive > *size).then_some(ElectionProblem::TooMany { participants: alive, size: *size });
-        let problem = handle.problem().or(surplus);
+        // Missing participants are the reason in `Lead::Nobody`, which has its own alert.
+        let problem = handle.problem().filter(|it| !matches!(it, ElectionProblem::TooFew { .. })).or(surplus);
 
         let lead = if let Some(token) = handle.token() {
             Lead::Local(token)

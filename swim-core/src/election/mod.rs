@@ -132,7 +132,11 @@ struct Participation {
     leadership: Leadership,
     /// The leader that was logged last, unless its loss has been logged since.
     leader: Option<Name>,
-    /// When a problem was last logged.
+    /// When there last was a leader, or else when we began to take part.
+    led_at: Instant,
+    /// Whether we have logged since then that participants are missing.
+    has_told_shortage: bool,
+    /// When another problem was last logged.
     warned: Option<Instant>,
     /// Whether we have logged that no message can be sent.
     has_complained: bool,
@@ -185,6 +189,8 @@ impl Elections {
                 due: now,
                 leadership: Leadership::default(),
                 leader: None,
+                led_at: now,
+                has_told_shortage: false,
                 warned: None,
                 has_complained: false,
             }
@@ -340,18 +346,21 @@ impl Elections {
             warn_of_unstored_token(cx, &mut self.unstored_at, name, "the disk is too slow");
         }
 
-        let leadership = Leadership {
-            lease: it.election.leads(now),
-            vote: it.election.choice(now).map(|(holder, until)| (holder.clone(), until)),
-            problem: it.election.participants.problem(now),
-            time_of_day: self.time_of_day,
-        };
-        if let Some(problem) = leadership.problem()
+        let mistake = it.election.participants.problem(now);
+        if let Some(problem) = &mistake
             && it.warned.is_none_or(|at| now >= at + WARNING_INTERVAL)
         {
             it.warned = Some(now);
             log!(cx, WARN, "election_problem", election = Escaped(name), problem = problem);
         }
+        let shortage = it.review_shortage(cx, swim, peers);
+
+        let leadership = Leadership {
+            lease: it.election.leads(now),
+            vote: it.election.choice(now).map(|(holder, until)| (holder.clone(), until)),
+            problem: mistake.or(shortage),
+            time_of_day: self.time_of_day,
+        };
 
         // Wake when our lease ends at the latest, so that its end is reported.
         if let Some((_, until)) = leadership.lease {
@@ -370,6 +379,30 @@ impl Elections {
 }
 
 impl Participation {
+    /// Returns the problem if nobody can lead for want of participants. Logs it once, until there has been a leader.
+    fn review_shortage(&mut self, cx: &mut Cx<'_>, swim: &Swim, peers: &[Name]) -> Option<ElectionProblem> {
+        let now = cx.now;
+        if self.election.leader(now).is_some() {
+            self.led_at = now;
+            self.has_told_shortage = false;
+        }
+        // With Serf's protocol, `election_impossible` names the cause.
+        if now < self.led_at + self.election.participants.patience() || !swim.protocol.is_native() {
+            return None;
+        }
+
+        // Between two campaigns, we learn nothing new.
+        let Some((holder, _)) = self.election.choice(now) else {
+            return self.leadership.problem.clone().filter(|it| matches!(it, ElectionProblem::TooFew { .. }));
+        };
+        let is_candidate = *holder == cx.roster.slot(swim.local()).name;
+        let shortage = self.election.participants.shortage(now, peers, is_candidate)?;
+        if !core::mem::replace(&mut self.has_told_shortage, true) {
+            log!(cx, WARN, "election_lacks_majority", election = Escaped(&self.name), problem = shortage);
+        }
+        Some(shortage)
+    }
+
     fn log_leader(&mut self, cx: &mut Cx<'_>, name: &[u8]) {
         let leader = self.election.leader(cx.now);
         match (&self.leader, leader) {

@@ -25,8 +25,8 @@ impl Node {
     /// The node uses it as the lower bound for new fencing tokens, and to detect that the machine was suspended or
     /// paused. A replay also shows it.
     ///
-    /// Call this method at startup, and whenever your driver wakes up, before any other input. After the first call, it
-    /// has an effect only if the time of day has jumped.
+    /// Call this method first, even before [`restore`](Self::restore). Call it again whenever your driver wakes up,
+    /// before any other input. After the first call, it has an effect only if the time of day has jumped.
     pub fn note_time_of_day(&mut self, now: Instant, since_epoch: Duration) {
         let known = self.core.elections.time_of_day;
         let new = TimeOfDay { since_epoch, at: now };

@@ -6,6 +6,7 @@ use crate::node::input::Input;
 use crate::node::stream::role::{Dial, Initiator, Role};
 use crate::node::{Core, Node};
 use crate::outbox::Outgoing;
+use crate::serf::config::Life;
 use crate::serf::user_event::send::Spreads;
 use crate::swim::Swim;
 use crate::time::Instant;
@@ -21,6 +22,22 @@ pub(super) struct Drain {
     pub(super) is_exchanging: bool,
     /// When we have accepted our last user event.
     pub(super) last_event: Option<Instant>,
+    stage: Stage,
+}
+
+/// How far the node is on its way to stopping. This only decides when the driver is woken, and when the node calls its
+/// own `drain`. So a recording needs no more than the leave and the drain.
+#[derive(Clone, Copy, Debug, Default)]
+enum Stage {
+    #[default]
+    Running,
+    /// [`Node::stop`] has been called, and the drain follows the leave.
+    Leaving,
+    Draining {
+        deadline: Instant,
+        /// When the driver was last woken.
+        checked: Instant,
+    },
 }
 
 impl Drain {
@@ -48,10 +65,76 @@ impl Drain {
 
 /// # Stopping
 impl Node {
-    /// Prepares the node to stop. This cannot be undone.
+    /// Leaves the cluster, and then sends pending data for at most a second. This cannot be undone.
     ///
-    /// Keep driving the node until [`is_drained`](Self::is_drained) returns true or your own deadline passes. Do not
-    /// give it any more commands. While it drains, the node:
+    /// Keep driving the node until [`is_stopped`](Self::is_stopped) returns true, and then drop it. This method
+    /// combines [`leave`](Self::leave) and [`drain`](Self::drain). A node that has [lost its
+    /// name](Self::has_lost_name) only drains, because its leave would apply to the member that owns the name.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # mod pair { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/pair.rs")); }
+    /// # use pair::*;
+    /// # let (mut now, mut a, mut b) = two();
+    /// b.stop(now);
+    /// while !b.is_stopped(now) {
+    ///     // ... one turn of the driver's loop ...
+    /// #   run(&mut now, [&mut a, &mut b], 1);
+    /// }
+    /// assert_eq!(a.member(b"b").expect("they have met").status(), swim_core::Status::Left);
+    /// ```
+    pub fn stop(&mut self, now: Instant) {
+        if !matches!(self.core.drain.stage, Stage::Running) {
+            return;
+        }
+        if self.has_lost_name() {
+            self.drain(now);
+        } else {
+            self.core.drain.stage = Stage::Leaving;
+            self.leave(now);
+        }
+    }
+
+    /// Whether the node can be dropped after [`stop`](Self::stop) or [`drain`](Self::drain): it
+    /// [is drained](Self::is_drained), or has been draining for a second.
+    ///
+    /// Call this method after you have taken the node's output, and before you wait.
+    /// [`poll_timeout`](Self::poll_timeout) wakes you often enough.
+    pub fn is_stopped(&self, now: Instant) -> bool {
+        self.drain_deadline().is_some_and(|deadline| now >= deadline || self.is_drained(now))
+    }
+
+    /// For the driver: `None` until the node has begun to drain.
+    #[doc(hidden)]
+    pub fn drain_deadline(&self) -> Option<Instant> {
+        match self.core.drain.stage {
+            Stage::Draining { deadline, .. } => Some(deadline),
+            Stage::Running | Stage::Leaving => None,
+        }
+    }
+
+    /// When [`continue_stop`](Self::continue_stop) is due. A node can become drained without any input or timer.
+    pub(super) fn stop_timeout(&self) -> Option<Instant> {
+        match self.core.drain.stage {
+            Stage::Running => None,
+            Stage::Leaving => (self.life() == Life::Left).then_some(self.core.last_input),
+            Stage::Draining { deadline, checked } => (checked < deadline).then(|| deadline.min(checked + DRAIN_CHECK)),
+        }
+    }
+
+    pub(super) fn continue_stop(&mut self, now: Instant) {
+        match &mut self.core.drain.stage {
+            Stage::Leaving if self.core.serf.life() == Life::Left => self.drain(now),
+            Stage::Draining { checked, .. } => *checked = now,
+            Stage::Running | Stage::Leaving => {}
+        }
+    }
+
+    /// Prepares the node to stop without leaving the cluster, for example for a quick restart. This cannot be undone.
+    ///
+    /// Keep driving the node until [`is_stopped`](Self::is_stopped) returns true. Do not give it any more commands.
+    /// While it drains, the node:
     ///
     /// - gossips every 10 ms;
     /// - does not acknowledge messages that it would have to forward, so that their senders choose another member;
@@ -60,8 +143,8 @@ impl Node {
     /// - announces on its open connections that it is stopping on purpose. A node that stops without this call [counts
     ///   as crashed](crate::swim::config::Config::crash_detection).
     ///
-    /// Draining does not leave the cluster. Complete a [`leave`](Self::leave) first, or the other members mark this
-    /// member as failed.
+    /// The other members mark this member as failed after the stall tolerance, unless it is back by then. To leave the
+    /// cluster first, call [`stop`](Self::stop) instead.
     ///
     /// # Examples
     ///
@@ -80,6 +163,9 @@ impl Node {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn drain(&mut self, now: Instant) {
+        if self.drain_deadline().is_none() {
+            self.core.drain.stage = Stage::Draining { deadline: now + DRAIN_MAX, checked: now };
+        }
         let input = || Input::Drain;
         self.enter(now, input, |core| {
             if let Some(journal) = &mut core.lines.journal {
@@ -104,9 +190,9 @@ impl Node {
     /// This covers user events, queries and their answers, values, tags, messages, the node's leave, and anything that
     /// it must forward for other members.
     ///
-    /// Always wait with a deadline: an unresponsive member keeps the result false until that member is marked as
-    /// failed. Poll every few milliseconds, because the result can become true as time passes, without any of the
-    /// node's timers firing. See [`drain`](Self::drain) for an example.
+    /// An unresponsive member keeps the result false until that member is marked as failed, so wait for
+    /// [`is_stopped`](Self::is_stopped), which has a deadline. Afterwards, this method tells whether the time was
+    /// enough.
     ///
     /// # Examples
     ///
@@ -151,6 +237,10 @@ impl Node {
     }
 }
 
+/// How long a node that stops may go on sending.
+const DRAIN_MAX: Duration = Duration::from_secs(1);
+/// How often the driver is woken during that time.
+const DRAIN_CHECK: Duration = Duration::from_millis(10);
 /// How many members get a user event that fits no packet directly. The others get it from these.
 const EXCHANGES: usize = 8;
 /// After this time, we assume that the periodic full state exchanges have passed such an event on.

@@ -68,12 +68,7 @@ impl<R: Runtime> Feed<R> {
 
 impl<R: Runtime> Watched<R> for Feed<R> {
     fn signals(&self) -> Signals<'_, R> {
-        Signals {
-            runtime: &self.runtime,
-            changes: &self.changes,
-            stopping: &self.ended,
-            awaited: &self.consumers.awaited,
-        }
+        Signals { runtime: &self.runtime, changes: &self.changes, stopping: &self.ended }
     }
 
     fn members(&self, with_leaving: bool) -> Vec<MemberInfo> {

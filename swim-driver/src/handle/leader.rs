@@ -31,12 +31,12 @@ impl<R: Runtime> Cluster<R> {
     /// - Clock rates differ by less than 10 %, and a machine that resumes from suspend has the correct time of day.
     ///   Until its clock is corrected, its member may briefly believe that it still leads.
     ///
-    /// [`Leader::problem`] reports a size of 0, too many participants, and mismatched settings.
+    /// [`Leader::problem`] reports a size of 0, too many or too few participants, and mismatched settings.
     ///
-    /// When a leader fails, the next leader takes over after slightly more than the stall tolerance: about four seconds
-    /// on a LAN. The first election takes about as long, or longer in a cluster of more than 20 000 members. When a
-    /// leader leaves the cluster or drops its [`Leader`], the next leader takes over within a second, even with 5 %
-    /// packet loss. With snapshots, the takeover also waits for one disk sync.
+    /// When a leader fails, the next leader takes over after slightly more than the stall tolerance: about three
+    /// seconds on a LAN. The first election takes about as long, or longer in a cluster of more than 20 000 members.
+    /// When a leader leaves the cluster or drops its [`Leader`], the next leader takes over within a second, even with
+    /// 5 % packet loss. With snapshots, the takeover also waits for one disk sync.
     ///
     /// An election is not a lock. A leader's machine may stall in the middle of a write, and complete the write after
     /// another member has taken over. If that would do harm, send the fencing [`token`](Leader::token) with each write,
@@ -78,6 +78,7 @@ impl<R: Runtime> Cluster<R> {
 /// A member's handle to a leader election. See [`Cluster::elect`].
 ///
 /// The member takes part until this handle and its clones are dropped. The handle does not keep the member running.
+#[must_use = "the member withdraws from the election when its last `Leader` is dropped"]
 pub struct Leader<R: Runtime> {
     shared: Arc<Shared<R>>,
     election: Arc<str>,
@@ -85,13 +86,15 @@ pub struct Leader<R: Runtime> {
 }
 
 impl<R: Runtime> Leader<R> {
-    /// Whether this member is currently the leader.
+    /// Whether this member is currently the leader. It may have lost and regained the leadership since your last call,
+    /// so a loop that uses a fencing token must compare the [`token`](Self::token) instead.
     pub fn is_local(&self) -> bool {
         self.token().is_some()
     }
 
     /// Returns this member's fencing token, or `None` if it is not the leader. The token stays the same for as long as
-    /// this member leads without interruption. Read it once when the work begins, and send it with each write.
+    /// this member leads without interruption. Read it when the work begins, send it with each write, and begin again
+    /// when it changes.
     ///
     /// Each time a member becomes the leader, even if it has led before, its token is higher than every earlier token.
     /// This requires the conditions of [`Cluster::elect`], and one of the following:
@@ -113,10 +116,14 @@ impl<R: Runtime> Leader<R> {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
     /// let leader = cluster.elect("backup", 1);
-    /// leader.elected().await;
-    /// if let Some(token) = leader.token() {
-    ///     println!("UPDATE backups SET fence = {token}, state = 'running' WHERE fence <= {token}");
+    /// while leader.elected().await {
+    ///     let Some(token) = leader.token() else { continue };
+    ///     while leader.token() == Some(token) {
+    ///         write(format!("UPDATE backups SET fence = {token}, state = 'running' WHERE fence <= {token}")).await;
+    /// #       cluster.shutdown().await;
+    ///     }
     /// }
+    /// # async fn write(_: String) {}
     /// # Ok(())
     /// # }
     /// ```
@@ -125,7 +132,7 @@ impl<R: Runtime> Leader<R> {
     }
 
     /// Returns the current problem with this election's setup, if this member knows of one. The problem is also logged
-    /// as a warning once a minute. The election continues regardless.
+    /// as a warning: once if participants are missing, and otherwise once a minute. The election continues regardless.
     ///
     /// A participant with different settings counts until it leaves, is forced to leave, or has been alive without
     /// taking part for ten times the stall tolerance. If it has failed permanently, call [`Cluster::force_leave`].
@@ -134,10 +141,13 @@ impl<R: Runtime> Leader<R> {
     }
 
     /// Returns the name of the member that this member votes for, or `None` if it currently votes for nobody. That
-    /// member usually leads or soon will. The exception is a member that is cut off, which votes for itself but cannot
-    /// win.
+    /// member usually leads or soon will. A member that is cut off votes for itself but cannot win, so the result is
+    /// `None` once [`problem`](Self::problem) reports too few participants.
     pub fn name(&self) -> Option<Name> {
-        self.read(|leadership, now| leadership.vote(now).cloned())?
+        self.read(|leadership, now| {
+            let can_win = !matches!(leadership.problem(), Some(ElectionProblem::TooFew { .. }));
+            leadership.vote(now).filter(|_| can_win).cloned()
+        })?
     }
 
     /// Waits until this member is the leader. Returns false if this member leaves the cluster or stops first. This

@@ -3,10 +3,12 @@
 use core::fmt;
 
 use futures_lite::future::or;
+use swim_core::Life;
 use swim_core::node::input::CommandError;
+use swim_core::node::trace::Traced;
 
 use crate::handle::cluster::Cluster;
-use crate::handle::errors::{LeaveError, STOPPED};
+use crate::handle::errors::STOPPED;
 use crate::runtime::Runtime;
 
 /// Why [`Cluster::run_until`] returned before its signal, or without completing the leave.
@@ -26,7 +28,7 @@ pub enum RunError {
 impl<R: Runtime> Cluster<R> {
     /// Stays in the cluster until `signal` completes, then leaves and shuts down.
     ///
-    /// If the future is dropped, the member keeps running.
+    /// If the future is dropped before the signal, the member keeps running.
     ///
     /// # Errors
     ///
@@ -63,10 +65,13 @@ impl<R: Runtime> Cluster<R> {
 
         let mut outcome = or(signalled, or(name_lost, stopped)).await;
         if outcome.is_ok() {
-            outcome = self.leave().await.map_err(|error| match error {
-                LeaveError::Command(error) => RunError::Leave(error),
-                LeaveError::Stopped => RunError::Stopped,
-            });
+            if self.shared().call(Traced::stop).is_some() {
+                self.shared().closed.wait().await;
+            }
+            // Another task may have shut the member down before it has left.
+            if self.life() != Life::Left && !self.has_lost_name() {
+                outcome = Err(RunError::Stopped);
+            }
         }
         self.shutdown().await;
         outcome

@@ -103,6 +103,8 @@ fn misplaced(options: &Options) -> impl Iterator<Item = (&'static str, &'static 
     let Config { tags, values, serf, wire, .. } = &options.config;
     let is_key = |text: &[u8]| KeyText::from(String::from_utf8_lossy(text).into_owned()).key().is_some();
     let has_no_keys = wire.keyring.is_empty() && options.keyring_file.is_none();
+    let address = options.config.advertise;
+    let is_also_an_option = [options.first_bind, options.bind].contains(&address) || options.advertise == Some(address);
     found([
         (tags.get("keys").is_some_and(|tag| is_key(tag.as_bytes())), "tags.keys", KEY_IS_PUBLISHED),
         (tags.get("encrypt_key").is_some_and(|tag| is_key(tag.as_bytes())), "tags.encrypt_key", KEY_IS_PUBLISHED),
@@ -113,6 +115,11 @@ fn misplaced(options: &Options) -> impl Iterator<Item = (&'static str, &'static 
             serf.rejoin_after_leave && !options.rejoin_after_leave,
             "serf.rejoin_after_leave",
             "it has no effect; set the option `rejoin_after_leave`, in a TOML file above the first section",
+        ),
+        (
+            !is_also_an_option && !address.ip().is_unspecified(),
+            "config.advertise",
+            "it has no effect; set the option `advertise`",
         ),
         (
             serf.snapshot && options.snapshot.is_none(),
@@ -178,6 +185,20 @@ mod tests {
                 assert_eq!(check(&config), Ok(()));
             }
         }
+    }
+
+    #[test]
+    fn an_address_that_is_only_in_the_config_is_refused() {
+        let other = "10.9.9.9:7946".parse().unwrap();
+        assert_eq!(check_places(&Options { bind: other, ..Options::lan("a", OWN) }), Ok(()));
+
+        let mut options = Options::lan("a", OWN);
+        options.config.advertise = other;
+        assert!(check_places(&options).unwrap_err().to_string().contains("config.advertise"));
+        assert_eq!(check_places(&Options { advertise: Some(other), ..options.clone() }), Ok(()));
+        assert_eq!(check_places(&Options { bind: other, ..options.clone() }), Ok(()));
+        options.config.advertise = "0.0.0.0:1".parse().unwrap();
+        assert_eq!(check_places(&options), Ok(()), "it names no address");
     }
 
     #[test]

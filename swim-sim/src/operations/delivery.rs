@@ -92,7 +92,7 @@ pub(super) fn say(all: &mut Observers, cluster: &Cluster<Simulated>, now: Instan
         payload.extend(padding(serial));
     }
     all.sent.push(now);
-    cluster.user_event(&serial.to_be_bytes(), Some(&payload), false).is_ok()
+    cluster.user_event(serial.to_be_bytes(), Some(&payload), false).is_ok()
 }
 
 /// Bytes that cannot be compressed.

@@ -26,8 +26,8 @@ impl Simulation {
     /// [`Schedule::play`](crate::schedule::Schedule::play) calls `check` whenever `time` has passed with no network
     /// fault and no disturbance to any machine. Some machines may still be down: see [`is_running`](Self::is_running).
     ///
-    /// After its last step, `play` waits for such a calm period twice: before and after restarting the stopped
-    /// programs.
+    /// After its last step, `play` waits for such a calm period. If it then has stopped programs to restart, it waits
+    /// for another one.
     pub fn when_calm(&self, time: Duration, check: impl FnMut(&Self) + 'static) {
         self.invariants.when_calm.borrow_mut().push((time, Box::new(check)));
     }

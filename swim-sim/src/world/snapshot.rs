@@ -1,6 +1,5 @@
 //! Snapshot files, which outlive their nodes. Tests can restore the latest version or an older copy.
 
-use swim_core::Node;
 use swim_core::node::trace::Traced;
 use swim_core::serf::snapshot::{Record, Step};
 
@@ -14,14 +13,10 @@ impl File {
     pub(super) fn follow(&mut self, node: &mut Traced<Option<Vec<u8>>>) {
         while let Some(step) = node.poll_record() {
             match step {
-                Step::Append(record) if self.0.len() < LINES_MAX => self.0.push(record),
-                Step::Append(_) | Step::Rewrite => self.rewrite(node.node()),
+                Step::Append(record) => self.0.push(record),
+                Step::Rewrite => self.0 = node.records().map(Record::into_owned).collect(),
             }
         }
-    }
-
-    fn rewrite(&mut self, node: &Node) {
-        self.0 = node.records().map(Record::into_owned).collect();
     }
 }
 
@@ -32,6 +27,3 @@ impl World {
         &self.host(id).snapshot.0
     }
 }
-
-/// When the snapshot file has this many lines, it is rewritten. The real driver decides by the size in bytes.
-const LINES_MAX: usize = 4096;

@@ -61,7 +61,7 @@ impl Case {
             while let Some(cluster) = senders.next().filter(|_| sim.clock() < end) {
                 let payload = Vec::from_iter((0..50).flat_map(|_| rng.next_u64().to_le_bytes()));
                 let serial = seen.events.borrow().len().to_be_bytes();
-                match cluster.user_event(&serial, Some(&payload), false) {
+                match cluster.user_event(serial, Some(&payload), false) {
                     Ok(_) => seen.events.borrow_mut().push((sim.clock() - origin, self.members)),
                     Err(_) => seen.abnormal.set(sim.clock() - origin),
                 }

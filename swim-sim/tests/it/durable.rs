@@ -48,7 +48,7 @@ impl Scene<'_> {
 
     /// Sends an event for each letter.
     async fn send(&self, from: &Cluster<Simulated>, names: &str) {
-        names.bytes().for_each(|name| _ = from.user_event(&[name], None, false).unwrap());
+        names.bytes().for_each(|name| _ = from.user_event([name], None, false).unwrap());
         self.sim.sleep(secs(1)).await;
     }
 
@@ -204,7 +204,7 @@ fn two_readers_get_each_of_500_events_once_through_25_kills() {
         for kills_left in (0..=25).rev() {
             let mut readers = [c.events(), c.events()];
             for number in numbers.by_ref().take(20) {
-                a.user_event(&number.to_be_bytes(), None, false).unwrap();
+                a.user_event(number.to_be_bytes(), None, false).unwrap();
                 scene.sim.sleep(Duration::from_micros(rng.below(20_000))).await;
             }
             if kills_left == 0 {

@@ -154,7 +154,7 @@ fn surplus_participants_survive_deploys_and_never_lead_in_both_halves() {
             }
             if number >= 3 {
                 all.sim.crash(&names.remove(0));
-                leaders.remove(0);
+                drop(leaders.remove(0));
             }
             if !overlaps {
                 join(&mut names, &mut leaders, number).await;
@@ -165,7 +165,7 @@ fn surplus_participants_survive_deploys_and_never_lead_in_both_halves() {
         all.sim.sleep(secs(60)).await;
         let victim = rng.below(3) as usize;
         all.sim.crash(&names.remove(victim));
-        leaders.remove(victim);
+        drop(leaders.remove(victim));
         assert!(watch(all, &leaders, secs(15)).await.is_some(), "the election survives a crash again");
 
         for number in 9..11 + 2 * rng.below(2) {
@@ -247,7 +247,7 @@ fn a_second_call_changes_the_size() {
         all.sim.crash(NAMES[(first.0 + 1) % 3]);
         assert_eq!(watch(all, &leaders, secs(10)).await, Some(first), "two of three are enough");
         assert_eq!(leaders[first.0].problem(), None);
-        all.at(NAMES[first.0]).elect("job", 5);
+        let _resized = all.at(NAMES[first.0]).elect("job", 5);
         assert_eq!(leading(&leaders), None, "two of five are not");
     });
 }

@@ -229,9 +229,9 @@ fn a_keyring_file_that_could_not_be_written_is_written_later() {
     });
 }
 
-/// A program that only subscribes after a while must still see the joins, so the seeds wait until it does.
+/// A program that only subscribes after a while must still see the joins.
 #[test]
-fn the_seeds_are_tried_as_soon_as_the_program_waits() {
+fn a_program_that_waits_only_later_finds_the_join_done() {
     for way in ["synced", "watch", "events"] {
         run(1, async |sim| {
             let start = async |name: &str| {
@@ -243,7 +243,7 @@ fn the_seeds_are_tried_as_soon_as_the_program_waits() {
             let _seed = start("m0").await;
             let new = start("new").await;
             sim.sleep(ms(200)).await;
-            assert_eq!(new.members().len(), 1);
+            assert_eq!(new.members().len(), 2);
             let began = sim.clock();
             match way {
                 "synced" => assert!(new.synced().await),

@@ -195,7 +195,7 @@ fn a_member_that_stops_in_a_flow_of_events_swallows_none() {
         all.start(&names, rng, native).await;
         let (stopping, staying) = names[1..].split_at(8);
         for number in 0..100 {
-            all.at("a").user_event(&[number], None, false).expect("it is accepted");
+            all.at("a").user_event([number], None, false).expect("it is accepted");
             all.sim.sleep(ms(2)).await;
             if number % 10 == 0
                 && let Some(name) = stopping.get(usize::from(number / 10))

@@ -100,7 +100,7 @@ async fn change(all: &Members<'_>, rng: &mut Rng, size: usize, faults: u64) {
         for _ in 0..60 {
             let sender = steady[random.below(steady.len() as u64) as usize];
             if !(has(1) && sender == paused) {
-                all.at(sender).user_event(&sent.to_be_bytes(), None, false).expect("it is accepted");
+                all.at(sender).user_event(sent.to_be_bytes(), None, false).expect("it is accepted");
                 sent += 1;
             }
             sim.sleep(ms(100)).await;

@@ -151,8 +151,8 @@ impl Node {
         })
     }
 
-    /// Restores the snapshot of an earlier run, and rejoins that run's cluster. Call this method once, before any other
-    /// method.
+    /// Restores the snapshot of an earlier run, and rejoins that run's cluster. Call this method once, after the first
+    /// [`note_time_of_day`](Self::note_time_of_day) and before any other input.
     ///
     /// The node contacts the members in the snapshot in random order, until one answers. Unlike
     /// [`join`](Self::join), this method produces no replies. It has no effect if `records` is empty.
@@ -209,6 +209,7 @@ impl Node {
                 core.drop_borrowed_identity();
             }
             if core.serf.config().snapshot {
+                records.iter().for_each(|record| core.serf.snapshot.size.add(record));
                 core.elections.tokens.restore(core::mem::take(&mut restored.tokens));
             }
             core.serf.restore(&mut core.stats, core.roster.slot(core.swim.local()).name.as_bytes(), restored);
@@ -231,7 +232,7 @@ impl Node {
         })
     }
 
-    /// For the driver: the application waits for the first members, so the seeds are tried at once.
+    /// For the driver: tries the first seeds at once, or as soon as they are known.
     #[doc(hidden)]
     pub fn hurry_seeds(&mut self, now: Instant) {
         self.enter(

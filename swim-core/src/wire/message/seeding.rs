@@ -19,6 +19,8 @@ pub(crate) struct Seeding {
     pub(crate) history: History,
     /// Whether the answer need only list the members at the seeds of the two sides.
     pub(crate) wants_seeds_only: bool,
+    /// The sender's stall tolerance in milliseconds, if it tells it (`node/tolerance.rs`).
+    pub(crate) tolerance_ms: Option<u32>,
 }
 
 /// What has happened in a cluster. A node takes this over from each node whose state it merges.
@@ -43,11 +45,12 @@ impl Seeding {
         };
         let seeds = (0..count).map(|_| seed()).collect::<Option<_>>()?;
         let history = History { is_old, has_lost_members };
-        Some(Self { seeds, has_unresolved, is_starting, history, wants_seeds_only })
+        let tolerance_ms = native::varint_u32(reader);
+        Some(Self { seeds, has_unresolved, is_starting, history, wants_seeds_only, tolerance_ms })
     }
 
     pub(super) fn write(&self, out: &mut Vec<u8>) {
-        let Self { ref seeds, has_unresolved, is_starting, history, wants_seeds_only } = *self;
+        let Self { ref seeds, has_unresolved, is_starting, history, wants_seeds_only, tolerance_ms } = *self;
         let History { is_old, has_lost_members } = history;
         let flags = [has_unresolved, is_starting, is_old, has_lost_members, wants_seeds_only];
         out.push(flags.into_iter().rev().fold(0, |bits, flag| bits << 1 | u8::from(flag)));
@@ -55,6 +58,9 @@ impl Seeding {
         for (address, name) in seeds {
             native::write(&(address.ip(), address.port()), out);
             out.extend_from_slice(&name.to_le_bytes());
+        }
+        if let Some(tolerance_ms) = tolerance_ms {
+            native::write(&tolerance_ms, out);
         }
     }
 
@@ -70,6 +76,17 @@ const SEED_LEN_MAX: usize = 17 + 3 + 4;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_tolerance_comes_last() {
+        let seeding = Seeding { tolerance_ms: Some(500), ..Seeding::default() };
+        let mut out = Vec::new();
+        seeding.write(&mut out);
+        assert_eq!(out, b"\0\0\xfb\xf4\x01");
+        assert_eq!(Seeding::read(&mut Reader::new(&out)), Some(seeding));
+        out.pop();
+        assert_eq!(Seeding::read(&mut Reader::new(&out)), Some(Seeding::default()));
+    }
 
     #[test]
     fn bytes() {

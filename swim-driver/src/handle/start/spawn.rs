@@ -44,20 +44,6 @@ pub(super) fn subscription_deadline<R: Runtime>(shared: &Arc<Shared<R>>) {
     });
 }
 
-/// Tries the seeds as soon as the program waits for the cluster. Until then, it may be about to subscribe, and must not
-/// miss the joins.
-pub(super) fn first_join<R: Runtime>(shared: &Arc<Shared<R>>) {
-    let started = shared.now();
-    shared.spawn(|shared| async move {
-        if unless(shared.stopping.wait(), shared.consumers.awaited.wait()).await.is_some() {
-            if shared.names.are_configured() {
-                shared.consumers.keep_first_join(started);
-            }
-            shared.call(|node, now| node.hurry_seeds(now));
-        }
-    });
-}
-
 /// Runs the main loop. Its task owns `guard`, so the member stops when the task ends or is dropped.
 pub(super) fn main_loop<R: Runtime>(shared: &Arc<Shared<R>>, guard: StopGuard<R>, socket: Option<R::Udp>) {
     shared.spawn(|shared| async move {
