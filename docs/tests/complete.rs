@@ -51,3 +51,29 @@ fn the_readme_and_the_core_show_the_example_udp_only() {
     let as_comment = String::from_iter(code.lines().map(|line| format!("//! {line}").trim_end().to_owned() + "\n"));
     assert!(read("../swim-core/src/lib.rs").contains(&as_comment));
 }
+
+/// The simulator tests that function.
+#[test]
+fn the_guide_shows_the_recipe_for_caches() {
+    let example = read("../swim-tokio/examples/invalidation/mod.rs");
+    let recipe = &example[example.find("/// ").expect("it is documented")..];
+    assert!(read("../swim-driver/GUIDE.md").contains(recipe));
+}
+
+/// Users copy these programs into clusters with the default settings.
+#[test]
+fn programs_to_copy_avoid_the_known_traps() {
+    let sources = [
+        "../README.md",
+        "../swim-driver/GUIDE.md",
+        "../swim-core/examples/bare.rs",
+        "../swim-tokio/examples/singleton/job.rs",
+    ];
+    for path in sources {
+        // The first keeps an old fencing token, and the second merges with a foreign cluster.
+        for trap in ["while leader.is_local()", "node.join("] {
+            assert!(!read(path).contains(trap), "{path}: {trap}");
+        }
+    }
+    assert!(!read("../README.md").contains("::local("), "its short tolerance would get other members marked as failed");
+}

@@ -10,32 +10,36 @@
 //! members it knows: `left: 2 members`. With the arguments `NAME ADDRESS SEED ...`, the program runs one member until
 //! standard input ends.
 //!
-//! It dials with the crate `socket2`, which needs its feature `all`.
+//! If the environment variable `STATE` names a directory, that member keeps its snapshot and its keys there. To turn
+//! encryption on, write a key from `swim keygen` into the file `keys` in that directory.
+//!
+//! The example dials with the crate `socket2`, which needs its feature `all`. It also uses `getrandom`.
 
 use core::error::Error;
-use core::hash::BuildHasher as _;
 use core::net::SocketAddr;
 use core::time::Duration;
-use std::hash::RandomState;
 use std::net::{TcpListener, UdpSocket};
+use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::thread::spawn;
 use std::time::UNIX_EPOCH;
 
-use swim_core::{Config, Event, Instant, Life, Node};
+use files::Files;
+use swim_core::{Config, Event, Instant, Node, Reply};
 use threads::{News, Streams};
 
 fn main() -> Result<(), Box<dyn Error>> {
     if let [name, address, seeds @ ..] = &Vec::from_iter(std::env::args().skip(1))[..] {
         let seeds = seeds.iter().map(|seed| seed.parse()).collect::<Result<Vec<_>, _>>()?;
+        let state = std::env::var_os("STATE").map(PathBuf::from);
         let input = spawn(|| std::io::stdin().lines().count());
-        return run(name, TcpListener::bind(address)?, &seeds, |_| input.is_finished());
+        return run(name, TcpListener::bind(address)?, &seeds, state, |_| input.is_finished());
     }
     let is_over = |time| time >= Duration::from_secs(4);
     let (left, right) = (TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?);
     let seed = left.local_addr()?;
-    let other = spawn(move || run("right", right, &[seed], is_over).map_err(|error| error.to_string()));
-    run("left", left, &[], is_over)?;
+    let other = spawn(move || run("right", right, &[seed], None, is_over).map_err(|error| error.to_string()));
+    run("left", left, &[], None, is_over)?;
     Ok(other.join().map_err(|_| "the other member panicked")??)
 }
 
@@ -43,6 +47,7 @@ fn run(
     name: &str,
     listener: TcpListener,
     seeds: &[SocketAddr],
+    state: Option<PathBuf>,
     is_over: impl Fn(Duration) -> bool,
 ) -> Result<(), Box<dyn Error>> {
     // A member has one address for both datagrams and streams.
@@ -53,45 +58,71 @@ fn run(
     spawn(move || threads::receive(&receiver, &receives));
     spawn(move || threads::accept(&listener, &accepts));
 
-    // This seed is random enough to tell two members apart. With encryption, take all 32 bytes from the operating
-    // system's random generator, because the nonces of the encryption are derived from the seed.
-    let seed = core::array::from_fn(|n| RandomState::new().hash_one(n) as u8);
-    let origin = std::time::Instant::now();
-    let now = || Instant::after_origin(origin.elapsed());
-    let mut node = Node::new(Config::lan(name, address), seed, now())?;
-    node.note_time_of_day(now(), UNIX_EPOCH.elapsed()?);
-    node.set_seeds(now(), seeds);
-    if !seeds.is_empty() {
-        node.join(now(), seeds, false);
+    // 1. Load the keys.
+    let mut files = state.map(Files::open).transpose()?;
+    let mut config = Config::lan(name, address);
+    if let Some(files) = &files {
+        config.wire.keyring = files.read_keys()?;
+        config.serf.keyring_stored = true;
+        config.serf.snapshot = true;
     }
 
+    // 2. Create the node. The nonces of the encryption are derived from the seed, so it must never repeat.
+    let mut seed = [0; 32];
+    getrandom::fill(&mut seed).map_err(|error| error.to_string())?;
+    let origin = std::time::Instant::now();
+    let now = || Instant::after_origin(origin.elapsed());
+    let mut node = Node::new(config, seed, now())?;
+
+    // 3. Tell the time of day.
+    node.note_time_of_day(now(), UNIX_EPOCH.elapsed()?);
+
+    // 4. Restore the snapshot.
+    if let Some(files) = &files {
+        node.restore(now(), &files.read_snapshot()?);
+    }
+
+    // 5. Pass the seeds. The loop joins them, and tries again for as long as this member is alone.
+    node.set_seeds(now(), seeds);
+    let mut joins_at = (!seeds.is_empty()).then(now);
+
     let (mut streams, mut datagram) = (Streams::new(), Vec::new());
-    let mut stops_by = None;
-    while stops_by.is_none_or(|deadline| now() < deadline && !node.is_drained(now())) {
-        if node.has_lost_name() {
-            return Err(format!("another member has the name {name}").into());
+    loop {
+        if is_over(origin.elapsed()) || node.has_lost_name() {
+            node.stop(now()); // Further calls have no effect.
+        } else if joins_at.take_if(|at| *at <= now()).is_some() {
+            node.join_seeds(now(), seeds, false);
         }
-        // To stop, leave first, or the others declare this member failed. Then send what is left.
-        if node.life() == Life::Alive && is_over(origin.elapsed()) {
-            node.leave(now());
-        }
-        if node.life() == Life::Left && stops_by.is_none() {
-            stops_by = Some(now() + Duration::from_secs(1));
-            node.drain(now());
-        }
+
         // Take events and replies first. A command in response to one queues packets, which would otherwise wait for
         // the next timer.
         while let Some(event) = node.poll_event() {
             if let Event::Member { kind, member } = event {
                 println!("{name}: {} {}", kind.as_str(), member.name);
+            } else if let (Event::KeyringChanged { .. } | Event::Missed { .. }, Some(files)) = (event, &files) {
+                let stored = files.write_keys(node.keyring()).map_err(|error| error.to_string());
+                let change = node.last_keyring_change();
+                node.keyring_stored(now(), change, stored.as_ref().copied().map_err(String::as_str));
             }
         }
-        while node.poll_reply().is_some() {} // the results of the join and the leave are among these
+        while let Some((_, reply)) = node.poll_reply() {
+            if let Reply::SeedFailed(seed, error) = reply {
+                eprintln!("{name} cannot join {seed}: {error}");
+            } else if matches!(reply, Reply::Done(Err(_))) && node.members().count() == 1 {
+                joins_at = Some(now() + Duration::from_secs(1));
+            }
+        }
+        if let Some(files) = &mut files {
+            files.write_snapshot(&mut node)?;
+        }
         while let Some(transmit) = node.poll_transmit(now(), &mut datagram) {
             let _loss_is_normal = socket.send_to(&datagram, transmit.destination);
         }
         while let Some(action) = node.poll_stream() {
             threads::act(action, &node, &mut streams, report.clone());
+        }
+        if node.is_stopped(now()) {
+            break;
         }
 
         // Then wait for input or for the node's next deadline, but at most 0.1 s, so that this program ends in time.
@@ -104,8 +135,101 @@ fn run(
         }
         node.handle_timeout(now());
     }
+
+    if node.has_lost_name() {
+        return Err(format!("another member has the name {name}").into());
+    }
     println!("{name}: {} members", node.members().count());
     Ok(())
+}
+
+/// The snapshot and the keys. A program in production writes them on another thread, because a disk may stall.
+mod files {
+    use core::error::Error;
+    use std::fs::{self, File, OpenOptions};
+    use std::io::{self, ErrorKind, Write as _};
+    use std::path::{Path, PathBuf};
+
+    use swim_core::serf::snapshot::{Record, Step};
+    use swim_core::{KeyText, Keyring, Node};
+
+    pub(crate) struct Files {
+        directory: PathBuf,
+        snapshot: File,
+    }
+
+    impl Files {
+        pub(crate) fn open(directory: PathBuf) -> io::Result<Self> {
+            fs::create_dir_all(&directory)?;
+            Ok(Self { snapshot: open_to_append(&directory.join("snapshot"))?, directory })
+        }
+
+        /// The file contains one key per line, primary key first.
+        pub(crate) fn read_keys(&self) -> Result<Keyring, Box<dyn Error>> {
+            let text = match fs::read_to_string(self.directory.join("keys")) {
+                Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+                text => text?,
+            };
+            let mut keyring = Keyring::new();
+            for line in text.lines() {
+                keyring.add(line.parse()?)?;
+            }
+            Ok(keyring)
+        }
+
+        pub(crate) fn write_keys(&self, keyring: &Keyring) -> io::Result<()> {
+            let text = String::from_iter(keyring.keys().map(|key| format!("{}\n", KeyText::new(key).as_str())));
+            self.replace("keys", text.as_bytes())
+        }
+
+        pub(crate) fn read_snapshot(&self) -> io::Result<Vec<Record<'static>>> {
+            let path = self.directory.join("snapshot");
+            let text = fs::read(&path)?;
+            // A crash may have left half a line, which must neither be read nor be continued.
+            let len = text.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+            OpenOptions::new().write(true).open(path)?.set_len(len as u64)?;
+            let records = text[..len].split(|byte| *byte == b'\n').filter_map(|line| Record::parse_line(line).ok()?);
+            Ok(records.map(Record::into_owned).collect())
+        }
+
+        pub(crate) fn write_snapshot(&mut self, node: &mut Node) -> io::Result<()> {
+            let mut lines = Vec::new();
+            while let Some(step) = node.poll_record() {
+                match step {
+                    Step::Append(record) => record.write_line(&mut lines),
+                    Step::Rewrite => {
+                        lines.clear();
+                        node.records().for_each(|record| record.write_line(&mut lines));
+                        self.replace("snapshot", &lines)?;
+                        self.snapshot = open_to_append(&self.directory.join("snapshot"))?;
+                        lines.clear();
+                    }
+                }
+            }
+            self.snapshot.write_all(&lines)
+        }
+
+        /// After a crash, there is either the whole old file or the whole new one.
+        fn replace(&self, name: &str, text: &[u8]) -> io::Result<()> {
+            let new = self.directory.join(name).with_extension("new");
+            let _usually_missing = fs::remove_file(&new);
+            let mut file = open_to_append(&new)?;
+            file.write_all(text)?;
+            file.sync_all()?;
+            fs::rename(new, self.directory.join(name))?;
+            #[cfg(unix)]
+            File::open(&self.directory)?.sync_all()?;
+            Ok(())
+        }
+    }
+
+    /// Only the owner can read a new file.
+    fn open_to_append(path: &Path) -> io::Result<File> {
+        let mut options = OpenOptions::new();
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        options.create(true).append(true).open(path)
+    }
 }
 
 /// Uses separate threads for calls that may block for long, so that they do not hold up the main loop. A program in

@@ -1,5 +1,6 @@
 //! A cache that is divided among the members. Each key has one owner. Clients may send a request to any member, which
-//! forwards it to the owner.
+//! forwards it to the owner. `del KEY` invalidates a key on all members. The cache is emptied whenever such an
+//! invalidation may have been lost.
 //!
 //! In three terminals:
 //!
@@ -11,6 +12,7 @@
 //!
 //! The arguments are a name, the addresses for members and for clients, and addresses of members to join.
 
+mod invalidation;
 mod signals;
 
 use std::collections::HashMap;
@@ -34,9 +36,9 @@ async fn main() -> Result<(), Box<dyn core::error::Error>> {
     options.seeds = seeds.to_vec();
     let cluster = Cluster::start(options).await?;
     println!("members at {}", cluster.bound_address());
-    let cache = Arc::new(Cache { own: name.clone(), ..Cache::default() });
+    let cache = Arc::new(Cache { cluster: cluster.clone(), own: name.clone(), state: Mutex::default() });
 
-    tokio::spawn(follow(cluster.clone(), cache.clone()));
+    tokio::spawn(follow(cache.clone()));
     let serve = async {
         loop {
             match clients.accept().await {
@@ -55,8 +57,8 @@ async fn main() -> Result<(), Box<dyn core::error::Error>> {
     Ok(())
 }
 
-#[derive(Default)]
 struct Cache {
+    cluster: Cluster,
     own: String,
     // One lock for both, so that a value is stored only while the ring says that its key belongs to this member.
     state: Mutex<(Ring, HashMap<String, String>)>,
@@ -68,15 +70,24 @@ impl Cache {
     }
 }
 
-/// Builds a new ring when the members change, and removes the values whose keys now belong to other members.
-async fn follow(cluster: Cluster, cache: Arc<Cache>) {
-    let mut members = cluster.watch();
-    while members.changed().await {
-        let mut state = cache.state.lock().expect("no panic");
-        let (ring, values) = &mut *state;
-        *ring = Ring::new(members.members());
-        values.retain(|key, _| cache.is_own(ring, key));
-        println!("{} members", members.members().len());
+/// Removes the values that are invalid. When the members change, builds a new ring, and also removes the values whose
+/// keys now belong to other members.
+async fn follow(cache: Arc<Cache>) {
+    let (mut events, mut members) = (cache.cluster.events(), cache.cluster.watch());
+    loop {
+        tokio::select! {
+            biased;
+            Some(event) = events.next() => {
+                invalidation::invalidate(&mut cache.state.lock().expect("no panic").1, &event);
+            }
+            true = members.changed() => {
+                let (ring, values) = &mut *cache.state.lock().expect("no panic");
+                *ring = Ring::new(members.members());
+                values.retain(|key, _| cache.is_own(ring, key));
+                println!("{} members", members.members().len());
+            }
+            else => return,
+        }
     }
 }
 
@@ -114,7 +125,11 @@ fn look_up(cache: &Cache, question: &str) -> String {
             values.insert(key.into(), value.into());
             format!("kept by {}", cache.own)
         }
-        _ => "error: get KEY or set KEY VALUE".into(),
+        ["del", key] => match cache.cluster.user_event("invalidate", Some(key.as_bytes()), false) {
+            Ok(_) => "invalidated".into(),
+            Err(error) => format!("error: {error}"),
+        },
+        _ => "error: get KEY, set KEY VALUE or del KEY".into(),
     }
 }
 

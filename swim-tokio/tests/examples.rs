@@ -84,6 +84,13 @@ fn the_cache_is_one_for_all_clients() {
         assert_eq!(ask(&b_clients, &format!("get key-{n}")), format!("value {n}"));
     }
     assert!(keepers.iter().any(|keeper| keeper != &keepers[0]), "both members keep some");
+
+    assert_eq!(ask(&a_clients, "del key-0"), "invalidated");
+    let began = Instant::now();
+    while !ask(&b_clients, "get key-0").is_empty() {
+        assert!(began.elapsed() < PATIENCE, "the value stays");
+    }
+    assert_eq!(ask(&b_clients, "get key-1"), "value 1");
 }
 
 /// Starts three processes, one of which is elected to do the job. When that process is killed, another one must take

@@ -7,8 +7,9 @@
     allow(dead_code, unused_imports, reason = "some helpers serve only the tests for Linux")
 )]
 
-mod client;
 #[cfg(unix)]
+mod bare;
+mod client;
 mod cluster;
 #[cfg(unix)]
 mod commands;

@@ -1,8 +1,8 @@
 //! Agents with `-transport=udp-only`, and the README's driver, which needs that transport.
 
-use std::path::Path;
 use std::process::Command;
 
+use crate::bare::example;
 use crate::handlers::event;
 use crate::support::{Agent, Running, reserved, swim};
 
@@ -11,18 +11,7 @@ const NO_ANSWER: &str = "no answer in time (is it running, and is its transport 
 
 /// The example `udp_only` of the core. `docs/tests/complete.rs` checks that the README shows the same code.
 fn readme_driver() -> Command {
-    let built = Path::new(env!("CARGO_BIN_EXE_swim")).with_file_name("examples").join("udp_only");
-    if built.exists() {
-        return Command::new(built);
-    }
-    // Only `cargo test --workspace` builds the examples of other packages.
-    let cargo = |verb| {
-        let mut cargo = Command::new(env!("CARGO"));
-        cargo.args([verb, "--quiet", "--offline", "--package=swim-core", "--example=udp_only"]);
-        cargo
-    };
-    assert!(cargo("build").status().unwrap().success());
-    cargo("run")
+    example("udp_only")
 }
 
 #[test]
@@ -97,6 +86,16 @@ fn the_driver_in_the_readme_says_why_it_cannot_join_an_ordinary_agent() {
     let mut driver = readme_driver();
     driver.arg(seed.bind.to_string());
     Running::spawn(driver).wait_for(NO_ANSWER);
+}
+
+/// A socket for IPv4 cannot send to an IPv6 address, just as one on 127.0.0.1 cannot send to another host.
+#[test]
+fn the_driver_in_the_readme_says_that_it_cannot_send() {
+    let mut driver = readme_driver();
+    driver.arg(format!("[::1]:{}", reserved().port()));
+    let mut driver = Running::spawn(driver);
+    driver.wait_for("(os error");
+    driver.wait_for("`UdpSocket::bind`");
 }
 
 #[test]

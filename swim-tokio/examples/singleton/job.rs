@@ -21,7 +21,9 @@ pub(crate) async fn serve<R: Runtime>(
     let job = async {
         // This loop ends when the member leaves or stops.
         while leader.elected().await {
-            while leader.is_local() {
+            // A job that writes to a store sends this token along. It changes if the lead is lost and regained.
+            let Some(token) = leader.token() else { continue };
+            while leader.token() == Some(token) {
                 work(&name);
                 let next = cluster.runtime().now() + Duration::from_secs(1);
                 cluster.runtime().sleep_until(next).await;
