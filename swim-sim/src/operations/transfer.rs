@@ -59,8 +59,7 @@ impl Operator<'_> {
         let seed = self.machine_in((place + 1) % self.script.members);
         for _ in 0..EVENTS {
             // A congested member may refuse some. The state is long without them.
-            let _refused =
-                self.cluster(seed).user_event(&noise(&mut rng, 16), Some(&noise(&mut rng, EVENT_LEN)), false);
+            let _refused = self.cluster(seed).user_event(noise(&mut rng, 16), Some(&noise(&mut rng, EVENT_LEN)), false);
             self.wait(ms(100)).await?;
         }
         self.catch_up().await?;
