@@ -109,6 +109,55 @@ fn a_member_that_has_left_dials_nobody_and_keeps_its_place_while_it_is_alone() {
     });
 }
 
+/// The seed first forms a new cluster with `b`, which has left before it or is a new host.
+#[test]
+fn a_seed_that_has_left_gets_the_events_of_its_absence_when_its_cluster_merges_in() {
+    for (was_member, before) in [(true, "x"), (true, ""), (false, "x"), (false, "")] {
+        story("seed", async |scene| {
+            let (a, c) = (scene.start("a", &["a"]).await, scene.start("c", &["a"]).await);
+            if was_member {
+                deploy(scene.start("b", &["a"]).await, "").await;
+            }
+            scene.send(&c, before).await;
+            deploy(a, before).await;
+            scene.send(&c, "y").await;
+
+            scene.sim.partition(&[&["c"]]);
+            let (a, _b) = (scene.start("a", &["a"]).await, scene.start("b", &["a"]).await);
+            let mut events = a.events();
+            assert_eq!(a.members().len(), 2);
+            scene.sim.heal();
+            scene.sim.sleep(secs(120)).await;
+            scene.send(&c, "z").await;
+            assert_eq!(take(&mut events, 99).await, "yz", "{was_member} {before}");
+        });
+    }
+}
+
+/// The member `c` learns of the merge by an exchange of its own, or only from `d`.
+#[test]
+fn a_moved_member_goes_on_after_its_unread_events_if_the_clusters_merge() {
+    for is_joining in [true, false] {
+        story("merged", async |scene| {
+            let (a, b) = (scene.start("a", &[]).await, scene.start("b", &["a"]).await);
+            let (c, d) = (scene.start("c", &["a"]).await, scene.start("d", &[]).await);
+            scene.send(&d, "o").await;
+            scene.send(&a, "x").await;
+            c.run_until(async {}).await.unwrap();
+            scene.send(&b, "y").await;
+
+            let c = scene.start("c", &["d"]).await;
+            let mut events = c.events();
+            scene.sim.sleep(secs(90)).await;
+            assert_eq!(take(&mut events, 99).await, "[1]");
+            let joiner = if is_joining { &c } else { &d };
+            joiner.join(&["a"]).await.unwrap();
+            scene.sim.sleep(secs(40)).await;
+            assert_eq!(take(&mut events, 99).await, "y", "{is_joining}");
+        });
+    }
+}
+
 #[test]
 fn a_member_that_moves_to_another_cluster_brings_no_events_and_gets_no_old_ones() {
     story("moved", async |scene| {
