@@ -232,6 +232,36 @@ fn a_snapshot_under_a_new_name_reports_what_its_writer_has_missed() {
     }
 }
 
+/// If the writer fails much later, it was alive at the join, and has had the events.
+#[test]
+fn a_snapshot_under_a_new_name_reports_when_its_writer_turns_out_to_be_gone() {
+    for (is_gone, expected) in [(true, "[2]"), (false, "")] {
+        story("recreated", async |scene| {
+            let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
+            let e = scene.start("e", &["a"]).await;
+            scene.send(&a, "x").await;
+            assert_eq!(scene.heard(&c).await, "x");
+            scene.sim.sleep(secs(1)).await;
+            scene.copy("c", "d");
+            if is_gone {
+                scene.sim.partition(&[&["c"]]);
+            }
+            scene.send(&a, "yz").await;
+            let d = scene.launch("d", &["a"]).await;
+            let mut events = d.events();
+            scene.sim.sleep(ms(500)).await;
+            assert_eq!((d.members().len(), take(&mut events, 99).await.as_str()), (4, ""));
+            if !is_gone {
+                e.run_until(async {}).await.unwrap();
+                scene.sim.sleep(secs(300)).await;
+                scene.kill("c");
+            }
+            scene.sim.sleep(secs(40)).await;
+            assert_eq!(take(&mut events, 99).await, expected);
+        });
+    }
+}
+
 #[test]
 fn a_kill_loses_no_event_that_waits_for_coalescing() {
     story("coalesced", async |scene| {
