@@ -158,6 +158,23 @@ fn a_moved_member_goes_on_after_its_unread_events_if_the_clusters_merge() {
     }
 }
 
+/// Version 0.1.8 handles events while it leaves, but no longer records them. Here, `y` stands for such an event.
+#[test]
+fn the_cursor_does_not_survive_a_leave_of_an_older_version() {
+    story("older", async |scene| {
+        let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
+        scene.send(&a, "x").await;
+        deploy(c, "x").await;
+        scene.send(&a, "y").await;
+        let path = scene.disks.join("c");
+        fs::write(&path, fs::read_to_string(&path).unwrap().replace("# cursor: continues\n", "")).unwrap();
+
+        let c = scene.start("c", &["a"]).await;
+        scene.send(&a, "n").await;
+        assert_eq!(scene.heard(&c).await, "n");
+    });
+}
+
 #[test]
 fn a_member_that_moves_to_another_cluster_brings_no_events_and_gets_no_old_ones() {
     story("moved", async |scene| {

@@ -30,7 +30,7 @@ impl Restored {
     #[doc(hidden)]
     pub fn condense(records: &[Record<'_>], own: &[u8], rejoin_after_leave: bool) -> Vec<Record<'static>> {
         let Self { alive, clocks, cluster, wire, marks, tokens } = Self::of(records, own, rejoin_after_leave);
-        let Marks { writer, heads, left } = marks;
+        let Marks { writer, heads, left, continues } = marks;
         let writer = writer.map(|writer| Record::Cursor(Mark(Part::Writer(writer))));
 
         let mut kept = Vec::new();
@@ -38,6 +38,7 @@ impl Restored {
             kept.extend(members(left.members));
             kept.extend([Record::Cluster(left.id), Record::EventClock(left.event_clock)]);
             kept.extend(writer.clone());
+            kept.push(Record::Cursor(Mark(Part::Continues)));
         }
         kept.extend(records.contains(&Record::Leave).then_some(Record::Leave));
         kept.extend(members(alive));
@@ -47,6 +48,7 @@ impl Restored {
         kept.extend(tokens.into_iter().map(|(name, token)| Record::Token { election: name.to_vec().into(), token }));
         kept.extend(heads.into_iter().map(|(id, head)| Record::Cursor(Mark(Part::Head(id, head)))));
         kept.extend(writer);
+        kept.extend(continues.then_some(Record::Cursor(Mark(Part::Continues))));
         kept
     }
 }
@@ -61,7 +63,7 @@ mod tests {
 
     use super::*;
 
-    const LINES: [&str; 15] = [
+    const LINES: [&str; 17] = [
         "alive: own 10.0.0.1:1",
         "alive: a 10.0.0.2:1",
         "not-alive: a",
@@ -69,6 +71,8 @@ mod tests {
         "event-clock: 4",
         "query-clock: 5",
         "leave",
+        "# cursor: continues",
+        "# cursor: continues\nleave",
         "# cluster: 0000000000000000",
         "# cluster: 00000000000000aa",
         "# wire: native",
@@ -82,7 +86,8 @@ mod tests {
     proptest! {
         #[test]
         fn condensed_records_say_the_same(lines in prop::collection::vec(prop::sample::select(&LINES[..]), 0..30)) {
-            let records: Vec<_> = lines.iter().map(|it| Record::parse_line(it.as_bytes()).unwrap().unwrap()).collect();
+            let lines = lines.iter().flat_map(|it| it.lines());
+            let records: Vec<_> = lines.map(|it| Record::parse_line(it.as_bytes()).unwrap().unwrap()).collect();
             for (cut, rejoins) in (0..=records.len()).flat_map(|cut| [(cut, false), (cut, true)]) {
                 let mut condensed: Vec<Record<'_>> = Restored::condense(&records[..cut], b"own", rejoins);
                 condensed.extend_from_slice(&records[cut..]);
