@@ -196,7 +196,7 @@ fn a_member_that_moves_to_another_cluster_brings_no_events_and_gets_no_old_ones(
 }
 
 #[test]
-fn a_restored_backup_repeats_no_event() {
+fn a_backup_from_before_the_last_restart_repeats_no_event() {
     story("backup", async |scene| {
         let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
         scene.send(&a, "xy").await;
@@ -211,6 +211,24 @@ fn a_restored_backup_repeats_no_event() {
         let c = scene.start("c", &["a"]).await;
         scene.send(&a, "n").await;
         assert_eq!(scene.heard(&c).await, "[2]n");
+    });
+}
+
+/// The same file would remain after a crash at the time of the backup.
+#[test]
+fn a_backup_of_the_last_process_repeats_the_later_events() {
+    story("recent", async |scene| {
+        let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
+        let mut events = c.events();
+        scene.send(&a, "x").await;
+        assert_eq!(take(&mut events, 99).await, "x");
+        scene.sim.sleep(secs(1)).await;
+        scene.copy("c", "backup");
+        scene.send(&a, "y").await;
+        assert_eq!(take(&mut events, 99).await, "y");
+        c.shutdown().await;
+        scene.copy("backup", "c");
+        assert_eq!(scene.heard(&scene.start("c", &["a"]).await).await, "y");
     });
 }
 
