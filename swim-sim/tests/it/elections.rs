@@ -179,6 +179,27 @@ fn surplus_participants_survive_deploys_and_never_lead_in_both_halves() {
 }
 
 #[test]
+fn an_election_of_one_survives_an_overlapping_replacement_only_with_a_leave() {
+    for leaves in [true, false] {
+        stories(1, async |all, rng| {
+            all.start(&NAMES[..3], rng, |_| {}).await;
+            let mut leaders = elect(all, &NAMES[..2], 1);
+            all.sim.sleep(secs(10)).await;
+            if leaves {
+                all.at("b").leave().await.expect("it runs");
+            }
+            all.sim.crash("b");
+            leaders.truncate(1);
+            if !leaves {
+                assert_eq!(watch(all, &leaders, secs(45)).await, None);
+                all.at("a").force_leave(b"b", false).await.expect("a runs");
+            }
+            assert!(watch(all, &leaders, secs(10)).await.is_some());
+        });
+    }
+}
+
+#[test]
 fn half_of_an_oversized_election_leads_only_when_the_others_are_known_to_be_gone() {
     for way in ["leave", "force-leave", "prune", "force-leave after the reap"] {
         stories(1, async |all, rng| {
