@@ -26,6 +26,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+mod tasks;
+
 use core::cell::RefCell;
 use core::fmt;
 use core::hash::{Hash as _, Hasher as _};
@@ -41,6 +43,7 @@ use swim_driver::{Listener, Runtime, Udp};
 use tokio_util::compat::{Compat, TokioAsyncReadCompatExt as _};
 use turmoil::net::{TcpListener, TcpStream, UdpSocket};
 
+use self::tasks::Tasks;
 use crate::Tokio;
 
 /// A member in a simulation; see [`swim_driver::Cluster`].
@@ -48,7 +51,7 @@ pub type Cluster = swim_driver::Cluster<Turmoil>;
 
 /// The runtime of a simulated host.
 #[derive(Clone, Debug)]
-pub struct Turmoil(Tokio, Arc<Random>);
+pub struct Turmoil(Tokio, Arc<Random>, Tasks);
 
 /// The random numbers of a runtime and its clones.
 #[derive(Debug, Default)]
@@ -96,7 +99,7 @@ impl Runtime for Turmoil {
         if !turmoil::in_simulation() {
             return Err(io::Error::other("not called in a simulation"));
         }
-        Ok(Self(Tokio::current()?, Arc::default()))
+        Ok(Self(Tokio::current()?, Arc::default(), Tasks::default()))
     }
 
     fn udp(&self, _: std::net::UdpSocket) -> io::Result<Datagrams> {
@@ -116,7 +119,7 @@ impl Runtime for Turmoil {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.0.spawn(task);
+        self.0.spawn(self.2.add(task));
     }
 
     async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {

@@ -88,7 +88,9 @@ fn run_with_restarts() -> (turmoil::Sim<'static>, Seen) {
 fn runs_in_one_thread_are_equal() {
     let (kept, first) = run_with_restarts();
     assert!(first.log.iter().any(|line| line[2..].starts_with("Some")), "a token is compared, too");
-    assert!(run_with_restarts().1 == first, "while the first simulation exists");
+    let second = run_with_restarts().1;
+    let difference = first.log.iter().zip(&second.log).find(|(first, second)| first != second);
+    assert!(second == first, "while the first simulation exists: {difference:#?}");
     drop(kept);
     assert!(run_with_restarts().1 == first);
 }
