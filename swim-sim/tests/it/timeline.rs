@@ -180,8 +180,10 @@ fn the_healthy_are_not_blamed() {
     let directory = Directory::new("accuser");
     incident(4, &directory, serf_wire, "not_receiving");
     let victims = ["--why=a", "--why=b", "--why=c", "--why=e", "--why=f"];
-    let accused = victims.into_iter().filter(|why| replay(&directory, &NAMES, &[why]).status.success());
-    let causes: Vec<_> = accused.map(|why| cause(&directory, &NAMES, why)).collect();
+    // A suspicion may also expire after the fault has ended, when its accuser is no longer cut off.
+    let during_fault = victims.map(|why| [why, "--to=55"]);
+    let accused = during_fault.iter().filter(|arguments| replay(&directory, &NAMES, *arguments).status.success());
+    let causes: Vec<_> = accused.map(|arguments| objects(&directory, &NAMES, arguments)[0]["cause"].clone()).collect();
     assert!(!causes.is_empty() && causes.iter().all(|cause| cause == "accuser_cut_off"), "{causes:?}");
 
     let directory = Directory::new("pair");
