@@ -41,6 +41,9 @@ pub(super) struct Inbox {
     before: BTreeMap<Sender, u64>,
     /// When a gap has last ended because its sender was out of reach. All holes behind it end with it.
     given_up: BTreeMap<Sender, Instant>,
+    /// The last numbers that an earlier process was told before its power failed. Its snapshot may still owe the second
+    /// reader some of them.
+    pub(super) before_outage: BTreeMap<Sender, u64>,
     /// The numbers that the second reader has yet to get, if there is one.
     pub(super) unread: Option<BTreeMap<Sender, VecDeque<u64>>>,
 }
@@ -231,6 +234,19 @@ impl Operator<'_> {
     /// How long the events of a step may occupy the border.
     pub(super) fn backlog(&self) -> Duration {
         self.setting.transfer(self.script.traffic.map_or(0, |traffic| traffic.count) * PADDING * 2)
+    }
+
+    /// After a power failure, the next process with this snapshot may begin anywhere up to where this one is.
+    pub(super) fn note_outage(&self, machine: &str) {
+        let Observers { running, disks, .. } = &mut *self.all.borrow_mut();
+        if let Some(Process { snapshot: Some(path), inbox, .. }) = running.get(machine)
+            && let Some((_, next)) = disks.get_mut(path)
+        {
+            for (sender, last) in inbox.before_outage.iter().chain(&inbox.last) {
+                let known = next.before_outage.entry(sender.clone()).or_default();
+                *known = (*known).max(*last);
+            }
+        }
     }
 
     /// The next process with the snapshot of this one, which has stopped or is killed, must go on exactly where it is.

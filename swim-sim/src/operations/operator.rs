@@ -558,7 +558,9 @@ impl<'a> Operator<'a> {
                 cluster.shutdown().await;
             }
         }
-        if stop != Stop::PowerOff {
+        if stop == Stop::PowerOff {
+            self.note_outage(machine);
+        } else {
             self.hand_down(machine).await;
         }
         self.kill(machine);

@@ -6,6 +6,7 @@ use core::cell::RefCell;
 use serde::{Deserialize, Serialize};
 use swim_driver::{Cluster, Event, Runtime as _};
 
+use super::delivery::Inbox;
 use super::forbid;
 use super::observer::Observers;
 use crate::{Simulated, secs};
@@ -35,11 +36,18 @@ pub(super) async fn read(all: &RefCell<Observers>, machine: &str, cluster: &Clus
         let Some(origin) = origin else { continue };
         let count = if let Event::Missed { count } = event { count } else { 1 };
         all.borrow_mut().note(machine, |all| {
-            let Some(unread) = all.running.get_mut(machine).and_then(|it| it.inbox.unread.as_mut()) else {
+            let Some(Inbox { unread: Some(unread), before_outage, .. }) =
+                all.running.get_mut(machine).map(|it| &mut it.inbox)
+            else {
                 return Ok(());
             };
-            let due = unread.entry((origin.member.clone(), origin.generation.0 as u32)).or_default();
-            let wrong = (origin.number..origin.number + count).find(|number| due.pop_front() != Some(*number));
+            let sender = (origin.member.clone(), origin.generation.0 as u32);
+            let last_before_outage = before_outage.get(&sender).copied().unwrap_or(0);
+            let due = unread.entry(sender).or_default();
+            let wrong = (origin.number..origin.number + count).find(|number| {
+                let is_owed = *number <= last_before_outage && due.front().is_none_or(|first| number < first);
+                !is_owed && due.pop_front() != Some(*number)
+            });
             forbid("reader-once", wrong.map(|number| format!("read event {number} of {} out of turn", origin.member)))
         });
         if reader == Reader::Slow && all.borrow().troubled_since.is_some() {
