@@ -77,7 +77,7 @@ nft 'add table ip t; add chain ip t in { type filter hook input priority 0; }; a
 until_said forgetful 'transport=udp-only, but this agent does not'
 "$swim" ready -rpc-addr="unix:$PWD/forgetful" >/dev/null || echo unready
 "#;
-    assert_eq!(crate::faults::in_a_network_of_its_own(script), ["unready"]);
+    assert_eq!(crate::faults::in_a_network_of_its_own(script), ["met", "unready"]);
 }
 
 #[test]

@@ -74,7 +74,8 @@ fn its_files_work() {
         ("cert", "unnamed.pem", "lacks the cluster name 'swim'"),
     ] {
         let mut arguments = flags(directory.path(), "pkcs8");
-        arguments.extend([format!("-tls-{flag}={}", directory.path().join(file).display()), "-tls-crl=".into()]);
+        arguments.retain(|argument| !argument.starts_with("-tls-crl"));
+        arguments.push(format!("-tls-{flag}={}", directory.path().join(file).display()));
         let usual = ["agent", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0"];
         let finished = swim(&usual.into_iter().chain(arguments.iter().map(String::as_str)).collect::<Vec<_>>());
         assert!(finished.stdout.contains(expected), "{finished:?}");
