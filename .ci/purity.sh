@@ -93,9 +93,9 @@ check_workspace() {
 # change the manifests.
 variant() { # directory, sed script for swim-core/Cargo.toml, sed script for Cargo.toml
     rm -rf "$1"
-    mkdir -p "$1/getrandom/src"
-    printf '[package]\nname = "getrandom"\nversion = "99.0.0"\nedition = "2024"\n' >"$1/getrandom/Cargo.toml"
-    : >"$1/getrandom/src/lib.rs"
+    mkdir -p "$1/quanta/src"
+    printf '[package]\nname = "quanta"\nversion = "99.0.0"\nedition = "2024"\n' >"$1/quanta/Cargo.toml"
+    : >"$1/quanta/src/lib.rs"
     cp -R "$here/../swim-core" "$1/swim-core"
     cp "$here/../Cargo.lock" "$1/Cargo.lock"
     sed -e '/^members = \[/,/^\]/c members = ["swim-core"]' -e '/^default-members/d' -e "$3" "$here/../Cargo.toml" \
@@ -127,13 +127,13 @@ self_test() {
     variant "$scratch/ws" '' ''
     check "$scratch/ws/Cargo.toml"
     echo 'self-test: an unchanged copy passes'
-    local dependency='[dependencies]\ngetrandom = { path = "../getrandom" }'
-    expect_failure 'a dependency on getrandom' 'getrandom v99.0.0 is linked' \
+    local dependency='[dependencies]\nquanta = { path = "../quanta" }'
+    expect_failure 'a dependency on quanta' 'quanta v99.0.0 is linked' \
         "s|^\\[dependencies\\]\$|$dependency|" ''
     expect_failure 'one behind a feature that is off by default' 'with --all-features' \
-        "s|^\\[dependencies\\]\$|[dependencies]\\ngetrandom = { path = \"../getrandom\", optional = true }|" ''
-    expect_failure 'one on a single target' 'getrandom v99.0.0 is linked on wasm32-unknown-unknown' \
-        "s|^\\[lints\\]\$|[target.'cfg(target_family = \"wasm\")'.dependencies]\\ngetrandom = { path = \"../getrandom\" }\\n\\n[lints]|" ''
+        "s|^\\[dependencies\\]\$|[dependencies]\\nquanta = { path = \"../quanta\", optional = true }|" ''
+    expect_failure 'one on a single target' 'quanta v99.0.0 is linked on wasm32-unknown-unknown' \
+        "s|^\\[lints\\]\$|[target.'cfg(target_family = \"wasm\")'.dependencies]\\nquanta = { path = \"../quanta\" }\\n\\n[lints]|" ''
     expect_failure 'the feature std of serde' 'has its feature std on' \
         's|^serde.workspace = true$|serde = { workspace = true, features = ["std"] }|' ''
     expect_failure 'the feature std of zeroize, in the manifest of the workspace' 'has its feature std on' '' \
