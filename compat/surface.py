@@ -24,12 +24,16 @@ def flags(program):
 def configuration_keys(program, documentation):
     """The keys in the tables and headings of the released documentation that the program accepts."""
     keys = re.findall(r"^(?:\|[^|]*\||###) `(\w+)`", documentation, re.M)
+    return {key for key in set(keys) if accepts(program, key)}
+
+
+def accepts(program, key):
     with tempfile.NamedTemporaryFile("w", suffix=".json") as file:
-        # No key accepts this value, so the program reports each key as either unknown or wrong.
-        json.dump(dict.fromkeys(keys, [[]]), file)
+        # No key accepts this value, so the program reports the key as either unknown or wrong.
+        json.dump({key: [[]]}, file)
         file.flush()
-        refused = run(program, "agent", f"-config-file={file.name}", "-bind=127.0.0.1")
-    return {key for key in keys if f"'{key}' expected type" in refused.stdout + refused.stderr}
+        refused = run(program, "validate", f"-config-file={file.name}", "-bind=127.0.0.1")
+    return f"'{key}' expected type" in refused.stdout + refused.stderr
 
 
 def told(program):
