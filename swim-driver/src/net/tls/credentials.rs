@@ -35,8 +35,10 @@ pub(crate) struct Loaded {
     /// Of the certificate in `chain` that expires first.
     pub(crate) validity: Validity,
     has_foreign_list: bool,
-    /// The keys of the CAs in our own files.
+    /// The keys of the CAs in the CA file.
     ca_keys: Vec<Vec<u8>>,
+    /// The keys of the CAs that a reload has removed from that file.
+    removed_keys: Vec<Vec<u8>>,
 }
 
 impl Credentials {
@@ -111,7 +113,8 @@ impl Credentials {
         let has_foreign_list = check_lists(&verifier, &chain).map_err(|error| {
             files.crl.as_ref().unwrap_or(&files.cert).error(format!("the certificate {}", fault(&error)))
         })?;
-        let loaded = Loaded { files, verifier, chain, validity, has_foreign_list, ca_keys: keys };
+        let ca_keys = keys[..cas.len()].to_vec();
+        let loaded = Loaded { files, verifier, chain, validity, has_foreign_list, ca_keys, removed_keys: Vec::new() };
         let client = client.with_client_cert_resolver(identity.clone());
         Ok(Self::new(client, server.with_cert_resolver(identity), Some(loaded)))
     }
@@ -125,13 +128,16 @@ impl Credentials {
     }
 
     /// Fails if replacing the `old` credentials with these would readmit a revoked certificate.
-    pub(crate) fn following(self, old: &Loaded) -> Result<Self, TlsError> {
-        let Some(new @ Loaded { files: Files { crl: Some(file), .. }, .. }) = &self.loaded else { return Ok(self) };
+    pub(crate) fn following(mut self, old: &Loaded) -> Result<Self, TlsError> {
+        let Some(new) = &mut self.loaded else { return Ok(self) };
+        let earlier_keys = old.removed_keys.iter().chain(&old.ca_keys);
+        new.removed_keys = earlier_keys.filter(|key| !new.ca_keys.contains(key)).cloned().collect();
+        let Some(file) = &new.files.crl else { return Ok(self) };
         let lists = &new.verifier.lists;
         // A list may go together with its CA, or after it.
-        let stays = |list: &&List| match list.is_verified {
-            true => new.ca_keys.iter().any(|key| list.is_signed_by(key)),
-            false => lists.of(&list.issuer).next().is_some(),
+        let stays = |list: &&List| {
+            (old.files.ca == new.files.ca || lists.of(&list.issuer).next().is_some())
+                && !new.removed_keys.iter().any(|key| list.is_signed_by(key))
         };
         match old.verifier.lists.0.iter().filter(stays).map(|list| lists.readmitted(list)).sum::<usize>() {
             0 => Ok(self),
