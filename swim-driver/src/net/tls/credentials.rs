@@ -136,8 +136,9 @@ impl Credentials {
         let lists = &new.verifier.lists;
         // A list may go together with its CA, or after it.
         let stays = |list: &&List| {
-            (old.files.ca == new.files.ca || lists.of(&list.issuer).next().is_some())
-                && !new.removed_keys.iter().any(|key| list.is_signed_by(key))
+            let is_from = |keys: &[Vec<u8>]| keys.iter().any(|key| list.is_signed_by(key));
+            let may_count = old.files.ca == new.files.ca || lists.of(&list.issuer).next().is_some();
+            is_from(&new.ca_keys) || (may_count && !is_from(&new.removed_keys))
         };
         match old.verifier.lists.0.iter().filter(stays).map(|list| lists.readmitted(list)).sum::<usize>() {
             0 => Ok(self),
