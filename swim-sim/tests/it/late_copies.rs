@@ -4,6 +4,7 @@ use core::cell::RefCell;
 use core::net::SocketAddr;
 use std::rc::Rc;
 
+use swim_core::serf::snapshot::Record;
 use swim_core::{Delivery, Event, Key, Query, Reply};
 use swim_sim::world::Verdict;
 use swim_sim::{TestNet, ms, secs};
@@ -82,17 +83,27 @@ fn nothing_runs_again_on_a_newcomer_or_after_a_restart_without_a_snapshot() {
 
 #[test]
 fn a_query_from_during_a_restart_is_answered() {
-    for filter_nodes in [&[][..], &[&b"n3"[..]]] {
+    let named = &[&b"n3"[..]][..];
+    for (filter_nodes, restores) in [(&[][..], false), (named, false), (named, true)] {
         let mut net = encrypted(8, 1);
+        net.query("n2", Query { name: b"load", filter_nodes, ..Query::default() });
+        net.run_for(ms(100));
+        let snapshot = net.world().snapshot(net.host("n3")).to_vec();
         net.power_off("n3");
         let query = net.query("n2", Query { name: b"load", filter_nodes, ..Query::default() });
         net.run_for(ms(200));
-        net.restart("n3");
+        let host = net.restart("n3");
+        if restores {
+            net.world_mut().restore(host, &snapshot);
+        }
         net.answer_queries("n3");
         net.join("n3", "n1");
         net.run_for(secs(5));
         let replies = net.replies("n2", query);
-        assert!(replies.iter().any(|(_, reply)| matches!(reply, Reply::Response { .. })), "{filter_nodes:?}");
+        assert!(
+            replies.iter().any(|(_, reply)| matches!(reply, Reply::Response { .. })),
+            "{filter_nodes:?} {restores}"
+        );
     }
 }
 
@@ -107,10 +118,18 @@ fn a_query_does_not_run_again_right_after_a_restart_with_a_snapshot() {
         net.run_for(ms(100));
     });
     assert_eq!(net.queries("n2", "restart"), 1);
-    let snapshot = net.world().snapshot(net.host("n2")).to_vec();
-    net.crash("n2");
-    let host = net.restart("n2");
-    net.world_mut().restore(host, &snapshot);
-    net.run_for(secs(1));
-    assert_eq!(play(&mut net, &old), []);
+    // The first restart reads the lines that were appended, and the second those of a rewritten file.
+    let mut records = net.world().snapshot(net.host("n2")).to_vec();
+    for _ in 0..2 {
+        let mut file = Vec::new();
+        records.iter().for_each(|record| record.write_line(&mut file));
+        let lines = file.split(|byte| *byte == b'\n');
+        let snapshot: Vec<_> = lines.filter_map(|line| Record::parse_line(line).unwrap()).collect();
+        net.crash("n2");
+        let host = net.restart("n2");
+        net.world_mut().restore(host, &snapshot);
+        net.run_for(secs(1));
+        records = net["n2"].records().map(Record::into_owned).collect();
+        assert_eq!(play(&mut net, &old), []);
+    }
 }

@@ -29,7 +29,7 @@ impl Restored {
     /// For the driver: records that can replace `records` at the beginning of a snapshot, without the outdated ones.
     #[doc(hidden)]
     pub fn condense(records: &[Record<'_>], own: &[u8], rejoin_after_leave: bool) -> Vec<Record<'static>> {
-        let Self { alive, clocks, cluster, wire, marks, tokens } = Self::of(records, own, rejoin_after_leave);
+        let Self { alive, clocks, cluster, wire, marks, asked, tokens } = Self::of(records, own, rejoin_after_leave);
         let Marks { writer, heads, left, continues } = marks;
         let writer = writer.map(|writer| Record::Cursor(Mark(Part::Writer(writer))));
 
@@ -46,6 +46,7 @@ impl Restored {
         kept.extend(wire.map(Record::Wire));
         kept.extend(cluster.map(Record::Cluster));
         kept.extend(tokens.into_iter().map(|(name, token)| Record::Token { election: name.to_vec().into(), token }));
+        kept.extend(asked.into_iter().map(|(sender, number)| Record::Cursor(Mark(Part::Asked(sender, number)))));
         kept.extend(heads.into_iter().map(|(id, head)| Record::Cursor(Mark(Part::Head(id, head)))));
         kept.extend(writer);
         kept.extend(continues.then_some(Record::Cursor(Mark(Part::Continues))));
@@ -63,7 +64,7 @@ mod tests {
 
     use super::*;
 
-    const LINES: [&str; 17] = [
+    const LINES: [&str; 19] = [
         "alive: own 10.0.0.1:1",
         "alive: a 10.0.0.2:1",
         "not-alive: a",
@@ -79,6 +80,8 @@ mod tests {
         "# head: 0000000000000001 2 3",
         "# cursor: 0000000100000001 0 4",
         "# cursor: 0000000100000007 2 9",
+        "# asked: 0000000000000009 4",
+        "# asked: 0000000000000009 2",
         "# token: 7 job",
         "# token: 5 job",
     ];

@@ -218,7 +218,7 @@ impl Scene {
     fn all(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.log
-            .records(&self.roster, &self.members, core::iter::empty())
+            .records(&self.roster, &self.members, core::iter::empty(), core::iter::empty())
             .for_each(|record| record.write_line(&mut out));
         out
     }
