@@ -338,6 +338,28 @@ async fn a_revoked_ca_in_the_bundle_is_no_anchor() {
 }
 
 #[tokio::test]
+async fn a_reload_drops_a_list_only_with_a_ca() {
+    let (root, other, added) = (Ca::new("root"), Ca::new("other"), Ca::new("added"));
+    let middle = other.below("middle", 7);
+    let bundle = |cas: &[&Ca]| String::from_iter(cas.iter().map(|ca| ca.0.pem()));
+    let files = Files::new("dropped", &root, &root.issue(1));
+    for (dropped, cas, is_accepted) in [
+        (&middle, &[&root, &other][..], false),
+        (&middle, &[&root, &other, &added], false),
+        (&middle, &[&root], true),
+        (&other, &[&root, &other, &added], false),
+        (&other, &[&root], true),
+    ] {
+        files.write("ca", &bundle(&[&root, &other]));
+        files.write("crl", &(root.revoke(&[2]) + &dropped.revoke(&[3])));
+        let a = member("a", files.tls()).await;
+        files.write("ca", &bundle(cas));
+        files.write("crl", &root.revoke(&[2]));
+        assert_eq!(a.reload_tls().await.is_ok(), is_accepted, "{} CAs", cas.len());
+    }
+}
+
+#[tokio::test]
 async fn no_ca_below_a_revoked_one_is_an_anchor() {
     let root = Ca::new("root");
     let (region, successor) = (root.below("region", 7), root.below("region", 8));

@@ -134,10 +134,12 @@ impl Credentials {
         new.removed_keys = earlier_keys.filter(|key| !new.ca_keys.contains(key)).cloned().collect();
         let Some(file) = &new.files.crl else { return Ok(self) };
         let lists = &new.verifier.lists;
-        // A list may go together with its CA, or after it.
+        // A list may go together with its CA, or after it. That of an unknown CA may go when any CA does, because the
+        // unknown one may be an intermediate below it.
+        let keeps_all_cas = old.ca_keys.iter().all(|key| new.ca_keys.contains(key));
         let stays = |list: &&List| {
             let is_from = |keys: &[Vec<u8>]| keys.iter().any(|key| list.is_signed_by(key));
-            let may_count = old.files.ca == new.files.ca || lists.of(&list.issuer).next().is_some();
+            let may_count = keeps_all_cas || lists.of(&list.issuer).next().is_some();
             is_from(&new.ca_keys) || (may_count && !is_from(&new.removed_keys))
         };
         match old.verifier.lists.0.iter().filter(stays).map(|list| lists.readmitted(list)).sum::<usize>() {
