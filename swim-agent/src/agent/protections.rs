@@ -5,6 +5,7 @@
 //! agent's process ID (`systemd.exec(5)`), so `validate` can compare the hashes.
 
 use core::hash::{BuildHasher as _, BuildHasherDefault, Hash};
+use std::collections::BTreeSet;
 use std::hash::DefaultHasher;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -73,8 +74,10 @@ fn lines(settings: &Settings) -> impl Iterator<Item = (&'static str, String)> {
     protective.map(move |setting| (setting.key, format!("{} {}\n", setting.key, hash((setting.field)(&mut settings)))))
 }
 
+/// Only the first key has a role of its own, so the order of the others does not count.
 fn hash_of_keys(keys: &Keyring) -> String {
-    hash(Vec::from_iter(keys.keys().map(Key::as_bytes)))
+    let mut keys = keys.keys().map(Key::as_bytes);
+    hash((keys.next(), BTreeSet::from_iter(keys)))
 }
 
 fn hash(value: impl Hash) -> String {

@@ -119,6 +119,10 @@ fn the_reload_of_a_unit_fails_if_its_keys_were_replaced_but_not_after_a_rotation
     assert_eq!(reload().code, Some(0));
     assert_eq!(a.swim("keys", &["-install", new.trim()]).code, Some(0));
     assert_eq!(reload().code, Some(0));
+    let third = swim(&["keygen"]).stdout;
+    assert_eq!(a.swim("keys", &["-install", third.trim()]).code, Some(0));
+    directory.write("keyring", &format!(r#"["{KEY}", "{}", "{}"]"#, third.trim(), new.trim()));
+    assert_eq!(reload().code, Some(0));
     directory.write("keyring", &format!(r#"["{}"]"#, new.trim()));
     let said = reload();
     assert!(said.code == Some(1) && said.stdout.contains("the change of the encryption keys"), "{said:?}");
