@@ -25,7 +25,11 @@ pub(super) async fn seed_without_tcp(cluster: &Cluster, failed: &[SeedFailure]) 
     let refusing = errors.flat_map(|error| seeds_with(failed, error));
     let knocks: JoinSet<_> = refusing.take(KNOCKS_MAX).map(|seed| knock_at(bound, seed)).collect();
     let seed = knocks.join_all().await.into_iter().flatten().min()?;
-    Some(format!("{seed} refuses TCP because it uses -transport=udp-only, but this agent does not"))
+    Some(if cluster.config().transport == Transport::UdpOnly {
+        format!("{seed} is running, but the join did not finish. Check the path for packet loss or a small MTU")
+    } else {
+        format!("{seed} refuses TCP because it uses -transport=udp-only, but this agent does not")
+    })
 }
 
 /// Describes the two addresses if our datagrams to a silent seed leave from another address of this host than the
