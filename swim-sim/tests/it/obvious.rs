@@ -137,6 +137,31 @@ fn a_member_joins_its_seeds_at_once_although_no_task_waits() {
     }
 }
 
+#[test]
+fn work_that_arrives_before_the_first_subscription_is_done_once() {
+    stories(3, async |all, rng| {
+        all.start(&["a"], rng, |_| {}).await;
+        all.sim.node("new", |_| core::future::pending::<()>());
+        let mut options = Options::lan("new", ([0, 0, 0, 0], 7946).into());
+        options.seeds = vec!["a".into()];
+        let new = Cluster::start_on(all.sim.runtime("new"), options).await.expect("the options are valid");
+        all.sim.sleep(ms(100)).await;
+        all.at("a").send("new", "hello", Delivery::Stream).await.expect("it has joined");
+        all.at("a").user_event("hello", None, false).expect("it is short");
+        all.sim.sleep(ms(200)).await;
+
+        let work = async |mut events: swim_driver::Events| {
+            let mut count = 0;
+            while let Some(event) = poll_once(events.next()).await.flatten() {
+                count += usize::from(matches!(event, Event::Message { .. } | Event::User { .. }));
+            }
+            count
+        };
+        let (first, second) = (new.events(), new.events());
+        assert_eq!([work(first).await, work(second).await, work(new.events()).await], [2, 2, 0]);
+    });
+}
+
 /// The node limits the replies that wait, but a task must never lose one.
 #[test]
 fn any_number_of_calls_can_begin_before_the_member_runs() {
