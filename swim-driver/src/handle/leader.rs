@@ -36,7 +36,8 @@ impl<R: Runtime> Cluster<R> {
     /// When a leader fails, the next leader takes over after slightly more than the stall tolerance: about three
     /// seconds on a LAN. The first election takes about as long, or longer in a cluster of more than 20 000 members.
     /// When a leader leaves the cluster or drops its [`Leader`], the next leader takes over within a second, even with
-    /// 5 % packet loss. With snapshots, the takeover also waits for one disk sync.
+    /// 5 % packet loss. With snapshots, the takeover also waits for one disk sync. A member that has just started
+    /// votes only after one stall tolerance, which can delay a takeover during a rolling deploy.
     ///
     /// An election is not a lock. A leader's machine may stall in the middle of a write, and complete the write after
     /// another member has taken over. If that would do harm, send the fencing [`token`](Leader::token) with each write,

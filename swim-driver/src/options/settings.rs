@@ -119,7 +119,7 @@ fn misplaced(options: &Options) -> impl Iterator<Item = (&'static str, &'static 
         (
             !is_also_an_option && !address.ip().is_unspecified(),
             "config.advertise",
-            "it has no effect; set the option `advertise`",
+            "it has no effect; set the option `advertise` to the same address",
         ),
         (
             serf.snapshot && options.snapshot.is_none(),
