@@ -248,23 +248,29 @@ pub const BUFFER_MAX: usize = 1 << 20;
 pub const SERF_PROTOCOLS: (u8, u8) = (2, 5);
 
 /// Why a configuration is invalid.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
     /// The name is empty, longer than [`NAME_LEN_MAX`] bytes, or not UTF-8.
+    #[error("node name must be UTF-8 of 1 to {NAME_LEN_MAX} bytes, this one has {len} bytes")]
     Name {
         /// The length of the name in bytes.
         len: usize,
     },
     /// Other members would be unable to reach this address: it is unspecified (`0.0.0.0` or `::`), or its port is 0.
+    #[error("cannot advertise {0}: others could not reach it")]
     Advertise(SocketAddr),
     /// The tags are too long when encoded.
+    #[error(transparent)]
     Tags(TagsTooLarge),
     /// The settings of the wire format are invalid.
+    #[error(transparent)]
     Wire(wire::ConfigError),
     /// `serf.protocol` is not a supported version. See [`SERF_PROTOCOLS`].
+    #[error(fmt = fmt_protocol)]
     Protocol(u8),
     /// A limit for published values exceeds [`VALUES_LEN_MAX`].
+    #[error("{field} is {limit}, at most {VALUES_LEN_MAX} is possible")]
     ValueSizeLimit {
         /// The name of the field that contains the limit.
         field: &'static str,
@@ -272,10 +278,13 @@ pub enum ConfigError {
         limit: usize,
     },
     /// The limit for user events exceeds [`USER_EVENT_LEN_MAX`].
+    #[error("user event size limit exceeds limit of {USER_EVENT_LEN_MAX} bytes")]
     UserEventSizeLimit(usize),
     /// The limit for messages to one member exceeds [`MESSAGE_LEN_MAX`].
+    #[error("serf.message_size_limit is {0}, and at most {MESSAGE_LEN_MAX} bytes are possible")]
     MessageSizeLimit(usize),
     /// `serf.heal_interval_max` is less than `serf.heal_interval`.
+    #[error("serf.heal_interval_max is {max:?}, less than serf.heal_interval, {interval:?}")]
     HealIntervals {
         /// The configured `heal_interval`.
         interval: Duration,
@@ -283,18 +292,25 @@ pub enum ConfigError {
         max: Duration,
     },
     /// The field with this name must be at least 1.
+    #[error("{0} must be at least 1")]
     Zero(&'static str),
     /// The field with this name must be at most [`BUFFER_MAX`].
+    #[error("{0} must be at most {BUFFER_MAX}")]
     Buffer(&'static str),
     /// [`Transport::Tcp`] is set, but the node does not run the native protocol.
+    #[error("the transport tcp needs the native wire format, because Serf's needs UDP")]
     Transport,
     /// `serf.event_retention` is longer than a day.
+    #[error("serf.event_retention is {0:?}, at most a day is possible")]
     EventRetention(Duration),
     /// The `zone` is empty, is too long, or contains characters other than visible ASCII.
+    #[error("zone must be 1 to {ZONE_LEN_MAX} ASCII characters without spaces, not {0:?}")]
     Zone(String),
     /// A `zone` is set, but `serf.protocol` is too low to announce it.
+    #[error("a zone needs protocol version {FIRST_WITH_TAGS} or higher")]
     ZoneProtocol,
     /// One of the initial `values` cannot be published.
+    #[error("cannot publish the value {key:?}: {error}")]
     Value {
         /// The key of the value.
         key: String,
@@ -302,6 +318,7 @@ pub enum ConfigError {
         error: ValueError,
     },
     /// A setting would prevent the node from being part of any cluster.
+    #[error("{field} cannot work: {reason}")]
     Unusable {
         /// The name of the field.
         field: &'static str,
@@ -310,44 +327,8 @@ pub enum ConfigError {
     },
 }
 
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Name { len } => {
-                write!(f, "node name must be UTF-8 of 1 to {NAME_LEN_MAX} bytes, this one has {len} bytes")
-            }
-            Self::Advertise(address) => write!(f, "cannot advertise {address}: others could not reach it"),
-            Self::Tags(error) => error.fmt(f),
-            Self::Wire(error) => error.fmt(f),
-            Self::Protocol(version) => {
-                let (low, high) = SERF_PROTOCOLS;
-                let side = if *version < low { "low" } else { "high" };
-                write!(f, "Protocol version '{version}' too {side}. Must be in range: [{low}, {high}]")
-            }
-            Self::ValueSizeLimit { field, limit } => {
-                write!(f, "{field} is {limit}, at most {VALUES_LEN_MAX} is possible")
-            }
-            Self::UserEventSizeLimit(_) => {
-                write!(f, "user event size limit exceeds limit of {USER_EVENT_LEN_MAX} bytes")
-            }
-            Self::EventRetention(time) => write!(f, "serf.event_retention is {time:?}, at most a day is possible"),
-            Self::MessageSizeLimit(limit) => {
-                write!(f, "serf.message_size_limit is {limit}, and at most {MESSAGE_LEN_MAX} bytes are possible")
-            }
-            Self::HealIntervals { interval, max } => {
-                write!(f, "serf.heal_interval_max is {max:?}, less than serf.heal_interval, {interval:?}")
-            }
-            Self::Transport => f.write_str("the transport tcp needs the native wire format, because Serf's needs UDP"),
-            Self::Zone(name) => {
-                write!(f, "zone must be 1 to {ZONE_LEN_MAX} ASCII characters without spaces, not {name:?}")
-            }
-            Self::ZoneProtocol => write!(f, "a zone needs protocol version {FIRST_WITH_TAGS} or higher"),
-            Self::Value { key, error } => write!(f, "cannot publish the value {key:?}: {error}"),
-            Self::Unusable { field, reason } => write!(f, "{field} cannot work: {reason}"),
-            Self::Zero(field) => write!(f, "{field} must be at least 1"),
-            Self::Buffer(field) => write!(f, "{field} must be at most {BUFFER_MAX}"),
-        }
-    }
+fn fmt_protocol(version: &u8, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let (low, high) = SERF_PROTOCOLS;
+    let side = if *version < low { "low" } else { "high" };
+    write!(f, "Protocol version '{version}' too {side}. Must be in range: [{low}, {high}]")
 }
-
-impl core::error::Error for ConfigError {}

@@ -181,35 +181,28 @@ impl Coordinate {
 }
 
 /// Why a coordinate was rejected. The error messages are the same as in HashiCorp's Serf.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CoordinateError {
     /// A number in the coordinate is infinite or NaN.
+    #[error("coordinate is invalid")]
     InvalidValue,
     /// The position does not have 8 dimensions.
+    #[error("dimensions aren't compatible")]
     Dimensions,
     /// The ping took more than 10 s.
+    #[error(fmt = fmt_rtt)]
     RttOutOfRange {
         /// The measured round-trip time.
         rtt: Duration,
     },
 }
 
-impl fmt::Display for CoordinateError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::InvalidValue => f.write_str("coordinate is invalid"),
-            Self::Dimensions => f.write_str("dimensions aren't compatible"),
-            Self::RttOutOfRange { rtt } => {
-                f.write_str("round trip time not in valid range, duration ")?;
-                fmt_as_go(*rtt, f)?;
-                f.write_str(" is not a positive value less than 10s ")
-            }
-        }
-    }
+fn fmt_rtt(rtt: &Duration, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    f.write_str("round trip time not in valid range, duration ")?;
+    fmt_as_go(*rtt, f)?;
+    f.write_str(" is not a positive value less than 10s ")
 }
-
-impl core::error::Error for CoordinateError {}
 
 /// The coordinates that a node knows: its own, and the last one received from each member that it has pinged.
 ///

@@ -70,97 +70,84 @@ pub enum Reply {
 
 /// The reason why a full state exchange, or a message sent by stream, failed. See
 /// [`Node::handle_stream`](crate::Node::handle_stream).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ExchangeError {
     /// The stream could not be opened, or it broke.
+    #[error("{0}")]
     Stream(StreamFailure),
     /// The peer closed the stream without answering. It may use a different label, protocol or version, or it may have
     /// too many open streams.
+    #[error("closed without an answer (another label, wire format or version, or too many streams there?)")]
     Closed,
     /// The peer did not answer in time. With [`Transport::UdpOnly`](crate::Transport::UdpOnly), a peer that never
     /// answers at all causes a different error, whose message names that transport.
+    #[error("no answer in time")]
     TimedOut,
     /// The peer's answer could not be decoded.
+    #[error(fmt = fmt_frame)]
     Frame(StreamError),
     /// The peer could not read this node's message. The two sides use different encryption keys, or only one side has a
     /// key.
+    #[error("it could not read our message (another encryption key, or none?)")]
     Rejected,
     /// The peer sent a message of an unexpected kind.
+    #[error("unexpected answer")]
     Unexpected,
     /// The peer's state cannot be merged into this node's state.
+    #[error(transparent)]
     Merge(MergeError),
     /// Too many streams are open on this node.
+    #[error("too many open streams")]
     Busy,
     /// The peer belongs to another cluster, which this node has not been asked to join.
+    #[error("it belongs to another cluster")]
     Foreign,
     /// Another live member is using this node's name. Contains that member's address.
+    #[error("another live member, at {0}, has our name")]
     NameTaken(SocketAddr),
     /// A timeout with [`Transport::UdpOnly`](crate::Transport::UdpOnly), in which the peer has not even accepted the
     /// stream. It differs from `TimedOut` only so that its text can name the setting.
     #[doc(hidden)]
+    #[error("no answer in time (is it running, and is its transport also udp-only?)")]
     NoOffer,
 }
 
-impl fmt::Display for ExchangeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Stream(failure) => failure.fmt(f),
-            Self::Closed => f.write_str(
-                "closed without an answer (another label, wire format or version, or too many streams there?)",
-            ),
-            Self::TimedOut => f.write_str("no answer in time"),
-            Self::NoOffer => f.write_str("no answer in time (is it running, and is its transport also udp-only?)"),
-            Self::Frame(StreamError::SealedWithoutKeys) => f.write_str("it encrypts, but this member has no key"),
-            Self::Frame(StreamError::NotSealed) => f.write_str("it does not encrypt, but this member has a key"),
-            Self::Frame(StreamError::NotOpened) => f.write_str("it encrypts with a key that this member lacks"),
-            Self::Frame(error) => write!(f, "unreadable answer: {error}"),
-            Self::Rejected => f.write_str("it could not read our message (another encryption key, or none?)"),
-            Self::Unexpected => f.write_str("unexpected answer"),
-            Self::Merge(error) => error.fmt(f),
-            Self::Busy => f.write_str("too many open streams"),
-            Self::NameTaken(address) => write!(f, "another live member, at {address}, has our name"),
-            Self::Foreign => f.write_str("it belongs to another cluster"),
-        }
+#[expect(clippy::wildcard_enum_match_arm, reason = "only the errors about keys have texts of their own")]
+fn fmt_frame(error: &StreamError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match error {
+        StreamError::SealedWithoutKeys => f.write_str("it encrypts, but this member has no key"),
+        StreamError::NotSealed => f.write_str("it does not encrypt, but this member has a key"),
+        StreamError::NotOpened => f.write_str("it encrypts with a key that this member lacks"),
+        _ => write!(f, "unreadable answer: {error}"),
     }
 }
 
-impl core::error::Error for ExchangeError {}
-
 /// The reason why a command failed. See [`Node::poll_reply`](crate::Node::poll_reply).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CommandError {
     /// The node is leaving or has left.
+    #[error("the node is leaving or has left")]
     NotAlive,
     /// None of the seeds was reached.
+    #[error("no seed could be reached")]
     NoSeed,
     /// No member has this name.
+    #[error("no such member")]
     NoMember,
     /// The command did not complete in time. After a change of tags, the new tags are set locally but may not have
     /// reached the other members. A message sent by stream may still have arrived.
+    #[error("timed out")]
     TimedOut,
     /// The receiver of a message sent by stream did not pass the message on to its application. Contains the reason.
+    #[error("{0}")]
     Refused(Refusal),
     /// The receiver of a message sent by stream did not confirm the message. Contains the reason. The message may still
     /// have arrived.
+    #[error(transparent)]
     Exchange(ExchangeError),
 }
-
-impl fmt::Display for CommandError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::NotAlive => "the node is leaving or has left",
-            Self::NoSeed => "no seed could be reached",
-            Self::NoMember => "no such member",
-            Self::TimedOut => "timed out",
-            Self::Refused(refusal) => return refusal.fmt(f),
-            Self::Exchange(error) => return error.fmt(f),
-        })
-    }
-}
-
-impl core::error::Error for CommandError {}
 
 /// The reason why a stream failed. See [`Node::handle_stream`](crate::Node::handle_stream).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

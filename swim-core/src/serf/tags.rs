@@ -4,7 +4,6 @@ use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -181,21 +180,14 @@ const ROLE: &str = "role";
 pub(crate) const FIRST_WITH_TAGS: u8 = 3;
 
 /// The encoded tags are too long for the metadata. The member's tags have not been changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Encoded length of tags exceeds limit of {max} bytes")]
 pub struct TagsTooLarge {
     /// Length of the encoded tags in bytes.
     pub len: usize,
     /// Maximum length in bytes.
     pub max: usize,
 }
-
-impl fmt::Display for TagsTooLarge {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Encoded length of tags exceeds limit of {} bytes", self.max)
-    }
-}
-
-impl core::error::Error for TagsTooLarge {}
 
 #[cfg(test)]
 mod tests {

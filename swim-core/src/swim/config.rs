@@ -1,7 +1,6 @@
 //! All membership settings, with memberlist's three presets.
 
 use alloc::vec::Vec;
-use core::fmt;
 use core::net::IpAddr;
 use core::time::Duration;
 
@@ -363,16 +362,9 @@ impl core::str::FromStr for Network {
 }
 
 /// The string does not describe a block of addresses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("not a network: expected an address and a prefix length, like 10.0.0.0/8")]
 pub struct NetworkError;
-
-impl fmt::Display for NetworkError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("not a network: expected an address and a prefix length, like 10.0.0.0/8")
-    }
-}
-
-impl core::error::Error for NetworkError {}
 
 /// Minimum stall tolerance. With a shorter one, ordinary scheduling delays would look like failures.
 pub(super) const TOLERANCE_MIN: Duration = Duration::from_millis(50);

@@ -131,29 +131,15 @@ impl fmt::Debug for KeyId {
 }
 
 /// The error for a key whose length is not 16, 24 or 32 bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("key size must be 16, 24 or 32 bytes")]
 pub struct KeyLengthError;
 
-impl fmt::Display for KeyLengthError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("key size must be 16, 24 or 32 bytes")
-    }
-}
-
-impl core::error::Error for KeyLengthError {}
-
 /// The error for a text that is not a key. It omits the text, which may be secret.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a key must be 16, 24 or 32 bytes in base64")]
 #[non_exhaustive]
 pub struct ParseKeyError;
-
-impl fmt::Display for ParseKeyError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a key must be 16, 24 or 32 bytes in base64")
-    }
-}
-
-impl core::error::Error for ParseKeyError {}
 
 /// The installed encryption keys. The first key is the primary key, which encrypts outgoing messages. Without keys,
 /// nothing is encrypted.
@@ -360,34 +346,25 @@ impl fmt::Debug for Keyring {
 
 /// Why the keyring was not changed. The `Display` texts of `NotInstalled` and `Primary` are the same as in HashiCorp's
 /// Serf.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyringError {
     /// The key cannot become the primary key, because it is not installed.
+    #[error("Requested key is not in the keyring")]
     NotInstalled,
     /// The key cannot be removed, because it is the primary key.
+    #[error("Removing the primary key is not allowed")]
     Primary,
     /// The key cannot be installed, because the native protocol accepts only 32-byte keys.
+    #[error("key size must be 32 bytes")]
     UnfitLength,
     /// The maximum number of keys, [`Keyring::KEYS_MAX`], is already installed.
+    #[error("the keyring is full")]
     Full,
     /// This build does not support encryption, because it was compiled without the `encryption` feature.
+    #[error("encryption is not part of this build")]
     NoCiphers,
 }
-
-impl fmt::Display for KeyringError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::NotInstalled => "Requested key is not in the keyring",
-            Self::Primary => "Removing the primary key is not allowed",
-            Self::UnfitLength => "key size must be 32 bytes",
-            Self::Full => "the keyring is full",
-            Self::NoCiphers => "encryption is not part of this build",
-        })
-    }
-}
-
-impl core::error::Error for KeyringError {}
 
 pub(crate) const KEY_LEN_MAX: usize = 32;
 /// [`Key::id`] takes the identifier of a key from the ChaCha20 stream whose number is this constant plus the length of

@@ -1,7 +1,5 @@
 //! Runs a member until a signal, and then leaves the cluster.
 
-use core::fmt;
-
 use futures_lite::future::or;
 use swim_core::Life;
 use swim_core::node::input::CommandError;
@@ -12,15 +10,18 @@ use crate::handle::errors::STOPPED;
 use crate::runtime::Runtime;
 
 /// Why [`Cluster::run_until`] returned before its signal, or without completing the leave.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RunError {
     /// Another member has the same name, and keeps it. This member has stopped without leaving the cluster: a leave is
     /// announced by name, so the cluster would have marked the other member as left.
+    #[error("another member has the name of this one")]
     NameLost,
     /// The member has left, but the other members may not know that yet.
+    #[error("the others may not know of the leave: {0}")]
     Leave(CommandError),
     /// The member stopped before the signal.
+    #[error("{STOPPED}")]
     Stopped,
 }
 
@@ -77,15 +78,3 @@ impl<R: Runtime> Cluster<R> {
         outcome
     }
 }
-
-impl fmt::Display for RunError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NameLost => f.write_str("another member has the name of this one"),
-            Self::Leave(error) => write!(f, "the others may not know of the leave: {error}"),
-            Self::Stopped => f.write_str(STOPPED),
-        }
-    }
-}
-
-impl core::error::Error for RunError {}

@@ -1,6 +1,5 @@
 //! Connections that have failed because of TLS, and why. A member without TLS meets them as well.
 
-use core::fmt;
 use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -13,7 +12,8 @@ use tracing::warn;
 use crate::sync::lock::lock;
 
 /// Which side has refused what. It travels in an [`io::Error`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
 pub(crate) struct Refusal {
     pub(crate) text: String,
     /// Whether a peer that stops at the wrong moment looks the same. Such a refusal is logged only if it repeats.
@@ -38,14 +38,6 @@ impl Refusal {
         }
     }
 }
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl core::error::Error for Refusal {}
 
 impl From<Refusal> for io::Error {
     fn from(refusal: Refusal) -> Self {

@@ -79,26 +79,39 @@ pub struct SeedFailure {
 /// Why a seed was not reached.
 ///
 /// See the example of [`Cluster::join`](crate::Cluster::join).
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SeedError {
     /// The seed is malformed. The string describes what is wrong with it.
+    #[error("{0}")]
     Syntax(&'static str),
     /// The host name could not be resolved. Contains the resolver's message.
+    #[error("cannot resolve the name: {0}")]
     Resolve(String),
     /// The full state exchange with the seed failed.
+    #[error(fmt = fmt_exchange)]
     Exchange(ExchangeError),
     /// The address leads back to this member.
+    #[error("no other member answers there")]
     Itself,
     /// This member is leaving the cluster or has left it.
+    #[error("the node is leaving or has left")]
     NotAlive,
     /// This member has stopped.
+    #[error("the cluster has stopped")]
     Stopped,
     /// One side refused the other's certificate, or only one side uses TLS. The message says which side refused what.
+    #[error("TLS: {0}")]
     Tls(String),
     /// The `dial` function of a [member without sockets](crate::Cluster::start_without_sockets) failed with this
     /// message. Common system errors, such as a refused connection, are reported as [`Exchange`](Self::Exchange).
+    #[error("cannot dial: {0}")]
     Dial(String),
+}
+
+fn fmt_exchange(error: &ExchangeError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let is_unexplained = matches!(error, ExchangeError::Closed | ExchangeError::Stream(StreamFailure::Reset));
+    write!(f, "{error}{}", if is_unexplained { "; the seed's log may give the reason" } else { "" })
 }
 
 impl fmt::Display for JoinError {
@@ -128,26 +141,6 @@ impl fmt::Display for SeedFailure {
         }
     }
 }
-
-impl fmt::Display for SeedError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Syntax(what) => f.write_str(what),
-            Self::Resolve(what) => write!(f, "cannot resolve the name: {what}"),
-            Self::Exchange(error @ (ExchangeError::Closed | ExchangeError::Stream(StreamFailure::Reset))) => {
-                write!(f, "{error}; the seed's log may give the reason")
-            }
-            Self::Exchange(error) => error.fmt(f),
-            Self::Tls(what) => write!(f, "TLS: {what}"),
-            Self::Dial(what) => write!(f, "cannot dial: {what}"),
-            Self::Itself => f.write_str("no other member answers there"),
-            Self::NotAlive => f.write_str("the node is leaving or has left"),
-            Self::Stopped => f.write_str("the cluster has stopped"),
-        }
-    }
-}
-
-impl core::error::Error for SeedError {}
 
 /// The seeds of one join, with the result for each of their addresses.
 #[derive(Debug)]

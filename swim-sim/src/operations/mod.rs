@@ -33,8 +33,6 @@ mod surroundings;
 mod transfer;
 mod world;
 
-use core::fmt;
-
 pub use self::delivery::Traffic;
 pub use self::ledger::Report;
 use self::ledger::{forbid, forbid_if};
@@ -71,21 +69,14 @@ pub const RULES: [&str; 24] = [
 ];
 
 /// A promise that was not kept.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{rule}: {seen}")]
 pub struct Broken {
     /// One of [`World::rules`], or `panic`.
     pub rule: &'static str,
     /// What a program has seen.
     pub seen: String,
 }
-
-impl fmt::Display for Broken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.rule, self.seen)
-    }
-}
-
-impl core::error::Error for Broken {}
 
 type Checked = Result<(), Broken>;
 

@@ -367,18 +367,23 @@ impl core::str::FromStr for Plan {
 }
 
 /// What is wrong with a plan.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PlanError {
     /// The text is not valid JSON, or the JSON is not a plan.
+    #[error("this is not the JSON of a plan: {0}")]
     Json(String),
     /// The plan has too many nodes, or none.
+    #[error("a plan has 1 to {NODES_MAX} nodes, this one {0}")]
     Nodes(u32),
     /// The run would take too long.
+    #[error("a run takes at most {max} seconds, not {0}", max = TIME_MAX / 1000)]
     Length(u32),
     /// The plan has too many steps.
+    #[error("a plan has at most {STEPS_MAX} steps, this one {0}")]
     Steps(usize),
     /// A step refers to a node that does not exist.
+    #[error("{place} names n{node}, but the nodes are n1 to n{nodes}")]
     Nobody {
         /// Which step it is.
         place: Place,
@@ -388,11 +393,13 @@ pub enum PlanError {
         nodes: u32,
     },
     /// A step ends later than a run may last.
+    #[error("{place} is not over within {} seconds", TIME_MAX / 1000)]
     Late {
         /// Which step it is.
         place: Place,
     },
     /// A step's rate is not a probability.
+    #[error("{place} has the rate {rate}, which is not between 0 and 1")]
     Rate {
         /// Which step it is.
         place: Place,
@@ -414,24 +421,6 @@ impl fmt::Display for Place {
         write!(f, "step {} ({} at {} ms)", self.number, self.name, self.at)
     }
 }
-
-impl fmt::Display for PlanError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Json(error) => write!(f, "this is not the JSON of a plan: {error}"),
-            Self::Nodes(nodes) => write!(f, "a plan has 1 to {NODES_MAX} nodes, this one {nodes}"),
-            Self::Length(seconds) => write!(f, "a run takes at most {} seconds, not {seconds}", TIME_MAX / 1000),
-            Self::Steps(steps) => write!(f, "a plan has at most {STEPS_MAX} steps, this one {steps}"),
-            Self::Nobody { place, node, nodes } => {
-                write!(f, "{place} names n{node}, but the nodes are n1 to n{nodes}")
-            }
-            Self::Late { place } => write!(f, "{place} is not over within {} seconds", TIME_MAX / 1000),
-            Self::Rate { place, rate } => write!(f, "{place} has the rate {rate}, which is not between 0 and 1"),
-        }
-    }
-}
-
-impl core::error::Error for PlanError {}
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()

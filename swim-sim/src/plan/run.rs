@@ -6,7 +6,6 @@ mod nodes;
 mod steps;
 
 use core::cell::{Cell, RefCell};
-use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use core::panic::AssertUnwindSafe;
 use core::time::Duration;
@@ -47,24 +46,15 @@ pub struct Outcome {
 }
 
 /// Why a run failed.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Failure {
     /// The plan cannot be run.
+    #[error(transparent)]
     Plan(PlanError),
     /// A rule was broken.
+    #[error("{0}")]
     Rule(Violation),
 }
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Plan(error) => error.fmt(f),
-            Self::Rule(violation) => violation.fmt(f),
-        }
-    }
-}
-
-impl core::error::Error for Failure {}
 
 impl Plan {
     /// Runs the plan with all checkers.

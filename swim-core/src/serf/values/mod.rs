@@ -314,15 +314,17 @@ impl Expiries {
 }
 
 /// Why a value was not published. See [`Node::set_value`](crate::Node::set_value).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ValueError {
     /// The key is empty or too long. The limit is 128 bytes or `serf.value_key_size_limit`, whichever is greater.
+    #[error("a key has 1 to {KEY_LEN_MAX} bytes, not {len}: serf.value_key_size_limit can raise that")]
     Key {
         /// Length of the key in bytes.
         len: usize,
     },
     /// The value is longer than `serf.value_size_limit`.
+    #[error("value of {len} bytes, at most {limit} are allowed: see serf.value_size_limit")]
     TooLong {
         /// Length of the value in bytes.
         len: usize,
@@ -330,6 +332,7 @@ pub enum ValueError {
         limit: usize,
     },
     /// The total size of this member's values would exceed `serf.values_size_limit`.
+    #[error("all values together would take {len} bytes, at most {limit} are allowed: see serf.values_size_limit")]
     TooMuch {
         /// The total size in bytes: the lengths of all keys and values, plus 64 bytes of overhead for each key.
         len: usize,
@@ -337,31 +340,12 @@ pub enum ValueError {
         limit: usize,
     },
     /// The node uses Serf's protocol, which supports tags but not values.
+    #[error("Serf's wire format has no values: use tags, or the native wire format")]
     SerfWire,
     /// The node is leaving or has left.
+    #[error("the node is leaving or has left")]
     NotAlive,
 }
-
-impl fmt::Display for ValueError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Key { len } => {
-                write!(f, "a key has 1 to {KEY_LEN_MAX} bytes, not {len}: serf.value_key_size_limit can raise that")
-            }
-            Self::TooLong { len, limit } => {
-                write!(f, "value of {len} bytes, at most {limit} are allowed: see serf.value_size_limit")
-            }
-            Self::TooMuch { len, limit } => write!(
-                f,
-                "all values together would take {len} bytes, at most {limit} are allowed: see serf.values_size_limit"
-            ),
-            Self::SerfWire => f.write_str("Serf's wire format has no values: use tags, or the native wire format"),
-            Self::NotAlive => f.write_str("the node is leaving or has left"),
-        }
-    }
-}
-
-impl core::error::Error for ValueError {}
 
 /// How long it may take until the receivers of an announcement have fetched the values.
 const REQUESTED_WITHIN: Duration = Duration::from_millis(750);

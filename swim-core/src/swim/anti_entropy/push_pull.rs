@@ -3,7 +3,6 @@
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use core::fmt;
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -21,10 +20,11 @@ use crate::wire::message::seeding::Seeding;
 use crate::wire::message::{Bytes, Entry, FromCluster, PushPull, PushPullHeader, State};
 
 /// Why the full state of another node was refused. No part of the state was applied. See [`Admission`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MergeError {
     /// No live member in the received state supports protocol versions that are compatible with this node's.
+    #[error("incompatible versions: we speak {ours}, they {theirs}")]
     Versions {
         /// The protocol versions that this node supports.
         ours: Versions,
@@ -32,19 +32,9 @@ pub enum MergeError {
         theirs: Versions,
     },
     /// The application refused a member in the received state.
+    #[error("refused: {0}")]
     Refused(Refusal),
 }
-
-impl fmt::Display for MergeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Versions { ours, theirs } => write!(f, "incompatible versions: we speak {ours}, they {theirs}"),
-            Self::Refused(refusal) => write!(f, "refused: {refusal}"),
-        }
-    }
-}
-
-impl core::error::Error for MergeError {}
 
 /// What we know about the members, ready to be encoded as a push/pull message.
 #[derive(Debug)]

@@ -1,6 +1,5 @@
 //! The settings of TLS.
 
-use core::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -110,13 +109,6 @@ impl<'de> Deserialize<'de> for Tls {
 }
 
 /// Why the settings or files of [`Tls`] cannot be used. The message names the file and the problem.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct TlsError(pub(crate) String);
-
-impl fmt::Display for TlsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl core::error::Error for TlsError {}
