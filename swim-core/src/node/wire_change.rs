@@ -12,6 +12,7 @@ use crate::serf::wire_change::Consent;
 use crate::swim::members::cluster_id::of_changed_wire;
 use crate::time::Instant;
 use crate::wire::codec::Codec;
+use crate::wire::envelope::Envelope;
 use crate::wire::message::anti_entropy::fingerprint;
 
 impl Node {
@@ -58,8 +59,6 @@ impl Node {
 
         self.core.settle(now);
         log!(self.core, INFO, "wire_changed", members = self.core.swim.active() + 1);
-        self.envelope = envelope;
-        self.config.wire.codec = Codec::Native;
         self.core.wire_choice = WireChoice::Settled;
 
         let (mut cx, swim, serf) = self.core.parts(now);
@@ -69,11 +68,25 @@ impl Node {
             cx.outbox.push(Outgoing::WireNotice { member });
         }
 
-        swim.leave_serfs_wire(&mut cx, identity, serf.records().iter().map(|(id, _)| id));
-        fit(&mut self.envelope, swim, serf);
-        swim.announce_generation(&mut cx);
-        serf.leave_serfs_wire(&mut cx, swim);
+        swim.prepare_native_wire(&mut cx);
+        let waiting = serf.waiting_user_events();
+        self.set_codec(now, envelope);
+
+        let (mut cx, swim, serf) = self.core.parts(now);
+        swim.resume_on_native_wire(&mut cx, identity, serf.records().iter().map(|(id, _)| id));
+        serf.resume_on_native_wire(&mut cx, swim, waiting);
         self.core.commands.end_updates(Ok(()));
+    }
+
+    /// Makes all layers use the codec of `envelope`. Nothing else changes the codec of a running node.
+    pub(super) fn set_codec(&mut self, now: Instant, envelope: Envelope) {
+        let codec = envelope.config().codec;
+        self.envelope = envelope;
+        self.config.wire.codec = codec;
+        let (mut cx, swim, serf) = self.core.parts(now);
+        swim.switch_wire(&mut cx, codec);
+        serf.switch_wire(&cx, codec);
+        fit(&mut self.envelope, swim, serf);
     }
 }
 

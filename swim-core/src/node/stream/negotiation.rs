@@ -16,7 +16,7 @@ use crate::log::log;
 use crate::node::input::{ExchangeError, StreamFailure, StreamInput};
 use crate::node::stream::Stream;
 use crate::node::stream::role::{Dial, DialRetries, Initiator, Purpose, Role};
-use crate::node::{Core, Node, fit};
+use crate::node::{Core, Node};
 use crate::serf::config::Life;
 use crate::serf::evidence::{Peer, TheirSeeds};
 use crate::serf::wire_change::Consent;
@@ -129,12 +129,7 @@ impl Node {
     fn switch_wire(&mut self, now: Instant, codec: Codec) {
         let Ok(envelope) = self.envelope_in(codec) else { return };
         log!(self.core, INFO, "wire_adopted", wire = if codec == Codec::Serf { "serf" } else { "native" });
-        self.envelope = envelope;
-        self.config.wire.codec = codec;
-        let (mut cx, swim, serf) = self.core.parts(now);
-        swim.switch_wire(&mut cx, codec);
-        serf.switch_wire(&cx, codec);
-        fit(&mut self.envelope, swim, serf);
+        self.set_codec(now, envelope);
     }
 }
 
