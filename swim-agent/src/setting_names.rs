@@ -1,33 +1,125 @@
-//! The library's errors name the library's settings. The agent has other names for some, and lacks others.
+//! The library's errors and log events name the library's settings. The agent has other names for some, and lacks
+//! others, so it words these errors from their fields.
 
-/// An error text of the library that names only settings of the agent.
-pub(crate) fn translated(mut text: String) -> String {
-    for (library, agent) in PHRASES {
-        if text.contains(library) {
-            text = text.replace(library, agent);
+use core::net::IpAddr;
+
+use swim_tokio::swim_core::node::config::ConfigError;
+use swim_tokio::swim_core::serf::values::KEY_LEN_MAX;
+use swim_tokio::swim_core::{QueryError, ValueError};
+use swim_tokio::{KeysError, SetValueError};
+
+/// The agent's name for a setting of the library. `None` if the agent lacks the setting.
+fn setting(library: &str) -> Option<&str> {
+    match library {
+        "swim.allowed_networks" => Some("allowed_networks"),
+        "swim.members_max" => Some("members_max"),
+        "`advertise`" => Some("-advertise"),
+        "`bind` and `advertise`" => Some("-bind, -iface and -advertise"),
+        "streams_max" | "stream_bytes_max" => None,
+        same => Some(same),
+    }
+}
+
+/// A field of one of the library's log events, as the agent logs it. `None` if it does not apply to the agent.
+pub(crate) fn log_field(name: &'static str, value: String) -> Option<(&'static str, String)> {
+    match name {
+        "setting" => Some((name, setting(&value)?.to_owned())),
+        "error" => Some((name, key_message(value))),
+        "bytes_max" => Some(("record_size_limit", value)),
+        "runtime_hint" => None,
+        _ => Some((name, value)),
+    }
+}
+
+/// The text for a configuration that the library refuses.
+pub(crate) fn config_text(error: &ConfigError) -> String {
+    if let ConfigError::Unusable { field, reason } = *error {
+        ConfigError::Unusable { field: setting(field).unwrap_or(field), reason }.to_string()
+    } else if let ConfigError::EventRetention(time) = error {
+        format!("event_retention is {time:?}, at most a day is possible")
+    } else {
+        error.to_string()
+    }
+}
+
+/// The text for an unprotected member that would advertise the public address `ip`.
+pub(crate) fn public_address_text(ip: IpAddr) -> String {
+    format!(
+        "no private IP address found. Without a required key or TLS, anyone could control the cluster at {ip}. List \
+         the networks of all members in allowed_networks, or give all members a key, and keep encrypt_verify_incoming \
+         on. Naming the address in -advertise also works, but leaves this member open to every host that reaches it"
+    )
+}
+
+/// The text for a value that was not published. The agent has no settings for the limits of values.
+pub(crate) fn value_text(error: SetValueError) -> String {
+    if let SetValueError::Value(ValueError::Key { len }) = error {
+        format!("a key has 1 to {KEY_LEN_MAX} bytes, not {len}")
+    } else if let SetValueError::Value(ValueError::TooLong { len, limit }) = error {
+        format!("value of {len} bytes, at most {limit} are allowed")
+    } else if let SetValueError::Value(ValueError::TooMuch { len, limit }) = error {
+        format!("all values together would take {len} bytes, at most {limit} are allowed")
+    } else {
+        error.to_string()
+    }
+}
+
+/// The text for a request about keys that was not sent, or whose result is unknown.
+pub(crate) fn keys_text(error: KeysError) -> String {
+    if error == KeysError::Query(QueryError::NotEnforced) { NOT_ENFORCED.to_owned() } else { error.to_string() }
+}
+
+/// The text for a member's answer to a request about keys. The wire format carries only a text, and no kind of error.
+pub(crate) fn key_message(message: String) -> String {
+    if message == QueryError::NotEnforced.to_string() { NOT_ENFORCED.to_owned() } else { message }
+}
+
+const NOT_ENFORCED: &str = "encryption is not enforced (encrypt_verify_incoming, encrypt_verify_outgoing): finish \
+    switching it on, then change keys";
+
+#[cfg(test)]
+mod tests {
+    use swim_tokio::StartError;
+
+    use super::*;
+
+    #[test]
+    fn errors_of_values_lack_only_the_setting() {
+        let (len, limit) = (200, 100);
+        for error in [ValueError::Key { len }, ValueError::TooLong { len, limit }, ValueError::TooMuch { len, limit }] {
+            let library = error.to_string();
+            assert_eq!(value_text(SetValueError::Value(error)), library.rsplit_once(": ").unwrap().0);
         }
     }
-    text
-}
 
-/// The name under which a field of the library's log events is logged.
-pub(crate) fn field(name: &'static str) -> &'static str {
-    if name == "bytes_max" { "record_size_limit" } else { name }
-}
+    #[test]
+    fn other_errors_differ_only_in_the_names_of_settings() {
+        let ip = IpAddr::from([192, 0, 2, 1]);
+        let library = StartError::PublicAddress(ip).to_string();
+        let expected = library.replace("swim.", "").replace("wire.", "encrypt_").replace("`advertise`", "-advertise");
+        assert_eq!(public_address_text(ip), expected);
 
-const PHRASES: &[(&str, &str)] = &[
-    (": see serf.value_size_limit", ""),
-    (": serf.value_key_size_limit can raise that", ""),
-    (": see serf.values_size_limit", ""),
-    (" (its serf.message_size_limit)", ""),
-    (" (streams_max)", ""),
-    (" (stream_bytes_max)", ""),
-    ("swim.allowed_networks", "allowed_networks"),
-    ("`bind` and", "-bind, -iface and"),
-    (", or a task blocks its runtime: see `Tokio::own_thread`", ""),
-    ("`advertise`", "-advertise"),
-    ("keep wire.verify_incoming", "keep encrypt_verify_incoming"),
-    ("swim.members_max", "members_max"),
-    ("serf.event_retention ", "event_retention "),
-    ("(verify_incoming, verify_outgoing)", "(encrypt_verify_incoming, encrypt_verify_outgoing)"),
-];
+        let error = ConfigError::EventRetention(core::time::Duration::MAX);
+        assert_eq!(config_text(&error), error.to_string().replace("serf.", ""));
+
+        let library = QueryError::NotEnforced.to_string();
+        let expected = library.replace("verify_", "encrypt_verify_");
+        assert_eq!(keys_text(KeysError::Query(QueryError::NotEnforced)), expected);
+        assert_eq!(key_message(library), expected);
+    }
+
+    #[test]
+    fn log_fields_name_only_settings_of_the_agent() {
+        #[rustfmt::skip]
+        let table = [
+            (("setting", "`bind` and `advertise`"),    Some(("setting", "-bind, -iface and -advertise"))),
+            (("setting", "streams_max"),               None),
+            (("runtime_hint", "see the guide"),        None),
+            (("bytes_max", "7"),                       Some(("record_size_limit", "7"))),
+            (("error", "no file /a/swim.members_max"), Some(("error", "no file /a/swim.members_max"))),
+        ];
+        for ((name, value), expected) in table {
+            assert_eq!(log_field(name, value.to_owned()), expected.map(|(name, value)| (name, value.to_owned())));
+        }
+    }
+}

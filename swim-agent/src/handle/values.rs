@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use swim_driver::internal::files::replace::followed;
 use swim_driver::internal::files::{Claim, Predecessor, create_private};
-use swim_tokio::{Cluster, Name, SetValueError, Tokio};
+use swim_tokio::{Cluster, Name, Tokio};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tracing::{error, info, warn};
@@ -22,6 +22,7 @@ use crate::config::json;
 use crate::handle::{Agent, files};
 use crate::io_text::io_text;
 use crate::printable::printable;
+use crate::setting_names::value_text;
 use crate::whole_file;
 
 /// The values file, if there is one. The lock is held while a value is changed, so that concurrent changes reach the
@@ -138,7 +139,7 @@ impl Agent {
         lifetime: Option<Duration>,
     ) -> Result<(), String> {
         let Some((path, stored)) = &self.values_file.0 else {
-            return publish(&self.cluster, &key, bytes.as_deref(), lifetime).map_err(|error| error.to_string());
+            return publish(&self.cluster, &key, bytes.as_deref(), lifetime);
         };
         let mut stored = Arc::clone(stored).lock_owned().await;
         let path = path.clone();
@@ -163,7 +164,7 @@ impl Agent {
             }
             if let Err(refusal) = publish(&cluster, &key, bytes.as_deref(), lifetime) {
                 write(&path, kept, member.as_deref()).unwrap_or_else(|error| error!(target: "agent", "{error}"));
-                return Err(refusal.to_string());
+                return Err(refusal);
             }
             *kept = changed;
             Ok(())
@@ -172,17 +173,13 @@ impl Agent {
     }
 }
 
-fn publish(
-    cluster: &Cluster,
-    key: &str,
-    bytes: Option<&[u8]>,
-    lifetime: Option<Duration>,
-) -> Result<(), SetValueError> {
-    match (bytes, lifetime) {
+fn publish(cluster: &Cluster, key: &str, bytes: Option<&[u8]>, lifetime: Option<Duration>) -> Result<(), String> {
+    let published = match (bytes, lifetime) {
         (Some(bytes), Some(lifetime)) => cluster.set_for(key, bytes, lifetime),
         (Some(bytes), None) => cluster.set(key, bytes),
         (None, _) => cluster.remove(key),
-    }
+    };
+    published.map_err(value_text)
 }
 
 fn write(path: &Path, kept: &Kept, member: Option<&str>) -> Result<(), String> {

@@ -363,9 +363,7 @@ impl Visit for Fields {
         let mut text = String::with_capacity(if field.name() == "message" { MESSAGE_LEN } else { 0 });
         let _ = write!(text, "{value:?}");
         let text = if let Cow::Owned(escaped) = printable_lines(&text) { escaped } else { text };
-        let text =
-            if matches!(field.name(), "error" | "cause" | "setting") { setting_names::translated(text) } else { text };
-        self.0.push((setting_names::field(field.name()), shortened(text)));
+        self.0.extend(setting_names::log_field(field.name(), shortened(text)));
     }
 }
 

@@ -23,7 +23,7 @@ impl Stalls {
         if is_news {
             self.warned = Some(now);
             warn!(
-                target: "swim_driver::drive", ms = stall.as_millis(), cause = %CAUSES,
+                target: "swim_driver::drive", ms = stall.as_millis(), cause = %CAUSE, runtime_hint = %RUNTIME_HINT,
                 "this member has stood still, and may be declared failed"
             );
         }
@@ -31,8 +31,8 @@ impl Stalls {
     }
 }
 
-const CAUSES: &str =
-    "the process was paused or had no processor, or a task blocks its runtime: see `Tokio::own_thread`";
+const CAUSE: &str = "the process was paused or had no processor";
+const RUNTIME_HINT: &str = "a task may also block its runtime: see `Tokio::own_thread`";
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

@@ -177,16 +177,25 @@ impl Streams {
     pub(super) fn note_limit(&mut self, cx: &mut Cx<'_>, peer: SocketAddr, limit: Limit) {
         let stats = &mut *cx.stats;
         let (counter, cause) = match limit {
-            Limit::Streams => (&mut stats.streams_over_limit, "too many streams are open (streams_max)"),
-            Limit::Bytes => (&mut stats.stream_bytes_over_limit, "streams hold too many bytes (stream_bytes_max)"),
+            Limit::Streams => (&mut stats.streams_over_limit, "too many streams are open"),
+            Limit::Bytes => (&mut stats.stream_bytes_over_limit, "streams hold too many bytes"),
             Limit::Time => (&mut stats.stream_requests_delayed, "requests take too much processor time"),
-            Limit::Requests => (&mut stats.stream_requests_over_limit, "too many requests wait (streams_max)"),
+            Limit::Requests => (&mut stats.stream_requests_over_limit, "too many requests wait"),
             Limit::Items => (&mut stats.state_items_over_limit, "a full state has too many items for its length"),
             Limit::Replay => (&mut stats.stream_replays, "a recorded request was sent again"),
         };
         *counter += 1;
-        if self.limited.should_report(cx.now, peer.ip()) {
-            log!(cx, WARN, "streams_limited", peer = peer, cause = cause);
+        if !self.limited.should_report(cx.now, peer.ip()) {
+            return;
+        }
+        let setting = match limit {
+            Limit::Streams | Limit::Requests => Some("streams_max"),
+            Limit::Bytes => Some("stream_bytes_max"),
+            Limit::Time | Limit::Items | Limit::Replay => None,
+        };
+        match setting {
+            Some(setting) => log!(cx, WARN, "streams_limited", peer = peer, cause = cause, setting = setting),
+            None => log!(cx, WARN, "streams_limited", peer = peer, cause = cause),
         }
     }
 }

@@ -350,7 +350,8 @@ pub enum ValueError {
 /// How long it may take until the receivers of an announcement have fetched the values.
 const REQUESTED_WITHIN: Duration = Duration::from_millis(750);
 /// Maximum length of a key, in bytes.
-pub(crate) const KEY_LEN_MAX: usize = 128;
+#[doc(hidden)]
+pub const KEY_LEN_MAX: usize = 128;
 /// Upper limit for the settings `value_size_limit` and `values_size_limit`, in bytes. Also limits the total size of the
 /// values that a node accepts from another member.
 pub const VALUES_LEN_MAX: usize = 4 << 20;
