@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{self, ErrorKind, Read as _};
 use std::path::Path;
 
-use swim_core::{KeyText, Keyring};
+use swim_core::{Key, KeyText, Keyring};
 use tracing::{error, info};
 use zeroize::Zeroizing;
 
@@ -13,30 +13,43 @@ use crate::files::platform::open_shared;
 use crate::files::replace::{Readers, replace};
 
 /// Why a text is not a keyring. Keys are numbered from 1.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Fault {
     /// It is no JSON list of strings. Show only the position of the error, because its text may quote a key.
+    #[error("not a keyring: expected a JSON list of keys at line {} column {}", .0.line(), .0.column())]
     NoList(serde_json::Error),
     /// The list is empty.
+    #[error("it contains no keys")]
     Empty,
     /// This text is not 16, 24 or 32 bytes in base64.
+    #[error("key {0} is not 16, 24 or 32 bytes in base64")]
     NoKey(usize, KeyText),
     /// The keyring refuses a key, for this reason.
+    #[error("key {0}: {1}")]
     Refused(usize, String),
 }
 
-/// Decodes the contents of a file. As in Go, line breaks in a key are ignored, and so is white space around it.
+/// Decodes the contents of a file.
 pub fn parse(bytes: &[u8]) -> Result<Keyring, Fault> {
+    let mut keyring = Keyring::new();
+    for (number, key) in (1..).zip(&parse_keys(bytes)?) {
+        keyring.add(key.clone()).map_err(|error| Fault::Refused(number, error.to_string()))?;
+    }
+    if keyring.is_empty() { Err(Fault::Empty) } else { Ok(keyring) }
+}
+
+/// Decodes a list of any number of keys. As in Go, line breaks in a key are ignored, and so is white space around it.
+pub fn parse_keys(bytes: &[u8]) -> Result<Vec<Key>, Fault> {
     let json = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
     let texts: Zeroizing<Vec<String>> = serde_json::from_slice(json).map(Zeroizing::new).map_err(Fault::NoList)?;
-    let mut keyring = Keyring::new();
+    // A list that grows would leave copies of the keys behind.
+    let mut keys = Vec::with_capacity(texts.len());
     for (number, text) in (1..).zip(texts.iter()) {
         let mut line = text.trim().to_owned();
         line.retain(|c| !matches!(c, '\r' | '\n'));
-        let key = KeyText::from(line).key().ok_or_else(|| Fault::NoKey(number, text.clone().into()))?;
-        keyring.add(key).map_err(|error| Fault::Refused(number, error.to_string()))?;
+        keys.push(KeyText::from(line).key().ok_or_else(|| Fault::NoKey(number, text.clone().into()))?);
     }
-    if keyring.is_empty() { Err(Fault::Empty) } else { Ok(keyring) }
+    Ok(keys)
 }
 
 /// The contents of a file with these keys.
@@ -66,20 +79,7 @@ pub(crate) fn read(path: &Path) -> io::Result<Option<Keyring>> {
         return Err(invalid(format!("not a keyring: longer than {LEN_MAX} bytes")));
     }
 
-    parse(&bytes).map(Some).map_err(|fault| {
-        invalid(match fault {
-            Fault::NoList(error) => {
-                format!(
-                    "not a keyring: expected a JSON list of keys at line {} column {}",
-                    error.line(),
-                    error.column()
-                )
-            }
-            Fault::Empty => "it contains no keys".to_owned(),
-            Fault::NoKey(number, _) => format!("key {number} is not 16, 24 or 32 bytes in base64"),
-            Fault::Refused(number, why) => format!("key {number}: {why}"),
-        })
-    })
+    parse(&bytes).map(Some).map_err(|fault| invalid(fault.to_string()))
 }
 
 /// Replaces the file with one that only its owner can read. Fails if another kind of file is there.
@@ -111,17 +111,7 @@ const LEN_MAX: usize = 64 << 10;
 
 #[cfg(test)]
 mod tests {
-    use std::path::PathBuf;
-
-    use swim_core::Key;
-
     use super::*;
-
-    fn directory(name: &str) -> PathBuf {
-        let path = std::env::temp_dir().join(format!("swim-keyring-file-{name}-{}", std::process::id()));
-        fs::create_dir_all(&path).unwrap();
-        path
-    }
 
     fn two_keys() -> Keyring {
         let mut keyring = Keyring::new();
@@ -131,8 +121,8 @@ mod tests {
 
     #[test]
     fn the_format_is_that_of_the_agent() {
-        let (directory, agents) = (directory("format"), include_str!("../../../compat/files/2f22d23/keyring"));
-        let path = directory.join("keys");
+        let (directory, agents) = (tempfile::tempdir().unwrap(), include_str!("../../../compat/files/2f22d23/keyring"));
+        let path = directory.path().join("keys");
         write(&path, &two_keys()).unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), agents);
         for text in [format!("\u{feff}{agents}"), format!("{agents}{}", " ".repeat(LEN_MAX - agents.len()))] {
@@ -140,13 +130,32 @@ mod tests {
             assert!(read(&path).unwrap().unwrap().keys().eq(two_keys().keys()));
         }
         assert_eq!(fs::read_dir(&directory).unwrap().count(), 1, "nothing else is left");
-        fs::remove_dir_all(directory).unwrap();
+    }
+
+    /// A replay needs every key that was ever used, which may be more than a keyring holds.
+    #[test]
+    fn a_list_of_keys_may_be_empty_or_longer_than_a_keyring() {
+        let texts = (0..=Keyring::KEYS_MAX as u8).map(|byte| KeyText::new(&Key::new(&[byte; 32]).unwrap()));
+        let json = serde_json::to_vec(&Vec::from_iter(texts.map(|text| format!(" {}\r\n", text.as_str())))).unwrap();
+        assert_eq!(parse_keys(&json).unwrap().len(), Keyring::KEYS_MAX + 1);
+        assert_eq!(parse(&json).unwrap_err().to_string(), "key 65: the keyring is full");
+        assert!(parse_keys(b"[]").unwrap().is_empty());
+    }
+
+    #[test]
+    fn errors_do_not_show_keys() {
+        const KEY: &str = "HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=";
+        let error = |text: &str| parse_keys(text.replace("KEY", KEY).as_bytes()).unwrap_err().to_string();
+        for text in ["\"KEY\"", "{\"KEY\": \"KEY\"}", "[[\"KEY\"]]", "[\"KEY", "[\"KEY!\"]", "KEY"] {
+            assert!(!error(text).contains("HvY"), "{text}");
+        }
+        assert_eq!(error("\n\"KEY\""), "not a keyring: expected a JSON list of keys at line 2 column 46");
     }
 
     #[test]
     fn other_files_are_left_alone() {
-        let directory = directory("other");
-        let path = directory.join("keys");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("keys");
         let long = " ".repeat(LEN_MAX + 1);
         let table = [
             ("", "expected a JSON list"),
@@ -163,8 +172,7 @@ mod tests {
             }
             assert_eq!(fs::read_to_string(&path).unwrap(), text);
         }
-        assert_eq!(read(&directory).unwrap_err().to_string(), "not a regular file");
-        fs::remove_dir_all(directory).unwrap();
+        assert_eq!(read(directory.path()).unwrap_err().to_string(), "not a regular file");
     }
 
     #[test]
@@ -172,8 +180,8 @@ mod tests {
     fn links_permissions_and_fifos() {
         use std::os::unix::fs::{PermissionsExt as _, symlink};
 
-        let directory = directory("unix");
-        let [link, target, fifo] = ["link", "target", "fifo"].map(|name| directory.join(name));
+        let directory = tempfile::tempdir().unwrap();
+        let [link, target, fifo] = ["link", "target", "fifo"].map(|name| directory.path().join(name));
         symlink(&target, &link).unwrap();
         assert!(write(&link, &two_keys()).is_err(), "the link leads nowhere");
         fs::write(&target, r#"["AQEBAQEBAQEBAQEBAQEBAQ=="]"#).unwrap();
@@ -182,6 +190,5 @@ mod tests {
         assert_eq!(fs::metadata(&target).unwrap().permissions().mode() & 0o777, 0o600);
         assert!(std::process::Command::new("mkfifo").arg(&fifo).status().unwrap().success());
         assert_eq!(write(&fifo, &two_keys()).unwrap_err().to_string(), "not a regular file");
-        fs::remove_dir_all(directory).unwrap();
     }
 }

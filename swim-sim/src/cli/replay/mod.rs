@@ -6,7 +6,6 @@
 
 mod check;
 mod html;
-mod keys;
 mod log;
 mod replayed;
 mod timeline;
@@ -15,18 +14,19 @@ use std::io::{self, BufWriter, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use swim_core::Key;
 use swim_core::node::trace::journal::segments;
 use swim_core::node::trace::{Replay, ReplayError};
 use swim_driver::internal::explain::clock::Time;
 use swim_driver::internal::explain::lane::Inputs;
 use swim_driver::internal::explain::{self, Source as _};
-use swim_driver::internal::files::Claim;
+use swim_driver::internal::files::{Claim, keyring};
 use swim_sim::Recording;
 
 use self::check::Check;
 use self::replayed::Replayed;
 use self::timeline::Timeline;
-use super::Failure;
+use super::{Failure, at};
 
 /// Replay members' recordings (`swim agent -record=FILE`, `Options::trace`) and journals (`swim record`).
 ///
@@ -55,7 +55,7 @@ pub(super) struct Args {
 
 impl Args {
     pub(super) fn run(self) -> Result<ExitCode, Failure> {
-        let keys = self.keyring.as_deref().map(keys::read_keyring).transpose()?.unwrap_or_default();
+        let keys = self.keyring.as_deref().map(read_keys).transpose()?.unwrap_or_default();
         let mut sources = Vec::new();
         for (n, path) in self.files.iter().enumerate() {
             // A pattern of the shell may also match the later files of a recording, and its lock.
@@ -82,6 +82,10 @@ impl Args {
             Ok(_) | Err(_) => Ok(ExitCode::SUCCESS),
         }
     }
+}
+
+fn read_keys(path: &Path) -> Result<Vec<Key>, Failure> {
+    at(path, std::fs::read(path).and_then(|bytes| keyring::parse_keys(&bytes).map_err(io::Error::other)))
 }
 
 /// A recording, and its first file.
