@@ -137,36 +137,22 @@ const LEFTOVER_LEN_MAX: u64 = 16 << 20;
 
 #[cfg(test)]
 mod tests {
+    use tempfile::TempDir;
+
     use super::*;
     use crate::files::Claim;
 
-    struct Directory(PathBuf);
-
-    impl Directory {
-        fn new(name: &str) -> Self {
-            let path = std::env::temp_dir().join(format!("swim-replace-{name}-{}", std::process::id()));
-            fs::create_dir_all(&path).unwrap();
-            Self(path)
-        }
-
-        fn file(&self, name: &str, text: &str) -> PathBuf {
-            let path = self.0.join(name);
-            fs::write(&path, text).unwrap();
-            path
-        }
-    }
-
-    impl Drop for Directory {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
-        }
+    fn file(directory: &TempDir, name: &str, text: &str) -> PathBuf {
+        let path = directory.path().join(name);
+        fs::write(&path, text).unwrap();
+        path
     }
 
     /// If a file is overwritten in place with a shorter text, nothing of the old text remains.
     #[test]
     fn written_over() {
-        let directory = Directory::new("over");
-        let path = directory.file("tags.json", "{\"dc\": \"east\", \"role\": \"web\"}");
+        let directory = TempDir::new().unwrap();
+        let path = file(&directory, "tags.json", "{\"dc\": \"east\", \"role\": \"web\"}");
         write_over(&path, b"{}").unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "{}");
         write_over(&path, b"{\"role\": \"db\"}").unwrap();
@@ -177,8 +163,8 @@ mod tests {
     /// member, and not with a mixture.
     #[test]
     fn a_shared_file_can_be_written_over() {
-        let directory = Directory::new("shared-over");
-        let path = &directory.file("keys.json", "");
+        let directory = TempDir::new().unwrap();
+        let path = &file(&directory, "keys.json", "");
         let texts = ["[\"a\"]", "[\"a\", \"b\", \"c\"]"];
         for _ in 0..100 {
             std::thread::scope(|scope| {
@@ -194,8 +180,8 @@ mod tests {
 
     #[test]
     fn a_claim_outlasts_the_file() {
-        let directory = Directory::new("claim");
-        let path = directory.file("values.json", "");
+        let directory = TempDir::new().unwrap();
+        let path = file(&directory, "values.json", "");
         let claim = Claim::take(&path).unwrap();
         for _ in 0..3 {
             assert_eq!(Claim::take(&path).unwrap_err().kind(), ErrorKind::ResourceBusy);
@@ -204,15 +190,15 @@ mod tests {
         }
         drop(claim);
         assert!(Claim::take(&path).is_ok());
-        assert_eq!(fs::read_dir(&directory.0).unwrap().count(), 1, "nothing else is left");
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 1, "nothing else is left");
     }
 
     #[cfg(unix)]
     #[test]
     fn a_backup_and_a_claim_do_not_meet() {
         use rustix::fs::{FlockOperation, flock};
-        let directory = Directory::new("backup");
-        let paths = ["snapshot", "snapshot.swim-lock"].map(|name| directory.file(name, ""));
+        let directory = TempDir::new().unwrap();
+        let paths = ["snapshot", "snapshot.swim-lock"].map(|name| file(&directory, name, ""));
         let backup = paths.each_ref().map(|path| File::open(path).unwrap());
         backup.iter().for_each(|file| flock(file, FlockOperation::LockShared).unwrap());
         let _claim = Claim::take(&paths[0]).unwrap();
@@ -222,8 +208,8 @@ mod tests {
     #[cfg(unix)]
     #[test]
     fn a_lock_that_cannot_be_made_stops_nobody() {
-        let directory = Directory::new("no-lock");
-        let (path, other) = (directory.file("values", ""), directory.file("values.swim-lock", "notes"));
+        let directory = TempDir::new().unwrap();
+        let (path, other) = (file(&directory, "values", ""), file(&directory, "values.swim-lock", "notes"));
         drop([Claim::take(&path).unwrap(), Claim::take(&path).unwrap()]);
         assert_eq!(fs::read_to_string(other).unwrap(), "notes");
     }

@@ -425,8 +425,8 @@ mod tests {
 
     #[test]
     fn a_trace_is_complete_private_and_never_overwritten() {
-        let path = std::env::temp_dir().join(format!("swim-trace-{}", std::process::id()));
-        let _ = std::fs::remove_file(&path);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("trace");
         let trace = Arc::new(Trace::default());
         let mut sink = TraceSink(trace.clone());
         let files = Files::create(TraceOptions::new(&path)).unwrap();
@@ -449,17 +449,15 @@ mod tests {
             assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         }
         assert_eq!(create_private(&path).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
-        std::fs::remove_file(&path).unwrap();
-        clear_journal(&path).unwrap();
     }
 
     /// Checks that all files together contain the whole trace, that each file stays within its limit, and that the
     /// trace ends after the record that reaches the total limit.
     #[test]
     fn full_files_are_followed_by_others_up_to_a_limit() {
-        let path = std::env::temp_dir().join(format!("swim-trace-files-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("trace");
         let nth = |n| nth(&path, n);
-        (0..6).for_each(|n| drop(std::fs::remove_file(nth(n))));
         let options = TraceOptions { file_bytes_max: 100, bytes_max: 340, ..TraceOptions::new(&path) };
         let mut files = Files::create(options).unwrap();
         let mut records = (0..).map(|n: u8| {
@@ -496,25 +494,20 @@ mod tests {
         std::fs::remove_file(&path).unwrap();
         drop(Files::create(TraceOptions { move_old: true, ..TraceOptions::new(&path) }).unwrap());
         assert!((0..4).all(|n| self::nth(&old, n).exists()));
-        (0..4).for_each(|n| std::fs::remove_file(self::nth(&old, n)).unwrap());
         // Check that an existing file is not overwritten when the trace needs a second file.
         let options = TraceOptions { path: nth(9), file_bytes_max: 1, ..TraceOptions::new(&path) };
-        let _ = std::fs::remove_file(nth(9));
         let mut files = Files::create(options).unwrap();
         std::fs::write(format!("{}.1", nth(9).display()), b"precious").unwrap();
         assert!(files.write(b"first").unwrap());
         assert_eq!(files.write(b"second").unwrap_err().kind(), io::ErrorKind::AlreadyExists);
         assert_eq!(std::fs::read(nth(9)).unwrap(), b"first");
-        (0..10).for_each(|n| drop(std::fs::remove_file(nth(n))));
-        [&path, &old, &nth(9)].into_iter().try_for_each(|path| clear_journal(path)).unwrap();
-        std::fs::remove_file(format!("{}.1", nth(9).display())).unwrap();
     }
 
     /// Checks that traces and empty files are renamed, and that nothing else is.
     #[test]
     fn only_traces_are_renamed() {
-        let directory = std::env::temp_dir().join(format!("swim-trace-others-{}", std::process::id()));
-        let path = directory.join("trace");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("trace");
         let start = || Files::create(TraceOptions { move_old: true, ..TraceOptions::new(&path) });
         std::fs::create_dir_all(&path).unwrap();
         assert_eq!(start().unwrap_err().to_string(), "is a directory");
@@ -532,16 +525,14 @@ mod tests {
             std::os::unix::fs::symlink("/dev/null", &path).unwrap();
             assert_eq!(start().unwrap_err().to_string(), "exists, and is not a recording");
         }
-        std::fs::remove_dir_all(&directory).unwrap();
     }
 
     /// Checks that a new trace is not mixed with the files of an earlier one whose first file is missing. These files
     /// and an older trace, which was renamed before, must stay.
     #[test]
     fn a_trace_without_its_first_file_makes_room() {
-        let directory = std::env::temp_dir().join(format!("swim-trace-rest-{}", std::process::id()));
-        std::fs::create_dir_all(&directory).unwrap();
-        let at = |name: &str| directory.join(name);
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name: &str| directory.path().join(name);
         for name in ["trace.1", "trace.2", "trace.old", "trace.old.1"] {
             std::fs::write(at(name), name).unwrap();
         }
@@ -564,16 +555,13 @@ mod tests {
         for (name, text) in expected {
             assert_eq!(std::fs::read_to_string(at(name)).unwrap(), text, "{name}");
         }
-        drop(files);
-        std::fs::remove_dir_all(&directory).unwrap();
     }
 
     /// Files that only have the names of a trace's files are never replaced or deleted.
     #[test]
     fn other_files_beside_a_trace_are_kept() {
-        let directory = std::env::temp_dir().join(format!("swim-trace-beside-{}", std::process::id()));
-        std::fs::create_dir_all(&directory).unwrap();
-        let at = |name: &str| directory.join(name);
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name: &str| directory.path().join(name);
         let start = || Files::create(TraceOptions { move_old: true, ..TraceOptions::new(at("trace")) })?.write(MAGIC);
         let names = ["trace.1", "trace.1.old", "trace.journal", "trace.old", "trace.old.1", "trace.old.2"];
         names.iter().for_each(|name| std::fs::write(at(name), name).unwrap());
@@ -585,7 +573,6 @@ mod tests {
         let mut texts: Vec<_> = files.map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap()).collect();
         texts.sort();
         assert_eq!(texts, [&["", "", "swimtrc", "swimtrc"][..], &names].concat());
-        std::fs::remove_dir_all(&directory).unwrap();
     }
 
     #[test]

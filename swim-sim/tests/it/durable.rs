@@ -18,15 +18,13 @@ struct Scene<'a> {
     disks: PathBuf,
 }
 
-fn story(name: &str, play: impl AsyncFn(&Scene<'_>)) {
+fn story(play: impl AsyncFn(&Scene<'_>)) {
     for seed in 0..3 {
-        let disks = std::env::temp_dir().join(format!("swim-durable-{name}-{}-{seed}", std::process::id()));
-        fs::create_dir_all(&disks).unwrap();
+        let disks = tempfile::tempdir().unwrap();
         run(seed, async |sim| {
             ["a", "b", "c", "d", "e"].iter().for_each(|name| sim.node(name, |_| core::future::pending::<()>()));
-            play(&Scene { sim, disks: disks.clone() }).await;
+            play(&Scene { sim, disks: disks.path().to_owned() }).await;
         });
-        fs::remove_dir_all(disks).unwrap();
     }
 }
 
@@ -79,7 +77,7 @@ async fn deploy(cluster: Cluster<Simulated>, expected: &str) {
 #[test]
 fn a_member_that_has_left_gets_the_events_of_its_absence() {
     for seeds in [&["a"][..], &["c", "a", "b"]] {
-        story("deploy", async |scene| {
+        story(async |scene| {
             let (a, _b) = (scene.start("a", seeds).await, scene.start("b", seeds).await);
             let c = scene.start("c", seeds).await;
             scene.send(&a, "x").await;
@@ -97,7 +95,7 @@ fn a_member_that_has_left_gets_the_events_of_its_absence() {
 
 #[test]
 fn a_member_that_has_left_dials_nobody_and_keeps_its_place_while_it_is_alone() {
-    story("alone", async |scene| {
+    story(async |scene| {
         let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
         scene.send(&a, "x").await;
         deploy(c, "x").await;
@@ -113,7 +111,7 @@ fn a_member_that_has_left_dials_nobody_and_keeps_its_place_while_it_is_alone() {
 #[test]
 fn a_seed_that_has_left_gets_the_events_of_its_absence_when_its_cluster_merges_in() {
     for (was_member, before) in [(true, "x"), (true, ""), (false, "x"), (false, "")] {
-        story("seed", async |scene| {
+        story(async |scene| {
             let (a, c) = (scene.start("a", &["a"]).await, scene.start("c", &["a"]).await);
             if was_member {
                 deploy(scene.start("b", &["a"]).await, "").await;
@@ -138,7 +136,7 @@ fn a_seed_that_has_left_gets_the_events_of_its_absence_when_its_cluster_merges_i
 #[test]
 fn a_moved_member_goes_on_after_its_unread_events_if_the_clusters_merge() {
     for is_joining in [true, false] {
-        story("merged", async |scene| {
+        story(async |scene| {
             let (a, b) = (scene.start("a", &[]).await, scene.start("b", &["a"]).await);
             let (c, d) = (scene.start("c", &["a"]).await, scene.start("d", &[]).await);
             scene.send(&d, "o").await;
@@ -161,7 +159,7 @@ fn a_moved_member_goes_on_after_its_unread_events_if_the_clusters_merge() {
 /// Version 0.1.8 handles events while it leaves, but no longer records them. Here, `y` stands for such an event.
 #[test]
 fn the_cursor_does_not_survive_a_leave_of_an_older_version() {
-    story("older", async |scene| {
+    story(async |scene| {
         let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
         scene.send(&a, "x").await;
         deploy(c, "x").await;
@@ -177,7 +175,7 @@ fn the_cursor_does_not_survive_a_leave_of_an_older_version() {
 
 #[test]
 fn a_member_that_moves_to_another_cluster_brings_no_events_and_gets_no_old_ones() {
-    story("moved", async |scene| {
+    story(async |scene| {
         let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
         let (d, e) = (scene.start("d", &[]).await, scene.start("e", &["d"]).await);
         let mut others = [d.events(), e.events()];
@@ -197,7 +195,7 @@ fn a_member_that_moves_to_another_cluster_brings_no_events_and_gets_no_old_ones(
 
 #[test]
 fn a_backup_from_before_the_last_restart_repeats_no_event() {
-    story("backup", async |scene| {
+    story(async |scene| {
         let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
         scene.send(&a, "xy").await;
         scene.copy("c", "backup");
@@ -217,7 +215,7 @@ fn a_backup_from_before_the_last_restart_repeats_no_event() {
 /// The same file would remain after a crash at the time of the backup.
 #[test]
 fn a_backup_of_the_last_process_repeats_the_later_events() {
-    story("recent", async |scene| {
+    story(async |scene| {
         let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
         let mut events = c.events();
         scene.send(&a, "x").await;
@@ -235,7 +233,7 @@ fn a_backup_of_the_last_process_repeats_the_later_events() {
 /// The cluster then has a new identity.
 #[test]
 fn all_members_may_have_left() {
-    story("all", async |scene| {
+    story(async |scene| {
         let (a, b) = (scene.start("a", &[]).await, scene.start("b", &["a"]).await);
         scene.send(&a, "x").await;
         deploy(b, "x").await;
@@ -250,7 +248,7 @@ fn all_members_may_have_left() {
 #[test]
 fn a_snapshot_under_a_new_name_reports_what_its_writer_has_missed() {
     for (is_gone, meanwhile, expected) in [(true, "yz", "[2]n"), (true, "", "n"), (false, "yz", "n")] {
-        story("renamed", async |scene| {
+        story(async |scene| {
             let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
             scene.send(&a, "x").await;
             assert_eq!(scene.heard(&c).await, "x");
@@ -271,7 +269,7 @@ fn a_snapshot_under_a_new_name_reports_what_its_writer_has_missed() {
 #[test]
 fn a_snapshot_under_a_new_name_reports_when_its_writer_turns_out_to_be_gone() {
     for (is_gone, leaves, expected) in [(true, false, "[2]"), (false, false, ""), (false, true, "")] {
-        story("recreated", async |scene| {
+        story(async |scene| {
             let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
             let e = scene.start("e", &["a"]).await;
             scene.send(&a, "x").await;
@@ -301,7 +299,7 @@ fn a_snapshot_under_a_new_name_reports_when_its_writer_turns_out_to_be_gone() {
 
 #[test]
 fn a_kill_loses_no_event_that_waits_for_coalescing() {
-    story("coalesced", async |scene| {
+    story(async |scene| {
         let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
         a.user_event(b"x", None, true).unwrap();
         scene.sim.sleep(ms(500)).await;
@@ -313,7 +311,7 @@ fn a_kill_loses_no_event_that_waits_for_coalescing() {
 
 #[test]
 fn two_readers_get_each_of_500_events_once_through_25_kills() {
-    story("kills", async |scene| {
+    story(async |scene| {
         let (a, mut c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
         let (mut rng, mut numbers) = (Rng::new(7), 0..500_u16);
         let mut got = [Vec::new(), Vec::new()];

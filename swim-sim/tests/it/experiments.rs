@@ -182,9 +182,8 @@ fn a_cold_start_is_seen_to_its_end() {
 #[test]
 #[ignore = "heavy"]
 fn the_program_keeps_what_it_found() {
-    let folder = std::env::temp_dir().join(format!("swim-sim-{}", std::process::id()));
-    fs::create_dir_all(&folder).expect("a folder");
-    let path = |name: &str| folder.join(name).to_str().expect("UTF-8").to_owned();
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = |name: &str| folder.path().join(name).to_str().expect("UTF-8").to_owned();
     let swim_sim = |arguments: &[&str]| {
         let done = Command::new(env!("CARGO_BIN_EXE_swim-sim")).args(arguments).output().expect("the program starts");
         (
@@ -229,7 +228,6 @@ fn the_program_keeps_what_it_found() {
         let (code, _, said) = swim_sim(arguments);
         assert!(code.is_some_and(|code| code > 0) && said.contains(complaint), "{arguments:?}: {said}");
     }
-    fs::remove_dir_all(&folder).expect("removed");
 }
 
 #[test]

@@ -12,8 +12,9 @@ use swim_driver::Options;
 use swim_sim::network::{Fault, Route};
 use swim_sim::rng::Rng;
 use swim_sim::{Recording, ms, run, secs};
+use tempfile::TempDir;
 
-use crate::replay::{Directory, text};
+use crate::replay::{text, write};
 use crate::timeline::{NAMES, Scene, objects, printed, replay, serf_wire, without_udp};
 
 #[rustfmt::skip]
@@ -23,7 +24,7 @@ const FAULTS: [&str; 12] = [
 ];
 
 /// Records a cluster with keys, in which `d` has the fault.
-fn incident(seed: u64, directory: &Directory, world: &'static str, fault: &str) {
+fn incident(seed: u64, directory: &TempDir, world: &'static str, fault: &str) {
     let (mut rng, key) = (Rng::new(seed), Rc::new(Cell::new(1)));
     let adjust = {
         let key = key.clone();
@@ -89,12 +90,12 @@ fn ask(seeds: impl Iterator<Item = u64> + Clone, subsets: usize) -> (Vec<String>
     let (mut wrong, mut unnamed, mut failures) = (Vec::new(), Vec::new(), 0);
     for seed in seeds.clone() {
         let (fault, world) = (FAULTS[seed as usize % 12], ["native", "serf", "tcp"][seed as usize / 12 % 3]);
-        let (directory, mut rng) = (Directory::new(&format!("incident-{seed}")), Rng::new(!seed));
+        let (directory, mut rng) = (TempDir::new().unwrap(), Rng::new(!seed));
         incident(seed, &directory, world, fault);
-        directory.write("keys", KEYS);
+        write(&directory, "keys", KEYS);
         for share in [1.0].into_iter().chain([0.6, 0.3].into_iter().cycle().take(subsets)) {
             let mut files = Vec::new();
-            for name in NAMES.into_iter().chain(["d.old"]).filter(|name| directory.0.join(name).exists()) {
+            for name in NAMES.into_iter().chain(["d.old"]).filter(|name| directory.path().join(name).exists()) {
                 let file = if rng.chance(0.7) { format!("{name}.journal") } else { name.to_owned() };
                 files.extend(rng.chance(share).then_some(file));
             }
@@ -144,7 +145,7 @@ fn thin_evidence_names_no_wrong_cause() {
 #[ignore = "heavy"]
 fn a_crash_is_not_blamed_on_the_host_if_nobody_recorded_has_dialled() {
     for seed in 0..3 {
-        let directory = Directory::new(&format!("undialled-{seed}"));
+        let directory = TempDir::new().unwrap();
         run(seed, async |sim| {
             let adjust = |options: &mut Options| {
                 serf_wire(options);
@@ -166,7 +167,7 @@ fn a_crash_is_not_blamed_on_the_host_if_nobody_recorded_has_dialled() {
 /// Its journal has no gap, so what it did after the pause seems to have happened during it.
 #[test]
 fn a_machine_whose_clocks_all_stood_still_is_not_said_to_have_run() {
-    let directory = Directory::new("frozen");
+    let directory = TempDir::new().unwrap();
     run(1, async |sim| {
         let adjust = |options: &mut Options| (options.trace, options.journal_bytes_max) = (None, 128 << 10);
         let scene = Scene::start(sim, &directory, adjust).await;
@@ -176,7 +177,7 @@ fn a_machine_whose_clocks_all_stood_still_is_not_said_to_have_run() {
         sim.sleep(secs(8)).await;
         sim.heal();
         sim.sleep(secs(10)).await;
-        NAMES.into_iter().for_each(|name| _ = directory.write(name, scene.member(name).journal().unwrap()));
+        NAMES.into_iter().for_each(|name| _ = write(&directory, name, scene.member(name).journal().unwrap()));
     });
     let said = printed(&directory, &NAMES, &["--why=d"]);
     assert!(said.contains("paused virtual machine") && !said.contains("it ran"), "{said}");
@@ -200,7 +201,7 @@ fn no_cause_is_wrong_in_any_view_of_a_partition() {
 #[test]
 #[ignore = "heavy"]
 fn a_flood_displaces_nothing_and_leaves_no_payload() {
-    let directory = Directory::new("ring");
+    let directory = TempDir::new().unwrap();
     run(1, async |sim| {
         let adjust = |options: &mut Options| (options.trace, options.journal_bytes_max) = (None, 128 << 10);
         let scene = Scene::start(sim, &directory, adjust).await;
@@ -215,30 +216,30 @@ fn a_flood_displaces_nothing_and_leaves_no_payload() {
         for name in NAMES {
             let journal = scene.member(name).journal().unwrap();
             assert!(journal.len() <= 128 << 10 && !journal.windows(12).any(|part| part == b"confidential"));
-            directory.write(name, journal);
+            write(&directory, name, journal);
         }
     });
     assert_eq!(objects(&directory, &NAMES, &["--why=d"])[0]["cause"], "paused");
     let gaps = objects(&directory, &NAMES, &["--kind=gap,lost", "--from=250"]);
     assert!(gaps.len() == 6 && gaps.iter().all(|gap| gap["kind"] == "gap"), "{gaps:?}");
-    let events = Recording::open(directory.0.join("b")).unwrap().events().unwrap();
+    let events = Recording::open(directory.path().join("b")).unwrap().events().unwrap();
     assert!(events.iter().any(|(_, event)| matches!(event, Event::Member { kind: MemberEvent::Failed, .. })));
     let late = events.iter().filter(|(time, _)| *time > secs(1000));
     assert_eq!(late.map(|(_, it)| if let Event::Missed { count } = it { *count } else { 0 }).sum::<u64>(), 3000);
 
     printed(&directory, &NAMES, &["--why=d", "--html=page"]);
-    assert!(fs::read_to_string(directory.0.join("page")).unwrap().contains(r#""focus":[21"#));
+    assert!(fs::read_to_string(directory.path().join("page")).unwrap().contains(r#""focus":[21"#));
 }
 
 #[test]
 #[ignore = "heavy"]
 fn a_reboot_is_named_from_two_saves_of_each_journal() {
     for (is_reboot, cause) in [(true, "rebooted"), (false, "unknown")] {
-        let directory = Directory::new(&format!("reboot-{cause}"));
+        let directory = TempDir::new().unwrap();
         run(1, async |sim| {
             let adjust = |options: &mut Options| (options.trace, options.journal_bytes_max) = (None, 128 << 10);
             let scene = Scene::start(sim, &directory, adjust).await;
-            directory.write("earlier", scene.member("a").journal().unwrap());
+            write(&directory, "earlier", scene.member("a").journal().unwrap());
             sim.partition(&[&["d"]]);
             sim.sleep(secs(15)).await;
             if is_reboot {
@@ -251,7 +252,7 @@ fn a_reboot_is_named_from_two_saves_of_each_journal() {
             sim.power_off("d");
             sim.restart("d");
             sim.sleep(secs(5)).await;
-            NAMES.iter().for_each(|name| _ = directory.write(name, scene.member(name).journal().unwrap()));
+            NAMES.iter().for_each(|name| _ = write(&directory, name, scene.member(name).journal().unwrap()));
         });
         assert_eq!(objects(&directory, &[&["earlier"], &NAMES[..]].concat(), &["--why=d"])[0]["cause"], cause);
     }
@@ -259,7 +260,7 @@ fn a_reboot_is_named_from_two_saves_of_each_journal() {
 
 /// A member is paused `before` the end, long after the recordings have reached their limit.
 fn outlast(bytes_max: u64, seconds: u64, before: u64) {
-    let directory = Directory::new(&format!("outlast-{seconds}"));
+    let directory = TempDir::new().unwrap();
     run(2, async |sim| {
         let adjust = move |options: &mut Options| options.trace.as_mut().unwrap().bytes_max = bytes_max;
         let scene = Scene::start(sim, &directory, adjust).await;
@@ -270,9 +271,10 @@ fn outlast(bytes_max: u64, seconds: u64, before: u64) {
         sim.sleep(secs(before)).await;
     });
     assert_eq!(objects(&directory, &NAMES, &["--why=d"])[0]["cause"], "paused");
-    let used: u64 = ["a", "a.journal"].iter().map(|name| fs::metadata(directory.0.join(name)).unwrap().len()).sum();
+    let used: u64 =
+        ["a", "a.journal"].iter().map(|name| fs::metadata(directory.path().join(name)).unwrap().len()).sum();
     assert!(used <= bytes_max + 2000, "{used}: only the last write may exceed the limit");
-    assert!(Recording::open(directory.0.join("a")).unwrap().replay().unwrap().run().unwrap() > 1000);
+    assert!(Recording::open(directory.path().join("a")).unwrap().replay().unwrap().run().unwrap() > 1000);
 }
 
 #[test]
@@ -290,20 +292,20 @@ fn a_failure_on_the_thirtieth_day_is_explained() {
 #[test]
 #[ignore = "heavy"]
 fn a_crash_loop_keeps_its_first_crash() {
-    let directory = Directory::new("loop");
+    let directory = TempDir::new().unwrap();
     run(3, async |sim| {
         let _scene = Scene::start(sim, &directory, |_| {}).await;
         for uptime in [0, 700] {
             sim.sleep(secs(uptime)).await;
-            let first = fs::read(directory.0.join("d")).unwrap();
+            let first = fs::read(directory.path().join("d")).unwrap();
             for _ in 0..5 {
                 sim.crash("d");
                 sim.sleep(secs(1)).await;
                 sim.restart("d");
                 sim.sleep(secs(3)).await;
             }
-            assert!(fs::read(directory.0.join("d.crash")).unwrap().starts_with(&first));
-            assert!(directory.0.join("d.crash.journal").exists());
+            assert!(fs::read(directory.path().join("d.crash")).unwrap().starts_with(&first));
+            assert!(directory.path().join("d.crash.journal").exists());
         }
     });
 }
@@ -312,18 +314,18 @@ fn a_crash_loop_keeps_its_first_crash() {
 #[test]
 #[ignore = "heavy"]
 fn another_version_reads_the_same() {
-    let directory = Directory::new("upgraded");
+    let directory = TempDir::new().unwrap();
     incident(4, &directory, "native", "not_receiving");
-    directory.write("keys", KEYS);
-    let open = || Recording::open(directory.0.join("a")).unwrap().with_keys(Key::new(&[1; 32]));
+    write(&directory, "keys", KEYS);
+    let open = || Recording::open(directory.path().join("a")).unwrap().with_keys(Key::new(&[1; 32]));
     let read =
         || (open().events().unwrap(), objects(&directory, &NAMES, &["--keyring=keys", "--why=d"])[0]["cause"].clone());
     let before = read();
     for name in NAMES {
-        let mut bytes = fs::read(directory.0.join(name)).unwrap();
+        let mut bytes = fs::read(directory.path().join(name)).unwrap();
         let last_digit = bytes.windows(9).position(|part| part == br#"],"start""#).unwrap() - 1;
         bytes[last_digit] ^= 1;
-        directory.write(name, bytes);
+        write(&directory, name, bytes);
     }
     assert!(open().replay().unwrap().run().is_err());
     assert_eq!(read(), before);

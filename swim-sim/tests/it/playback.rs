@@ -10,8 +10,8 @@ use futures_lite::future::zip;
 use swim_core::node::trace::journal::segments;
 use swim_driver::{Cluster, Event, Events, Key, Options, Runtime as _, TraceOptions, Watch};
 use swim_sim::{Recording, Simulated, block_on, ms, run, secs};
+use tempfile::TempDir;
 
-use crate::replay::Directory;
 use crate::services::Members;
 
 type Seen<T> = Vec<(Duration, T)>;
@@ -42,8 +42,8 @@ async fn observe([all, staying]: [Watch<Simulated>; 2], mut events: Events) -> O
 }
 
 /// `b` changes its values and tags, restarts with the same first value, and leaves slowly. `c` crashes.
-fn incident(directory: &Directory, is_coalesced: bool) -> (Recording, Observed) {
-    let (path, observed) = (directory.0.join(format!("{is_coalesced}.trace")), Rc::new(RefCell::new(None)));
+fn incident(directory: &TempDir, is_coalesced: bool) -> (Recording, Observed) {
+    let (path, observed) = (directory.path().join(format!("{is_coalesced}.trace")), Rc::new(RefCell::new(None)));
     let options = |name: &str| {
         let mut options = Options::lan(name, ([0, 0, 0, 0], 7946).into());
         options.seeds = vec!["a".into()];
@@ -99,7 +99,7 @@ fn incident(directory: &Directory, is_coalesced: bool) -> (Recording, Observed) 
 
 #[test]
 fn watches_and_events_are_as_they_were_and_come_at_their_times() {
-    let directory = Directory::new("playback");
+    let directory = TempDir::new().unwrap();
     for is_coalesced in [false, true] {
         let (recording, ((all, staying), events)) = incident(&directory, is_coalesced);
         assert!(all.len() > 10 && all != staying, "{all:#?}");
@@ -117,8 +117,8 @@ fn watches_and_events_are_as_they_were_and_come_at_their_times() {
 /// A restart replaces all values at once, and so removes keys that no message names.
 #[test]
 fn values_that_end_with_their_process_are_not_played_beyond_it() {
-    let directory = Directory::new("playback-restart");
-    let path = directory.0.join("trace");
+    let directory = TempDir::new().unwrap();
+    let path = directory.path().join("trace");
     run(1, async |sim| {
         let members = Members::default();
         members.start(sim, "m0", |options| options.trace = Some(TraceOptions::new(&path)), async |_| {});
@@ -258,8 +258,8 @@ fn a_full_journal_plays_no_outage_that_never_was() {
 #[test]
 #[ignore = "heavy"]
 fn a_full_recording_ends_without_a_member_that_its_journal_has_forgotten() {
-    let directory = Directory::new("playback-full");
-    let mut trace = TraceOptions::new(directory.0.join("trace"));
+    let directory = TempDir::new().unwrap();
+    let mut trace = TraceOptions::new(directory.path().join("trace"));
     trace.bytes_max = 1 << 20;
     run(1, async |sim| {
         let members = Members::default();

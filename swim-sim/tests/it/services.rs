@@ -215,8 +215,8 @@ fn new_seeds_are_resolved_at_once() {
 #[test]
 fn a_keyring_file_that_could_not_be_written_is_written_later() {
     crate::members::stories(1, async |all, rng| {
-        let directory = std::env::temp_dir().join(format!("swim-keys-later-{}", std::process::id()));
-        let (path, obstacle) = (directory.join("keys"), directory.join("keys.new"));
+        let directory = tempfile::tempdir().unwrap();
+        let (path, obstacle) = (directory.path().join("keys"), directory.path().join("keys.new"));
         std::fs::create_dir_all(&obstacle).unwrap();
         std::fs::write(&path, r#"["HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8="]"#).unwrap();
         all.start(&["a"], rng, |options| options.keyring_file = Some(path.clone())).await;
@@ -225,7 +225,6 @@ fn a_keyring_file_that_could_not_be_written_is_written_later() {
         std::fs::remove_dir(obstacle).unwrap();
         all.sim.sleep(secs(61)).await;
         assert_eq!(std::fs::read_to_string(path).unwrap().matches('=').count(), 2);
-        std::fs::remove_dir_all(directory).unwrap();
     });
 }
 

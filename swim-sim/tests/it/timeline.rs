@@ -13,8 +13,9 @@ use serde_json::Value;
 use swim_core::{Codec, Delivery, Event, Key, MemberEvent, Query, Transport};
 use swim_driver::{Cluster, Options, TraceOptions};
 use swim_sim::{Recording, Simulated, Simulation, TestNet, for_seeds, ms, run, secs};
+use tempfile::TempDir;
 
-use crate::replay::{Directory, text};
+use crate::replay::{text, write};
 
 pub(crate) const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
@@ -29,12 +30,12 @@ pub(crate) struct Scene<'a> {
 impl<'a> Scene<'a> {
     pub(crate) async fn start(
         sim: &'a Simulation,
-        directory: &Directory,
+        directory: &TempDir,
         adjust: impl Fn(&mut Options) + Clone + 'static,
     ) -> Self {
         let members = Rc::new(RefCell::new(BTreeMap::new()));
         for name in NAMES {
-            let (members, path, adjust) = (members.clone(), directory.0.join(name), adjust.clone());
+            let (members, path, adjust) = (members.clone(), directory.path().join(name), adjust.clone());
             sim.node(name, move |_| {
                 let mut options = Options::lan(name, ([0, 0, 0, 0], 7946).into());
                 options.seeds = vec!["a".into()];
@@ -80,18 +81,18 @@ impl<'a> Scene<'a> {
     }
 }
 
-pub(crate) fn replay(directory: &Directory, files: &[&str], arguments: &[&str]) -> Output {
+pub(crate) fn replay(directory: &TempDir, files: &[&str], arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_swim-sim"));
-    command.current_dir(&directory.0).arg("replay").args(files).args(arguments).output().unwrap()
+    command.current_dir(directory.path()).arg("replay").args(files).args(arguments).output().unwrap()
 }
 
-pub(crate) fn printed(directory: &Directory, files: &[&str], arguments: &[&str]) -> String {
+pub(crate) fn printed(directory: &TempDir, files: &[&str], arguments: &[&str]) -> String {
     let output = replay(directory, files, arguments);
     assert!(output.status.success(), "{files:?} {arguments:?}: {}", text(&output.stderr));
     text(&output.stdout).to_owned()
 }
 
-pub(crate) fn objects(directory: &Directory, files: &[&str], arguments: &[&str]) -> Vec<Value> {
+pub(crate) fn objects(directory: &TempDir, files: &[&str], arguments: &[&str]) -> Vec<Value> {
     let lines = printed(directory, files, &[arguments, &["--json"]].concat());
     lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
@@ -106,7 +107,7 @@ pub(crate) fn without_udp(options: &mut Options) {
 }
 
 /// Records a cluster in which `d` has this fault for 40 s.
-fn incident(seed: u64, directory: &Directory, adjust: Adjust, fault: &str) {
+fn incident(seed: u64, directory: &TempDir, adjust: Adjust, fault: &str) {
     run(seed, async |sim| {
         let scene = Scene::start(sim, directory, adjust).await;
         sim.sleep(ms(seed * 617 % 5000)).await;
@@ -127,7 +128,7 @@ fn each_fault_has_its_explanation() {
     for_seeds(0..2, |seed| {
         for (world, adjust, faults) in worlds {
             for fault in faults {
-                let directory = Directory::new(&format!("why-{seed}-{world}-{fault}"));
+                let directory = TempDir::new().unwrap();
                 incident(seed, &directory, adjust, fault);
                 let found = objects(&directory, &NAMES, &["--why=d"]);
                 assert_eq!(found[0]["cause"], *fault, "{world}: {}", printed(&directory, &NAMES, &["--why=d"]));
@@ -139,7 +140,7 @@ fn each_fault_has_its_explanation() {
 #[test]
 #[ignore = "heavy"]
 fn an_explanation_says_what_its_recordings_show() {
-    let directory = Directory::new("partial");
+    let directory = TempDir::new().unwrap();
     incident(3, &directory, |_| {}, "not_receiving");
     let whole = &objects(&directory, &NAMES, &["--why=d"])[0];
     let (accuser, details) = (whole["accuser"].as_str().unwrap(), &whole["details"]);
@@ -176,8 +177,8 @@ fn an_explanation_says_what_its_recordings_show() {
 #[test]
 #[ignore = "heavy"]
 fn the_healthy_are_not_blamed() {
-    let cause = |directory: &Directory, files: &[&str], why| objects(directory, files, &[why])[0]["cause"].clone();
-    let directory = Directory::new("accuser");
+    let cause = |directory: &TempDir, files: &[&str], why| objects(directory, files, &[why])[0]["cause"].clone();
+    let directory = TempDir::new().unwrap();
     incident(4, &directory, serf_wire, "not_receiving");
     let victims = ["--why=a", "--why=b", "--why=c", "--why=e", "--why=f"];
     // A suspicion may also expire after the fault has ended, when its accuser is no longer cut off.
@@ -186,7 +187,7 @@ fn the_healthy_are_not_blamed() {
     let causes: Vec<_> = accused.map(|arguments| objects(&directory, &NAMES, arguments)[0]["cause"].clone()).collect();
     assert!(!causes.is_empty() && causes.iter().all(|cause| cause == "accuser_cut_off"), "{causes:?}");
 
-    let directory = Directory::new("pair");
+    let directory = TempDir::new().unwrap();
     run(4, async |sim| {
         let scene = Scene::start(sim, &directory, |_| {}).await;
         for name in &NAMES[2..] {
@@ -203,7 +204,7 @@ fn the_healthy_are_not_blamed() {
 #[test]
 #[ignore = "heavy"]
 fn packets_that_come_after_the_verdict_do_not_count() {
-    let directory = Directory::new("late");
+    let directory = TempDir::new().unwrap();
     run(4, async |sim| {
         let _scene = Scene::start(sim, &directory, without_udp).await;
         sim.partition(&[&["d"]]);
@@ -218,11 +219,11 @@ fn packets_that_come_after_the_verdict_do_not_count() {
 #[test]
 #[ignore = "heavy"]
 fn recordings_that_do_not_belong_together() {
-    let (one, other) = (Directory::new("one"), Directory::new("other"));
+    let (one, other) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     incident(1, &one, |_| {}, "stopped");
     incident(2, &other, |_| {}, "paused");
-    one.write("copy", fs::read(one.0.join("a")).unwrap());
-    one.write("stranger", fs::read(other.0.join("c")).unwrap());
+    write(&one, "copy", fs::read(one.path().join("a")).unwrap());
+    write(&one, "stranger", fs::read(other.path().join("c")).unwrap());
     for (files, error) in [
         (&["a", "b", "copy"][..], "copy: a is the same recording"),
         (&["a", "b", "stranger"], "seems to be of another cluster or run"),
@@ -237,7 +238,7 @@ fn recordings_that_do_not_belong_together() {
 
 #[test]
 fn a_restarted_member_has_two_recordings() {
-    let directory = Directory::new("restart");
+    let directory = TempDir::new().unwrap();
     run(1, async |sim| {
         let _scene = Scene::start(sim, &directory, |_| {}).await;
         sim.crash("d");
@@ -254,7 +255,7 @@ fn a_restarted_member_has_two_recordings() {
 #[test]
 #[ignore = "heavy"]
 fn lost_packets_are_found() {
-    let directory = Directory::new("lost");
+    let directory = TempDir::new().unwrap();
     run(5, async |sim| {
         let _scene = Scene::start(sim, &directory, |_| {}).await;
         let (from, to) = (sim.address("b"), sim.address("c"));
@@ -278,10 +279,10 @@ fn lost_packets_are_found() {
     assert!(lines.lines().any(|line| line.contains(" c  <- a: ping seq=") && line.ends_with(" ms]")), "{lines}");
 
     // Set the clock of c ahead. Its first input has the time of day: a length, the time, the kind, and the seconds.
-    let mut bytes = fs::read(directory.0.join("c")).unwrap();
+    let mut bytes = fs::read(directory.path().join("c")).unwrap();
     let first = 12 + u32::from_le_bytes(bytes[8..12].try_into().unwrap()) as usize;
     bytes[first + 6] += 100;
-    directory.write("ahead", bytes);
+    write(&directory, "ahead", bytes);
     assert_eq!(lost(&["a", "b", "ahead"]), count);
     let remark = replay(&directory, &["a", "b", "ahead"], &["--kind=start"]).stderr;
     assert_eq!(text(&remark), "swim-sim: ahead: its clock is 100.00 s ahead of a's; corrected\n");
@@ -289,7 +290,7 @@ fn lost_packets_are_found() {
 
 #[test]
 fn recordings_without_the_time_of_day_are_aligned_by_their_packets() {
-    let directory = Directory::new("aligned");
+    let directory = TempDir::new().unwrap();
     let mut net = TestNet::lan(1, 7);
     let early = net.start_recorded("n2");
     net.join("n2", "n1");
@@ -297,8 +298,8 @@ fn recordings_without_the_time_of_day_are_aligned_by_their_packets() {
     let late = net.start_recorded("n3");
     net.join("n3", "n1");
     net.run_for(secs(20));
-    directory.write("early", net.world_mut().take_trace(early));
-    directory.write("late", net.world_mut().take_trace(late));
+    write(&directory, "early", net.world_mut().take_trace(early));
+    write(&directory, "late", net.world_mut().take_trace(late));
     let starts = objects(&directory, &["late", "early"], &["--kind=start,lost"]);
     let times: Vec<_> = starts.iter().map(|start| start["seconds"].as_f64().unwrap().round()).collect();
     assert!(times == [0.0, 20.0] && starts[0]["time"].is_null(), "{starts:?}");
@@ -310,8 +311,8 @@ fn messages_are_decoded_but_keys_and_markup_stay_harmless() {
     let [first, second] = [*b"first key, of thirty-two bytes..", *b"second key, of thirty-two bytes."];
     let keyring = r#"["Zmlyc3Qga2V5LCBvZiB0aGlydHktdHdvIGJ5dGVzLi4=", "c2Vjb25kIGtleSwgb2YgdGhpcnR5LXR3byBieXRlcy4="]"#;
     for codec in [Codec::Native, Codec::Serf] {
-        let directory = Directory::new(&format!("decoded-{codec:?}"));
-        directory.write("keys", keyring);
+        let directory = TempDir::new().unwrap();
+        write(&directory, "keys", keyring);
         fn sealed(options: &mut Options) {
             options.config.wire.keyring.add(Key::new(b"first key, of thirty-two bytes..").unwrap()).unwrap();
             options.config.wire.label = "blue".into();
@@ -354,7 +355,7 @@ fn messages_are_decoded_but_keys_and_markup_stay_harmless() {
         );
         assert!(["\x1b", "thirty-two", "c2Vjb25k", "115, 101, 99"].iter().all(|secret| !lines.contains(secret)));
         assert_eq!(printed(&directory, &NAMES, &["--keyring=keys", "--html=page"]), "");
-        let page = fs::read_to_string(directory.0.join("page")).unwrap();
+        let page = fs::read_to_string(directory.path().join("page")).unwrap();
         assert!(page.matches("</script>").count() == 2 && !page.contains("<img") && !page.contains("http:"));
         let data = page.split_once("application/json\">").unwrap().1.split_once("</script>").unwrap().0;
         assert_eq!(serde_json::from_str::<Value>(data).unwrap()["entries"].as_array().unwrap().len(), all.len());
@@ -364,11 +365,11 @@ fn messages_are_decoded_but_keys_and_markup_stay_harmless() {
 #[test]
 #[ignore = "heavy"]
 fn a_recording_is_written_every_five_seconds_and_at_each_failure() {
-    let directory = Directory::new("flushed");
+    let directory = TempDir::new().unwrap();
     run(4, async |sim| {
         let scene = Scene::start(sim, &directory, |_| {}).await;
         sim.sleep(secs(180)).await;
-        let recording = Recording::open(directory.0.join("a")).unwrap();
+        let recording = Recording::open(directory.path().join("a")).unwrap();
         let mut replay = recording.replay().unwrap();
         replay.run().unwrap();
         assert!(replay.now().as_nanos() > 186_000_000_000, "{:?}", replay.now());
@@ -380,7 +381,7 @@ fn a_recording_is_written_every_five_seconds_and_at_each_failure() {
                 alive.changed().await;
             }
             sim.sleep(ms(1)).await;
-            let (_, last) = Recording::open(directory.0.join("a")).unwrap().events().unwrap().pop().unwrap();
+            let (_, last) = Recording::open(directory.path().join("a")).unwrap().events().unwrap().pop().unwrap();
             assert!(matches!(&last, Event::Member { kind: MemberEvent::Failed, member } if member.name == victim));
         }
     });
@@ -389,7 +390,7 @@ fn a_recording_is_written_every_five_seconds_and_at_each_failure() {
 #[test]
 #[ignore = "heavy"]
 fn the_end_of_a_recording_is_counted() {
-    let directory = Directory::new("full");
+    let directory = TempDir::new().unwrap();
     run(4, async |sim| {
         let scene = Scene::start(sim, &directory, |options| options.trace.as_mut().unwrap().bytes_max = 20_000).await;
         assert_eq!(scene.member("a").io_stats(), Default::default());
@@ -405,12 +406,12 @@ fn the_end_of_a_recording_is_counted() {
 #[ignore = "slow"]
 fn the_growth_of_a_recording() {
     for (per_second, len, documented) in [(0, 0, 150), (10, 100, 3000), (100, 500, 110_000), (1000, 100, 240_000)] {
-        let directory = Directory::new(&format!("growth-{per_second}"));
+        let directory = TempDir::new().unwrap();
         run(6, async |sim| {
             let scene = Scene::start(sim, &directory, |_| {}).await;
             let mut rng = swim_sim::rng::Rng::new(6);
             let (size, seconds) =
-                (|| fs::metadata(directory.0.join("b")).unwrap().len(), 20_000 / (per_second * 10 + 200) + 5);
+                (|| fs::metadata(directory.path().join("b")).unwrap().len(), 20_000 / (per_second * 10 + 200) + 5);
             sim.sleep(secs(10)).await;
             let before = size();
             for _ in 0..per_second * seconds {
@@ -427,7 +428,7 @@ fn the_growth_of_a_recording() {
 
 #[test]
 fn an_election_shows_in_the_timeline_and_not_among_the_messages() {
-    let directory = Directory::new("election");
+    let directory = TempDir::new().unwrap();
     let leader = run(1, async |sim| {
         let scene = Scene::start(sim, &directory, |_| {}).await;
         let leaders = ["a", "b", "c"].map(|name| scene.member(name).elect("job", 3));
@@ -436,7 +437,7 @@ fn an_election_shows_in_the_timeline_and_not_among_the_messages() {
         scene.member("c").shutdown().await;
         leaders[0].name().unwrap()
     });
-    let events = Recording::open(directory.0.join("c")).unwrap().events().unwrap();
+    let events = Recording::open(directory.path().join("c")).unwrap().events().unwrap();
     assert_eq!(events.iter().filter(|(_, event)| matches!(event, Event::Message { .. })).count(), 1);
     let entries = objects(&directory, &["c"], &[]);
     let elected = entries.iter().find(|entry| entry["kind"] == "leader_elected").unwrap();

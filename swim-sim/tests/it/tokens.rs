@@ -2,7 +2,6 @@
 
 use core::time::Duration;
 use std::fs;
-use std::path::PathBuf;
 
 use swim_driver::Leader;
 use swim_sim::{Simulated, ms, secs};
@@ -12,19 +11,17 @@ use crate::members::{Members, stories};
 const THREE: [&str; 3] = ["a", "b", "c"];
 
 /// A directory with the members' snapshots.
-struct Disks(PathBuf);
+struct Disks(tempfile::TempDir);
 
 impl Disks {
-    fn new(test: &str, number: u64) -> Self {
-        let path = std::env::temp_dir().join(format!("swim-tokens-{test}-{}-{number}", std::process::id()));
-        fs::create_dir_all(&path).expect("the temporary directory can be written");
-        Self(path)
+    fn new() -> Self {
+        Self(tempfile::tempdir().expect("the temporary directory can be written"))
     }
 
     /// Starts the members with clocks that are so many seconds ahead, and lets them take part in the election.
     async fn start(&self, all: &Members<'_>, names: &[&str], ahead: i64) -> Vec<Leader<Simulated>> {
         for name in names {
-            all.launch(name, |options| options.snapshot = Some(self.0.join(name)));
+            all.launch(name, |options| options.snapshot = Some(self.0.path().join(name)));
         }
         all.sim.sleep(secs(2)).await;
         names.iter().for_each(|name| all.sim.step_clock(name, ahead));
@@ -32,14 +29,8 @@ impl Disks {
     }
 
     fn token_lines(&self, name: &str) -> Vec<String> {
-        let text = fs::read_to_string(self.0.join(name)).expect("the member has written it");
+        let text = fs::read_to_string(self.0.path().join(name)).expect("the member has written it");
         text.lines().filter(|line| line.starts_with("# token: ")).map(str::to_owned).collect()
-    }
-}
-
-impl Drop for Disks {
-    fn drop(&mut self) {
-        _ = fs::remove_dir_all(&self.0);
     }
 }
 
@@ -56,8 +47,8 @@ async fn token_within(all: &Members<'_>, leaders: &[Leader<Simulated>], time: Du
 #[test]
 fn the_token_rises_although_all_restart_with_clocks_that_are_behind() {
     for leaves in [false, true] {
-        stories(2, async |all, rng| {
-            let disks = Disks::new("all", rng.next_u64());
+        stories(2, async |all, _| {
+            let disks = Disks::new();
             let leaders = disks.start(all, &THREE, 3600).await;
             let before = token_within(all, &leaders, secs(10)).await;
             for name in THREE {
@@ -75,8 +66,8 @@ fn the_token_rises_although_all_restart_with_clocks_that_are_behind() {
 /// Only one member of the new majority has known the token, and it has restarted.
 #[test]
 fn the_token_rises_although_the_only_witness_restarts() {
-    stories(2, async |all, rng| {
-        let disks = Disks::new("witness", rng.next_u64());
+    stories(2, async |all, _| {
+        let disks = Disks::new();
         let leaders = disks.start(all, &["a", "b"], 3600).await;
         let before = token_within(all, &leaders, secs(10)).await;
         all.sim.crash("a");
@@ -88,8 +79,8 @@ fn the_token_rises_although_the_only_witness_restarts() {
 
 #[test]
 fn only_a_new_token_is_written_and_the_handover_stays_quick() {
-    stories(2, async |all, rng| {
-        let disks = Disks::new("quick", rng.next_u64());
+    stories(2, async |all, _| {
+        let disks = Disks::new();
         let mut leaders = disks.start(all, &THREE, 0).await;
         let first = token_within(all, &leaders, secs(10)).await;
         all.sim.sleep(secs(20)).await;

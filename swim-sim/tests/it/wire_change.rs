@@ -3,7 +3,6 @@
 
 use core::ops::Range;
 use std::collections::BTreeSet;
-use std::fs;
 
 use futures_lite::future::zip;
 use swim_core::{Codec, Key, Label};
@@ -47,13 +46,11 @@ async fn settle(all: &Members<'_>, names: &[&str], codec: Codec) {
 async fn change(all: &Members<'_>, rng: &mut Rng, size: usize, faults: u64) {
     let (sim, has) = (all.sim, |bit: u32| faults >> bit & 1 == 1);
     let mut names = Vec::from_iter((0..size).map(|n| NAMES.get(n).copied().unwrap_or_else(|| format!("m{n}").leak())));
-    let directory = std::env::temp_dir().join(format!("swim-wire-{}-{}-{size}", std::process::id(), rng.next_u64()));
-    let _stale = fs::remove_dir_all(&directory);
-    fs::create_dir(&directory).unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let has_snapshots = rng.chance(0.5) && size <= 20;
     let adjust = |options: &mut Options| {
         on_serfs_wire(options);
-        options.snapshot = has_snapshots.then(|| directory.join(options.config.name.to_string()));
+        options.snapshot = has_snapshots.then(|| directory.path().join(options.config.name.to_string()));
     };
     all.start(&names, rng, adjust).await;
     settle(all, &names, Codec::Serf).await;
@@ -145,7 +142,6 @@ async fn change(all: &Members<'_>, rng: &mut Rng, size: usize, faults: u64) {
         settle(all, &names, Codec::Native).await;
     }
     names.iter().for_each(|name| sim.crash(name));
-    let _in_use = fs::remove_dir_all(&directory);
 }
 
 fn changes(seeds: Range<u64>, size_max: u64) {

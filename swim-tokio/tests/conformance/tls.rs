@@ -5,7 +5,6 @@
 use core::sync::atomic::{AtomicUsize, Ordering};
 use core::time::Duration;
 use std::fs;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -112,12 +111,11 @@ impl Ca {
 }
 
 /// The files of one member.
-struct Files(PathBuf);
+struct Files(tempfile::TempDir);
 
 impl Files {
-    fn new(name: &str, ca: &Ca, identity: &Identity) -> Self {
-        let files = Self(std::env::temp_dir().join(format!("swim-tls-{name}-{}", std::process::id())));
-        fs::create_dir_all(&files.0).unwrap();
+    fn new(ca: &Ca, identity: &Identity) -> Self {
+        let files = Self(tempfile::tempdir().unwrap());
         files.write("ca", &ca.0.pem());
         files.write("crl", &ca.revoke(&[]));
         files.show(identity);
@@ -125,7 +123,7 @@ impl Files {
     }
 
     fn write(&self, name: &str, text: &str) {
-        fs::write(self.0.join(name), text).unwrap();
+        fs::write(self.0.path().join(name), text).unwrap();
     }
 
     fn show(&self, Identity(cert, key): &Identity) {
@@ -134,13 +132,8 @@ impl Files {
     }
 
     fn tls(&self) -> Tls {
-        Tls::new(self.0.join("ca"), self.0.join("cert"), self.0.join("key")).crl(self.0.join("crl"))
-    }
-}
-
-impl Drop for Files {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+        Tls::new(self.0.path().join("ca"), self.0.path().join("cert"), self.0.path().join("key"))
+            .crl(self.0.path().join("crl"))
     }
 }
 
@@ -180,7 +173,7 @@ async fn patterns_and_uris_decide_who_is_a_member() {
             |name: &str| if name.contains(':') { SanType::URI } else { SanType::DnsName }(name.try_into().unwrap());
         ca.issue_with(|it| it.subject_alt_names = names.split_whitespace().map(name).collect())
     };
-    let files = Files::new("names", &ca, &issue(&ca, "swim server.example"));
+    let files = Files::new(&ca, &issue(&ca, "swim server.example"));
     let tls = || files.tls().name("server.example, *.db.example,spiffe://example/db");
     for names in ["server.example", "a.db.example", "x.example A.DB.example", "*.db.example", "spiffe://example/db"] {
         assert!(accepts(tls(), &ca, &issue(&ca, names)).await, "{names}");
@@ -206,7 +199,7 @@ async fn patterns_and_uris_decide_who_is_a_member() {
 async fn every_list_of_a_ca_counts() {
     const RANDOM: u64 = 0x7123_4567_89ab_cdef;
     let (old, new) = (Ca::new("ours"), Ca::new("ours"));
-    let files = Files::new("lists", &old, &old.issue(1));
+    let files = Files::new(&old, &old.issue(1));
     files.write("ca", &(old.0.pem() + &new.0.pem()));
     let many: Vec<_> = (1000..6000).rev().collect();
     let parts =
@@ -247,7 +240,7 @@ async fn a_long_list_is_verified_once() {
     let all = &mut provider.signature_verification_algorithms.all;
     *all = all.iter().map(|it| &*Box::leak(Box::new(Counting(*it))) as _).collect::<Vec<_>>().leak();
     let ca = Ca::new("ours");
-    let files = Files::new("long", &ca, &ca.issue(1));
+    let files = Files::new(&ca, &ca.issue(1));
     files.write("crl", &ca.revoke(&(1000..3000).collect::<Vec<_>>()));
     let tls = files.tls().provider(Arc::new(provider));
     for (serial, is_member) in [(2, true), (1000, false)] {
@@ -263,7 +256,7 @@ fn in_2001() -> SystemTime {
 #[tokio::test]
 async fn each_refusal_says_which_side_refused_what() {
     let (ca, other) = (Ca::new("ours"), Ca::new("other"));
-    let files = Files::new("refusals", &ca, &ca.issue(1));
+    let files = Files::new(&ca, &ca.issue(1));
     files.write("crl", &ca.revoke(&[2]));
     let seed = member("seed", files.tls()).await;
     let misnamed = ca.issue_with(|it| *it = CertificateParams::new(["web.example".into()]).unwrap());
@@ -283,7 +276,7 @@ async fn each_refusal_says_which_side_refused_what() {
         eventually("the other side learns of it", || bad.tls_stats().unwrap().refusals > 0).await;
         assert!(text.starts_with(&format!("we refused the peer's certificate: it {by_us}")), "{text}");
 
-        let own = Files::new("refusals-own", &ca, &identity);
+        let own = Files::new(&ca, &identity);
         own.write("crl", &ca.revoke(&[2]));
         let Err(StartError::Tls(error)) = Cluster::start(with("own", Some(own.tls()))).await else { panic!("{by_us}") };
         assert!(error.to_string().contains(&format!(": the certificate {by_us}")), "{error}");
@@ -311,12 +304,12 @@ async fn files_that_cannot_work_are_refused_at_the_start() {
         (vec![("crl", String::new())], "crl: it has no revocation list"),
         (vec![("crl", Ca::new("ours").revoke(&[]))], "crl: the certificate cannot be checked with its CA's list"),
     ] {
-        let files = Files::new("start", &ca, &good);
+        let files = Files::new(&ca, &good);
         changes.iter().for_each(|(name, text)| files.write(name, text));
         let error = Cluster::start(with("a", Some(files.tls()))).await.unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
-    let files = Files::new("start", &ca, &good);
+    let files = Files::new(&ca, &good);
     let error = Cluster::start(with("a", Some(files.tls().name("10.0.0.1")))).await.unwrap_err();
     assert_eq!(error.to_string(), r#"cannot use TLS: the cluster name "10.0.0.1" is no DNS name"#);
     let mut options = with("a", Some(files.tls().mode(TlsMode::Accept)));
@@ -328,7 +321,7 @@ async fn files_that_cannot_work_are_refused_at_the_start() {
 async fn a_revoked_ca_in_the_bundle_is_no_anchor() {
     let root = Ca::new("root");
     let middle = root.below("middle", 7);
-    let files = Files::new("bundle", &root, &root.issue(1));
+    let files = Files::new(&root, &root.issue(1));
     files.write("ca", &(root.0.pem() + &middle.0.pem()));
     let (a, joiner) = (member("a", files.tls()).await, root.unchecked(&middle.issue(1), true));
     meet(&a, &member("b", joiner.clone()).await).await;
@@ -342,7 +335,7 @@ async fn a_reload_drops_a_list_only_with_a_ca() {
     let (root, other, added) = (Ca::new("root"), Ca::new("other"), Ca::new("added"));
     let middle = other.below("middle", 7);
     let bundle = |cas: &[&Ca]| String::from_iter(cas.iter().map(|ca| ca.0.pem()));
-    let files = Files::new("dropped", &root, &root.issue(1));
+    let files = Files::new(&root, &root.issue(1));
     for (dropped, cas, is_accepted) in [
         (&middle, &[&root, &other][..], false),
         (&middle, &[&root, &other, &added], false),
@@ -365,7 +358,7 @@ async fn no_ca_below_a_revoked_one_is_an_anchor() {
     let (region, successor) = (root.below("region", 7), root.below("region", 8));
     let (site, other) = (region.below("site", 1), successor.below("other", 1));
     let rack = site.below("rack", 1);
-    let files = Files::new("below", &root, &root.issue(1));
+    let files = Files::new(&root, &root.issue(1));
     files.write("ca", &[&rack, &site, &region, &root, &successor, &other].map(|ca| ca.0.pem()).concat());
     files.write("crl", &root.revoke(&[7]));
     for (ca, is_member) in [(&site, false), (&rack, false), (&other, true)] {
@@ -380,7 +373,7 @@ async fn a_list_applies_if_its_name_or_its_signature_fits() {
     parameters.distinguished_name.push(DnType::CommonName, rcgen::DnValue::PrintableString("ours".try_into().unwrap()));
     let key = KeyPair::from_pem(&old.0.key().serialize_pem()).unwrap();
     let encoded_otherwise = Ca(CertifiedIssuer::self_signed(parameters, key).unwrap());
-    let files = Files::new("fits", &old, &old.issue(1));
+    let files = Files::new(&old, &old.issue(1));
     files.write("ca", &(old.0.pem() + &new.0.pem()));
     for (lists, is_member) in [
         (new.revoke(&[2]), false),
@@ -414,8 +407,8 @@ async fn a_programs_own_configuration_still_requires_a_certificate() {
 #[ignore = "alone: the members must meet before a real certificate expires"]
 async fn a_connection_ends_with_its_certificate() {
     let (ca, end) = (Ca::new("ours"), SystemTime::now() + Duration::from_secs(4));
-    let all = [("a", ca.issue(1)), ("renewed", ca.issue_until(end)), ("expired", ca.issue_until(end))];
-    let files = all.map(|(name, identity)| Files::new(&format!("expiry-{name}"), &ca, &identity));
+    let all = [ca.issue(1), ca.issue_until(end), ca.issue_until(end)];
+    let files = all.map(|identity| Files::new(&ca, &identity));
     let (a, renewed) = (member("a", files[0].tls()).await, member("renewed", files[1].tls()).await);
     let expired = member("expired", files[2].tls()).await;
     meet(&a, &renewed).await;
@@ -433,7 +426,7 @@ async fn a_connection_ends_with_its_certificate() {
 #[tokio::test]
 async fn a_bad_file_keeps_its_content_and_holds_back_no_other() {
     let ca = Ca::new("ours");
-    let (files, of_b) = (Files::new("bad-a", &ca, &ca.issue(1)), Files::new("bad-b", &ca, &ca.issue(2)));
+    let (files, of_b) = (Files::new(&ca, &ca.issue(1)), Files::new(&ca, &ca.issue(2)));
     let (a, b) = (member("a", files.tls()).await, member("b", of_b.tls()).await);
     meet(&a, &b).await;
     files.write("ca", &Ca::new("unrelated").0.pem());
@@ -443,7 +436,7 @@ async fn a_bad_file_keeps_its_content_and_holds_back_no_other() {
     assert!(a.reload_tls().await.unwrap_err().to_string().contains("damaged or incomplete"));
     eventually("the revoked member is out", || status(&a, "b") == Some(Status::Failed)).await;
 
-    fs::remove_file(files.0.join("crl")).unwrap();
+    fs::remove_file(files.0.path().join("crl")).unwrap();
     a.reload_tls().await.unwrap_err();
     assert_eq!(refusal(Some(of_b.tls()), &a).await, "the peer refused our certificate: it is revoked");
     of_b.show(&ca.issue(3));
@@ -457,16 +450,16 @@ async fn a_bad_file_keeps_its_content_and_holds_back_no_other() {
 async fn swapped_links_are_followed_without_a_call() {
     use std::os::unix::fs::symlink;
     let (ca, end) = (Ca::new("ours"), UNIX_EPOCH + Duration::from_secs(40_000_000_000));
-    let (old, new) = (Files::new("old", &ca, &ca.issue(1)), Files::new("new", &ca, &ca.issue_until(end)));
-    let mount = Files::new("mount", &ca, &ca.issue(2));
-    symlink(&old.0, mount.0.join("..data")).unwrap();
+    let (old, new) = (Files::new(&ca, &ca.issue(1)), Files::new(&ca, &ca.issue_until(end)));
+    let mount = Files::new(&ca, &ca.issue(2));
+    symlink(&old.0, mount.0.path().join("..data")).unwrap();
     for name in ["ca", "crl", "cert", "key"] {
-        fs::remove_file(mount.0.join(name)).unwrap();
-        symlink(format!("..data/{name}"), mount.0.join(name)).unwrap();
+        fs::remove_file(mount.0.path().join(name)).unwrap();
+        symlink(format!("..data/{name}"), mount.0.path().join(name)).unwrap();
     }
     let a = member("a", mount.tls()).await;
-    symlink(&new.0, mount.0.join("..data_tmp")).unwrap();
-    fs::rename(mount.0.join("..data_tmp"), mount.0.join("..data")).unwrap();
+    symlink(&new.0, mount.0.path().join("..data_tmp")).unwrap();
+    fs::rename(mount.0.path().join("..data_tmp"), mount.0.path().join("..data")).unwrap();
     eventually("the new certificate is used", || a.tls_stats().unwrap().expires == Some(end)).await;
     assert_eq!(a.tls_stats().unwrap().reload_errors, 0);
 }
@@ -485,7 +478,7 @@ async fn strangers_lock_nobody_out() {
         stream.read_to_end(&mut Vec::new()).await.map(|_| stream)
     }
     let ca = Ca::new("ours");
-    let files = Files::new("strangers", &ca, &ca.issue(1));
+    let files = Files::new(&ca, &ca.issue(1));
     let (seed, mut hello) = (member("seed", files.tls()).await, Vec::new());
     let client = Arc::new(ca.rustls(&ca.issue(2), false).0);
     let connection = swim_tokio::rustls::ClientConnection::new(client, "swim".try_into().unwrap());

@@ -88,7 +88,8 @@ mod linux {
 
         #[test]
         fn only_another_members_lock_counts() {
-            let path = &std::env::temp_dir().join(format!("swim-data-lock-{}", std::process::id()));
+            let directory = tempfile::tempdir().unwrap();
+            let path = &directory.path().join("data");
             fs::write(path, "data").unwrap();
             assert!(!is_mount_point(path) && is_mount_point("/proc".as_ref()));
 
@@ -102,7 +103,6 @@ mod linux {
             let whole = libc::flock { l_start: 0, l_len: 0, ..far_byte(libc::F_RDLCK) };
             fcntl(&backup, FcntlArg::F_OFD_SETLK(&whole)).unwrap();
             assert_eq!(DataLock::take(path).unwrap_err().kind(), io::ErrorKind::Other);
-            fs::remove_file(path).unwrap();
         }
     }
 }

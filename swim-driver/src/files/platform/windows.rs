@@ -245,7 +245,8 @@ mod tests {
     /// all users (`BU`) or for those who have logged in (`AU`).
     #[test]
     fn others_cannot_read_a_private_file() {
-        let path = |name| std::env::temp_dir().join(format!("swim-private-{name}-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
         let old = create_private(&path("old")).unwrap();
         let new = File::create(path("new")).unwrap();
         copy_access(&old, &new, &path("new")).unwrap();
@@ -254,15 +255,14 @@ mod tests {
             // Wine does not keep the flag that stops inheritance.
             assert!(list.starts_with("D:P") || std::env::var_os("WINEPREFIX").is_some(), "{list}");
         }
-        drop((old, new));
-        ["old", "new"].into_iter().for_each(|name| fs::remove_file(path(name)).unwrap());
     }
 
     /// A new file has no entry for everybody (`WD`), for all users (`BU`) or for those who have logged in (`AU`),
     /// unless the file that it replaces has one.
     #[test]
     fn a_file_is_private_or_keeps_its_readers() {
-        let path = std::env::temp_dir().join(format!("swim-access-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("file");
         let write = |old: Option<Access>| {
             let mut new = NewVersion::create(&path.with_extension("new")).unwrap();
             old.iter().for_each(|old| new.copy_permissions(old, true).unwrap());
@@ -278,6 +278,5 @@ mod tests {
         set_access(&mut file, &(private().unwrap() + "(A;;FR;;;WD)")).unwrap();
         drop(file);
         assert_eq!(write(Access::of(&path)), [true, false, false]);
-        fs::remove_file(&path).unwrap();
     }
 }
