@@ -1,16 +1,15 @@
 //! The keyring file: a JSON list of keys in base64, the primary one first, as in Serf's agent. It is read when the
 //! member starts, and replaced whenever the keys change.
 
-use std::fs;
-use std::io::{self, ErrorKind, Read as _};
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use swim_core::{Key, KeyText, Keyring};
 use tracing::{error, info};
 use zeroize::Zeroizing;
 
-use crate::files::platform::open_shared;
 use crate::files::replace::{Readers, replace};
+use crate::files::whole_file;
 
 /// Why a text is not a keyring. Keys are numbered from 1.
 #[derive(Debug, thiserror::Error)]
@@ -65,20 +64,11 @@ pub fn text(keyring: &Keyring) -> Zeroizing<String> {
 
 /// Reads the keys. `None` if there is no file. Errors never quote the file, because keys are secret.
 pub(crate) fn read(path: &Path) -> io::Result<Option<Keyring>> {
-    // Look before opening, because opening a FIFO waits for a writer.
-    match fs::metadata(path) {
-        Ok(found) if found.is_file() => {}
-        Ok(_) => return Err(invalid("not a regular file")),
+    let bytes = match whole_file::read(path, LEN_MAX) {
+        Ok(bytes) => Zeroizing::new(bytes),
         Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => return Ok(None),
         Err(error) => return Err(error),
-    }
-
-    // With enough capacity, the buffer does not move, which would leave a copy of the keys behind.
-    let mut bytes = Zeroizing::new(Vec::with_capacity(2 * LEN_MAX));
-    if open_shared(path)?.take(LEN_MAX as u64 + 1).read_to_end(&mut bytes)? > LEN_MAX {
-        return Err(invalid(format!("not a keyring: longer than {LEN_MAX} bytes")));
-    }
-
+    };
     parse(&bytes).map(Some).map_err(|fault| invalid(fault.to_string()))
 }
 
@@ -111,6 +101,8 @@ const LEN_MAX: usize = 64 << 10;
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn two_keys() -> Keyring {
@@ -163,7 +155,7 @@ mod tests {
             ("\"secret\"", "expected a JSON list"),
             ("[]", "no keys"),
             ("[\"secret\"]", "key 1 is not"),
-            (&long, "longer than 65536 bytes"),
+            (&long, "larger than 64 KiB"),
         ];
         for (text, expected) in table {
             fs::write(&path, text).unwrap();
@@ -172,7 +164,7 @@ mod tests {
             }
             assert_eq!(fs::read_to_string(&path).unwrap(), text);
         }
-        assert_eq!(read(directory.path()).unwrap_err().to_string(), "not a regular file");
+        assert_eq!(read(directory.path()).unwrap_err().to_string(), "is a directory");
     }
 
     #[test]

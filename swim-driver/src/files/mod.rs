@@ -2,6 +2,7 @@
 //! versioning.
 //!
 //! `replace.rs` writes the small files, such as that of `keyring.rs`. `snapshot.rs` and `trace.rs` append to theirs.
+//! `whole_file.rs` reads a file with a size limit.
 
 pub mod backlog;
 mod claim;
@@ -11,6 +12,7 @@ pub(crate) mod platform;
 pub mod replace;
 pub(crate) mod snapshot;
 pub(crate) mod trace;
+pub mod whole_file;
 
 pub use self::claim::{Claim, Predecessor};
 pub use self::platform::{NewVersion, create_private, open_shared};

@@ -253,7 +253,7 @@ fn settings_that_cannot_work_are_refused() {
         (&all[..], "-discover=x", "TLS cannot be used with -discover"),
         (&all[..], "-encrypt=AAAAAAAAAAAAAAAAAAAAAA==", "TLS cannot be used with a key of 16 or 24 bytes"),
         (&all[..], "-tls-name=other", "lacks the cluster name 'other'"),
-        (&all[..], "-tls-key=/dev/zero", "key file /dev/zero: it is no regular file"),
+        (&all[..], "-tls-key=/dev/zero", "key file /dev/zero: not a regular file"),
     ] {
         let mut arguments = vec!["agent", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0"];
         arguments.extend(given.iter().map(String::as_str).chain([more]));

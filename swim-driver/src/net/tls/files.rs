@@ -1,8 +1,6 @@
 //! Reads certificates, keys and revocation lists, as people and their tools save them.
 
 use core::fmt::Display;
-use std::fs;
-use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -11,6 +9,7 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKey
 use zeroize::Zeroizing;
 
 use super::options::{Source, Tls, TlsError};
+use crate::files::whole_file;
 
 /// The files at one moment.
 #[derive(Clone, PartialEq, Eq)]
@@ -48,7 +47,8 @@ impl File {
     }
 
     fn read(what: &'static str, path: &Path) -> Self {
-        Self { what, path: path.into(), content: read(path).map(Arc::new).map_err(|error| error.to_string()) }
+        let content = whole_file::read(path, LEN_MAX).map(|bytes| Arc::new(Zeroizing::new(bytes)));
+        Self { what, path: path.into(), content: content.map_err(|error| error.to_string()) }
     }
 
     pub(crate) fn error(&self, fault: impl Display) -> TlsError {
@@ -101,20 +101,6 @@ impl File {
     }
 }
 
-fn read(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
-    // Look first, because opening a FIFO would wait for its writer.
-    let metadata = fs::metadata(path)?;
-    if !metadata.is_file() {
-        return Err(io::Error::other("it is no regular file"));
-    }
-    if metadata.len() > LEN_MAX {
-        return Err(io::Error::other("it is larger than 16 MiB"));
-    }
-    let mut content = Zeroizing::new(Vec::with_capacity(metadata.len() as usize + 1));
-    fs::File::open(path)?.take(LEN_MAX).read_to_end(&mut content)?;
-    Ok(content)
-}
-
 /// Makes each boundary of a PEM block begin a line. The parser would silently skip a block that is indented, or follows
 /// a byte order mark or a file without a last line break.
 fn tidy(text: &[u8]) -> Zeroizing<Vec<u8>> {
@@ -132,7 +118,7 @@ fn tidy(text: &[u8]) -> Zeroizing<Vec<u8>> {
 }
 
 const BEGIN: &[u8] = b"-----BEGIN ";
-const LEN_MAX: u64 = 16 << 20;
+const LEN_MAX: usize = 16 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -169,6 +155,6 @@ mod tests {
         assert!(file(&BLOCK.replace("CERTIFICATE", "ENCRYPTED PRIVATE KEY")).key().unwrap_err().0.contains("decrypt"));
         assert!(error(&format!("{BLOCK}\n0\x03\0")).contains("DER or UTF-16"));
         assert!(error(&format!("{BLOCK}\n{}", BLOCK.replace("CERT", "TRUSTED CERT"))).contains("openssl x509"));
-        assert!(File::read("CA", &std::env::temp_dir()).certificates().unwrap_err().0.ends_with("no regular file"));
+        assert!(File::read("CA", &std::env::temp_dir()).certificates().unwrap_err().0.ends_with("is a directory"));
     }
 }
