@@ -9,7 +9,6 @@ use std::process::ExitCode;
 use serde_json::json;
 use swim_driver::internal::explain::Source;
 use swim_driver::internal::explain::clock::{Clock, Time};
-use swim_driver::internal::explain::entry::printable;
 use swim_driver::internal::explain::merged::Merged;
 use swim_driver::internal::explain::survey::Survey;
 use swim_driver::internal::explain::why::{Explanation, Inquiry};
@@ -20,7 +19,7 @@ use crate::cli::format::{FORMAT, report, wants_json};
 use crate::cli::{Arguments, Command, Failure};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::io_text::io_text;
-use crate::printable::shown;
+use crate::printable::{printable, shown};
 use crate::rpc::journals::{Collection, LISTED_MAX};
 
 pub(crate) const COMMAND: Command = Command {
@@ -120,7 +119,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
 /// The failures of these members, the latest last.
 fn explain(sources: &[Fetched], members: Vec<String>) -> Result<(Vec<Explanation>, Clock), String> {
     let survey = Survey::of(sources)?;
-    let members = Vec::from_iter(members.into_iter().map(printable));
+    let members = Vec::from_iter(members.iter().map(|member| printable(member)));
     let mut inquiries = Vec::from_iter(members.iter().map(|member| Inquiry::new(member, &survey)));
     for entry in Merged::new(sources, &survey, Time::MIN)? {
         inquiries.iter_mut().for_each(|inquiry| inquiry.observe(&entry));

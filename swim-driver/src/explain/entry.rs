@@ -233,18 +233,6 @@ impl Display for What {
     }
 }
 
-/// Escapes the characters that control a terminal, or the direction of text (Unicode's `Bidi_Control`).
-pub fn printable(text: String) -> String {
-    let is_unsafe = |c: char| {
-        c.is_control()
-            || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-    };
-    if !text.contains(is_unsafe) {
-        return text;
-    }
-    text.chars().map(|c| if is_unsafe(c) { c.escape_default().to_string() } else { c.to_string() }).collect()
-}
-
 #[expect(clippy::wildcard_enum_match_arm, reason = "rare kinds are printed with `Debug`")]
 pub fn event_text(event: &Event) -> String {
     match event {

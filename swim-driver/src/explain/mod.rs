@@ -5,13 +5,14 @@
 //!
 //! `lane/` turns one [`Source`] into the entries of `entry.rs`. `survey.rs` reads all lanes once, to align their clocks
 //! and to find out which packets have arrived. `merged.rs` reads them again, in the order of time, for `why/`.
-//! `clock.rs` writes and reads times.
+//! `clock.rs` writes and reads times, and `printable.rs` escapes text.
 #![allow(missing_debug_implementations, reason = "no program gets these types")]
 
 pub mod clock;
 pub mod entry;
 pub mod lane;
 pub mod merged;
+pub mod printable;
 pub mod survey;
 pub mod why;
 

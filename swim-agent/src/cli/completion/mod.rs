@@ -18,7 +18,7 @@ use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::{Arguments, Command, Failure, say};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::config::table::{LOG_LEVELS, Meaning, SETTINGS};
-use crate::printable::is_printable;
+use crate::printable::printable;
 use crate::program;
 
 pub(crate) const COMMAND: Command = Command {
@@ -63,7 +63,7 @@ fn member_names(parsed: Parsed) -> Vec<String> {
             connect(&parsed).ok().and_then(|mut client| client.members_filtered(&BTreeMap::new(), "", "").ok());
         let names = members.unwrap_or_default().into_iter().map(|member| member.name);
         // The shell shows the names as they are, so leave out those that would have to be escaped.
-        let names: Vec<_> = names.filter(|name| name.chars().all(is_printable)).collect();
+        let names: Vec<_> = names.filter(|name| printable(name) == *name).collect();
         // Sending fails only if the time limit has passed, so that nothing waits for the names any more.
         let _ = found.send(names);
     });

@@ -8,7 +8,8 @@ use swim_core::node::trace::journal::{self, Entry as Kept, Head, Segment};
 
 use super::{Summary, clock_jump, hash_of, stall};
 use crate::explain::clock::Time;
-use crate::explain::entry::{Class, Entry, Fate, Name, Note, Packet, What, event_text, printable};
+use crate::explain::entry::{Class, Entry, Fate, Name, Note, Packet, What, event_text};
+use crate::explain::printable::printable;
 
 pub(super) struct Journalled {
     segments: std::vec::IntoIter<Segment<'static>>,
@@ -41,7 +42,7 @@ impl Journalled {
     fn read(&mut self, segment: Segment<'static>) {
         let head = &segment.head;
         let lane = self.lane;
-        let member = Name::from(printable(head.member.clone()));
+        let member = Name::from(printable(&head.member));
         let entry = |time, what| Entry { time, lane, member: member.clone(), what };
 
         let start = time_of(head, head.span.0);
@@ -84,12 +85,10 @@ impl Journalled {
             Kept::Log(level, name, fields) => {
                 let text = journal::meaning(name).map_or_else(|| name.into(), |meaning| format!("{meaning} ({name})"));
                 let note = Note::new(Class::Log(level), name, text);
-                What::Note(
-                    fields.into_iter().fold(note, |note, (field, text)| note.with(field, printable(text.into()))),
-                )
+                What::Note(fields.into_iter().fold(note, |note, (field, text)| note.with(field, printable(text))))
             }
             Kept::Stall(min, max) => What::Note(stall(min as Time, max as Time)),
-            Kept::Event(_, event) => What::Note(Note::new(Class::Event, "event", printable(event_text(&event)))),
+            Kept::Event(_, event) => What::Note(Note::new(Class::Event, "event", printable(&event_text(&event)))),
             Kept::ConnectionEnd(peer, messages) => What::Packet(end(peer, messages)),
             Kept::Packet(journal::Packet { is_sent, is_tunnelled, peer, fingerprint, messages, .. }) => {
                 let carrier = if is_tunnelled { "tunnel" } else { "datagram" };
@@ -127,7 +126,7 @@ fn summarise(segments: &[Segment<'_>], unread: usize) -> Option<Summary> {
     }
 
     Some(Summary {
-        member: printable(first.member.clone()).into(),
+        member: printable(&first.member).into(),
         address: first.address,
         start: time_of(first, first.born),
         end: time_of(&last.head, last.head.span.1),
@@ -155,5 +154,5 @@ fn named(entry: &Kept<'_>) -> Vec<(SocketAddr, Name)> {
     } else {
         Vec::new()
     };
-    names.into_iter().map(|(address, name)| (address, printable(name).into())).collect()
+    names.into_iter().map(|(address, name)| (address, printable(&name).into())).collect()
 }

@@ -12,7 +12,8 @@ use swim_core::node::trace::journal::STALL_MIN;
 use self::journalled::Journalled;
 use super::Source;
 use super::clock::{Time, length};
-use super::entry::{Class, Entry, Name, Note, What, printable};
+use super::entry::{Class, Entry, Name, Note, What};
+use super::printable::printable;
 use crate::explain::Failure;
 
 /// The entries of a replay.
@@ -150,7 +151,7 @@ impl Iterator for Lane<'_> {
         if let What::Packet(packet) = &mut entry.what {
             for (_, value) in packet.messages.iter_mut().flat_map(|message| &mut message.fields) {
                 if let Value::String(text) = value {
-                    *text = printable(core::mem::take(text));
+                    *text = printable(text);
                 }
             }
         }

@@ -7,7 +7,8 @@ use std::io::{self, Write};
 use swim_core::node::input::{Input, StreamAction, StreamInput};
 use swim_core::node::trace::{Output, Replay, ReplayError, Step};
 use swim_core::versions::COMMIT;
-use swim_driver::internal::explain::entry::{event_text, printable};
+use swim_driver::internal::explain::entry::event_text;
+use swim_driver::internal::explain::printable::printable;
 
 use crate::cli::Failure;
 
@@ -44,7 +45,7 @@ impl Check {
     pub(super) fn run(&self, mut replay: Replay<'_>, out: &mut impl Write) -> io::Result<Vec<Failure>> {
         let start = replay.now();
         let (recorder, replayer) = (build(replay.build(), replay.commit()), build(VERSION, COMMIT));
-        let name = printable(replay.node().local().name().to_string());
+        let name = printable(&replay.node().local().name().to_string());
         writeln!(out, "recorded by {name} {recorder}, replayed by {replayer}")?;
 
         let mut checkpoints = 0_u64;
@@ -59,14 +60,14 @@ impl Check {
                     break true;
                 }
                 if self.inputs {
-                    writeln!(out, "{} #{} <- {}", time(since), replay.inputs() + 1, printable(input_text(input)))?;
+                    writeln!(out, "{} #{} <- {}", time(since), replay.inputs() + 1, printable(&input_text(input)))?;
                 }
             }
             let mut lines = String::new();
             let since = time(next.map_or(replay.now(), |(at, _)| at) - start);
             let step = replay.step(|output| {
                 let line = match output {
-                    Output::Event(event) => printable(event_text(&event)),
+                    Output::Event(event) => printable(&event_text(&event)),
                     Output::Datagram { destination, datagram } if self.outputs => {
                         format!("-> {destination}: datagram of {} bytes", datagram.len())
                     }
@@ -220,7 +221,7 @@ fn dump(replay: &Replay<'_>) -> String {
             member.incarnation().0,
             member.tags()
         );
-        let _ = writeln!(text, "{}", printable(line));
+        let _ = writeln!(text, "{}", printable(&line));
     }
     let _ = writeln!(text, "  {:?}, {:?}", node.life(), node.summary());
     for (name, value) in node.stats().iter().filter(|(_, value)| *value > 0) {

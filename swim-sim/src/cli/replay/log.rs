@@ -3,7 +3,8 @@
 use core::cell::RefCell;
 use core::fmt;
 
-use swim_driver::internal::explain::entry::{Class, Note, printable};
+use swim_driver::internal::explain::entry::{Class, Note};
+use swim_driver::internal::explain::printable::printable;
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
@@ -31,7 +32,7 @@ impl Subscriber for Catcher {
     fn event(&self, event: &Event<'_>) {
         let mut note = Note::new(Class::Log(event.metadata().level().as_str()), event.metadata().name(), "");
         event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
-            let text = printable(format!("{value:?}"));
+            let text = printable(&format!("{value:?}"));
             match field.name() {
                 "message" => note.text = text,
                 name => note.about.fields.push((name, text.into())),

@@ -12,8 +12,9 @@ use swim_core::node::trace::journal::{self, fingerprint};
 use swim_core::node::trace::{Output, Replay, ReplayError, Step};
 use swim_core::{Instant, Member, Node, Status};
 use swim_driver::internal::explain::clock::{Time, micros};
-use swim_driver::internal::explain::entry::{Class, Entry, Fate, Name, Note, Packet, What, event_text, printable};
+use swim_driver::internal::explain::entry::{Class, Entry, Fate, Name, Note, Packet, What, event_text};
 use swim_driver::internal::explain::lane::{Inputs, Summary, clock_jump, hash_of, stall};
+use swim_driver::internal::explain::printable::printable;
 
 use crate::cli::Failure;
 use crate::cli::replay::check::{build, cut_off_text, damage_text};
@@ -43,7 +44,7 @@ impl<'a> Replayed<'a> {
         let origin = replay.peek().and_then(|(at, input)| origin_by(at, &input));
         let start = origin.map_or(0, |origin| origin + time_of(now));
         let summary = Summary {
-            member: printable(local.name().to_string()).into(),
+            member: printable(&local.name().to_string()).into(),
             address: local.address(),
             start,
             end: start,
@@ -94,7 +95,7 @@ impl<'a> Replayed<'a> {
         let mut event = None;
         let step = self.replay.step(|output| {
             if let Output::Event(taken) = output {
-                event = Some(Note::new(Class::Event, "event", printable(event_text(&taken))));
+                event = Some(Note::new(Class::Event, "event", printable(&event_text(&taken))));
             }
         });
         let (sent, received): (Vec<_>, Vec<_>) = self.replay.tap().into_iter().partition(|traffic| traffic.is_sent);
@@ -216,7 +217,7 @@ impl Directory {
             let (live, gone): (Vec<_>, Vec<_>) = node.members().partition(is_live);
             let members = gone.into_iter().chain(live);
             self.known = members
-                .map(|it| (it.address(), (it.name().clone(), printable(it.name().to_string()).into())))
+                .map(|it| (it.address(), (it.name().clone(), printable(&it.name().to_string()).into())))
                 .collect();
         }
         self.known.get(&address).map(|(_, name)| name.clone())

@@ -7,8 +7,9 @@ use std::path::PathBuf;
 use swim_core::versions::COMMIT;
 use swim_driver::internal::explain::Source as _;
 use swim_driver::internal::explain::clock::{Moment, Time};
-use swim_driver::internal::explain::entry::{Entry, printable};
+use swim_driver::internal::explain::entry::Entry;
 use swim_driver::internal::explain::merged::Merged;
+use swim_driver::internal::explain::printable::printable;
 use swim_driver::internal::explain::survey::Survey;
 use swim_driver::internal::explain::why::{Explanation, Inquiry};
 
@@ -50,7 +51,7 @@ pub(super) struct Timeline {
 }
 
 fn as_printed(name: &str) -> Result<String, Infallible> {
-    Ok(printable(name.to_owned()))
+    Ok(printable(name))
 }
 
 impl Timeline {
