@@ -16,6 +16,7 @@ use crate::cli::format::{FORMAT, render};
 use crate::cli::{Arguments, Command, Failure, complain, say};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::config::parse_tag;
+use crate::member_row::{Protocol, Row};
 use crate::printable::printable;
 use crate::rpc::client::Watched;
 use crate::rpc::messages::Member;
@@ -119,43 +120,29 @@ pub(super) struct Members<'a> {
 
 impl<'a> Members<'a> {
     fn new(members: &'a [Member]) -> Self {
-        Self { members: (!members.is_empty()).then(|| members.iter().map(Row::new).collect()) }
+        Self { members: (!members.is_empty()).then(|| members.iter().map(row).collect()) }
     }
 
     /// If it `has_values`, each member has the field `value`, which may be null.
     pub(super) fn with_values(members: &'a [Watched], has_values: bool) -> Self {
-        let row = |Watched { member, value }: &'a Watched| Row {
+        let with_value = |Watched { member, value }: &'a Watched| Row {
             value: has_values.then(|| value.as_deref().map(String::from_utf8_lossy)),
-            ..Row::new(member)
+            ..row(member)
         };
-        Self { members: (!members.is_empty()).then(|| members.iter().map(row).collect()) }
+        Self { members: (!members.is_empty()).then(|| members.iter().map(with_value).collect()) }
     }
 }
 
-#[derive(Serialize)]
-struct Row<'a> {
-    name: &'a str,
-    addr: String,
-    port: u16,
-    tags: &'a BTreeMap<String, String>,
-    status: &'a str,
-    protocol: BTreeMap<&'static str, u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<Option<Cow<'a, str>>>,
-}
-
-impl<'a> Row<'a> {
-    fn new(member: &'a Member) -> Self {
-        let (min, max, version) = member.versions;
-        Self {
-            name: &member.name,
-            addr: address(member),
-            port: member.port,
-            tags: &member.tags,
-            status: &member.status,
-            protocol: BTreeMap::from([("min", min), ("max", max), ("version", version)]),
-            value: None,
-        }
+fn row(member: &Member) -> Row<'_> {
+    let (min, max, version) = member.versions;
+    Row {
+        name: Cow::Borrowed(&member.name),
+        addr: address(member),
+        port: member.port,
+        tags: Cow::Borrowed(&member.tags),
+        status: &member.status,
+        protocol: Protocol { max, min, version },
+        ..Row::default()
     }
 }
 
