@@ -245,23 +245,8 @@ fn go_type(value: &Value) -> &'static str {
 fn nearest(name: &str, group: &str) -> Option<&'static str> {
     // The distance takes long to compute for a long name, which is no typo anyway.
     let keys = keys(group).filter(|known| name.len() <= 2 * known.len());
-    let near = keys.map(|known| (edit_distance(name, known), known)).min()?;
+    let near = keys.map(|known| (strsim::levenshtein(name, known), known)).min()?;
     (near.0 <= 1 + near.1.len() / 4).then_some(near.1)
-}
-
-/// The Levenshtein distance between two strings.
-fn edit_distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.bytes().enumerate() {
-            let replaced = diagonal + usize::from(x != y);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]

@@ -1,48 +1,17 @@
 //! Decodes the text of JSON files, which may have been saved in UTF-16, and explains common mistakes in them.
 
-use core::str;
-
 use zeroize::Zeroizing;
 
-/// Decodes the text of a configuration, tags or keyring file: UTF-8 or UTF-16, with or without a byte-order mark. If
-/// the text has another encoding, the error names the one that is most likely. The file may contain keys, so the text
-/// is wiped from memory after use.
+/// Decodes the text of a file: UTF-8, or UTF-16 with a byte order mark. The file may contain keys, so the text is wiped
+/// from memory after use.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, String> {
-    // If there is no byte-order mark, the positions of zero bytes at the start show the encoding, because JSON begins
-    // with ASCII characters (RFC 4627, section 3).
-    match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] | [1..=255, 0, 0, 0, ..] | [0, 0, 0, 1..=255, ..] => {
-            Err(format!("the file is in UTF-32: {SAVE_AS}"))
-        }
-        [0xff, 0xfe, text @ ..] => decode_utf16(text, u16::from_le_bytes),
-        [0xfe, 0xff, text @ ..] => decode_utf16(text, u16::from_be_bytes),
-        [1..=255, 0, ..] => decode_utf16(bytes, u16::from_le_bytes),
-        [0, 1..=255, ..] => decode_utf16(bytes, u16::from_be_bytes),
-        _ => decode_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)),
+    let (text, encoding, is_damaged) = encoding_rs::UTF_8.decode(bytes);
+    let text = Zeroizing::new(text.into_owned());
+    if !is_damaged {
+        return Ok(text);
     }
-}
-
-fn decode_utf8(bytes: &[u8]) -> Result<Zeroizing<String>, String> {
-    let error = match str::from_utf8(bytes) {
-        Ok(text) => return Ok(Zeroizing::new(text.to_owned())),
-        Err(error) => error,
-    };
-    let (valid, rest) = bytes.split_at(error.valid_up_to());
-    let line = valid.iter().filter(|byte| **byte == b'\n').count() + 1;
-    let byte = rest.first().copied().unwrap_or_default();
-    Err(format!(
-        "the file is not in UTF-8 (byte 0x{byte:02x} in line {line}), but in another encoding, such as Windows-1252: {SAVE_AS}"
-    ))
-}
-
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Zeroizing<String>, String> {
-    let (units, rest) = bytes.as_chunks();
-    // Reserve enough for any text: a string that grows leaves copies of its contents in memory.
-    let mut text = Zeroizing::new(String::with_capacity(units.len() * 3));
-    for c in char::decode_utf16(units.iter().copied().map(unit)) {
-        text.push(c.map_err(|_| DAMAGED_UTF16)?);
-    }
-    if rest.is_empty() { Ok(text) } else { Err(DAMAGED_UTF16.to_owned()) }
+    let line = text.chars().take_while(|c| *c != char::REPLACEMENT_CHARACTER).filter(|c| *c == '\n').count() + 1;
+    Err(format!("line {line} is not valid {}: save the file as UTF-8", encoding.name()))
 }
 
 /// Says what is wrong at the position of `error`, if `text` has a common mistake there. Never quotes `text`, which may
@@ -62,7 +31,7 @@ pub(crate) fn mistake(text: &str, error: &serde_json::Error) -> Option<String> {
         '}' | ']' if before.trim_end().ends_with(',') => "there is a comma after the last item",
         '\'' | '“' | '”' | '„' | '‘' | '’' | '«' | '»' | '＂' => "texts need straight double quotes (\")",
         '`' => "the lines with ``` are not part of the file",
-        '\0' => "the file contains zeros, as after a power failure",
+        '\0' => ZEROS,
         _ if ["True", "TRUE", "False", "FALSE", "None", "Null", "NULL"].iter().any(|word| rest.starts_with(word)) => {
             "JSON has only true, false and null, in lower case"
         }
@@ -81,8 +50,8 @@ pub(crate) fn mistake_in_object(text: &str, error: &serde_json::Error) -> Option
 }
 
 const NO_OBJECT: &str = r#"the file must be a JSON object, as in {"name": "value"}, and not YAML, TOML or HCL"#;
-const SAVE_AS: &str = "save it as UTF-8";
-const DAMAGED_UTF16: &str = "the file is in UTF-16, but damaged: save it as UTF-8";
+/// UTF-16 without a byte order mark and UTF-32 decode without an error, but with zeros between the characters.
+pub(crate) const ZEROS: &str = "the file contains zeros: it is damaged, or must be saved as UTF-8";
 
 #[cfg(test)]
 mod tests {
@@ -90,42 +59,13 @@ mod tests {
 
     use super::*;
 
-    fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
-        text.encode_utf16().flat_map(bytes).collect()
-    }
-
     #[test]
-    fn encodings() {
-        let text = "{\"a\": \"é日😀\"}\r\n";
-        let marked = format!("\u{feff}{text}");
-        for bytes in [
-            text.as_bytes().to_vec(),
-            marked.as_bytes().to_vec(),
-            utf16(text, u16::to_le_bytes),
-            utf16(&marked, u16::to_le_bytes),
-            utf16(text, u16::to_be_bytes),
-            utf16(&marked, u16::to_be_bytes),
-        ] {
-            assert_eq!(decode(&bytes).as_deref().map(String::as_str), Ok(text), "{bytes:x?}");
-        }
-        assert_eq!(decode(b"").as_deref().map(String::as_str), Ok(""));
-        assert_eq!(decode(b"\xff\xfe").as_deref().map(String::as_str), Ok(""));
-    }
-
-    #[test]
-    fn encodings_that_are_refused_are_named() {
-        let utf32 = |text: &str| text.chars().flat_map(|c| u32::from(c).to_le_bytes()).collect::<Vec<_>>();
-        let mut odd = utf16("{}", u16::to_le_bytes);
-        odd.push(b' ');
+    fn damage_is_located() {
         for (bytes, expected) in [
-            (utf32("{}"), "the file is in UTF-32: "),
-            (utf32("\u{feff}{}"), "the file is in UTF-32: "),
-            (odd, "the file is in UTF-16, but damaged: "),
-            (b"\xff\xfe{\0\0\xd8".to_vec(), "the file is in UTF-16, but damaged: "),
-            (b"{\n\"a\": \"caf\xe9\"}".to_vec(), "the file is not in UTF-8 (byte 0xe9 in line 2), "),
+            (&b"\xff\xfe{\0\0\xd8"[..], "line 1 is not valid UTF-16LE: save the file as UTF-8"),
+            (b"{\n\"a\": \"caf\xe9\"\n}", "line 2 is not valid UTF-8: save the file as UTF-8"),
         ] {
-            let error = decode(&bytes).unwrap_err();
-            assert!(error.starts_with(expected) && error.ends_with(SAVE_AS), "{error}");
+            assert_eq!(decode(bytes).unwrap_err(), expected);
         }
     }
 
@@ -143,7 +83,8 @@ mod tests {
             ("```json\n{}\n```",            Some("the lines with ``` are not part of the file")),
             ("{\"a\": True}",               Some("JSON has only true, false and null, in lower case")),
             ("{Name: 1}",                   None),
-            ("\0\0\0\0",                    Some("the file contains zeros, as after a power failure")),
+            ("\0\0\0\0",                    Some(ZEROS)),
+            ("{\0}\0",                      Some(ZEROS)),
             ("{\"é\":\u{a0}1}",             Some("the character U+00A0 has no place there")),
             ("{\"a\": b}",                  None),
             ("{\"a\"",                      None),

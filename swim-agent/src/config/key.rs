@@ -55,10 +55,14 @@ pub(crate) fn read(path: &str) -> Result<Key, String> {
 }
 
 fn parse(bytes: &[u8]) -> Result<Key, &'static str> {
-    let mut text = json::decode(bytes).map_err(|_| "the file is no text; it needs the output of 'swim keygen'")?;
+    let mut text =
+        json::decode(bytes).map_err(|_| "the file is not UTF-8 text; it needs the output of 'swim keygen'")?;
     text.retain(|c| !c.is_whitespace());
     if text.is_empty() {
         return Err("the file is empty");
+    }
+    if text.contains('\0') {
+        return Err(json::ZEROS);
     }
     if text.starts_with('[') {
         return Err("the file begins like a keyring; give that to -keyring-file");
@@ -101,10 +105,11 @@ mod tests {
     #[test]
     fn any_other_file_is_refused() {
         #[rustfmt::skip]
-        let table: [(&[u8], &str); 7] = [
+        let table: [(&[u8], &str); 8] = [
             (b"",                                                   "empty"),
             (b"\xef\xbb\xbf \n",                                    "empty"),
-            (&[0x99; 32],                                           "no text"),
+            (&[0x99; 32],                                           "not UTF-8"),
+            (b"A\0A\0A\0A\0",                                       "saved as UTF-8"),
             (b"[\"AAAAAAAAAAAAAAAAAAAAAA==\"]",                     "-keyring-file"),
             (b"\"AAAAAAAAAAAAAAAAAAAAAA==\"",                       "without quotes"),
             (b"AAAAAAAAAAAAAAAAAAAAAA==\nAAAAAAAAAAAAAAAAAAAAAA==", "one key"),

@@ -78,13 +78,13 @@ fn mistakes_are_named() {
     let latin = b"{\"node_name\": \"caf\xe9\"}".as_slice();
     #[rustfmt::skip]
     let table = [
-        ("-config-file",  latin,                               "another encoding, such as Windows-1252: save it as UTF-8"),
-        ("-config-file",  b"{\0\0\0}\0\0\0",                   "the file is in UTF-32: save it as UTF-8"),
+        ("-config-file",  latin,                               "line 1 is not valid UTF-8: save the file as UTF-8"),
+        ("-config-file",  b"{\0\0\0}\0\0\0",                   "it is damaged, or must be saved as UTF-8"),
         ("-config-file",  b"// here\n{}",                      "at line 1 column 1: JSON has no comments"),
         ("-config-file",  b"{\"bind\": \"127.0.0.1\",\n}",      "at line 2 column 1: there is a comma after the last item"),
         ("-config-file",  b"",                                 "EOF: the file is empty"),
         ("-tags-file",    b"",                                 "the file is empty"),
-        ("-tags-file",    latin,                               "another encoding, such as Windows-1252: save it as UTF-8"),
+        ("-tags-file",    latin,                               "line 1 is not valid UTF-8: save the file as UTF-8"),
         ("-tags-file",    b"{'dc': 1}",                        "texts need straight double quotes (\")"),
         ("-keyring-file", b"\r\n",                             "the file is empty"),
         ("-keyring-file", b"[\"a\", # old\n]",                 "at line 1 column 7: JSON has no comments"),
