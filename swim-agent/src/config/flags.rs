@@ -4,7 +4,6 @@
 //! stops at the first argument that is not a flag. The error texts are Go's, too. Rewriting arguments for clap would
 //! take more code than this parser.
 
-use core::fmt;
 use core::time::Duration;
 
 use crate::config::duration::parse_duration;
@@ -79,7 +78,10 @@ impl Parsed {
                 Kind::Text => true,
             };
             if !valid {
-                return Err(FlagError::Value { name: flag.name, kind: flag.kind, value });
+                return Err(match flag.kind {
+                    Kind::Bool => FlagError::Boolean { name: flag.name, value },
+                    Kind::Int | Kind::Text | Kind::Duration => FlagError::Value { name: flag.name, value },
+                });
             }
             parsed.given.push((flag.name, value));
         }
@@ -172,28 +174,18 @@ pub(crate) fn describe(flags: &[Flag]) -> String {
 }
 
 /// Errors in the arguments. The error texts are those of Go's `flag` package.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FlagError {
+    #[error("flag provided but not defined: -{0}")]
     Unknown(String),
+    #[error("bad flag syntax: {0}")]
     Syntax(String),
+    #[error("flag needs an argument: -{0}")]
     NoValue(&'static str),
-    Value { name: &'static str, kind: Kind, value: String },
-}
-
-impl fmt::Display for FlagError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unknown(name) => write!(f, "flag provided but not defined: -{name}"),
-            Self::Syntax(argument) => write!(f, "bad flag syntax: {argument}"),
-            Self::NoValue(name) => write!(f, "flag needs an argument: -{name}"),
-            Self::Value { name, kind: Kind::Bool, value } => {
-                write!(f, "invalid boolean value {value:?} for -{name}: parse error")
-            }
-            Self::Value { name, kind: Kind::Int | Kind::Text | Kind::Duration, value } => {
-                write!(f, "invalid value {value:?} for flag -{name}: parse error")
-            }
-        }
-    }
+    #[error("invalid boolean value {value:?} for -{name}: parse error")]
+    Boolean { name: &'static str, value: String },
+    #[error("invalid value {value:?} for flag -{name}: parse error")]
+    Value { name: &'static str, value: String },
 }
 
 #[cfg(test)]

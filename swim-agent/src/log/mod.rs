@@ -103,14 +103,9 @@ pub(crate) struct Entry<'a> {
 }
 
 /// The name of a log level that does not exist, in upper case.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Invalid log level: {0}. Valid log levels are: [TRACE DEBUG INFO WARN ERR]")]
 pub(crate) struct UnknownLevel(String);
-
-impl fmt::Display for UnknownLevel {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Invalid log level: {}. Valid log levels are: [TRACE DEBUG INFO WARN ERR]", self.0)
-    }
-}
 
 /// Writes `tracing` events to the console and to syslog. All clones use the same log level.
 #[derive(Clone)]
