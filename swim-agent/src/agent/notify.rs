@@ -75,7 +75,8 @@ mod tests {
     /// A supervisor that does not read its socket must not block the agent.
     #[test]
     fn one_who_does_not_listen() {
-        let path = std::env::temp_dir().join(format!("swim-notify-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("notify");
         let listener = UnixDatagram::bind(&path).unwrap();
         let supervisor = Supervisor::at(path.as_os_str()).unwrap();
         for _ in 0..10_000 {
@@ -83,6 +84,5 @@ mod tests {
         }
         drop(listener);
         supervisor.stopping();
-        std::fs::remove_file(path).unwrap();
     }
 }

@@ -76,7 +76,8 @@ mod tests {
 
     #[test]
     fn reasons_for_a_format() {
-        let path = std::env::temp_dir().join(format!("swim-wire-format-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("snapshot");
         let table: [(&[u8], usize, Codec, bool); 5] = [
             (b"", 0, Codec::Native, true),
             (b"alive: a 127.0.0.1:7946\n", 32, Codec::Native, true),
@@ -94,6 +95,5 @@ mod tests {
             settle(&mut config, Some(&path));
             assert_eq!((config.wire.codec, config.adopt_wire), (codec, adopts), "{key}, {snapshot:?}");
         }
-        std::fs::remove_file(path).unwrap();
     }
 }

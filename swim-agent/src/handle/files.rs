@@ -154,35 +154,20 @@ mod tests {
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
     use swim_tokio::Key;
+    use tempfile::{TempDir, tempdir};
 
     use super::*;
 
-    struct Directory(PathBuf);
-
-    impl Directory {
-        fn new(name: &str) -> Self {
-            let path = std::env::temp_dir().join(format!("swim-files-{name}-{}", std::process::id()));
-            fs::create_dir_all(&path).unwrap();
-            Self(path)
-        }
-
-        fn file(&self, name: &str, text: &str) -> PathBuf {
-            let path = self.0.join(name);
-            fs::write(&path, text).unwrap();
-            path
-        }
-    }
-
-    impl Drop for Directory {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
-        }
+    fn file(directory: &TempDir, name: &str, text: &str) -> PathBuf {
+        let path = directory.path().join(name);
+        fs::write(&path, text).unwrap();
+        path
     }
 
     #[test]
     fn tags_there_and_back() {
-        let directory = Directory::new("tags");
-        let path = directory.0.join("tags.json");
+        let directory = tempdir().unwrap();
+        let path = directory.path().join("tags.json");
         assert_eq!(read_tags(&path), Ok(None));
         let tags: Tags = [("role", "web"), ("dc", "east")].into_iter().collect();
         write_tags(&path, &tags).unwrap();
@@ -191,14 +176,14 @@ mod tests {
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         let read = read_tags(&path).unwrap().unwrap();
         assert_eq!(read.into_iter().collect::<Tags>(), tags);
-        assert_eq!(fs::read_dir(&directory.0).unwrap().count(), 1, "nothing else is left");
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 1, "nothing else is left");
     }
 
     /// Agents may share a keyring file, and one may start while another writes.
     #[test]
     fn a_file_can_be_shared() {
-        let directory = Directory::new("shared");
-        let path = directory.file("keys.json", "[]");
+        let directory = tempdir().unwrap();
+        let path = file(&directory, "keys.json", "[]");
         let mut ring = Keyring::default();
         ring.add(Key::new(&[1; 32]).unwrap()).unwrap();
         write_keyring(&path, &ring, None).unwrap();
@@ -213,31 +198,31 @@ mod tests {
             }
             scope.spawn(|| (0..100).for_each(|_| assert_eq!(check_replaceable(&path, b"["), Ok(()))));
         });
-        assert_eq!(fs::read_dir(&directory.0).unwrap().count(), 1, "nothing else is left");
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 1, "nothing else is left");
     }
 
     /// What a crash has left beside a file is removed when the file is next written.
     #[test]
     fn leftovers_are_removed() {
-        let directory = Directory::new("leftovers");
-        let path = directory.file("tags.json", "{}");
-        directory.file("tags.json.new", "[\"a key\"");
+        let directory = tempdir().unwrap();
+        let path = file(&directory, "tags.json", "{}");
+        file(&directory, "tags.json.new", "[\"a key\"");
         write_tags(&path, &Tags::default()).unwrap();
-        assert_eq!(fs::read_dir(&directory.0).unwrap().count(), 1, "nothing else is left");
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 1, "nothing else is left");
     }
 
     #[test]
     #[cfg(unix)]
     fn links_stay_links() {
-        let directory = Directory::new("link");
-        fs::create_dir(directory.0.join("kept")).unwrap();
-        let file = directory.file("kept/tags.json", "{}");
-        let link = directory.0.join("link.json");
+        let directory = tempdir().unwrap();
+        fs::create_dir(directory.path().join("kept")).unwrap();
+        let kept = file(&directory, "kept/tags.json", "{}");
+        let link = directory.path().join("link.json");
         std::os::unix::fs::symlink("kept/tags.json", &link).unwrap();
         write_tags(&link, &[("role", "web")].into_iter().collect()).unwrap();
         assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
-        assert_eq!(fs::read_to_string(&file).unwrap(), "{\n  \"role\": \"web\"\n}");
-        assert_eq!(fs::read_dir(directory.0.join("kept")).unwrap().count(), 1, "nothing else is left");
+        assert_eq!(fs::read_to_string(&kept).unwrap(), "{\n  \"role\": \"web\"\n}");
+        assert_eq!(fs::read_dir(directory.path().join("kept")).unwrap().count(), 1, "nothing else is left");
     }
 
     /// Writing changed keys or tags does not change who can read the file. Only root can give a file to another user,
@@ -245,8 +230,8 @@ mod tests {
     #[test]
     #[cfg(unix)]
     fn access_stays() {
-        let directory = Directory::new("access");
-        let path = directory.file("keys.json", "[]");
+        let directory = tempdir().unwrap();
+        let path = file(&directory, "keys.json", "[]");
         let _ = std::os::unix::fs::chown(&path, Some(12_345), Some(23_456));
         fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
         let access = |path: &Path| fs::metadata(path).map(|file| (file.mode(), file.uid(), file.gid())).unwrap();
@@ -287,20 +272,20 @@ mod tests {
 
     #[test]
     fn what_cannot_be_read_is_left_alone() {
-        let directory = Directory::new("torn");
-        let torn = directory.file("torn.json", "{\"role\": \"we");
+        let directory = tempdir().unwrap();
+        let torn = file(&directory, "torn.json", "{\"role\": \"we");
         assert!(read_tags(&torn).unwrap_err().starts_with("Failed to decode tags file "));
         assert_eq!(fs::read_to_string(&torn).unwrap(), "{\"role\": \"we");
-        let error = write_tags(&directory.0.join("missing/tags.json"), &Tags::default()).unwrap_err();
+        let error = write_tags(&directory.path().join("missing/tags.json"), &Tags::default()).unwrap_err();
         assert!(error.ends_with("no such file or directory"), "{error}");
     }
 
     #[test]
     fn keys_there_and_back() {
-        let directory = Directory::new("keys");
+        let directory = tempdir().unwrap();
         let first = "HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=";
         let second = "T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s=";
-        let path = directory.file("keys.json", &format!("[\"{first}\", \"{second}\"]"));
+        let path = file(&directory, "keys.json", &format!("[\"{first}\", \"{second}\"]"));
         let mut ring = read_keyring(&path).unwrap();
         assert_eq!(ring.primary().map(|key| STANDARD.encode(key.as_bytes())).as_deref(), Some(first));
         let new = Key::new(&STANDARD.decode(second).unwrap()).unwrap();
@@ -312,21 +297,21 @@ mod tests {
 
     #[test]
     fn keyrings_that_are_none() {
-        let directory = Directory::new("none");
-        let missing = directory.0.join("missing");
+        let directory = tempdir().unwrap();
+        let missing = directory.path().join("missing");
         assert_eq!(
             read_keyring(&missing).unwrap_err(),
             format!("stat {}: no such file or directory", missing.display())
         );
         assert_eq!(
-            read_keyring(&directory.file("a", "[]")).unwrap_err(),
-            format!("Keyring file contains no keys: {}", directory.0.join("a").display())
+            read_keyring(&file(&directory, "a", "[]")).unwrap_err(),
+            format!("Keyring file contains no keys: {}", directory.path().join("a").display())
         );
-        let short = directory.file("c", r#"["T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s=", "AAAA"]"#);
+        let short = file(&directory, "c", r#"["T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s=", "AAAA"]"#);
         let expected = format!("key size must be 16, 24 or 32 bytes (key 2 in {})", short.display());
         assert!(read_keyring(&short).unwrap_err().ends_with(&expected));
         for bad in ["", "{}", "[1]", "[\"zz\"]", "[\"AAAA\"]"] {
-            let error = read_keyring(&directory.file("b", bad)).unwrap_err();
+            let error = read_keyring(&file(&directory, "b", bad)).unwrap_err();
             assert!(error.starts_with("Failed to "), "{error}");
         }
     }
@@ -340,8 +325,8 @@ mod tests {
             let fault = parse_keyring(Path::new("k"), text.as_bytes()).unwrap_err();
             assert!(!format!("{fault:?}").contains("T9j"), "{fault:?}");
         }
-        let directory = Directory::new("bare");
-        let error = read_keyring(&directory.file("bare", &format!("\n\"{key}\""))).unwrap_err();
+        let directory = tempdir().unwrap();
+        let error = read_keyring(&file(&directory, "bare", &format!("\n\"{key}\""))).unwrap_err();
         assert!(error.contains(r#": expected a JSON list of keys, as in ["KEY"], at line 2 column 46"#), "{error}");
         assert!(error.ends_with("-encrypt-file"), "{error}");
         assert!(!parse_tags(format!("\"{key}\"").as_bytes()).unwrap_err().contains("T9j"));

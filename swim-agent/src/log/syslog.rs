@@ -174,22 +174,6 @@ mod tests {
     use super::*;
 
     /// A path for the socket of a log daemon. The file is removed when this is dropped.
-    struct Place(PathBuf);
-
-    impl Place {
-        fn new(name: &str) -> Self {
-            let path = std::env::temp_dir().join(format!("swim-syslog-{name}-{}", std::process::id()));
-            let _ = std::fs::remove_file(&path);
-            Self(path)
-        }
-    }
-
-    impl Drop for Place {
-        fn drop(&mut self) {
-            let _ = std::fs::remove_file(&self.0);
-        }
-    }
-
     fn entry<'a>(time: &'a jiff::Zoned, text: &'a str) -> Entry<'a> {
         Entry { time, level: Level::Warn, component: "agent", text, event: None, fields: &[] }
     }
@@ -207,8 +191,8 @@ mod tests {
 
     #[test]
     fn lines_arrive_also_after_a_restart_of_the_log() {
-        let path = std::env::temp_dir().join(format!("swim-syslog-{}", std::process::id()));
-        let _ = std::fs::remove_file(&path);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("log");
         assert!(Syslog::connect(&path, 16).is_err(), "there is no socket yet");
         let daemon = UnixDatagram::bind(&path).unwrap();
         let syslog = Syslog::connect(&path, 16).unwrap();
@@ -227,14 +211,13 @@ mod tests {
         let daemon = UnixDatagram::bind(&path).unwrap();
         syslog.send(&entry(&time, "again"));
         assert!(receive(&daemon).ends_with("agent: again\n"));
-        std::fs::remove_file(&path).unwrap();
     }
 
     #[test]
     #[cfg(target_os = "linux")] // Other systems shorten the line.
     fn a_log_that_does_not_read_holds_nobody_up() {
-        let path = std::env::temp_dir().join(format!("swim-syslog-full-{}", std::process::id()));
-        let _ = std::fs::remove_file(&path);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("log");
         let daemon = UnixDatagram::bind(&path).unwrap();
         let syslog = Syslog::connect(&path, 1).unwrap();
         let time = now();
@@ -245,13 +228,12 @@ mod tests {
         let mut line = vec![0; 16 << 10];
         let len = daemon.recv(&mut line).unwrap();
         assert_eq!(line[..len], *syslog.line(&entry(&time, &text), std::process::id()).as_bytes());
-        std::fs::remove_file(&path).unwrap();
     }
 
     #[test]
     fn long_text_is_cut() {
-        let path = std::env::temp_dir().join(format!("swim-syslog-long-{}", std::process::id()));
-        let _ = std::fs::remove_file(&path);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("log");
         let _daemon = UnixDatagram::bind(&path).unwrap();
         let syslog = Syslog::connect(&path, 16).unwrap();
         let time = now();
@@ -269,16 +251,16 @@ mod tests {
             let line = syslog.line(&entry(&time, &text), 7);
             assert_eq!(line, format!("<132>Nov  2 20:38:30 serf[7]: agent: {sent}\n"), "{} bytes", text.len());
         }
-        std::fs::remove_file(&path).unwrap();
     }
 
     /// Some log daemons read a stream, in which a line feed or a zero byte ends a line. Text that contains these
     /// characters is still logged as a single line.
     #[test]
     fn lines_arrive_in_a_stream() {
-        let place = Place::new("stream");
-        let listener = UnixListener::bind(&place.0).unwrap();
-        let syslog = Syslog::connect(&place.0, 16).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("log");
+        let listener = UnixListener::bind(&path).unwrap();
+        let syslog = Syslog::connect(&path, 16).unwrap();
         let time = now();
         let pid = std::process::id();
         syslog.send(&entry(&time, "text\n"));
@@ -293,9 +275,9 @@ mod tests {
         assert!(line(&mut reader).ends_with("agent: two <0>lines <0>three\n"));
         // The daemon is restarted, and then listens for datagrams.
         drop((reader, listener));
-        std::fs::remove_file(&place.0).unwrap();
+        std::fs::remove_file(&path).unwrap();
         syslog.send(&entry(&time, "lost"));
-        let daemon = UnixDatagram::bind(&place.0).unwrap();
+        let daemon = UnixDatagram::bind(&path).unwrap();
         syslog.send(&entry(&time, "again"));
         let mut datagram = [0; 100];
         let len = daemon.recv(&mut datagram).unwrap();
@@ -307,14 +289,15 @@ mod tests {
     #[test]
     #[cfg(target_os = "linux")] // Other systems refuse connections while the queue is full.
     fn a_stream_that_is_full_holds_nobody_up() {
-        let place = Place::new("stream-full");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("log");
         let listener = Socket::new(Domain::UNIX, Type::STREAM, None).unwrap();
-        listener.bind(&SockAddr::unix(&place.0).unwrap()).unwrap();
+        listener.bind(&SockAddr::unix(&path).unwrap()).unwrap();
         listener.listen(1).unwrap();
         // Open connections that nobody accepts, until the queue of new connections is full.
-        let waiting: Vec<_> = core::iter::from_fn(|| Connection::open(&place.0).ok()).take(100).collect();
+        let waiting: Vec<_> = core::iter::from_fn(|| Connection::open(&path).ok()).take(100).collect();
         assert!((1..100).contains(&waiting.len()), "{waiting:?}");
-        let syslog = Syslog::connect(&place.0, 16).unwrap();
+        let syslog = Syslog::connect(&path, 16).unwrap();
         let time = now();
         syslog.send(&entry(&time, "lost"));
         waiting.iter().for_each(|_| drop(listener.accept().unwrap()));
@@ -351,9 +334,10 @@ mod tests {
     #[test]
     #[cfg(target_os = "linux")]
     fn a_line_is_shortened_for_the_system() {
-        let place = Place::new("short");
-        let daemon = UnixDatagram::bind(&place.0).unwrap();
-        let syslog = Syslog::connect(&place.0, 16).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("log");
+        let daemon = UnixDatagram::bind(&path).unwrap();
+        let syslog = Syslog::connect(&path, 16).unwrap();
         syslog.connection.lock().unwrap().as_ref().unwrap().socket.set_send_buffer_size(1).unwrap();
         let time = now();
         let text = "ä".repeat(TEXT_MAX / 2);

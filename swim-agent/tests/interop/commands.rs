@@ -466,7 +466,8 @@ fn expressions() {
 #[test]
 fn tokens() {
     both(|driven| {
-        let path = std::env::temp_dir().join(format!("swim-interop-token-{driven:?}-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("token.json");
         std::fs::write(&path, r#"{"rpc_auth": "sekret"}"#).unwrap();
         let file = format!("-config-file={}", path.display());
         // The harness does not have the token, so it only waits until the agent refuses a request.
@@ -477,7 +478,6 @@ fn tokens() {
         let wrong = by(&["-rpc-auth=wrong"]);
         assert_eq!(wrong.stdout, "Error connecting to Serf agent: Invalid authentication token\n");
         assert!(by(&["-rpc-auth=sekret"]).success);
-        std::fs::remove_file(path).unwrap();
     });
 }
 

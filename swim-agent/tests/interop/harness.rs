@@ -86,7 +86,7 @@ pub(crate) struct Agent {
     pub(crate) bind: SocketAddr,
     rpc: SocketAddr,
     args: Vec<String>,
-    dir: PathBuf,
+    dir: tempfile::TempDir,
     child: Child,
 }
 
@@ -113,21 +113,17 @@ impl Agent {
 
     fn launch(kind: Kind, name: &str, args: &[&str]) -> Self {
         let ip = unused_address();
-        let dir = std::env::temp_dir().join(format!("swim-interop-{ip}"));
-        // An earlier run that was killed may have left this directory behind: addresses are derived from the process
-        // id, so they can repeat.
-        let _ = fs::remove_dir_all(&dir);
-        fs::create_dir_all(&dir).expect("the directory for temporary files is writable");
+        let dir = tempfile::tempdir().expect("the directory for temporary files is writable");
         let args: Vec<_> = args.iter().map(|arg| arg.replace("{ip}", &ip.to_string())).collect();
         let bind = SocketAddr::new(ip, 7946);
         let rpc = SocketAddr::new(ip, 7373);
-        let child = spawn(kind, name, bind, rpc, &args, &dir);
+        let child = spawn(kind, name, bind, rpc, &args, dir.path());
         Self { kind, name: name.to_owned(), bind, rpc, args, dir, child }
     }
 
     /// Starts the agent again, after [`kill`](Self::kill) has ended it. Its name, address and arguments stay the same.
     pub(crate) fn restart(&mut self) {
-        self.child = spawn(self.kind, &self.name, self.bind, self.rpc, &self.args, &self.dir);
+        self.child = spawn(self.kind, &self.name, self.bind, self.rpc, &self.args, self.dir.path());
         self.await_rpc();
     }
 
@@ -140,12 +136,13 @@ impl Agent {
 
     /// The contents of the file at `path`, which is relative to the agent's working directory.
     pub(crate) fn file(&self, path: &str) -> String {
-        fs::read_to_string(self.dir.join(path)).unwrap_or_else(|error| panic!("{path} of {}: {error}", self.name))
+        fs::read_to_string(self.dir.path().join(path))
+            .unwrap_or_else(|error| panic!("{path} of {}: {error}", self.name))
     }
 
     /// The contents of the file at `path`, or `None` if the file does not exist.
     pub(crate) fn try_file(&self, path: &str) -> Option<String> {
-        fs::read_to_string(self.dir.join(path)).ok()
+        fs::read_to_string(self.dir.path().join(path)).ok()
     }
 
     fn await_rpc(&mut self) {
@@ -190,7 +187,7 @@ impl Agent {
     /// Starts `serf command` with this agent as the RPC server. Its output is written to the file at `path`, which is
     /// relative to the agent's working directory.
     pub(crate) fn follow(&self, command: &str, path: &str) -> Child {
-        let stdout = File::create(self.dir.join(path)).expect("the directory is ours");
+        let stdout = File::create(self.dir.path().join(path)).expect("the directory is ours");
         let child = self.client(Kind::Serf, command).stdout(stdout).spawn();
         child.unwrap_or_else(|error| cannot_run(Kind::Serf, &error))
     }
@@ -211,7 +208,7 @@ impl Agent {
 
     /// Starts `program command args` with this agent as the RPC server. Returns while the program is still running.
     pub(crate) fn watch(&self, program: Kind, command: &str, args: &[&str]) -> Watching {
-        let path = self.dir.join(command);
+        let path = self.dir.path().join(command);
         let output = File::create(&path).expect("the directory is ours");
         let child = program
             .command()
@@ -272,7 +269,7 @@ impl Agent {
 
     /// Everything that the agent has printed, including its log.
     pub(crate) fn log(&self) -> String {
-        let bytes = fs::read(self.dir.join("log")).expect("the log was made at the start");
+        let bytes = fs::read(self.dir.path().join("log")).expect("the log was made at the start");
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
@@ -325,7 +322,6 @@ impl Drop for Agent {
             let _ = self.child.kill();
             let _ = self.child.wait();
         }
-        let _ = fs::remove_dir_all(&self.dir);
     }
 }
 

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
@@ -72,18 +71,15 @@ fn sixty_jobs_have_their_targets_at_the_first_refresh() {
 struct Prometheus {
     child: Child,
     address: SocketAddr,
-    dir: PathBuf,
+    dir: tempfile::TempDir,
 }
 
 impl Prometheus {
     fn start(configuration: &str) -> Self {
         let address = SocketAddr::new(unused_address(), 9090);
-        let dir = std::env::temp_dir().join(format!("swim-interop-{}", address.ip()));
-        // The directory may be left over from an earlier run with the same process id.
-        let _ = fs::remove_dir_all(&dir);
-        fs::create_dir_all(&dir).expect("the directory for temporary files is writable");
-        fs::write(dir.join("prometheus.yml"), configuration).expect("the directory is ours");
-        let log = File::create(dir.join("log")).expect("the directory is ours");
+        let dir = tempfile::tempdir().expect("the directory for temporary files is writable");
+        fs::write(dir.path().join("prometheus.yml"), configuration).expect("the directory is ours");
+        let log = File::create(dir.path().join("log")).expect("the directory is ours");
         let child = Command::new("prometheus")
             .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"])
             .arg(format!("--web.listen-address={address}"))
@@ -139,7 +135,7 @@ impl Prometheus {
     }
 
     fn log(&self) -> String {
-        fs::read_to_string(self.dir.join("log")).unwrap_or_default()
+        fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
 }
 
@@ -150,6 +146,5 @@ impl Drop for Prometheus {
         }
         let _ = self.child.kill();
         let _ = self.child.wait();
-        let _ = fs::remove_dir_all(&self.dir);
     }
 }

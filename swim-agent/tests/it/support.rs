@@ -2,14 +2,14 @@
 
 use core::net::SocketAddr;
 use core::ops::{Deref, DerefMut};
-use core::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
+use core::sync::atomic::{AtomicU16, Ordering};
 use core::time::Duration;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 #[cfg(unix)]
 use std::os::unix::net::UnixStream;
 use std::panic::resume_unwind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::sync::{Condvar, LazyLock, Mutex};
@@ -148,7 +148,7 @@ pub(crate) fn name_serf(command: &mut Command) {
 /// Windows takes the name from the file, so this runs a copy.
 #[cfg(windows)]
 pub(crate) fn name_serf(command: &mut Command) {
-    static COPY: LazyLock<PathBuf> = LazyLock::new(|| {
+    static COPY: LazyLock<std::path::PathBuf> = LazyLock::new(|| {
         let copy = Path::new(env!("CARGO_BIN_EXE_swim")).with_file_name("serf.exe");
         std::fs::copy(env!("CARGO_BIN_EXE_swim"), &copy).unwrap();
         copy
@@ -477,31 +477,21 @@ impl DerefMut for Agent {
 }
 
 /// A temporary directory. Removed when dropped.
-pub(crate) struct Directory(PathBuf);
+pub(crate) struct Directory(tempfile::TempDir);
 
 impl Directory {
     pub(crate) fn new(name: &str) -> Self {
-        static COUNT: AtomicUsize = AtomicUsize::new(0);
-        let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!("swim-agent-{name}-{}-{count}", std::process::id()));
-        std::fs::create_dir_all(&path).unwrap();
-        Self(path)
+        Self(tempfile::TempDir::with_prefix(format!("swim-agent-{name}-")).unwrap())
     }
 
     pub(crate) fn write(&self, name: &str, text: &str) -> String {
-        let path = self.0.join(name);
+        let path = self.path().join(name);
         std::fs::write(&path, text).unwrap();
         path.to_str().unwrap().to_owned()
     }
 
     pub(crate) fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
+        self.0.path()
     }
 }
 
