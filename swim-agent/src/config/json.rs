@@ -35,6 +35,7 @@ pub(crate) fn mistake(text: &str, error: &serde_json::Error) -> Option<String> {
         _ if ["True", "TRUE", "False", "FALSE", "None", "Null", "NULL"].iter().any(|word| rest.starts_with(word)) => {
             "JSON has only true, false and null, in lower case"
         }
+        _ if rest.starts_with("NaN") || rest.starts_with("Infinity") => "JSON has only finite numbers",
         c if !c.is_ascii() && (c.is_whitespace() || !c.is_alphanumeric()) => {
             return Some(format!("the character U+{:04X} has no place there", u32::from(c)));
         }
@@ -82,6 +83,7 @@ mod tests {
             ("{\n  “a”: 1}",                Some("texts need straight double quotes (\")")),
             ("```json\n{}\n```",            Some("the lines with ``` are not part of the file")),
             ("{\"a\": True}",               Some("JSON has only true, false and null, in lower case")),
+            ("{\"a\": NaN}",                Some("JSON has only finite numbers")),
             ("{Name: 1}",                   None),
             ("\0\0\0\0",                    Some(ZEROS)),
             ("{\0}\0",                      Some(ZEROS)),
