@@ -1,23 +1,49 @@
 //! Writes to clients that may be slow, or may have stopped reading.
 
+use core::pin::Pin;
+use core::task::{Context, Poll};
 use core::time::Duration;
 use std::io;
 
 use tokio::io::{AsyncWrite, AsyncWriteExt};
-use tokio::time::timeout;
+use tokio::time::{Sleep, sleep};
 
-/// Writes all of `bytes`. Fails if `limit` passes without any progress. The total time has no limit, because lists
-/// of members may be long, and some connections are slow.
-pub(crate) async fn write_all(
-    stream: &mut (impl AsyncWrite + Unpin),
-    mut bytes: &[u8],
+/// A writer that fails if `limit` passes without any progress. The total time has no limit, because lists of members
+/// may be long, and some connections are slow.
+pub(crate) struct WriteTimeout<W> {
+    writer: W,
     limit: Duration,
-) -> io::Result<()> {
-    while !bytes.is_empty() {
-        match timeout(limit, stream.write(bytes)).await?? {
-            0 => return Err(io::ErrorKind::WriteZero.into()),
-            len => bytes = &bytes[len..],
-        }
+    /// Runs while a write is blocked.
+    stall: Option<Pin<Box<Sleep>>>,
+}
+
+impl<W> WriteTimeout<W> {
+    pub(crate) fn new(writer: W, limit: Duration) -> Self {
+        Self { writer, limit, stall: None }
     }
-    Ok(())
+}
+
+impl<W: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<W> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let Self { writer, limit, stall } = &mut *self;
+        if let Poll::Ready(written) = Pin::new(writer).poll_write(cx, bytes) {
+            *stall = None;
+            return Poll::Ready(written);
+        }
+        let stall = stall.get_or_insert_with(|| Box::pin(sleep(*limit)));
+        stall.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.writer).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.writer).poll_shutdown(cx)
+    }
+}
+
+/// Writes all of `bytes` through a [`WriteTimeout`].
+pub(crate) async fn write_all(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8], limit: Duration) -> io::Result<()> {
+    WriteTimeout::new(stream, limit).write_all(bytes).await
 }

@@ -32,7 +32,7 @@ pub fn http(bytes: &[u8]) {
     });
     // A client that closes the connection before the end of the request's headers gets no answer.
     if !answer.is_empty() {
-        check(&answer, server::without_empty_lines(bytes).starts_with(b"HEAD "));
+        check(&answer, bytes.trim_ascii_start().starts_with(b"HEAD "));
     }
 }
 
@@ -47,8 +47,10 @@ async fn ask(agent: &Arc<Agent>, bytes: &[u8]) -> Vec<u8> {
     let mut answer = Vec::new();
     let turns = Semaphore::new(1);
     let hosts = Hosts::new(true, &["a".to_owned()]);
-    let exchange =
-        server::exchange(far, &turns, |request| http::answer(Arc::clone(agent), hosts.check(request.host()), request));
+    let exchange = server::exchange(far, &turns, |request| {
+        let access = hosts.check(&request.host());
+        http::answer(Arc::clone(agent), access, request)
+    });
     let (read, ..) = tokio::join!(reader.read_to_end(&mut answer), client, exchange);
     read.expect("the agent closes the connection");
     answer
@@ -59,7 +61,7 @@ fn check(answer: &[u8], has_no_body: bool) {
     let head = from_utf8(&answer[..end]).expect("headers are text");
     let body = &answer[end + 4..];
     let (status, headers) = head.split_once("\r\n").expect("there are headers");
-    assert!(STATUSES.iter().any(|known| status.strip_prefix("HTTP/1.1 ") == Some(known)), "{status}");
+    assert!(status.split_once(' ').is_some_and(|(_, status)| STATUSES.contains(&status)), "{status}");
     let mut length = None;
     for line in headers.split("\r\n") {
         let (name, value) = line.split_once(": ").unwrap_or_else(|| panic!("{line:?} is no header"));
@@ -79,16 +81,15 @@ fn check(answer: &[u8], has_no_body: bool) {
 }
 
 const BUFFER: usize = 1 << 20;
-const STATUSES: [&str; 9] = [
+const STATUSES: [&str; 8] = [
     "200 OK",
     "400 Bad Request",
     "403 Forbidden",
     "404 Not Found",
     "405 Method Not Allowed",
     "408 Request Timeout",
-    "414 URI Too Long",
     "431 Request Header Fields Too Large",
-    "505 HTTP Version Not Supported",
+    "503 Service Unavailable",
 ];
 const HEADERS: [&str; 9] = [
     "Allow",

@@ -137,9 +137,9 @@ fn an_election_needs_a_snapshot() {
 fn the_default_check_of_haproxy_is_answered() {
     let a = Agent::start("a", &["-dev", "-election=own:1", FLAGS[0], FLAGS[1]]);
     let check = |path: &str| ask(a.banner("Metrics"), &format!("OPTIONS {path} HTTP/1.0\r\n\r\n"));
-    assert!(check("/leader/cron").starts_with("HTTP/1.1 503"));
-    assert!(check("/ready").starts_with("HTTP/1.1 200"));
-    a.swim_until("leader", &["own"], |_| check("/leader/own").starts_with("HTTP/1.1 200"));
+    assert!(check("/leader/cron").starts_with("HTTP/1.0 503"));
+    assert!(check("/ready").starts_with("HTTP/1.0 200"));
+    a.swim_until("leader", &["own"], |_| check("/leader/own").starts_with("HTTP/1.0 200"));
 }
 
 #[test]
