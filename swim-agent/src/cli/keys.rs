@@ -12,7 +12,7 @@ use crate::config::flags::{Flag, Kind, Parsed};
 use crate::printable::shown;
 use crate::program::Conventions;
 use crate::rpc::client::{Client, Stream};
-use crate::rpc::messages::KeyReply;
+use crate::rpc::messages::replies::KeyReply;
 
 const fn key(name: &'static str, help: &'static str) -> Flag {
     Flag { name, kind: Kind::Text, hint: "=key", help }

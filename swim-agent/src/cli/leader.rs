@@ -1,8 +1,11 @@
 //! The command `leader`.
 
+use core::num::NonZeroU64;
 use core::time::Duration;
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
+
+use serde_json::json;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, report, wants_json};
@@ -10,6 +13,7 @@ use crate::cli::{Arguments, Command, Failure, complain, warn};
 use crate::config::flags::Parsed;
 use crate::platform::outputs_are_one;
 use crate::printable::shown;
+use crate::rpc::messages::replies::Voter;
 
 pub(crate) const COMMAND: Command = Command {
     name: "leader",
@@ -55,30 +59,33 @@ fn ask(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let mut client = connect(parsed)?;
     let lead = client.set_patience(PATIENCE).and_then(|()| client.leader(election));
     let lead = lead.map_err(|error| Failure::Message(format!("Error asking for the leader: {error}")))?;
-    let (code, text) = match (lead.token, &lead.leader) {
+    let [leader, reason, problem] =
+        [lead.leader, lead.reason, lead.problem].map(|text| (!text.is_empty()).then_some(text));
+    let (code, text) = match (lead.token, &leader) {
         (Some(token), _) => (0, token.to_string()),
         (None, Some(name)) => (2, shown(name).to_string()),
-        (None, None) => (3, format!("Nobody leads: {}", shown(lead.reason.as_deref().unwrap_or_default()))),
+        (None, None) => (3, format!("Nobody leads: {}", shown(reason.as_deref().unwrap_or_default()))),
     };
 
-    let result = serde_json::json!({
+    let voter = |it: &Voter| json!({ "name": it.name, "alive": it.alive, "size": NonZeroU64::new(it.size) });
+    let result = json!({
         "election": election,
         "leads": code == 0,
-        "leader": lead.leader,
+        "leader": leader,
         // As text, because many readers of JSON round large numbers.
         "token": lead.token.map(|token| token.to_string()),
-        "reason": lead.reason,
-        "problem": lead.problem,
-        "voters": lead.voters,
+        "reason": reason,
+        "problem": problem,
+        "voters": Vec::from_iter(lead.voters.iter().map(voter)),
     });
     report(json, &result, &text)?;
-    if lead.leader.is_none() {
+    if leader.is_none() {
         repeat(&text);
     }
 
     // The warning must not get into `token=$(swim leader cron 2>&1)`, nor into the document, which has it too.
     let is_captured = (code == 0 || json) && outputs_are_one() && !io::stdout().is_terminal();
-    if let Some(problem) = &lead.problem
+    if let Some(problem) = &problem
         && !is_captured
     {
         warn(&format!("in the election '{election}', {problem}."));

@@ -1,7 +1,8 @@
 //! The command `monitor`.
 
-use core::net::IpAddr;
 use std::process::ExitCode;
+
+use rmpv::ValueRef;
 
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, connect};
 use crate::cli::format::{FORMAT, wants_json};
@@ -9,8 +10,9 @@ use crate::cli::interrupt::exit_on_interrupt;
 use crate::cli::{Arguments, Command, Failure, say};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::printable::{shown_json, shown_lines};
-use crate::rpc::messages::Fields;
-use crate::rpc::msgpack::Value;
+use crate::rpc::messages::ip;
+use crate::rpc::messages::replies::LogRecord;
+use crate::rpc::msgpack::{decode, parse};
 
 pub(crate) const COMMAND: Command = Command {
     name: "monitor",
@@ -45,13 +47,12 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         |what: &str, error: &dyn core::fmt::Display| Failure::Message(format!("Error starting {what}: {error}"));
     client.stream("*").map_err(|error| failed("stream", &error))?;
     let log = client.monitor(parsed.text("log-level").unwrap_or("INFO")).map_err(|error| failed("monitor", &error))?;
+    let ended = || Failure::Message(ENDED.to_owned());
     loop {
-        let Ok((seq, body)) = client.record() else { return Err(Failure::Message(ENDED.to_owned())) };
+        let (seq, record) = client.record().map_err(|_| ended())?;
+        let body = parse(&record).map_err(|_| ended())?;
         let shown = match (seq == log, as_text) {
-            (true, true) => {
-                let line = Fields::new(body, &["Log"]).and_then(|mut fields| fields.text("Log"));
-                line.map_or(true, |line| say(&shown_lines(&line)))
-            }
+            (true, true) => decode(&record).map_or(true, |LogRecord { log }| say(&shown_lines(&log))),
             (false, true) => say(&shown_lines(&event_text(&body))),
             // Print each JSON document on a line of its own.
             (_, false) => say(&shown_json(json(&body).to_string())),
@@ -63,9 +64,9 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     }
 }
 
-fn event_text(event: &Value) -> String {
+fn event_text(event: &ValueRef<'_>) -> String {
     let mut text = "Event Info:".to_owned();
-    if let Value::Map(entries) = event {
+    if let ValueRef::Map(entries) = event {
         for (key, value) in entries {
             text += &format!("\n\t{}: {}", plain(key), go_value(value));
         }
@@ -74,18 +75,20 @@ fn event_text(event: &Value) -> String {
 }
 
 /// Formats a value approximately as Go's `%#v` does.
-fn go_value(value: &Value) -> String {
+fn go_value(value: &ValueRef<'_>) -> String {
     let list = |open: &str, items: Vec<String>| format!("{open}{{{}}}", items.join(", "));
     match value {
-        Value::Nil => "<nil>".to_owned(),
-        Value::Bool(value) => value.to_string(),
-        Value::Unsigned(value) => value.to_string(),
-        Value::Negative(value) => value.to_string(),
-        Value::Float(value) => value.to_string(),
-        Value::Text(_) => format!("{:?}", plain(value)),
-        Value::Bytes(bytes) => list("[]byte", bytes.iter().map(|byte| format!("0x{byte:x}")).collect()),
-        Value::List(items) => list("[]interface {}", items.iter().map(go_value).collect()),
-        Value::Map(entries) => list(
+        ValueRef::Nil => "<nil>".to_owned(),
+        ValueRef::Boolean(value) => value.to_string(),
+        ValueRef::Integer(value) => value.to_string(),
+        ValueRef::F32(value) => value.to_string(),
+        ValueRef::F64(value) => value.to_string(),
+        ValueRef::String(_) => format!("{:?}", plain(value)),
+        ValueRef::Binary(bytes) | ValueRef::Ext(_, bytes) => {
+            list("[]byte", bytes.iter().map(|byte| format!("0x{byte:x}")).collect())
+        }
+        ValueRef::Array(items) => list("[]interface {}", items.iter().map(go_value).collect()),
+        ValueRef::Map(entries) => list(
             "map[interface {}]interface {}",
             entries.iter().map(|(key, value)| format!("{}:{}", go_value(key), go_value(value))).collect(),
         ),
@@ -94,41 +97,37 @@ fn go_value(value: &Value) -> String {
 
 /// Converts a msgpack value to JSON. Byte strings become text, except the addresses of members, which are formatted as
 /// IP addresses.
-fn json(value: &Value) -> serde_json::Value {
+fn json(value: &ValueRef<'_>) -> serde_json::Value {
     match value {
-        Value::Nil => serde_json::Value::Null,
-        Value::Bool(value) => (*value).into(),
-        Value::Unsigned(value) => (*value).into(),
-        Value::Negative(value) => (*value).into(),
-        Value::Float(value) => (*value).into(),
-        Value::Text(_) | Value::Bytes(_) => plain(value).into(),
-        Value::List(items) => items.iter().map(json).collect(),
-        Value::Map(entries) => entries.iter().map(|(key, value)| field(plain(key), value)).collect(),
+        ValueRef::Nil => serde_json::Value::Null,
+        ValueRef::Boolean(value) => (*value).into(),
+        ValueRef::Integer(value) => value.as_u64().map_or_else(|| value.as_i64().into(), Into::into),
+        ValueRef::F32(value) => (*value).into(),
+        ValueRef::F64(value) => (*value).into(),
+        ValueRef::String(_) | ValueRef::Binary(_) | ValueRef::Ext(..) => plain(value).into(),
+        ValueRef::Array(items) => items.iter().map(json).collect(),
+        ValueRef::Map(entries) => entries.iter().map(|(key, value)| field(plain(key), value)).collect(),
     }
 }
 
-fn field(name: String, value: &Value) -> (String, serde_json::Value) {
+fn field(name: String, value: &ValueRef<'_>) -> (String, serde_json::Value) {
     // A tag can have the name `Addr`, too, but its value is a string.
-    let address = if let ("Addr", Value::Bytes(octets)) = (&*name, value) { ip(octets) } else { None };
+    let address = if let ("Addr", ValueRef::Binary(octets)) = (&*name, value) { ip(octets) } else { None };
     (name, address.map_or_else(|| json(value), |ip| ip.to_string().into()))
 }
 
-/// The IP address with these 4 or 16 bytes. Go's agent may send an IPv4 address in 16 bytes.
-fn ip(octets: &[u8]) -> Option<IpAddr> {
-    let v4 = <[u8; 4]>::try_from(octets).map(IpAddr::from);
-    v4.or_else(|_| <[u8; 16]>::try_from(octets).map(|octets| IpAddr::from(octets).to_canonical())).ok()
-}
-
-fn plain(value: &Value) -> String {
+fn plain(value: &ValueRef<'_>) -> String {
     match value {
-        Value::Text(bytes) | Value::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
-        other @ (Value::Nil
-        | Value::Bool(_)
-        | Value::Unsigned(_)
-        | Value::Negative(_)
-        | Value::Float(_)
-        | Value::List(_)
-        | Value::Map(_)) => go_value(other),
+        ValueRef::String(text) => String::from_utf8_lossy(text.as_bytes()).into_owned(),
+        ValueRef::Binary(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+        ValueRef::Nil
+        | ValueRef::Boolean(_)
+        | ValueRef::Integer(_)
+        | ValueRef::F32(_)
+        | ValueRef::F64(_)
+        | ValueRef::Array(_)
+        | ValueRef::Map(_)
+        | ValueRef::Ext(..) => go_value(value),
     }
 }
 
@@ -140,13 +139,13 @@ remote side has exited or crashed.";
 mod tests {
     use super::*;
 
-    fn event() -> Value {
-        Value::map([
-            ("Coalesce", Value::Bool(false)),
-            ("Event", Value::text("user")),
-            ("LTime", Value::Unsigned(4)),
-            ("Name", Value::text("mon")),
-            ("Payload", Value::Bytes(b"pl".to_vec())),
+    fn event() -> ValueRef<'static> {
+        ValueRef::Map(vec![
+            ("Coalesce".into(), ValueRef::Boolean(false)),
+            ("Event".into(), "user".into()),
+            ("LTime".into(), 4.into()),
+            ("Name".into(), "mon".into()),
+            ("Payload".into(), ValueRef::Binary(b"pl")),
         ])
     }
 
@@ -167,14 +166,15 @@ mod tests {
         let mapped = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 10, 0, 0, 200];
         #[rustfmt::skip]
         let table = [
-            (Value::Bytes(vec![127, 101, 4, 200]), "127.101.4.200"),
-            (Value::Bytes(mapped.to_vec()),        "10.0.0.200"),
-            (Value::Bytes([0x20; 16].to_vec()),    "2020:2020:2020:2020:2020:2020:2020:2020"),
-            (Value::Bytes(Vec::new()),             ""),
-            (Value::text("east"),                  "east"), // a tag
+            (ValueRef::Binary(&[127, 101, 4, 200]), "127.101.4.200"),
+            (ValueRef::Binary(&mapped),             "10.0.0.200"),
+            (ValueRef::Binary(&[0x20; 16]),         "2020:2020:2020:2020:2020:2020:2020:2020"),
+            (ValueRef::Binary(&[]),                 ""),
+            (ValueRef::from("east"),                "east"), // a tag
         ];
         for (address, expected) in table {
-            let event = Value::map([("Members", Value::List(vec![Value::map([("Addr", address)])]))]);
+            let member = ValueRef::Map(vec![("Addr".into(), address)]);
+            let event = ValueRef::Map(vec![("Members".into(), ValueRef::Array(vec![member]))]);
             assert_eq!(json(&event).to_string(), format!(r#"{{"Members":[{{"Addr":"{expected}"}}]}}"#));
         }
     }

@@ -13,10 +13,11 @@ use crate::cli::interrupt::exit_on_interrupt;
 use crate::cli::{Arguments, Command, Failure, say};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::printable::shown;
-use crate::rpc::client::{ClientError, Question};
-use crate::rpc::paths::{
-    ADDRESS_UNUSABLE, ADVERTISE_UNREACHABLE, BLOCKED, CUT, Finding, NARROW, NO_TUNNELS, Paths, WITHOUT_STREAMS,
-};
+use crate::rpc::client::ClientError;
+use crate::rpc::messages::replies::{Finding, Paths};
+use crate::rpc::messages::requests::Query;
+use crate::rpc::msgpack::Text;
+use crate::rpc::paths::{ADDRESS_UNUSABLE, ADVERTISE_UNREACHABLE, BLOCKED, CUT, NARROW, NO_TUNNELS, WITHOUT_STREAMS};
 
 pub(crate) const COMMAND: Command = Command {
     name: "reachability",
@@ -63,7 +64,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     exit_on_interrupt(1, (!json).then_some("Test interrupted"));
     let failed = |error| Failure::Message(format!("Error sending query: {error}"));
     let start = Instant::now();
-    client.query(&Question { name: "_serf_ping", request_ack: true, ..Question::default() }).map_err(failed)?;
+    client.query(&Query { name: Text::new("_serf_ping"), request_ack: true, ..Query::default() }).map_err(failed)?;
     tell("Starting reachability test...");
     let mut heard = BTreeSet::new();
     let mut duplicates = BTreeSet::new();
@@ -111,7 +112,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
             acks: &heard,
             query_seconds: whole,
             last_ack_seconds: answers,
-            paths: is_worth_telling(&paths, parsed.is_on("verbose")).then_some(&paths),
+            paths: is_worth_telling(&paths, parsed.is_on("verbose")).then(|| FoundPaths::new(&paths)),
         };
         say(&render(Some("json"), &found, String::new)?);
         return Ok(if reached { ExitCode::SUCCESS } else { ExitCode::FAILURE });
@@ -148,7 +149,35 @@ struct Found<'a> {
     query_seconds: f64,
     last_ack_seconds: f64,
     #[serde(skip_serializing_if = "Option::is_none")]
-    paths: Option<&'a Paths>,
+    paths: Option<FoundPaths<'a>>,
+}
+
+#[derive(Serialize)]
+struct FoundPaths<'a> {
+    others: u64,
+    checked: u64,
+    advertise: &'a str,
+    findings: Vec<FoundFault<'a>>,
+}
+
+#[derive(Serialize)]
+struct FoundFault<'a> {
+    name: &'a str,
+    address: &'a str,
+    fault: &'a str,
+    datagram_len: u64,
+}
+
+impl<'a> FoundPaths<'a> {
+    fn new(Paths { advertise, checked, findings, others }: &'a Paths) -> Self {
+        let fault = |Finding { address, datagram_len, fault, name }: &'a Finding| FoundFault {
+            name,
+            address,
+            fault,
+            datagram_len: *datagram_len,
+        };
+        Self { others: *others, checked: *checked, advertise, findings: findings.iter().map(fault).collect() }
+    }
 }
 
 /// Compares the live members with those that have answered. Returns an error text if they differ.

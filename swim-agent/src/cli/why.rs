@@ -20,7 +20,8 @@ use crate::cli::{Arguments, Command, Failure};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::io_text::io_text;
 use crate::printable::{printable, shown};
-use crate::rpc::journals::{Collection, LISTED_MAX};
+use crate::rpc::journals::LISTED_MAX;
+use crate::rpc::messages::replies::{Collection, MemberJournal};
 
 pub(crate) const COMMAND: Command = Command {
     name: "why",
@@ -80,7 +81,8 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
             return Err(Failure::Message(format!("No member is called {}. 'swim members' lists them", shown(name))));
         }
     }
-    let sources = Vec::from_iter(journals.into_iter().map(|(member, bytes)| Fetched { member, journal: bytes.leak() }));
+    let fetched = |MemberJournal { journal, member }| Fetched { member, journal: journal.into_vec().leak() };
+    let sources = Vec::from_iter(journals.into_iter().map(fetched));
     if let Some(path) = parsed.text("save") {
         save(&sources, Path::new(path))
             .map_err(|error| Failure::Message(format!("Error saving in {path}: {}", io_text(&error))))?;

@@ -1,9 +1,10 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 
-use crate::rpc::client::{Client, ClientError, Question};
-use crate::rpc::messages::{Event, KeyReply, Member, RequestHeader, ResponseHeader};
-use crate::rpc::msgpack::{Framer, Malformed, Value};
+use crate::rpc::client::{Client, ClientError};
+use crate::rpc::messages::Event;
+use crate::rpc::messages::requests::Query;
+use crate::rpc::msgpack::{Framer, Malformed, parse};
 
 /// Parses the input as the values that arrive on an RPC connection. The first byte sets the size of the pieces in which
 /// they arrive. Modulo 8, it also selects a command to which a client takes them as the answer: `members-filtered`,
@@ -12,25 +13,12 @@ use crate::rpc::msgpack::{Framer, Malformed, Value};
 /// # Panics
 ///
 /// If the result depends on the size of the pieces; if a value exceeds the limit or does not end where the framer finds
-/// its end; if a value changes when it is encoded and decoded again.
+/// its end.
 pub fn msgpack(bytes: &[u8]) {
-    let Some((cut, mut rest)) = bytes.split_first() else { return };
+    let Some((cut, rest)) = bytes.split_first() else { return };
     let step = 1 + usize::from(*cut);
     assert_eq!(ask(*cut, rest, step), ask(*cut, rest, usize::MAX), "of {rest:02x?}");
-    let mut framer = Framer::new(LEN_MAX);
-    while !rest.is_empty() {
-        let whole = framer.advance(rest);
-        assert_eq!(in_pieces(rest, step), whole, "of {rest:02x?}");
-        let Ok(Some(len)) = whole else { return };
-        assert!((1..=LEN_MAX.min(rest.len())).contains(&len), "{len} bytes");
-        let (frame, after) = rest.split_at(len);
-        rest = after;
-        match Value::decode(frame) {
-            Ok(value) => look(value),
-            // The framer does not check how deeply values are nested, so decoding may still fail with this error.
-            Err(error) => assert_eq!(error, Malformed::TooDeep, "framed as {frame:02x?}"),
-        }
-    }
+    assert_eq!(frames(rest, step), frames(rest, usize::MAX), "of {rest:02x?}");
 }
 
 /// What a client makes of `answer`, which arrives in pieces of `step` bytes.
@@ -44,12 +32,12 @@ fn ask(command: u8, answer: &[u8], step: usize) -> Result<String, ClientError> {
         4 => format!("{:?}", client.keys("list-keys", None)?),
         5 => format!("{:?}", client.coordinate("")?),
         6 => {
-            client.query(&Question::default())?;
+            client.query(&Query::default())?;
             format!("{:?}", Vec::from_iter(core::iter::from_fn(|| client.progress().ok())))
         }
         _ => {
             client.stream("*")?;
-            format!("{:?}", Vec::from_iter(core::iter::from_fn(|| Some(Event::decode(client.record().ok()?.1)))))
+            format!("{:?}", Vec::from_iter(core::iter::from_fn(|| Some(Event::decode(&client.record().ok()?.1)))))
         }
     })
 }
@@ -77,45 +65,20 @@ impl Write for Answering<'_> {
     }
 }
 
-fn in_pieces(bytes: &[u8], step: usize) -> Result<Option<usize>, Malformed> {
+/// The values in `bytes`, which arrive in pieces of `step` bytes, and the error that follows them.
+fn frames(bytes: &[u8], step: usize) -> (Vec<Vec<u8>>, Option<Malformed>) {
     let mut framer = Framer::new(LEN_MAX);
-    for end in (0..bytes.len()).step_by(step).chain([bytes.len()]) {
-        let framed = framer.advance(&bytes[..end])?;
-        if framed.is_some() {
-            return Ok(framed);
+    let mut frames = Vec::new();
+    for piece in bytes.chunks(step) {
+        framer.input().extend(piece);
+        while let Some(framed) = framer.take().transpose() {
+            let Ok(frame) = framed else { return (frames, framed.err()) };
+            assert!((1..=LEN_MAX).contains(&frame.len()), "{} bytes", frame.len());
+            assert!(parse(&frame).is_ok() && parse(&frame[..frame.len() - 1]).is_err(), "framed as {frame:02x?}");
+            frames.push(frame);
         }
     }
-    Ok(None)
-}
-
-fn look(value: Value) {
-    let encode = |value: &Value| {
-        let mut out = Vec::new();
-        value.encode(&mut out);
-        out
-    };
-
-    let said = encode(&value);
-    // Compare the encoded bytes, because a decoded NaN is not equal to itself.
-    let heard = Value::decode(&said).map(|value| encode(&value));
-    assert_eq!(heard.as_ref(), Ok(&said), "{value:?}");
-    assert_eq!(Framer::new(usize::MAX).advance(&said), Ok(Some(said.len())), "{value:?}");
-    if let Ok(header) = RequestHeader::decode(value.clone()) {
-        let mut out = Vec::new();
-        header.encode(&mut out);
-        let back = Value::decode(&out).map(RequestHeader::decode);
-        assert_eq!(back, Ok(Ok(header)));
-    }
-    if let Ok(header) = ResponseHeader::decode(value.clone()) {
-        let mut out = Vec::new();
-        header.encode(&mut out);
-        let back = Value::decode(&out).map(ResponseHeader::decode);
-        assert_eq!(back, Ok(Ok(header)));
-    }
-    if let Ok(reply) = KeyReply::decode(value.clone()) {
-        assert_eq!(KeyReply::decode(reply.value()), Ok(reply));
-    }
-    let _ = Member::decode(value);
+    (frames, None)
 }
 
 const LEN_MAX: usize = 2048;

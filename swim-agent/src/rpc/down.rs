@@ -11,15 +11,7 @@ use swim_tokio::{Cluster, Status};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::rpc::messages::{DecodeError, Fields};
-use crate::rpc::msgpack::Value;
-
-#[derive(Debug)]
-pub(crate) struct Down {
-    pub(crate) dialled: Dialled,
-    /// The other members that are down, and have failed at about the same time.
-    pub(crate) together: Vec<String>,
-}
+use crate::rpc::messages::replies::Down;
 
 impl Down {
     /// Dials those of the `wanted` members that the agent lists as failed, once each. `ages` are those of its reports.
@@ -46,19 +38,6 @@ impl Down {
         }
         all
     }
-
-    pub(super) fn value(&self) -> Value {
-        let (port, _) = PORTS.iter().find(|(_, it)| *it == self.dialled).unwrap_or(&PORTS[2]);
-        let together = Value::List(self.together.iter().map(Value::text).collect());
-        Value::map([("Port", Value::text(port)), ("Together", together)])
-    }
-
-    pub(super) fn decode(value: Value) -> Result<Self, DecodeError> {
-        let mut fields = Fields::new(value, &["Port", "Together"])?;
-        let port = fields.text("Port")?;
-        let (_, dialled) = PORTS.into_iter().find(|(name, _)| *name == port).ok_or(DecodeError::Field("Port"))?;
-        Ok(Self { dialled, together: fields.texts("Together")? })
-    }
 }
 
 /// `None` if the dial has failed for a reason that says nothing about the member.
@@ -73,8 +52,6 @@ async fn dial(address: SocketAddr) -> Option<Dialled> {
     }
 }
 
-const PORTS: [(&str, Dialled); 3] =
-    [("accepted", Dialled::Accepted), ("refused", Dialled::Refused), ("silent", Dialled::Silent)];
 /// TCP repeats its first segment once in this time.
 const PATIENCE: Duration = Duration::from_millis(1500);
 /// Members that stop together are declared failed within this time of each other.

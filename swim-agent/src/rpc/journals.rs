@@ -10,22 +10,7 @@ use swim_tokio::swim_core::node::trace::journal::{Entry, Head, segments};
 use swim_tokio::{Cluster, Name, Status};
 use tokio::time::Instant;
 
-use crate::rpc::down::Down;
-use crate::rpc::messages::{DecodeError, Fields, text};
-use crate::rpc::msgpack::Value;
-
-/// All names are escaped, as in journals.
-#[derive(Debug, Default)]
-pub(crate) struct Collection {
-    /// The members whose failures the journals cover, the latest first.
-    pub(crate) failed: Vec<String>,
-    /// Each with its member. That of the agent comes first.
-    pub(crate) journals: Vec<(String, Vec<u8>)>,
-    /// The members whose journals are missing, and why.
-    pub(crate) unasked: BTreeMap<String, String>,
-    /// Those of the failed members that are still down.
-    pub(crate) down: BTreeMap<String, Down>,
-}
+use crate::rpc::messages::replies::{Collection, Down, MemberJournal};
 
 /// A journal's entry about a failure.
 struct Report {
@@ -89,7 +74,9 @@ impl Collection {
         self.journals.clear();
         for (member, task) in members.iter().map(Name::to_string).zip(tasks) {
             match task.await.unwrap_or_else(|error| Err(error.to_string())) {
-                Ok(journal) if is_of(&member, &journal) => self.journals.push((member, journal)),
+                Ok(journal) if is_of(&member, &journal) => {
+                    self.journals.push(MemberJournal { journal: journal.into(), member })
+                }
                 Ok(_) => _ = self.unasked.insert(member, "its answer is damaged".into()),
                 Err(reason) => _ = self.unasked.insert(member, reason),
             }
@@ -99,7 +86,7 @@ impl Collection {
     /// All reports of the failures to explain, the latest first.
     fn latest_reports(&self, about: &str) -> Vec<Report> {
         let mut all = Vec::new();
-        for (n, (_, journal)) in self.journals.iter().enumerate() {
+        for (n, MemberJournal { journal, .. }) in self.journals.iter().enumerate() {
             let reports = reports(journal).into_iter().filter(|it| about.is_empty() || it.member == about);
             all.extend(reports.map(|it| Report { is_unconfirmed: it.is_unconfirmed && n > 0, ..it }));
         }
@@ -120,29 +107,6 @@ impl Collection {
             is_known || is_new
         });
         all
-    }
-
-    pub(super) fn value(self) -> Value {
-        let journal = |(member, bytes)| Value::map([("Member", Value::text(member)), ("Journal", Value::Bytes(bytes))]);
-        Value::map([
-            ("Down", Value::map(self.down.iter().map(|(member, down)| (member, down.value())))),
-            ("Failed", Value::List(self.failed.iter().map(Value::text).collect())),
-            ("Journals", Value::List(self.journals.into_iter().map(journal).collect())),
-            ("Unasked", Value::map(self.unasked.iter().map(|(member, reason)| (member, Value::text(reason))))),
-        ])
-    }
-
-    pub(super) fn decode(value: Value) -> Result<Self, DecodeError> {
-        let mut fields = Fields::new(value, &["Failed", "Journals", "Unasked", "Down"])?;
-        let journal = |value| {
-            let mut fields = Fields::new(value, &["Member", "Journal"])?;
-            Ok((fields.text("Member")?, fields.bytes("Journal")?))
-        };
-        let journals = fields.list("Journals")?.into_iter().map(journal).collect::<Result<_, DecodeError>>()?;
-        let down = fields.value("Down").into_map().unwrap_or_default().into_iter();
-        let down = down.map(|(name, down)| Ok((text(name, "Down")?, Down::decode(down)?)));
-        let down = down.collect::<Result<_, DecodeError>>()?;
-        Ok(Self { failed: fields.texts("Failed")?, journals, unasked: fields.text_map("Unasked")?, down })
     }
 }
 

@@ -5,19 +5,16 @@ use core::time::Duration;
 use swim_tokio::Member;
 use tokio::time::timeout;
 
-use crate::rpc::messages::member_value;
-use crate::rpc::msgpack::Value;
+use crate::rpc::messages::replies::{WatchedMember, WatchedMembers};
+use crate::rpc::messages::requests::WatchMembers;
+use crate::rpc::msgpack::encode;
 use crate::rpc::select::Expressions;
 use crate::rpc::session::{Session, SessionError};
 
 impl Session {
     pub(super) async fn watch_members(&mut self, seq: u64) -> Result<(), SessionError> {
-        let mut body = self.fields(&["Tags", "Status", "Name", "Value", "Alone"]).await?;
-        let tags = body.text_map("Tags")?;
-        let status = body.text("Status")?;
-        let name = body.text("Name")?;
-        let key = body.text("Value")?;
-        let trusts_alone = body.flag("Alone")?;
+        let WatchMembers { tags, status, name, value: key, alone: trusts_alone } = self.body().await?;
+        let key = key.unwrap_or_default();
         let cluster = &self.agent.cluster;
         let watch = self.watch.get_or_insert_with(|| Box::new(cluster.watch().without_leaving()));
         let _unchanged = timeout(WAIT_MAX, watch.changed()).await;
@@ -30,8 +27,8 @@ impl Session {
         }
 
         let add = move |list: &mut Vec<_>, member: &Member| {
-            let value = member.value(&key).map_or(Value::Nil, |value| Value::Bytes(value.to_vec()));
-            list.push(Value::map([("Member", member_value(member)), ("Value", value)]));
+            let value = member.value(&key).map(|value| value.to_vec().into());
+            list.push(WatchedMember { member: member.into(), value });
         };
 
         let members = if doubt.is_some() { Vec::new() } else { members };
@@ -41,10 +38,9 @@ impl Session {
                 Err(error) => (format!("bad filter: {error}"), Vec::new()),
             };
 
-        let wire = Value::text(self.agent.wire_name());
-        let body =
-            [("Doubt", Value::text(doubt.unwrap_or_default())), ("Members", Value::List(members)), ("Wire", wire)];
-        self.reply(seq, &error, Some(Value::map(body))).await
+        let wire = self.agent.wire_name().to_owned();
+        let body = WatchedMembers { doubt: doubt.unwrap_or_default(), members, wire };
+        self.reply(seq, &error, Some(encode(body))).await
     }
 }
 

@@ -8,7 +8,7 @@ use tokio::io::AsyncWrite;
 use tokio::sync::{Mutex, Notify};
 
 use crate::rpc::messages::ResponseHeader;
-use crate::rpc::msgpack::Value;
+use crate::rpc::msgpack::encode;
 use crate::write_timeout::write_all;
 
 pub(crate) struct Outgoing {
@@ -23,17 +23,17 @@ impl Outgoing {
         Self { stream: Mutex::new(Some(stream)), broken: Notify::new() }
     }
 
-    /// Sends a header and its body as one message.
+    /// Sends a header and its encoded body as one message.
     ///
     /// If a client does not read, only the tasks that send to this client are blocked. When the write times out, the
     /// connection ends.
-    pub(crate) async fn send(&self, seq: u64, error: &str, body: Option<Value>) -> io::Result<()> {
+    pub(crate) async fn send(&self, seq: u64, error: &str, body: Option<Vec<u8>>) -> io::Result<()> {
         self.write(|| message(seq, error, body)).await
     }
 
     /// Sends a record, such as an event. `body` is called only when all earlier messages are written. So if a client
     /// with hundreds of streams does not read, only one encoded record is in memory, not hundreds.
-    pub(crate) async fn send_record(&self, seq: u64, body: impl FnOnce() -> Value) -> io::Result<()> {
+    pub(crate) async fn send_record(&self, seq: u64, body: impl FnOnce() -> Vec<u8>) -> io::Result<()> {
         self.write(|| message(seq, "", Some(body()))).await
     }
 
@@ -54,17 +54,12 @@ impl Outgoing {
     }
 }
 
-fn message(seq: u64, error: &str, body: Option<Value>) -> Vec<u8> {
-    let mut out = Vec::with_capacity(MESSAGE_LEN);
-    ResponseHeader { error: error.to_owned(), seq }.encode(&mut out);
-    if let Some(body) = body {
-        body.encode(&mut out);
-    }
+fn message(seq: u64, error: &str, body: Option<Vec<u8>>) -> Vec<u8> {
+    let mut out = encode(ResponseHeader { error: error.to_owned(), seq });
+    out.extend_from_slice(&body.unwrap_or_default());
     out
 }
 
-/// Room for the record of a user event within the default limit.
-const MESSAGE_LEN: usize = 768;
 /// If nothing can be written for this long, the write fails.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -107,7 +102,7 @@ mod tests {
                 len += far.read(&mut read).await.unwrap();
             }
         };
-        let (sent, ()) = tokio::join!(outgoing.send_record(1, || Value::text("x".repeat(300))), reader);
+        let (sent, ()) = tokio::join!(outgoing.send_record(1, || encode("x".repeat(300))), reader);
         assert!(sent.is_ok());
     }
 }

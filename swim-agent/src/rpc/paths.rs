@@ -5,35 +5,10 @@ use core::hash::BuildHasher;
 use std::collections::BTreeSet;
 use std::hash::RandomState;
 
-use serde::Serialize;
 use swim_tokio::{Cluster, Member, Status, Transport};
 use tokio::task::JoinSet;
 
-use crate::rpc::messages::{DecodeError, Fields};
-use crate::rpc::msgpack::Value;
-
-/// The reply. It is also a part of the JSON output of `swim reachability`, so scripts depend on the names of the
-/// fields.
-#[derive(Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Paths {
-    /// The number of other live members, and of those to which the path was checked.
-    pub(crate) others: u64,
-    pub(crate) checked: u64,
-    /// The address that the agent advertises.
-    pub(crate) advertise: String,
-    pub(crate) findings: Vec<Finding>,
-}
-
-/// A path that has a fault.
-#[derive(Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Finding {
-    pub(crate) name: String,
-    pub(crate) address: String,
-    /// One of the constants below, or a name that a later version has added.
-    pub(crate) fault: String,
-    /// The length of the longest datagram that has passed, in bytes.
-    pub(crate) datagram_len: u64,
-}
+use crate::rpc::messages::replies::{Finding, Paths};
 
 pub(crate) const ADDRESS_UNUSABLE: &str = "address_unusable";
 pub(crate) const ADVERTISE_UNREACHABLE: &str = "advertise_unreachable";
@@ -79,42 +54,6 @@ impl Paths {
         }
         paths.findings.sort_by(|a, b| (&a.fault, &a.name).cmp(&(&b.fault, &b.name)));
         paths
-    }
-
-    pub(super) fn decode(value: Value) -> Result<Self, DecodeError> {
-        let finding = |value| {
-            let mut fields = Fields::new(value, &["Name", "Addr", "Fault", "DatagramLen"])?;
-            Ok(Finding {
-                name: fields.text("Name")?,
-                address: fields.text("Addr")?,
-                fault: fields.text("Fault")?,
-                datagram_len: fields.unsigned("DatagramLen")?,
-            })
-        };
-        let mut fields = Fields::new(value, &["Others", "Checked", "Advertise", "Findings"])?;
-        Ok(Self {
-            others: fields.unsigned("Others")?,
-            checked: fields.unsigned("Checked")?,
-            advertise: fields.text("Advertise")?,
-            findings: fields.list("Findings")?.into_iter().map(finding).collect::<Result<_, DecodeError>>()?,
-        })
-    }
-
-    pub(super) fn value(&self) -> Value {
-        let finding = |finding: &Finding| {
-            Value::map([
-                ("Addr", Value::text(&finding.address)),
-                ("DatagramLen", finding.datagram_len.into()),
-                ("Fault", Value::text(&finding.fault)),
-                ("Name", Value::text(&finding.name)),
-            ])
-        };
-        Value::map([
-            ("Advertise", Value::text(&self.advertise)),
-            ("Checked", self.checked.into()),
-            ("Findings", Value::List(self.findings.iter().map(finding).collect())),
-            ("Others", self.others.into()),
-        ])
     }
 }
 

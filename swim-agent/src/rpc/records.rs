@@ -8,7 +8,7 @@ use core::convert::Infallible;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use swim_tokio::EventOrigin;
+use serde_bytes::ByteBuf;
 use swim_tokio::swim_core::ids::QueryId;
 use swim_tokio::{Answers, QueryAnswer};
 use tokio::sync::broadcast::error::RecvError;
@@ -19,8 +19,10 @@ use crate::events::AgentEvent;
 use crate::events::filter::Filter;
 use crate::events::streams::Subscription;
 use crate::log::history::Watch;
-use crate::rpc::messages::member_value;
-use crate::rpc::msgpack::Value;
+use crate::rpc::messages::replies::{
+    AnswerRecord, LogRecord, MemberEntry, MembersRecord, MissedRecord, QueryRecord, UserRecord, ValueRecord,
+};
+use crate::rpc::msgpack::{Text, encode};
 use crate::rpc::outgoing::Outgoing;
 
 /// When this value is dropped, the task of the subscription stops, but only between two records. A record that is being
@@ -83,57 +85,47 @@ pub(crate) async fn send_events(
     }
 }
 
-fn record(event: &AgentEvent, queries: &Mutex<Queries>, with_origins: bool) -> Value {
-    let kind = Value::text(event.kind());
+fn record(event: &AgentEvent, queries: &Mutex<Queries>, with_origins: bool) -> Vec<u8> {
+    let kind = event.kind().to_owned();
     match event {
         AgentEvent::Members { members, .. } => {
-            Value::map([("Event", kind), ("Members", Value::List(members.iter().map(member_value).collect()))])
+            encode(MembersRecord { event: kind, members: members.iter().map(MemberEntry::from).collect() })
         }
         AgentEvent::Restart(member) => {
-            Value::map([("Event", kind), ("Members", Value::List(vec![member_value(member)]))])
+            encode(MembersRecord { event: kind, members: vec![MemberEntry::from(&**member)] })
         }
         AgentEvent::User { ltime, name, payload, coalesce, origin } => {
-            let fields = vec![
-                ("Coalesce", Value::Bool(*coalesce)),
-                ("Event", kind),
-                ("LTime", ltime.0.into()),
-                ("Name", Value::text(name)),
-                ("Payload", optional_bytes(payload.as_deref())),
-            ];
-            with_origin(fields, if with_origins { origin.as_ref() } else { None })
+            let origin = origin.as_ref().filter(|_| with_origins);
+            encode(UserRecord {
+                coalesce: *coalesce,
+                event: kind,
+                generation: origin.map(|origin| origin.generation.0),
+                l_time: ltime.0,
+                member: origin.map(|origin| Text::new(origin.member.as_bytes())),
+                name: Text::new(name),
+                number: origin.map(|origin| origin.number),
+                payload: payload.as_deref().map(ByteBuf::from),
+            })
         }
-        AgentEvent::Missed { count, origin } => {
-            with_origin(vec![("Count", (*count).into()), ("Event", kind)], origin.as_ref())
-        }
+        AgentEvent::Missed { count, origin } => encode(MissedRecord {
+            count: *count,
+            event: kind,
+            generation: origin.as_ref().map(|origin| origin.generation.0),
+            member: origin.as_ref().map(|origin| Text::new(origin.member.as_bytes())),
+            number: origin.as_ref().map(|origin| origin.number),
+        }),
         AgentEvent::Query { id, ltime, name, payload, .. } => {
-            let number = queries.lock().unwrap_or_else(PoisonError::into_inner).add(*id);
-            Value::map([
-                ("Event", kind),
-                ("ID", number.into()),
-                ("LTime", ltime.0.into()),
-                ("Name", Value::text(name.as_bytes())),
-                ("Payload", Value::Bytes(payload.to_vec())),
-            ])
+            let id = queries.lock().unwrap_or_else(PoisonError::into_inner).add(*id);
+            let name = Text::new(name.as_bytes());
+            encode(QueryRecord { event: kind, id, l_time: ltime.0, name, payload: ByteBuf::from(&**payload) })
         }
-        AgentEvent::Value { member, key, value } => Value::map([
-            ("Event", kind),
-            ("Key", Value::text(key.as_bytes())),
-            ("Member", Value::text(member.as_bytes())),
-            ("Value", optional_bytes(value.as_deref())),
-        ]),
+        AgentEvent::Value { member, key, value } => encode(ValueRecord {
+            event: kind,
+            key: key.to_string(),
+            member: Text::new(member.as_bytes()),
+            value: value.as_deref().map(ByteBuf::from),
+        }),
     }
-}
-
-fn with_origin(mut fields: Vec<(&'static str, Value)>, origin: Option<&EventOrigin>) -> Value {
-    if let Some(EventOrigin { member, generation, number, .. }) = origin {
-        let member = Value::text(member.as_bytes());
-        fields.extend([("Generation", generation.0.into()), ("Member", member), ("Number", (*number).into())]);
-    }
-    Value::map(fields)
-}
-
-fn optional_bytes(bytes: Option<&[u8]>) -> Value {
-    bytes.map_or(Value::Nil, |bytes| Value::Bytes(bytes.to_vec()))
 }
 
 /// Sends the log lines in the history, then new log lines as they are written.
@@ -150,7 +142,7 @@ pub(crate) async fn send_log(
             line = watch.next() => line,
         };
         let Some(line) = line else { return };
-        if outgoing.send_record(seq, || Value::map([("Log", Value::text(line.as_bytes()))])).await.is_err() {
+        if outgoing.send_record(seq, || encode(LogRecord { log: line.to_string() })).await.is_err() {
             return;
         }
     }
@@ -158,19 +150,19 @@ pub(crate) async fn send_log(
 
 /// Sends the answers to a query, and a final record when the query has ended.
 pub(crate) async fn send_answers(outgoing: Arc<Outgoing>, seq: u64, mut answers: Answers) {
-    let record = |kind: &str, from: &[u8], payload: Value| {
-        Value::map([("From", Value::text(from)), ("Payload", payload), ("Type", Value::text(kind))])
+    let record = |kind: &str, from: &[u8], payload| {
+        encode(AnswerRecord { from: Text::new(from), payload, r#type: kind.to_owned() })
     };
     loop {
         let (body, done) = match answers.next().await {
-            Some(QueryAnswer::Ack { from }) => (record("ack", from.as_bytes(), Value::Nil), false),
+            Some(QueryAnswer::Ack { from }) => (record("ack", from.as_bytes(), None), false),
             Some(QueryAnswer::Response { from, payload }) => {
-                (record("response", from.as_bytes(), Value::Bytes(payload.into_vec())), false)
+                (record("response", from.as_bytes(), Some(payload.into_vec().into())), false)
             }
-            Some(QueryAnswer::AllAnswered) => (record("all-answered", b"", Value::Nil), false),
+            Some(QueryAnswer::AllAnswered) => (record("all-answered", b"", None), false),
             // Skip all other kinds of answers, because clients written for HashiCorp's Serf do not know them.
             Some(_) => continue,
-            None => (record("done", b"", Value::Nil), true),
+            None => (record("done", b"", None), true),
         };
         if outgoing.send_record(seq, || body).await.is_err() || done {
             return;
@@ -189,7 +181,7 @@ mod tests {
     use super::*;
     use crate::log::console::Console;
     use crate::log::{Format, Level, Log};
-    use crate::rpc::msgpack::Framer;
+    use crate::rpc::msgpack::{Framer, decode};
 
     /// Queues `count` events before the stream begins to send them. Returns the Lamport times of the events that the
     /// client receives, and the lines that are logged.
@@ -218,13 +210,11 @@ mod tests {
 
         let mut bytes = Vec::new();
         far.read_to_end(&mut bytes).await.unwrap();
-        let (mut rest, mut times) = (&bytes[..], Vec::new());
-        while let Some(len) = Framer::new(usize::MAX).advance(rest).unwrap() {
-            if let Ok(Value::Map(entries)) = Value::decode(&rest[..len]) {
-                let time = entries.iter().find(|(key, _)| *key == Value::text("LTime"));
-                times.extend(time.and_then(|(_, time)| time.as_unsigned()));
-            }
-            rest = &rest[len..];
+        let (mut framer, mut times) = (Framer::new(usize::MAX), Vec::new());
+        *framer.input() = bytes;
+        while let Some(_header) = framer.take().unwrap() {
+            let record: UserRecord = decode(&framer.take().unwrap().unwrap()).unwrap();
+            times.extend((record.event == "user").then_some(record.l_time));
         }
         let mut watch = log.history().watch(Level::Debug);
         drop(log);

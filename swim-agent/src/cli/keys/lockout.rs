@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::cli::{Failure, listed};
 use crate::config::key::decode;
 use crate::rpc::client::{Client, Stream};
-use crate::rpc::messages::KeyReply;
+use crate::rpc::messages::replies::KeyReply;
 
 /// Fails, with the cure, if a member could not follow the change to `key`.
 pub(super) fn check(client: &mut Client<Box<dyn Stream>>, key: &str) -> Result<(), Failure> {

@@ -146,7 +146,7 @@ impl Session {
             while let Some((_, record)) =
                 self.client.record_within(until.saturating_duration_since(Instant::now()), PATIENCE)?
             {
-                let event = Event::decode(record).map_err(ClientError::from)?;
+                let event = Event::decode(&record).map_err(ClientError::from)?;
                 if let Event::Members { kind, .. } = &event
                     && kind == "member-join"
                 {
@@ -205,7 +205,8 @@ fn allowed<T>(answer: Result<T, ClientError>) -> Result<Option<T>, ClientError> 
 fn add_election_problems(client: &mut Client<Box<dyn Stream>>, stats: &mut Stats) -> Result<(), ClientError> {
     let mut problems = BTreeMap::new();
     for election in stats.get("leaders").into_iter().flat_map(BTreeMap::keys) {
-        if let Some(problem) = client.leader(election)?.problem {
+        let problem = client.leader(election)?.problem;
+        if !problem.is_empty() {
             problems.insert(election.clone(), problem);
         }
     }

@@ -13,7 +13,8 @@ use crate::cli::format::{json_line, render};
 use crate::cli::members::Members;
 use crate::cli::{Failure, complain, warn};
 use crate::events::script::line_of;
-use crate::rpc::client::{Client, ClientError, Stream, Wanted, WatchReply, Watched};
+use crate::rpc::client::{Client, ClientError, Stream, WatchReply, Watched};
+use crate::rpc::messages::requests::WatchMembers;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Format {
@@ -44,7 +45,7 @@ impl News {
 }
 
 struct Follower {
-    wanted: Wanted,
+    wanted: WatchMembers,
     format: Format,
     news: watch::Sender<News>,
     /// The doubt that was last reported, unless a list has come since.
@@ -54,7 +55,7 @@ struct Follower {
 }
 
 /// Starts a thread, which runs until the process ends or it has sent an error. There is news at least once a second.
-pub(super) fn follow(address: String, token: String, wanted: Wanted, format: Format) -> watch::Receiver<News> {
+pub(super) fn follow(address: String, token: String, wanted: WatchMembers, format: Format) -> watch::Receiver<News> {
     let (news, receiver) = watch::channel(News::Doubt);
     let mut follower =
         Follower { wanted, format, news, doubt: None, shrinkage: Shrinkage::default(), has_warned_of_wire: false };
@@ -90,7 +91,7 @@ impl Follower {
                 warn(SERFS_WIRE);
             }
             match members {
-                Ok(members) if self.wanted.trusts_alone => self.note_list(members),
+                Ok(members) if self.wanted.alone => self.note_list(members),
                 Ok(members) => match self.shrinkage.doubt(Instant::now(), before.live, after.live) {
                     Some(doubt) => self.note_doubt(doubt),
                     None => self.note_list(members),

@@ -20,7 +20,7 @@ use crate::config::parse_tag;
 use crate::io_text::io_text;
 use crate::platform::{Signals, reader_is_gone};
 use crate::printable::printable_lines;
-use crate::rpc::client::Wanted;
+use crate::rpc::messages::requests::WatchMembers;
 
 const fn filter(name: &'static str, hint: &'static str, help: &'static str) -> Flag {
     Flag { name, kind: Kind::Text, hint, help }
@@ -77,8 +77,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         return Err(Failure::Usage("-value needs -format=json."));
     }
 
-    let wanted =
-        Wanted { tags, status: text("status"), name: text("name"), value, trusts_alone: parsed.is_on("alone") };
+    let wanted = WatchMembers { tags, status: text("status"), name: text("name"), value, alone: parsed.is_on("alone") };
     let failed = |error| Failure::Message(format!("Error watching members: {}", io_text(&error)));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
     runtime.block_on(async {
