@@ -151,36 +151,5 @@ pub(crate) fn request(command: &str, seq: u64) -> Vec<u8> {
 
 /// Appends `value`, encoded in msgpack, to `out`.
 pub(crate) fn pack(value: &Value, out: &mut Vec<u8>) {
-    let mut head = |fixed: u8, fixed_max: usize, wide: u8, len: usize| {
-        if len <= fixed_max {
-            out.push(fixed | u8::try_from(len).unwrap());
-        } else {
-            out.push(wide);
-            out.extend_from_slice(&u16::try_from(len).unwrap().to_be_bytes());
-        }
-    };
-    match value {
-        Value::Null => out.push(0xc0),
-        Value::Bool(truth) => out.push(0xc2 + u8::from(*truth)),
-        Value::Number(number) => {
-            out.push(if number.is_u64() { 0xcf } else { 0xd3 });
-            let bits = number.as_u64().or_else(|| number.as_i64().map(i64::cast_unsigned)).unwrap();
-            out.extend_from_slice(&bits.to_be_bytes());
-        }
-        Value::String(text) => {
-            head(0xa0, 31, 0xda, text.len());
-            out.extend_from_slice(text.as_bytes());
-        }
-        Value::Array(items) => {
-            head(0x90, 15, 0xdc, items.len());
-            items.iter().for_each(|item| pack(item, out));
-        }
-        Value::Object(entries) => {
-            head(0x80, 15, 0xde, entries.len());
-            for (key, value) in entries {
-                pack(&Value::from(key.as_str()), out);
-                pack(value, out);
-            }
-        }
-    }
+    rmp_serde::encode::write(out, value).unwrap();
 }

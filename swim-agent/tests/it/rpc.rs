@@ -2,11 +2,12 @@
 //! messages of our agent with the captured ones field by field.
 
 use core::time::Duration;
+use std::io::{Read, Write};
 
 use serde_json::{Value, json};
 
 use crate::client::{Client, Message, pack, request};
-use crate::support::{Agent, Directory, Raw, UNHURRIED, decode, from_hex, on_localhost, vectors};
+use crate::support::{Agent, Directory, PATIENCE, Raw, UNHURRIED, decode, dial, from_hex, on_localhost, vectors};
 
 /// Intended differences between our agent and the captured one. The columns are the captured session, the number of the
 /// step in this session, what our agent does instead, and why.
@@ -363,6 +364,27 @@ fn header_and_body_in_other_shapes() {
         client.send("members-filtered", 5, request);
         assert_eq!(client.message().unwrap().body.unwrap()["Members"][0]["Name"], "a", "{request:?}");
     }
+}
+
+/// Old versions of Serf's client refuse a name that is sent as binary data.
+#[test]
+fn names_that_are_not_utf8_stay_strings() {
+    let agent = Agent::start("a", &[]);
+    let mut client = Client::shaken(&agent);
+    let mut stream = dial(&agent.rpc);
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    let mut exchange = |sent: &[u8], expected: &[u8]| {
+        stream.write_all(sent).unwrap();
+        let mut received = vec![0; expected.len()];
+        stream.read_exact(&mut received).unwrap();
+        assert_eq!(received.escape_ascii().to_string(), expected.escape_ascii().to_string());
+    };
+    let header = b"\x82\xa5Error\xa0\xa3Seq\x01";
+    exchange(&[&request("handshake", 1)[..], b"\x91\x01"].concat(), header);
+    exchange(&[&request("stream", 1)[..], b"\x91\xa4user"].concat(), header);
+    client.send("event", 1, &[&request("event", 1)[..], b"\x91\xa2e\xff"].concat());
+    let record = b"\x85\xa8Coalesce\xc2\xa5Event\xa4user\xa5LTime\x01\xa4Name\xa2e\xff\xa7Payload\xc0";
+    exchange(b"", &[&header[..], record].concat());
 }
 
 #[test]

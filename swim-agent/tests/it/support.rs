@@ -563,72 +563,41 @@ pub(crate) fn dial(rpc: &str) -> Socket {
 
 /// Decodes the next msgpack value. Returns `None` at the end of the input.
 pub(crate) fn decode(from: &mut impl Read) -> Option<Value> {
-    let [marker] = take(from)?;
-    Some(match marker {
-        0x00..=0x7f => marker.into(),
-        0x80..=0x8f => map(from, usize::from(marker & 0x0f))?,
-        0x90..=0x9f => list(from, usize::from(marker & 0x0f))?,
-        0xa0..=0xbf => text(from, usize::from(marker & 0x1f))?,
-        0xc0 => Value::Null,
-        0xc2 | 0xc3 => (marker == 0xc3).into(),
-        0xc4 => number::<1>(from).and_then(|len| binary(from, len))?,
-        0xc5 => number::<2>(from).and_then(|len| binary(from, len))?,
-        0xcb => f64::from_be_bytes(take(from)?).into(),
-        0xcc => number::<1>(from)?.into(),
-        0xcd => number::<2>(from)?.into(),
-        0xce => number::<4>(from)?.into(),
-        0xcf => number::<8>(from)?.into(),
-        0xd9 => number::<1>(from).and_then(|len| text(from, len))?,
-        0xda => number::<2>(from).and_then(|len| text(from, len))?,
-        0xdc => number::<2>(from).and_then(|len| list(from, len))?,
-        0xde => number::<2>(from).and_then(|len| map(from, len))?,
-        _ => panic!("an agent does not send marker {marker:02x}"),
-    })
-}
-
-fn take<const N: usize>(from: &mut impl Read) -> Option<[u8; N]> {
-    let mut bytes = [0; N];
-    match from.read_exact(&mut bytes) {
-        Ok(()) => Some(bytes),
+    match rmpv::decode::read_value(from) {
+        Ok(value) => Some(to_json(value)),
         Err(error) if error.kind() == ErrorKind::WouldBlock => panic!("no answer"),
         Err(_) => None,
     }
 }
 
-fn number<const N: usize>(from: &mut impl Read) -> Option<usize> {
-    Some(take::<N>(from)?.iter().fold(0, |number, &byte| number << 8 | usize::from(byte)))
+fn to_json(value: rmpv::Value) -> Value {
+    match value {
+        rmpv::Value::Nil => Value::Null,
+        rmpv::Value::Boolean(truth) => truth.into(),
+        rmpv::Value::Integer(number) => number.as_u64().expect("an agent sends no negative numbers").into(),
+        rmpv::Value::F64(number) => number.into(),
+        rmpv::Value::String(text) => text.into_str().unwrap().into(),
+        rmpv::Value::Binary(bytes) => serde_json::json!({ "hex": to_hex(&bytes) }),
+        rmpv::Value::Array(items) => items.into_iter().map(to_json).collect(),
+        rmpv::Value::Map(entries) => {
+            let mut map = Map::new();
+            for (key, value) in entries {
+                let key = key.as_str().expect("a key is a string");
+                assert!(map.insert(key.to_owned(), to_json(value)).is_none(), "{key} is there twice");
+            }
+            Value::Object(map)
+        }
+        rmpv::Value::F32(_) | rmpv::Value::Ext(..) => panic!("an agent does not send {value}"),
+    }
 }
 
-fn bytes(from: &mut impl Read, len: usize) -> Option<Vec<u8>> {
-    let mut bytes = vec![0; len];
-    from.read_exact(&mut bytes).ok().map(|()| bytes)
-}
-
-fn binary(from: &mut impl Read, len: usize) -> Option<Value> {
-    let mut hex = String::with_capacity(2 * len);
-    for byte in bytes(from, len)? {
+fn to_hex(bytes: &[u8]) -> String {
+    let mut hex = String::with_capacity(2 * bytes.len());
+    for &byte in bytes {
         hex.push(b"0123456789abcdef"[byte as usize >> 4] as char);
         hex.push(b"0123456789abcdef"[byte as usize & 15] as char);
     }
-    Some(serde_json::json!({ "hex": hex }))
-}
-
-fn text(from: &mut impl Read, len: usize) -> Option<Value> {
-    Some(String::from_utf8(bytes(from, len)?).unwrap().into())
-}
-
-fn list(from: &mut impl Read, len: usize) -> Option<Value> {
-    (0..len).map(|_| decode(from)).collect::<Option<Vec<_>>>().map(Value::Array)
-}
-
-fn map(from: &mut impl Read, len: usize) -> Option<Value> {
-    let mut map = Map::new();
-    for _ in 0..len {
-        let Value::String(key) = decode(from)? else { panic!("a key is not a string") };
-        let value = decode(from)?;
-        assert!(map.insert(key.clone(), value).is_none(), "{key} is there twice");
-    }
-    Some(Value::Object(map))
+    hex
 }
 
 pub(crate) fn vectors(name: &str) -> Value {
