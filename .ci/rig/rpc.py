@@ -8,9 +8,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from .msgpack import Unpacker, pack
 from .process import Process
+from .pypi import require
 from .waiting import Stuck
+
+msgpack = require("msgpack", "1.2.4")
 
 Record = dict[str, Any]
 Listener = Callable[[Record], object]
@@ -18,14 +20,20 @@ REPLIES_WITH_BODY = ("members", "get-values", "leader", "install-key", "use-key"
 
 
 def request(command: str, number: int, body: Record | None) -> bytes:
-    return pack({"Command": command, "Seq": number}) + (pack(body) if body else b"")
+    header = {"Command": command, "Seq": number}
+    return b"".join(map(msgpack.packb, [header, body] if body else [header]))
+
+
+def new_unpacker() -> Any:
+    # Serf and earlier releases send binary values as text.
+    return msgpack.Unpacker(unicode_errors="replace")
 
 
 class Rpc(asyncio.Protocol):
     """A connection with any number of requests and streams at once."""
 
     def __init__(self) -> None:
-        self.unpacker = Unpacker()
+        self.unpacker = new_unpacker()
         self.numbers = itertools.count()
         self.waiting: dict[int, tuple[asyncio.Future[Record], bool]] = {}
         self.listeners: dict[int, Listener] = {}
@@ -46,7 +54,8 @@ class Rpc(asyncio.Protocol):
                 reply.set_result({"Error": "closed"})
 
     def data_received(self, data: bytes) -> None:
-        for record in self.unpacker.feed(data):
+        self.unpacker.feed(data)
+        for record in self.unpacker:
             if is_header := "Seq" in record:
                 self.header = record
             number = self.header["Seq"]
@@ -78,7 +87,7 @@ class BlockingRpc:
     def __init__(self, address: tuple[str, int], seconds: float) -> None:
         self.socket = socket.create_connection(address, timeout=seconds)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.unpacker = Unpacker()
+        self.unpacker = new_unpacker()
         self.numbers = itertools.count(1)
         self.call("handshake", {"Version": 1})
 
@@ -108,7 +117,8 @@ class BlockingRpc:
         data = self.socket.recv(65536)
         if not data:
             raise Stuck("an agent closed its RPC connection")
-        return self.unpacker.feed(data)
+        self.unpacker.feed(data)
+        return list(self.unpacker)
 
     def serf(self, name: str) -> int:
         """One of the numbers in the group `serf` of the command `stats`."""
