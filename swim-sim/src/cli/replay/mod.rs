@@ -20,7 +20,7 @@ use swim_core::node::trace::{Replay, ReplayError};
 use swim_driver::internal::explain::clock::Time;
 use swim_driver::internal::explain::lane::Inputs;
 use swim_driver::internal::explain::{self, Source as _};
-use swim_driver::internal::files::{Claim, keyring};
+use swim_driver::internal::files::{Claim, keyring, whole_file};
 use swim_sim::Recording;
 
 use self::check::Check;
@@ -85,7 +85,9 @@ impl Args {
 }
 
 fn read_keys(path: &Path) -> Result<Vec<Key>, Failure> {
-    at(path, std::fs::read(path).and_then(|bytes| keyring::parse_keys(&bytes).map_err(io::Error::other)))
+    // The file may be a pipe, which keeps the keys off the disk.
+    let bytes = std::fs::File::open(path).and_then(|file| whole_file::read_stream(file, 0, KEYRING_LEN_MAX));
+    at(path, bytes.and_then(|bytes| keyring::parse_keys(&bytes).map_err(io::Error::other)))
 }
 
 /// A recording, and its first file.
@@ -156,3 +158,5 @@ fn continues(path: &Path, first: &Path) -> bool {
     let is_numbered = path.extension().is_some_and(|end| end.as_encoded_bytes().iter().all(u8::is_ascii_digit));
     (is_numbered || path.extension().is_some_and(|end| end == "journal")) && path.with_extension("") == first
 }
+
+const KEYRING_LEN_MAX: usize = 1 << 20;
