@@ -107,6 +107,10 @@ pub enum SeedError {
     /// message. Common system errors, such as a refused connection, are reported as [`Exchange`](Self::Exchange).
     #[error("cannot dial: {0}")]
     Dial(String),
+    /// The [runtime](crate::Runtime::resolve) has found that the host name has no address. The standard library does
+    /// not tell this from other failures, so the adapters report [`Resolve`](Self::Resolve) instead.
+    #[error("cannot resolve the name: no such host")]
+    NoSuchHost,
 }
 
 fn fmt_exchange(error: &ExchangeError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -359,6 +363,8 @@ fn targets(found: &Found<'_>, is_own: impl Fn(SocketAddr) -> bool, seed: &str) -
     for part in parts(seed) {
         let addresses = match &found[part] {
             Ok(addresses) => addresses,
+            // A part that does not exist must not hide one whose lookup has failed.
+            Err(SeedError::NoSuchHost) if failure.is_some() => continue,
             Err(error) => {
                 failure = Some(error.clone());
                 continue;
@@ -402,7 +408,8 @@ pub(crate) async fn look_up<R: Runtime>(
         runtime.sleep_until(runtime.now() + timeout).await;
         Err(format!("no answer within {timeout:?}"))
     };
-    or(resolving, overdue).await.map_err(SeedError::Resolve)
+    let addresses = or(resolving, overdue).await.map_err(SeedError::Resolve)?;
+    if addresses.is_empty() { Err(SeedError::NoSuchHost) } else { Ok(addresses) }
 }
 
 /// Runs the futures in parallel, at most `max` at a time, and returns their results in order.
@@ -547,6 +554,15 @@ mod tests {
         let seeds = block_on(Seeds::resolve(&shared, &["pods,others,10.0.9.4"]));
         let sharing = seeds.targets().filter(|target| target.shares_our_name).map(|target| target.address);
         assert_eq!(Vec::from_iter(sharing), [at(1), OWN]);
+    }
+
+    #[test]
+    fn a_name_without_an_address_differs_from_a_failed_lookup() {
+        let shared = shared();
+        shared.runtime.knows("nobody", Vec::new());
+        let seeds = block_on(Seeds::resolve(&shared, &["nobody", "fails", "fails,nobody", "nobody,fails"]));
+        let is_unknown = seeds.addresses().map(|(_, found)| found == Err(&SeedError::NoSuchHost));
+        assert_eq!(Vec::from_iter(is_unknown), [true, false, false, false]);
     }
 
     #[test]
