@@ -149,7 +149,7 @@ async fn check_seed(plan: &Plan, seed: &str, must_resolve: bool) -> Result<(), S
     }
     if is_service(seed) {
         let mut expanded = plan.services.expand(&[seed.to_owned()], plan.options.bind.ip(), |_| {}).await;
-        return expanded.failed.pop().map_or(Ok(()), Err);
+        return expanded.failed.pop().map_or(Ok(()), |name| Err(name.to_string()));
     }
     for host in hosts {
         if lookup_host((host, 0)).await.is_err() {

@@ -1,310 +1,228 @@
-//! A small DNS client. It asks [`Nameservers`] for SRV records and addresses.
-//!
-//! A query is sent over UDP, and again over TCP if the reply is truncated. A datagram is accepted as the reply only if
-//! it comes from the nameserver and repeats our random ID and our question. Other datagrams are ignored until the
-//! timeout.
+//! Looks up SRV records and addresses with hickory, at the system's nameservers or at those given with `-dns-server`.
 
-use core::fmt;
-use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use core::pin::pin;
+use core::cmp::Reverse;
+use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::io;
 
-use simple_dns::{CLASS, Packet, PacketFlag, QCLASS, QTYPE, Question, RCODE, TYPE};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UdpSocket};
+use hickory_resolver::TokioResolver;
+use hickory_resolver::config::{
+    LookupIpStrategy, NameServerConfig, ProtocolConfig, ResolveHosts, ResolverConfig, ResolverOpts,
+};
+use hickory_resolver::lookup::Lookup;
+use hickory_resolver::net::runtime::TokioRuntimeProvider;
+use hickory_resolver::net::{DnsError, NetError};
+use hickory_resolver::proto::op::ResponseCode;
+use hickory_resolver::proto::rr::{Name, RData};
+use thiserror::Error;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::discovery::nameservers::Nameservers;
-use crate::discovery::reply::{Name, Records, Reply};
 use crate::io_text::io_text;
+use crate::platform;
+use crate::printable::printable;
 
 /// One SRV record.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) struct Service {
-    pub(crate) priority: u16,
-    pub(crate) weight: u16,
-    /// The host that offers the service, without the trailing dot. Empty if the record says that there is no such
-    /// service (RFC 2782).
-    pub(crate) target: String,
+    /// The host that offers the service. The root name means that there is no such service (RFC 2782).
+    pub(crate) target: Name,
     pub(crate) port: u16,
     /// Addresses of the target, if the same reply contained them. The target may have more addresses, because a
     /// nameserver leaves out what does not fit into the reply.
     pub(crate) addresses: Vec<IpAddr>,
 }
 
+/// The nameservers, in the order in which they are asked. Make a new value for each service, because the system's
+/// settings may change.
+///
+/// Each nameserver has its own resolver. A shared resolver would either never get past a silent nameserver, or ask all
+/// of them at once, so that a public nameserver could deny a private name.
+#[derive(Debug)]
+pub(crate) struct Nameservers {
+    resolvers: Vec<(SocketAddr, TokioResolver)>,
+    patience: Duration,
+}
+
 impl Nameservers {
-    /// The SRV records of `name`. Returns at least one, or an error.
-    pub(crate) async fn services(&self, name: &str) -> Result<Vec<Service>, LookupError> {
-        let mut failure = None;
-        for name in self.candidates(name) {
-            match self.ask(&name, TYPE::SRV, services).await {
-                Ok(services) => return Ok(services),
-                // Keep the first error and try the next name. A nameserver may refuse queries about one search domain,
-                // but know the name in another.
-                Err(error) if error.fault.is_about_the_name() => {
-                    failure.get_or_insert(error);
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        Err(failure.unwrap_or(LookupError { server: None, fault: Fault::NotAName }))
+    /// Uses `servers`, and no search domains.
+    pub(crate) fn given(servers: &[SocketAddr]) -> io::Result<Self> {
+        let mut options = ResolverOpts::default();
+        options.timeout = PATIENCE;
+        Self::new(ResolverConfig::from_name_servers(servers.iter().map(udp_and_tcp).collect()), options)
     }
 
-    /// The IPv4 and IPv6 addresses of `host`. Returns at least one, or an error.
-    pub(crate) async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, LookupError> {
-        let mut v4 = pin!(self.ask(host, TYPE::A, addresses));
-        let mut v6 = pin!(self.ask(host, TYPE::AAAA, addresses));
-        let (v4, v6) = tokio::select! {
-            v4 = &mut v4 => {
-                let v6 = second(v4.is_ok(), v6).await;
-                (v4, v6)
-            }
-            v6 = &mut v6 => (second(v6.is_ok(), v4).await, v6),
-        };
-        match (v4, v6) {
-            (Ok(v4), Ok(v6)) => Ok([v4, v6].concat()),
-            (Ok(found), Err(_)) | (Err(_), Ok(found)) => Ok(found),
-            (Err(LookupError { fault: Fault::NoRecord, .. }), Err(error)) | (Err(error), Err(_)) => Err(error),
-        }
+    pub(crate) fn of_system() -> io::Result<Self> {
+        let (config, options) = platform::nameservers(PATIENCE)?;
+        Self::new(config, options)
     }
 
-    /// Queries the nameservers in turn until one returns the records, or replies that there are none.
-    async fn ask<T>(&self, name: &str, kind: TYPE, read: fn(Records) -> Vec<T>) -> Result<Vec<T>, LookupError> {
-        let name = simple_dns::Name::new(name).map_err(|_| LookupError { server: None, fault: Fault::NotAName })?;
-        let question = Question::new(name, QTYPE::TYPE(kind), QCLASS::CLASS(CLASS::IN), false);
-        let mut failure = LookupError { server: None, fault: Fault::NoServer };
-        let mut truncated = Vec::new();
-        for server in (0..self.attempts).flat_map(|_| &self.servers) {
-            let fault = match self.exchange(*server, &question, &mut truncated).await {
-                Ok(reply) => match judge(&reply, read) {
-                    Ok(found) => return Ok(found),
-                    Err(fault) => fault,
-                },
-                Err(fault) => fault,
-            };
-            let known = matches!(fault, Fault::NoSuchName | Fault::NoRecord);
-            failure = LookupError { server: Some(*server), fault };
-            if known {
-                break;
-            }
+    fn new(config: ResolverConfig, mut options: ResolverOpts) -> io::Result<Self> {
+        // Hickory counts only further attempts. It also repeats a datagram twice within each attempt.
+        options.attempts = 0;
+        options.cache_size = 0;
+        options.use_hosts_file = ResolveHosts::Never;
+        options.ip_strategy = LookupIpStrategy::Ipv4AndIpv6;
+
+        // The second round uses only TCP, because hickory ignores a datagram that is truncated within a record.
+        let (domain, search, mut servers) = config.into_parts();
+        servers.truncate(SERVERS_MAX);
+        let mut second_round = servers.clone();
+        for server in &mut second_round {
+            server.connections.retain(|connection| connection.protocol == ProtocolConfig::Tcp);
         }
 
-        // No nameserver has sent a complete reply with the records. If one has sent a truncated reply over UDP, use the
-        // records in it. This helps if a firewall blocks TCP.
-        judge(&truncated, read).map_err(|_| failure)
+        let mut resolvers = Vec::new();
+        for server in servers.into_iter().chain(second_round) {
+            let Some(connection) = server.connections.first() else { continue };
+            let address = SocketAddr::new(server.ip, connection.port);
+            let config = ResolverConfig::from_parts(domain.clone(), search.clone(), vec![server]);
+            let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
+            resolvers.push((address, builder.with_options(options.clone()).build().map_err(io::Error::other)?));
+        }
+        Ok(Self { resolvers, patience: options.timeout })
     }
 
-    /// Sends one query to one nameserver and returns the reply. Uses TCP if the reply over UDP is truncated, and keeps
-    /// the truncated reply in `truncated`.
-    async fn exchange(
-        &self,
-        server: SocketAddr,
-        question: &Question<'_>,
-        truncated: &mut Vec<u8>,
-    ) -> Result<Vec<u8>, Fault> {
-        let query = Query::new(question)?;
-        if !self.only_tcp {
-            let mut heard = false;
-            let reply = match timeout(self.patience, by_udp(server, &query, &mut heard)).await {
-                Ok(reply) => reply?,
-                Err(_) if heard => return Err(Fault::Garbage),
-                Err(_) => return Err(Fault::TimedOut),
-            };
-            if !Reply::new(&reply).is_some_and(|reply| reply.is_truncated()) {
-                return Ok(reply);
+    /// The SRV records of `name`, in order of priority. The nameserver that has them is asked first from now on.
+    pub(crate) async fn services(&mut self, name: &str) -> Result<Vec<Service>, LookupError> {
+        let name = Name::from_str_relaxed(name).map_err(|_| LookupError::NotAName)?;
+        let (index, found) = self.ask(&name, |resolver, name| async move { resolver.srv_lookup(name).await }).await?;
+        self.resolvers.rotate_left(index);
+        Ok(services(&found))
+    }
+
+    /// The IPv4 and IPv6 addresses of `host`.
+    pub(crate) async fn addresses(&self, host: &Name) -> Result<Vec<IpAddr>, LookupError> {
+        let (_, found) = self.ask(host, |resolver, host| async move { resolver.lookup_ip(host).await }).await?;
+        Ok(found.iter().take(ADDRESSES_MAX).collect())
+    }
+
+    /// Asks the resolvers in turn, until one returns the records or knows that there are none. Returns its index, too.
+    /// A slow resolver keeps running beside the next one, because it may have further search domains to try.
+    async fn ask<T, F>(&self, name: &Name, look_up: fn(TokioResolver, Name) -> F) -> Result<(usize, T), LookupError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, NetError>> + Send + 'static,
+    {
+        let mut waiting = self.resolvers.iter().cloned().enumerate();
+        let mut running = JoinSet::new();
+        let mut failure = LookupError::NoServer;
+        loop {
+            if let Some((index, (server, resolver))) = waiting.next() {
+                let found = look_up(resolver, name.clone());
+                running.spawn(async move {
+                    found.await.map(|found| (index, found)).map_err(|error| LookupError::At(server, error.into()))
+                });
             }
-            *truncated = reply;
+            match timeout(self.patience, running.join_next()).await {
+                Ok(Some(Ok(Ok(found)))) => return Ok(found),
+                Ok(Some(Ok(Err(error)))) if error.is_absence() => return Err(error),
+                // Keep the first failure that says more than a timeout.
+                Ok(Some(Ok(Err(error)))) if failure.is_silence() => failure = error,
+                Ok(Some(_)) | Err(_) => {}
+                Ok(None) => return Err(failure),
+            }
         }
-        let reply = timeout(self.patience, by_tcp(server, &query.bytes)).await.map_err(|_| Fault::TimedOut)??;
-        if query.is_answered_by(&reply) { Ok(reply) } else { Err(Fault::Garbage) }
     }
 }
 
-/// Waits for the second of two answers. If the first one has addresses, waits only briefly, because some nameservers
-/// never answer questions about IPv6 addresses (RFC 4074).
-async fn second(
-    is_found: bool,
-    answer: impl Future<Output = Result<Vec<IpAddr>, LookupError>>,
-) -> Result<Vec<IpAddr>, LookupError> {
-    if !is_found {
-        return answer.await;
+fn udp_and_tcp(address: &SocketAddr) -> NameServerConfig {
+    let mut server = NameServerConfig::udp_and_tcp(address.ip());
+    for connection in &mut server.connections {
+        connection.port = address.port();
     }
-    let late = |_| Err(LookupError { server: None, fault: Fault::TimedOut });
-    timeout(SECOND_PATIENCE, answer).await.unwrap_or_else(late)
+    server
 }
 
-/// The records that `read` finds in a reply, or the reason why there are none.
-pub(crate) fn judge<T>(reply: &[u8], read: fn(Records) -> Vec<T>) -> Result<Vec<T>, Fault> {
-    let reply = Reply::new(reply).ok_or(Fault::Garbage)?;
-    let code = reply.code();
-    if code == RCODE::NameError {
-        return Err(Fault::NoSuchName);
+fn services(found: &Lookup) -> Vec<Service> {
+    let mut records = Vec::new();
+    let mut hosts: BTreeMap<&Name, Vec<IpAddr>> = BTreeMap::new();
+    for record in found.answers() {
+        if let RData::SRV(srv) = &record.data {
+            records.push(srv);
+        }
     }
-    if code != RCODE::NoError {
-        return Err(Fault::Code(code));
+    for record in found.answers().iter().chain(found.additionals()) {
+        hosts.entry(&record.name).or_default().extend(record.data.ip_addr());
     }
-
-    let records = reply.records();
-    let is_complete = records.is_complete && !reply.is_truncated();
-    let found = read(records);
-    if !found.is_empty() {
-        Ok(found)
-    } else if !is_complete {
-        Err(Fault::Garbage)
-    } else if reply.is_referral() {
-        Err(Fault::Referral)
-    } else {
-        Err(Fault::NoRecord)
-    }
-}
-
-/// The SRV records in a reply, in order of priority.
-pub(crate) fn services(records: Records) -> Vec<Service> {
-    let Records { services, hosts, .. } = records;
-    let mut room = ADDRESSES_MAX;
-    let mut services: Vec<_> = services
-        .into_iter()
-        .map(|srv| {
-            let addresses: Vec<_> = hosts.get(&srv.target).into_iter().flatten().take(room).copied().collect();
-            room -= addresses.len();
-            let target = if srv.target.is_root() { String::new() } else { srv.target.to_string() };
-            Service { priority: srv.priority, weight: srv.weight, target, port: srv.port, addresses }
-        })
-        .collect();
     // Nameservers shuffle the records. Sort records of the same priority and weight by name, so that members that start
     // at the same time try the same targets first, and meet there.
-    services.sort_by(|a, b| {
-        let rank = |service: &Service| (service.priority, core::cmp::Reverse(service.weight));
-        rank(a).cmp(&rank(b)).then_with(|| (&a.target, a.port).cmp(&(&b.target, b.port)))
+    records
+        .sort_by_cached_key(|srv| (srv.priority, Reverse(srv.weight), srv.target.to_lowercase().to_ascii(), srv.port));
+
+    let mut room = ADDRESSES_MAX;
+    let services = records.into_iter().map(|srv| {
+        let addresses: Vec<_> = hosts.get(&srv.target).into_iter().flatten().take(room).copied().collect();
+        room -= addresses.len();
+        Service { target: srv.target.clone(), port: srv.port, addresses }
     });
-    services
-}
-
-pub(crate) fn addresses(records: Records) -> Vec<IpAddr> {
-    records.addresses
-}
-
-/// A query with a random ID.
-struct Query {
-    bytes: Vec<u8>,
-    id: u16,
-    /// The name and the type that are asked for.
-    question: (Name, u16),
-}
-
-impl Query {
-    fn new(question: &Question<'_>) -> Result<Self, Fault> {
-        let mut id = [0; 2];
-        getrandom::fill(&mut id).map_err(|_| Fault::NoRandomness)?;
-        let id = u16::from_be_bytes(id);
-        let mut query = Packet::new_query(id);
-        query.set_flags(PacketFlag::RECURSION_DESIRED);
-        query.questions.push(question.clone());
-        let bytes = query.build_bytes_vec().map_err(|_| Fault::NotAName)?;
-        Ok(Self { bytes, id, question: (Name::from(&question.qname), question.qtype.into()) })
-    }
-
-    /// Whether `reply` answers this query. A truncated reply, or one with an error, may lack the question.
-    fn is_answered_by(&self, reply: &[u8]) -> bool {
-        let Some(reply) = Reply::new(reply) else { return false };
-        let is_short = reply.is_truncated() || !reply.has_question() && reply.code() != RCODE::NoError;
-        reply.id == self.id && (is_short || reply.question().as_ref() == Some(&self.question))
-    }
-}
-
-/// Sends a query over UDP and returns the reply. Sets `heard` if a datagram arrives that does not answer the query.
-async fn by_udp(server: SocketAddr, query: &Query, heard: &mut bool) -> Result<Vec<u8>, Fault> {
-    let any: IpAddr = if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0)).await?;
-    // A connected socket drops datagrams from other senders and reports ICMP errors.
-    socket.connect(server).await?;
-    socket.send(&query.bytes).await?;
-    // Our queries do not use EDNS to announce that we accept more than 512 bytes, but some servers send more anyway.
-    let mut reply = vec![0; LEN_MAX];
-    loop {
-        let len = socket.recv(&mut reply).await?;
-        if query.is_answered_by(&reply[..len]) {
-            reply.truncate(len);
-            return Ok(reply);
-        }
-        *heard = true;
-    }
-}
-
-async fn by_tcp(server: SocketAddr, query: &[u8]) -> Result<Vec<u8>, Fault> {
-    let mut stream = TcpStream::connect(server).await?;
-    // Send the length and the query together, because some servers expect them in one segment (RFC 7766 §8).
-    let mut framed = u16::try_from(query.len()).unwrap_or(u16::MAX).to_be_bytes().to_vec();
-    framed.extend_from_slice(query);
-    stream.write_all(&framed).await?;
-    let mut reply = vec![0; usize::from(stream.read_u16().await?)];
-    stream.read_exact(&mut reply).await?;
-    Ok(reply)
+    services.collect()
 }
 
 /// Why a lookup failed. The text is printed after "lookup NAME".
-#[derive(Debug)]
-pub(crate) struct LookupError {
-    server: Option<SocketAddr>,
-    fault: Fault,
-}
-
-#[derive(Debug)]
-pub(crate) enum Fault {
+#[derive(Debug, Error)]
+pub(crate) enum LookupError {
+    #[error(": not a valid DNS name")]
     NotAName,
+    #[error(": no nameserver to ask")]
     NoServer,
-    NoRandomness,
-    Io(io::Error),
-    TimedOut,
-    Garbage,
-    Code(RCODE),
+    #[error(" on {0}: {1}")]
+    At(SocketAddr, Fault),
+}
+
+impl LookupError {
+    /// Whether a nameserver knows that there are no such records.
+    pub(crate) fn is_absence(&self) -> bool {
+        matches!(self, Self::At(_, Fault::NoSuchName | Fault::NoRecord))
+    }
+
+    fn is_silence(&self) -> bool {
+        matches!(self, Self::NoServer | Self::At(_, Fault::TimedOut))
+    }
+}
+
+/// What went wrong at one nameserver, in Go's words where it has some.
+#[derive(Debug, Error)]
+pub(crate) enum Fault {
+    #[error("no such host")]
     NoSuchName,
+    #[error("the name has no such record")]
     NoRecord,
-    /// The server has no answer, is not authoritative for the name, and offers no recursion.
+    #[error("the name has no such record there, and the nameserver asks no others")]
     Referral,
+    #[error("server misbehaving ({0})")]
+    Code(ResponseCode),
+    #[error("i/o timeout")]
+    TimedOut,
+    #[error("{0}")]
+    Other(String),
 }
 
-impl Fault {
-    /// Whether the fault concerns only the name that was looked up, so that a lookup of another name may succeed.
-    fn is_about_the_name(&self) -> bool {
-        matches!(self, Self::NotAName | Self::NoSuchName | Self::NoRecord | Self::Referral | Self::Code(_))
-    }
-}
-
-impl From<io::Error> for Fault {
-    fn from(error: io::Error) -> Self {
-        Self::Io(error)
-    }
-}
-
-impl fmt::Display for LookupError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(server) = self.server {
-            write!(f, " on {server}")?;
-        }
-        f.write_str(": ")?;
-        match &self.fault {
-            Fault::NotAName => f.write_str("not a valid DNS name"),
-            Fault::NoServer => f.write_str("no nameserver to ask"),
-            Fault::NoRandomness => f.write_str("the system has no random numbers"),
-            Fault::Io(error) => f.write_str(&io_text(error)),
-            Fault::TimedOut => f.write_str("i/o timeout"),
-            Fault::Garbage => f.write_str("cannot understand what the nameserver sends"),
-            Fault::Code(code) => write!(f, "server misbehaving ({code:?})"),
-            Fault::NoSuchName => f.write_str("no such host"),
-            Fault::NoRecord => f.write_str("the name has no such record"),
-            Fault::Referral => f.write_str("the name has no such record there, and the nameserver asks no others"),
+impl From<NetError> for Fault {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "hickory's other errors only need their text")]
+    fn from(error: NetError) -> Self {
+        match error {
+            NetError::Dns(DnsError::NoRecordsFound(none)) => match none.response_code {
+                ResponseCode::NXDomain => Self::NoSuchName,
+                ResponseCode::NoError if none.ns.is_some() && none.soa.is_none() => Self::Referral,
+                ResponseCode::NoError => Self::NoRecord,
+                code => Self::Code(code),
+            },
+            NetError::Dns(DnsError::ResponseCode(code)) => Self::Code(code),
+            NetError::Timeout => Self::TimedOut,
+            NetError::Io(error) => Self::Other(io_text(&error)),
+            other => Self::Other(printable(&other.to_string())),
         }
     }
 }
 
-/// Maximum length of a reply, in bytes. Over TCP, a reply starts with its length in two bytes.
-const LEN_MAX: usize = u16::MAX as usize;
-/// How long to wait for IPv6 addresses after IPv4 addresses have arrived, and vice versa.
-const SECOND_PATIENCE: Duration = Duration::from_millis(500);
-/// Maximum number of addresses taken from one reply. A reply has no room for that many, so the limit matters only if
-/// many SRV records name the same host: its addresses then count once for each record.
+/// Maximum number of nameservers that are asked, as in resolv.conf(5).
+pub(crate) const SERVERS_MAX: usize = 3;
+/// Time limit for one reply. It is shorter than that of resolv.conf(5), because the agent retries joins anyway.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// Maximum number of addresses of one service. A reply has no room for that many, so the limit matters only if many SRV
+/// records name the same host: its addresses then count once for each record.
 pub(crate) const ADDRESSES_MAX: usize = 4096;
 
 #[cfg(test)]

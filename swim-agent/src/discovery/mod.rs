@@ -1,17 +1,15 @@
 //! Finding members to join: by SRV records, by mDNS on the local network, and in a `list` from a file or a command.
 //!
 //! Before a join, `srv` replaces names such as `_serf._tcp.example.org` with the addresses of their targets. `dns`
-//! queries the nameservers that `nameservers` selects, and `reply` reads their replies. `multicast` finds members by
-//! mDNS, `mdns` encodes and decodes its messages, and `link` tells which hosts are on the local network. All received
-//! messages are untrusted.
+//! queries the nameservers, and `hosts` the system's resolver. `multicast` finds members by mDNS, `mdns` encodes and
+//! decodes its messages, and `link` tells which hosts are on the local network. All received messages are untrusted.
 
 pub(crate) mod dns;
+pub(crate) mod hosts;
 mod link;
 pub(crate) mod list;
 pub(crate) mod mdns;
 pub(crate) mod multicast;
-pub(crate) mod nameservers;
-mod reply;
 pub(crate) mod seeds;
 pub(crate) mod srv;
 

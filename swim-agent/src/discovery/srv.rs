@@ -3,14 +3,17 @@
 
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
+use std::io;
 use std::sync::Arc;
 
-use tokio::net::lookup_host;
-use tokio::task::JoinSet;
+use hickory_resolver::proto::rr::Name;
+use thiserror::Error;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, timeout_at};
 
-use crate::discovery::dns::{self, Service};
-use crate::discovery::nameservers::{self, Nameservers, with_zone};
+use crate::discovery::dns::{ADDRESSES_MAX, LookupError, Nameservers, SERVERS_MAX, Service};
+use crate::discovery::hosts;
+use crate::io_text::io_text;
 use crate::printable::printable;
 
 /// Resolves service names to addresses of members.
@@ -21,17 +24,58 @@ pub(crate) struct Services {
 }
 
 /// The seeds of a join after service names have been replaced with addresses.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(crate) struct Expanded {
     pub(crate) seeds: Vec<String>,
-    /// One error line for each name that could not be resolved.
-    pub(crate) failed: Vec<String>,
+    pub(crate) failed: Vec<Unresolved>,
     /// Whether this member itself was among the targets. Its addresses are not in `seeds`.
     pub(crate) met_itself: bool,
     /// The other targets of the names that have this member among theirs.
     pub(crate) sharing_our_name: Vec<SocketAddr>,
     /// Each name that could be resolved, with all its addresses as one seed, those of this member included.
     pub(crate) targets: Vec<(String, String)>,
+}
+
+/// A service name that has given no address of another member.
+#[derive(Debug, Error)]
+#[error("Failed to resolve {name}: lookup {name}{cause}")]
+pub(crate) struct Unresolved {
+    /// Escaped for printing.
+    name: String,
+    pub(crate) cause: Cause,
+}
+
+/// The text is printed after "lookup NAME".
+#[derive(Debug, Error)]
+pub(crate) enum Cause {
+    #[error(transparent)]
+    Lookup(#[from] LookupError),
+    #[error(": lookup {0}{1}")]
+    Target(String, Box<Self>),
+    #[error(": no such host")]
+    NoSuchHost,
+    #[error(": {}", io_text(.0))]
+    System(#[from] io::Error),
+    #[error(": the service is said not to exist")]
+    Denied,
+    #[error(": nobody but this member")]
+    OnlyItself,
+    #[error(": no answer within {LIMIT:?}")]
+    Late,
+    #[error(": more than {NAMES_MAX} names of services at once")]
+    TooManyNames,
+}
+
+impl Cause {
+    /// Whether the name is known to have no address. After other failures, members may run behind it.
+    pub(crate) fn is_absence(&self) -> bool {
+        match self {
+            Self::Lookup(error) => error.is_absence(),
+            Self::Target(_, cause) => cause.is_absence(),
+            Self::NoSuchHost => true,
+            Self::System(_) | Self::Denied | Self::OnlyItself | Self::Late | Self::TooManyNames => false,
+        }
+    }
 }
 
 fn as_one_seed(addresses: &[SocketAddr]) -> String {
@@ -72,7 +116,7 @@ impl Services {
             }
             let targets = match found.iter().position(|(of, _)| *of == index) {
                 Some(place) => found.swap_remove(place).1,
-                None => Err(format!(": more than {NAMES_MAX} names of services at once")),
+                None => Err(Cause::TooManyNames),
             };
             let others = targets.map(|mut targets| {
                 let count = targets.len();
@@ -84,37 +128,33 @@ impl Services {
                 }
                 targets
             });
+            let unresolved = |cause| Unresolved { name: printable(seed), cause };
             match others {
-                Ok::<Vec<SocketAddr>, _>(others) if others.is_empty() => {
-                    expanded.failed.push(line(seed, ONLY_ITSELF));
-                }
+                Ok(others) if others.is_empty() => expanded.failed.push(unresolved(Cause::OnlyItself)),
                 // Put all addresses into one seed, separated by commas. A join tries a few addresses of a seed at a
                 // time, and stops when at least one is reached, which is enough.
                 Ok(others) => expanded.seeds.push(as_one_seed(&others)),
-                Err(why) => expanded.failed.push(line(seed, &why)),
+                Err(cause) => expanded.failed.push(unresolved(cause)),
             }
         }
         expanded
     }
 
-    /// The addresses of the targets of `name`, in order of priority. Returns at least one, or an error. The error text
-    /// is printed after "lookup NAME".
-    async fn targets(&self, name: &str, bound: IpAddr) -> Result<Vec<SocketAddr>, String> {
+    /// The addresses of the targets of `name`, in order of priority. Returns at least one, or an error.
+    async fn targets(&self, name: &str, bound: IpAddr) -> Result<Vec<SocketAddr>, Cause> {
         let deadline = Instant::now() + LIMIT;
-        let late = || format!(": no answer within {LIMIT:?}");
-        let nameservers = match &*self.nameservers {
-            [] => Nameservers::of_system(),
-            given => Nameservers::given(given),
+        let mut nameservers = match &*self.nameservers {
+            [] => Nameservers::of_system()?,
+            given => Nameservers::given(given)?,
         };
-        let services = timeout_at(deadline, nameservers.services(name)).await.map_err(|_| late())?;
-        let services = services.map_err(|error| error.to_string())?;
+        let services = timeout_at(deadline, nameservers.services(name)).await.map_err(|_| Cause::Late)??;
 
         // Look up the targets concurrently. Leave out those whose lookup takes too long.
-        let look_up = Arc::new(Targets { nameservers, are_given: !self.nameservers.is_empty(), bound });
+        let look_up = Arc::new(Targets { given: (!self.nameservers.is_empty()).then_some(nameservers), bound });
         let mut addresses: Vec<Vec<IpAddr>> = vec![Vec::new(); services.len()];
         let mut waiting = services.iter().enumerate();
         let mut lookups = JoinSet::new();
-        let mut failure = None;
+        let mut failure: Option<Cause> = None;
         loop {
             while lookups.len() < LOOKUPS_MAX
                 && let Some((index, service)) = waiting.next()
@@ -125,11 +165,12 @@ impl Services {
             }
             match timeout_at(deadline, lookups.join_next()).await {
                 Ok(Some(Ok((index, Ok(found))))) => addresses[index] = found,
-                Ok(Some(Ok((_, Err(why))))) => failure = Some(why),
+                // A target that does not exist must not hide one whose lookup has failed.
+                Ok(Some(Ok((_, Err(cause))))) => failure = failure.filter(|known| !known.is_absence()).or(Some(cause)),
                 Ok(Some(Err(_))) => {}
                 Ok(None) => break,
                 Err(_) => {
-                    failure = Some(late());
+                    failure = Some(Cause::Late);
                     break;
                 }
             }
@@ -138,36 +179,36 @@ impl Services {
             .iter()
             .zip(addresses)
             .flat_map(|(service, ips)| ips.into_iter().map(|ip| SocketAddr::new(ip, service.port)))
+            .take(ADDRESSES_MAX)
             .collect();
-        if found.is_empty() { Err(failure.unwrap_or_default()) } else { Ok(found) }
+        if found.is_empty() { Err(failure.unwrap_or(Cause::Denied)) } else { Ok(found) }
     }
 }
 
 /// Looks up the addresses of targets.
 struct Targets {
-    nameservers: Nameservers,
-    /// Whether these nameservers were given with `-dns-server`.
-    are_given: bool,
+    /// The nameservers given with `-dns-server`.
+    given: Option<Nameservers>,
     /// The address at which this member listens.
     bound: IpAddr,
 }
 
 impl Targets {
-    async fn addresses(&self, service: &Service) -> Result<Vec<IpAddr>, String> {
+    async fn addresses(&self, service: &Service) -> Result<Vec<IpAddr>, Cause> {
         let Service { target, port, addresses, .. } = service;
-        if target.is_empty() || *port == 0 {
-            return Err(": the service is said not to exist".to_owned());
+        if target.is_root() || *port == 0 {
+            return Err(Cause::Denied);
         }
         if self.is_enough(addresses) {
             return Ok(addresses.clone());
         }
-        match self.ask(target, *port).await {
+        match self.ask(target).await {
             Ok(mut found) => {
                 found.extend(addresses.iter().filter(|ip| !found.contains(ip)).copied().collect::<Vec<_>>());
                 Ok(found)
             }
             Err(_) if !addresses.is_empty() => Ok(addresses.clone()),
-            Err(why) => Err(format!(": lookup {target}{why}")),
+            Err(cause) => Err(Cause::Target(without_dot(target), Box::new(cause))),
         }
     }
 
@@ -181,22 +222,28 @@ impl Targets {
         }
     }
 
-    async fn ask(&self, target: &str, port: u16) -> Result<Vec<IpAddr>, String> {
-        if let Ok(ip) = target.parse() {
+    async fn ask(&self, target: &Name) -> Result<Vec<IpAddr>, Cause> {
+        if let Ok(ip) = without_dot(target).parse() {
             // The target of an SRV record should be a name. Accept an IP address as well, because its meaning is clear.
             return Ok(vec![ip]);
         }
-        if self.are_given {
+        if let Some(nameservers) = &self.given {
             // The configured nameservers know the targets of their own records. The system's nameservers may not know
             // such names, for example `web.node.consul`.
-            return self.nameservers.addresses(target).await.map_err(|error| error.to_string());
+            return Ok(nameservers.addresses(target).await?);
         }
         // The trailing dot keeps the system from trying search domains.
-        let found = lookup_host((format!("{target}."), port)).await.map_err(|_| ": no such host".to_owned())?;
-        let mut ips: Vec<_> = found.map(|address| address.ip().to_canonical()).take(dns::ADDRESSES_MAX).collect();
+        let host = target.to_ascii();
+        let found = spawn_blocking(move || hosts::resolve(&host, 0)).await.map_err(io::Error::other)??;
+        let mut ips: Vec<_> = found.iter().map(|address| address.ip().to_canonical()).take(ADDRESSES_MAX).collect();
         ips.dedup();
-        Ok(ips)
+        if ips.is_empty() { Err(Cause::NoSuchHost) } else { Ok(ips) }
     }
+}
+
+/// The name without its trailing dot. Odd bytes are escaped, so a nameserver cannot forge log lines.
+fn without_dot(name: &Name) -> String {
+    name.to_ascii().trim_end_matches('.').to_owned()
 }
 
 /// Whether a seed is the name of a service. Such a name begins with an underscore, which host names do not, and has no
@@ -207,41 +254,33 @@ pub(crate) fn is_service(seed: &str) -> bool {
 
 /// Parses the configured nameservers.
 pub(crate) fn nameservers(texts: &[String]) -> Result<Vec<SocketAddr>, String> {
-    if let Some(beyond) = texts.get(nameservers::SERVERS_MAX) {
-        return Err(format!("'{beyond}' is one too many: no more than {} are asked", nameservers::SERVERS_MAX));
+    if let Some(beyond) = texts.get(SERVERS_MAX) {
+        return Err(format!("'{beyond}' is one too many: no more than {SERVERS_MAX} are asked"));
     }
-    let parse = |text: &String| nameserver(text).ok_or(format!("'{text}' is no IP address, with or without a port"));
+    let parse = |text: &String| {
+        if text.contains('%') {
+            return Err(format!("'{text}' has a zone, which is not supported"));
+        }
+        nameserver(text).ok_or(format!("'{text}' is no IP address, with or without a port"))
+    };
     texts.iter().map(parse).collect()
 }
 
 /// Parses an IP address with or without a port. Accepts no host names, because resolving one would already need a
 /// nameserver.
 fn nameserver(text: &str) -> Option<SocketAddr> {
-    let port = |text: &str| text.parse().ok().filter(|port| *port != 0);
-    if let Some((ip, after)) = text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-        let port = if after.is_empty() { nameservers::PORT } else { port(after.strip_prefix(':')?)? };
-        return with_zone(ip, port);
-    }
-    match text.split_once(':') {
-        Some((ip, after)) if !after.contains(':') => with_zone(ip, port(after)?),
-        _ => with_zone(text, nameservers::PORT),
-    }
+    let ip = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+    let address = ip.parse().map(|ip| SocketAddr::new(ip, PORT)).or_else(|_| text.parse());
+    address.ok().filter(|address| address.port() != 0)
 }
 
-fn line(seed: &str, why: &str) -> String {
-    let seed = printable(seed);
-    format!("Failed to resolve {seed}: lookup {seed}{why}")
-}
-
+const PORT: u16 = 53;
 /// Maximum number of service names resolved for one join.
 const NAMES_MAX: usize = 16;
 /// Time limit for resolving one service name and all its targets.
 const LIMIT: Duration = Duration::from_secs(15);
 /// Maximum number of targets of one service that are looked up at once.
 const LOOKUPS_MAX: usize = 16;
-
-/// How the error of a service's name ends if this member is its only target.
-pub(crate) const ONLY_ITSELF: &str = ": nobody but this member";
 
 #[cfg(test)]
 mod tests {
@@ -255,10 +294,11 @@ mod tests {
     /// answers in this test, so all lookups fail.
     #[tokio::test(start_paused = true)]
     async fn names_are_bounded() {
-        let services = Services::new(vec!["127.0.0.1:1".parse().unwrap()]);
+        let silent = std::net::UdpSocket::bind((LOCALHOST, 0)).unwrap();
+        let services = Services::new(vec![silent.local_addr().unwrap()]);
         for (count, refused) in [(NAMES_MAX, 0), (NAMES_MAX + 1, 1)] {
             let expanded = services.expand(&vec!["_a._tcp.example".to_owned(); count], LOCALHOST, |_| {}).await;
-            let too_many = expanded.failed.iter().filter(|line| line.contains("more than 16 names"));
+            let too_many = expanded.failed.iter().filter(|name| matches!(name.cause, Cause::TooManyNames));
             assert_eq!((expanded.failed.len(), too_many.count()), (count, refused));
         }
     }
@@ -272,8 +312,8 @@ mod tests {
             ("::1",             Some("[::1]:53")),
             ("[::1]",           Some("[::1]:53")),
             ("[::1]:8600",      Some("[::1]:8600")),
-            ("fe80::1%1",       Some("[fe80::1%1]:53")),
-            ("[fe80::1%1]:54",  Some("[fe80::1%1]:54")),
+            ("fe80::1%1",       None),
+            ("[fe80::1%1]:54",  None),
             ("10.0.0.1:0",      None),
             ("10.0.0.1:",       None),
             ("[::1]x",          None),
@@ -282,7 +322,8 @@ mod tests {
             ("",                None),
         ];
         for (text, expected) in table {
-            assert_eq!(nameserver(text), expected.map(|address| address.parse().unwrap()), "{text}");
+            let expected = expected.map(|address| vec![address.parse().unwrap()]);
+            assert_eq!(nameservers(&[text.to_owned()]).ok(), expected, "{text}");
         }
     }
 
@@ -305,8 +346,7 @@ mod tests {
             ("::",       &[v4, v6],  true),
         ];
         for (bound, known, enough) in table {
-            let targets =
-                Targets { nameservers: Nameservers::default(), are_given: true, bound: bound.parse().unwrap() };
+            let targets = Targets { given: None, bound: bound.parse().unwrap() };
             assert_eq!(targets.is_enough(known), enough, "{bound}, {known:?}");
         }
     }

@@ -1,5 +1,4 @@
 use core::str;
-use core::time::Duration;
 use std::collections::BTreeMap;
 
 use swim_driver::fuzzing as driver;
@@ -7,12 +6,11 @@ use swim_driver::internal::files::keyring;
 use swim_tokio::swim_core::serf::tags::Tags;
 
 use crate::discovery::list;
-use crate::discovery::nameservers::{Nameservers, SERVERS_MAX};
 use crate::handle::files::{parse_keyring, parse_tags, tags_text};
 use crate::handle::values;
 
 /// Parses a small file of the agent or of the driver. The first byte, modulo 6, selects what the rest is: tags or
-/// values, a keyring, a list of seeds, `resolv.conf`, the driver's options as JSON, or a snapshot.
+/// values, a keyring, a list of seeds (2 and 3), the driver's options as JSON, or a snapshot.
 ///
 /// # Panics
 ///
@@ -23,8 +21,7 @@ pub fn files(bytes: &[u8]) {
     match first % 6 {
         0 => tags_and_values(text),
         1 => keyring(text),
-        2 => seeds(text),
-        3 => resolver(text),
+        2 | 3 => seeds(text),
         4 => driver::options(text),
         _ => driver::snapshot(text),
     }
@@ -61,16 +58,4 @@ fn seeds(text: &[u8]) {
     assert!(seeds.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/'), "{seeds:?}");
     seeds.split(',').for_each(driver::seed);
     assert_eq!(list::parse(seeds.as_bytes()), Ok((seeds, None)));
-}
-
-fn resolver(text: &[u8]) {
-    if text.contains(&b'%') {
-        return; // The system's resolver would be asked for the name of an interface.
-    }
-    let found = Nameservers::configured(text, "host.example", None, None);
-    assert!((1..=SERVERS_MAX).contains(&found.servers.len()), "{found:?}");
-    let wait = found.patience * found.attempts as u32;
-    assert!((Duration::from_secs(1)..=Duration::from_secs(150)).contains(&wait), "{found:?}");
-    let names = found.candidates("seed");
-    assert!(names.iter().any(|name| name == "seed") && names.iter().all(|name| name.starts_with("seed")), "{names:?}");
 }

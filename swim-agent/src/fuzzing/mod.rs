@@ -3,7 +3,7 @@
 //!
 //! `msgpack.rs` decodes the values of an RPC connection, also as a client, and `rpc.rs` runs a whole RPC session with
 //! an agent. `http.rs` sends requests for metrics and members. `config.rs` parses configuration files, `tls.rs` the
-//! files of TLS, `files.rs` all other files, and `discovery.rs` replies of nameservers and mDNS messages. What needs
+//! files of TLS, `files.rs` all other files, and `discovery.rs` mDNS messages. What needs
 //! private items of the driver is in `swim_driver::fuzzing`.
 
 mod config;
