@@ -15,7 +15,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use swim_tokio::{Cluster, Joined, SeedFailure};
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tracing::{debug, error, info};
 
 use crate::discovery::link::Neighbourhood;
@@ -337,18 +337,37 @@ async fn answer(
     }
 }
 
+/// The times of our queries. The pause doubles from one second up to [`POLL_INTERVAL`] (RFC 6762 §5.2), because the
+/// network of a host that has just started often loses the first packets.
+#[derive(Debug)]
+struct Polls {
+    next: Instant,
+    pause: Duration,
+}
+
+impl Polls {
+    fn new() -> Self {
+        Self { next: Instant::now(), pause: Duration::from_secs(1) }
+    }
+
+    async fn tick(&mut self) {
+        sleep_until(self.next).await;
+        self.next = Instant::now() + self.pause;
+        self.pause = POLL_INTERVAL.min(2 * self.pause);
+    }
+}
+
 /// Sends queries for members of `service` at intervals. Passes the addresses in the answers to `tell`.
 async fn ask(asker: UdpSocket, group: SocketAddr, service: Service, tell: mpsc::Sender<SocketAddr>) {
     let Some(question) = service.question() else { return };
     let mut message = vec![0; MESSAGE_LEN_MAX];
     let mut patience = Patience::new();
     let mut neighbourhood = Neighbourhood::default();
-    let mut polls = interval(POLL_INTERVAL);
-    polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut polls = Polls::new();
     let mut failed = false;
     loop {
         tokio::select! {
-            _ = polls.tick() => match asker.send_to(&question, group).await {
+            () = polls.tick() => match asker.send_to(&question, group).await {
                 Ok(_) => failed = false,
                 // Log a lasting failure once, not with every query. For example, the host may have no IPv6.
                 Err(error) if !failed => {
@@ -507,6 +526,15 @@ mod tests {
         }
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn the_first_queries_follow_each_other_quickly() {
+        let (begin, mut polls) = (Instant::now(), Polls::new());
+        for second in [0, 1, 3, 7, 15, 31, 63, 123, 183] {
+            polls.tick().await;
+            assert_eq!(begin.elapsed().as_secs(), second);
+        }
+    }
+
     fn member(port: u16) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, port).into()
     }
@@ -530,7 +558,7 @@ mod tests {
         let telling = async move {
             let begin = Instant::now();
             for &(at, port) in found {
-                tokio::time::sleep_until(begin + Duration::from_millis(at)).await;
+                sleep_until(begin + Duration::from_millis(at)).await;
                 tell.send(member(port)).await.unwrap();
             }
         };
