@@ -1,8 +1,10 @@
 //! `GET /status`: what the page shows besides the list of members. Times are ages in milliseconds, so that the clocks of
 //! the agent and the browser need not agree.
 
+use core::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use core::time::Duration;
 use std::borrow::Cow;
+use std::path;
 use std::time::Instant;
 
 use serde::Serialize;
@@ -14,6 +16,7 @@ use crate::config::tls;
 use crate::handle::Agent;
 use crate::handle::elections::{Election, Lead};
 use crate::handle::timeline::{Past, SPAN, State};
+use crate::rpc::listener::Endpoint;
 
 /// `None` if the agent is ending.
 pub(super) async fn document(agent: &Agent) -> Option<Vec<u8>> {
@@ -21,6 +24,8 @@ pub(super) async fn document(agent: &Agent) -> Option<Vec<u8>> {
         version: VERSION,
         wire: agent.wire_name(),
         encryption: encryption(agent),
+        zone: agent.cluster.local().zone().map(str::to_owned),
+        rpc_addr: agent.rpc.as_ref().map(rpc_address),
         doubt: agent.known_doubt().await,
         elections: agent.all_elections().map(|(name, it)| election(agent, name, it)).collect(),
     };
@@ -47,6 +52,21 @@ fn encryption(agent: &Agent) -> &'static str {
     }
 }
 
+/// The `-rpc-addr` with which a command reaches the listener from any directory on the agent's host.
+fn rpc_address(listener: &Endpoint) -> String {
+    let reachable = match listener {
+        Endpoint::Tcp(SocketAddr::V4(address)) if address.ip().is_unspecified() => {
+            Endpoint::Tcp((Ipv4Addr::LOCALHOST, address.port()).into())
+        }
+        Endpoint::Tcp(SocketAddr::V6(address)) if address.ip().is_unspecified() => {
+            Endpoint::Tcp((Ipv6Addr::LOCALHOST, address.port()).into())
+        }
+        Endpoint::Tcp(address) => Endpoint::Tcp(*address),
+        Endpoint::Unix(socket) => Endpoint::Unix(path::absolute(socket).unwrap_or_else(|_| socket.clone())),
+    };
+    reachable.to_string()
+}
+
 fn election(agent: &Agent, name: &str, election: Election) -> Value {
     let (leader, reason) = match election.lead {
         Lead::Local(_) => (Some(agent.cluster.local().name.to_string()), None),
@@ -68,6 +88,8 @@ struct Summary {
     version: &'static str,
     wire: &'static str,
     encryption: &'static str,
+    zone: Option<String>,
+    rpc_addr: Option<String>,
     doubt: Option<String>,
     elections: Vec<Value>,
 }
@@ -78,6 +100,7 @@ struct Timeline<'a> {
     /// How far back the changes are complete.
     span_ms: u64,
     changes: Vec<Change<'a>>,
+    pauses: Vec<Pause>,
     members: Vec<Spell<'a>>,
 }
 
@@ -89,6 +112,13 @@ struct Change<'a> {
     from: Option<&'static str>,
     to: &'static str,
     restart: bool,
+}
+
+#[derive(Serialize)]
+struct Pause {
+    /// The age of the pause's end.
+    age_ms: u64,
+    length_ms: u64,
 }
 
 #[derive(Serialize)]
@@ -111,6 +141,8 @@ impl<'a> Timeline<'a> {
             restart: change.is_restart,
         });
 
+        let pauses = past.pauses.iter().map(|it| Pause { age_ms: millis(now - it.end), length_ms: millis(it.length) });
+
         let members = past.members.iter().map(|(name, spell)| Spell {
             name: String::from_utf8_lossy(name.as_bytes()),
             status: spell.status.as_str(),
@@ -121,7 +153,26 @@ impl<'a> Timeline<'a> {
             uptime_ms: millis(now - past.started),
             span_ms: millis(SPAN.min(now - past.complete_since)),
             changes: changes.collect(),
+            pauses: pauses.collect(),
             members: members.collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpc_address_can_be_dialled_from_any_directory() {
+        let socket = std::env::current_dir().unwrap().join("rpc.sock");
+        for (listener, expected) in [
+            ("0.0.0.0:7374", "127.0.0.1:7374"),
+            ("[::]:7374", "[::1]:7374"),
+            ("10.0.0.7:7373", "10.0.0.7:7373"),
+            ("unix:rpc.sock", &format!("unix:{}", socket.display())),
+        ] {
+            assert_eq!(rpc_address(&Endpoint::parse(listener).unwrap()), expected);
         }
     }
 }

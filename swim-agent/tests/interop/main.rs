@@ -12,8 +12,7 @@
 //! ours. It is started without the flag `--wire serf`, which only our program has. If the program is `serf` itself, a
 //! test that fails has wrong expectations. What only our agent guarantees is tested only if the variable is not set.
 //!
-//! `-- --ignored` runs the tests that have further requirements: network namespaces of their own for `discovery` and
-//! `replacement`, and a browser for `page`.
+//! `-- --ignored` runs the tests in `discovery` and `replacement`, which need their own network namespaces.
 //!
 //! Read `harness.rs` first, then `join.rs`, which has the simplest tests. Some tests use our library directly, with
 //! members that run in the process of the tests: see `member.rs`, then `user_events.rs`.
@@ -32,7 +31,6 @@ mod member;
 mod messages;
 mod monitor;
 mod name_conflict;
-mod page;
 mod prometheus;
 mod queries;
 mod replacement;

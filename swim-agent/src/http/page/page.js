@@ -3,15 +3,19 @@
 
 /** Shortest pause between an answer and the next request, in milliseconds. */
 const PAUSE = 2000;
+/** Longest such pause. One slow answer, as from a paused agent, must not stop the updates. */
+const PAUSE_MAX = 5000;
 /** A request without an answer is given up after this many milliseconds. */
 const PATIENCE = 10000;
 /** Single requests may fail. After this many milliseconds without an answer, the list is marked as old. */
 const OLD_AFTER = 5000;
 /** More rows than this would make the browser slow. */
 const ROWS_MAX = 2000;
+/** By default, other agents list a failed member for this long. */
+const DAY = 86400000;
 /** Every status, in the order of "Problems first". */
 const STATUSES = ["failed", "silent", "degraded", "leaving", "alive", "left"];
-const WIRES = { native: "native wire", serf: "Serf's wire" };
+const WIRES = { native: "native protocol", serf: "Serf's protocol" };
 const ENCRYPTIONS = {
   tls: "encrypted with TLS",
   key: "encrypted with a key",
@@ -19,9 +23,13 @@ const ENCRYPTIONS = {
   none: "not encrypted",
 };
 
-const [search, order, notice, table, rows] = ["#search", "#order", "#notice", "table", "tbody"].map(find);
+const [search, order, times] = ["#search", "#order", "#times"].map(find);
+const [notice, table, rows] = ["#notice", "table", "tbody"].map(find);
 
-/** The last answer of the agent, and when it came. Its `status` is null if only the members have arrived. */
+/**
+ * The last answer of the agent, and when it came. Its `status` is null if only the members have arrived. The ages in
+ * the status count back from the list's `now`.
+ */
 let list = null;
 let listed = 0;
 /** Why the last request failed. Empty if it did not. */
@@ -43,8 +51,9 @@ function roundTrip(member) {
 function fillSince(cell, member) {
   const spell = list.spells.get(member.name);
   const isKnown = spell?.status === member.shown;
-  setText(cell, isKnown ? `${spell.exact ? "" : "≥ "}${duration(spell.age_ms)}` : "");
-  cell.title = isKnown ? `Since ${calendar.format(listed - spell.age_ms)}${spell.exact ? "" : " or earlier"}` : "";
+  cell.title = isKnown ? `since ${calendar.format(list.now - spell.age_ms)}${spell.exact ? "" : " or earlier"}` : "";
+  const age = isKnown ? `${spell.exact ? "" : "≥ "}${duration(spell.age_ms)}` : "";
+  setText(cell, times.checked && isKnown ? `${age}, ${cell.title}` : age);
 }
 
 function makeRow() {
@@ -64,7 +73,7 @@ function fillRow(row, member) {
   setText(zone, printable(member.zone ?? ""));
   const texts = Object.entries(member.tags).map(([key, value]) => printable(`${key}=${value}`));
   setChildren(tags, texts, () => make("span"), setText);
-  setText(command, member.status === "failed" ? whyCommand(member.name) : "");
+  setText(command, member.status === "failed" ? whyCommand(member.name, list.status?.rpc_addr) : "");
 }
 
 const orders = {
@@ -73,11 +82,14 @@ const orders = {
   rtt: (a, b) => (b.rtt_ms ?? -1) - (a.rtt_ms ?? -1),
 };
 
-/** Whether a member, or a change of one, contains every word of the search. */
+/** Whether a member, or a member's change, contains every word of the search. A `key=value` must be a whole tag. */
 function isSought({ name, addr, shown, zone, tags = {} }) {
-  const text = [name, addr, shown, zone, ...Object.entries(tags).map((tag) => tag.join("="))].join("\n").toLowerCase();
-  const words = search.value.toLowerCase().split(/\s+/);
-  return words.every((word) => text.includes(word));
+  const pairs = Object.entries(tags).map((tag) => tag.join("=").toLowerCase());
+  const fields = [name, addr, shown, zone].join("\n").toLowerCase();
+  // A tag may contain spaces, so take the matching tags out of the search before splitting it into words.
+  const rest = pairs.reduce((text, pair) => text.replaceAll(` ${pair} `, " "), ` ${search.value.toLowerCase()} `);
+  const isInTag = (word) => !/.=./.test(word) && pairs.some((pair) => pair.includes(word));
+  return rest.split(/\s+/).every((word) => fields.includes(word) || isInTag(word));
 }
 
 /** The members that the search finds, in the chosen order. */
@@ -114,7 +126,7 @@ function showElections() {
   const fill = (item, { name, leader, reason, problem }) => {
     const [title, lead, fault] = item.children;
     setText(title, `Election ${name}`);
-    setText(lead, printable(leader === null ? `Nobody leads: ${reason}` : `${leader} leads`));
+    setText(lead, printable(leader === null ? `No leader: ${reason}` : `${leader} leads`));
     lead.className = leader === null ? "bad" : "";
     setText(fault, printable(problem ?? ""));
   };
@@ -126,9 +138,9 @@ function showElections() {
 function warning(isOld) {
   if (list === null) return failure;
   if (isOld) return `No answer since ${clock.format(listed)}, so this list may be out of date. ${failure}`;
-  if (list.status === null) return "/status does not answer, so the page shows only the list. A proxy may block it.";
+  if (list.status === null) return "Cannot read /status, so this page shows only the list. A proxy may block it.";
   const { doubt } = list.status;
-  return doubt === null ? "" : `This agent doubts its list, because ${printable(doubt.replace(/\s+/g, " "))}.`;
+  return doubt === null ? "" : `This list may be incomplete: ${printable(doubt.replace(/\s+/g, " "))}.`;
 }
 
 /** The notice above the list. Usually empty. */
@@ -140,10 +152,39 @@ function remark(shown) {
   return "";
 }
 
+/** A restarted agent does not learn of members that failed before its start, so the cluster may look healthier. */
+function showWatching() {
+  const uptime = list.status?.timeline.uptime_ms;
+  const element = find("#watching");
+  element.hidden = uptime === undefined;
+  if (element.hidden) return;
+  const since = `This agent has been watching for ${duration(uptime)}, since ${calendar.format(list.started)}.`;
+  setText(element, uptime < DAY ? `${since} Members that failed before then may be missing.` : since);
+}
+
+/** Says where to run the commands that the page offers. */
+function showWhy() {
+  const flag = list.status === null ? ", with that agent's -rpc-addr" : "";
+  const place = `the host of the agent “${printable(list.agent)}”${flag}`;
+  setText(find("#why"), `To explain a failure, run its “swim why” command on ${place}.`);
+  find("#why").hidden = find("main code:not(:empty)") === null;
+}
+
+function showStatus(shown) {
+  const { version, wire, encryption } = list.status;
+  setText(find("#agent"), `swim ${version} · ${WIRES[wire]} · ${ENCRYPTIONS[encryption]}`);
+  const scopes = [filters.length > 0 && "the filter", search.value.trim() && "the search"].filter(Boolean);
+  // A member that the agent has forgotten keeps its lane, but no filter can be applied to it.
+  const found = new Set(shown.map((member) => member.name));
+  const isWanted = (change) => found.has(change.name) || (filters.length === 0 && isSought(change));
+  showTimeline(list, scopes.join(" and "), isWanted);
+}
+
 function show() {
   const isOld = failure !== "" && Date.now() - listed > OLD_AFTER;
   const shown = list === null ? [] : selected();
   document.body.classList.toggle("old", isOld);
+  document.body.classList.toggle("timed", times.checked);
   setText(find("#banner"), warning(isOld));
   setText(notice, remark(shown));
   if (list === null) return;
@@ -152,18 +193,34 @@ function show() {
   table.hidden = shown.length === 0;
   setChildren(rows, shown.slice(0, ROWS_MAX), makeRow, fillRow);
   find("#timeline").hidden = list.status === null;
-  if (list.status === null) return;
-  const { version, wire, encryption, timeline } = list.status;
-  setText(find("#agent"), `swim ${version} · ${WIRES[wire]} · ${ENCRYPTIONS[encryption]}`);
-  // A member that the agent has forgotten keeps its lane, but no filter can be applied to it.
-  const found = new Set(shown.map((member) => member.name));
-  showTimeline(timeline, listed, (change) => found.has(change.name) || (filters.length === 0 && isSought(change)));
+  if (list.status !== null) showStatus(shown);
+  showWatching();
+  showWhy();
+}
+
+/** Explains an answer with an error status. A proxy's own error page is never shown. */
+async function refusal(answer) {
+  const { status } = answer;
+  const text = await answer.text();
+  const isAgents = new RegExp(`^${status} [A-Za-z ]+: `).test(text);
+  if (isAgents) return `The agent says: ${printable(text.trim())}`;
+  const isUnreachable = status >= 502 && status <= 504;
+  return `HTTP ${status}: ${isUnreachable ? "the proxy cannot reach the agent" : "a proxy has refused the request"}.`;
 }
 
 async function get(path) {
   const answer = await fetch(path, { signal: AbortSignal.timeout(PATIENCE) });
-  if (!answer.ok) throw new Error(`The agent says: ${(await answer.text()).trim()}`);
+  if (!answer.ok) throw new Error(await refusal(answer));
+  if (answer.headers.get("Content-Type")?.includes("html")) {
+    throw new Error("A proxy has answered instead of the agent. Reload this page.");
+  }
   return answer.json();
+}
+
+/** When the agent started, by the browser's clock. Prefers the previous estimate, so that times do not jitter. */
+function startOf(uptime) {
+  const estimate = Date.now() - uptime;
+  return Math.abs(estimate - list?.started) < 1000 ? list.started : estimate;
 }
 
 async function read() {
@@ -180,26 +237,29 @@ async function read() {
     ]);
     members.forEach((member) => (member.shown = statusOf(member)));
     const spells = new Map(status?.timeline.members.map((spell) => [spell.name, spell]));
-    list = { agent, members, status, spells };
+    const uptime = status?.timeline.uptime_ms ?? 0;
+    const started = startOf(uptime);
+    list = { agent, members, status, spells, started, now: started + uptime };
     listed = Date.now();
     failure = "";
     showCounts();
     showElections();
   } catch (error) {
-    failure = error.name === "Error" ? error.message : "The agent cannot be reached; trying again.";
+    failure = error.name === "Error" ? error.message : "Cannot reach the agent. Trying again.";
   }
   clearTimeout(late);
   show();
   // Long lists are work for the agent, so ask for them less often.
   const took = Date.now() - start;
-  setTimeout(read, failure ? PAUSE : Math.max(PAUSE, 5 * took));
+  setTimeout(read, failure ? PAUSE : Math.min(Math.max(PAUSE, 5 * took), PAUSE_MAX));
 }
 
 const filters = [...new URLSearchParams(location.search)].map(([name, value]) => `${name}=${value}`);
 find("#filter").hidden = filters.length === 0;
-find("#filter span").textContent = filters.map(printable).join(", ");
+find("#filter b").textContent = filters.map(printable).join(", ");
 search.addEventListener("input", show);
 order.addEventListener("change", show);
+times.addEventListener("change", show);
 find("#period").addEventListener("change", show);
 show();
 read();

@@ -3,6 +3,8 @@
 // Names and tags come from the network. They are only ever set as text, never as markup.
 "use strict";
 
+const DEFAULT_RPC = "127.0.0.1:7373";
+
 const find = (selector) => document.querySelector(selector);
 const names = new Intl.Collator("en", { numeric: true });
 // The agent's log may be in another time zone than the browser, so times name theirs.
@@ -10,10 +12,16 @@ const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "long" });
 const calendar = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "long" });
 const clockWithoutZone = new Intl.DateTimeFormat(undefined, { timeStyle: "medium" });
 
-/** Escapes characters that are invisible or change the direction of the text, as `swim members` does on a terminal. */
+/** Characters that are invisible or change the direction of the text. */
+const HIDDEN = String.raw`[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\u115f\u1160\u3164]`;
+/** Next to a visible character outside ASCII, a joiner is part of a word or an emoji. Elsewhere, it only disguises. */
+const JOINABLE = String.raw`(?!${HIDDEN})[^\p{ASCII}\s]`;
+const JOINER_IN_WORD = String.raw`(?<=${JOINABLE})[\u200c\u200d]|[\u200c\u200d]${JOINABLE}`;
+const ESCAPED = new RegExp(`(?!${JOINER_IN_WORD})${HIDDEN}`, "gu");
+
+/** Escapes characters that could mislead the reader. */
 function printable(text) {
-  const hidden = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\u115f\u1160\u3164]/gu;
-  return text.replace(hidden, (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
+  return text.replace(ESCAPED, (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
 }
 
 function duration(milliseconds) {
@@ -24,13 +32,17 @@ function duration(milliseconds) {
   return `${Math.floor(seconds / 86400)} days`;
 }
 
-/** The command that explains a member's failure, for a POSIX shell or fish. */
-function whyCommand(name) {
+/** Quotes a word for a POSIX shell or fish. Backslashes go outside the quotes, because fish interprets them inside. */
+function shellWord(text) {
+  return /^[\w.:/-]+$/.test(text) ? text : `'${text.replace(/['\\]/g, "'\\$&'")}'`;
+}
+
+/** The command that explains a member's failure when it runs on the agent's host. */
+function whyCommand(name, rpcAddress) {
+  const command = rpcAddress && rpcAddress !== DEFAULT_RPC ? `swim why -rpc-addr=${shellWord(rpcAddress)}` : "swim why";
   // Such a name cannot be pasted safely, or is not UTF-8. Without a name, the command lists the latest failures.
-  if (printable(name) !== name || name.includes("\ufffd")) return "swim why";
-  // Backslashes stand outside of the quotes, because fish interprets them inside.
-  const word = /^[\w.-]+$/.test(name) ? name : `'${name.replace(/['\\]/g, "'\\$&'")}'`;
-  return name.startsWith("-") ? `swim why -- ${word}` : `swim why ${word}`;
+  if (printable(name) !== name || name.includes("\ufffd")) return command;
+  return `${command} ${name.startsWith("-") ? "-- " : ""}${shellWord(name)}`;
 }
 
 function make(tag, className = "", ...children) {

@@ -8,8 +8,6 @@ const PERIODS = [1, 2, 8, 20, 40, 60].map((minutes) => minutes * 60000);
 const NAMED_MAX = 40;
 /** Thin lanes share this height, in pixels. */
 const THIN_HEIGHT = 500;
-/** For so long, other agents still list a member that has failed before this one started. */
-const DAY = 86400000;
 
 function groupBy(items, keyOf) {
   const groups = new Map();
@@ -20,68 +18,106 @@ function groupBy(items, keyOf) {
   return groups;
 }
 
-/** The bars for the changes of one member. They begin and end at ages, and nothing is known before `known`. */
-function barsOf(changes, known) {
-  const [first] = changes;
-  const bars = first.from ? [{ kind: first.from, begin: known, end: first.age_ms, isOpen: true }] : [];
+/** The members' changes and the agent's own pauses, the oldest first. A pause counts as a change at its end. */
+function changesOf({ agent, status }) {
+  const pauses = status.timeline.pauses.map((pause) => ({ ...pause, name: agent, zone: status.zone, to: "paused" }));
+  return [...status.timeline.changes, ...pauses].sort((a, b) => b.age_ms - a.age_ms);
+}
+
+const isPause = (change) => change.to === "paused";
+/** The age at which a change began. */
+const beginOf = (change) => change.age_ms + (change.length_ms ?? 0);
+
+/** The bars of one lane, the oldest first. They begin and end at ages, and nothing is known before `known`. */
+function barsOf(lane, known) {
+  const changes = lane.filter((change) => !isPause(change));
+  const { from, age_ms } = changes[0] ?? { from: "alive", age_ms: 0 };
+  const bars = from ? [{ kind: from, begin: known, end: age_ms, isOpen: true }] : [];
   changes.forEach((change, index) => {
     bars.push({ kind: change.to, begin: change.age_ms, end: changes[index + 1]?.age_ms ?? 0 });
     if (change.restart) bars.push({ kind: "restarted", begin: change.age_ms, end: change.age_ms });
   });
-  return bars;
+  lane.filter(isPause).forEach((pause) => bars.push({ kind: "paused", begin: beginOf(pause), end: pause.age_ms }));
+  return bars.sort((a, b) => b.begin - a.begin);
 }
 
 function describeBar({ kind, begin, end, isOpen }, now) {
-  if (isOpen) return `${kind} until ${clock.format(now - end)}`;
-  const text = `${kind} at ${clock.format(now - begin)}`;
+  if (isOpen) return `${kind.replace("-", " ")} until ${clock.format(now - end)}`;
+  const text = `${kind.replace("-", " ")} at ${clock.format(now - begin)}`;
   return kind === "restarted" ? text : `${text}, for ${duration(begin - end)}`;
 }
 
 function makeLane() {
   const track = make("div", "track");
   track.role = "img";
-  return make("div", "lane", make("span", "name", make("bdi")), track, make("code"));
+  return make("div", "lane", make("span", "name", make("bdi")), track, make("code"), make("ol", "times"));
 }
 
-function fillLane(lane, changes, { period, known, now }) {
-  const [label, track, command] = lane.children;
+function fillLane(lane, changes, { period, known, now, rpcAddress, showsTimes }) {
+  const [label, track, command, times] = lane.children;
   const { name } = changes[0];
   const bars = barsOf(changes, known);
   setText(label.firstChild, printable(name));
-  label.title = printable(name);
-  setText(command, bars.some((bar) => bar.kind === "failed") ? whyCommand(name) : "");
+  setText(command, bars.some((bar) => bar.kind === "failed") ? whyCommand(name, rpcAddress) : "");
   track.ariaLabel = describeBar(bars.at(-1), now);
   const fillBar = (element, bar) => {
     element.className = bar.kind;
     element.style.right = `${(100 * bar.end) / period}%`;
-    element.style.width = `${(100 * (bar.begin - bar.end)) / period}%`;
+    element.style.width = `${(100 * (Math.min(bar.begin, period) - bar.end)) / period}%`;
     element.title = `${printable(name)}: ${describeBar(bar, now)}`;
   };
   setChildren(track, bars, () => make("i"), fillBar);
+  const listed = showsTimes ? bars.filter((bar) => !bar.isOpen) : [];
+  setChildren(times, listed, () => make("li"), (item, bar) => setText(item, describeBar(bar, now)));
 }
 
-/** Shows the changes that `isWanted` accepts. Their ages count back from `now`. */
-function showTimeline(timeline, now, isWanted) {
-  const wanted = timeline.changes.filter(isWanted);
-  const fitting = PERIODS.find((period) => period > (wanted[0]?.age_ms ?? Infinity)) ?? PERIODS.at(-1);
-  const period = Number(find("#period").value) * 60000 || fitting;
-  const scale = { period, known: Math.min(period, timeline.span_ms), now };
-  const changes = wanted.filter((change) => change.age_ms <= period);
-  const lanes = [...groupBy(changes, (change) => change.name).values()];
-  const zones = [...groupBy(lanes, (lane) => lane.at(-1).zone ?? "")].sort(([a], [b]) => names.compare(a, b));
-  const isThin = lanes.length > NAMED_MAX;
+/** Says how many members have changed. `scope` names what limits the lanes, such as "the search", and may be empty. */
+function describeCount(shown, hidden, scope, known) {
+  const have = (count, kind) => `${count || "No"} ${kind}${count > 1 ? "members have" : "member has"} changed`;
+  if (!scope) return `${have(shown, "")} in the last ${duration(known)}.`;
+  const others = hidden > 0 ? ` ${have(hidden, "other ")}.` : "";
+  return `This timeline covers only ${scope}. ${have(shown, "matching ")} in the last ${duration(known)}.${others}`;
+}
 
-  const who = ["No member has", "1 member has"][lanes.length] ?? `${lanes.length} members have`;
-  const sentences = [`${who} changed in the last ${duration(scale.known)}.`];
-  const hasDropped = timeline.span_ms < Math.min(period, timeline.uptime_ms);
-  if (hasDropped) sentences.push("This agent's record goes back no further.");
-  if (timeline.uptime_ms < DAY) {
-    sentences.push(`This agent started ${duration(timeline.uptime_ms)} ago, and earlier failures are not listed.`);
+/** Says how the agent's own outages distort the timeline. This applies even if a filter hides the agent's lane. */
+function describeOutages(changes, now) {
+  const sentences = [];
+  const pause = changes.findLast(isPause);
+  if (pause) {
+    const end = clock.format(now - pause.age_ms);
+    sentences.push(
+      `This agent was paused or starved of CPU for ${duration(pause.length_ms)}, until ${end}.`,
+      "Other members may have marked it as failed, and changes during a pause may appear late or not at all.",
+    );
   }
   if (changes.some((change) => change.from === "cut-off" || change.to === "cut-off")) {
     sentences.push("While this agent was cut off, members that it shows as failed may have been healthy.");
   }
-  if (isThin) sentences.push("Point at a lane, or search, to see names.");
+  return sentences;
+}
+
+/** Shows the changes in a `list` that `isWanted` accepts. `scope` names that selection, if there is one. */
+function showTimeline(list, scope, isWanted) {
+  const { now, status } = list;
+  const { timeline } = status;
+  const all = changesOf(list);
+  const oldest = Math.max(...all.filter(isWanted).map(beginOf));
+  const fitting = PERIODS.find((period) => oldest >= 0 && period > oldest) ?? PERIODS.at(-1);
+  const period = Number(find("#period").value) * 60000 || fitting;
+  const known = Math.min(period, timeline.span_ms);
+  const showsTimes = find("#times").checked;
+  const scale = { period, known, now, rpcAddress: status.rpc_addr, showsTimes };
+  const changes = all.filter((change) => change.age_ms <= period);
+  const lanes = [...groupBy(changes.filter(isWanted), (change) => change.name).values()];
+  const zones = [...groupBy(lanes, (lane) => lane.at(-1).zone ?? "")].sort(([a], [b]) => names.compare(a, b));
+  const isThin = lanes.length > NAMED_MAX && !showsTimes;
+
+  const hidden = new Set(changes.map((change) => change.name)).size - lanes.length;
+  const sentences = [describeCount(lanes.length, hidden, scope, known)];
+  const hasDropped = timeline.span_ms < Math.min(period, timeline.uptime_ms);
+  if (hasDropped) sentences.push("This agent's record goes back no further.");
+  sentences.push(...describeOutages(changes, now));
+  if (isThin) sentences.push("To see names, search or select “Show times”.");
   setText(find("#changed"), sentences.join(" "));
 
   const chart = find("#chart");
@@ -96,5 +132,5 @@ function showTimeline(timeline, now, isWanted) {
     setText(heading, printable(zone) || (zones.length > 1 ? "No zone" : ""));
     setChildren(body, itsLanes, makeLane, (lane, itsChanges) => fillLane(lane, itsChanges, scale));
   };
-  setChildren(find("#lanes"), zones, () => make("div", "", make("h3"), make("div")), fillZone);
+  setChildren(find("#lanes"), zones, () => make("div", "lanes", make("h3"), make("div", "lanes")), fillZone);
 }

@@ -1,0 +1,290 @@
+"""Drives the web UI of real agents in a browser, directly and behind nginx.
+
+    web_ui_test.py SWIM [ARGUMENT OF UNITTEST ...]
+
+Needs Linux, because each agent gets its own loopback address. `.ci/full browser` runs this in both browsers.
+"""
+
+import itertools
+import json
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+from typing import Any
+from urllib.request import urlopen
+
+sys.path.insert(1, str(Path(__file__).resolve().parents[3] / ".ci"))
+
+from browsers import BrowserTest, photograph
+from playwright.sync_api import Locator, Page, expect
+from rig.agent import Agent
+from rig.process import Process
+from rig.waiting import PATIENCE, block_until
+
+SWIM = Path(sys.argv[1]).resolve()
+ADDRESSES = (f"127.{1 + os.getpid() % 250}.77.{host}" for host in itertools.count(1))
+PHONE = {"width": 375, "height": 800}
+TIME = r"\d+:\d\d:\d\d"
+NGINX = """
+daemon off;
+master_process off;
+pid nginx.pid;
+events {}
+http {
+    access_log off;
+    client_body_temp_path temp;
+    proxy_temp_path temp;
+    fastcgi_temp_path temp;
+    uwsgi_temp_path temp;
+    scgi_temp_path temp;
+    server {
+        listen %(ip)s:8080;
+        location /swim/ { proxy_pass http://%(agent)s:7980/; }
+        %(more)s
+    }
+}
+"""
+
+
+def is_listening(ip: str, port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((ip, port)) == 0
+
+
+def lane(page: Page, name: str) -> Locator:
+    return page.locator("#lanes .lane").filter(has=page.get_by_text(name, exact=True))
+
+
+class WebUi(BrowserTest):
+    def setUp(self) -> None:
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.addCleanup(Process.kill_all)
+
+    def start(self, name: str, *flags: str, join: Agent | None = None, rpc: str = "") -> Agent:
+        ip = next(ADDRESSES)
+        line = [f"-metrics-addr={ip}:7980", "-wire=native", *flags, *([f"-join={join.bind}"] if join else [])]
+        agent = Agent(name, ip, rpc or f"{ip}:7373", line, folder=self.folder, log=self.folder / f"{ip}.log")
+        agent.start(SWIM)
+        return agent
+
+    def proxy(self, agent: Agent, more: str = "") -> str:
+        """Returns the address at which nginx serves the agent's web UI."""
+        ip = next(ADDRESSES)
+        (self.folder / "nginx.conf").write_text(NGINX % {"ip": ip, "agent": agent.bind, "more": more})
+        Process(["nginx", "-p", self.folder, "-c", "nginx.conf", "-e", "nginx.log"])
+        block_until("nginx", lambda: is_listening(ip, 8080), PATIENCE)
+        return f"http://{ip}:8080/swim/"
+
+    def open(self, place: Agent | str, alive: int, query: str = "", **options: Any) -> Page:
+        page = self.new_page(**options)
+        page.goto((place if isinstance(place, str) else f"http://{place.bind}:7980/") + query)
+        expect(page.locator("#counts")).to_contain_text(f"{alive} alive")
+        return page
+
+    def test_markup_in_names_and_tags_is_shown_as_text(self) -> None:
+        markup = "<img src=x onerror=document.body.remove()>"
+        a = self.start("a", f"-tag=note={markup}")
+        b = self.start(markup, "-tag=role=web", join=a)
+        page = self.open(a, 2)
+        expect(page.locator("td.name")).to_have_text([markup, "a"])
+        expect(page.locator(".tags span")).to_have_text(["role=web", f"note={markup}"])
+        b.kill()
+        expect(lane(page, markup)).to_be_visible()
+        expect(page.locator("img")).to_have_count(0)
+
+    def test_joiners_are_escaped_only_outside_words_and_emoji(self) -> None:
+        kept = ["می\u200cخواهم", "PDF\u200cها", "അവന്\u200d", "👩🏽\u200d💻", "🏳\ufe0f\u200d🌈"]
+        escaped = {
+            "we\u200db": r"we\u{200d}b",
+            "\u200c\u200d": r"\u{200c}\u{200d}",
+            "é\u202e\u200db": r"é\u{202e}\u{200d}b",
+        }
+        a = self.start(kept[0], *(f"-tag=t{index}={text}" for index, text in enumerate([*kept, *escaped])))
+        page = self.open(a, 1)
+        self.assertEqual(page.locator("td.name").text_content(), kept[0])
+        shown = [text.partition("=")[2] for text in page.locator(".tags span").all_text_contents()]
+        self.assertEqual(shown, [*kept, *escaped.values()])
+
+    def test_the_header_shows_elections_encryption_and_doubt(self) -> None:
+        a = self.start("a", "-election=cron:3", "-snapshot=snapshot")
+        b = self.start("b", join=a)
+        page = self.open(a, 2)
+        expect(page.locator("#elections")).to_contain_text("No leader")
+        expect(page.locator("#agent")).to_contain_text("not encrypted")
+        expect(page.locator("td.since").last).to_contain_text("≥ ")
+        b.kill()
+        expect(page.locator("#banner")).to_contain_text("This list may be incomplete")
+
+    def test_the_offered_command_asks_this_agent_about_the_failed_member(self) -> None:
+        a = self.start("a", rpc=f"unix:{self.folder}/it's.sock")
+        b = self.start("-it's <img> $HOME", join=a)
+        page = self.open(a, 2)
+        expect(page.locator("#why")).to_be_hidden()
+        b.kill()
+        expect(page.locator("#why")).to_contain_text("on the host of the agent “a”.")
+        command = lane(page, b.name).locator("code").inner_text()
+        expect(page.locator("td code").first).to_have_text(command)
+        printed = subprocess.check_output(["sh", "-c", f'swim() {{ "$0" "$@"; }}; {command}', SWIM], text=True)
+        self.assertIn(b.name, printed)
+
+    def test_a_restart_and_the_agents_own_isolation_have_bars(self) -> None:
+        a = self.start("a")
+        b, c = (self.start(name, join=a) for name in "bc")
+        page = self.open(a, 3)
+        b.kill()
+        b.start(SWIM)
+        expect(lane(page, "b").locator(".restarted")).to_be_visible()
+        for other in b, c:
+            other.process.signal(signal.SIGSTOP)
+        expect(lane(page, "a").locator(".cut-off")).to_be_visible()
+        expect(page.locator("#changed")).to_contain_text("may have been healthy")
+
+    def test_a_pause_of_the_agent_is_shown_and_does_not_stop_the_updates(self) -> None:
+        a = self.start("a")
+        b, c = (self.start(name, join=a) for name in "bc")
+        page = self.open(a, 3)
+        page.evaluate("""() => {
+            const original = setTimeout;
+            window.delays = [];
+            window.setTimeout = (call, delay) => (call === read && delays.push(delay), original(call, delay));
+        }""")
+        a.process.signal(signal.SIGSTOP)
+        expect(page.locator("#banner")).to_contain_text("this list may be out of date")
+        block_until("the verdict on a", lambda: "failed" in b.ask("members", "-name=a"), PATIENCE)
+        a.process.signal(signal.SIGCONT)
+        expect(lane(page, "a").locator(".paused")).not_to_have_count(0)
+        c.kill()
+        expect(page.locator("#counts")).to_contain_text("1 failed")
+        self.assertLessEqual(max(page.evaluate("delays")), 5000)
+        photograph(page, "pause")
+
+        page.get_by_label("Search").fill("failed")
+        expect(lane(page, "a")).to_have_count(0)
+        expect(page.locator("#changed")).to_contain_text("This agent was paused")
+
+    def test_a_restarted_agent_says_since_when_it_has_been_watching(self) -> None:
+        a = self.start("a")
+        b = self.start("b", join=a)
+        page = self.open(a, 2)
+        b.kill()
+        expect(page.locator("#watching")).to_contain_text(re.compile(rf"for (\d\d+|[3-9]) s, since .*{TIME}"))
+        since = re.search(TIME, page.locator("#watching").inner_text())[0]
+        expect(page.locator("#counts")).to_contain_text("1 failed")
+        a.kill()
+        a.start(SWIM)
+        expect(page.locator("#counts")).to_have_text("1 alive")
+        expect(page.locator("#watching")).to_contain_text("Members that failed before then may be missing")
+        expect(page.locator("#watching")).not_to_contain_text(since)
+
+    def test_the_timeline_says_what_a_filter_or_a_search_hides(self) -> None:
+        a = self.start("a")
+        self.start("web", "-tag=role=web", join=a)
+        db = self.start("db", "-tag=role=db", join=a)
+        filtered, searched = self.open(a, 1, "?tag=role=web"), self.open(a, 3)
+        searched.get_by_label("Search").fill("role=web")
+        db.kill()
+        for page, scope in (filtered, "filter"), (searched, "search"):
+            expect(page.locator("#changed")).to_contain_text(f"covers only the {scope}. No matching member has changed")
+            expect(page.locator("#changed")).to_contain_text(re.compile(r"\d other members? ha(s|ve) changed"))
+        photograph(filtered, "filter")
+
+    def test_a_whole_tag_matches_exactly(self) -> None:
+        a = self.start("a", "-tag=role=web", "-tag=note=on call")
+        self.start("hook", "-tag=role=webhook", "-tag=old-role=web", "-tag=note=on", join=a)
+        page = self.open(a, 2)
+        for words, found in [
+            ("role=web", ["a"]),
+            ("role=webhook", ["hook"]),
+            ("role=we", []),
+            ("role=", ["a", "hook"]),
+            ("alive Role=Web", ["a"]),
+            ("web", ["a", "hook"]),
+            ("note=on call", ["a"]),
+            ("note=on", ["hook"]),
+        ]:
+            page.get_by_label("Search").fill(words)
+            self.assertEqual(page.locator("td.name").all_text_contents(), found, words)
+
+    def test_long_names_are_shown_whole_and_nothing_is_wider_than_the_screen(self) -> None:
+        a = self.start("a", "-zone=eu-west-1a")
+        names = [f"ip-10-0-1-{host}.eu-west-1.compute.internal" for host in (23, 24)] + ["x" * 120 + "-1"]
+        others = [self.start(name, "-zone=eu-west-1b", "-tag=role=web", join=a) for name in names]
+        page = self.open(a, 4)
+        for other in others:
+            other.kill()
+        expect(page.locator("#lanes .failed")).to_have_count(3)
+        for screen, has_times in itertools.product([{"width": 1100, "height": 800}, PHONE], [False, True]):
+            page.set_viewport_size(screen)
+            page.get_by_label("Show times").set_checked(has_times)
+            for part in [page.locator("html"), *(lane(page, name).locator(".name") for name in names)]:
+                self.assertTrue(part.evaluate("part => part.scrollWidth <= part.clientWidth"))
+            self.assertGreater(page.locator(".track").first.bounding_box()["width"], screen["width"] / 4)
+            photograph(page.locator("body"), f"names-{screen['width']}-{has_times}")
+
+    def test_many_lanes_are_thin_until_the_times_are_shown(self) -> None:
+        a, page = self.start("a"), self.new_page()
+        with urlopen(f"http://{a.bind}:7980/status") as answer:
+            status = json.load(answer)
+        change = {"zone": None, "from": "alive", "to": "failed", "restart": False}
+        changes = [{**change, "name": f"web-{index}", "age_ms": 50_000 - 1000 * index} for index in range(41)]
+        status["timeline"] |= {"changes": changes, "span_ms": 60_000, "uptime_ms": 60_000}
+        (self.folder / "status").write_text(json.dumps(status))
+        page.goto(self.proxy(a, "location = /swim/status { alias status; }"))
+        expect(page.locator("#lanes .failed")).to_have_count(41)
+        expect(lane(page, "web-7").locator(".name")).to_be_hidden()
+        photograph(page, "thin")
+        page.get_by_label("Show times").check()
+        expect(lane(page, "web-7").locator(".name")).to_be_visible()
+        expect(lane(page, "web-7").locator(".times")).to_contain_text("failed at")
+
+    def test_the_keyboard_reaches_the_time_of_a_change(self) -> None:
+        a = self.start("a")
+        b = self.start("b", join=a)
+        page = self.open(a, 2, viewport=PHONE)
+        b.kill()
+        expect(lane(page, "b").locator(".failed")).to_be_visible()
+        page.get_by_label("Search").focus()
+        for key in "Tab", "Tab", "Tab", "Space":
+            page.keyboard.press(key)
+        expect(lane(page, "b").get_by_text(re.compile(f"failed at {TIME}"))).to_be_visible()
+        expect(page.locator("td.since").first).to_have_text(re.compile(f"since .*{TIME}"))
+
+    def test_behind_a_proxy_a_stopped_agent_gets_one_sentence(self) -> None:
+        a = self.start("a")
+        page = self.open(self.proxy(a), 1)
+        expect(page.locator("#banner")).to_be_empty()
+        a.stop()
+        sentence = r"out of date\. HTTP 502: the proxy cannot reach the agent\.$"
+        expect(page.locator("#banner")).to_have_text(re.compile(sentence))
+        photograph(page, "proxy")
+        a.start(SWIM)
+        expect(page.locator("#banner")).to_be_empty()
+
+    def test_behind_a_proxy_that_blocks_the_status_the_members_are_listed(self) -> None:
+        page = self.open(self.proxy(self.start("a"), "location = /swim/status { return 403; }"), 1)
+        expect(page.locator("td.name")).to_have_text("a")
+        expect(page.locator("#banner")).to_contain_text("Cannot read /status")
+
+    def test_only_the_agents_own_errors_are_quoted(self) -> None:
+        rules = """
+            default_type text/html;
+            if ($request_uri = /swim/members?name=refused) { return 403; }
+            if ($request_uri = /swim/members?name=login) { return 200 "<html>Log in</html>"; }
+        """
+        address, page = self.proxy(self.start("a"), rules), self.new_page()
+        for name, banner in [
+            ("(", re.compile("^The agent says: 400 Bad Request: ")),
+            ("refused", "HTTP 403: a proxy has refused the request."),
+            ("login", "A proxy has answered instead of the agent. Reload this page."),
+        ]:
+            page.goto(f"{address}?name={name}")
+            expect(page.locator("#banner")).to_have_text(banner)
+
+
+unittest.main(argv=[sys.argv[0], *sys.argv[2:]])
