@@ -10,6 +10,10 @@ const SIDES = { serf: "Serf's protocol", native: "the native protocol" };
 const FRAME_MAX = 100;
 /** Without animation, the picture changes only this often, in ms. */
 const STILL_FRAME = 1000;
+/** The automatic clock runs at most this many times as fast as real time. */
+const FAST_FORWARD = 60;
+/** The automatic clock does not fast-forward for this long after an action. */
+const AFTERMATH = 10 * words.SECOND;
 
 const element = (name) => document.getElementById(`pg-${name}`);
 
@@ -47,41 +51,44 @@ export class Live {
     element("replay").onclick = () => restart(this.run.link);
     element("reseed").onclick = () => restart(`${this.run.link}&seed=${Math.floor(Math.random() * 1e9)}`);
     element("reset").onclick = () => restart(`members=${this.run.members}&seed=${this.run.seed}&do=`);
-    const follow = () => {
-      if (this.openAddress()) {
-        element("live").scrollIntoView();
-      }
-    };
-    addEventListener("hashchange", follow);
+    addEventListener("hashchange", () => this.openAddress());
     // A link to the present address changes nothing, but should play its run again.
     addEventListener("click", ({ target }) => {
       if (target.closest("a")?.href === location.href) {
-        follow();
+        this.openAddress();
       }
     });
   }
 
-  /** Opens the run in the browser's address, and returns whether there was one. A heading's anchor is none. */
+  /** Opens the run in the browser's address. Returns false if the address is empty or names a heading. */
   openAddress() {
-    const link = location.hash.slice(1);
-    if (!link.includes("=")) {
+    // No valid link is nearly this long, so the rest need not be copied.
+    const link = percentDecoded(location.hash.slice(1, 10_000));
+    if (link === "" || document.getElementById(link)) {
       return false;
     }
     try {
-      // No valid link is nearly this long, so the rest need not be copied.
-      this.open(link.slice(0, 10_000));
+      notify("");
+      this.open(link);
+      const { version } = this.run;
+      if (version !== null && version !== this.build.version) {
+        const unchecked = link.startsWith("check=") ? "" : " The link has no checksum, so it may also be incomplete.";
+        notify(
+          `This link is from build ${version}, but this is ${this.build.version}. The run may differ.${unchecked}`,
+        );
+      }
     } catch (error) {
+      // Any action would look like a part of the link.
+      this.open("do=");
       notify(`This link cannot be played: ${error.message}.`);
-      return false;
     }
-    const { version } = this.run;
-    const differs = version !== null && version !== this.build.version;
-    notify(differs ? `This link is from build ${version}, but this is ${this.build.version}. The run may differ.` : "");
+    element("live").scrollIntoView();
     return true;
   }
 
   open(link) {
     this.run = this.ask({ open: link });
+    this.frame = undefined;
     this.selected = Math.min(this.selected, this.run.members - 1);
     const names = Array.from({ length: this.run.members }, (_, member) => new Option(`n${member}`, member));
     element("member").replaceChildren(...names);
@@ -112,7 +119,7 @@ export class Live {
 
   /** Puts the run into the browser's address. Any notice was about the run before. */
   publish() {
-    history.replaceState(null, "", `#version=${this.build.version}&${this.run.link}`);
+    history.replaceState(null, "", `#${this.ask({ share: this.build.version })}`);
     notify("");
   }
 
@@ -125,7 +132,9 @@ export class Live {
 
   tick(wall, previous) {
     const elapsed = Math.min(FRAME_MAX, wall - previous) * 1000;
-    this.advance(this.frame.now + Math.ceil(elapsed * this.speed()));
+    // Stop at the next action, because its effect may be over within one frame at this speed.
+    const [nextAt] = this.frame.next ?? [Infinity];
+    this.advance(Math.min(nextAt, this.frame.now + Math.ceil(elapsed * this.speed())));
     if (element("motion").checked || wall - this.drawnAt >= STILL_FRAME) {
       this.draw();
     }
@@ -133,11 +142,13 @@ export class Live {
   }
 
   advance(until) {
-    const loss = this.frame?.loss;
+    const { loss, skipped = null } = this.frame ?? {};
     this.frame = this.ask({ advance: { until, selected: this.selected } });
-    const [at, text] = this.frame.latest ?? [];
-    const [verb, value] = text?.split("-") ?? [];
-    this.action = verb && { verb, value, age: this.frame.now - at };
+    this.action = parseAction(this.frame.latest, this.frame.now);
+    this.next = parseAction(this.frame.next, this.frame.now);
+    if (this.frame.skipped !== skipped) {
+      notify(`An action of this link was skipped: ${this.frame.skipped}.`);
+    }
     if (this.frame.loss !== loss) {
       element("loss").value = this.frame.loss;
     }
@@ -160,20 +171,28 @@ export class Live {
       return this.frame.is_over ? 0 : Number(chosen);
     }
     if (!this.action) {
-      return 1;
+      return this.idleSpeed(this.frame.now);
     }
     const { verb, age } = this.action;
     const isQuick = verb === "event" || verb === "kill";
     const growing = isQuick ? ((age + 400) * 1.2) / words.SECOND : Math.max(1, age / (5 * words.SECOND));
-    const isWaiting = !["loss", "stall", "pause"].includes(verb) && !this.frame.sides.every(words.isDone);
-    const isBetweenSteps = this.frame.has_more_actions && !isWaiting && age > 10 * words.SECOND;
-    return Math.min(growing, isWaiting ? 4 : 1) * (isBetweenSteps ? 8 : 1);
+    if (words.isNews(this.action) && !this.frame.sides.every(words.isDone)) {
+      return Math.min(growing, 4);
+    }
+    return Math.min(growing, 1) * this.idleSpeed(age - AFTERMATH);
+  }
+
+  /** Speeds up the longer nothing has happened, and slows down to real time just before the link's next action. */
+  idleSpeed(idle) {
+    const left = this.next ? -this.next.age : 0;
+    return Math.max(1, Math.min(FAST_FORWARD, (2 * idle) / words.SECOND, left / words.SECOND));
   }
 
   draw() {
     const { frame, action } = this;
     this.drawnAt = performance.now();
-    setText(element("story"), frame.is_over ? "The run has ended after one hour." : words.story(action));
+    setText(element("story"), frame.is_over ? "The run has ended after one hour." : words.story(action, frame.loss));
+    setText(element("next"), this.next ? words.preview(this.next, frame.loss) : "");
     setText(element("time"), `${action ? `${words.duration(action.age)} later. ` : ""}${words.speed(this.speed())}`);
     this.drawLoss();
 
@@ -182,7 +201,8 @@ export class Live {
     for (const [index, [name, title]] of Object.entries(SIDES).entries()) {
       const side = frame.sides[index];
       this.drawSide(name, side);
-      this.rings[index].draw(frame, side, this.selected, this.drawnAt);
+      const waiting = action && words.isNews(action) ? side.waiting : [];
+      this.rings[index].draw(frame, side, waiting, this.selected, this.drawnAt);
       if (action) {
         curves[name] = staircase(side, action.age);
       }
@@ -221,10 +241,24 @@ export class Live {
   }
 }
 
+/** Takes an action from a frame, such as `[500000, "kill-3"]`. */
+function parseAction(step, now) {
+  if (step === null) {
+    return null;
+  }
+  const [verb, value] = step[1].split("-");
+  return { verb, value, age: now - step[0] };
+}
+
+/** A valid link is ASCII. Unlike `decodeURIComponent`, this does not throw if the link was cut within an escape. */
+function percentDecoded(text) {
+  return text.replace(/%(?:25)*([0-7][\da-f])/gi, (_, code) => String.fromCharCode(Number.parseInt(code, 16)));
+}
+
 /** The share of the members that have reached the goal, from the action until `now`. */
 function staircase({ reached, watched }, now) {
   const steps = reached.flatMap(([, time], before) => [before, before + 1].map((count) => [time, count / watched]));
-  return [[0, 0], ...steps, [now, reached.length / watched]];
+  return [[0, 0], ...steps, [now, watched === 0 ? 1 : reached.length / watched]];
 }
 
 function notify(text) {

@@ -17,8 +17,9 @@ const LOST_FLIGHT = 350;
 const PATHS_MAX = 300;
 
 export const SYMBOLS = [
-  ["does not know yet", (pen, at) => drawMember(pen, at, 6, { colour: "fg" })],
-  ["knows", (pen, at) => drawMember(pen, at, 6, { colour: "fg", knows: true })],
+  ["running", (pen, at) => drawMember(pen, at, 6, {})],
+  ["does not know yet", (pen, at) => drawInBothColours(pen, at, { isWaiting: true })],
+  ["knows", (pen, at) => drawInBothColours(pen, at, { knows: true })],
   ["stopped", (pen, at) => drawMember(pen, at, 6, { condition: "stopped" })],
   ["paused", (pen, at) => drawMember(pen, at, 6, { condition: "paused" })],
   ["selected", (pen, at) => drawSelection(pen, at, 4)],
@@ -54,7 +55,8 @@ export class Ring {
     this.flights = [];
   }
 
-  draw(frame, side, selected, wall) {
+  /** `waiting` lists the members that have yet to hear some news. */
+  draw(frame, side, waiting, selected, wall) {
     const pen = new Pen(this.canvas);
     const count = frame.members.length;
     const centre = [pen.width / 2, pen.height / 2];
@@ -76,7 +78,8 @@ export class Ring {
 
     const knowing = new Set(side.reached.map(([member]) => member));
     for (const [member, condition] of frame.members.entries()) {
-      drawMember(pen, this.places[member], size, { condition, colour: this.colour, knows: knowing.has(member) });
+      const look = { condition, colour: this.colour, knows: knowing.has(member), isWaiting: waiting.includes(member) };
+      drawMember(pen, this.places[member], size, look);
       drawMark(pen, placeAt(member, radius + size + 9), side.reputations[member]);
     }
     drawSelection(pen, this.places[selected], size);
@@ -121,7 +124,7 @@ function between(from, to, part) {
   return [from[0] + (to[0] - from[0]) * part, from[1] + (to[1] - from[1]) * part];
 }
 
-function drawMember(pen, at, size, { condition, colour, knows }) {
+function drawMember(pen, at, size, { condition, colour, knows, isWaiting }) {
   if (condition === "stopped") {
     pen.cross(at, size, { colour: "fg", width: 2.5 });
   } else if (condition === "paused") {
@@ -129,9 +132,16 @@ function drawMember(pen, at, size, { condition, colour, knows }) {
       const ends = [-size, size].map((down) => [x, at[1] + down]);
       pen.line(ends, { colour: "fg", width: size / 2 });
     }
-  } else {
+  } else if (knows || isWaiting) {
     pen.circle(at, size, { fill: knows ? colour : "bg", colour, width: Math.min(1.5, size / 3) });
+  } else {
+    pen.circle(at, size * 0.75, { fill: "probe" });
   }
+}
+
+function drawInBothColours(pen, [x, y], look) {
+  drawMember(pen, [x - 6, y], 5, { ...look, colour: "serf" });
+  drawMember(pen, [x + 6, y], 5, { ...look, colour: "native" });
 }
 
 function drawMark(pen, at, reputation) {

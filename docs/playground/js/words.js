@@ -14,15 +14,31 @@ const ACTIONS = {
   event: [(who) => `n${who} sends an event.`, "have the event"],
   kill: [(who) => `n${who} is killed, and its host closes its connections.`, "know of the failure"],
   unplug: [(who) => `n${who} loses power, and falls silent.`, "know of the failure"],
-  stall: [(who) => `n${who} stands still for 2 s.`, "have reported it as failed"],
-  pause: [(who) => `n${who} stands still for 10 s.`, "have reported it as failed"],
+  stall: [(who) => `n${who} is paused for 2 s.`, "have reported it as failed"],
+  pause: [(who) => `n${who} is paused for 10 s.`, "have reported it as failed"],
   cut: [() => "A third of the members is cut off.", "list the whole other side as failed"],
-  heal: [() => "The network is whole, and stopped members start again.", "list all members as alive"],
+  heal: [(_, loss) => healing(loss), "list all members as alive"],
   loss: [(percent) => `The network loses ${percent} % of the packets.`, "have reported a healthy member as failed"],
 };
 
-export function story(action) {
-  return action ? ACTIONS[action.verb][0](action.value) : "The clusters are calm. Members only ping each other.";
+function healing(loss) {
+  const rest = loss > 0 ? ` The network still loses ${loss} % of the packets.` : "";
+  return `Any partition ends, and stopped members restart.${rest}`;
+}
+
+/** `loss` is the network's packet loss, in percent. */
+export function story(action, loss) {
+  return action ? ACTIONS[action.verb][0](action.value, loss) : "The clusters are calm. Members only ping each other.";
+}
+
+/** Announces the next action of a link. Its age is negative. */
+export function preview(next, loss) {
+  return `Next, in ${duration(-next.age)}: ${story(next, loss)}`;
+}
+
+/** Whether all members should find out about an action. A pause or packet loss should ideally go unreported. */
+export function isNews(action) {
+  return !["loss", "stall", "pause"].includes(action.verb);
 }
 
 export function isDone(side) {
@@ -31,6 +47,9 @@ export function isDone(side) {
 
 export function result(action, side) {
   const [, deed] = ACTIONS[action.verb];
+  if (side.watched === 0) {
+    return "All members already listed it as failed";
+  }
   if (isDone(side)) {
     return `All ${side.watched} ${deed} after ${duration(side.reached.at(-1)[1])}`;
   }

@@ -39,6 +39,8 @@ enum Request {
     Open(String),
     /// Acts now, in place of all later actions of the link. The text is as in a link, such as `kill-3`.
     Act(String),
+    /// Returns the text of a link to the run so far, with a checksum and this version of the build.
+    Share(String),
     /// Plays on, and describes both clusters. The view is that of the `selected` member.
     Advance { until: Micros, selected: usize },
     /// Starts to measure the curves of the chart.
@@ -65,6 +67,7 @@ impl Playground {
                 run.act(Action::parse(&action, run.link().members)?)?;
                 Ok(json!(run.link().summary()))
             }
+            Request::Share(version) => Ok(json!(self.run()?.link().to_shared(&version))),
             Request::Advance { until, selected } => Ok(json!(self.run()?.advance(until, selected)?)),
             Request::Study(inputs) => Ok(json!(self.study.insert(Study::new(inputs)?).report())),
             Request::Measure => {

@@ -1,6 +1,8 @@
 //! A run as the fragment of a link, such as `members=30&seed=1&do=500000-loss-20_2000000-event-3`.
 //!
-//! `do` lists the actions, each after its time in microseconds. The page adds `version`, the build that made the link.
+//! `do` lists the actions, each after its time in microseconds. A shared link begins with two more fields: `check`, the
+//! CRC-32 of the text after it, and `version`, the build that made the link. The checksum comes first so that it
+//! survives when a chat program cuts off the end.
 
 use core::fmt;
 use core::ops::RangeInclusive;
@@ -42,7 +44,7 @@ pub(crate) enum Action {
 /// What the page needs to know of a link.
 #[derive(Debug, Serialize)]
 pub(crate) struct Summary<'a> {
-    /// The link without its version.
+    /// The link without its checksum and version.
     link: String,
     version: Option<&'a str>,
     members: usize,
@@ -52,6 +54,11 @@ pub(crate) struct Summary<'a> {
 impl Link {
     pub(crate) fn summary(&self) -> Summary<'_> {
         Summary { link: self.to_string(), version: self.version.as_deref(), members: self.members, seed: self.seed }
+    }
+
+    pub(crate) fn to_shared(&self, version: &str) -> String {
+        let text = format!("version={version}&{self}");
+        format!("check={}&{text}", checksum(&text))
     }
 }
 
@@ -65,7 +72,7 @@ impl FromStr for Link {
         let mut link = Self { version: None, members: 30, seed: 1, steps: Vec::new() };
         // Without actions, the first thing that a visitor sees is an event.
         let mut steps = "500000-event-0";
-        for pair in text.split('&').filter(|pair| !pair.is_empty()) {
+        for pair in verified(text)?.split('&').filter(|pair| !pair.is_empty()) {
             match pair.split_once('=') {
                 Some(("version", version)) => link.version = Some(parse_version(version)?),
                 Some(("members", members)) => link.members = parse_size(members)?,
@@ -76,7 +83,8 @@ impl FromStr for Link {
         }
 
         for step in steps.split('_').filter(|step| !step.is_empty()) {
-            let (at, action) = step.split_once('-').ok_or_else(|| format!("{} is no time and action", quoted(step)))?;
+            let (at, action) =
+                step.split_once('-').ok_or_else(|| format!("{} is not a time and an action", quoted(step)))?;
             let earliest = link.steps.last().map_or(0, |(at, _)| *at);
             link.steps.push((number("the time", at, earliest..=RUN_MAX)?, Action::parse(action, link.members)?));
         }
@@ -135,6 +143,19 @@ impl fmt::Display for Action {
     }
 }
 
+/// Returns the text after the checksum. A link need not contain a checksum, so that it can be written by hand.
+fn verified(text: &str) -> Result<&str, &'static str> {
+    let Some(checked) = text.strip_prefix("check=") else { return Ok(text) };
+    match checked.split_once('&') {
+        Some((check, rest)) if check == checksum(rest) => Ok(rest),
+        _ => Err("it was cut short or changed. Copy the whole link again"),
+    }
+}
+
+fn checksum(text: &str) -> String {
+    format!("{:08x}", crc32fast::hash(text.as_bytes()))
+}
+
 /// The page shows the version, so a link must not be able to put a sentence there.
 fn parse_version(text: &str) -> Result<String, String> {
     let is_version = text.len() <= 24 && text.bytes().all(|byte| byte.is_ascii_hexdigit() || b".-".contains(&byte));
@@ -183,7 +204,22 @@ mod tests {
     fn the_longest_run_can_be_opened() {
         let steps = vec![(RUN_MAX, Action::Unplug(99)); STEPS_MAX];
         let longest = Link { version: Some("0".repeat(24)), members: 100, seed: SEED_MAX, steps };
-        assert_eq!(format!("version={}&{longest}", "0".repeat(24)).parse(), Ok(longest));
+        assert_eq!(longest.to_shared(&"0".repeat(24)).parse(), Ok(longest));
+    }
+
+    #[test]
+    fn a_shared_link_is_refused_wherever_it_is_cut() {
+        let shared = "members=10&seed=75&do=5-kill-1_70-loss-20".parse::<Link>().unwrap().to_shared("0.2.0-ab");
+        for len in 1..shared.len() {
+            let error = shared[..len].parse::<Link>().unwrap_err();
+            assert!(len < "check=".len() || error.contains("cut short"), "{len}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_link_without_a_checksum_is_played() {
+        let link = "version=0.1.8-0123abcd&members=10&seed=7&do=5-kill-1".parse::<Link>().unwrap();
+        assert_eq!(link.to_string(), "members=10&seed=7&do=5-kill-1");
     }
 
     #[test]
@@ -198,7 +234,7 @@ mod tests {
             ("do=0-cut-1", "is not an action"),
             ("do=5-cut_4-heal", "the time is \"4\", but must be from 5"),
             ("do=3600000001-cut", "to 3600000000"),
-            ("do=cut", "is no time and action"),
+            ("do=cut", "is not a time and an action"),
             ("version=call-this-number", "is not a version"),
             ("colour=red", "is not one of"),
             (&format!("do={}", "0-cut_".repeat(STEPS_MAX + 1)), "more than 100 actions"),

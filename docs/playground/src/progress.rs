@@ -50,7 +50,11 @@ impl Progress {
             let took = goal.is_reached(member, &lists, None).then_some(0);
             Watched { member, lists, took }
         };
-        let watched = members.iter().map(watch).collect();
+        let mut watched = Vec::from_iter(members.iter().map(watch));
+        if matches!(goal, Goal::Failure(_)) {
+            // An earlier verdict is not a response to this action.
+            watched.retain(|it| it.took.is_none());
+        }
         Self { goal, since: now, watched, packets: 0, packets_needed: 0 }
     }
 
@@ -88,6 +92,11 @@ impl Progress {
     /// How long the last member has needed, once all have reached the goal.
     pub(crate) fn took(&self) -> Option<Micros> {
         self.watched.iter().try_fold(0, |longest, it| Some(it.took?.max(longest)))
+    }
+
+    /// The members that have not reached the goal yet.
+    pub(crate) fn waiting(&self) -> Vec<usize> {
+        self.watched.iter().filter(|it| it.took.is_none()).map(|it| it.member).collect()
     }
 
     pub(crate) fn watched(&self) -> usize {

@@ -20,6 +20,8 @@ pub(crate) struct Run {
     now: Micros,
     /// The last action that had an effect.
     latest: Option<(Micros, Action)>,
+    /// Why the last impossible action of the link was skipped.
+    skipped: Option<String>,
     processes: Vec<Process>,
     is_cut: bool,
     loss: u8,
@@ -46,9 +48,11 @@ struct Side {
 pub(crate) struct Frame {
     now: Micros,
     is_over: bool,
-    has_more_actions: bool,
     /// The latest action as in a link, with its time.
     latest: Option<(Micros, String)>,
+    /// The action that the link plays next, in the same form.
+    next: Option<(Micros, String)>,
+    skipped: Option<String>,
     members: Vec<Condition>,
     /// The first member of the side that is cut off.
     cut: Option<usize>,
@@ -74,6 +78,7 @@ struct SideFrame {
     refutations: u64,
     /// See [`Progress`].
     reached: Vec<(usize, Micros)>,
+    waiting: Vec<usize>,
     watched: usize,
     packets_needed: usize,
     digest: String,
@@ -86,7 +91,7 @@ impl Run {
             Side { cluster: Cluster::form(setup), progress: None, packets: Vec::new() }
         });
         let processes = vec![Process::RunsFrom(0); link.members];
-        Self { link, played: 0, now: 0, latest: None, processes, is_cut: false, loss: 0, sides }
+        Self { link, played: 0, now: 0, latest: None, skipped: None, processes, is_cut: false, loss: 0, sides }
     }
 
     pub(crate) const fn link(&self) -> &Link {
@@ -96,9 +101,10 @@ impl Run {
     /// Acts now, and drops the actions of the link that were still to come.
     pub(crate) fn act(&mut self, action: Action) -> Result<(), String> {
         if self.played == STEPS_MAX || self.now == RUN_MAX {
-            return Err(format!("a run takes at most {STEPS_MAX} actions and one hour, so start a new one"));
+            return Err(format!("a run is limited to {STEPS_MAX} actions and one hour, so start over"));
         }
         self.check(action)?;
+        self.check_is_listed(action)?;
         self.link.steps.truncate(self.played);
         self.link.steps.push((self.now, action));
         self.play_to(self.now);
@@ -113,8 +119,9 @@ impl Run {
         Ok(Frame {
             now: self.now,
             is_over: self.now == RUN_MAX,
-            has_more_actions: self.played < self.link.steps.len(),
             latest: self.latest.map(|(at, action)| (at, action.to_string())),
+            next: self.link.steps.get(self.played).map(|(at, action)| (*at, action.to_string())),
+            skipped: self.skipped.clone(),
             members: (0..self.link.members).map(|member| self.condition(member)).collect(),
             cut: self.is_cut.then(|| self.second_side()),
             loss: self.loss,
@@ -125,9 +132,10 @@ impl Run {
     fn play_to(&mut self, until: Micros) {
         while let Some(&(at, action)) = self.link.steps.get(self.played).filter(|(at, _)| *at <= until) {
             self.pass_time(at);
-            // Only a link that was written by hand has such actions.
-            if self.check(action).is_ok() {
-                self.apply(action);
+            match self.check(action) {
+                Ok(()) => self.apply(action),
+                // Only a link that was written by hand contains such actions.
+                Err(reason) => self.skipped = Some(reason),
             }
             self.played += 1;
         }
@@ -145,24 +153,34 @@ impl Run {
         self.now = until;
     }
 
-    /// Says why an action is impossible now.
+    /// Says why an action is impossible now. The result does not depend on the seed.
     fn check(&self, action: Action) -> Result<(), String> {
         let Some(member) = action.member() else { return Ok(()) };
-        let neighbours = || self.running().into_iter().filter(|it| *it != member && !self.is_apart(*it, member));
         match self.condition(member) {
             Condition::Stopped => Err(format!("n{member} has stopped, so select another member")),
             Condition::Paused => Err(format!("n{member} is paused, so wait, or select another member")),
-            Condition::Running if !matches!(action, Action::Event(_)) && neighbours().count() < RUNNING_MIN => {
-                Err(format!("{RUNNING_MIN} members must keep running beside n{member}, so heal the cluster first"))
-            }
-            // The earlier verdicts would count as responses to this action.
             Condition::Running
-                if !matches!(action, Action::Event(_)) && neighbours().any(|it| self.lacks(it, member)) =>
+                if !matches!(action, Action::Event(_)) && self.neighbours(member).len() < RUNNING_MIN =>
             {
-                Err(format!("some members do not list n{member} as alive yet, so wait, or select another member"))
+                Err(format!("{RUNNING_MIN} members must keep running besides n{member}, so heal the cluster first"))
             }
             Condition::Running => Ok(()),
         }
+    }
+
+    /// Refuses to stop a member that others still list as failed, because they could not respond. This depends on the
+    /// seed, so it does not apply to the actions of a link: they must all play with any seed.
+    fn check_is_listed(&self, action: Action) -> Result<(), String> {
+        let Some(member) = action.member().filter(|_| !matches!(action, Action::Event(_))) else { return Ok(()) };
+        if self.neighbours(member).into_iter().any(|it| self.lacks(it, member)) {
+            return Err(format!("some members do not list n{member} as alive yet, so wait, or select another member"));
+        }
+        Ok(())
+    }
+
+    /// The other running members on the same side of a cut.
+    fn neighbours(&self, member: usize) -> Vec<usize> {
+        self.running().into_iter().filter(|it| *it != member && !self.is_apart(*it, member)).collect()
     }
 
     /// Whether, in either cluster, `observer` lists `member` as failed, or not at all.
@@ -244,6 +262,7 @@ impl Run {
             view: cluster.beliefs(selected),
             refutations: cluster.refutations(selected),
             reached: progress.as_ref().map(Progress::reached).unwrap_or_default(),
+            waiting: progress.as_ref().map(Progress::waiting).unwrap_or_default(),
             watched: progress.as_ref().map_or(0, Progress::watched),
             packets_needed: progress.as_ref().map_or(0, Progress::packets_needed),
             digest: format!("{:016x}", cluster.digest()),

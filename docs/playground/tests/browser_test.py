@@ -1,29 +1,33 @@
-"""Drives the playground in Chromium, from `file://`. Any error in the browser's console fails the test.
+"""Drives the playground and the site in a browser, from `file://`. Any error in the browser's console fails the test.
 
-    browser_test.py SITE NATIVE [SCREENSHOTS]
+    browser_test.py SITE NATIVE [ARGUMENT OF UNITTEST ...]
 
-SITE is the result of `docs/playground/build`, and NATIVE the example `playground`. `.ci/full playground` runs this.
+SITE is the result of `docs/playground/build`, and NATIVE the example `playground`. `.ci/full playground` runs this in
+both browsers.
 """
 
 import gzip
 import json
 import re
-import shutil
 import subprocess
 import sys
 import unittest
 from pathlib import Path
+from urllib.parse import quote
 
-from playwright.sync_api import expect, sync_playwright
+sys.path.insert(1, str(Path(__file__).resolve().parents[3] / "swim-agent/tests/browser"))
+
+from browsers import BrowserTest, launch, photograph
+from playwright.sync_api import Page, expect
 
 SITE, NATIVE = (Path(argument).resolve() for argument in sys.argv[1:3])
-SCREENSHOTS = Path(sys.argv[3]) if len(sys.argv) > 3 else None
 ADDRESS = (SITE / "docs/playground.html").as_uri()
-QUIET = ["--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"]
-PATIENCE_MS = 120_000
 DOWNLOAD_MAX = 1_300_000
-
-expect.set_options(timeout=PATIENCE_MS)
+# The colour in the middle of member n0, which is at the top of a ring.
+TOP_PIXEL = """ring => {
+    const y = (ring.height - Math.min(ring.width, ring.height)) / 2 + 24 * devicePixelRatio;
+    return [...ring.getContext("2d").getImageData(ring.width / 2, y, 1, 1).data].join();
+}"""
 
 
 def native_digests(link, now):
@@ -32,22 +36,15 @@ def native_digests(link, now):
     return " ".join(side["digest"] for side in json.loads(answers.splitlines()[1])["sides"])
 
 
-class Playground(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
-        playwright = cls.enterClassContext(sync_playwright())
-        cls.browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=QUIET)
-        cls.addClassCleanup(cls.browser.close)
+def follow(page: Page, link: str) -> None:
+    page.evaluate("link => location.hash = link", link)
 
+
+class Playground(BrowserTest):
     def open(self, link="", **options):
-        context = self.browser.new_context(**options)
-        self.addCleanup(context.close)
-        page = context.new_page()
-        page.set_default_timeout(PATIENCE_MS)
-        faults = []
-        self.addCleanup(lambda: self.assertEqual(faults, []))
+        page = self.new_page(**options)
+        faults = self.faults
         page.on("console", lambda message: message.type == "error" and faults.append(message.text))
-        page.on("pageerror", lambda error: faults.append(str(error)))
         page.on("request", lambda it: it.url.startswith(("file:", "blob:", "data:")) or faults.append(it.url))
         page.goto(f"{ADDRESS}#{link}")
         page.wait_for_selector("#pg-live[data-digests]")
@@ -138,15 +135,119 @@ class Playground(unittest.TestCase):
             ("do=0-<img/src=x>", "is not an action"),
             ("do=" + "0-cut_" * 100_000, "more than 2500 characters"),
             ("version=0.0.1-abc&members=10", "This link is from build 0.0.1-abc"),
+            ("members=10&do=0-kill-1_0-event-1", "An action of this link was skipped: n1 has stopped"),
         ]:
-            page.evaluate("link => location.hash = link", link)
+            follow(page, link)
             expect(page.locator("#pg-notice")).to_contain_text(message)
             self.assertEqual(page.locator("#pg-notice *").count(), 0)
+
+    def test_a_shared_link_survives_percent_encoding_and_reveals_a_cut(self) -> None:
+        page = self.open("members=10&do=")
+        self.stop_clock(page)
+        self.press(page, "Send an event")
+        self.press(page, "Cut a third off")
+        link = page.url.partition("#")[2]
+        encoded = quote(link, safe="")
+        for whole in encoded, quote(encoded), link.replace("&", "%26"):
+            follow(page, "members=7")
+            expect(page.locator("#pg-notice")).not_to_be_empty()
+            follow(page, whole)
+            expect(page.locator("#pg-next")).to_contain_text("n0 sends an event.")
+            expect(page.locator("#pg-notice")).to_be_empty()
+        for cut in link.rpartition("_")[0], link.partition("&seed")[0], encoded[: encoded.rindex("%") + 2], link[:3]:
+            other = self.open(cut)
+            expect(other.locator("#pg-notice")).to_contain_text("cut short" if len(cut) > 3 else "cannot be played")
+            expect(other.locator("#pg-story")).to_contain_text("calm")
+            expect(other.locator("#pg-next")).to_be_empty()
+            other.close()
+
+    def test_a_link_of_an_earlier_release_plays(self) -> None:
+        page = self.open("version=0.1.8-0123abcd&members=10&seed=5&do=1000-kill-1")
+        expect(page.locator("#pg-story")).to_contain_text("n1 is killed")
+        expect(page.locator("#pg-notice")).to_contain_text("from build 0.1.8-0123abcd")
+        expect(page.locator("#pg-notice")).to_contain_text("may also be incomplete")
+
+    def test_a_new_seed_plays_every_action(self) -> None:
+        # With any seed, most members still list n9 as failed when it is killed.
+        actions = "do=0-cut_40000000-heal_40000001-kill-9"
+        page = self.open(f"members=10&{actions}")
+        page.select_option("#pg-clock", "10 times as fast")
+        self.press(page, "New seed")
+        self.assertTrue(page.url.endswith(actions))
+        expect(page.locator("#pg-story")).to_contain_text("n9 is killed")
+        expect(page.locator("#pg-notice")).to_be_empty()
+
+    def test_a_late_event_is_announced_and_plays_in_slow_motion(self) -> None:
+        page = self.open("members=10&do=")
+        page.evaluate("""() => {
+            const text = (name) => document.getElementById(`pg-${name}`).textContent;
+            const watch = () => text("story").includes("event") && (window.first ??= text("time"));
+            new MutationObserver(watch).observe(document.getElementById("pg-story"), { childList: true });
+        }""")
+        follow(page, "members=10&do=300000000-event-3")
+        expect(page.locator("#pg-next")).to_have_text(re.compile(r"Next, in [\d.]+ s: n3 sends an event\."))
+        expect(page.locator("#pg-story")).to_have_text("n3 sends an event.")
+        self.assertEqual(page.evaluate("first"), "0.0 ms later. The clock runs 2100 times slower than real time.")
+        expect(page.locator("#pg-next")).to_be_empty()
+
+    def test_healing_mentions_the_remaining_loss(self) -> None:
+        page = self.open("members=10&do=0-loss-20")
+        self.press(page, "Heal and restart")
+        expect(page.locator("#pg-story")).to_contain_text("still loses 20 % of the packets")
+        page.locator("#pg-loss").fill("0")
+        self.press(page, "Heal and restart")
+        expect(page.locator("#pg-story")).to_have_text("Any partition ends, and stopped members restart.")
+
+    def test_a_member_is_drawn_as_running_after_its_pause(self) -> None:
+        page = self.open("members=10&do=")
+        ring = page.locator("#pg-native .ring")
+        running = ring.evaluate(TOP_PIXEL)
+        self.assertEqual(running, "119,119,119,255")
+        page.select_option("#pg-clock", "10 times as fast")
+        for actions in "0-stall-0", "0-pause-0", "0-stall-0_1-event-1":
+            follow(page, f"members=10&do={actions}")
+            expect(page.locator("#pg-time")).to_contain_text(re.compile(r"^(1[1-9]|[2-9]\d|\d{3,})\.\d s later"))
+            self.assertEqual(ring.evaluate(TOP_PIXEL), running, actions)
+            follow(page, "members=10&do=")
+            expect(page.locator("#pg-story")).to_contain_text("calm")
+
+    def test_the_ready_made_runs_are_on_the_first_screen(self) -> None:
+        page = self.open(viewport={"width": 375, "height": 667})
+        links = page.locator("p", has_text="ready-made run").get_by_role("link")
+        expect(links).to_have_count(6)
+        photograph(page, "first-screen")
+        for link in links.all():
+            expect(link).to_be_in_viewport()
+        page.get_by_role("link", name="crash", exact=True).click()
+        expect(page.locator("#pg-story")).to_contain_text("n0 is killed")
+        expect(page.locator("#pg-story")).to_be_in_viewport()
+
+    def test_the_search_finds_every_command(self) -> None:
+        page = self.new_page()
+        page.goto((SITE / "docs/reference/commands.html").as_uri())
+        commands = [text.removeprefix("swim ") for text in page.locator("main h2 code").all_text_contents()]
+        self.assertLess({"get", "why"}, set(commands))
+        page.click("#mdbook-search-toggle")
+        for command in commands:
+            page.fill("#mdbook-searchbar", command)
+            page.keyboard.press("End")
+            section = f"commands.html?highlight={command}#swim-{command}"
+            expect(page.locator(f"#mdbook-searchresults a[href$='{section}']")).to_be_visible()
+
+    def test_the_first_link_of_a_page_skips_to_its_content(self) -> None:
+        page = self.open()
+        page.keyboard.press("Tab")
+        expect(page.get_by_role("link", name="Skip to content")).to_be_focused()
+        expect(page.get_by_role("link", name="Skip to content")).to_be_in_viewport()
+        photograph(page, "skip-link")
+        page.keyboard.press("Enter")
+        expect(page.locator("main")).to_be_focused()
+        expect(page.locator("#pg-notice")).to_be_empty()
 
     def test_the_links_in_the_manual_lead_to_their_runs(self):
         page = self.open()
         page.get_by_role("link", name="a pause of 10 s").click()
-        expect(page.locator("#pg-story")).to_have_text("n0 stands still for 10 s.")
+        expect(page.locator("#pg-story")).to_have_text("n0 is paused for 10 s.")
         self.stop_clock(page)
         page.get_by_role("link", name="a pause of 10 s").click()
         expect(page.locator("#pg-live")).to_have_attribute("data-now", "0")
@@ -166,7 +267,9 @@ class Playground(unittest.TestCase):
         self.assertTrue(page.url.startswith(ADDRESS))
 
     def test_reduced_motion_turns_the_animation_off(self):
-        page = self.open(reduced_motion="reduce")
+        # Playwright cannot emulate this preference in Firefox, so the browser itself gets it.
+        self.browser = self.enterContext(launch(self.playwright, reduces_motion=True))
+        page = self.open(reduced_motion="null")
         expect(page.get_by_label("Animate")).not_to_be_checked()
         self.expect_both(page, "All 30 have the event after")
 
@@ -193,18 +296,18 @@ class Playground(unittest.TestCase):
         self.assertLessEqual(sum(len(gzip.compress(file.read_bytes())) for file in files), DOWNLOAD_MAX)
 
     def test_nothing_is_wider_than_the_screen(self):
-        for width, theme in (1280, "light"), (1280, "dark"), (375, "light"), (375, "dark"):
+        for width, theme in (1280, "light"), (1280, "navy"), (375, "light"), (375, "navy"):
             screen = {"width": width, "height": 900}
-            page = self.open("do=0-loss-10_0-kill-3_0-stall-8_1500000-event-0", viewport=screen, color_scheme=theme)
+            page = self.open("do=0-loss-10_0-kill-3_0-stall-8_1500000-event-0", viewport=screen)
+            page.click("#mdbook-theme-toggle")
+            page.click(f"#mdbook-theme-{theme}")
+            page.click("#pg-story")  # Closes the menu.
             expect(page.locator("#pg-native .result")).to_contain_text("have the event after")
             for part in page.locator(".simulator").all():
                 self.assertTrue(part.evaluate("part => part.scrollWidth <= part.clientWidth"))
-            if SCREENSHOTS:
-                page.locator("#pg-live").screenshot(path=SCREENSHOTS / f"live-{width}-{theme}.png")
-                page.locator("#pg-convergence").scroll_into_view_if_needed()
-                expect(page.locator("#pg-status")).to_have_text("Measured.")
-                page.locator("#pg-convergence").screenshot(path=SCREENSHOTS / f"chart-{width}-{theme}.png")
+            photograph(page.locator("#pg-live"), f"live-{width}-{theme}")
+            photograph(page.locator("#pg-convergence"), f"chart-{width}-{theme}")
             page.close()
 
 
-unittest.main(argv=sys.argv[:1])
+unittest.main(argv=[sys.argv[0], *sys.argv[3:]])

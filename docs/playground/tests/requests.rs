@@ -7,6 +7,7 @@ use swim_playground::Playground;
 const SECOND: u64 = 1_000_000;
 const SERF: usize = 0;
 const NATIVE: usize = 1;
+const MANUAL: &str = concat!(include_str!("../../how-it-works.md"), include_str!("../../playground.md"));
 
 struct Page(Playground);
 
@@ -61,8 +62,7 @@ fn without_packets(mut frame: Value) -> Value {
 
 /// The run to which a page of the manual links with these words.
 fn ready_made(words: &str) -> Page {
-    let manual = concat!(include_str!("../../how-it-works.md"), include_str!("../../playground.md"));
-    let (_, rest) = manual.split_once(&format!("[{words}](")).expect("the link exists");
+    let (_, rest) = MANUAL.split_once(&format!("[{words}](")).expect("the link exists");
     Page::open(rest.split_once(')').unwrap().0.split_once('#').unwrap().1)
 }
 
@@ -105,7 +105,7 @@ fn impossible_requests_are_refused_and_change_nothing() {
     (2..8).for_each(|member| _ = page.ask(json!({ "act": format!("kill-{member}") })));
     assert!(page.error(json!({ "act": "kill-8" })).contains("2 members must keep running"));
     (0..90).for_each(|_| _ = page.ask(json!({ "act": "cut" })));
-    assert!(page.error(json!({ "act": "cut" })).contains("at most 100 actions"));
+    assert!(page.error(json!({ "act": "cut" })).contains("limited to 100 actions"));
 }
 
 #[test]
@@ -133,6 +133,34 @@ fn a_member_cannot_fail_again_before_all_list_it_as_alive() {
     page.frame(150 * SECOND, 0);
     assert_eq!(page.ask(json!({ "act": "stall-9" }))["error"], Value::Null);
     assert_eq!(reached(&page.frame(150 * SECOND, 0), SERF), 0);
+}
+
+#[test]
+fn a_link_plays_an_action_on_a_member_that_is_still_listed_as_failed() {
+    let frame = Page::open("members=10&do=0-cut_40000000-heal_40000001-stall-9").frame(41 * SECOND, 0);
+    assert_eq!((&frame["latest"][1], &frame["members"][9]), (&json!("stall-9"), &json!("paused")));
+    // Only the other two members on its side of the cut listed it as alive.
+    assert_eq!((reached(&frame, SERF), &frame["sides"][SERF]["watched"]), (0, &json!(2)));
+}
+
+#[test]
+fn a_frame_names_the_next_action_and_a_skipped_one() {
+    let mut page = Page::open("members=10&do=5-kill-1_9-event-1");
+    let (before, after) = (page.frame(5, 0), page.frame(9, 0));
+    assert_eq!((&before["next"], &before["skipped"]), (&json!([9, "event-1"]), &Value::Null));
+    assert_eq!(after["next"], Value::Null);
+    assert!(after["skipped"].as_str().unwrap().contains("n1 has stopped"));
+}
+
+#[test]
+fn every_run_in_the_manual_has_a_valid_checksum() {
+    let targets = MANUAL.split("](").skip(1).filter_map(|rest| rest.split_once(')')?.0.split_once('#'));
+    let runs = Vec::from_iter(targets.map(|(_, fragment)| fragment).filter(|fragment| fragment.contains('=')));
+    assert!(!runs.is_empty());
+    for run in runs {
+        assert!(run.starts_with("check="), "{run}");
+        Page::open(run);
+    }
 }
 
 #[test]
