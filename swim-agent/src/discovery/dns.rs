@@ -16,8 +16,6 @@ use hickory_resolver::net::{DnsError, NetError};
 use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{Name, RData};
 use thiserror::Error;
-use tokio::task::JoinSet;
-use tokio::time::timeout;
 
 use crate::io_text::io_text;
 use crate::platform;
@@ -38,11 +36,14 @@ pub(crate) struct Service {
 /// settings may change.
 ///
 /// Each nameserver has its own resolver. A shared resolver would either never get past a silent nameserver, or ask all
-/// of them at once, so that a public nameserver could deny a private name.
+/// of them at once, so that a public nameserver could deny a private name. The resolvers get only full names, because
+/// hickory would report the last error of a search, and so mistake a failed lookup for a name that does not exist.
 #[derive(Debug)]
 pub(crate) struct Nameservers {
     resolvers: Vec<(SocketAddr, TokioResolver)>,
-    patience: Duration,
+    search: Vec<Name>,
+    /// A name with at least this many dots is tried before the search domains.
+    dots: usize,
 }
 
 impl Nameservers {
@@ -50,6 +51,7 @@ impl Nameservers {
     pub(crate) fn given(servers: &[SocketAddr]) -> io::Result<Self> {
         let mut options = ResolverOpts::default();
         options.timeout = PATIENCE;
+        options.edns0 = false; // Some nameservers refuse it.
         Self::new(ResolverConfig::from_name_servers(servers.iter().map(udp_and_tcp).collect()), options)
     }
 
@@ -77,53 +79,69 @@ impl Nameservers {
         for server in servers.into_iter().chain(second_round) {
             let Some(connection) = server.connections.first() else { continue };
             let address = SocketAddr::new(server.ip, connection.port);
-            let config = ResolverConfig::from_parts(domain.clone(), search.clone(), vec![server]);
+            let config = ResolverConfig::from_name_servers(vec![server]);
             let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
             resolvers.push((address, builder.with_options(options.clone()).build().map_err(io::Error::other)?));
         }
-        Ok(Self { resolvers, patience: options.timeout })
+        let mut search: Vec<_> = domain.into_iter().chain(search).filter(|domain| domain.num_labels() > 0).collect();
+        search.dedup();
+        Ok(Self { resolvers, search, dots: options.ndots })
     }
 
-    /// The SRV records of `name`, in order of priority. The nameserver that has them is asked first from now on.
+    /// The SRV records of `name`, in order of priority.
     pub(crate) async fn services(&mut self, name: &str) -> Result<Vec<Service>, LookupError> {
         let name = Name::from_str_relaxed(name).map_err(|_| LookupError::NotAName)?;
-        let (index, found) = self.ask(&name, |resolver, name| async move { resolver.srv_lookup(name).await }).await?;
-        self.resolvers.rotate_left(index);
-        Ok(services(&found))
-    }
-
-    /// The IPv4 and IPv6 addresses of `host`.
-    pub(crate) async fn addresses(&self, host: &Name) -> Result<Vec<IpAddr>, LookupError> {
-        let (_, found) = self.ask(host, |resolver, host| async move { resolver.lookup_ip(host).await }).await?;
-        Ok(found.iter().take(ADDRESSES_MAX).collect())
-    }
-
-    /// Asks the resolvers in turn, until one returns the records or knows that there are none. Returns its index, too.
-    /// A slow resolver keeps running beside the next one, because it may have further search domains to try.
-    async fn ask<T, F>(&self, name: &Name, look_up: fn(TokioResolver, Name) -> F) -> Result<(usize, T), LookupError>
-    where
-        T: Send + 'static,
-        F: Future<Output = Result<T, NetError>> + Send + 'static,
-    {
-        let mut waiting = self.resolvers.iter().cloned().enumerate();
-        let mut running = JoinSet::new();
-        let mut failure = LookupError::NoServer;
-        loop {
-            if let Some((index, (server, resolver))) = waiting.next() {
-                let found = look_up(resolver, name.clone());
-                running.spawn(async move {
-                    found.await.map(|found| (index, found)).map_err(|error| LookupError::At(server, error.into()))
-                });
-            }
-            match timeout(self.patience, running.join_next()).await {
-                Ok(Some(Ok(Ok(found)))) => return Ok(found),
-                Ok(Some(Ok(Err(error)))) if error.is_absence() => return Err(error),
-                // Keep the first failure that says more than a timeout.
-                Ok(Some(Ok(Err(error)))) if failure.is_silence() => failure = error,
-                Ok(Some(_)) | Err(_) => {}
-                Ok(None) => return Err(failure),
+        let mut failure: Option<LookupError> = None;
+        for name in self.candidates(name) {
+            let (index, found) = self.ask(|resolver| resolver.srv_lookup(name.clone())).await;
+            // The nameserver that has answered is asked first from now on.
+            self.resolvers.rotate_left(index);
+            match found {
+                Ok(found) => return Ok(services(&found)),
+                // The first reply counts: a nameserver may refuse all questions about the other domains. But a name
+                // without any reply may exist.
+                Err(error) => failure = failure.filter(|first| !first.is_reply() || error.is_reply()).or(Some(error)),
             }
         }
+        Err(failure.unwrap_or(LookupError::NotAName))
+    }
+
+    /// The IPv4 and IPv6 addresses of `host`, which is a full name.
+    pub(crate) async fn addresses(&self, host: &Name) -> Result<Vec<IpAddr>, LookupError> {
+        let (_, found) = self.ask(|resolver| resolver.lookup_ip(host.clone())).await;
+        Ok(found?.iter().take(ADDRESSES_MAX).collect())
+    }
+
+    /// The full names that `name` may stand for, in the order of resolv.conf(5).
+    fn candidates(&self, mut name: Name) -> Vec<Name> {
+        if name.is_fqdn() {
+            return vec![name];
+        }
+        let mut names: Vec<_> =
+            self.search.iter().filter_map(|domain| name.clone().append_domain(domain).ok()).collect();
+        let position = if usize::from(name.num_labels()) > self.dots { 0 } else { names.len() };
+        name.set_fqdn(true);
+        names.insert(position, name);
+        names
+    }
+
+    /// Asks the resolvers in turn, until one returns the records or knows that there are none. Also returns the index
+    /// of that resolver, or else 0.
+    async fn ask<'a, T, F>(&'a self, look_up: impl Fn(&'a TokioResolver) -> F) -> (usize, Result<T, LookupError>)
+    where
+        F: Future<Output = Result<T, NetError>>,
+    {
+        let mut failure = LookupError::NoServer;
+        for (index, (server, resolver)) in self.resolvers.iter().enumerate() {
+            match look_up(resolver).await.map_err(|error| LookupError::At(*server, error.into())) {
+                Ok(found) => return (index, Ok(found)),
+                Err(error) if error.is_absence() => return (index, Err(error)),
+                // Keep the first failure that says more than a timeout.
+                Err(error) if failure.is_silence() => failure = error,
+                Err(_) => {}
+            }
+        }
+        (0, Err(failure))
     }
 }
 
@@ -175,6 +193,10 @@ impl LookupError {
     /// Whether a nameserver knows that there are no such records.
     pub(crate) fn is_absence(&self) -> bool {
         matches!(self, Self::At(_, Fault::NoSuchName | Fault::NoRecord))
+    }
+
+    fn is_reply(&self) -> bool {
+        self.is_absence() || matches!(self, Self::At(_, Fault::Referral | Fault::Code(_)))
     }
 
     fn is_silence(&self) -> bool {

@@ -158,6 +158,23 @@ async fn the_search_goes_on_after_a_failure() {
     assert_eq!(nameservers.services("_serf._tcp.example").await.unwrap().len(), 1);
 }
 
+/// A search domain that lacks the name must not hide that the lookup of the name itself has failed.
+#[tokio::test]
+async fn the_first_name_of_a_search_decides_the_error() {
+    const LONG: &str = "_serf._tcp.a.b.example.org";
+    fn by_domain(query: &Message, code: ResponseCode, in_domain: ResponseCode) -> Option<Vec<u8>> {
+        error(query, if name("corp.").zone_of(query.queries[0].name()) { in_domain } else { code })
+    }
+    let fails: Answer = |query, _| by_domain(query, ResponseCode::ServFail, ResponseCode::NXDomain);
+    let denies: Answer = |query, _| by_domain(query, ResponseCode::NXDomain, ResponseCode::Refused);
+    for (answer, is_absence) in [(fails, false), (denies, true)] {
+        let error = nameservers(&[answer], &["corp"]).await.services(LONG).await.unwrap_err();
+        assert_eq!(error.is_absence(), is_absence, "{error}");
+    }
+    let mut both = nameservers(&[fails, |query, _| reply(query, 1)], &["corp"]).await;
+    assert_eq!(both.services(LONG).await.unwrap().len(), 1);
+}
+
 /// The addresses of one family are returned even if the server has none of the other family, or never answers.
 #[tokio::test]
 async fn addresses_of_both_families() {

@@ -41,7 +41,7 @@ fn parse(text: &[u8]) -> (ResolverConfig, ResolverOpts) {
     (ResolverConfig::from_parts(None, search.take(SEARCH_MAX).collect(), servers.collect()), options)
 }
 
-/// Hickory takes quadratic time in the number of search domains. Kubernetes allows 32.
+/// Each search domain can cost a query. Kubernetes allows 32.
 const SEARCH_MAX: usize = 256;
 
 #[cfg(test)]
