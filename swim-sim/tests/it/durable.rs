@@ -268,7 +268,8 @@ fn a_snapshot_under_a_new_name_reports_what_its_writer_has_missed() {
 /// If the writer leaves, or fails much later, it was alive at the join, and has had the events.
 #[test]
 fn a_snapshot_under_a_new_name_reports_when_its_writer_turns_out_to_be_gone() {
-    for (is_gone, leaves, expected) in [(true, false, "[2]"), (false, false, ""), (false, true, "")] {
+    let table = [(true, false, "[2]"), (true, true, "[2]"), (false, false, ""), (false, true, "")];
+    for (is_gone, leaves, expected) in table {
         story(async |scene| {
             let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
             let e = scene.start("e", &["a"]).await;
@@ -284,7 +285,9 @@ fn a_snapshot_under_a_new_name_reports_when_its_writer_turns_out_to_be_gone() {
             let mut events = d.events();
             scene.sim.sleep(ms(500)).await;
             assert_eq!((d.members().len(), take(&mut events, 99).await.as_str()), (4, ""));
-            if leaves {
+            if leaves && is_gone {
+                a.force_leave("c", false).await.unwrap();
+            } else if leaves {
                 c.run_until(async {}).await.unwrap();
             } else if !is_gone {
                 e.run_until(async {}).await.unwrap();
