@@ -1,10 +1,8 @@
 //! `GET /status`: what the page shows besides the list of members. Times are ages in milliseconds, so that the clocks of
 //! the agent and the browser need not agree.
 
-use core::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use core::time::Duration;
 use std::borrow::Cow;
-use std::path;
 use std::time::Instant;
 
 use serde::Serialize;
@@ -16,7 +14,6 @@ use crate::config::tls;
 use crate::handle::Agent;
 use crate::handle::elections::{Election, Lead};
 use crate::handle::timeline::{Past, SPAN, State};
-use crate::rpc::listener::Endpoint;
 
 /// `None` if the agent is ending.
 pub(super) async fn document(agent: &Agent) -> Option<Vec<u8>> {
@@ -25,7 +22,7 @@ pub(super) async fn document(agent: &Agent) -> Option<Vec<u8>> {
         wire: agent.wire_name(),
         encryption: encryption(agent),
         zone: agent.cluster.local().zone().map(str::to_owned),
-        rpc_addr: agent.rpc.as_ref().map(rpc_address),
+        rpc_addr: agent.rpc_addr.clone(),
         doubt: agent.known_doubt().await,
         elections: agent.all_elections().map(|(name, it)| election(agent, name, it)).collect(),
     };
@@ -50,21 +47,6 @@ fn encryption(agent: &Agent) -> &'static str {
     } else {
         "none"
     }
-}
-
-/// The `-rpc-addr` with which a command reaches the listener from any directory on the agent's host.
-fn rpc_address(listener: &Endpoint) -> String {
-    let reachable = match listener {
-        Endpoint::Tcp(SocketAddr::V4(address)) if address.ip().is_unspecified() => {
-            Endpoint::Tcp((Ipv4Addr::LOCALHOST, address.port()).into())
-        }
-        Endpoint::Tcp(SocketAddr::V6(address)) if address.ip().is_unspecified() => {
-            Endpoint::Tcp((Ipv6Addr::LOCALHOST, address.port()).into())
-        }
-        Endpoint::Tcp(address) => Endpoint::Tcp(*address),
-        Endpoint::Unix(socket) => Endpoint::Unix(path::absolute(socket).unwrap_or_else(|_| socket.clone())),
-    };
-    reachable.to_string()
 }
 
 fn election(agent: &Agent, name: &str, election: Election) -> Value {
@@ -155,24 +137,6 @@ impl<'a> Timeline<'a> {
             changes: changes.collect(),
             pauses: pauses.collect(),
             members: members.collect(),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_rpc_address_can_be_dialled_from_any_directory() {
-        let socket = std::env::current_dir().unwrap().join("rpc.sock");
-        for (listener, expected) in [
-            ("0.0.0.0:7374", "127.0.0.1:7374"),
-            ("[::]:7374", "[::1]:7374"),
-            ("10.0.0.7:7373", "10.0.0.7:7373"),
-            ("unix:rpc.sock", &format!("unix:{}", socket.display())),
-        ] {
-            assert_eq!(rpc_address(&Endpoint::parse(listener).unwrap()), expected);
         }
     }
 }
