@@ -18,7 +18,8 @@ services:
   keygen:
     image: swim-demo
     build: .
-    pull_policy: never
+    # Otherwise Compose would keep the first image after the sources have changed.
+    pull_policy: build
     network_mode: none
     volumes:
       - key:/var/lib/swim

@@ -35,6 +35,13 @@ play_compose() {
     quietly on 1 docker compose up --detach --scale agent=2
     within 30 page_lists '3 alive 6 left'
 
+    step 'Compose: changed sources give a new image'
+    echo 'ENV REVISION=second' >>Dockerfile
+    quietly on 1 docker compose up --detach
+    git checkout --quiet Dockerfile
+    quietly says second on 1 docker compose exec web printenv REVISION
+    within 30 page_lists '4 alive'
+
     step 'Compose: nothing is left'
     on 1 follow 'docker compose down'
     [[ -z $(on 1 docker ps --all --quiet --filter label=com.docker.compose.project) ]]
