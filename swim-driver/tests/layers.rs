@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 /// From the bottom up.
-const LAYERS: [&str; 8] = ["sync", "runtime", "net", "files", "options", "state", "tasks", "handle"];
+const LAYERS: [&str; 8] = ["sync", "runtime", "files", "net", "options", "state", "tasks", "handle"];
 const OTHERS: [&str; 5] = ["conformance", "explain", "fuzzing.rs", "lib.rs", "testing.rs"];
 
 #[test]
