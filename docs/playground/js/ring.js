@@ -60,7 +60,7 @@ export class Ring {
     const pen = new Pen(this.canvas);
     const count = frame.members.length;
     const centre = [pen.width / 2, pen.height / 2];
-    const radius = Math.min(...centre) - 24;
+    const radius = Math.max(0, Math.min(...centre) - 24);
     const size = Math.min(8, (radius * 2.3) / count);
     const placeAt = (member, distance) => {
       const angle = angleOf(member, count, frame.cut);

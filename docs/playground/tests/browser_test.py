@@ -18,7 +18,7 @@ from urllib.parse import quote
 sys.path.insert(1, str(Path(__file__).resolve().parents[3] / "swim-agent/tests/browser"))
 
 from browsers import BrowserTest, launch, photograph
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Locator, Page, expect
 
 SITE, NATIVE = (Path(argument).resolve() for argument in sys.argv[1:3])
 ADDRESS = (SITE / "docs/playground.html").as_uri()
@@ -38,6 +38,12 @@ def native_digests(link, now):
 
 def follow(page: Page, link: str) -> None:
     page.evaluate("link => location.hash = link", link)
+
+
+def retype(field: Locator, text: str) -> None:
+    """In Firefox, Playwright's `fill` appends to a number instead of replacing it."""
+    field.press("Control+a")
+    field.press_sequentially(text)
 
 
 class Playground(BrowserTest):
@@ -281,15 +287,19 @@ class Playground(BrowserTest):
         expect(page.locator("#pg-findings li")).to_have_count(3)
         expect(page.locator("#pg-findings")).to_contain_text("without Serf's periodic repair")
 
-        form.locator("[name=members]").fill("2")
-        form.locator("[name=failed]").fill("90")
+        retype(form.locator("[name=members]"), "2")
+        retype(form.locator("[name=failed]"), "90")
         self.press(page, "Measure")
         expect(status).to_contain_text("none is left")
 
-        form.locator("[name=members]").fill("300")
+        retype(form.locator("[name=members]"), "300")
         self.press(page, "Measure")
         self.press(page, "Cancel")
         expect(status).to_contain_text("Cancelled")
+
+    def test_a_tiny_window_does_not_stop_the_run(self) -> None:
+        page = self.open("members=10&do=1000000-cut", viewport={"width": 100, "height": 400})
+        expect(page.locator("#pg-story")).to_contain_text("cut off")
 
     def test_the_download_is_small(self):
         files = [SITE / "docs/playground.html", *(SITE / "docs/playground").iterdir()]

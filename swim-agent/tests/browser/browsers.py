@@ -52,5 +52,6 @@ class BrowserTest(unittest.TestCase):
 
 
 def photograph(part: Page | Locator, name: str) -> None:
-    if folder := os.environ.get("SCREENSHOTS"):
-        part.screenshot(path=Path(folder, f"{BROWSER}-{name}.png"))
+    """Only in Chromium. In Firefox, Playwright would inject a style that violates the web UI's security policy."""
+    if BROWSER == "chromium" and (folder := os.environ.get("SCREENSHOTS")):
+        part.screenshot(path=Path(folder, f"{name}.png"))
