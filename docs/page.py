@@ -64,7 +64,7 @@ def play(cluster: Cluster) -> None:
 def photograph(path: Path) -> None:
     line = ["chromium", "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--hide-scrollbars"]
     line += ["--disable-background-networking", "--disable-component-update", "--disable-sync"]
-    line += ["--window-size=1200,1100", "--virtual-time-budget=1000", f"--screenshot={path}"]
+    line += ["--window-size=1200,1200", "--virtual-time-budget=1000", f"--screenshot={path}"]
     if os.geteuid() == 0:
         line.append("--no-sandbox")
     with tempfile.TemporaryDirectory() as profile:
