@@ -15,6 +15,7 @@ use crate::wire::codec::Codec;
 use crate::wire::envelope::{DatagramError, Envelope};
 use crate::wire::frames::Side;
 use crate::wire::message::{Ack, Message, Nack, kind};
+use crate::wire::segment::Segment;
 use crate::wire::serf::kind::WIRE_NOTICE;
 use crate::wire::tunnel::Record;
 use crate::{Instant, Transport};
@@ -338,6 +339,10 @@ impl Network {
     fn answer(&mut self, destination: SocketAddr, datagram: &mut [u8], answering: u8) {
         let is_answering = |address| (0..answering).any(|which| peer(which) == address);
         if !is_answering(destination) {
+            return;
+        }
+        // These peers open no streams, and so answer no segments.
+        if self.hosts[0].node.node().config().transport == Transport::UdpOnly && Segment::read(datagram).is_ok() {
             return;
         }
         self.follow_keys_and_wire();
