@@ -1,9 +1,6 @@
 //! Tests with several agents in one cluster.
 
-use std::os::unix::fs::symlink;
-use std::process::Command;
-
-use crate::support::{Agent, Directory, UNHURRIED, reserved, swim};
+use crate::support::{Agent, UNHURRIED, reserved, swim};
 
 /// Makes agents send each update four times. With the local profile, they send it only twice, and in a cluster of three
 /// members, both copies may go to the same member.
@@ -177,8 +174,14 @@ fn a_chosen_wire_format_is_shown() {
 /// If the program is installed under the name `serf`, the agent expects a cluster with Serf's wire format, but can
 /// still join a native one. It finds the cluster with `-join`, or with a snapshot like those of Serf,
 /// which do not name the wire format.
+#[cfg(unix)]
 #[test]
 fn an_agent_called_serf_joins_a_native_cluster() {
+    use std::os::unix::fs::symlink;
+    use std::process::Command;
+
+    use crate::support::Directory;
+
     let a = Agent::start("a", &["-wire=native"]);
     let directory = Directory::new("called-serf");
     let link = directory.path().join("serf");

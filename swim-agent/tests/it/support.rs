@@ -276,7 +276,7 @@ impl Running {
         self.child.wait().unwrap().code()
     }
 
-    #[cfg(target_os = "linux")]
+    #[cfg(unix)]
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()
     }
